@@ -15,7 +15,6 @@
 //! ```
 
 mod address_indexes;
-mod capacity;
 mod check;
 mod compilation;
 mod context;
@@ -25,7 +24,9 @@ mod failover;
 pub mod finding;
 mod global;
 mod http_route;
+mod ineffective_limits;
 mod local_objects;
+mod objectives;
 mod overridden;
 mod protocol;
 mod references;

@@ -5,6 +5,7 @@
 
 pub mod istio;
 pub mod kubernetes;
+pub mod objective;
 mod parse;
 pub mod policy;
 pub mod selector;

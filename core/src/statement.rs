@@ -212,7 +212,7 @@ pub struct Export {
     /// The clusters that may use it.
     #[serde(default)]
     pub consumers: Consumers,
-    /// The labels of its Service, which the selectors of policies match on.
+    /// The labels of its Service, which the selectors of policies match on, and the annotations of its objectives.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
     /// Requests a second that one endpoint can handle (`isthmus.dev/capacity`).

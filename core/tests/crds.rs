@@ -21,7 +21,7 @@ use isthmus_core::resource::{
     kubernetes::{Consent, MeshClusterSpec, ServiceExportSpec},
     parse_documents, parse_documents_unvalidated,
     policy::{
-        Cap, Constraints, ErrorRate, Failback, FailoverPolicy, Latency, ServiceSelector, TierSpec, Triggers,
+        BurnRate, Cap, Constraints, ErrorRate, Failback, FailoverPolicy, Latency, ServiceSelector, TierSpec, Triggers,
         WhenNothingHealthy,
     },
     selector::{LabelSelector, Operator, PropertySelector, Requirement},
@@ -48,6 +48,7 @@ fn failover_policy() -> Known {
         ("spec.leave", fields::<Triggers>()),
         ("spec.leave.errorRate", fields::<ErrorRate>()),
         ("spec.leave.latency", fields::<Latency>()),
+        ("spec.leave.burnRate", fields::<BurnRate>()),
         ("spec.caps[]", fields::<Cap>()),
         ("spec.failback", fields::<Failback>()),
         ("spec.constraints", fields::<Constraints>()),

@@ -13,6 +13,7 @@ use isthmus_core::{
     },
     model::ClusterHealth,
     name::{ClusterName, ServiceName},
+    resource::objective::Indicator,
 };
 use isthmus_wire::feed::ServiceLoadReport;
 
@@ -121,13 +122,14 @@ impl TrafficSteering {
         is_known
     }
 
-    /// Returns the number of requests to a service in the time `over`, and how many of them failed by what several callers
-    /// see ([`agreed`]). Requests before `from` do not count.
+    /// Returns the number of requests to a service in the time `over`, and how many of them are bad by what several
+    /// callers see ([`agreed`]). Requests before `from` do not count.
     #[must_use]
     pub fn request_counts(
         &self,
         now: Duration,
         service: &ServiceName,
+        indicator: Indicator,
         over: Duration,
         from: Duration,
     ) -> RequestCounts {
@@ -137,8 +139,8 @@ impl TrafficSteering {
             let sums = window.sums(now, over, from);
             groups.iter_mut().zip(&sums).for_each(|(group, sum)| group.add(sum));
         }
-        let RequestStats { requests, errors: failed, .. } = agreed(&groups);
-        RequestCounts { requests, failed }
+        let stats = agreed(&groups);
+        RequestCounts { requests: stats.requests, failed: stats.bad(indicator) }
     }
 
     /// Returns the number of refused requests in the last [`RATE_WINDOW`].

@@ -2,7 +2,7 @@
 
 use isthmus_core::{
     failover::tiers::{Tier, TierCluster, TierList},
-    resource::policy::FailoverPolicy,
+    resource::{objective::Indicator, policy::FailoverPolicy},
 };
 
 use isthmus_wire::feed::PathReport;
@@ -33,7 +33,7 @@ fn service_failover(tiers: &[&[(&str, u32)]], policy_name: Option<&str>, spec: &
         tier_list: TierList { tiers: tiers.iter().enumerate().map(tier).collect(), ..TierList::default() }.into(),
         policy: policy.into(),
         policies: policy_name.into_iter().map(ToOwned::to_owned).collect(),
-        local_limit: None,
+        ..ServiceFailover::default()
     }
 }
 
@@ -277,7 +277,12 @@ fn a_claim_of_refused_requests_is_no_evidence_if_other_callers_are_served() {
     control.run(4, &two_tiers, 0);
     let refused = ServiceLoadReport { refused: 100_000, ..report_about("") };
     control.failover.record_load(Caller { identity: "liar", proxy: "liar" }, &refused, control.now);
-    let counts =
-        control.failover.steering.request_counts(control.now, &service(), Duration::from_secs(10), Duration::ZERO);
+    let counts = control.failover.steering.request_counts(
+        control.now,
+        &service(),
+        Indicator::Availability,
+        Duration::from_secs(10),
+        Duration::ZERO,
+    );
     assert_eq!(counts.failed, 0, "a drill goes on: {counts:?}");
 }

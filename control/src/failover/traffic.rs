@@ -12,7 +12,10 @@ use isthmus_core::{
         steering::TierDecision,
     },
     name::{ClusterName, ServiceName},
-    resource::policy::WhenNothingHealthy,
+    resource::{
+        objective::{Indicator, Objective},
+        policy::WhenNothingHealthy,
+    },
 };
 
 use super::{
@@ -33,8 +36,12 @@ pub struct TrafficSnapshot<'a> {
 impl Traffic for TrafficSnapshot<'_> {
     fn baselines(&self) -> Baselines {
         let with_baseline = |service: &ServiceName| {
-            let requests = self.steering.request_counts(self.now, service, BASELINE, Duration::ZERO);
-            (service.clone(), Baseline { requests, routable: self.steering.active_cluster(service).is_some() })
+            let counts =
+                |indicator| self.steering.request_counts(self.now, service, indicator, BASELINE, Duration::ZERO);
+            let mut indicators = self.objectives(service).iter().map(|objective| objective.indicator);
+            let slow = indicators.find(|indicator| matches!(indicator, Indicator::Latency(_))).map(counts);
+            let routable = self.steering.active_cluster(service).is_some();
+            (service.clone(), Baseline { requests: counts(Indicator::Availability), slow, routable })
         };
         self.failover_by_service.keys().map(with_baseline).collect()
     }
@@ -43,8 +50,15 @@ impl Traffic for TrafficSnapshot<'_> {
         self.failover_by_service.keys().cloned().collect()
     }
 
-    fn request_counts(&self, service: &ServiceName, since: Duration) -> Vec<RequestCounts> {
-        WINDOWS.iter().map(|window| self.steering.request_counts(self.now, service, *window, since)).collect()
+    fn objectives(&self, service: &ServiceName) -> &[Objective] {
+        self.failover_by_service.get(service).map_or(&[], |failover| &failover.objectives)
+    }
+
+    fn request_counts(&self, service: &ServiceName, indicator: Indicator, since: Duration) -> Vec<RequestCounts> {
+        WINDOWS
+            .iter()
+            .map(|window| self.steering.request_counts(self.now, service, indicator, *window, since))
+            .collect()
     }
 
     fn is_routable(&self, service: &ServiceName) -> bool {
@@ -192,9 +206,12 @@ pub(super) mod tests {
             failover_by_service: &failover_by_service,
             now: Duration::from_secs(4),
         };
-        assert_eq!(traffic.request_counts(&cart(), Duration::ZERO)[0], RequestCounts { requests: 14, failed: 4 });
         assert_eq!(
-            traffic.request_counts(&cart(), Duration::from_secs(4))[0],
+            traffic.request_counts(&cart(), Indicator::Availability, Duration::ZERO)[0],
+            RequestCounts { requests: 14, failed: 4 }
+        );
+        assert_eq!(
+            traffic.request_counts(&cart(), Indicator::Availability, Duration::from_secs(4))[0],
             RequestCounts::default(),
             "older requests do not count"
         );

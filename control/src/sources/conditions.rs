@@ -195,6 +195,7 @@ fn missing_reason(kind: finding::Kind) -> &'static str {
         finding::Kind::NoSubset => "SubsetNotFound",
         finding::Kind::NoCluster => "ClusterNotFound",
         finding::Kind::NoCapacity => "CapacityNotFound",
+        finding::Kind::NoObjective => "ObjectiveNotFound",
         _ => "BackendNotFound",
     }
 }

@@ -3,9 +3,10 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
-    Finding, ServiceFailover, Workload, capacity,
+    Finding, ServiceFailover, Workload,
     context::Context,
     finding::Kind,
+    ineffective_limits,
     local_objects::LocalObjects,
     overridden,
     references::{self, Services},
@@ -25,7 +26,7 @@ pub(super) fn findings(
     findings.extend(lost_hosts(services));
     references::check_policies(objects, services, &mut findings);
     references::check_clusters(objects.shared(), context, &mut findings);
-    capacity::check(&context.local_cluster, objects, services, failover, &mut findings);
+    ineffective_limits::check(&context.local_cluster, objects, services, failover, &mut findings);
     overridden::check(&context.local_cluster, objects, failover, &mut findings);
     findings
 }

@@ -6,6 +6,7 @@ use super::{
     finding::{Finding, Kind},
     global,
     local_objects::Located,
+    objectives::labels_with_objectives,
     protocol::protocol_of,
     references::Location,
     routing::Routing,
@@ -83,7 +84,7 @@ impl Draft {
         spec: &kubernetes::ServiceSpec,
         unsupported_ports: &mut Vec<Finding>,
     ) {
-        self.labels.clone_from(&located.object.metadata.labels);
+        self.labels = labels_with_objectives(located, &mut self.findings);
         self.capacity = parse_capacity(located, &mut self.findings);
         self.defined_at = (located.file.to_string(), located.object.line);
         self.defined = true;

@@ -23,7 +23,8 @@ use crate::{
     name::{ClusterName, SYSTEM_NAMESPACE, ServiceName},
     resource::{
         Body, Object,
-        policy::{FailoverPolicy, PublishedPolicy},
+        objective::Objective,
+        policy::{BurnRate, FailoverPolicy, PublishedPolicy},
     },
     statement::Content,
 };
@@ -39,6 +40,8 @@ pub struct ServiceFailover {
     pub policies: Vec<String>,
     /// The limit on requests from other clusters to the local one, in requests a second.
     pub local_limit: Option<f64>,
+    /// The objectives of the local Service, or else of the first export that has any.
+    pub objectives: Vec<Objective>,
 }
 
 /// A policy with the cluster that wrote it.
@@ -133,7 +136,8 @@ impl Policies {
         let candidates = all.iter().map(|written| Candidate { cluster: &written.cluster, policy: &written.policy });
         let bound = precedence::by_precedence(&self.local_cluster, service, labels.unwrap_or(&none), candidates);
         let first = bound.first().and_then(|first| all.iter().find(|one| std::ptr::eq(&*one.policy, first.policy)));
-        let policy = Arc::clone(first.map_or(&self.default, |first| &first.spec));
+        let objectives = objectives_of(defined, exports);
+        let policy = with_objectives(first.map_or(&self.default, |first| &first.spec), &objectives);
         let local = self.local_exporter(defined, endpoints);
         let local_limit = local.as_ref().and_then(|local| tiers::limit(&policy, local));
         let exporters: Vec<_> =
@@ -146,7 +150,7 @@ impl Policies {
             pins,
         });
         let policies = bound.iter().map(ToString::to_string).collect();
-        ServiceFailover { tier_list: Arc::new(tier_list), policies, policy, local_limit }
+        ServiceFailover { tier_list: Arc::new(tier_list), policies, policy, local_limit, objectives }
     }
 
     fn local_exporter(&self, defined: Option<&Draft>, endpoints: &Endpoints) -> Option<Exporter> {
@@ -210,6 +214,21 @@ impl Sources {
         });
         local.chain(remote).collect()
     }
+}
+
+fn objectives_of(defined: Option<&Draft>, exports: &[Exported<'_>]) -> Vec<Objective> {
+    let remote = exports.iter().map(|exported| &exported.export.labels);
+    let labels = defined.map(|draft| &draft.labels).into_iter().chain(remote);
+    labels.map(Objective::all_in).find(|objectives| !objectives.is_empty()).unwrap_or_default()
+}
+
+/// Binds a policy's limit on burn rates to the objectives of a service. Services share every other policy.
+fn with_objectives(policy: &Arc<FailoverPolicy>, objectives: &[Objective]) -> Arc<FailoverPolicy> {
+    let mut bound = Arc::clone(policy);
+    if let Some(limit) = policy.leave.burn_rate.as_ref().filter(|_| !objectives.is_empty()) {
+        Arc::make_mut(&mut bound).leave.burn_rate = Some(BurnRate { objectives: objectives.to_vec(), ..*limit });
+    }
+    bound
 }
 
 /// Returns a local policy's name in the form of [`ServiceFailover::policies`].

@@ -28,13 +28,15 @@ pub enum Kind {
     NoCluster,
     /// Its limit is relative to a capacity that the Service does not have.
     NoCapacity,
+    /// It limits a burn rate, and no objective can reach that limit.
+    NoObjective,
 }
 
 impl Kind {
     /// Returns true if the object refers to something that is missing and may be created later.
     #[must_use]
     pub fn is_unresolved_reference(self) -> bool {
-        matches!(self, Self::NoService | Self::NoSubset | Self::NoCluster | Self::NoCapacity)
+        matches!(self, Self::NoService | Self::NoSubset | Self::NoCluster | Self::NoCapacity | Self::NoObjective)
     }
 
     /// Returns true if no part of the object takes effect.

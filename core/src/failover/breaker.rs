@@ -1,5 +1,5 @@
-//! A circuit breaker for clusters: it ejects a cluster whose error rate or latency exceeds the upper limit of its
-//! policy. The cluster's share may only rise again below the lower limit.
+//! A circuit breaker for clusters: it ejects a cluster whose error rate, latency or burn rate exceeds the upper limit
+//! of its policy. The cluster's share may only rise again below the lower limit.
 //!
 //! An ejected cluster gets no requests and so produces no new data. It is retried after a cooldown, with ramped
 //! traffic. Each further ejection within five minutes doubles the cooldown. Removing the limit from the policy ends the
@@ -17,6 +17,8 @@ use crate::{
 
 /// With fewer requests in a window, the limits are not checked.
 pub const MIN_REQUESTS: u64 = 20;
+/// Fewer bad requests do not count for a burn rate. One among twenty would be 50 times the budget of 99.9 %.
+const MIN_BAD_REQUESTS: u64 = 5;
 /// An ejection within this time after the last one doubles the cooldown.
 const REPEAT_WINDOW: Duration = Duration::from_secs(300);
 /// The maximum cooldown, unless the policy's `failback.after` is longer.
@@ -39,14 +41,20 @@ pub enum BreakerDecision {
 enum Trigger {
     ErrorRate,
     Latency,
+    BurnRate,
 }
 
 impl Trigger {
+    const ALL: [Self; 3] = [Self::ErrorRate, Self::Latency, Self::BurnRate];
+
     /// Returns the limit's window; `None` if the policy does not set the limit.
     fn window(self, leave: &Triggers) -> Option<Duration> {
         match self {
             Self::ErrorRate => leave.error_rate.as_ref().map(|rate| rate.over),
             Self::Latency => leave.latency.as_ref().map(|latency| latency.over),
+            Self::BurnRate => {
+                leave.burn_rate.as_ref().filter(|limit| !limit.objectives.is_empty()).map(|limit| limit.over)
+            }
         }
     }
 }
@@ -162,7 +170,7 @@ impl Breaker {
             self.held = None;
         }
         let mut held = None;
-        for trigger in [Trigger::ErrorRate, Trigger::Latency] {
+        for trigger in Trigger::ALL {
             let Some(period) = trigger.window(leave) else { continue };
             match self.measure(trigger, now, window, leave) {
                 Measurement::Above(reason) => return self.trip(now, trigger, reason, failback),
@@ -186,7 +194,7 @@ impl Breaker {
     /// Explains why the limits cannot be checked, if there are too few requests.
     #[must_use]
     pub fn insufficient_data(&self, now: Duration, window: &Window, leave: &Triggers) -> Option<String> {
-        let period = [Trigger::ErrorRate, Trigger::Latency].into_iter().find_map(|trigger| trigger.window(leave))?;
+        let period = Trigger::ALL.into_iter().find_map(|trigger| trigger.window(leave))?;
         let requests = window.sum(now, period, self.count_from).requests;
         let few = requests > 0 && requests < MIN_REQUESTS;
         few.then(|| format!("too few requests to judge: {requests} of {MIN_REQUESTS} in {}", format_duration(period)))
@@ -211,6 +219,7 @@ impl Breaker {
         match trigger {
             Trigger::ErrorRate => measure_errors(&stats, leave),
             Trigger::Latency => measure_latency(&stats, leave),
+            Trigger::BurnRate => measure_burn_rate(&stats, leave),
         }
     }
 }
@@ -244,6 +253,25 @@ fn measure_latency(stats: &RequestStats, leave: &Triggers) -> Measurement {
         Measurement::Above(format!("{measured}, above {:?}", limit.above))
     } else if at_most.is_none_or(|at_most| at_most > below) {
         Measurement::Between(format!("{measured}, not yet below {below:?}"))
+    } else {
+        Measurement::Below
+    }
+}
+
+/// Compares the highest burn rate of the service's objectives with the limits.
+fn measure_burn_rate(stats: &RequestStats, leave: &Triggers) -> Measurement {
+    let Some(limit) = &leave.burn_rate else { return Measurement::Below };
+    let rates = limit.objectives.iter().filter_map(|objective| {
+        let bad = stats.bad(objective.indicator);
+        (bad >= MIN_BAD_REQUESTS).then(|| (objective, objective.burn_rate(bad as f64 / stats.requests as f64)))
+    });
+    let Some((objective, rate)) = rates.max_by(|(_, a), (_, b)| a.total_cmp(b)) else { return Measurement::Below };
+    let measured = format!("its burn rate of the objective \"{objective}\" is {rate:.1}");
+    let below = limit.below.unwrap_or(limit.above / 2.0);
+    if rate > limit.above {
+        Measurement::Above(format!("{measured}, above {}", limit.above))
+    } else if rate > below {
+        Measurement::Between(format!("{measured}, not yet below {below}"))
     } else {
         Measurement::Below
     }

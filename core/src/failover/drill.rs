@@ -7,10 +7,14 @@
 //! requests failed, at least `ASSUMED_SUCCESSES` of them are assumed, so that a service with few requests counts as
 //! working. So four failures of four requests stop a drill, and noise at the old rate does not, whatever the request
 //! rate. The check looks at several windows ([`WINDOWS`]).
+//!
+//! For a service with objectives, a significant rise of bad requests stops the drill as soon as an objective is missed.
 
 use std::{f64::consts::PI, time::Duration};
 
 use serde::{Deserialize, Serialize};
+
+use crate::resource::objective::Objective;
 
 /// The time before the drill that it is compared with.
 pub const BASELINE: Duration = Duration::from_secs(30);
@@ -71,6 +75,19 @@ pub fn stop_reason(before: &RequestCounts, windows: impl IntoIterator<Item = Req
     let percent = |counts: &RequestCounts| format!("{:.1} %", counts.error_rate() * 100.0);
     let (current, previous) = (percent(&now), percent(before));
     Some(format!("{current} of requests fail, {previous} before the drill ({} of {})", now.failed, now.requests))
+}
+
+/// Returns the reason to stop a drill for an objective. `failed` counts the requests that are bad by its indicator.
+#[must_use]
+pub fn objective_stop_reason(
+    objective: &Objective,
+    before: &RequestCounts,
+    windows: impl IntoIterator<Item = RequestCounts>,
+) -> Option<String> {
+    let rate = |counts: &RequestCounts| objective.burn_rate(counts.error_rate());
+    let now = windows.into_iter().find(|now| rate(now) > rate(before).max(1.0) && is_significant(before, now))?;
+    let (current, previous) = (rate(&now), rate(before));
+    Some(format!("the burn rate of the objective \"{objective}\" is {current:.1}, {previous:.1} before the drill"))
 }
 
 /// Returns true if the probability of so many failures is below [`SIGNIFICANCE`].
@@ -137,6 +154,20 @@ mod tests {
         assert!(has_risen(&counts(u64::MAX, 0), &counts(u64::MAX, u64::MAX / 10)), "no number is too large");
         let reason = stop_reason(&counts(40, 0), [counts(1, 1), counts(4, 4)]).unwrap();
         assert_eq!(reason, "100.0 % of requests fail, 0.0 % before the drill (4 of 4)");
+    }
+
+    #[test]
+    fn a_drill_stops_when_it_makes_a_service_miss_its_objective() {
+        let objective = |percent| Objective { indicator: crate::resource::objective::Indicator::Availability, percent };
+        let (before, now) = (counts(10_000, 1), counts(5000, 50));
+        assert_eq!(stop_reason(&before, [now]), None, "the rise is too small for a service without an objective");
+        assert_eq!(
+            objective_stop_reason(&objective(99.9), &before, [now]).unwrap(),
+            "the burn rate of the objective \"99.9 % available\" is 10.0, 0.1 before the drill"
+        );
+        assert_eq!(objective_stop_reason(&objective(98.0), &before, [now]), None, "it is met");
+        assert_eq!(objective_stop_reason(&objective(99.9), &now, [now]), None, "it was missed before");
+        assert_eq!(objective_stop_reason(&objective(99.9), &before, [counts(100, 1)]), None, "this may be random");
     }
 
     #[test]

@@ -5,11 +5,12 @@
 
 use std::{collections::VecDeque, time::Duration};
 
-use crate::resource::policy::{MAX_LATENCY, MAX_WINDOW};
+pub use crate::resource::objective::LATENCY_BOUNDS_MS;
+use crate::resource::{
+    objective::Indicator,
+    policy::{MAX_LATENCY, MAX_WINDOW},
+};
 
-/// Upper bounds of the latency buckets in milliseconds. A last bucket has everything slower.
-pub const LATENCY_BOUNDS_MS: [u64; 24] =
-    [1, 2, 3, 5, 7, 10, 15, 20, 30, 50, 70, 100, 150, 200, 300, 500, 700, 1000, 1500, 2000, 3000, 5000, 7000, 10_000];
 /// Shorter latencies are all in the first bucket.
 pub const MIN_LATENCY: Duration = Duration::from_millis(1);
 /// The number of buckets, including the last one.
@@ -66,6 +67,16 @@ impl RequestStats {
     #[must_use]
     pub fn error_rate(&self) -> f64 {
         if self.requests == 0 { 0.0 } else { self.errors.min(self.requests) as f64 / self.requests as f64 }
+    }
+
+    /// Returns the number of requests that count against an objective.
+    #[must_use]
+    pub fn bad(&self, indicator: Indicator) -> u64 {
+        let bad = match indicator {
+            Indicator::Availability => self.errors,
+            Indicator::Latency(limit) => total(self.latency.get(latency_bucket(limit) + 1..).unwrap_or_default()),
+        };
+        bad.min(self.requests)
     }
 
     /// Returns the part of requests in this latency bucket and the slower ones, 0 to 1.

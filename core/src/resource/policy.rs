@@ -4,7 +4,9 @@
 //! A policy applies to services of its own namespace. Policies of the namespace `isthmus-system` apply to any. If
 //! several select a service, the most specific one applies, then the importing cluster's own, then the oldest.
 
+mod burn_rate;
 mod cap;
+mod published_spec;
 mod service_selector;
 mod tier;
 mod triggers;
@@ -14,6 +16,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 pub use self::{
+    burn_rate::BurnRate,
     cap::Cap,
     service_selector::ServiceSelector,
     tier::TierSpec,
@@ -62,6 +65,7 @@ pub struct PublishedPolicy {
     /// When its cluster first read it, in Unix milliseconds by that cluster's clock. The older of two policies applies.
     pub created_ms: u64,
     /// Its specification.
+    #[serde(with = "published_spec")]
     pub spec: FailoverPolicy,
 }
 

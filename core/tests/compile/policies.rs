@@ -94,3 +94,38 @@ fn an_invalid_policy_is_refused_before_it_is_compiled() {
     let errors = parse_documents("f.yaml", &invalid).remove(0).unwrap_err();
     assert_eq!(errors[0].field, "spec.services.namespaces", "{errors:?}");
 }
+
+fn details_with(annotations: &str) -> String {
+    DETAILS.replacen("namespace: bookinfo", &format!("namespace: bookinfo, annotations: {{{annotations}}}"), 1)
+}
+
+#[test]
+fn objectives_come_with_the_export_and_bind_the_limit_on_burn_rates() {
+    let policy = POLICY.replace("constraints: {never: [west]}", "leave: {burnRate: {above: 14.4}}");
+    let details = ServiceName::new("bookinfo", "details").unwrap();
+    let importing = |annotations: &str| {
+        let mut north = Cluster::new("north", &[DETAILS, &policy], &[]);
+        north.import_from(&Cluster::new("west", &[&details_with(annotations)], &["a"]));
+        north.compile()
+    };
+    let compiled = importing("isthmus.dev/slo-availability: '99.9%'");
+    let failover = &compiled.failover[&details];
+    assert_eq!((failover.objectives[0].percent, finding_fields(&compiled)), (99.9, vec![]));
+    assert_eq!(failover.policy.leave.burn_rate.as_ref().unwrap().objectives, failover.objectives);
+    for (annotations, reason) in
+        [("", "none of its services has an objective"), ("isthmus.dev/slo-availability: '90%'", "of 10.0 at most")]
+    {
+        let compiled = importing(annotations);
+        assert_eq!(finding_fields(&compiled), [(Kind::NoObjective, "spec.leave.burnRate")]);
+        assert!(compiled.findings[0].reason.contains(reason), "{:?}", compiled.findings);
+    }
+}
+
+#[test]
+fn an_invalid_objective_is_reported_and_the_other_one_counts() {
+    let service = details_with("isthmus.dev/slo-availability: '0.999', isthmus.dev/slo-latency: '99% within 1s'");
+    let compiled = Cluster::new("west", &[&service], &["a"]).compile();
+    assert_eq!(finding_fields(&compiled), [(Kind::Invalid, "metadata.annotations[isthmus.dev/slo-availability]")]);
+    let objectives = compiled.failover.values().flat_map(|failover| &failover.objectives);
+    assert_eq!(objectives.map(ToString::to_string).collect::<Vec<_>>(), ["99 % within 1s"]);
+}

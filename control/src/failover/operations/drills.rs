@@ -1,11 +1,12 @@
-//! Stops drills that do harm. Each cluster stops a drill for itself if more requests to a service fail than before, or
-//! if no cluster can serve a service any more. So no operator has to watch a drill.
+//! Stops drills that do harm. Each cluster stops a drill for itself if more requests to a service fail than before, if
+//! a service misses an objective, or if no cluster can serve a service any more. So no operator has to watch a drill.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use isthmus_core::{
     failover::drill::{self, RequestCounts},
     name::{ClusterName, ServiceName},
+    resource::objective::{Indicator, Objective},
     statement::operation::Action,
 };
 use serde::{Deserialize, Serialize};
@@ -23,6 +24,9 @@ pub struct Baseline {
     /// The results of its requests.
     #[serde(rename = "shown")]
     pub requests: RequestCounts,
+    /// The same with slow requests as failed ones, if it has an objective for latency.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub slow: Option<RequestCounts>,
     /// True if a cluster could serve it.
     #[serde(rename = "placed")]
     pub routable: bool,
@@ -39,8 +43,11 @@ pub trait Traffic {
     /// Returns the services that this cluster knows.
     fn services(&self) -> Vec<ServiceName>;
 
+    /// Returns the objectives of a service.
+    fn objectives(&self, service: &ServiceName) -> &[Objective];
+
     /// Returns the results of requests to a service for each of [`drill::WINDOWS`], without those before `since`.
-    fn request_counts(&self, service: &ServiceName, since: Duration) -> Vec<RequestCounts>;
+    fn request_counts(&self, service: &ServiceName, indicator: Indicator, since: Duration) -> Vec<RequestCounts>;
 
     /// Returns true if a cluster can serve the service.
     fn is_routable(&self, service: &ServiceName) -> bool;
@@ -91,7 +98,16 @@ fn abort_reason(
         if baseline.routable && !traffic.is_routable(&service) {
             return Some(format!("no cluster can serve {service} any more"));
         }
-        let reason = drill::stop_reason(&baseline.requests, traffic.request_counts(&service, since))?;
+        let windows = |indicator| traffic.request_counts(&service, indicator, since);
+        let missed = |objective: &Objective| {
+            let before = match objective.indicator {
+                Indicator::Availability => baseline.requests,
+                Indicator::Latency(_) => baseline.slow?,
+            };
+            drill::objective_stop_reason(objective, &before, windows(objective.indicator))
+        };
+        let reason = drill::stop_reason(&baseline.requests, windows(Indicator::Availability))
+            .or_else(|| traffic.objectives(&service).iter().find_map(missed))?;
         Some(format!("{service}: {reason}"))
     })
 }

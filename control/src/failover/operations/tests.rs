@@ -1,6 +1,11 @@
 use std::{cell::RefCell, sync::Arc};
 
-use isthmus_core::{failover::drill::RequestCounts, name::ServiceName, statement::operation::Ended};
+use isthmus_core::{
+    failover::drill::RequestCounts,
+    name::ServiceName,
+    resource::objective::{Indicator, Objective},
+    statement::operation::Ended,
+};
 
 use super::*;
 use crate::{api::Event, remote_clusters::Membership};
@@ -45,20 +50,30 @@ struct FakeTraffic {
     now: RefCell<RequestCounts>,
     unroutable: RefCell<bool>,
     only_eu_serves: bool,
+    objectives: Vec<Objective>,
+    slow: RequestCounts,
 }
 
 impl Traffic for FakeTraffic {
     fn baselines(&self) -> Baselines {
-        [(service(), Baseline { requests: self.baseline, routable: !*self.unroutable.borrow() })].into()
+        [(
+            service(),
+            Baseline { requests: self.baseline, slow: Some(self.baseline), routable: !*self.unroutable.borrow() },
+        )]
+        .into()
     }
 
     fn services(&self) -> Vec<ServiceName> {
         vec![service()]
     }
 
-    fn request_counts(&self, _: &ServiceName, since: Duration) -> Vec<RequestCounts> {
+    fn objectives(&self, _: &ServiceName) -> &[Objective] {
+        &self.objectives
+    }
+
+    fn request_counts(&self, _: &ServiceName, indicator: Indicator, since: Duration) -> Vec<RequestCounts> {
         assert!(since > Duration::from_secs(1), "requests before the drill do not count");
-        vec![*self.now.borrow()]
+        vec![if indicator == Indicator::Availability { *self.now.borrow() } else { self.slow }]
     }
 
     fn is_routable(&self, _: &ServiceName) -> bool {
@@ -242,6 +257,24 @@ fn a_drill_is_aborted_for_good_when_requests_of_a_service_fail() {
     assert_eq!(
         (control.last_event().change.as_str(), control.last_event().author.as_str()),
         ("cancelled", "bob at east")
+    );
+}
+
+#[test]
+fn a_drill_is_aborted_when_slow_requests_miss_an_objective() {
+    let mut control = VirtualControl::new();
+    control.traffic.baseline = RequestCounts { requests: 1000, failed: 1 };
+    control.operations.add(drill(300));
+    control.refresh(true);
+    control.traffic.slow = RequestCounts { requests: 100, failed: 30 };
+    control.advance(1);
+    assert_eq!(control.changes(), ["started for 5m"], "without an objective, slow requests do no harm");
+    let indicator = Indicator::Latency(Duration::from_millis(50));
+    control.traffic.objectives = vec![Objective { indicator, percent: 99.0 }];
+    control.advance(1);
+    assert_eq!(
+        control.last_event().reason,
+        "a/b: the burn rate of the objective \"99 % within 50ms\" is 30.0, 0.1 before the drill"
     );
 }
 

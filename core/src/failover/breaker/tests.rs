@@ -1,7 +1,10 @@
 //! A cluster whose requests fail or are slow, in virtual time.
 
 use super::*;
-use crate::resource::policy::{ErrorRate, Latency};
+use crate::resource::{
+    objective::{Indicator, Objective},
+    policy::{BurnRate, ErrorRate, Latency},
+};
 
 fn leave() -> Triggers {
     let over = Duration::from_secs(10);
@@ -150,4 +153,28 @@ fn too_few_requests_decide_nothing() {
     assert_eq!(verdict, BreakerDecision::Allow);
     let explanation = breaker.insufficient_data(Duration::from_secs(1), &window, &leave());
     assert_eq!(explanation.unwrap(), "too few requests to judge: 19 of 20 in 10s");
+}
+
+#[test]
+fn the_highest_burn_rate_of_the_objectives_decides() {
+    let (now, threshold) = (Duration::from_secs(1), Duration::from_millis(300));
+    let objectives = vec![
+        Objective { indicator: Indicator::Availability, percent: 99.9 },
+        Objective { indicator: Indicator::Latency(threshold), percent: 99.0 },
+    ];
+    let limit = BurnRate { above: 14.4, below: None, over: Duration::from_secs(60), objectives };
+    let leave = Triggers { burn_rate: Some(limit), ..Triggers::default() };
+    let decide = |requests: u64, failed: u64, slow: u64| {
+        let (mut window, mut stats) = (Window::default(), RequestStats::default());
+        (0..requests)
+            .for_each(|nth| stats.record(nth < failed, threshold + Duration::from_millis((nth < slow).into())));
+        window.add(now, &stats);
+        Breaker::default().evaluate(now, &window, &leave, &Failback::default())
+    };
+    let ejected = |what: &str| BreakerDecision::Eject(format!("its burn rate of the objective {what}, above 14.4"));
+    assert_eq!(decide(1000, 7, 70), BreakerDecision::Allow);
+    assert!(matches!(decide(1000, 14, 0), BreakerDecision::Hold(_)));
+    assert_eq!(decide(1000, 15, 100), ejected("\"99.9 % available\" is 15.0"));
+    assert_eq!(decide(1000, 15, 200), ejected("\"99 % within 300ms\" is 20.0"));
+    assert_eq!(decide(20, 4, 4), BreakerDecision::Allow, "so few bad requests may be chance");
 }

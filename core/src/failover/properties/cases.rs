@@ -32,6 +32,7 @@ pub(super) fn leave() -> impl Strategy<Value = Triggers> {
     let errors = proptest::option::of(0.1f64..0.9);
     (0.2f64..=1.0, 0u32..3, errors, proptest::option::of(2u64..2000)).prop_map(move |(share, least, errors, millis)| {
         Triggers {
+            burn_rate: None,
             healthy_share: share,
             healthy_at_least: least,
             error_rate: errors.map(|above| ErrorRate { above, below: None, over }),

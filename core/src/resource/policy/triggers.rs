@@ -1,10 +1,11 @@
-//! The conditions under which traffic leaves a cluster or a tier: too few healthy endpoints, failing requests, or slow
-//! responses.
+//! The conditions under which traffic leaves a cluster or a tier: too few healthy endpoints, failing requests, slow
+//! responses, or error budgets that are spent too fast.
 
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::burn_rate::BurnRate;
 use crate::duration;
 
 /// The conditions under which traffic leaves a cluster or a tier.
@@ -22,12 +23,15 @@ pub struct Triggers {
     /// The limit on response times.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub latency: Option<Latency>,
+    /// The limit on the burn rates of the service's objectives.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub burn_rate: Option<BurnRate>,
 }
 
 impl Default for Triggers {
     /// The inverse of Envoy's overprovisioning factor of 1.4. There are no other conditions by default.
     fn default() -> Self {
-        Self { healthy_share: 0.7, healthy_at_least: 0, error_rate: None, latency: None }
+        Self { healthy_share: 0.7, healthy_at_least: 0, error_rate: None, latency: None, burn_rate: None }
     }
 }
 
@@ -120,6 +124,14 @@ impl Triggers {
             }
             if !is_window(latency.over) {
                 add("latency.over", "the window must be 1s to 5m".into());
+            }
+        }
+        if let Some(limit) = &self.burn_rate {
+            if let Some((field, reason)) = limit.validation_error() {
+                add(field, reason);
+            }
+            if !is_window(limit.over) {
+                add("burnRate.over", "the window must be 1s to 5m".into());
             }
         }
         errors

@@ -276,11 +276,42 @@ spec:
                           description: The length of the window, from 1s to 5m. The default is 10s.
                           maxLength: 32
                           example: 10s
-                          x-kubernetes-validations:
+                          x-kubernetes-validations: &window-rules
                             - rule: >-
                                 self.matches('^([0-9]+([.][0-9]+)?(ms|us|s|m|h))+$') &&
                                 duration(self) >= duration('1s') && duration(self) <= duration('5m')
                               message: must be a duration from 1s to 5m, such as 10s or 1m30s
+                    burnRate:
+                      type: object
+                      description: >-
+                        Ejects a cluster that spends the error budget of an objective too fast. Objectives are the
+                        annotations isthmus.dev/slo-availability and isthmus.dev/slo-latency of the Service. It needs
+                        at least 20 requests in the window, and 5 bad ones.
+                      required: [above]
+                      x-kubernetes-validations:
+                        - rule: "!has(self.below) || self.below <= self.above"
+                          message: must not exceed `above`, or traffic would never return
+                          fieldPath: .below
+                      properties:
+                        above:
+                          type: number
+                          minimum: 1
+                          maximum: 1000000
+                          description: The cluster is ejected above this burn rate. At 1 the objective is just met.
+                          example: 14.4
+                        below:
+                          type: number
+                          minimum: 0
+                          description: >-
+                            The cluster's share rises again only below this burn rate. The
+                            default is half of `above`.
+                          example: 6
+                        over:
+                          type: string
+                          description: The length of the window, from 1s to 5m. The default is 1m.
+                          maxLength: 32
+                          example: 1m
+                          x-kubernetes-validations: *window-rules
                     latency:
                       type: object
                       description: >-

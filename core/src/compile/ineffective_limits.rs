@@ -1,4 +1,5 @@
-//! Reports rate limits that have no effect: they are relative to a capacity that the Service does not have.
+//! Reports limits of policies that have no effect: they are relative to a capacity or an objective that the Service does
+//! not have.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +14,8 @@ use crate::{
     resource::{
         Body,
         kubernetes::CAPACITY_ANNOTATION,
-        policy::{Cap, FailoverPolicy},
+        objective::{AVAILABILITY_ANNOTATION, LATENCY_ANNOTATION},
+        policy::{BurnRate, Cap, FailoverPolicy},
     },
 };
 
@@ -29,6 +31,9 @@ pub(super) fn check(
     for located in objects.shared() {
         let Body::FailoverPolicy(policy) = &located.object.body else { continue };
         let Some(affected) = services_of.get(&describe_policy(&located.object, local_cluster)) else { continue };
+        if let Some(reason) = policy.leave.burn_rate.as_ref().and_then(|limit| unreachable_burn_rate(limit, affected)) {
+            findings.push(located.finding(Kind::NoObjective, "spec.leave.burnRate".to_owned(), reason));
+        }
         for (index, cap) in policy.caps.iter().enumerate().filter(|(_, cap)| cap.share_of_capacity.is_some()) {
             let missing = affected.iter().flat_map(|(service, failover)| {
                 let is_exported = services.get(*service).is_some_and(|service| service.is_exported());
@@ -47,13 +52,32 @@ pub(super) fn check(
     }
 }
 
-/// Returns the services to which each local policy with a limit relative to the capacity applies.
+/// Says for which services a limit on the burn rate is never exceeded.
+fn unreachable_burn_rate(limit: &BurnRate, services: &[(&ServiceName, &ServiceFailover)]) -> Option<String> {
+    if services.is_empty() {
+        return None;
+    }
+    let mut objectives = services.iter().flat_map(|(service, one)| one.objectives.iter().map(move |of| (service, of)));
+    if objectives.clone().next().is_none() {
+        return Some(format!(
+            "none of its services has an objective; add {AVAILABILITY_ANNOTATION} or {LATENCY_ANNOTATION} to the \
+             annotations of a Service"
+        ));
+    }
+    let (service, objective) = objectives.find(|(_, objective)| objective.burn_rate(1.0) <= limit.above)?;
+    let highest = objective.burn_rate(1.0);
+    Some(format!("the objective \"{objective}\" of {service} has a burn rate of {highest:.1} at most; lower `above`"))
+}
+
+/// Returns the services to which each local policy with a relative limit applies.
 fn services_with_relative_limits<'a>(
     local_cluster: &ClusterName,
     objects: &LocalObjects,
     failover: &'a BTreeMap<ServiceName, ServiceFailover>,
 ) -> BTreeMap<String, Vec<(&'a ServiceName, &'a ServiceFailover)>> {
-    let is_relative = |policy: &FailoverPolicy| policy.caps.iter().any(|cap| cap.share_of_capacity.is_some());
+    let is_relative = |policy: &FailoverPolicy| {
+        policy.leave.burn_rate.is_some() || policy.caps.iter().any(|cap| cap.share_of_capacity.is_some())
+    };
     let policies = objects
         .shared()
         .filter(|located| matches!(&located.object.body, Body::FailoverPolicy(policy) if is_relative(policy)));
