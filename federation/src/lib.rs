@@ -26,6 +26,7 @@
 pub mod admin;
 pub mod backup;
 pub mod batch;
+mod blocking;
 mod config;
 mod error;
 pub mod grpc;

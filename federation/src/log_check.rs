@@ -78,6 +78,10 @@ pub struct LogCheck {
     /// The reason why this member has excluded itself.
     excluded: Mutex<Option<String>>,
     peers: Mutex<Peers>,
+    /// Held while a state is received, so that the same one from a second session waits for the disk too.
+    receiving: Mutex<()>,
+    /// Held while states are written, so that older ones never replace newer ones.
+    saving: Mutex<()>,
 }
 
 impl LogCheck {
@@ -91,7 +95,8 @@ impl LogCheck {
         let remembered = stored.into_iter().filter_map(decode).collect();
         let excluded = Mutex::new(log.meta(EXCLUDED)?);
         let peers = Mutex::new(Peers { remembered, ..Peers::default() });
-        let check = Self { log, machine, owner, stated: Mutex::default(), excluded, peers };
+        let (stated, receiving, saving) = Default::default();
+        let check = Self { log, machine, owner, stated, excluded, peers, receiving, saving };
         check.add_stamp()?;
         Ok(check)
     }
@@ -256,6 +261,7 @@ impl LogCheck {
     /// # Errors
     /// Fails if the disk does.
     pub fn receive(&self, from: &str, state: LogState) -> io::Result<()> {
+        let _receiving = self.receiving.lock();
         if self.is_of_other_generation(from) {
             return Ok(());
         }
@@ -289,6 +295,7 @@ impl LogCheck {
     /// # Errors
     /// Fails if the disk does.
     pub fn save(&self) -> io::Result<()> {
+        let _saving = self.saving.lock();
         let remembered: BTreeMap<String, Blob> = {
             let mut peers = self.peers.lock();
             if !std::mem::take(&mut peers.unsaved) {

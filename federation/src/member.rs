@@ -3,6 +3,7 @@
 mod addresses;
 pub(crate) mod background;
 mod bootstrap;
+mod compaction;
 mod dial;
 mod exclusion;
 mod local_ejection;

@@ -15,12 +15,13 @@ use isthmus_wire::federation::{
     FederationStatus, MemberRecord, SignedStatement, Snapshot, WatchEvent, watch_event::Event,
 };
 use parking_lot::Mutex;
+use prost::Message;
 use tokio::sync::broadcast;
 
 use crate::state::{State, verified_write, version_of};
 
-/// The number of events that a watcher may have missed and still continue.
-const MAX_HISTORY: usize = 16 * 1024;
+/// The bytes of events that a watcher may have missed and still continue.
+const MAX_HISTORY_BYTES: usize = 512 << 10;
 /// The number of events that can wait for a slow watcher. If there are more, it gets a new snapshot.
 const WATCHER_QUEUE: usize = 4096;
 
@@ -45,6 +46,7 @@ struct Inner {
     /// The version of each cluster's latest heartbeat. A relayed heartbeat may arrive several times.
     heartbeats: BTreeMap<String, Version>,
     history: VecDeque<WatchEvent>,
+    history_bytes: usize,
     mesh: String,
     /// Clusters that were ejected here and are not ejected in the log yet, each with its federation key.
     local_ejections: BTreeMap<String, Vec<u8>>,
@@ -87,6 +89,7 @@ impl Default for StatementStore {
             epoch_statements,
             heartbeats,
             history,
+            history_bytes: 0,
             mesh: String::new(),
             local_ejections,
         };
@@ -152,6 +155,10 @@ impl StatementStore {
         };
         if statement.mesh != inner.mesh {
             return Ingested::Refused;
+        }
+        // Most statements arrive twice, directly and by the log. They are verified once.
+        if inner.statements.get(&statement.cluster).and_then(|latest| latest.get(&statement.key)) == Some(statement) {
+            return Ingested::Stale;
         }
         let Some(write) = verified_write(statement, &member.federation_key) else { return Ingested::Refused };
         if statement.key == "lease" {
@@ -258,8 +265,11 @@ impl StatementStore {
         inner.revision += 1;
         let event = self.watch_event(inner, event);
         inner.history.push_back(event.clone());
-        if inner.history.len() > MAX_HISTORY {
-            inner.history.pop_front();
+        inner.history_bytes += event.encoded_len();
+        while inner.history_bytes > MAX_HISTORY_BYTES
+            && let Some(oldest) = inner.history.pop_front()
+        {
+            inner.history_bytes -= oldest.encoded_len();
         }
         let _ = self.events.send(event);
     }

@@ -5,7 +5,10 @@ use std::{sync::Arc, time::Duration};
 use prost::Message;
 use tokio::{sync::mpsc, time::Instant};
 
-use super::{Member, dial::dial_members, exclusion::share_log_state, raft_membership::reconcile_membership};
+use super::{
+    Member, compaction::compact_log, dial::dial_members, exclusion::share_log_state,
+    raft_membership::reconcile_membership,
+};
 use crate::{
     batch,
     config::BATCH_INTERVAL,
@@ -21,6 +24,7 @@ const STATUS_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) fn spawn(member: &Arc<Member>, events: mpsc::UnboundedReceiver<StateEvent>) {
     tokio::spawn(handle_state_events(Arc::clone(member), events));
     tokio::spawn(propose_batches(Arc::clone(member)));
+    tokio::spawn(compact_log(Arc::clone(member)));
     tokio::spawn(dial_members(Arc::clone(member)));
     tokio::spawn(reconcile_membership(Arc::clone(member)));
     tokio::spawn(send_status(Arc::clone(member)));
@@ -59,9 +63,10 @@ async fn propose_batch(member: &Member) -> bool {
         tracing::debug!(%refusal, count = batch.len(), "statements are not committed yet");
         return false;
     }
-    let mut pending = member.pending_statements.lock();
-    pending.retain(|_, statement| !batch.contains(statement));
-    !pending.is_empty()
+    for statement in &batch {
+        member.remove_pending(statement);
+    }
+    !member.pending_statements.lock().is_empty()
 }
 
 /// Tells other members from which clusters this one receives: when a session opens or closes, when a cluster falls

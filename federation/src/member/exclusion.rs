@@ -12,6 +12,7 @@ use tonic::Status;
 
 use super::{Member, background::POLL_INTERVAL};
 use crate::{
+    blocking,
     log_check::LogCheck,
     raft::network::Transport,
     session::{CallError, Sessions},
@@ -83,9 +84,10 @@ impl Member {
 
     /// Handles the state of another member's log. Returns false if the disk fails, and the session with it: the state has
     /// to be on the disk before this member replicates with the other one.
-    pub(super) fn handle_log_state(&self, from: &str, state: LogState) -> bool {
-        let Some(check) = self.log_check.get() else { return false };
-        let received = check.receive(from, state);
+    pub(super) async fn handle_log_state(&self, from: &str, state: LogState) -> bool {
+        let Some(check) = self.log_check.get().cloned() else { return false };
+        let cluster = from.to_owned();
+        let received = blocking::run(move || check.receive(&cluster, state)).await;
         received.inspect_err(|error| tracing::warn!(%error, from, "the state of a member's log is not stored")).is_ok()
     }
 
@@ -114,9 +116,10 @@ impl Member {
 pub(super) async fn share_log_state(member: Arc<Member>) {
     let (mut last_sent, mut stamped_at, mut is_failing) = (None, Instant::now(), false);
     while member.drain.unless_draining(tokio::time::sleep(POLL_INTERVAL)).await.is_some() {
-        let Some(check) = member.log_check.get() else { continue };
+        let Some(check) = member.log_check.get().cloned() else { continue };
         let is_stamp_due = stamped_at.elapsed() >= STAMP_INTERVAL;
-        let stored = if is_stamp_due { check.add_stamp().and_then(|()| check.save()) } else { check.save() };
+        let store = move || if is_stamp_due { check.add_stamp().and_then(|()| check.save()) } else { check.save() };
+        let stored = blocking::run(store).await;
         match &stored {
             Ok(()) if is_stamp_due => stamped_at = Instant::now(),
             Err(error) if !is_failing => tracing::warn!(%error, "the states of the members' logs are not stored"),

@@ -45,7 +45,7 @@ impl Member {
                     continue;
                 }
                 Body::Log(state) => {
-                    if self.handle_log_state(cluster, state) {
+                    if self.handle_log_state(cluster, state).await {
                         continue;
                     }
                     break;

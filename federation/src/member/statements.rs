@@ -41,6 +41,13 @@ impl Member {
         }
     }
 
+    /// Takes a committed statement from those that wait for the log. Returns false if it was not among them.
+    pub(super) fn remove_pending(&self, statement: &SignedStatement) -> bool {
+        let mut pending = self.pending_statements.lock();
+        let id = (statement.cluster.clone(), statement.key.clone());
+        pending.get(&id) == Some(statement) && pending.remove(&id).is_some()
+    }
+
     /// Applies a change of the replicated state to the store, the sessions and the trusted roots.
     pub(super) fn handle_state_event(&self, event: StateEvent) {
         let Some(machine) = self.state_machine() else { return };
@@ -55,12 +62,7 @@ impl Member {
             }
             StateEvent::Changed(Change::Token(_)) => return,
             StateEvent::Changed(Change::Statement(statement)) => {
-                let all_committed = {
-                    let mut pending = self.pending_statements.lock();
-                    let before = pending.len();
-                    pending.retain(|_, waiting| *waiting != statement);
-                    before > 0 && pending.is_empty()
-                };
+                let all_committed = self.remove_pending(&statement) && self.pending_statements.lock().is_empty();
                 self.store.ingest(&statement);
                 // Control may be waiting for its statements to be committed, and learns it from the status.
                 if all_committed {

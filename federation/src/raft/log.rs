@@ -18,16 +18,18 @@ use openraft::{
     entry::RaftEntry,
     storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage},
 };
-use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
+use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::MeshTypeConfig;
-use crate::{config::MAX_PART_SIZE, error::Error};
+use crate::{blocking, config::MAX_PART_SIZE, error::Error};
 
 const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
 const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 /// The format of the tables.
 const FORMAT_VERSION: u32 = 2;
+/// The pages that redb keeps in memory. Its default is 1 GiB, and the kernel caches the file anyway.
+const CACHE_BYTES: usize = 1 << 20;
 
 /// The Raft log. Clones share it.
 #[derive(Clone)]
@@ -59,7 +61,7 @@ fn create_private(path: &Path) -> io::Result<()> {
 pub(crate) fn open_database(path: &Path) -> Result<Database, Error> {
     create_private(path).map_err(|source| Error::Inaccessible { path: path.to_owned(), source })?;
     // redb may panic on a truncated file. The member then reports the file as damaged.
-    let opened = std::panic::catch_unwind(|| Database::create(path));
+    let opened = std::panic::catch_unwind(|| Database::builder().set_cache_size(CACHE_BYTES).create(path));
     match opened {
         Ok(Ok(database)) => Ok(database),
         Ok(Err(error)) => Err(Error::from_redb(path, error)),
@@ -124,10 +126,18 @@ impl Log {
         transaction.commit().map_err(io_error)
     }
 
-    fn remove(&self, range: impl RangeBounds<u64>) -> io::Result<()> {
-        let transaction = self.0.begin_write().map_err(io_error)?;
-        transaction.open_table(LOG).map_err(io_error)?.retain_in(range, |_, _| false).map_err(io_error)?;
-        transaction.commit().map_err(io_error)
+    /// Makes a change in one transaction, and waits for the disk on another thread.
+    async fn write(
+        &self,
+        change: impl FnOnce(&WriteTransaction) -> Result<(), redb::Error> + Send + 'static,
+    ) -> io::Result<()> {
+        let database = Arc::clone(&self.0);
+        blocking::run(move || {
+            let transaction = database.begin_write().map_err(io_error)?;
+            change(&transaction).map_err(io_error)?;
+            transaction.commit().map_err(io_error)
+        })
+        .await
     }
 }
 
@@ -181,11 +191,13 @@ impl<C: MeshTypeConfig> RaftLogStorage<C> for Log {
     }
 
     async fn save_vote(&mut self, vote: &VoteOf<C>) -> Result<(), io::Error> {
-        self.set_meta("vote", vote)
+        let (log, vote) = (self.clone(), *vote);
+        blocking::run(move || log.set_meta("vote", &vote)).await
     }
 
     async fn save_committed(&mut self, committed: Option<LogIdOf<C>>) -> Result<(), io::Error> {
-        self.set_meta("committed", &committed)
+        let log = self.clone();
+        blocking::run(move || log.set_meta("committed", &committed)).await
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogIdOf<C>>, io::Error> {
@@ -196,29 +208,51 @@ impl<C: MeshTypeConfig> RaftLogStorage<C> for Log {
     where
         I: IntoIterator<Item = EntryOf<C>> + OptionalSend,
     {
-        let transaction = self.0.begin_write().map_err(io_error)?;
-        {
-            let mut table = transaction.open_table(LOG).map_err(io_error)?;
-            for entry in entries {
-                let bytes = serde_json::to_vec(&entry).map_err(io_error)?;
-                table.insert(entry.index(), bytes.as_slice()).map_err(io_error)?;
+        let encode = |entry: EntryOf<C>| Ok((entry.index(), serde_json::to_vec(&entry)?));
+        let entries: Vec<_> = entries.into_iter().map(encode).collect::<io::Result<_>>()?;
+        self.write(move |transaction| {
+            let mut table = transaction.open_table(LOG)?;
+            for (index, bytes) in entries {
+                table.insert(index, bytes.as_slice())?;
             }
-        }
-        transaction.commit().map_err(io_error)?;
+            Ok(())
+        })
+        .await?;
         callback.io_completed(Ok(()));
         Ok(())
     }
 
     async fn truncate_after(&mut self, last: Option<LogIdOf<C>>) -> Result<(), io::Error> {
-        self.remove(last.map_or(0, |id| id.index() + 1)..)
+        let first = last.map_or(0, |id| id.index() + 1);
+        self.write(move |transaction| Ok(transaction.open_table(LOG)?.retain_in(first.., |_, _| false)?)).await
     }
 
     async fn purge(&mut self, upto: LogIdOf<C>) -> Result<(), io::Error> {
         // In one transaction, because openraft does not start with a log that ends before its purged position.
-        let bytes = serde_json::to_vec(&upto).map_err(io_error)?;
-        let transaction = self.0.begin_write().map_err(io_error)?;
-        transaction.open_table(META).map_err(io_error)?.insert("purged", bytes.as_slice()).map_err(io_error)?;
-        transaction.open_table(LOG).map_err(io_error)?.retain_in(..=upto.index(), |_, _| false).map_err(io_error)?;
-        transaction.commit().map_err(io_error)
+        let (bytes, last) = (serde_json::to_vec(&upto)?, upto.index());
+        self.write(move |transaction| {
+            transaction.open_table(META)?.insert("purged", bytes.as_slice())?;
+            Ok(transaction.open_table(LOG)?.retain_in(..=last, |_, _| false)?)
+        })
+        .await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+    use crate::raft::TypeConfig;
+
+    #[tokio::test]
+    async fn the_thread_of_the_member_goes_on_while_a_write_waits() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut log = Log::open(&folder.path().join("log.redb"), true).unwrap();
+        let earlier_write = log.0.begin_write().unwrap();
+        let mut write = std::pin::pin!(RaftLogStorage::<TypeConfig>::truncate_after(&mut log, None));
+        assert!(write.as_mut().now_or_never().is_none());
+        earlier_write.commit().unwrap();
+        write.await.unwrap();
     }
 }

@@ -14,7 +14,7 @@ use openraft::{
     storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine},
     vote::RaftLeaderIdExt,
 };
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use redb::Database;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
@@ -25,12 +25,23 @@ use super::{
     snapshot_file::{self, SnapshotFile},
 };
 use crate::{
+    blocking,
     error::Error,
     state::{Change, Command, CommandResponse, State},
 };
 
 /// The format of the snapshot.
 const FORMAT_VERSION: u32 = 2;
+/// The bytes of statements in the log below which no snapshot is taken for their sake.
+const MIN_LOG_BYTES: usize = 128 << 10;
+
+/// What decides when the next snapshot is due, in bytes.
+#[derive(Debug, Default)]
+struct Sizes {
+    last_snapshot: usize,
+    /// The statements that were applied after the last snapshot.
+    log: usize,
+}
 
 /// The applied state and its position in the log.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -66,6 +77,7 @@ pub enum StateEvent {
 pub struct StateMachine {
     applied: Arc<RwLock<Applied>>,
     snapshots: SnapshotFile,
+    sizes: Arc<Mutex<Sizes>>,
     /// The membership history that this member learned when it joined. The history in the log must begin with it.
     known_history: Arc<[Command]>,
     events: mpsc::UnboundedSender<StateEvent>,
@@ -111,8 +123,15 @@ impl StateMachine {
     ) -> Result<Self, Error> {
         let snapshots = SnapshotFile::new(database);
         let stored = snapshots.read().map_err(|error| Error::from_redb(path, error))?;
+        let sizes = Arc::new(Mutex::new(Sizes { last_snapshot: stored.as_ref().map_or(0, Vec::len), log: 0 }));
         let applied = stored.map_or_else(|| Ok(Applied::default()), |bytes| decode_stored(path, &bytes))?;
-        Ok(Self { applied: Arc::new(RwLock::new(applied)), snapshots, known_history: known_history.into(), events })
+        Ok(Self {
+            applied: Arc::new(RwLock::new(applied)),
+            snapshots,
+            sizes,
+            known_history: known_history.into(),
+            events,
+        })
     }
 
     /// Calls `read` with the current state.
@@ -124,6 +143,20 @@ impl StateMachine {
     #[must_use]
     pub fn applied(&self) -> Option<LogIdOf<TypeConfig>> {
         self.applied.read().last
+    }
+
+    /// Returns true if the log after the last snapshot is larger than that snapshot. So snapshots cost no more than the
+    /// changes between them, and the log is a small multiple of the state.
+    pub(crate) fn is_snapshot_due(&self) -> bool {
+        let sizes = self.sizes.lock();
+        sizes.log > sizes.last_snapshot.max(MIN_LOG_BYTES)
+    }
+
+    /// Writes an encoded snapshot to the disk, and returns it.
+    async fn store(&self, snapshot: Vec<u8>) -> io::Result<Vec<u8>> {
+        *self.sizes.lock() = Sizes { last_snapshot: snapshot.len(), log: 0 };
+        let file = self.snapshots.clone();
+        blocking::run(move || file.write(&snapshot).map(|()| snapshot)).await
     }
 
     /// Deletes the state, before Raft starts.
@@ -160,9 +193,8 @@ impl<C: MeshTypeConfig> RaftSnapshotBuilder<C> for StateMachine {
     type SnapshotData = Vec<u8>;
 
     async fn build_snapshot(&mut self) -> Result<SnapshotOf<C, Vec<u8>>, io::Error> {
-        let snapshot = self.encode_snapshot::<C>()?;
-        self.snapshots.write(&snapshot.snapshot)?;
-        Ok(snapshot)
+        let SnapshotOf::<C, _> { meta, snapshot } = self.encode_snapshot::<C>()?;
+        Ok(SnapshotOf::<C, _> { meta, snapshot: self.store(snapshot).await? })
     }
 }
 
@@ -180,6 +212,9 @@ impl<C: MeshTypeConfig> RaftStateMachine<C> for StateMachine {
         Strm: Stream<Item = Result<EntryResponder<C>, io::Error>> + Unpin + OptionalSend,
     {
         while let Some((entry, responder)) = entries.try_next().await? {
+            if let EntryPayload::Normal(Command::Statements { statements }) = &entry.payload {
+                self.sizes.lock().log += statements.iter().map(|statement| statement.0.len()).sum::<usize>();
+            }
             let mut applied = self.applied.write();
             applied.last = Some(entry.log_id);
             let known_changes = applied.state.membership_history().len();
@@ -223,7 +258,7 @@ impl<C: MeshTypeConfig> RaftStateMachine<C> for StateMachine {
         }
         stored.applied.state.check_common_history(&self.known_history).map_err(foreign_history)?;
         stored.applied.state.check_follows(&self.applied.read().state).map_err(foreign_history)?;
-        self.snapshots.write(&snapshot)?;
+        self.store(snapshot).await?;
         *self.applied.write() = stored.applied;
         self.notify(StateEvent::SnapshotInstalled);
         Ok(())
@@ -254,6 +289,22 @@ mod tests {
         let membership = StoredMembershipOf::<TypeConfig>::new(at(index), membership);
         *machine.applied.write() = Applied { last: at(index), membership, state: State::default() };
         machine.encode_snapshot::<TypeConfig>().unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_snapshot_is_due_by_the_bytes_of_the_log() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut machine = open(&folder.path().join("state.redb"));
+        for (index, is_due) in [(1, false), (2, true)] {
+            let statements = vec![crate::state::Blob(vec![0; MIN_LOG_BYTES / 2 + 1])];
+            let payload = EntryPayload::Normal(Command::Statements { statements });
+            let entry = openraft::Entry { log_id: at(index).unwrap(), payload };
+            let entries = futures_util::stream::iter([Ok((entry, None))]);
+            RaftStateMachine::<TypeConfig>::apply(&mut machine, entries).await.unwrap();
+            assert_eq!(machine.is_snapshot_due(), is_due);
+        }
+        RaftSnapshotBuilder::<TypeConfig>::build_snapshot(&mut machine).await.unwrap();
+        assert!(!machine.is_snapshot_due());
     }
 
     #[tokio::test]
