@@ -87,3 +87,17 @@ async fn statements_relayed_by_the_member_count_only_if_their_cluster_signed_the
     assert!(forged.rsplit(' ').next().is_some_and(|count| count.parse::<f64>().unwrap_or(0.0) >= 8.0), "{metrics}");
     control.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_beyond_the_default_limit_of_grpc_is_read() {
+    let test_cluster = TestCluster::new(241);
+    let (member_server, west) = (FakeMember::default(), key());
+    member_server.set_members(vec![record("us-west", &west), record("us-east", &key())]);
+    member_server.send_statement(SignedStatement { content: vec![0; 5 << 20], ..SignedStatement::default() });
+    member_server.send_statement(sign_statement("us-west", &west, 1, &cluster_info("read")));
+    let control = test_cluster.start();
+    let member = test_cluster.identity("isthmus-system", "federation", "member").await;
+    member_server.serve(&member, test_cluster.member(), Drain::new());
+    until("the snapshot", || async { region(&test_cluster.rows("/api/clusters").await) == "read" }).await;
+    control.stop().await;
+}

@@ -30,6 +30,8 @@ const DEBOUNCE: Duration = Duration::from_millis(5);
 /// Minimum time between writes of the state file, which has all statements. After a crash the watch sends again what is
 /// missing.
 const PERSIST_INTERVAL: Duration = Duration::from_secs(5);
+/// The largest event, in bytes. A snapshot has the statements of all clusters, and may be as large as one of Raft.
+const MAX_EVENT_SIZE: usize = 256 << 20;
 
 /// The watch stream of this cluster.
 pub struct WatchStream {
@@ -83,13 +85,14 @@ impl WatchStream {
             () = watching => {}
         }
         self.persist().await;
+        self.file.attempted().await;
     }
 
     async fn session(&mut self, deadlines: &mut Deadlines, backoff: &mut Backoff) -> Result<(), Status> {
         let (revision, history) = self.state.watch_position();
         let request = WatchRequest { revision, history };
-        let mut events: Streaming<WatchEvent> =
-            MemberClient::new(self.channel.clone()).watch(request).await?.into_inner();
+        let mut client = MemberClient::new(self.channel.clone()).max_decoding_message_size(MAX_EVENT_SIZE);
+        let mut events: Streaming<WatchEvent> = client.watch(request).await?.into_inner();
         loop {
             let next = [deadlines.reconciler, deadlines.disk].into_iter().flatten().min();
             tokio::select! {
@@ -144,13 +147,14 @@ impl WatchStream {
             self.reconciler.send(Input::RemoteClusters(Arc::new(self.state.remote_clusters()))).await;
         }
         if deadlines.disk.is_some_and(|at| at <= now) {
-            // A failed write is repeated, also without further events.
-            deadlines.disk = (!self.persist().await).then(|| now + PERSIST_INTERVAL);
+            deadlines.disk = None;
+            self.persist().await;
         }
     }
 
-    async fn persist(&self) -> bool {
+    /// Encodes the state on another thread. It does not wait for the disk, because heartbeats arrive on this stream.
+    async fn persist(&self) {
         let (file, unsaved) = (Arc::clone(&self.file), self.state.to_save());
-        tokio::task::spawn_blocking(move || file.write(DISK_VERSION, &unsaved.encode())).await.unwrap_or(false)
+        let _ = tokio::task::spawn_blocking(move || file.write_in_background(DISK_VERSION, &unsaved.encode())).await;
     }
 }
