@@ -33,7 +33,7 @@ use isthmus_localmesh::{
 use isthmus_runtime::{config::Common, drain::Drain, enrolment, grpc, identity::Identity, tls::AllowedPeers};
 use isthmus_wire::{
     buckets,
-    feed::{Ack, FeedRequest, FeedResponse, Hello, Role, feed_client::FeedClient, feed_request::Request},
+    feed::{Ack, FeedRequest, FeedResponse, Hello, Registration, Role, feed_client::FeedClient, feed_request::Request},
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -154,7 +154,17 @@ async fn stream(
     let peer = AllowedPeers::only(SpiffeId::system(identity.spiffe().trust_domain(), "control")?);
     let mut client = FeedClient::new(grpc::channel(identity, control, peer)).max_decoding_message_size(16 << 20);
     let (requests, outgoing) = mpsc::channel(4);
+    let registration = Registration {
+        workload: hello.name.clone(),
+        namespace: "bench".into(),
+        labels: [("app".into(), "load".into())].into(),
+        inbound: "127.0.0.1:15006".into(),
+        state: "ready".into(),
+        weight: 1,
+        ..Registration::default()
+    };
     requests.send(FeedRequest { request: Some(Request::Hello(hello)) }).await?;
+    requests.send(FeedRequest { request: Some(Request::Registration(registration)) }).await?;
     let mut responses = client.stream(ReceiverStream::new(outgoing)).await?.into_inner();
     let mut has_synced = false;
     while let Some(response) = responses.message().await? {
@@ -190,7 +200,7 @@ impl Mesh {
         };
         let cluster = ClusterPlan {
             name: "bench".parse()?,
-            number: 206,
+            number: 188,
             network_mode: NetworkMode::Loopback,
             region: "bench".into(),
             zones: vec!["bench-a".into()],

@@ -67,7 +67,7 @@ async fn play(length: Duration) {
         }
         let until = Instant::now() + length;
         hour::play(&mesh, number, until).await;
-        eprintln!("hour {number}: {} kB in control of us-east", usage::resident_kb(&mesh, "us-east", "control"));
+        eprintln!("hour {number}: {} kB in control of us-east", mesh.resident_kb("us-east", "control"));
         tokio::time::sleep_until(until.into()).await;
     }
     hour::clean(&mesh).await;

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, path::Path};
 
-use crate::support::{RunningMesh, prometheus, read_lossy};
+use crate::support::{RunningMesh, prometheus};
 
 /// Part by which a value may grow and still count as the same. Allocators and databases do not return everything.
 const TOLERANCE: f64 = 0.15;
@@ -31,7 +31,7 @@ impl Usage {
             }
             let metrics = mesh.metrics(&cluster, name.trim_end_matches(".sidecar")).await;
             let row = Row {
-                resident_kb: resident_kb(mesh, &cluster, &name),
+                resident_kb: mesh.resident_kb(&cluster, &name),
                 files_kb: folder_bytes(&mesh.state.process_dir(&process.cluster, &name)) / 1024,
                 series: prometheus::parse(&metrics).samples.len() as u64,
             };
@@ -61,15 +61,6 @@ impl Usage {
         }
         grown
     }
-}
-
-/// Resident memory of a process.
-pub fn resident_kb(mesh: &RunningMesh, cluster: &str, name: &str) -> u64 {
-    let processes = mesh.supervisor.processes();
-    let process = processes.iter().find(|one| one.cluster.as_str() == cluster && one.name == name).expect("a process");
-    let status = read_lossy(Path::new(&format!("/proc/{}/status", process.pid.expect("it runs"))));
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("the process runs");
-    line.trim().trim_end_matches(" kB").parse().expect("a number")
 }
 
 /// Bytes of all files below a folder. Files may be replaced meanwhile.

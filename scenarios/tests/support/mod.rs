@@ -3,6 +3,7 @@
 #![allow(dead_code, reason = "each test uses a part of it")]
 
 pub mod load;
+mod process_usage;
 pub mod prometheus;
 
 use std::{

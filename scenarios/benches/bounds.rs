@@ -1,0 +1,126 @@
+//! `cargo bench -p isthmus-scenarios --bench bounds`: what many services, exports and label sets cost in a running mesh of
+//! two clusters. It prints one row for each bound. CPU times are those of control's whole process, less what it uses
+//! while nothing changes.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::indexing_slicing,
+    clippy::panic,
+    reason = "a measurement reports failures by panics"
+)]
+
+#[path = "../tests/support/mod.rs"]
+mod support;
+
+use std::{
+    ops::Range,
+    time::{Duration, Instant},
+};
+
+use isthmus_localmesh::plan::bookinfo;
+use support::{RunningMesh, eventually, load::get, read_lossy, url};
+
+/// The cluster that gets the objects.
+const EXPORTER: &str = "us-east";
+const IMPORTER: &str = "us-west";
+/// Time limit of each step.
+const LIMIT: Duration = Duration::from_secs(300);
+/// Time in which the Raft log and the state files follow a change.
+const SETTLE_TIME: Duration = Duration::from_secs(7);
+/// Changes whose CPU time is averaged.
+const CHANGES: u32 = 20;
+
+fn main() {
+    // `cargo test --benches` starts every target to list its tests; this one has none.
+    if std::env::args().any(|argument| argument == "--list" || argument == "--test") {
+        return;
+    }
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let mesh = RunningMesh::start_plan(bookinfo::plan(2, 184).unwrap()).await;
+        label_sets(&mesh).await;
+        ended_exports(&mesh).await;
+        for count in [100, 5000] {
+            apply(&mesh, "many", &format!("local{count}"), 0..count, EXPORTER).await;
+            println!("| an edit of one service among {count} | {:.1?} of CPU |", cpu_of_change(&mesh, EXPORTER).await);
+        }
+        apply(&mesh, "many", "none", 0..1, EXPORTER).await;
+        tokio::time::sleep(SETTLE_TIME).await;
+        let known_after = apply(&mesh, "many", "export", 0..8000, IMPORTER).await;
+        println!("| 8000 exports can be called from another cluster | after {known_after:.1?} |");
+        println!("| each change after that, in that cluster | {:.1?} of CPU |", cpu_of_change(&mesh, IMPORTER).await);
+        mesh.restart(IMPORTER, &["federation"]).await;
+        let known_after = apply(&mesh, "one", "later", 0..1, IMPORTER).await;
+        println!("| a change after a restart of its federation member | after {known_after:.1?} |");
+        mesh.supervisor.stop().await;
+    });
+}
+
+/// Replaces a file by services that `echo` serves, and returns the time until the last of them answers in `caller`. They
+/// are exported if that is another cluster.
+async fn apply(mesh: &RunningMesh, file: &str, prefix: &str, numbers: Range<u32>, caller: &str) -> Duration {
+    let objects = |number| {
+        let metadata = format!("metadata: {{name: {prefix}-{number:05}, namespace: bookinfo}}");
+        let spec = "spec: {selector: {app: echo, version: v1}, ports: [{name: http, port: 9080}]}";
+        let export = format!("---\napiVersion: multicluster.x-k8s.io/v1alpha1\nkind: ServiceExport\n{metadata}\n");
+        format!(
+            "---\napiVersion: v1\nkind: Service\n{metadata}\n{spec}\n{}",
+            if caller == EXPORTER { "" } else { &export }
+        )
+    };
+    let folder = mesh.config_dir(EXPORTER);
+    std::fs::write(folder.join(".new"), numbers.clone().map(objects).collect::<String>()).unwrap();
+    std::fs::rename(folder.join(".new"), folder.join(format!("{file}.yaml"))).unwrap();
+    let (began, domain) = (Instant::now(), if caller == EXPORTER { "cluster" } else { "clusterset" });
+    // Statements may overtake each other, so services from all parts of the file are called.
+    for number in numbers.rev().step_by(400) {
+        let url = format!("http://{prefix}-{number:05}.bookinfo.svc.{domain}.local:9080/");
+        eventually(&url, LIMIT, || async {
+            let response = get(mesh.client_proxy(caller), &url).await?;
+            anyhow::ensure!(response.status == 200, "{response:?}");
+            Ok(())
+        })
+        .await;
+    }
+    began.elapsed()
+}
+
+/// Returns the CPU time that control of a cluster needs when one service replaces another one.
+async fn cpu_of_change(mesh: &RunningMesh, cluster: &str) -> Duration {
+    tokio::time::sleep(2 * SETTLE_TIME).await;
+    let (began, before) = (Instant::now(), mesh.cpu_time(cluster, "control"));
+    for number in 0..CHANGES {
+        apply(mesh, "one", cluster, number..number + 1, cluster).await;
+    }
+    let (busy, length) = (mesh.cpu_time(cluster, "control") - before, began.elapsed());
+    tokio::time::sleep(SETTLE_TIME).await;
+    let before = mesh.cpu_time(cluster, "control");
+    tokio::time::sleep(length).await;
+    busy.saturating_sub(mesh.cpu_time(cluster, "control") - before) / CHANGES
+}
+
+async fn label_sets(mesh: &RunningMesh) {
+    apply(mesh, "many", "labels", 0..50, IMPORTER).await;
+    for (number, status) in (0..50).flat_map(|number| (400..500).map(move |status| (number, status))) {
+        let url = url(&format!("labels-{number:05}"), &format!("/status/{status}"));
+        assert_eq!(get(mesh.client_proxy(EXPORTER), &url).await.unwrap().status, status);
+    }
+    let address = std::net::SocketAddr::new(mesh.client_proxy(EXPORTER).ip(), 15020);
+    // The text is larger than what the client of the admin ports reads.
+    let scrape = tokio::process::Command::new("curl").arg("-s").arg(format!("http://{address}/metrics")).output().await;
+    let sets = String::from_utf8(scrape.unwrap().stdout).unwrap().matches("\nistio_requests_total{").count();
+    let resident = mesh.resident_kb(EXPORTER, "curl.sidecar") / 1024;
+    println!("| a sidecar with {sets} label sets, after a scrape | {resident} MiB |");
+}
+
+async fn ended_exports(mesh: &RunningMesh) {
+    for round in 0..6 {
+        apply(mesh, "many", &format!("round{round}"), 0..400, IMPORTER).await;
+    }
+    apply(mesh, "many", "last", 0..1, IMPORTER).await;
+    tokio::time::sleep(SETTLE_TIME).await;
+    let file = mesh.state.process_dir(&mesh.cluster(IMPORTER).name, "control").join("heard.json");
+    let stored: serde_json::Value = serde_json::from_str(&read_lossy(&file)).unwrap();
+    let kept = stored["body"]["statements"].as_array().unwrap().len();
+    println!("| statements kept after 2400 exports came and went | {kept} |");
+}
