@@ -155,6 +155,44 @@ spec:
               leave:
                 description: When traffic leaves a tier or a cluster.
                 properties:
+                  burnRate:
+                    description: Ejects a cluster that spends the error budget of
+                      an objective too fast. Objectives are the annotations isthmus.dev/slo-availability
+                      and isthmus.dev/slo-latency of the Service. It needs at least
+                      20 requests in the window, and 5 bad ones.
+                    properties:
+                      above:
+                        description: The cluster is ejected above this burn rate.
+                          At 1 the objective is just met.
+                        example: 14.4
+                        maximum: 1000000
+                        minimum: 1
+                        type: number
+                      below:
+                        description: The cluster's share rises again only below this
+                          burn rate. The default is half of `above`.
+                        example: 6
+                        minimum: 0
+                        type: number
+                      over:
+                        description: The length of the window, from 1s to 5m. The
+                          default is 1m.
+                        example: 1m
+                        maxLength: 32
+                        type: string
+                        x-kubernetes-validations:
+                        - message: must be a duration from 1s to 5m, such as 10s or
+                            1m30s
+                          rule: self.matches('^([0-9]+([.][0-9]+)?(ms|us|s|m|h))+$')
+                            && duration(self) >= duration('1s') && duration(self)
+                            <= duration('5m')
+                    required:
+                    - above
+                    type: object
+                    x-kubernetes-validations:
+                    - fieldPath: .below
+                      message: must not exceed `above`, or traffic would never return
+                      rule: '!has(self.below) || self.below <= self.above'
                   errorRate:
                     description: Ejects a cluster whose requests fail. Failures are
                       missing responses, 5xx, and the gRPC statuses UNKNOWN, DEADLINE_EXCEEDED,
