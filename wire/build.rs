@@ -7,6 +7,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
     // Control encodes a resource once, and all messages share the bytes.
     let configuration = tonic_prost_build::configure().bytes(".isthmus.feed.v1.Resource.body");
+    let configuration = configuration.bytes(".isthmus.federation.v1.SignedSummary.content");
     configuration.compile_fds(protox::compile(&files, ["proto"])?)?;
     Ok(())
 }

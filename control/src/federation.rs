@@ -1,6 +1,8 @@
 //! The local cluster's part in the federation: what it publishes, and what it learns of the other clusters.
 
 pub mod active;
+pub mod exchange;
+pub mod exchange_stream;
 pub mod publish_stream;
 pub mod publisher;
 pub mod remote_state;

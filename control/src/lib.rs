@@ -24,6 +24,7 @@
 //! | [`health`], [`failover`] | the health of remote clusters; shares, quotas and operations for each service |
 //! | [`feed`], [`dns`] | the servers for proxies and gateways (port 15012) and for DNS (port 15053) |
 //! | [`federation`], [`remote_clusters`] | exchanges statements with other clusters through the federation member |
+//! | [`tracers`] | asks a connected sidecar for a trace |
 //! | [`replicas`] | shares clients and decisions between the replicas of control |
 //! | [`ca`], [`kubernetes`] | the certificate authority; its Secrets, and the trusted roots in every namespace |
 //! | [`webhook`] | sidecar injection and validation for the API server (port 15017) |
@@ -49,6 +50,7 @@ pub mod remote_clusters;
 pub mod replicas;
 pub mod run;
 pub mod sources;
+pub mod tracers;
 pub mod webhook;
 
 pub use config::Config;

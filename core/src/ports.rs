@@ -18,6 +18,8 @@ pub const HEALTH: u16 = 15021;
 pub const FEDERATION: u16 = 15050;
 /// Sidecar and control: the mesh's DNS.
 pub const DNS: u16 = 15053;
+/// Control: the dashboard.
+pub const DASHBOARD: u16 = 15070;
 /// Sidecar: the explicit HTTP proxy.
 pub const EXPLICIT_PROXY: u16 = 15080;
 /// Gateway: tunnels from other clusters over UDP; over TCP also the federation members of other clusters.

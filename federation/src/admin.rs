@@ -11,6 +11,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{get, post},
 };
+use isthmus_runtime::wall_clock::unix_ms;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::watch;
@@ -65,6 +66,13 @@ struct TokenRequest {
     ttl_seconds: u64,
 }
 
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RevokeRequest {
+    id: String,
+    by: String,
+}
+
 fn default_ttl_seconds() -> u64 {
     3600
 }
@@ -86,7 +94,8 @@ pub fn routes(member: PendingMember) -> Router {
     Router::new()
         .route("/bootstrap", post(bootstrap))
         .route("/join", post(join))
-        .route("/tokens", post(create_token))
+        .route("/tokens", post(create_token).get(list_tokens))
+        .route("/tokens/revoke", post(revoke_token))
         .route("/eject", post(eject))
         .route("/operators", post(set_operators))
         .route("/vote", post(transfer_vote))
@@ -120,6 +129,25 @@ async fn create_token(
     let member = ready_member(&member).await?;
     let token = join::issue_token(&member, &request.cluster, Duration::from_secs(request.ttl_seconds)).await?;
     Ok(Json(json!({ "token": token, "cluster": request.cluster, "ttl_seconds": request.ttl_seconds })))
+}
+
+async fn list_tokens(State(member): State<PendingMember>) -> Result<Json<Value>, Refusal> {
+    let tokens = ready_member(&member).await?.with_state(|state| state.list_tokens(unix_ms() / 1000))?;
+    let rows = tokens.into_iter().map(|token| {
+        json!({
+            "id": token.id, "cluster": token.cluster, "issuer": token.issuer, "expires_ms": token.expires_ms,
+            "state": token.state, "revoked_by": token.revoked_by,
+        })
+    });
+    Ok(Json(rows.collect()))
+}
+
+async fn revoke_token(
+    State(member): State<PendingMember>,
+    Json(request): Json<RevokeRequest>,
+) -> Result<Json<Value>, Refusal> {
+    ready_member(&member).await?.revoke_token(&request.id, &request.by).await?;
+    Ok(Json(json!({ "revoked": request.id })))
 }
 
 async fn eject(

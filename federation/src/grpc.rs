@@ -1,6 +1,8 @@
 //! The gRPC service of a member. Other members open sessions and join; the control of the local cluster publishes and
 //! watches.
 
+mod exchange;
+
 use std::{pin::Pin, sync::Arc};
 
 use futures_util::{Stream, StreamExt};

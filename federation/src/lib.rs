@@ -20,6 +20,7 @@
 //! | [`voters`] | Decides which members vote |
 //! | [`token`], [`join`] | Join tokens, and how a cluster joins |
 //! | [`member`] | The running member and its background tasks |
+//! | [`exchange`] | Carries summaries and calls between control planes, outside the log |
 //! | [`backup`] | The file of a backup |
 //! | [`grpc`], [`admin`] | The gRPC service, and the HTTP routes for operators |
 
@@ -29,6 +30,7 @@ pub mod batch;
 mod blocking;
 mod config;
 mod error;
+pub mod exchange;
 pub mod grpc;
 pub mod join;
 pub mod log_check;

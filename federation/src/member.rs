@@ -4,6 +4,7 @@ mod addresses;
 pub(crate) mod background;
 mod bootstrap;
 mod compaction;
+mod details;
 mod dial;
 mod exclusion;
 mod local_ejection;
@@ -11,9 +12,11 @@ mod propose;
 mod raft_membership;
 mod requests;
 mod restore;
+mod revoke;
 mod start;
 mod statements;
 mod status;
+mod summaries;
 mod transfer_vote;
 
 use std::{
@@ -23,7 +26,10 @@ use std::{
 };
 
 use isthmus_runtime::{drain::Drain, errors::root_cause, identity::Identity};
-use isthmus_wire::{federation::SignedStatement, signing::FederationKey};
+use isthmus_wire::{
+    federation::{MemberDetails, SignedStatement},
+    signing::FederationKey,
+};
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -32,6 +38,7 @@ pub(crate) use self::local_ejection::EjectionStatus;
 use crate::{
     config::Config,
     error::{Error, Refusal},
+    exchange::{calls::Controls, summaries::Summaries},
     log_check::LogCheck,
     raft::{Raft, TypeConfig, snapshot_transfer::IncomingSnapshot, state_machine::StateMachine},
     session::Sessions,
@@ -65,6 +72,12 @@ pub struct Member {
     pub sessions: Sessions,
     /// The members and statements that this member knows.
     pub store: StatementStore,
+    /// The latest summary of each cluster.
+    pub summaries: Summaries,
+    /// The replicas of the local control plane that accept calls.
+    pub controls: Controls,
+    /// The federation as the dashboard shows it, once a second.
+    pub details: tokio::sync::watch::Sender<MemberDetails>,
     /// The addresses to advertise if the configuration has none.
     default_advertise: Mutex<Vec<String>>,
     /// Published statements that are not in the log yet, by cluster and key.
@@ -99,6 +112,9 @@ impl Member {
             key,
             sessions: Sessions::default(),
             store: StatementStore::default(),
+            summaries: Summaries::default(),
+            controls: Controls::default(),
+            details: Default::default(),
             default_advertise: Mutex::default(),
             pending_statements: Mutex::default(),
             local_ejections: Mutex::default(),

@@ -10,7 +10,7 @@ use isthmus_runtime::{
     readiness::Readiness,
     tls::{self, AllowedPeers, ClientAuth},
 };
-use isthmus_wire::federation::member_server::MemberServer;
+use isthmus_wire::federation::{exchange_server::ExchangeServer, member_server::MemberServer};
 use tokio::sync::watch;
 use tonic::service::Routes;
 
@@ -48,8 +48,9 @@ pub async fn run(config: Config, drain: Drain) -> Result<(), Error> {
     // A joining cluster has no identity that this mesh trusts yet. Every call but `join` asks for one.
     let tls = tls::server_config(&identity, AllowedPeers::Any, &[ALPN, grpc::ALPN], ClientAuth::Optional);
     let service = MemberServer::new(Service(Arc::clone(&member))).max_decoding_message_size(MAX_MESSAGE_SIZE);
+    let routes = Routes::new(service).add_service(ExchangeServer::new(Service(Arc::clone(&member))));
     tokio::select! {
-        () = grpc::serve(listener, tls, Routes::new(service), drain.clone()) => {}
+        () = grpc::serve(listener, tls, routes, drain.clone()) => {}
         // Without Raft the member serves no purpose. The process ends with the reason, and is started again.
         reason = member.raft_stopped() => return Err(Error::Raft(reason)),
     }

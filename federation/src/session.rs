@@ -86,6 +86,8 @@ struct Peer {
     sessions: Vec<Session>,
     /// The clusters from which the peer receives directly. `None` until it has sent them.
     reachable: Option<BTreeSet<String>>,
+    /// True if its release has [`crate::exchange`].
+    has_exchange: bool,
 }
 
 impl Peer {
@@ -160,7 +162,23 @@ impl Sessions {
         self.peers.lock().contains_key(cluster)
     }
 
-    async fn call(&self, cluster: &str, body: Body, timeout: Duration) -> Result<Body, CallError> {
+    /// Returns true if the member of a cluster is connected, and its release has [`crate::exchange`].
+    pub(crate) fn has_exchange(&self, cluster: &str) -> bool {
+        self.peers.lock().get(cluster).is_some_and(|peer| peer.has_exchange)
+    }
+
+    /// Returns true if the member of `cluster` receives nothing directly from that of `origin`.
+    pub(crate) fn needs_relay(&self, cluster: &str, origin: &str) -> bool {
+        cluster != origin && self.peers.lock().get(cluster).is_some_and(|peer| !peer.reaches(origin))
+    }
+
+    /// Returns the time since something arrived from the member of a cluster, if there is a session with it.
+    pub(crate) fn silence(&self, cluster: &str) -> Option<Duration> {
+        Some(self.peers.lock().get(cluster)?.most_recent()?.last_received.lock().elapsed())
+    }
+
+    /// Sends a request and returns the response.
+    pub(crate) async fn call(&self, cluster: &str, body: Body, timeout: Duration) -> Result<Body, CallError> {
         let session = self.peers.lock().get(cluster).and_then(Peer::most_recent).cloned();
         let session = session.ok_or_else(|| CallError::NoSession(cluster.to_owned()))?;
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
@@ -224,7 +242,7 @@ impl Sessions {
 
     /// Tells every connected member from which clusters this one receives directly.
     pub(crate) fn send_reachability(&self, clusters: Vec<String>) {
-        self.send_all(|_, _| true, &Body::Reachability(Reachability { clusters }));
+        self.send_all(|_, _| true, &Body::Reachability(Reachability { clusters, has_exchange: true }));
     }
 
     /// Tells every connected member the state of this one's log.
@@ -247,7 +265,7 @@ mod tests {
 
     fn reachability(clusters: &[&str]) -> SessionFrame {
         let clusters = clusters.iter().map(ToString::to_string).collect();
-        SessionFrame { id: 0, body: Some(Body::Reachability(Reachability { clusters })) }
+        SessionFrame { id: 0, body: Some(Body::Reachability(Reachability { clusters, has_exchange: true })) }
     }
 
     #[test]

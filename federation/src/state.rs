@@ -7,10 +7,12 @@
 
 mod apply;
 mod command;
+mod describe;
 mod generation;
 mod membership;
 mod snapshot;
 mod statements;
+mod tokens;
 
 use std::collections::{BTreeMap, BTreeSet};
 

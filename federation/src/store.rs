@@ -199,6 +199,17 @@ impl StatementStore {
         self.inner.lock().members.values().cloned().collect()
     }
 
+    /// Returns the federation key of a member that is not ejected.
+    #[must_use]
+    pub fn federation_key(&self, cluster: &str) -> Option<Vec<u8>> {
+        self.inner
+            .lock()
+            .members
+            .get(cluster)
+            .filter(|member| !member.ejected)
+            .map(|member| member.federation_key.clone())
+    }
+
     /// Returns the TCP addresses of a cluster's gateways, through which its member is reached. They come from its
     /// latest cluster information, and are empty without one.
     #[must_use]

@@ -31,7 +31,11 @@ use isthmus_runtime::{
     tls::{self, AllowedPeers, ClientAuth},
     trust::TrustRoots,
 };
-use isthmus_wire::{federation::member_server::MemberServer, signing::FederationKey};
+use isthmus_wire::{
+    MAX_SUMMARY_SIZE,
+    federation::{SignedSummary, member_server::MemberServer},
+    signing::FederationKey,
+};
 use rcgen::{BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, SanType};
 use serde_json::{Value, json};
 use tokio::runtime::{Builder, Runtime};
@@ -260,4 +264,55 @@ fn a_federation_whose_last_voter_lost_its_disk_is_restored_from_a_backup() {
     );
     assert_eq!((east.member("us-west", "excluded"), west.member("us-east", "excluded")), (Value::Null, Value::Null));
     assert_eq!(west.member("ap-south", "ejected"), true);
+}
+
+#[test]
+fn a_token_that_another_member_revoked_admits_nobody() {
+    let east = Cluster::start_new("us-east", [127, 0, 216, 1]);
+    let west = Cluster::start_new("us-west", [127, 0, 216, 2]);
+    let south = Cluster::start_new("ap-south", [127, 0, 216, 3]);
+    east.post("/bootstrap", &json!({})).unwrap();
+    west.join(&east);
+    let token = east.post("/tokens", &json!({ "cluster": "ap-south" })).unwrap();
+    let tokens: Value = serde_json::from_slice(&east.request("GET", "/tokens", vec![]).1).unwrap();
+    assert_eq!([&tokens[0]["state"], &tokens[1]["state"]], ["open", "used"]);
+    let revoke = |index: usize| west.post("/tokens/revoke", &json!({ "id": tokens[index]["id"], "by": "ana" }));
+    eventually("us-west revokes it", || revoke(0), Result::is_ok);
+    assert!(south.post("/join", &json!({ "token": token["token"] })).unwrap_err().contains("was revoked"));
+    assert!(revoke(1).unwrap_err().contains("us-west has already joined"));
+
+    let details = || east.running.as_ref().unwrap().1.details.borrow().clone();
+    eventually("the details have it", details, |details| {
+        details
+            .changes
+            .last()
+            .is_some_and(|last| last.kind == "revoke" && last.by == "ana in us-west" && last.at_ms > 0)
+            && details.peers.iter().all(|peer| peer.lag == Some(0) && peer.last_contact_ms > 0)
+    });
+}
+
+#[test]
+fn a_summary_is_relayed_between_members_without_a_session() {
+    let east = Cluster::start_new("us-east", [127, 0, 217, 1]);
+    east.post("/bootstrap", &json!({})).unwrap();
+    let [west, south] = [("us-west", 2), ("ap-south", 3)].map(|(name, host)| {
+        let mut cluster = Cluster::start_new(name, [127, 0, 217, host]);
+        cluster.join(&east);
+        // Nobody knows the new port, so the member has only the session that it opens to us-east.
+        cluster.kill();
+        cluster.address.set_port(0);
+        cluster.start();
+        cluster
+    });
+    let ((_, sender), (runtime, receiver)) = (west.running.as_ref().unwrap(), south.running.as_ref().unwrap());
+    let (mesh, cluster, content) = ("mesh.local".into(), "us-west".into(), vec![7; MAX_SUMMARY_SIZE].into());
+    let mut summary = SignedSummary { mesh, cluster, version: 1, content, ..SignedSummary::default() };
+    receiver.key.sign_summary(&mut summary);
+    assert!(sender.accept_summary("us-west", summary.clone()).unwrap_err().contains("not signed"));
+    sender.key.sign_summary(&mut summary);
+    sender.accept_summary("us-west", summary.clone()).unwrap();
+    let received =
+        runtime.block_on(async { tokio::time::timeout(LIMIT, receiver.summaries.reader().next(|_| true)).await });
+    assert_eq!(received.unwrap().unwrap().content, summary.content);
+    assert_eq!(south.status()["sessions"], json!(["us-east"]));
 }

@@ -51,7 +51,7 @@ pub async fn serve(config: Config, drain: Drain) -> Result<(), Error> {
     drain.close_after(Duration::from_secs(config.drain_deadline_seconds.into()));
     let (trace_sender, trace_receiver) = trace::channel();
     let dump = ConfigDump::default();
-    let admin = admin.commands(trace::routes(trace_sender)).config_dump({
+    let admin = admin.commands(trace::routes(trace_sender.clone())).config_dump({
         let dump = Arc::clone(&dump);
         move || control_client::dump_as_json(&dump)
     });
@@ -69,6 +69,7 @@ pub async fn serve(config: Config, drain: Drain) -> Result<(), Error> {
     let cache = config.common.state_dir.join("feed");
     let (updates, reporter) = feed::subscribe(&identity, &config.control, hello, cache, drain.clone());
     tokio::spawn(control_client::follow_feed(Arc::clone(&shared), updates, dump, has_feed));
+    tokio::spawn(trace::serve_control(reporter.trace_calls(), trace_sender));
     tokio::spawn(control_client::register(config, readiness, reporter.clone(), drain.clone()));
     tokio::spawn(control_client::report(Arc::clone(&shared), metrics.clone(), reporter, drain.clone()));
     tokio::spawn(gateway_client::run(Arc::clone(&shared), drain.clone()));

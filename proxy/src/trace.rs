@@ -1,6 +1,9 @@
-//! Serves `isthmus trace`: sends a real request the way every request goes, and returns its steps.
+//! Serves `isthmus trace` and the dashboard: sends a real request the way every request goes, and returns its steps.
 
-use std::{rc::Rc, time::Instant};
+use std::{
+    rc::Rc,
+    time::{Duration, Instant},
+};
 
 use axum::{
     Json, Router,
@@ -13,8 +16,12 @@ use isthmus_core::{
     service_address,
 };
 use isthmus_http::{Body, Exchange, Headers, Method, Request, RequestHead, Target, Version};
+use isthmus_runtime::feed::TraceCall;
 use serde::Deserialize;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{
+    broadcast::{self, error::RecvError},
+    mpsc, oneshot,
+};
 
 use crate::{
     outbound::{
@@ -24,6 +31,9 @@ use crate::{
     snapshot::ServiceState,
     worker::Worker,
 };
+
+/// Control does not wait longer for a trace, so its request ends then.
+const CONTROL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The request to send.
 #[derive(Clone, Debug, Deserialize)]
@@ -49,21 +59,48 @@ pub(crate) fn channel() -> (TraceSender, TraceReceiver) {
 /// Returns the route `/trace?host=H&port=P&path=/x`.
 pub(crate) fn routes(sender: TraceSender) -> Router {
     let ask = |State(sender): State<TraceSender>, Query(request): Query<TraceRequest>| async move {
-        let (reply, hops) = oneshot::channel();
-        if sender.send((request, reply)).await.is_err() {
-            return Json(vec![Hop::new("sidecar", "", "").with_error("the sidecar has no worker yet")]);
-        }
-        Json(hops.await.unwrap_or_default())
+        Json(ask_worker(&sender, request).await)
     };
     Router::new().route("/trace", get(ask).post(ask)).with_state(sender)
 }
 
+/// Answers the requests of control, which come from the dashboard.
+pub(crate) async fn serve_control(mut calls: broadcast::Receiver<TraceCall>, sender: TraceSender) {
+    loop {
+        let (call, sender) = match calls.recv().await {
+            Ok(call) => (call, sender.clone()),
+            Err(RecvError::Lagged(_)) => continue,
+            Err(RecvError::Closed) => return,
+        };
+        let Ok(port) = u16::try_from(call.request.port) else { continue };
+        let request = TraceRequest { host: call.request.host.clone(), port, path: call.request.path.clone() };
+        tokio::spawn(async move {
+            if let Ok(hops) = tokio::time::timeout(CONTROL_TIMEOUT, ask_worker(&sender, request)).await {
+                call.respond(serde_json::to_vec(&hops).unwrap_or_default()).await;
+            }
+        });
+    }
+}
+
+async fn ask_worker(sender: &TraceSender, request: TraceRequest) -> Vec<Hop> {
+    let (reply, hops) = oneshot::channel();
+    if sender.send((request, reply)).await.is_err() {
+        return vec![Hop::new("sidecar", "", "").with_error("the sidecar has no worker yet")];
+    }
+    hops.await.unwrap_or_default()
+}
+
 /// Runs trace requests on a worker.
 pub(crate) async fn serve(worker: Rc<Worker>, mut requests: TraceReceiver) {
-    while let Some((request, reply)) = requests.recv().await {
+    while let Some((request, mut reply)) = requests.recv().await {
         let worker = Rc::clone(&worker);
         tokio::task::spawn_local(async move {
-            let _ = reply.send(trace(&worker, &request).await);
+            let start = Instant::now();
+            let hops = tokio::select! {
+                hops = trace(&worker, &request) => hops,
+                () = reply.closed() => return,
+            };
+            let _ = reply.send(hops.into_iter().map(|hop| hop.relative_to(start)).collect());
         });
     }
 }
@@ -71,7 +108,7 @@ pub(crate) async fn serve(worker: Rc<Worker>, mut requests: TraceReceiver) {
 async fn trace(worker: &Rc<Worker>, TraceRequest { host, port, path }: &TraceRequest) -> Vec<Hop> {
     let began = Instant::now();
     let common = &worker.shared.config.common;
-    let sidecar = Hop::new("sidecar", common.name.clone(), common.cluster.to_string());
+    let sidecar = Hop::new("sidecar", common.name.clone(), common.cluster.to_string()).with_start(began);
     let mut hops = vec![sidecar.with_identity(worker.shared.connector.identity().spiffe())];
     let service = worker.shared.snapshot.load().service_by_host(host);
     let Some((state, scope)) = service else {
@@ -95,7 +132,7 @@ async fn trace(worker: &Rc<Worker>, TraceRequest { host, port, path }: &TraceReq
     let began = Instant::now();
     let recorder = HopRecorder::enabled();
     let routed = route_request(worker, &state, scope, *port, request, &recorder).await;
-    hops.push(Hop::new("route", routed.route.clone(), ""));
+    hops.push(Hop::new("route", routed.route.clone(), "").with_start(began));
     hops.extend(recorder.into_hops());
     hops.push(match &routed.outcome.response {
         Ok(response) => {

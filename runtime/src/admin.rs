@@ -37,7 +37,10 @@ use crate::{
     readiness::Readiness,
 };
 
-pub use self::certificates::{Certificates, Row};
+pub use self::{
+    certificates::{Certificates, Row},
+    guard::{calling_owner, foreign_host},
+};
 use self::{
     guard::{NoCommands, refuse_changes, refuse_command, refuse_web_pages},
     socket::AdminSocket,

@@ -12,7 +12,7 @@ use std::{path::PathBuf, sync::Arc};
 
 use isthmus_core::model;
 use isthmus_wire::feed as wire;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{broadcast, mpsc, oneshot, watch};
 
 pub use wire::{ClusterLoadReport, PathReport, Registration, Report, Role, ServiceLoadReport};
 
@@ -22,6 +22,8 @@ use crate::{drain::Drain, identity::Identity};
 const UPDATE_QUEUE: usize = 2;
 /// The most reports that wait for the stream. More are dropped, because only recent reports matter.
 const REPORT_QUEUE: usize = 64;
+/// The most requests for a trace that wait for the receiver.
+const TRACE_QUEUE: usize = 8;
 
 /// The client, as control sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,12 +96,31 @@ impl Updates {
     }
 }
 
+/// A request of control for a trace.
+#[derive(Clone, Debug)]
+pub struct TraceCall {
+    /// The request to send.
+    pub request: wire::TraceRequest,
+    stream: mpsc::WeakSender<wire::FeedRequest>,
+}
+
+impl TraceCall {
+    /// Sends the hops, as JSON, unless the stream that asked for them has ended.
+    pub async fn respond(self, hops: Vec<u8>) {
+        let result = wire::feed_request::Request::TraceResult(wire::TraceResult { id: self.request.id, hops });
+        if let Some(stream) = self.stream.upgrade() {
+            let _ = stream.send(wire::FeedRequest { request: Some(result) }).await;
+        }
+    }
+}
+
 /// Sends registrations and reports to control. Clones share the stream.
 #[derive(Clone, Debug)]
 pub struct Reporter {
     registration: watch::Sender<Option<Registration>>,
     reports: mpsc::Sender<Report>,
     connected: watch::Receiver<bool>,
+    traces: broadcast::Sender<TraceCall>,
 }
 
 impl Reporter {
@@ -117,6 +138,12 @@ impl Reporter {
         if *self.connected.borrow() {
             let _ = self.reports.try_send(report);
         }
+    }
+
+    /// Returns the requests of control for traces.
+    #[must_use]
+    pub fn trace_calls(&self) -> broadcast::Receiver<TraceCall> {
+        self.traces.subscribe()
     }
 
     /// Returns a receiver that is true while a stream to control is open.
@@ -140,8 +167,15 @@ pub fn subscribe(
     let (reports, outgoing) = mpsc::channel(REPORT_QUEUE);
     let (connected, is_connected) = watch::channel(false);
     let registration = watch::Sender::new(None);
-    let links = stream::Channels { updates, reports: outgoing, registrations: registration.subscribe(), connected };
+    let traces = broadcast::Sender::new(TRACE_QUEUE);
+    let links = stream::Channels {
+        updates,
+        reports: outgoing,
+        registrations: registration.subscribe(),
+        connected,
+        traces: traces.clone(),
+    };
     let subscriber = stream::Subscriber::new(identity.clone(), control.to_string(), hello, cache_dir, links);
     tokio::spawn(subscriber.run(drain));
-    (Updates(received), Reporter { registration, reports, connected: is_connected })
+    (Updates(received), Reporter { registration, reports, connected: is_connected, traces })
 }

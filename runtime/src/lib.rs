@@ -38,6 +38,7 @@ pub mod identity;
 pub mod listen;
 pub mod logs;
 pub mod metrics;
+pub mod pending;
 pub mod readiness;
 pub mod slots;
 pub mod socket_owner;

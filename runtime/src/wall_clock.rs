@@ -8,6 +8,18 @@ const MAX_SLEEP: Duration = Duration::from_secs(30);
 /// Clocks are corrected by less than this all the time.
 const SMALL_CORRECTION: Duration = Duration::from_secs(60);
 
+/// Returns the time in Unix milliseconds.
+#[must_use]
+pub fn unix_ms() -> u64 {
+    millis(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default())
+}
+
+/// Returns a duration in whole milliseconds.
+#[must_use]
+pub fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
 /// Waits until the wall clock shows `time`. Also ends if the clock is set back to before this call: then `time` was
 /// derived from a wrong clock, and a certificate from that time may not be valid yet.
 pub async fn wait_until(time: SystemTime) {

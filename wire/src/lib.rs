@@ -11,6 +11,9 @@ pub mod signing;
 /// The protocol versions that this build supports. Each side sends them first on a connection (docs/decisions.md, 6).
 pub const WIRE_VERSIONS: core::ops::RangeInclusive<u32> = 1..=1;
 
+/// The largest content of a cluster's summary, in bytes.
+pub const MAX_SUMMARY_SIZE: usize = 256 << 10;
+
 /// Certificates from the cluster's CA.
 #[allow(missing_docs, clippy::all)]
 pub mod identity {

@@ -4,7 +4,7 @@
 
 use aws_lc_rs::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
 
-use crate::federation::{JoinRequest, LogState, MemberRecord, SignedMembershipChange, SignedStatement};
+use crate::federation::{JoinRequest, LogState, MemberRecord, SignedMembershipChange, SignedStatement, SignedSummary};
 
 /// The length of a federation public key, in bytes.
 pub const PUBLIC_KEY_LENGTH: usize = 32;
@@ -51,6 +51,11 @@ impl FederationKey {
         statement.signature = self.0.sign(&statement_bytes(statement)).as_ref().to_vec();
     }
 
+    /// Signs a summary.
+    pub fn sign_summary(&self, summary: &mut SignedSummary) {
+        summary.signature = self.0.sign(&summary_bytes(summary)).as_ref().to_vec();
+    }
+
     /// Signs a membership change.
     pub fn sign_membership_change(&self, change: &mut SignedMembershipChange) {
         change.signature = self.0.sign(&membership_change_bytes(change)).as_ref().to_vec();
@@ -78,6 +83,14 @@ impl FederationKey {
 /// Returns [`InvalidSignature`] if the signature does not match.
 pub fn verify_statement(statement: &SignedStatement, key: &[u8]) -> Result<(), InvalidSignature> {
     verify(key, &statement_bytes(statement), &statement.signature, &statement.key, &statement.cluster)
+}
+
+/// Verifies a summary with the federation key of its cluster.
+///
+/// # Errors
+/// Returns [`InvalidSignature`] if the signature does not match.
+pub fn verify_summary(summary: &SignedSummary, key: &[u8]) -> Result<(), InvalidSignature> {
+    verify(key, &summary_bytes(summary), &summary.signature, "a summary", &summary.cluster)
 }
 
 /// Verifies a membership change with the federation key of its cluster.
@@ -131,6 +144,13 @@ fn statement_bytes(s: &SignedStatement) -> Vec<u8> {
     let (epoch, number) = (s.epoch.to_be_bytes(), s.number.to_be_bytes());
     let fields = [s.mesh.as_bytes(), s.cluster.as_bytes(), s.key.as_bytes(), &epoch, &number, &s.content];
     length_prefixed("isthmus-statement-v1", fields)
+}
+
+fn summary_bytes(s: &SignedSummary) -> Vec<u8> {
+    length_prefixed(
+        "isthmus-summary-v1",
+        [s.mesh.as_bytes(), s.cluster.as_bytes(), &s.version.to_be_bytes(), &s.content],
+    )
 }
 
 fn membership_change_bytes(d: &SignedMembershipChange) -> Vec<u8> {

@@ -31,6 +31,7 @@ use crate::{
     api::PublisherStatus,
     federation::{
         active::ActiveRole,
+        exchange::Exchange,
         publisher::{PublishedVersions, Publisher},
     },
     metrics::Metrics,
@@ -73,6 +74,8 @@ pub struct PublishStream {
     pub heartbeat: watch::Receiver<Heartbeat>,
     /// Versions that the watch stream found under this cluster's name.
     pub published_versions: mpsc::Receiver<PublishedVersions>,
+    /// Sends summaries while this replica is active.
+    pub exchange: Exchange,
     /// The reconciler.
     pub reconciler: Handle,
     /// The metrics of control.
@@ -113,6 +116,7 @@ impl PublishStream {
             } else if !role.is_active() {
                 (session, opening) = (None, None);
             }
+            self.exchange.is_active.send_replace(role.is_active());
             self.persist_epoch().await;
             self.flush(&mut session);
             self.report_status(session.is_some(), &mut last_status).await;

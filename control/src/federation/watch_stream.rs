@@ -16,6 +16,7 @@ use tonic::{Status, Streaming, transport::Channel};
 
 use crate::{
     federation::{
+        exchange::Exchange,
         publisher::PublishedVersions,
         remote_state::{RemoteState, SavedState},
     },
@@ -43,6 +44,8 @@ pub struct WatchStream {
     pub channel: Channel,
     /// Receives the versions that were found under this cluster's name.
     pub published_versions: mpsc::Sender<PublishedVersions>,
+    /// Verifies summaries with the keys of the other clusters.
+    pub exchange: Exchange,
     /// The reconciler.
     pub reconciler: Handle,
     /// The metrics of control.
@@ -69,7 +72,7 @@ impl WatchStream {
     pub async fn run(mut self, drain: Drain) {
         let mut deadlines = Deadlines::default();
         if self.state.is_loaded() {
-            self.reconciler.send(Input::RemoteClusters(Arc::new(self.state.remote_clusters()))).await;
+            self.send_remote_clusters().await;
         }
         let watching = async {
             let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
@@ -144,12 +147,18 @@ impl WatchStream {
         let now = Instant::now();
         if deadlines.reconciler.is_some_and(|at| at <= now) {
             deadlines.reconciler = None;
-            self.reconciler.send(Input::RemoteClusters(Arc::new(self.state.remote_clusters()))).await;
+            self.send_remote_clusters().await;
         }
         if deadlines.disk.is_some_and(|at| at <= now) {
             deadlines.disk = None;
             self.persist().await;
         }
+    }
+
+    async fn send_remote_clusters(&self) {
+        let clusters = Arc::new(self.state.remote_clusters());
+        self.exchange.set_remote_clusters(Arc::clone(&clusters));
+        self.reconciler.send(Input::RemoteClusters(clusters)).await;
     }
 
     /// Encodes the state on another thread. It does not wait for the disk, because heartbeats arrive on this stream.

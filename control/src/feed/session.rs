@@ -87,6 +87,9 @@ impl Session {
         };
         let role = role_of(&hello, &identity)?;
         let stream = reconciler.next_stream();
+        if hello.answers_traces {
+            reconciler.tracers().add(stream, hello.name.clone(), identity.clone(), out.clone());
+        }
         let (nonce, unacked, pass, pass_version, synced, refusals) = Default::default();
         let mut session = Self {
             stream,
@@ -107,6 +110,7 @@ impl Session {
         let (name, identity) = (session.name.clone(), session.identity.clone());
         session.send_input(Input::ClientConnected { stream, role, name, identity }).await;
         let ended = session.exchange(&mut requests, drain).await;
+        session.reconciler.tracers().remove(stream);
         session.send_input(Input::ClientDisconnected { stream }).await;
         ended
     }
@@ -219,6 +223,10 @@ impl Session {
             feed_request::Request::Report(report) => {
                 let (stream, role) = (self.stream, self.role);
                 self.send_input(Input::Report { stream, role, report }).await;
+                Ok(())
+            }
+            feed_request::Request::TraceResult(result) => {
+                self.reconciler.tracers().complete(self.stream, result);
                 Ok(())
             }
             feed_request::Request::Registration(registration) => self.register(registration).await,

@@ -18,6 +18,7 @@ use super::{EventHub, Input, ReplicaState, snapshot_cache::Snapshot};
 use crate::{
     api::{CancelRequest, Cancelled, Rows, Scenario, ServiceForecast, StartRequest, Started},
     registry::RegisteredWorkload,
+    tracers::Tracers,
 };
 
 /// The error of a request to a reconciler that has stopped.
@@ -31,14 +32,15 @@ pub struct Handle {
     heartbeat: watch::Sender<Option<WireResource>>,
     next_stream_id: Arc<AtomicU64>,
     events: Arc<EventHub>,
+    tracers: Arc<Tracers>,
 }
 
 impl Handle {
     /// Creates a handle from the channels of the reconciler.
     #[must_use]
     pub fn new(inputs: mpsc::Sender<Input>, snapshots: watch::Receiver<Option<Arc<Snapshot>>>) -> Self {
-        let (heartbeat, events) = Default::default();
-        Self { inputs, snapshots, heartbeat, next_stream_id: Arc::new(AtomicU64::new(1)), events }
+        let (heartbeat, events, tracers) = Default::default();
+        Self { inputs, snapshots, heartbeat, next_stream_id: Arc::new(AtomicU64::new(1)), events, tracers }
     }
 
     /// Sends an input to the reconciler, and events of clients also to the other replicas. Waits while the queue is
@@ -80,6 +82,12 @@ impl Handle {
     #[must_use]
     pub fn events(&self) -> &EventHub {
         &self.events
+    }
+
+    /// Returns the sidecars of this replica that can send a traced request.
+    #[must_use]
+    pub fn tracers(&self) -> &Tracers {
+        &self.tracers
     }
 
     /// Returns the state of this replica; `None` if the reconciler has stopped.

@@ -21,6 +21,8 @@ use crate::{
     dns,
     error::Error,
     federation::{
+        exchange::Exchange,
+        exchange_stream::ExchangeStream,
         publish_stream::{self, PublishStream},
         publisher::{PublishedVersions, Publisher},
         remote_state::RemoteState,
@@ -108,10 +110,12 @@ impl<'a> Startup<'a> {
         let drain = self.drain.clone();
         tasks.spawn(reconciler.run(inputs, drain.clone()));
         let leader_status = self.start_sources(&handle, compiled_receiver.clone(), tasks).await?;
-        tasks.spawn(self.watch_stream(handle.clone(), versions_sender)?.run(drain.clone()));
+        let exchange = self.start_exchange(tasks)?;
+        tasks.spawn(self.watch_stream(handle.clone(), exchange.clone(), versions_sender)?.run(drain.clone()));
         tasks.spawn(
             self.publish_stream(
                 handle.clone(),
+                exchange.clone(),
                 (contents_receiver, heartbeat_receiver, leader_status),
                 versions_receiver,
             )?
@@ -183,9 +187,18 @@ impl<'a> Startup<'a> {
         Ok(grpc::channel(&self.identity, &self.config.member, allowed_peers))
     }
 
+    fn start_exchange(&self, tasks: &mut JoinSet<()>) -> Result<Exchange, Error> {
+        let exchange = Exchange::new(self.member_channel()?);
+        let key = federation_key::load_or_create(self.config.federation_key())?;
+        let (mesh, cluster) = (self.settings.mesh.clone(), self.settings.cluster.clone());
+        tasks.spawn(ExchangeStream { exchange: exchange.clone(), mesh, cluster, key }.run(self.drain.clone()));
+        Ok(exchange)
+    }
+
     fn watch_stream(
         &self,
         reconciler: Handle,
+        exchange: Exchange,
         published_versions: mpsc::Sender<PublishedVersions>,
     ) -> Result<WatchStream, Error> {
         let file = Arc::new(StateFile::new(self.state_file("heard.json"), "the statements of other clusters"));
@@ -193,12 +206,21 @@ impl<'a> Startup<'a> {
         let (mesh, cluster) = (self.settings.mesh.clone(), self.settings.cluster.clone());
         let state = RemoteState::new(mesh, cluster, saved, &self.metrics);
         let channel = self.member_channel()?;
-        Ok(WatchStream { state, file, channel, published_versions, reconciler, metrics: self.metrics.clone() })
+        Ok(WatchStream {
+            state,
+            file,
+            channel,
+            published_versions,
+            exchange,
+            reconciler,
+            metrics: self.metrics.clone(),
+        })
     }
 
     fn publish_stream(
         &self,
         reconciler: Handle,
+        exchange: Exchange,
         (contents, heartbeat, leader_status): (
             watch::Receiver<Option<Arc<Contents>>>,
             watch::Receiver<Heartbeat>,
@@ -224,6 +246,7 @@ impl<'a> Startup<'a> {
             contents,
             heartbeat,
             published_versions,
+            exchange,
             reconciler,
             metrics,
         })

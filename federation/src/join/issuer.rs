@@ -103,6 +103,9 @@ pub fn check_request(
     signing::verify_join_request(request).map_err(|error| {
         Refusal::new(error.to_string(), "sign the request with the federation key that it contains")
     })?;
+    if token.redeemed_by.is_none() && state.revoked_by(&request.token_id).is_some() {
+        return Err(Refusal::new("the token was revoked", NEW_TOKEN_REMEDY));
+    }
     if token.expires < now {
         return Err(Refusal::new("the token has expired", NEW_TOKEN_REMEDY));
     }

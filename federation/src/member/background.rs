@@ -6,8 +6,8 @@ use prost::Message;
 use tokio::{sync::mpsc, time::Instant};
 
 use super::{
-    Member, compaction::compact_log, dial::dial_members, exclusion::share_log_state,
-    raft_membership::reconcile_membership,
+    Member, compaction::compact_log, details::refresh_details, dial::dial_members, exclusion::share_log_state,
+    raft_membership::reconcile_membership, summaries::share_summaries,
 };
 use crate::{
     batch,
@@ -19,7 +19,7 @@ use crate::{
 /// The interval at which tasks check for members to dial, silent sessions and changes of the membership.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The interval at which watchers get the status, and other members this one's reachability.
-const STATUS_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const STATUS_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) fn spawn(member: &Arc<Member>, events: mpsc::UnboundedReceiver<StateEvent>) {
     tokio::spawn(handle_state_events(Arc::clone(member), events));
@@ -31,6 +31,8 @@ pub(super) fn spawn(member: &Arc<Member>, events: mpsc::UnboundedReceiver<StateE
     tokio::spawn(send_reachability(Arc::clone(member)));
     tokio::spawn(propose_local_ejections(Arc::clone(member)));
     tokio::spawn(share_log_state(Arc::clone(member)));
+    tokio::spawn(share_summaries(Arc::clone(member)));
+    tokio::spawn(refresh_details(Arc::clone(member)));
 }
 
 async fn handle_state_events(member: Arc<Member>, mut events: mpsc::UnboundedReceiver<StateEvent>) {

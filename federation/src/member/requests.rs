@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use isthmus_wire::federation::{ProposeResponse, RaftResponse, SessionFrame, SignedStatement, session_frame::Body};
+use isthmus_wire::federation::{
+    Done, ProposeResponse, RaftResponse, SessionFrame, SignedStatement, session_frame::Body,
+};
 
 use super::Member;
 use crate::{
@@ -106,6 +108,11 @@ impl Member {
                 };
                 Some(Body::ProposeResponse(response))
             }
+            Body::SummaryPart(part) => {
+                self.handle_summary_part(from, &part);
+                Some(Body::SummaryPartReceived(Done {}))
+            }
+            Body::ControlCall(call) => Some(Body::ControlResponse(self.controls.call(from, call).await)),
             _ => None,
         }
     }

@@ -53,7 +53,10 @@ impl SessionHandle {
     pub(crate) fn handle_frame(&self, frame: SessionFrame) -> Option<(u64, Body)> {
         *self.session.last_received.lock() = Instant::now();
         match frame.body? {
-            response @ (Body::RaftResponse(_) | Body::ProposeResponse(_)) => {
+            response @ (Body::RaftResponse(_)
+            | Body::ProposeResponse(_)
+            | Body::SummaryPartReceived(_)
+            | Body::ControlResponse(_)) => {
                 if let Some(caller) = self.session.pending_calls.lock().remove(&frame.id) {
                     let _ = caller.send(response);
                 }
@@ -61,6 +64,7 @@ impl SessionHandle {
             }
             Body::Reachability(reachability) => {
                 if let Some(peer) = self.sessions.peers.lock().get_mut(&self.cluster) {
+                    peer.has_exchange = reachability.has_exchange;
                     peer.reachable = Some(reachability.clusters.into_iter().collect());
                 }
                 None

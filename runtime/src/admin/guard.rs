@@ -5,7 +5,7 @@ use std::{net::IpAddr, path::PathBuf, sync::Arc};
 use axum::{
     Json,
     extract::{Request, State},
-    http::{HeaderMap, Method, StatusCode, Uri, header},
+    http::{Extensions, HeaderMap, Method, StatusCode, Uri, header},
     middleware::Next,
     response::{IntoResponse, Response},
 };
@@ -30,7 +30,8 @@ pub(super) async fn refuse_web_pages(request: Request, next: Next) -> Response {
 }
 
 /// Returns the host of a request if it is a name other than `localhost`.
-fn foreign_host(uri: &Uri, headers: &HeaderMap) -> Option<String> {
+#[must_use]
+pub fn foreign_host(uri: &Uri, headers: &HeaderMap) -> Option<String> {
     let header = headers.get(header::HOST).map(|host| String::from_utf8_lossy(host.as_bytes()).into_owned());
     let hosts = uri.authority().map(|authority| authority.as_str().to_owned()).into_iter().chain(header);
     hosts.into_iter().find(|host| !is_local_name(host))
@@ -57,9 +58,14 @@ pub(super) enum NoCommands {
 /// Returns true if the request comes from a process of root or of the user that runs this process. Commands of releases
 /// before the admin socket use this port.
 fn is_from_owner(request: &Request) -> bool {
-    let Some(Connection { from, to }) = request.extensions().get::<Connection>().copied() else { return false };
-    let owner = SocketOwners::default().find(from, to);
-    matches!(owner, Ok(Some(user)) if user == 0 || user == current_user_id())
+    calling_owner(request.extensions()).is_some()
+}
+
+/// Returns the user that sent a request, if that is root or the user that runs this process.
+#[must_use]
+pub fn calling_owner(request: &Extensions) -> Option<u32> {
+    let Connection { from, to } = *request.get::<Connection>()?;
+    SocketOwners::default().find(from, to).ok()?.filter(|user| *user == 0 || *user == current_user_id())
 }
 
 /// Refuses requests of other users that change something.

@@ -10,13 +10,13 @@ use isthmus_wire::{
     buckets,
     feed::{self as wire, FeedRequest, FeedResponse, feed_client::FeedClient, feed_request::Request},
 };
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming, transport::Channel};
 
 use self::decode::decode;
 use super::{
-    AckHandle, Hello, Registration, Report, Update, Upsert,
+    AckHandle, Hello, Registration, Report, TraceCall, Update, Upsert,
     cache::{Cache, Entry},
 };
 use crate::{backoff::Backoff, drain::Drain, grpc, identity::Identity, tls::AllowedPeers, trust::TrustRoots};
@@ -39,6 +39,7 @@ pub(super) struct Channels {
     pub(super) reports: mpsc::Receiver<Report>,
     pub(super) registrations: watch::Receiver<Option<Registration>>,
     pub(super) connected: watch::Sender<bool>,
+    pub(super) traces: broadcast::Sender<TraceCall>,
 }
 
 pub(super) struct Subscriber {
@@ -174,6 +175,9 @@ impl Subscriber {
                 }
             }
             response = responses.message(), if pending.is_none() => match response? {
+                Some(FeedResponse { trace: Some(request), .. }) => {
+                    let _ = self.channels.traces.send(TraceCall { request, stream: sender.downgrade() });
+                }
                 Some(response) => *pending = Some(self.deliver(response).await?),
                 None => return Ok(None),
             },

@@ -11,20 +11,57 @@ pub(crate) struct Hop {
     subject: String,
     detail: String,
     identity: String,
+    #[serde(skip)]
+    began: Instant,
+    /// The time from the start of the trace to the start of this step.
+    at_micros: u64,
     micros: u64,
+    #[serde(flatten)]
+    link: Option<Link>,
     ok: bool,
     error: String,
+}
+
+/// The link by which a gateway reaches another cluster.
+#[derive(Clone, Debug, serde::Serialize)]
+struct Link {
+    cluster: String,
+    rtt_micros: u64,
 }
 
 impl Hop {
     pub(crate) fn new(kind: &'static str, subject: impl Into<String>, detail: impl Into<String>) -> Self {
         let (subject, detail) = (subject.into(), detail.into());
-        Self { kind, subject, detail, identity: String::new(), micros: 0, ok: true, error: String::new() }
+        Self {
+            kind,
+            subject,
+            detail,
+            identity: String::new(),
+            began: Instant::now(),
+            at_micros: 0,
+            micros: 0,
+            link: None,
+            ok: true,
+            error: String::new(),
+        }
     }
 
     pub(crate) fn with_duration_since(mut self, began: Instant) -> Self {
+        self.began = began;
         self.micros = u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX);
         self
+    }
+
+    pub(crate) fn with_start(self, began: Instant) -> Self {
+        Self { began, ..self }
+    }
+
+    pub(crate) fn relative_to(self, start: Instant) -> Self {
+        Self { at_micros: u64::try_from(self.began.duration_since(start).as_micros()).unwrap_or(u64::MAX), ..self }
+    }
+
+    pub(crate) fn with_link(self, cluster: impl ToString, rtt_micros: u64) -> Self {
+        Self { link: Some(Link { cluster: cluster.to_string(), rtt_micros }), ..self }
     }
 
     pub(crate) fn with_identity(mut self, identity: impl ToString) -> Self {

@@ -142,6 +142,7 @@ fn gateway_hop(cluster: &ClusterName, connection: &RemoteConnection) -> Hop {
         format!("{cluster} by tunnel {}, round trip {rtt:?}", accept.tunnel),
     )
     .with_identity(&accept.gateway_identity)
+    .with_link(cluster, accept.rtt_us)
 }
 
 fn endpoint_hop(connection: &RemoteConnection) -> Hop {

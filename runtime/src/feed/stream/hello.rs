@@ -23,5 +23,6 @@ pub(super) fn message(hello: &Hello, good: &LastKnownGood, control_is_older: boo
         run: good.run.clone(),
         digests,
         replaces_buckets: true,
+        answers_traces: hello.role == wire::Role::Proxy,
     }
 }

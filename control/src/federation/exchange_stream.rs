@@ -1,0 +1,90 @@
+//! Connects the [`Exchange`] with the local federation member: signs the summaries of this cluster, and verifies those of
+//! the others.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use isthmus_core::name::{ClusterName, MeshDomain};
+use isthmus_runtime::{backoff::Backoff, drain::Drain, wall_clock::unix_ms};
+use isthmus_wire::{
+    federation::{SignedSummary, SubscribeRequest, exchange_event::Event},
+    signing::{FederationKey, verify_summary},
+};
+use tonic::Status;
+
+use super::exchange::{Exchange, ReceivedSummary};
+
+/// The task behind an [`Exchange`].
+pub struct ExchangeStream {
+    /// The handle.
+    pub exchange: Exchange,
+    /// The domain of the mesh.
+    pub mesh: MeshDomain,
+    /// The local cluster.
+    pub cluster: ClusterName,
+    /// Its federation key.
+    pub key: FederationKey,
+}
+
+impl ExchangeStream {
+    /// Sends and receives until the drain.
+    pub async fn run(self, drain: Drain) {
+        drain.unless_draining(async { tokio::join!(self.send(), self.receive()) }).await;
+    }
+
+    async fn send(&self) {
+        let (mut local, mut version) = (self.exchange.local.subscribe(), 0);
+        while local.changed().await.is_ok() {
+            if !self.exchange.is_active() {
+                continue;
+            }
+            version = unix_ms().max(version + 1);
+            let (mesh, cluster, content) =
+                (self.mesh.to_string(), self.cluster.to_string(), local.borrow_and_update().clone());
+            let mut summary = SignedSummary { mesh, cluster, version, content, ..SignedSummary::default() };
+            self.key.sign_summary(&mut summary);
+            if let Err(status) = self.exchange.client().publish_summary(summary).await {
+                tracing::debug!(%status, "the local federation member did not accept a summary");
+            }
+        }
+    }
+
+    async fn receive(&self) {
+        let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
+        loop {
+            let reason = self.subscribe(&mut backoff).await.err();
+            tracing::debug!(?reason, "exchange stream to the local federation member closed; reconnecting");
+            self.exchange.details.send_replace(None);
+            tokio::time::sleep(backoff.next()).await;
+        }
+    }
+
+    async fn subscribe(&self, backoff: &mut Backoff) -> Result<(), Status> {
+        let mut events = self.exchange.client().subscribe(SubscribeRequest {}).await?.into_inner();
+        while let Some(event) = events.message().await? {
+            backoff.reset();
+            match event.event {
+                Some(Event::Summary(summary)) => match self.verify(summary) {
+                    Some((cluster, summary)) => {
+                        self.exchange.summaries.send_modify(|all| drop(all.insert(cluster, Arc::new(summary))))
+                    }
+                    None => tracing::debug!("rejected a summary that no known cluster has signed"),
+                },
+                Some(Event::Details(details)) => drop(self.exchange.details.send_replace(Some(Arc::new(details)))),
+                Some(Event::Call(call)) => drop(self.exchange.calls.send(call)),
+                None => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn verify(&self, summary: SignedSummary) -> Option<(ClusterName, ReceivedSummary)> {
+        let cluster: ClusterName = summary.cluster.parse().ok().filter(|_| summary.mesh == self.mesh.as_str())?;
+        verify_summary(&summary, &self.exchange.remote_clusters().memberships.get(&cluster)?.key).ok()?;
+        let SignedSummary { content, version, age_ms, .. } = summary;
+        let received = Instant::now().checked_sub(Duration::from_millis(age_ms))?;
+        Some((cluster, ReceivedSummary { content, version, received, received_ms: unix_ms().saturating_sub(age_ms) }))
+    }
+}

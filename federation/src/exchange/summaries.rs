@@ -1,0 +1,149 @@
+//! The latest summary of each cluster, and the parts in which summaries travel.
+
+use std::{collections::BTreeMap, time::Instant};
+
+use isthmus_runtime::wall_clock::millis;
+use isthmus_wire::{
+    MAX_SUMMARY_SIZE,
+    federation::{SignedSummary, SummaryPart},
+};
+use parking_lot::Mutex;
+use prost::Message;
+use tokio::sync::watch;
+
+/// The size of a part. A heartbeat behind one waits 13 ms at 20 Mbit/s, and 0.26 s at 1 Mbit/s.
+const PART_SIZE: usize = 32 << 10;
+/// The largest summary with its names and signature.
+const MAX_ENCODED_SIZE: usize = MAX_SUMMARY_SIZE + 1024;
+
+/// The summary of each cluster, with the time of its arrival.
+type Latest = BTreeMap<String, (SignedSummary, Instant)>;
+
+/// The summaries that a member has.
+#[derive(Default)]
+pub struct Summaries {
+    latest: watch::Sender<Latest>,
+    /// The parts that have arrived so far, by the member that sends them.
+    incoming: Mutex<BTreeMap<String, Vec<u8>>>,
+}
+
+impl Summaries {
+    /// Stores a verified summary that the member of `from` delivered. A relayed one needs a higher version. One from its
+    /// own cluster always counts, because the clock there may have been set back.
+    pub(crate) fn insert(&self, from: &str, summary: SignedSummary) {
+        self.latest.send_if_modified(|latest| {
+            let is_newer = latest.get(&summary.cluster).is_none_or(|(known, _)| known.version < summary.version);
+            let counts = is_newer || from == summary.cluster;
+            if counts {
+                latest.insert(summary.cluster.clone(), (summary, Instant::now()));
+            }
+            counts
+        });
+    }
+
+    /// Forgets the clusters that are no members any more.
+    pub(crate) fn retain(&self, is_member: impl Fn(&str) -> bool) {
+        self.incoming.lock().retain(|cluster, _| is_member(cluster));
+        self.latest.send_if_modified(|latest| {
+            latest.retain(|cluster, _| is_member(cluster));
+            false
+        });
+    }
+
+    /// Adds a part, and returns the summary if it is complete. A gap or too many bytes discard the summary.
+    pub(crate) fn assemble(&self, from: &str, part: &SummaryPart) -> Option<SignedSummary> {
+        let mut incoming = self.incoming.lock();
+        let mut bytes = incoming.remove(from).filter(|_| part.offset > 0).unwrap_or_default();
+        if part.offset != bytes.len() as u64 || bytes.len() + part.data.len() > MAX_ENCODED_SIZE {
+            return None;
+        }
+        bytes.extend_from_slice(&part.data);
+        if part.last {
+            return SignedSummary::decode(bytes.as_slice()).ok();
+        }
+        incoming.insert(from.to_owned(), bytes);
+        None
+    }
+
+    /// Returns a reader that begins with the current summaries.
+    #[must_use]
+    pub fn reader(&self) -> Reader {
+        Reader { latest: self.latest.subscribe(), returned: BTreeMap::new() }
+    }
+}
+
+/// Follows the summaries. A slow reader skips versions, and gets those of all clusters in turn.
+pub struct Reader {
+    latest: watch::Receiver<Latest>,
+    /// When each cluster had its turn, and with which version.
+    returned: BTreeMap<String, (Instant, u64)>,
+}
+
+impl Reader {
+    /// Waits for a new summary of a wanted cluster. Returns `None` when the member has stopped.
+    pub async fn next(&mut self, is_wanted: impl Fn(&str) -> bool) -> Option<SignedSummary> {
+        loop {
+            if let Some(summary) = self.take(&is_wanted) {
+                return Some(summary);
+            }
+            self.latest.changed().await.ok()?;
+        }
+    }
+
+    fn take(&mut self, is_wanted: impl Fn(&str) -> bool) -> Option<SignedSummary> {
+        let latest = self.latest.borrow_and_update();
+        let turn = |summary: &SignedSummary| self.returned.get(&summary.cluster).copied();
+        let is_new = |summary: &SignedSummary| turn(summary).is_none_or(|(_, version)| version != summary.version);
+        let new = latest.values().filter(|(summary, _)| is_new(summary) && is_wanted(&summary.cluster));
+        let (summary, arrived) = new.min_by_key(|(summary, _)| turn(summary))?;
+        self.returned.insert(summary.cluster.clone(), (Instant::now(), summary.version));
+        Some(SignedSummary { age_ms: summary.age_ms.saturating_add(millis(arrived.elapsed())), ..summary.clone() })
+    }
+}
+
+/// Divides a summary into parts.
+pub(crate) fn parts(summary: &SignedSummary) -> Vec<SummaryPart> {
+    let bytes = summary.encode_to_vec();
+    let part = |(index, data): (usize, &[u8])| {
+        let offset = index * PART_SIZE;
+        SummaryPart { offset: offset as u64, data: data.to_vec(), last: offset + data.len() == bytes.len() }
+    };
+    bytes.chunks(PART_SIZE).enumerate().map(part).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn summary(cluster: &str, version: u64, size: usize) -> SignedSummary {
+        SignedSummary { cluster: cluster.into(), version, content: vec![7; size].into(), ..SignedSummary::default() }
+    }
+
+    #[test]
+    fn only_complete_summaries_within_the_limit_are_assembled() {
+        let summaries = Summaries::default();
+        let assemble = |parts: &[SummaryPart]| parts.iter().find_map(|part| summaries.assemble("west", part));
+        let largest = summary("west", 1, MAX_SUMMARY_SIZE);
+        assert_eq!(assemble(&parts(&largest)[..2]), None);
+        assert_eq!(assemble(&parts(&largest)), Some(largest.clone()), "it replaces the interrupted one");
+        assert_eq!(assemble(&parts(&largest)[1..]), None);
+        assert_eq!(assemble(&parts(&summary("west", 1, 2 * MAX_SUMMARY_SIZE))), None);
+    }
+
+    #[test]
+    fn a_reader_gets_the_latest_of_each_cluster_in_turn_and_a_relay_cannot_go_back() {
+        let summaries = Summaries::default();
+        let mut reader = summaries.reader();
+        let mut next = || reader.take(|_| true).map(|summary| summary.version);
+        for (cluster, version) in [("east", 1), ("east", 2), ("west", 10)] {
+            summaries.insert("relay", summary(cluster, version, 1));
+        }
+        assert_eq!(next(), Some(2));
+        summaries.insert("east", summary("east", 3, 1));
+        assert_eq!([next(), next(), next()], [Some(10), Some(3), None]);
+        summaries.insert("relay", summary("west", 9, 1));
+        assert_eq!(next(), None);
+        summaries.insert("west", summary("west", 9, 1));
+        assert_eq!(next(), Some(9), "its clock was set back");
+    }
+}

@@ -1,0 +1,68 @@
+//! The state of join tokens, and their revocation.
+//!
+//! Members of all releases have to apply the same log, so a revocation is not a command of its own. It is a token with
+//! the id `revoked/<id>/<author>` and an empty hash, which no secret has. Only its issuer redeems a token, and the issuer
+//! looks for such an entry first.
+
+use std::cmp::Reverse;
+
+use isthmus_wire::federation::TokenDetails;
+
+use super::{Blob, MembershipChange, State, TokenRecord};
+
+const REVOKED: &str = "revoked/";
+
+impl MembershipChange {
+    /// Returns the change that revokes the token `id` for `cluster`.
+    #[must_use]
+    pub fn revoke_token(id: &str, cluster: &str, author: &str) -> Self {
+        Self::IssueToken {
+            id: format!("{REVOKED}{id}/{author}"),
+            cluster: cluster.into(),
+            hash: Blob(vec![]),
+            expires: 0,
+        }
+    }
+}
+
+/// Returns the revoked token and the author, if `id` is that of a revocation.
+pub(super) fn parse_revocation(id: &str) -> Option<(&str, &str)> {
+    id.strip_prefix(REVOKED)?.split_once('/')
+}
+
+impl State {
+    /// Returns who revoked a token, and in which cluster.
+    #[must_use]
+    pub fn revoked_by(&self, id: &str) -> Option<String> {
+        let prefix = format!("{REVOKED}{id}/");
+        let (entry, revocation) = self.tokens.range(prefix.clone()..).next()?;
+        Some(format!("{} in {}", entry.strip_prefix(&prefix)?, revocation.issuer))
+    }
+
+    /// Returns the tokens without their hashes: open ones first, and then the latest. `now` is in Unix seconds.
+    #[must_use]
+    pub fn list_tokens(&self, now: u64) -> Vec<TokenDetails> {
+        let issued = self.tokens.iter().filter(|(_, token)| !token.hash.0.is_empty());
+        let mut tokens: Vec<_> = issued.map(|(id, token)| self.token_details(id, token, now)).collect();
+        tokens.sort_by_key(|token| (token.state != "open", Reverse(token.expires_ms)));
+        tokens
+    }
+
+    fn token_details(&self, id: &str, token: &TokenRecord, now: u64) -> TokenDetails {
+        let revoked_by = self.revoked_by(id);
+        let state = match (&token.redeemed_by, &revoked_by) {
+            (Some(_), _) => "used",
+            (None, Some(_)) => "revoked",
+            (None, None) if token.expires < now => "expired",
+            (None, None) => "open",
+        };
+        TokenDetails {
+            id: id.to_owned(),
+            cluster: token.cluster.clone(),
+            issuer: token.issuer.clone(),
+            expires_ms: token.expires.saturating_mul(1000),
+            state: state.into(),
+            revoked_by: revoked_by.unwrap_or_default(),
+        }
+    }
+}
