@@ -14,6 +14,7 @@ pub mod client_events;
 mod compilation;
 pub mod compiler;
 mod dispatch;
+pub mod gauges;
 mod handle;
 mod input;
 mod operations;

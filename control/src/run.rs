@@ -33,7 +33,7 @@ use crate::{
     feed,
     kubernetes::{Kubernetes, Observability},
     metrics::Metrics,
-    reconciler::{Handle, snapshot_cache::Snapshot},
+    reconciler::{Handle, gauges::GaugeSource, snapshot_cache::Snapshot},
     replicas::{self, grpc::ActiveStateReceiver},
 };
 
@@ -51,6 +51,7 @@ pub async fn run(config: Config, drain: Drain) -> Result<(), Error> {
     let admin = Admin::bind(&config.common, "control")?;
     isthmus_runtime::disk::make_dir(&config.common.state_dir)?;
     let registry = metric::registry("control")?;
+    metric::istio_build(&registry, "pilot")?;
     let metrics = Metrics::new(&registry)?;
     let readiness = Readiness::new();
     drain.close_after(FLUSH_GRACE);
@@ -71,6 +72,7 @@ pub async fn run(config: Config, drain: Drain) -> Result<(), Error> {
     let (reconciler, active_state) = startup.start_tasks(&mut tasks).await?;
     let ca = authority.service(cluster.as_ref().map(Kubernetes::token_reviewer));
     serve(&config, (ca, active_state), &identity, (reconciler.clone(), authority.ca()), (&mut tasks, &drain))?;
+    let admin = admin.metrics(GaugeSource::new(reconciler.clone()));
     let options = ca::Options {
         source: plugin_source,
         shared_secret: cluster.as_ref().map(Kubernetes::shared_secret),

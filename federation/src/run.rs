@@ -20,6 +20,7 @@ use crate::{
     error::Error,
     grpc::Service,
     member::Member,
+    metrics::Metrics,
 };
 
 /// Time that calls have to finish once the process drains.
@@ -33,6 +34,7 @@ pub async fn run(config: Config, drain: Drain) -> Result<(), Error> {
     let admin = Admin::bind(&config.common, "federation")?;
     let registry = metrics::registry("federation")?;
     let (started, member) = watch::channel(None);
+    let admin = admin.metrics(Metrics(member.clone()));
     let readiness = Readiness::new();
     let member_ready = readiness.require("member");
     drain.close_after(DRAIN_GRACE);

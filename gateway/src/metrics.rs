@@ -1,7 +1,7 @@
 //! The metrics of a gateway. Label values are states, outcomes and names of known clusters, never text from a peer, so
 //! their number is bounded.
 
-use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry};
+use prometheus::{GaugeVec, HistogramOpts, HistogramVec, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry};
 
 /// Handles of all `isthmus_gateway_*` metrics.
 #[derive(Clone, Debug)]
@@ -20,6 +20,10 @@ pub struct Metrics {
     pub tunnels: IntGaugeVec,
     /// 1 for the current state of each path, 0 for the others, by cluster and state.
     pub path_state: IntGaugeVec,
+    /// The round trip of each path that has a tunnel, in seconds, by cluster.
+    pub path_rtt: GaugeVec,
+    /// The packet loss of each path that has a tunnel, 0 to 1, by cluster.
+    pub path_loss: GaugeVec,
     /// Attempts to dial a tunnel, by cluster and outcome.
     pub dials: IntCounterVec,
     /// Connections on 15443/tcp, by outcome.
@@ -60,6 +64,8 @@ impl Metrics {
                 "1 for the current state of a path, 0 for the others",
                 &["cluster", "state"],
             )?,
+            path_rtt: GaugeVec::new(Opts::new("isthmus_gateway_path_rtt_seconds", "Round trip"), &["cluster"])?,
+            path_loss: GaugeVec::new(Opts::new("isthmus_gateway_path_loss_ratio", "Packet loss"), &["cluster"])?,
             dials: counters("dials_total", "Attempts to dial a tunnel", &["cluster", "outcome"])?,
             edge_connections: counters("edge_connections_total", "Connections on 15443/tcp", &["outcome"])?,
             rejected_connections: counters(
@@ -76,6 +82,9 @@ impl Metrics {
             registry.register(Box::new(counter.clone()))?;
         }
         for gauge in [&metrics.open_streams, &metrics.tunnels, &metrics.path_state] {
+            registry.register(Box::new(gauge.clone()))?;
+        }
+        for gauge in [&metrics.path_rtt, &metrics.path_loss] {
             registry.register(Box::new(gauge.clone()))?;
         }
         registry.register(Box::new(metrics.answer_seconds.clone()))?;

@@ -82,8 +82,14 @@ fn update_metrics(context: &Context) {
     }
     context.metrics.tunnels.reset();
     context.metrics.path_state.reset();
+    context.metrics.path_rtt.reset();
+    context.metrics.path_loss.reset();
     for (cluster, detail) in context.tunnels.path_details(Instant::now()) {
         context.metrics.tunnels.with_label_values(&[cluster.as_str()]).set(i64::from(detail.tunnels));
+        if detail.tunnels > 0 {
+            context.metrics.path_rtt.with_label_values(&[cluster.as_str()]).set(detail.status.rtt_us as f64 / 1e6);
+            context.metrics.path_loss.with_label_values(&[cluster.as_str()]).set(f64::from(detail.loss_ppm) / 1e6);
+        }
         for state in [State::Up, State::Draining, State::Suspect, State::Lost] {
             let gauge = context.metrics.path_state.with_label_values(&[cluster.as_str(), state.as_str()]);
             gauge.set(i64::from(state == detail.status.state));

@@ -6,6 +6,7 @@ pub mod probe;
 use std::{
     collections::BTreeMap,
     net::{IpAddr, SocketAddr},
+    num::NonZeroU32,
     path::PathBuf,
 };
 
@@ -71,6 +72,12 @@ pub struct Config {
     /// sidecar. `*` stands for all.
     #[serde(default)]
     pub application_users: Vec<String>,
+    /// The application's own metrics, which port 15020 serves with those of the sidecar.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub application_metrics: Option<ApplicationMetrics>,
+    /// Seconds without use after which a label set of the metrics is forgotten. None: an hour.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stats_eviction_seconds: Option<NonZeroU32>,
     /// Listeners with a fixed upstream outside the mesh. Their requests have metrics.
     #[serde(default)]
     pub listeners: Vec<Listener>,
@@ -151,4 +158,19 @@ pub struct Listener {
     pub address: SocketAddr,
     /// The address to send to.
     pub upstream: SocketAddr,
+}
+
+/// Where the application serves Prometheus metrics.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ApplicationMetrics {
+    /// Its port.
+    pub port: u16,
+    /// The path, with an optional query.
+    #[serde(default = "metrics_path")]
+    pub path: String,
+}
+
+fn metrics_path() -> String {
+    "/metrics".into()
 }

@@ -1,5 +1,6 @@
 //! Inbound connections: terminates mTLS, and forwards requests or bytes to the application with the client's identity.
 
+pub(crate) mod application_metrics;
 mod bytes;
 mod http;
 pub(crate) mod probes;

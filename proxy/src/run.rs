@@ -14,7 +14,7 @@ use crate::{
     error::Error,
     gateway_client,
     http_server::DRAIN_PROPAGATION,
-    inbound::probes,
+    inbound::{application_metrics::Scraper, probes},
     telemetry::{Metrics, PeerLabels, access_log::AccessLogWriter, metadata},
     trace,
     upstream::connect::Connector,
@@ -56,7 +56,10 @@ pub async fn serve(config: Config, drain: Drain) -> Result<(), Error> {
         move || control_client::dump_as_json(&dump)
     });
     let admin = admin.health(probes::routes(&config.probes, config.application, config.capture));
-    let admin = admin.metrics(metrics.clone());
+    let mut admin = admin.metrics(metrics.clone());
+    if let Some(scraper) = Scraper::new(&config, &registry)? {
+        admin = admin.application_metrics(scraper);
+    }
     let certificates = admin.certificates();
     let admin_task = tokio::spawn(admin.serve(registry, readiness.clone(), drain.clone()));
     let identity = enrolment::enrol(&config.common, &drain).await?;

@@ -14,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-use isthmus_runtime::metrics::Source;
+use isthmus_runtime::metrics::{Format as TextFormat, Pending, Pieces, Source};
 use prometheus::{IntCounterVec, Opts, Registry};
 
 use self::{
@@ -89,8 +89,8 @@ impl Metrics {
 }
 
 impl Source for Metrics {
-    fn pieces(&self) -> Box<dyn Iterator<Item = String> + Send> {
-        Box::new(text::pieces(&self.requests, &self.connections))
+    fn pieces(&self, _: TextFormat) -> Pending<'_, Pieces> {
+        Box::pin(async { Box::new(text::pieces(&self.requests, &self.connections)) as Pieces })
     }
 }
 
@@ -212,7 +212,7 @@ mod tests {
     }
 
     fn scrape(telemetry: &Telemetry) -> String {
-        telemetry.metrics.pieces().collect()
+        text::pieces(&telemetry.metrics.requests, &telemetry.metrics.connections).collect()
     }
 
     /// Returns the sum of a metric over all label sets.
@@ -285,7 +285,7 @@ mod tests {
             telemetry.record_request(&record(&number.to_string()));
         }
         let (mut others, mut total) = (0, 0);
-        for piece in telemetry.metrics.pieces() {
+        for piece in text::pieces(&telemetry.metrics.requests, &telemetry.metrics.connections) {
             assert!(piece.len() < 128 * 1024 && piece.ends_with('\n'));
             others += sum(&piece, "isthmus_proxy_metrics_overflow_total");
             total += sum(&piece, "istio_requests_total");

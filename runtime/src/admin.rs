@@ -9,19 +9,18 @@ mod guard;
 mod socket;
 
 use std::{
-    convert::Infallible,
     io,
     net::{IpAddr, SocketAddr},
     sync::Arc,
+    time::Duration,
 };
 
 use axum::{
     Json, Router,
-    body::Body,
     extract::Query,
-    http::{StatusCode, header},
+    http::StatusCode,
     middleware,
-    response::IntoResponse,
+    response::{IntoResponse, Response},
     routing::{get, post},
 };
 use isthmus_core::{name::ClusterName, ports};
@@ -33,7 +32,7 @@ use crate::{
     disk,
     drain::Drain,
     http1, listen, logs,
-    metrics::{self, Registry, Source},
+    metrics::{self, Application, Endpoint, Registry, Source},
     readiness::Readiness,
 };
 
@@ -96,7 +95,7 @@ pub struct Admin {
     health: Router,
     dump: Option<Dump>,
     certificates: Certificates,
-    metrics: Option<Arc<dyn Source>>,
+    metrics: Endpoint,
 }
 
 impl Admin {
@@ -153,7 +152,7 @@ impl Admin {
             health: Router::new(),
             dump: None,
             certificates: Certificates::default(),
-            metrics: None,
+            metrics: Endpoint::default(),
         })
     }
 
@@ -194,7 +193,14 @@ impl Admin {
     /// Adds metrics that are in no registry.
     #[must_use]
     pub fn metrics(mut self, source: impl Source + 'static) -> Self {
-        self.metrics = Some(Arc::new(source));
+        self.metrics.sources.push(Box::new(source));
+        self
+    }
+
+    /// Adds the metrics of an application to `/stats/prometheus`.
+    #[must_use]
+    pub fn application_metrics(mut self, application: impl Application + 'static) -> Self {
+        self.metrics.application = Some(Box::new(application));
         self
     }
 
@@ -216,11 +222,14 @@ impl Admin {
 
     /// Serves the three ports until everything must end. They stay open during the drain.
     pub async fn serve(self, registry: Registry, readiness: Readiness, drain: Drain) {
-        if let Err(error) = registry.register(Box::new(self.certificates.clone())) {
-            tracing::debug!(%error, "the certificate metric cannot be registered");
+        let cluster = self.cluster.as_ref().map_or("", ClusterName::as_str);
+        let registered = metrics::component_info(&registry, cluster, &self.role);
+        if let Err(error) = registered.and(registry.register(Box::new(self.certificates.clone()))) {
+            tracing::debug!(%error, "a metric cannot be registered");
         }
-        let (metrics, health) = (metrics_routes(registry, self.metrics.clone()), health_routes(readiness));
-        let mut admin = admin_routes(self.version_info(), drain.clone()).merge(metrics.clone()).merge(health.clone());
+        let admin = admin_routes(self.version_info(), drain.clone());
+        let (metrics, health) = (Endpoint { registry, ..self.metrics }.routes(), health_routes(readiness));
+        let mut admin = admin.merge(metrics.clone()).merge(health.clone());
         if let Some(dump) = self.dump {
             admin = admin.route("/config_dump", get(move || std::future::ready(Json(dump()))));
         }
@@ -256,16 +265,6 @@ fn divide(routes: Router, command_routes: Router, commands: Commands) -> (Router
     (questions.merge(refused), socket.map(|listener| (listener, everything)))
 }
 
-fn metrics_routes(registry: Registry, source: Option<Arc<dyn Source>>) -> Router {
-    let scrape = get(move || {
-        let pieces =
-            metrics::pieces(&registry).chain(source.as_ref().map(|source| source.pieces()).into_iter().flatten());
-        let text = Body::from_stream(tokio_stream::iter(pieces.map(Ok::<_, Infallible>)));
-        std::future::ready(([(header::CONTENT_TYPE, metrics::CONTENT_TYPE)], text))
-    });
-    Router::new().route("/metrics", scrape.clone()).route("/stats/prometheus", scrape)
-}
-
 fn health_routes(readiness: Readiness) -> Router {
     let ready = get(move || {
         let missing = readiness.missing();
@@ -282,6 +281,8 @@ fn health_routes(readiness: Readiness) -> Router {
 #[serde(deny_unknown_fields)]
 struct LevelQuery {
     level: String,
+    /// The time after which the configured filter applies again.
+    seconds: Option<u32>,
 }
 
 fn admin_routes(version: serde_json::Value, drain: Drain) -> Router {
@@ -292,11 +293,18 @@ fn admin_routes(version: serde_json::Value, drain: Drain) -> Router {
         std::future::ready("draining\n")
     });
     let level = get(|| async { format!("{}\n", logs::level().unwrap_or_else(|| "fixed".into())) });
-    let level = level.post(|Query(query): Query<LevelQuery>| async move {
-        match logs::set_level(&query.level) {
-            Ok(()) => format!("{}\n", query.level).into_response(),
-            Err(reason) => (StatusCode::BAD_REQUEST, format!("{reason}\n")).into_response(),
-        }
-    });
+    let level = level.post(set_level).delete(async || level_response(logs::reset_level()));
     Router::new().route("/version", version).route("/drain", drain).route("/logging", level)
+}
+
+async fn set_level(Query(LevelQuery { level, seconds }): Query<LevelQuery>) -> Response {
+    let duration = seconds.map(|seconds| Duration::from_secs(seconds.into()));
+    level_response(logs::set_level(&level, duration).map(|()| level))
+}
+
+fn level_response(level: Result<String, String>) -> Response {
+    match level {
+        Ok(level) => format!("{level}\n").into_response(),
+        Err(reason) => (StatusCode::BAD_REQUEST, format!("{reason}\n")).into_response(),
+    }
 }

@@ -1,10 +1,16 @@
 //! Writes logs to standard error, one line an event. The level can be changed while the process runs.
 
-use std::sync::OnceLock;
+use std::{sync::OnceLock, time::Duration};
 
+use parking_lot::Mutex;
+use tokio::task::AbortHandle;
 use tracing_subscriber::{EnvFilter, Layer, Registry, layer::SubscriberExt, reload, util::SubscriberInitExt};
 
 static FILTER: OnceLock<reload::Handle<EnvFilter, Registry>> = OnceLock::new();
+/// The filter of the configuration.
+static CONFIGURED: Mutex<String> = Mutex::new(String::new());
+/// The task that ends a temporary filter.
+static PENDING_RESET: Mutex<Option<AbortHandle>> = Mutex::new(None);
 
 /// Starts logging. `level` is a filter such as `info` or `info,isthmus_proxy=debug`. If `json` is true, each line is a
 /// JSON object. A second call only changes the level.
@@ -12,10 +18,12 @@ static FILTER: OnceLock<reload::Handle<EnvFilter, Registry>> = OnceLock::new();
 /// # Errors
 /// If `level` is not a valid filter.
 pub fn init(role: &str, level: &str, json: bool) -> Result<(), String> {
+    let filter = parse(level)?;
+    level.clone_into(&mut CONFIGURED.lock());
     if FILTER.get().is_some() {
-        return set_level(level);
+        return set_level(level, None);
     }
-    let (filter, handle) = reload::Layer::new(parse(level)?);
+    let (filter, handle) = reload::Layer::new(filter);
     let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
     let lines = if json { lines.json().boxed() } else { lines.with_ansi(false).with_target(false).boxed() };
     // In tests, another subscriber may exist already. Then the level of this process is fixed.
@@ -40,13 +48,33 @@ pub fn level() -> Option<String> {
     FILTER.get()?.with_current(ToString::to_string).ok()
 }
 
-/// Changes the filter.
+/// Changes the filter. After `duration`, which needs a Tokio runtime, the configured one applies again.
 ///
 /// # Errors
 /// If the text is not a valid filter, or if this process writes no logs.
-pub fn set_level(level: &str) -> Result<(), String> {
+pub fn set_level(level: &str, duration: Option<Duration>) -> Result<(), String> {
     let handle = FILTER.get().ok_or("the log level of this process is fixed")?;
-    handle.reload(parse(level)?).map_err(|error| error.to_string())
+    handle.reload(parse(level)?).map_err(|error| error.to_string())?;
+    let reset = duration.map(|duration| {
+        let task = tokio::spawn(async move {
+            tokio::time::sleep(duration).await;
+            reset_level()
+        });
+        task.abort_handle()
+    });
+    if let Some(earlier) = std::mem::replace(&mut *PENDING_RESET.lock(), reset) {
+        earlier.abort();
+    }
+    Ok(())
+}
+
+/// Applies the configured filter again, and returns it.
+///
+/// # Errors
+/// If this process writes no logs.
+pub fn reset_level() -> Result<String, String> {
+    let configured = CONFIGURED.lock().clone();
+    set_level(&configured, None).map(|()| configured)
 }
 
 /// Keeps a failure that repeats from filling the log: only a new reason is logged.

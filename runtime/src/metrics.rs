@@ -1,16 +1,24 @@
 //! The metrics registry of a process, and the metrics that every process has.
 
+mod endpoint;
+mod format;
+mod gauges;
+
 use std::time::{SystemTime, UNIX_EPOCH};
 
 pub use prometheus::{self, Error, Registry};
 use prometheus::{
     Counter, Gauge, Opts, TextEncoder,
     core::{Collector, Desc},
-    proto::MetricFamily,
+    proto::{MetricFamily, MetricType},
 };
 
-/// The content type of Prometheus' text format.
-pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+pub(crate) use self::endpoint::Endpoint;
+pub use self::{
+    endpoint::{Application, Pending, Source},
+    format::Format,
+    gauges::Gauges,
+};
 
 /// Creates a registry with the metrics of the build and of the process.
 ///
@@ -31,25 +39,48 @@ pub fn build_info(registry: &Registry, role: &str) -> Result<(), Error> {
     let opts = Opts::new("isthmus_build_info", "This build; always 1.")
         .const_label("role", role)
         .const_label("version", env!("CARGO_PKG_VERSION"));
-    let build = Gauge::with_opts(opts)?;
-    build.set(1.0);
-    registry.register(Box::new(build))
+    register_info(registry, opts)
 }
 
-/// Metrics that a component writes by itself, because it has more of them than a [`Registry`] should hold.
-pub trait Source: Send + Sync {
-    /// Returns them in Prometheus' text format, in pieces of whole lines.
-    fn pieces(&self) -> Box<dyn Iterator<Item = String> + Send>;
+/// Registers `istio_build{component,tag} 1`, by which Istio's boards count the releases in a mesh.
+///
+/// # Errors
+/// If it is registered already.
+pub fn istio_build(registry: &Registry, component: &str) -> Result<(), Error> {
+    let opts = Opts::new("istio_build", "This build; always 1.");
+    register_info(registry, opts.const_label("component", component).const_label("tag", env!("CARGO_PKG_VERSION")))
 }
+
+/// Registers `isthmus_component_info{local_cluster,role} 1`, by which queries tell the clusters in one Prometheus apart.
+pub(crate) fn component_info(registry: &Registry, cluster: &str, role: &str) -> Result<(), Error> {
+    let opts = Opts::new("isthmus_component_info", "Where this process runs; always 1.");
+    register_info(registry, opts.const_label("local_cluster", cluster).const_label("role", role))
+}
+
+fn register_info(registry: &Registry, opts: Opts) -> Result<(), Error> {
+    let info = Gauge::with_opts(opts)?;
+    info.set(1.0);
+    registry.register(Box::new(info))
+}
+
+/// The text of metrics, in pieces of whole lines. Each is written when it is asked for, so a scrape needs little memory.
+pub type Pieces = Box<dyn Iterator<Item = String> + Send>;
 
 /// Metrics in one piece of the text.
 const PIECE: usize = 64;
 
-/// Returns all metrics in Prometheus' text format, in pieces of whole lines. Each is written when it is asked for, so a
-/// scrape needs little memory.
-pub fn pieces(registry: &Registry) -> impl Iterator<Item = String> + Send + use<> {
-    registry.gather().into_iter().flat_map(|mut family| {
-        let (mut metrics, mut is_first) = (family.take_metric().into_iter(), true);
+/// Returns the text of metrics.
+#[must_use]
+pub fn pieces(families: Vec<MetricFamily>, format: Format) -> Pieces {
+    Box::new(families.into_iter().flat_map(move |mut family| {
+        let kind = match family.get_field_type() {
+            MetricType::COUNTER => "counter",
+            MetricType::HISTOGRAM => "histogram",
+            MetricType::SUMMARY => "summary",
+            MetricType::GAUGE | MetricType::UNTYPED => "gauge",
+        };
+        let mut header = format.header(family.name(), kind, family.help());
+        let mut metrics = family.take_metric().into_iter();
         std::iter::from_fn(move || {
             let some: Vec<_> = metrics.by_ref().take(PIECE).collect();
             if some.is_empty() {
@@ -60,18 +91,17 @@ pub fn pieces(registry: &Registry) -> impl Iterator<Item = String> + Send + use<
             if let Err(error) = TextEncoder::new().encode_utf8(std::slice::from_ref(&family), &mut text) {
                 tracing::debug!(%error, "metrics cannot be written");
             }
-            // Help and type of a metric come once.
-            let has_header = std::mem::replace(&mut is_first, false);
-            let is_kept = |line: &&str| has_header || !line.starts_with('#');
-            Some(text.split_inclusive('\n').filter(is_kept).collect())
+            let mut piece = std::mem::take(&mut header);
+            piece.extend(text.split_inclusive('\n').filter(|line| !line.starts_with('#')));
+            Some(piece)
         })
-    })
+    }))
 }
 
 /// Returns all metrics in Prometheus' text format.
 #[must_use]
 pub fn render(registry: &Registry) -> Vec<u8> {
-    pieces(registry).collect::<String>().into()
+    pieces(registry.gather(), Format::Text).collect::<String>().into()
 }
 
 /// The standard `process_*` metrics. They are read from `/proc/self` at each scrape.
@@ -153,7 +183,7 @@ mod tests {
         let (registry, counter) = (Registry::new(), IntCounterVec::new(Opts::new("a", "b"), &["number"]).unwrap());
         registry.register(Box::new(counter.clone())).unwrap();
         (0..150).for_each(|number| counter.with_label_values(&[number.to_string()]).inc());
-        let pieces: Vec<_> = pieces(&registry).collect();
+        let pieces: Vec<_> = pieces(registry.gather(), Format::Text).collect();
         assert_eq!(pieces.len(), 3);
         let text = pieces.concat();
         assert!(text.starts_with("# HELP a b\n# TYPE a counter\n") && text.lines().count() == 152, "{text}");

@@ -8,9 +8,8 @@
 use std::{collections::BTreeSet, path::Path};
 
 /// Constructors of the prometheus crate, and the helpers of the components.
-const CONSTRUCTORS: [&str; 14] = [
-    "Family {\n        name: ",
-    "const OVERFLOW: &str = ",
+const CONSTRUCTORS: [&str; 13] = [
+    "Family::new(",
     "HistogramOpts::new(",
     "Opts::new(",
     "IntCounter::new(",
@@ -34,7 +33,7 @@ fn collect(folder: &Path, names: &mut BTreeSet<String>) {
         } else if path.extension().is_some_and(|extension| extension == "rs") {
             let source = std::fs::read_to_string(&path).unwrap();
             let code = source.split("#[cfg(test)]").next().unwrap_or_default();
-            if code.contains("prometheus") || code.contains("Family {") {
+            if ["prometheus", "Family::new", "Gauges"].iter().any(|word| code.contains(word)) {
                 names.extend(CONSTRUCTORS.iter().flat_map(|constructor| literals_after(code, constructor)));
             }
         }

@@ -51,7 +51,7 @@ impl Reconciler {
         })
     }
 
-    fn cluster_rows(&self) -> Vec<ClusterRow> {
+    pub(super) fn cluster_rows(&self) -> Vec<ClusterRow> {
         let now = self.now_ms();
         std::iter::once(self.local_cluster_row())
             .chain(

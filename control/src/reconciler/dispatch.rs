@@ -40,6 +40,7 @@ impl Reconciler {
             }
             Input::PeerState(state) => self.load_peer_state(state),
             Input::ActiveState(state) => self.apply_active_state(*state),
+            Input::ReadGauges(reply) => drop(reply.send(self.gauges())),
             Input::ExportState(reply) => {
                 let _ = reply.send(self.replica_state());
             }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use isthmus_core::name::SpiffeId;
+use isthmus_runtime::metrics::Gauges;
 use isthmus_wire::{
     federation::{FederationStatus, SignedStatement},
     feed::Report,
@@ -107,6 +108,8 @@ pub enum Input {
     ActiveState(Box<ActiveState>),
     /// Another replica requests the state of this one.
     ExportState(oneshot::Sender<ReplicaState>),
+    /// A request for the gauges of a scrape.
+    ReadGauges(oneshot::Sender<Gauges>),
     /// A request for all rows.
     ListRows(oneshot::Sender<Rows>),
     /// An operator starts an operation.

@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// Returns the value of the metric label `standing`, on which dashboards rely.
-const fn health_label(health: ClusterHealth) -> &'static str {
+pub(super) const fn health_label(health: ClusterHealth) -> &'static str {
     match health {
         ClusterHealth::Healthy => "Alive",
         ClusterHealth::Recovering => "Returning",

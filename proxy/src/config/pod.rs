@@ -12,7 +12,7 @@ use isthmus_runtime::{
     enrolment::{EnrolmentSource, PodEnrolment},
 };
 
-use crate::config::{AccessLog, Config, DEFAULT_WORKERS, Format, RESOLV_CONF, probe};
+use crate::config::{AccessLog, ApplicationMetrics, Config, DEFAULT_WORKERS, Format, RESOLV_CONF, metrics_path, probe};
 
 /// The projected service account token.
 pub const TOKEN_PATH: &str = "/var/run/secrets/isthmus/token";
@@ -106,7 +106,8 @@ pub fn parse_config(
     let (workload, probes) = (inputs.optional("ISTHMUS_WORKLOAD"), inputs.optional::<Probes>("ISTHMUS_PROBES"));
     let mode = interception_mode(&mut inputs);
     let (workers, drain) = (inputs.optional("ISTHMUS_WORKERS"), inputs.optional("ISTHMUS_DRAIN_DEADLINE_SECONDS"));
-    let labels = inputs.parse_pairs(LABELS_PATH);
+    let (labels, application_metrics) = (inputs.parse_pairs(LABELS_PATH), application_metrics(&mut inputs));
+    let stats_eviction_seconds = inputs.optional("ISTHMUS_STATS_EVICTION_SECONDS");
     let parts = (common, address, control, enrolment, namespace, account);
     match parts {
         (Some(common), Some(application), Some(control), Some(enrolment), Some(namespace), Some(service_account))
@@ -130,11 +131,18 @@ pub fn parse_config(
                 probes: probes.unwrap_or_default().0,
                 drain_deadline_seconds: drain.unwrap_or(DRAIN_DEADLINE_SECONDS),
                 application_users: vec![],
+                application_metrics,
+                stats_eviction_seconds,
                 listeners: vec![],
             })
         }
         _ => Err(ConfigError(inputs.errors)),
     }
+}
+
+fn application_metrics(inputs: &mut Inputs<'_>) -> Option<ApplicationMetrics> {
+    let path = inputs.optional("ISTHMUS_APPLICATION_METRICS_PATH").unwrap_or_else(metrics_path);
+    Some(ApplicationMetrics { port: inputs.optional("ISTHMUS_APPLICATION_METRICS_PORT")?, path })
 }
 
 fn common(inputs: &mut Inputs<'_>) -> Option<Common> {

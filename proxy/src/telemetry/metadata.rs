@@ -24,6 +24,7 @@ pub(crate) fn workload_metadata(config: &Config) -> Metadata {
         canonical_revision: revision.unwrap_or_default(),
         cluster: config.common.cluster.to_string(),
         zone: config.common.locality.zone.clone(),
+        ..Metadata::default()
     }
 }
 

@@ -158,6 +158,8 @@ impl Cluster {
             readiness_port: None,
             access_log: AccessLog { format: Format::Off, path: None },
             application_users: vec![],
+            application_metrics: None,
+            stats_eviction_seconds: None,
             listeners: vec![],
             capture: None,
             workload: None,

@@ -8,13 +8,12 @@ use std::{
 
 use parking_lot::Mutex;
 use prometheus::{
-    GaugeVec, Opts,
     core::{Collector, Desc},
     proto::MetricFamily,
 };
 use serde::Serialize;
 
-use crate::{certificate::authority_key_id, identity::Identity};
+use crate::{certificate::authority_key_id, identity::Identity, metrics::Gauges};
 
 type Validity = (SystemTime, SystemTime);
 type ReadCertificate = Box<dyn Fn() -> (Validity, Option<String>) + Send + Sync>;
@@ -63,11 +62,6 @@ impl Certificates {
         };
         self.0.lock().iter().map(row).collect()
     }
-
-    fn gauges() -> Option<GaugeVec> {
-        let help = "Unix time at which a certificate of this process expires.";
-        GaugeVec::new(Opts::new("isthmus_certificate_expiry_timestamp_seconds", help), &["certificate"]).ok()
-    }
 }
 
 impl fmt::Debug for Certificates {
@@ -81,10 +75,14 @@ impl Collector for Certificates {
         Vec::new()
     }
     fn collect(&self) -> Vec<MetricFamily> {
-        let Some(gauges) = Self::gauges() else { return Vec::new() };
+        let mut gauges = Gauges::default();
         for row in self.rows() {
-            gauges.with_label_values(&[row.certificate]).set(row.not_after as f64);
+            let labels = [("certificate", row.certificate)];
+            let help = "Unix time at which a certificate of this process expires.";
+            gauges.gauge("isthmus_certificate_expiry_timestamp_seconds", help, &labels, row.not_after as f64);
+            let help = "Unix time from which a certificate of this process is valid.";
+            gauges.gauge("isthmus_certificate_start_timestamp_seconds", help, &labels, row.not_before as f64);
         }
-        gauges.collect()
+        gauges.families()
     }
 }

@@ -56,9 +56,14 @@ async fn assert_valid_metrics(mesh: &RunningMesh) {
 }
 
 fn assert_standard_labels(scrape: &Scrape) {
-    for sample in scrape.samples.iter().filter(|sample| sample.name.starts_with("istio_")) {
+    for sample in
+        scrape.samples.iter().filter(|sample| sample.name.starts_with("istio_") && sample.name != "istio_build")
+    {
         let mut expected: BTreeSet<_> = LABELS.split_whitespace().collect();
-        if !sample.name.starts_with("istio_tcp_") {
+        if sample.name.ends_with("_messages_total") {
+            expected
+                .retain(|name| !["request_protocol", "response_flags", "connection_security_policy"].contains(name));
+        } else if !sample.name.starts_with("istio_tcp_") {
             expected.extend(REQUEST_LABELS.split_whitespace());
         }
         let labels: BTreeSet<_> = sample.labels.keys().map(String::as_str).filter(|name| *name != "le").collect();

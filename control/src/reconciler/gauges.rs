@@ -1,0 +1,119 @@
+//! The gauges of cluster health and failover. They are read when Prometheus asks, so without one they cost nothing.
+
+use std::time::{Duration, Instant};
+
+use isthmus_core::{failover::steering::traffic_split, model::ClusterHealth, name::ClusterName};
+use isthmus_runtime::metrics::{Format, Gauges, Pending, Pieces, Source, pieces};
+use tokio::sync::{Mutex, oneshot};
+
+use super::{Handle, Input, Reconciler, steering::health_label};
+
+/// Time for which scrapes get the same values, because anybody may scrape.
+const MAX_AGE: Duration = Duration::from_secs(2);
+/// Time after which a scrape goes on without a busy reconciler.
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// The most services that are named in a label.
+const MAX_SERVICES: usize = 500;
+
+const HEALTH_STATES: [ClusterHealth; 7] = [
+    ClusterHealth::Healthy,
+    ClusterHealth::Recovering,
+    ClusterHealth::FederationDown,
+    ClusterHealth::ControlUnreachable,
+    ClusterHealth::PathDown,
+    ClusterHealth::Down,
+    ClusterHealth::Unknown,
+];
+
+/// Asks the reconciler for its gauges.
+pub struct GaugeSource {
+    reconciler: Handle,
+    last: Mutex<Option<(Instant, Gauges)>>,
+}
+
+impl GaugeSource {
+    /// Creates the source.
+    #[must_use]
+    pub fn new(reconciler: Handle) -> Self {
+        Self { reconciler, last: Mutex::default() }
+    }
+
+    async fn read(&self) -> Option<Gauges> {
+        let mut last = self.last.lock().await;
+        if last.as_ref().is_none_or(|(at, _)| at.elapsed() > MAX_AGE) {
+            let (reply, response) = oneshot::channel();
+            self.reconciler.send_local(Input::ReadGauges(reply)).await;
+            let gauges = response.await.ok()?;
+            *last = Some((Instant::now(), gauges));
+        }
+        last.as_ref().map(|(_, gauges)| gauges.clone())
+    }
+}
+
+impl Source for GaugeSource {
+    fn pieces(&self, format: Format) -> Pending<'_, Pieces> {
+        Box::pin(async move {
+            let gauges = tokio::time::timeout(TIMEOUT, self.read()).await.ok().flatten();
+            pieces(gauges.unwrap_or_default().families(), format)
+        })
+    }
+}
+
+impl Reconciler {
+    pub(super) fn gauges(&self) -> Gauges {
+        let mut gauges = Gauges::default();
+        self.add_cluster_gauges(&mut gauges);
+        self.add_service_gauges(&mut gauges);
+        let operations = self.failover.operation_rows(self.timestamps().now);
+        for verb in ["drain", "evacuate", "pin", "drill"] {
+            let count = operations.iter().filter(|row| row.applies_here && row.verb == verb).count();
+            gauges.gauge("isthmus_control_operations", "Operations in force", &[("operation", verb)], count as f64);
+        }
+        gauges
+    }
+
+    fn add_cluster_gauges(&self, gauges: &mut Gauges) {
+        // A cluster without gateways and without a path is a witness, which serves no requests.
+        for row in
+            self.cluster_rows().iter().filter(|row| !row.is_local && (row.tunnels > 0 || !row.gateways.is_empty()))
+        {
+            let cluster = ("cluster", row.name.as_str());
+            for state in HEALTH_STATES {
+                let labels = [cluster, ("standing", health_label(state))];
+                gauges.gauge("isthmus_control_cluster_health", "1 for the current state", &labels, state == row.health);
+            }
+            let help = "The part of its normal traffic that a cluster may get";
+            gauges.gauge("isthmus_control_cluster_share_ratio", help, &[cluster], row.share);
+            if let Some(age) = row.heartbeat_age_ms {
+                let help = "Time since the last heartbeat of a cluster";
+                gauges.gauge("isthmus_control_heartbeat_age_seconds", help, &[cluster], age as f64 / 1e3);
+            }
+        }
+    }
+
+    fn add_service_gauges(&self, gauges: &mut Gauges) {
+        let (mut normal, mut failed_over, mut unavailable) = (0, 0, 0);
+        for (service, failover) in self.compiled.failover_by_service.iter() {
+            let tiers = self.failover.steering.tiers(service);
+            let preferred = tiers.iter().find(|tier| tier.clusters.iter().any(|one| one.cluster.total > 0));
+            let Some(preferred) = preferred else { continue };
+            let split = traffic_split(tiers, failover.policy.when_nothing_healthy);
+            let is_preferred = |name: &ClusterName| preferred.clusters.iter().any(|one| one.cluster.name == *name);
+            let moved: f64 = split.iter().filter(|(name, _)| !is_preferred(name)).map(|(_, part)| part).sum();
+            if moved > 0.0 {
+                failed_over += 1;
+                if failed_over <= MAX_SERVICES {
+                    let help = "The part of a service's requests that leaves its first tier";
+                    gauges.gauge("isthmus_control_failover_ratio", help, &[("service", &service.to_string())], moved);
+                }
+            } else if split.values().any(|part| *part > 0.0) {
+                normal += 1;
+            } else {
+                unavailable += 1;
+            }
+        }
+        for (state, count) in [("normal", normal), ("failed_over", failed_over), ("unavailable", unavailable)] {
+            gauges.gauge("isthmus_control_services", "Services with endpoints", &[("state", state)], count as f64);
+        }
+    }
+}
