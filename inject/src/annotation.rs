@@ -44,6 +44,12 @@ impl Key {
         Self { istio: Some("traffic.sidecar.istio.io/"), name }
     }
 
+    /// An annotation that Istio has under `prometheus.istio.io/`.
+    #[must_use]
+    pub const fn prometheus(name: &'static str) -> Self {
+        Self { istio: Some("prometheus.istio.io/"), name }
+    }
+
     /// An annotation that Istio has as a field of `proxy.istio.io/config`.
     #[must_use]
     pub const fn isthmus(name: &'static str) -> Self {

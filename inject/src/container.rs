@@ -130,6 +130,7 @@ fn environment(settings: &Settings, values: &Values, probes: &Map<String, Value>
     ];
     let more = [
         ("ISTHMUS_WORKERS", settings.concurrency.map(u64::from)),
+        ("ISTHMUS_STATS_EVICTION_SECONDS", settings.stats_eviction_seconds.map(u64::from)),
         (
             "ISTHMUS_DRAIN_DEADLINE_SECONDS",
             settings.grace_seconds.map(|grace| grace.saturating_sub(SHUTDOWN_RESERVE).max(1)),
@@ -137,6 +138,10 @@ fn environment(settings: &Settings, values: &Values, probes: &Map<String, Value>
     ];
     environment.extend(more.into_iter().filter_map(|(name, number)| Some(plain(name, number?.to_string()))));
     environment.extend(settings.workload.clone().map(|workload| plain("ISTHMUS_WORKLOAD", workload)));
+    if let Some(merge) = &settings.metrics {
+        environment.extend(merge.port.map(|port| plain("ISTHMUS_APPLICATION_METRICS_PORT", port.to_string())));
+        environment.extend(merge.path.clone().map(|path| plain("ISTHMUS_APPLICATION_METRICS_PATH", path)));
+    }
     environment
 }
 

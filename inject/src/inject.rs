@@ -9,6 +9,7 @@ use crate::{
     names::{CAPTURE_CONTAINER, INJECTED_LABEL, PROXY_CONTAINER, PROXY_UID, STATUS},
     pod::{InvalidPod, Pod, name, object_at},
     probe::{self, RewrittenProbes},
+    prometheus,
     settings::Settings,
     sidecar::SidecarSpec,
     status::{InvalidStatus, Status, VERSION},
@@ -82,7 +83,8 @@ pub fn inject_template(pod: &Value, workload: Option<&str>, values: &Values) -> 
         containers: container::containers(&settings, values, &rewritten.handlers),
         volumes: volume::volumes(),
     };
-    let status = added.status(made, rewritten.originals);
+    let prometheus = settings.metrics.map(|merge| merge.originals);
+    let status = Status { prometheus, ..added.status(made, rewritten.originals) };
     let is_unchanged =
         Status::from_pod(Pod(pod))?.is_some_and(|existing| existing.adds_same_as(&status)) && added.is_applied_to(pod);
     let pod = if is_unchanged {
@@ -151,7 +153,7 @@ fn port_conflicts(pod: Pod<'_>) -> impl Iterator<Item = String> {
 
 fn set_status(pod: &mut Value, status: &Status) {
     // Serialisation cannot fail: a status has only texts and JSON.
-    let status = serde_json::to_string(status).unwrap_or_default();
+    let text = serde_json::to_string(status).unwrap_or_default();
     if object_at(pod, "metadata").is_none() {
         return;
     }
@@ -160,6 +162,9 @@ fn set_status(pod: &mut Value, status: &Status) {
         labels.insert(INJECTED_LABEL.into(), VERSION.into());
     }
     if let Some(annotations) = object_at(metadata, "annotations") {
-        annotations.insert(STATUS.into(), status.into());
+        if status.prometheus.is_some() {
+            prometheus::redirect(annotations);
+        }
+        annotations.insert(STATUS.into(), text.into());
     }
 }

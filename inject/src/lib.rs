@@ -9,8 +9,9 @@
 //!           ├──────► Skip: no sidecar was requested, or the pod or its namespace opted out
 //!           └──────► Refuse: a sidecar was requested but cannot work; the pod stays unchanged, and a message says why
 //! ```
-//! Always true: nothing that the user wrote is lost, except for rewritten probes, whose originals are in the pod's status
-//! annotation. Injecting a pod twice is the same as injecting it once. The additions of an older release are removed
+//! Always true: nothing that the user wrote is lost, except for rewritten probes and Prometheus annotations, whose
+//! originals are in the pod's status annotation.
+//! Injecting a pod twice is the same as injecting it once. The additions of an older release are removed
 //! exactly before new ones are added.
 //!
 //! | module | content |
@@ -23,6 +24,7 @@
 //! | [`settings`] | the annotations of a pod combined with the operator's values |
 //! | [`traffic`], [`resources`], [`quantity`], `image` | parts of the settings |
 //! | [`probe`] | the kubelet's probes, redirected through the sidecar |
+//! | [`prometheus`] | the annotations for Prometheus, pointed at the sidecar |
 //! | [`container`], [`volume`], `sidecar` | the additions to a pod |
 //! | [`status`] | the list of additions, for their removal |
 //! | [`mod@inject`] | adds the sidecar, and removes it |
@@ -39,6 +41,7 @@ pub mod names;
 pub mod patch;
 pub mod pod;
 pub mod probe;
+pub mod prometheus;
 pub mod quantity;
 pub mod resources;
 pub mod settings;

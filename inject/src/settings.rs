@@ -2,6 +2,7 @@
 
 use std::{num::NonZeroU16, str::FromStr};
 
+use isthmus_core::duration;
 use serde_json::Value;
 
 use crate::{
@@ -9,6 +10,7 @@ use crate::{
     image::Image,
     names::PROXY_CONFIG,
     pod::Pod,
+    prometheus::Merge,
     resources::Resources,
     traffic::CaptureRules,
     values::Values,
@@ -33,10 +35,16 @@ pub struct Settings {
     pub grace_seconds: Option<u64>,
     /// The name of the pod's workload in metrics, if it has one.
     pub workload: Option<String>,
+    /// How its annotations for Prometheus change, if they do.
+    pub metrics: Option<Merge>,
+    /// Seconds without use after which a label set is forgotten; `None`: the sidecar's default.
+    pub stats_eviction_seconds: Option<u32>,
 }
 
 const IMAGE: Key = Key::sidecar("proxyImage");
 const REWRITE: Key = Key::sidecar("rewriteAppHTTPProbers");
+const MERGE_METRICS: Key = Key::prometheus("merge-metrics");
+const STATS_EVICTION: Key = Key::sidecar("statsEvictionInterval");
 const HOLD: Key = Key::isthmus("holdApplicationUntilProxyStarts");
 const CONCURRENCY: Key = Key::isthmus("concurrency");
 
@@ -50,6 +58,8 @@ impl Settings {
         let config = ProxyConfig::from_annotations(&mut annotations);
         let hold = annotations.read::<Bool>(HOLD).map(|switch| switch.0);
         let concurrency = annotations.read::<WorkerCount>(CONCURRENCY).map(|threads| threads.0);
+        let merges =
+            annotations.read::<Bool>(MERGE_METRICS).map_or(values.proxy.enable_prometheus_merge, |switch| switch.0);
         let settings = Self {
             image: annotations.read::<Image>(IMAGE).map_or_else(|| values.image.clone(), |image| image.0),
             resources: Resources::from_annotations(&mut annotations, &values.resources),
@@ -59,6 +69,8 @@ impl Settings {
             rewrites_probes: annotations.read::<Bool>(REWRITE).map_or(values.proxy.rewrite_probes, |switch| switch.0),
             grace_seconds: pod.0.pointer("/spec/terminationGracePeriodSeconds").and_then(Value::as_u64),
             workload: pod.workload().map(str::to_owned),
+            metrics: merges.then(|| Merge::from_pod(pod, &mut annotations)).flatten(),
+            stats_eviction_seconds: annotations.read::<Seconds>(STATS_EVICTION).map(|seconds| seconds.0),
         };
         annotations.report_unread();
         if annotations.errors.is_empty() { Ok((settings, annotations.warnings)) } else { Err(annotations.errors) }
@@ -111,5 +123,16 @@ impl FromStr for WorkerCount {
     type Err = &'static str;
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         text.parse::<NonZeroU16>().map(|number| Self(number.get())).map_err(|_| "is not a number of threads, such as 2")
+    }
+}
+
+/// A duration of at least a second.
+struct Seconds(u32);
+
+impl FromStr for Seconds {
+    type Err = &'static str;
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let seconds = duration::parse(text).and_then(|duration| u32::try_from(duration.as_secs()).ok());
+        seconds.filter(|seconds| *seconds > 0).map(Self).ok_or("is not a duration of a second or more, such as 10m")
     }
 }

@@ -34,6 +34,7 @@ impl SidecarSpec {
             fs_group: false,
             created_fields,
             probes,
+            prometheus: None,
         }
     }
 

@@ -8,6 +8,7 @@ use serde_json::{Map, Value};
 use crate::{
     names::{INJECTED_LABEL, PREFIX, STATUS},
     pod::{Pod, name},
+    prometheus,
 };
 
 /// The release of this build.
@@ -36,6 +37,9 @@ pub struct Status {
     /// The original probes, by container and field.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub probes: BTreeMap<String, BTreeMap<String, Map<String, Value>>>,
+    /// The original annotations for Prometheus. `None`: they were not changed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub prometheus: Option<BTreeMap<String, String>>,
 }
 
 /// The error for an invalid status annotation.
@@ -87,6 +91,10 @@ impl Status {
             if let Some(items) = pod.pointer_mut(list).and_then(Value::as_array_mut) {
                 items.retain(|item| !is_ours(item, added));
             }
+        }
+        let annotations = pod.pointer_mut("/metadata/annotations").and_then(Value::as_object_mut);
+        if let Some((annotations, originals)) = annotations.zip(self.prometheus.as_ref()) {
+            prometheus::restore(annotations, originals);
         }
         let mut remove = |parent: &str, key: &str| {
             if let Some(object) = pod.pointer_mut(parent).and_then(Value::as_object_mut) {

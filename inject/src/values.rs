@@ -82,6 +82,8 @@ pub struct Proxy {
     /// If true, the kubelet's probes go through the sidecar. Otherwise a policy that requires mutual TLS rejects them.
     #[serde(rename = "rewriteAppHTTPProbers")]
     pub rewrite_probes: bool,
+    /// If true, the pod's annotations for Prometheus name the sidecar, which also serves the application's metrics.
+    pub enable_prometheus_merge: bool,
     /// The captured traffic.
     pub traffic: CaptureRules,
 }
@@ -92,6 +94,7 @@ impl Default for Proxy {
             hold_application_until_proxy_starts: true,
             concurrency: None,
             rewrite_probes: true,
+            enable_prometheus_merge: true,
             traffic: CaptureRules::default(),
         }
     }

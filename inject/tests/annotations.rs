@@ -53,7 +53,9 @@ fn an_invalid_value_is_reported_with_a_valid_example() {
 
 /// Istio's annotations and labels for pods (istio.io, "Resource Annotations" and "Resource Labels") that are supported,
 /// each with a value.
-const SUPPORTED: [(&str, &str); 17] = [
+const SUPPORTED: [(&str, &str); 19] = [
+    ("prometheus.istio.io/merge-metrics", "true"),
+    ("sidecar.istio.io/statsEvictionInterval", "10m"),
     ("proxy.istio.io/config", "{holdApplicationUntilProxyStarts: true, concurrency: 2}"),
     ("inject.istio.io/templates", "sidecar"),
     ("sidecar.istio.io/inject", "true"),
@@ -74,11 +76,10 @@ const SUPPORTED: [(&str, &str); 17] = [
 ];
 
 /// Those that are not supported, and misspelt ones. Each causes a warning.
-const UNSUPPORTED: [(&str, &str); 30] = [
+const UNSUPPORTED: [(&str, &str); 29] = [
     ("ambient.istio.io/bypass-inbound-capture", "true"),
     ("ambient.istio.io/dns-capture", "false"),
     ("istio.io/reroute-virtual-interfaces", "net1"),
-    ("prometheus.istio.io/merge-metrics", "true"),
     ("proxy.istio.io/overrides", "{}"),
     ("readiness.status.sidecar.istio.io/applicationPorts", "80"),
     ("readiness.status.sidecar.istio.io/failureThreshold", "3"),

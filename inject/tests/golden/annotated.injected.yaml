@@ -6,7 +6,10 @@ metadata:
     isthmus.dev/excludeInboundPorts: "9091"
     isthmus.dev/excludeOutboundGroups: 5000,4000
     isthmus.dev/excludeOutboundUsers: "4000"
-    isthmus.dev/status: "{\"version\":\"RELEASE\",\"digest\":\"e372c0992ae5c699\",\"containers\":[\"isthmus-capture\",\"isthmus-proxy\"],\"volumes\":[\"isthmus-pod\",\"isthmus-roots\",\"isthmus-state\",\"isthmus-token\"],\"made\":[\"spec.initContainers\",\"spec.volumes\"]}"
+    isthmus.dev/status: "{\"version\":\"RELEASE\",\"digest\":\"e372c0992ae5c699\",\"containers\":[\"isthmus-capture\",\"isthmus-proxy\"],\"volumes\":[\"isthmus-pod\",\"isthmus-roots\",\"isthmus-state\",\"isthmus-token\"],\"made\":[\"spec.initContainers\",\"spec.volumes\"],\"prometheus\":{}}"
+    prometheus.io/path: /stats/prometheus
+    prometheus.io/port: "15020"
+    prometheus.io/scrape: "true"
     proxy.istio.io/config: |
       holdApplicationUntilProxyStarts: false
       concurrency: 4

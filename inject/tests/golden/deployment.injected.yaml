@@ -9,7 +9,10 @@ spec:
   template:
     metadata:
       annotations:
-        isthmus.dev/status: "{\"version\":\"RELEASE\",\"digest\":\"3309f22af94e0c51\",\"containers\":[\"isthmus-capture\",\"isthmus-proxy\"],\"volumes\":[\"isthmus-pod\",\"isthmus-roots\",\"isthmus-state\",\"isthmus-token\"],\"made\":[\"metadata.annotations\",\"spec.initContainers\",\"spec.volumes\"]}"
+        isthmus.dev/status: "{\"version\":\"RELEASE\",\"digest\":\"3309f22af94e0c51\",\"containers\":[\"isthmus-capture\",\"isthmus-proxy\"],\"volumes\":[\"isthmus-pod\",\"isthmus-roots\",\"isthmus-state\",\"isthmus-token\"],\"made\":[\"metadata.annotations\",\"spec.initContainers\",\"spec.volumes\"],\"prometheus\":{}}"
+        prometheus.io/path: /stats/prometheus
+        prometheus.io/port: "15020"
+        prometheus.io/scrape: "true"
       labels:
         app: reviews
         isthmus.dev/injected: "RELEASE"

@@ -6,7 +6,10 @@ spec:
   template:
     metadata:
       annotations:
-        isthmus.dev/status: "{\"version\":\"RELEASE\",\"digest\":\"c60668dc1203deed\",\"containers\":[\"isthmus-capture\",\"isthmus-proxy\"],\"volumes\":[\"isthmus-pod\",\"isthmus-roots\",\"isthmus-state\",\"isthmus-token\"],\"made\":[\"metadata\",\"metadata.labels\",\"metadata.annotations\",\"spec.volumes\"]}"
+        isthmus.dev/status: "{\"version\":\"RELEASE\",\"digest\":\"c60668dc1203deed\",\"containers\":[\"isthmus-capture\",\"isthmus-proxy\"],\"volumes\":[\"isthmus-pod\",\"isthmus-roots\",\"isthmus-state\",\"isthmus-token\"],\"made\":[\"metadata\",\"metadata.labels\",\"metadata.annotations\",\"spec.volumes\"],\"prometheus\":{}}"
+        prometheus.io/path: /stats/prometheus
+        prometheus.io/port: "15020"
+        prometheus.io/scrape: "true"
       labels:
         isthmus.dev/injected: "RELEASE"
     spec:

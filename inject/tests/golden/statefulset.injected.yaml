@@ -10,7 +10,10 @@ spec:
   template:
     metadata:
       annotations:
-        isthmus.dev/status: "{\"version\":\"RELEASE\",\"digest\":\"5e1b7f09498a31eb\",\"containers\":[\"isthmus-capture\",\"isthmus-proxy\"],\"volumes\":[\"isthmus-pod\",\"isthmus-roots\",\"isthmus-state\",\"isthmus-token\"],\"made\":[\"metadata.annotations\"],\"probes\":{\"basket\":{\"livenessProbe\":{\"httpGet\":{\"httpHeaders\":[{\"name\":\"x-costs\",\"value\":\"$(USER) pays 5$\"}],\"path\":\"/healthz\",\"port\":\"web\",\"scheme\":\"HTTPS\"}},\"readinessProbe\":{\"tcpSocket\":{\"port\":\"store\"}}},\"shipper\":{\"startupProbe\":{\"grpc\":{\"port\":9000,\"service\":\"shipper\"}}}}}"
+        isthmus.dev/status: "{\"version\":\"RELEASE\",\"digest\":\"5e1b7f09498a31eb\",\"containers\":[\"isthmus-capture\",\"isthmus-proxy\"],\"volumes\":[\"isthmus-pod\",\"isthmus-roots\",\"isthmus-state\",\"isthmus-token\"],\"made\":[\"metadata.annotations\"],\"probes\":{\"basket\":{\"livenessProbe\":{\"httpGet\":{\"httpHeaders\":[{\"name\":\"x-costs\",\"value\":\"$(USER) pays 5$\"}],\"path\":\"/healthz\",\"port\":\"web\",\"scheme\":\"HTTPS\"}},\"readinessProbe\":{\"tcpSocket\":{\"port\":\"store\"}}},\"shipper\":{\"startupProbe\":{\"grpc\":{\"port\":9000,\"service\":\"shipper\"}}}},\"prometheus\":{}}"
+        prometheus.io/path: /stats/prometheus
+        prometheus.io/port: "15020"
+        prometheus.io/scrape: "true"
       labels:
         app: basket
         isthmus.dev/injected: "RELEASE"
