@@ -2,6 +2,7 @@
 //! files are kept.
 
 pub mod process_config;
+pub mod prometheus;
 
 use std::{fs, net::SocketAddr, path::Path, time::Duration};
 
@@ -26,7 +27,10 @@ const ENROLMENT_TTL: Duration = Duration::from_secs(30 * 24 * 3600);
 /// # Errors
 /// Fails if a file cannot be written or a key cannot be created.
 pub fn write(plan: &Plan, state: &StateDir) -> Result<()> {
-    plan.clusters.iter().try_for_each(|cluster| write_cluster(plan, cluster, state))
+    plan.clusters.iter().try_for_each(|cluster| write_cluster(plan, cluster, state))?;
+    let rules = state.path().join(prometheus::RULES_FILE);
+    fs::write(&rules, prometheus::RULES).with_context(|| format!("cannot write {}", rules.display()))?;
+    write_yaml(&state.path().join(prometheus::CONFIG_FILE), &prometheus::build(plan))
 }
 
 fn write_cluster(plan: &Plan, cluster: &ClusterPlan, state: &StateDir) -> Result<()> {

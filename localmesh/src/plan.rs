@@ -4,7 +4,7 @@
 pub mod bookinfo;
 pub mod process;
 
-use std::{collections::BTreeMap, net::IpAddr};
+use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
 use isthmus_core::name::{ClusterName, Locality, MeshDomain};
 use serde::{Deserialize, Serialize};
@@ -43,6 +43,9 @@ pub struct Tuning {
     pub leaf_ttl_seconds: Option<u64>,
     /// How long streams may continue at a draining gateway, in seconds; `None` uses the gateway's default.
     pub gateway_drain_seconds: Option<u32>,
+    /// Time without use after which sidecars forget a label set; `None` uses their default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stats_eviction: Option<Duration>,
     /// Seed of the emulated network; `None` uses [`DEFAULT_SEED`](crate::wan::network::DEFAULT_SEED).
     pub wan_seed: Option<u64>,
     /// Log filter of all roles.
@@ -57,6 +60,7 @@ impl Default for Tuning {
             election_ms: (600, 1200),
             leaf_ttl_seconds: None,
             gateway_drain_seconds: None,
+            stats_eviction: None,
             wan_seed: None,
             log: DEFAULT_LOG_FILTER.into(),
         }

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! lock, up.sock, mesh.json          process id of the owner, command socket, plan of the mesh
+//! prometheus.yaml, alerts.yaml      configuration for a Prometheus that scrapes the mesh
 //! logs/<cluster>/<process>.log      output of each process
 //! clusters/<cluster>/config/        the cluster's configuration; edit it while the mesh runs
 //! clusters/<cluster>/run/, enrol/   configuration and enrolment of each process

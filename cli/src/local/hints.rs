@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use isthmus_core::ports;
-use isthmus_localmesh::{plan::Plan, state::StateDir};
+use isthmus_localmesh::{config_files::prometheus, plan::Plan, state::StateDir};
 
 use crate::args::StateDirArg;
 
@@ -18,6 +18,7 @@ pub fn hints(plan: &Plan, state: &StateDir) -> String {
     let service = if has_details { "details" } else { "reviews" };
     let domain = "bookinfo.svc.clusterset.local";
     let (proxy, dns_port) = (ports::EXPLICIT_PROXY, ports::DNS);
+    let prometheus = state.path().join(prometheus::CONFIG_FILE).display().to_string();
     format!(
         "try next:\n\
          {}\
@@ -29,6 +30,7 @@ pub fn hints(plan: &Plan, state: &StateDir) -> String {
          \x20 isthmus failover status; isthmus failover simulate --down {last}\n\
          \x20 isthmus cluster drain {last} --over 10s; isthmus cluster undrain {last}\n\
          \x20 isthmus cluster kill {last}; isthmus cluster start {last}\n\
+         \x20 prometheus --config.file={prometheus} --web.listen-address=127.0.0.1:9090\n\
          {}\
          state and logs: {}; configuration: clusters/<name>/config in it\n",
         alias_command(state),

@@ -115,7 +115,7 @@ impl ConfigBuilder<'_> {
     }
 
     fn proxy(&self, process: &Process, workload: &WorkloadPlan) -> Value {
-        json!({
+        let mut config = json!({
             "common": self.common_section(process, &workload.name, &self.cluster.locality(&workload.zone)),
             "control": self.control_address(),
             "namespace": workload.namespace,
@@ -124,7 +124,11 @@ impl ConfigBuilder<'_> {
             "application": process.address,
             "probe": workload.app.as_ref().map(|_| APPLICATION_PORT),
             "access_log": { "format": "text", "path": self.state.access_log(&self.cluster.name, &workload.name) },
-        })
+        });
+        if let (Some(after), Some(config)) = (self.plan.tuning.stats_eviction, config.as_object_mut()) {
+            config.insert("stats_eviction_seconds".into(), after.as_secs().max(1).into());
+        }
+        config
     }
 
     fn app(&self, process: &Process, workload: &WorkloadPlan) -> Value {

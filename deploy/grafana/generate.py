@@ -1,0 +1,221 @@
+#!/usr/bin/env python3
+"""Writes the Grafana boards beside this file. With --check, fails if one of them is not up to date."""
+
+import json
+import sys
+from dataclasses import dataclass
+from pathlib import Path
+
+DATASOURCE = {"type": "prometheus", "uid": "${datasource}"}
+
+
+@dataclass(frozen=True)
+class Query:
+    expression: str
+    # The labels that name a line.
+    labels: tuple[str, ...]
+
+    def within(self, template: str) -> "Query":
+        return Query(template.format(self.expression), self.labels)
+
+    def legend(self) -> str:
+        """Returns the labels in order, with an arrow before the cluster at the other end."""
+        parts = [("→ " if label in ("cluster", "destination_cluster") else "") + "{{" + label + "}}" for label in self.labels]
+        return " ".join(parts)
+
+
+@dataclass(frozen=True)
+class Panel:
+    title: str
+    description: str
+    query: Query
+    unit: str = "short"
+
+
+def by(function: str, series: str, *labels: str) -> Query:
+    """Aggregates by the cluster of the reporting process, and by further labels."""
+    labels = ("local_cluster", *labels)
+    join = '* on (job, instance) group_left (local_cluster) isthmus_component_info{local_cluster=~"$cluster"}'
+    expression = f"{function} by ({', '.join(labels)}) ({series} {join})"
+    return Query(expression, tuple(label for label in labels if label != "le"))
+
+
+def rate(counter: str, *labels: str) -> Query:
+    return by("sum", f"rate({counter}[$__rate_interval])", *labels)
+
+
+def faults(counter: str, *labels: str) -> Query:
+    """A counter of faults exists only after the first one. Until then each cluster has a line at 0."""
+    return rate(counter, *labels).within("{} or on (local_cluster) " + ZERO)
+
+
+def requests(matchers: str = "") -> Query:
+    series = f'istio_requests_total{{reporter="source",source_cluster=~"$cluster"{matchers}}}'
+    labels = ("source_cluster", "destination_cluster")
+    return Query(f"sum by ({', '.join(labels)}) (rate({series}[$__rate_interval]))", labels)
+
+
+def time_left(series: str, *labels: str) -> Query:
+    return by("min", series, *labels).within("{} - time()")
+
+
+ZERO = '0 * count by (local_cluster) (isthmus_component_info{{local_cluster=~"$cluster"}})'
+
+LINKS = [
+    Panel("Tunnels", "At 0 the other cluster cannot be reached.", by("sum", "isthmus_gateway_tunnels", "cluster")),
+    Panel("Path state", "Gateways in each state.", by("sum", "isthmus_gateway_path_state", "cluster", "state").within("{} > 0")),
+    Panel("Round trip", "Of the slowest gateway.", by("max", "isthmus_gateway_path_rtt_seconds", "cluster"), "s"),
+    Panel("Packet loss", "Of the worst gateway.", by("max", "isthmus_gateway_path_loss_ratio", "cluster"), "percentunit"),
+    Panel("Throughput", "Bytes of streams in tunnels.", rate("isthmus_gateway_bytes_total", "cluster", "way"), "Bps"),
+    Panel("Open streams", "Connections between sidecars.", by("sum", "isthmus_gateway_streams_open", "cluster", "direction")),
+    Panel(
+        "New streams", "Accepted, or why not.", rate('isthmus_gateway_streams_total{direction="out"}', "cluster", "outcome"), "ops"
+    ),
+    Panel(
+        "Time to open a stream",
+        "99th percentile, until the other gateway accepts it.",
+        rate("isthmus_gateway_answer_seconds_bucket", "cluster", "le").within("histogram_quantile(0.99, {})"),
+        "s",
+    ),
+]
+
+FAILOVER = [
+    Panel(
+        "Cluster health",
+        "As each cluster sees the others.",
+        by("max", "isthmus_control_cluster_health", "cluster", "standing").within("{} > 0"),
+    ),
+    Panel(
+        "Allowed share",
+        "The part of its normal traffic that a cluster may get.",
+        by("min", "isthmus_control_cluster_share_ratio", "cluster"),
+        "percentunit",
+    ),
+    Panel("Requests", "As the clients' sidecars count them.", requests(), "reqps"),
+    Panel(
+        "Success rate",
+        "Responses other than 5xx.",
+        Query(requests(',response_code!~"5.."').expression + " / " + requests().expression, requests().labels),
+        "percentunit",
+    ),
+    Panel("Services", "By where their requests go.", by("max", "isthmus_control_services", "state")),
+    Panel(
+        "Services that have failed over",
+        "The part of their requests that leaves the first tier.",
+        by("max", "isthmus_control_failover_ratio", "service").within("{} or on (local_cluster) " + ZERO),
+        "percentunit",
+    ),
+    Panel("Operations", "Drains, evacuations, pins and drills in force.", by("max", "isthmus_control_operations", "operation")),
+    Panel("Failed attempts", "By response flag. Most are retried.", faults("isthmus_proxy_retries_total", "why"), "ops"),
+]
+
+TRUST = [
+    Panel(
+        "Workload certificates",
+        "Time until the first one expires. They are renewed at half of their life.",
+        time_left('isthmus_certificate_expiry_timestamp_seconds{certificate="leaf"}'),
+        "s",
+    ),
+    Panel(
+        "Authority and webhook",
+        "Time until their certificates expire.",
+        time_left('isthmus_certificate_expiry_timestamp_seconds{certificate!="leaf"}', "certificate"),
+        "s",
+    ),
+    Panel("Trusted roots", "A trust domain has two during a rotation.", by("max", "isthmus_trust_roots", "trust_domain")),
+    Panel(
+        "Expiry of roots",
+        "Time until the last root of a trust domain expires.",
+        time_left("isthmus_trust_root_expiry_timestamp_seconds", "trust_domain"),
+        "s",
+    ),
+    Panel(
+        "Mutual TLS",
+        "Requests as the servers' sidecars see them.",
+        rate('istio_requests_total{reporter="destination"}', "connection_security_policy"),
+        "reqps",
+    ),
+    Panel("Refused by sidecars", "Connections, by reason.", faults("isthmus_proxy_refused_total", "reason"), "ops"),
+    Panel(
+        "Refused by gateways",
+        "Tunnels, by reason.",
+        faults('isthmus_gateway_incoming_tunnels_total{outcome!="up"}', "outcome"),
+        "ops",
+    ),
+    Panel(
+        "Refused statements",
+        "What other clusters published, and was not valid.",
+        faults('isthmus_control_statements_heard_total{outcome!~"applied|old"}', "outcome"),
+        "ops",
+    ),
+]
+
+FEDERATION = [
+    Panel("Quorum", "1 while a member reaches a leader and most voters.", by("max", "isthmus_federation_quorum")),
+    Panel("Leader", "1 for the member that leads.", by("max", "isthmus_federation_leader")),
+    Panel("Members", "Voters and learners.", by("max", "isthmus_federation_members", "raft_role")),
+    Panel("Connections", "1 while two members are connected.", by("max", "isthmus_federation_peer_up", "cluster")),
+    Panel(
+        "Lag",
+        "Entries of the log behind the most advanced member in this Prometheus.",
+        by("max", "isthmus_federation_applied_index").within("scalar(max(isthmus_federation_applied_index)) - {}"),
+    ),
+    Panel("Term", "It rises with each election.", by("max", "isthmus_federation_term")),
+    Panel("Age of heartbeats", "They count as lost after 4 s.", by("min", "isthmus_control_heartbeat_age_seconds", "cluster"), "s"),
+    Panel("Published statements", "By the answer of the member.", rate("isthmus_control_statements_said_total", "outcome"), "ops"),
+]
+
+BOARDS = {"links": LINKS, "failover": FAILOVER, "trust": TRUST, "federation": FEDERATION}
+
+
+def panel_json(index: int, panel: Panel) -> dict[str, object]:
+    return {
+        "id": index + 1,
+        "type": "timeseries",
+        "title": panel.title,
+        "description": panel.description,
+        "datasource": DATASOURCE,
+        "gridPos": {"x": index % 2 * 12, "y": index // 2 * 8, "w": 12, "h": 8},
+        "fieldConfig": {"defaults": {"unit": panel.unit, "min": 0, "custom": {"showPoints": "never"}}, "overrides": []},
+        "options": {"legend": {"showLegend": True, "displayMode": "table", "placement": "right", "calcs": ["last"]}},
+        "targets": [{"refId": "A", "expr": panel.query.expression, "legendFormat": panel.query.legend()}],
+    }
+
+
+def board_json(name: str, panels: list[Panel]) -> dict[str, object]:
+    cluster = {
+        "name": "cluster",
+        "label": "Seen from",
+        "type": "query",
+        "datasource": DATASOURCE,
+        "query": "label_values(isthmus_component_info, local_cluster)",
+        "refresh": 2,
+        "multi": True,
+        "includeAll": True,
+        "current": {"text": "All", "value": "$__all"},
+    }
+    return {
+        "uid": f"isthmus-{name}",
+        "title": f"Isthmus / {name.capitalize()}",
+        "tags": ["isthmus"],
+        "schemaVersion": 39,
+        "graphTooltip": 1,
+        "refresh": "30s",
+        "time": {"from": "now-1h", "to": "now"},
+        "links": [{"type": "dashboards", "tags": ["isthmus"], "includeVars": True, "keepTime": True}],
+        "templating": {"list": [{"name": "datasource", "type": "datasource", "query": "prometheus"}, cluster]},
+        "panels": [panel_json(index, panel) for index, panel in enumerate(panels)],
+    }
+
+
+def main() -> None:
+    for name, panels in BOARDS.items():
+        path, text = Path(__file__).with_name(f"{name}.json"), json.dumps(board_json(name, panels), indent=2) + "\n"
+        if sys.argv[1:] != ["--check"]:
+            path.write_text(text)
+        elif not path.exists() or path.read_text() != text:
+            sys.exit(f"{path} is not up to date; run {sys.argv[0]}")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,186 @@
+# promtool test rules deploy/prometheus/alerts.test.yaml
+# In each test the values are good for 30 minutes and then bad. The alert fires only once they have lasted.
+rule_files: [alerts.yaml]
+tests:
+  - name: IsthmusClusterUnreachable
+    interval: 1m
+    input_series:
+      - &component {series: 'isthmus_component_info{job="mesh",instance="a",local_cluster="east"}', values: 1x60}
+      - series: 'isthmus_gateway_path_state{job="mesh",instance="a",cluster="west",state="up"}'
+        values: 1x29 0x30
+    alert_rule_test:
+      - {alertname: IsthmusClusterUnreachable, eval_time: 30m}
+      - alertname: IsthmusClusterUnreachable
+        eval_time: 32m
+        exp_alerts:
+          - exp_labels: {severity: critical, local_cluster: east, cluster: west}
+            exp_annotations:
+              summary: No gateway of east reaches west
+              runbook: docs/alerts/cluster-unreachable.md
+  - name: IsthmusLinkLossy
+    interval: 1m
+    input_series:
+      - *component
+      - series: 'isthmus_gateway_path_loss_ratio{job="mesh",instance="a",cluster="west"}'
+        values: 0.01x29 0.05x30
+    alert_rule_test:
+      - {alertname: IsthmusLinkLossy, eval_time: 39m}
+      - alertname: IsthmusLinkLossy
+        eval_time: 41m
+        exp_alerts:
+          - exp_labels: {severity: warning, local_cluster: east, cluster: west}
+            exp_annotations:
+              summary: The link from east to west loses more than 2 % of its packets
+              runbook: docs/alerts/link-lossy.md
+  - name: IsthmusHeartbeatsMissing
+    interval: 1m
+    input_series:
+      - *component
+      - series: 'isthmus_control_cluster_health{job="mesh",instance="a",cluster="west",standing="Blind"}'
+        values: 0x29 1x30
+    alert_rule_test:
+      - {alertname: IsthmusHeartbeatsMissing, eval_time: 34m}
+      - alertname: IsthmusHeartbeatsMissing
+        eval_time: 36m
+        exp_alerts:
+          - exp_labels: {severity: warning, local_cluster: east, cluster: west}
+            exp_annotations:
+              summary: east gets no heartbeats from the control plane of west
+              runbook: docs/alerts/heartbeats-missing.md
+  - name: IsthmusServiceFailedOver
+    interval: 1m
+    input_series:
+      - *component
+      - series: 'isthmus_control_failover_ratio{job="mesh",instance="a",service="shop/cart"}'
+        values: 0.2x29 1x30
+    alert_rule_test:
+      - {alertname: IsthmusServiceFailedOver, eval_time: 44m}
+      - alertname: IsthmusServiceFailedOver
+        eval_time: 46m
+        exp_alerts:
+          - exp_labels: {severity: warning, local_cluster: east, service: shop/cart}
+            exp_annotations:
+              summary: east sends most requests for shop/cart to a later tier
+              runbook: docs/alerts/service-failed-over.md
+  - name: IsthmusQuorumLost
+    interval: 1m
+    input_series:
+      - *component
+      - series: 'isthmus_federation_quorum{job="mesh",instance="a"}'
+        values: 1x29 0x30
+    alert_rule_test:
+      - {alertname: IsthmusQuorumLost, eval_time: 31m}
+      - alertname: IsthmusQuorumLost
+        eval_time: 33m
+        exp_alerts:
+          - exp_labels: {severity: critical, local_cluster: east}
+            exp_annotations:
+              summary: The federation has no quorum as seen from east
+              runbook: docs/alerts/quorum-lost.md
+  - name: IsthmusMemberDisconnected
+    interval: 1m
+    input_series:
+      - *component
+      - series: 'isthmus_control_member_up{job="mesh",instance="a"}'
+        values: 1x29 0x30
+    alert_rule_test:
+      - {alertname: IsthmusMemberDisconnected, eval_time: 34m}
+      - alertname: IsthmusMemberDisconnected
+        eval_time: 36m
+        exp_alerts:
+          - exp_labels: {severity: warning, local_cluster: east}
+            exp_annotations:
+              summary: The control plane of east has lost its federation member
+              runbook: docs/alerts/member-disconnected.md
+  - name: IsthmusCertificateNotRenewed
+    interval: 1m
+    input_series:
+      - series: 'isthmus_certificate_expiry_timestamp_seconds{job="mesh",instance="a",certificate="leaf"}'
+        values: 40000x29 10000x30
+      - series: 'isthmus_certificate_start_timestamp_seconds{job="mesh",instance="a",certificate="leaf"}'
+        values: -46400x29 -76400x30
+    alert_rule_test:
+      - {alertname: IsthmusCertificateNotRenewed, eval_time: 31m}
+      - alertname: IsthmusCertificateNotRenewed
+        eval_time: 33m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: mesh, instance: a, certificate: leaf}
+            exp_annotations:
+              summary: The certificate of a is in the last quarter of its life
+              runbook: docs/alerts/certificate-not-renewed.md
+  - name: IsthmusAuthorityExpiring
+    interval: 1m
+    input_series:
+      - *component
+      - series: 'isthmus_certificate_expiry_timestamp_seconds{job="mesh",instance="a",certificate="authority"}'
+        values: 2700000x29 2500000x30
+    alert_rule_test:
+      - {alertname: IsthmusAuthorityExpiring, eval_time: 44m}
+      - alertname: IsthmusAuthorityExpiring
+        eval_time: 46m
+        exp_alerts:
+          - exp_labels: {severity: warning, local_cluster: east}
+            exp_annotations:
+              summary: The certificate authority of east expires within 30 days
+              runbook: docs/alerts/authority-expiring.md
+  - name: IsthmusConfigurationRejected
+    interval: 1m
+    input_series:
+      - *component
+      - series: 'isthmus_control_faults{job="mesh",instance="a"}'
+        values: 0x29 2x30
+    alert_rule_test:
+      - {alertname: IsthmusConfigurationRejected, eval_time: 39m}
+      - alertname: IsthmusConfigurationRejected
+        eval_time: 41m
+        exp_alerts:
+          - exp_labels: {severity: warning, local_cluster: east}
+            exp_annotations:
+              summary: The configuration of east has errors
+              runbook: docs/alerts/configuration-rejected.md
+  - name: IsthmusMetricsOverflow
+    interval: 1m
+    input_series:
+      - series: 'isthmus_proxy_metrics_overflow_total{job="mesh",instance="a"}'
+        values: 7x29 7+5x30
+    alert_rule_test:
+      - {alertname: IsthmusMetricsOverflow, eval_time: 39m}
+      - alertname: IsthmusMetricsOverflow
+        eval_time: 41m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: mesh, instance: a}
+            exp_annotations:
+              summary: The sidecar a has too many label sets
+              runbook: docs/alerts/metrics-overflow.md
+  - name: IsthmusErrorBudgetFastBurn
+    interval: 1m
+    input_series:
+      - series: 'isthmus_slo_burn_rate{job="mesh",instance="a",service="shop/cart",objective="availability",window="1h"}'
+        values: 20x29 20x30
+      - series: 'isthmus_slo_burn_rate{job="mesh",instance="a",service="shop/cart",objective="availability",window="5m"}'
+        values: 1x29 20x30
+    alert_rule_test:
+      - {alertname: IsthmusErrorBudgetFastBurn, eval_time: 31m}
+      - alertname: IsthmusErrorBudgetFastBurn
+        eval_time: 33m
+        exp_alerts:
+          - exp_labels: {severity: critical, service: shop/cart, objective: availability}
+            exp_annotations:
+              summary: shop/cart uses up the error budget of availability within about 2 days
+              runbook: docs/alerts/error-budget-fast-burn.md
+  - name: IsthmusErrorBudgetSlowBurn
+    interval: 1m
+    input_series:
+      - series: 'isthmus_slo_burn_rate{job="mesh",instance="a",service="shop/cart",objective="availability",window="6h"}'
+        values: 2x29 7x30
+      - series: 'isthmus_slo_burn_rate{job="mesh",instance="a",service="shop/cart",objective="availability",window="30m"}'
+        values: 7x29 7x30
+    alert_rule_test:
+      - {alertname: IsthmusErrorBudgetSlowBurn, eval_time: 44m}
+      - alertname: IsthmusErrorBudgetSlowBurn
+        eval_time: 46m
+        exp_alerts:
+          - exp_labels: {severity: warning, service: shop/cart, objective: availability}
+            exp_annotations:
+              summary: shop/cart uses up the error budget of availability within 5 days
+              runbook: docs/alerts/error-budget-slow-burn.md

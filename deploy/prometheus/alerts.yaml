@@ -1,0 +1,133 @@
+# Alert rules for Prometheus. Each has a page in docs/alerts, and a test in alerts.test.yaml.
+# The join with isthmus_component_info adds the cluster of the reporting process, so one Prometheus may scrape many clusters.
+groups:
+  - name: isthmus
+    rules:
+      - alert: IsthmusClusterUnreachable
+        expr: |
+          max by (local_cluster, cluster) (
+            isthmus_gateway_path_state{state=~"up|draining"}
+            * on (job, instance) group_left (local_cluster) isthmus_component_info
+          ) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No gateway of {{ $labels.local_cluster }} reaches {{ $labels.cluster }}"
+          runbook: docs/alerts/cluster-unreachable.md
+      - alert: IsthmusLinkLossy
+        expr: |
+          max by (local_cluster, cluster) (
+            isthmus_gateway_path_loss_ratio
+            * on (job, instance) group_left (local_cluster) isthmus_component_info
+          ) > 0.02
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The link from {{ $labels.local_cluster }} to {{ $labels.cluster }} loses more than 2 % of its packets"
+          runbook: docs/alerts/link-lossy.md
+      - alert: IsthmusHeartbeatsMissing
+        expr: |
+          min by (local_cluster, cluster) (
+            isthmus_control_cluster_health{standing="Blind"}
+            * on (job, instance) group_left (local_cluster) isthmus_component_info
+          ) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.local_cluster }} gets no heartbeats from the control plane of {{ $labels.cluster }}"
+          runbook: docs/alerts/heartbeats-missing.md
+      - alert: IsthmusServiceFailedOver
+        expr: |
+          max by (local_cluster, service) (
+            isthmus_control_failover_ratio
+            * on (job, instance) group_left (local_cluster) isthmus_component_info
+          ) > 0.5
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.local_cluster }} sends most requests for {{ $labels.service }} to a later tier"
+          runbook: docs/alerts/service-failed-over.md
+      - alert: IsthmusQuorumLost
+        expr: |
+          max by (local_cluster) (
+            isthmus_federation_quorum
+            * on (job, instance) group_left (local_cluster) isthmus_component_info
+          ) == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The federation has no quorum as seen from {{ $labels.local_cluster }}"
+          runbook: docs/alerts/quorum-lost.md
+      - alert: IsthmusMemberDisconnected
+        expr: |
+          max by (local_cluster) (
+            isthmus_control_member_up
+            * on (job, instance) group_left (local_cluster) isthmus_component_info
+          ) == 0
+          and on (local_cluster)
+          max_over_time(isthmus_control_member_up[1d])
+            * on (job, instance) group_left (local_cluster) isthmus_component_info == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The control plane of {{ $labels.local_cluster }} has lost its federation member"
+          runbook: docs/alerts/member-disconnected.md
+      - alert: IsthmusCertificateNotRenewed
+        expr: |
+          (isthmus_certificate_expiry_timestamp_seconds{certificate="leaf"} - time())
+          / (isthmus_certificate_expiry_timestamp_seconds - isthmus_certificate_start_timestamp_seconds) < 0.25
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} is in the last quarter of its life"
+          runbook: docs/alerts/certificate-not-renewed.md
+      - alert: IsthmusAuthorityExpiring
+        expr: |
+          min by (local_cluster) (
+            isthmus_certificate_expiry_timestamp_seconds{certificate="authority"}
+            * on (job, instance) group_left (local_cluster) isthmus_component_info
+          ) - time() < 30 * 86400
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate authority of {{ $labels.local_cluster }} expires within 30 days"
+          runbook: docs/alerts/authority-expiring.md
+      - alert: IsthmusConfigurationRejected
+        expr: |
+          max by (local_cluster) (
+            isthmus_control_faults
+            * on (job, instance) group_left (local_cluster) isthmus_component_info
+          ) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The configuration of {{ $labels.local_cluster }} has errors"
+          runbook: docs/alerts/configuration-rejected.md
+      - alert: IsthmusMetricsOverflow
+        expr: |
+          increase(isthmus_proxy_metrics_overflow_total[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The sidecar {{ $labels.instance }} has too many label sets"
+          runbook: docs/alerts/metrics-overflow.md
+      - alert: IsthmusErrorBudgetFastBurn
+        expr: |
+          max by (service, objective) (isthmus_slo_burn_rate{window="1h"}) > 14.4
+          and
+          max by (service, objective) (isthmus_slo_burn_rate{window="5m"}) > 14.4
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.service }} uses up the error budget of {{ $labels.objective }} within about 2 days"
+          runbook: docs/alerts/error-budget-fast-burn.md
+      - alert: IsthmusErrorBudgetSlowBurn
+        expr: |
+          max by (service, objective) (isthmus_slo_burn_rate{window="6h"}) > 6
+          and
+          max by (service, objective) (isthmus_slo_burn_rate{window="30m"}) > 6
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.service }} uses up the error budget of {{ $labels.objective }} within 5 days"
+          runbook: docs/alerts/error-budget-slow-burn.md
