@@ -3,7 +3,7 @@
 //! | module | content |
 //! | --- | --- |
 //! | [`help`] | the top-level help, with commands grouped by purpose |
-//! | [`cluster`], [`failover`], [`federation`], [`install`], [`link`], [`local`], [`roles`] | groups of commands |
+//! | [`cluster`], [`diagnostics`], [`failover`], [`federation`], [`install`], [`link`], [`local`], [`roles`] | groups of commands |
 //! | [`capture`], [`inject`] | options of one command each |
 //! | [`context`] | `--context` and `--kubeconfig`, and the commands that accept them |
 //! | [`completion`] | names that the shell completes |
@@ -13,6 +13,7 @@ mod capture;
 mod cluster;
 mod completion;
 mod context;
+mod diagnostics;
 mod duration;
 mod failover;
 mod federation;
@@ -32,6 +33,7 @@ pub use capture::{CaptureArgs, RuleBackend};
 pub use cluster::{ClusterCommand, ProcessArgs};
 use completion::complete_service;
 pub use context::ContextArgs;
+pub use diagnostics::{BugReportArgs, ComponentSelector, DiagnosticsCommand, LogLevelArgs};
 pub use failover::{
     ChangeArgs, ControlSelector, DrainArgs, FailoverCommand, OperationArgs, QueryArgs, ScenarioArgs, ServiceCommand,
 };
@@ -94,6 +96,8 @@ pub enum Command {
     Federation(FederationCommand),
     #[command(flatten)]
     Installation(InstallCommand),
+    #[command(flatten)]
+    Diagnostics(DiagnosticsCommand),
     /// Find problems in a Kubernetes cluster, before or after installing the mesh.
     ///
     /// Suggests a solution for each. Exits with 1 if something does not work.

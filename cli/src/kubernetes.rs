@@ -14,7 +14,7 @@
 pub mod check;
 pub mod inject;
 pub mod install;
-mod json;
+pub mod json;
 mod ownership;
 mod rollout;
 pub mod status;

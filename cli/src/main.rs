@@ -11,12 +11,14 @@
 //! | [`failover`] | `failover`, `service`, `cluster drain` and `undrain` |
 //! | [`federation`] | `bootstrap`, `token`, `join`, and the other commands of `cluster` |
 //! | [`members`] | `federation status`, `backup` and `restore` |
+//! | [`diagnostics`] | `log-level` and `bug-report` |
 //! | [`capture`] | `capture`: redirects a pod's traffic |
 //! | [`settings`] | values of the Helm chart, for `--set` |
 //! | [`output`], [`shutdown`] | standard output, signals |
 
 mod args;
 mod capture;
+mod diagnostics;
 mod failover;
 mod federation;
 mod inspect;
@@ -107,6 +109,7 @@ async fn run(command: Command, contexts: ContextArgs, state: StateDirArg) -> any
         Command::Trace(args) => trace::run(&MeshTarget::resolve(contexts, state)?, args).await,
         Command::Federation(command) => federation::run(&MeshTarget::resolve(contexts, state)?, command).await,
         Command::Installation(command) => run_installation(&MeshTarget::kubernetes(contexts), command).await,
+        Command::Diagnostics(command) => diagnostics::run(&MeshTarget::resolve(contexts, state)?, command).await,
         Command::Check(output) => check::run(&MeshTarget::kubernetes(contexts), output).await,
         Command::Inject(command) => inject::run(contexts, &command).await,
         Command::Role(_)

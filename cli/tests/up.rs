@@ -8,6 +8,8 @@
     reason = "a test that fails says so by a panic"
 )]
 
+#[path = "up/diagnostics.rs"]
+mod diagnostics;
 mod support;
 
 use std::net::TcpListener;
@@ -37,10 +39,13 @@ fn detached_mesh_answers_commands_and_stops_cleanly() {
     every_listing_has_json_output(&mesh);
     crashed_processes_restart_and_killed_ones_stay_down(&mesh);
     rejected_file_is_shown_in_config_and_status(&mesh);
+    diagnostics::log_levels_change_and_return(&mesh);
+    diagnostics::a_report_has_the_state_and_no_secret(&mesh);
     assert!(mesh.run_ok(&["down"]).starts_with("the mesh has stopped"));
     // The background process releases the state directory shortly before it exits.
     mesh.wait_until_stopped();
     assert!(mesh.run_err(&["status"]).contains("no mesh is running in"));
+    diagnostics::a_report_of_a_stopped_mesh_has_its_logs(&mesh);
     state_of_an_earlier_run_is_reported(&mesh);
 }
 

@@ -24,6 +24,16 @@ pub fn complete_service() -> ArgValueCompleter {
     ArgValueCompleter::new(|typed: &OsStr| candidates(typed, service_names().unwrap_or_default()))
 }
 
+/// Completes a role, or the name of a workload.
+pub fn complete_component() -> ArgValueCompleter {
+    ArgValueCompleter::new(|typed: &OsStr| {
+        let clusters = load_plan().into_iter().flat_map(|plan| plan.clusters);
+        let workloads = clusters.flat_map(|cluster| cluster.workloads).map(|workload| workload.name);
+        let roles = ["all", "control", "federation", "gateway", "proxy"].map(String::from);
+        candidates(typed, workloads.chain(roles).collect())
+    })
+}
+
 /// Returns the names that begin with the typed text.
 fn candidates(prefix: &OsStr, names: BTreeSet<String>) -> Vec<CompletionCandidate> {
     let prefix = prefix.to_string_lossy();

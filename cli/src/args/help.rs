@@ -10,7 +10,7 @@ use super::{Cli, GLOBAL_OPTIONS};
 const HELP_ABOUT: &str = "Show the help of a command, such as `isthmus help cluster drain`";
 
 /// Headings, and the commands below each. A test compares them with the commands that exist.
-const GROUPS: [(&str, &[&str]); 7] = [
+const GROUPS: [(&str, &[&str]); 8] = [
     ("A mesh on this machine", &["up", "down", "link"]),
     ("Installation on Kubernetes", &["install", "upgrade", "uninstall", "check", "inject"]),
     ("Joining clusters", &["token", "join", "bootstrap"]),
@@ -19,6 +19,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
         &["status", "clusters", "services", "endpoints", "proxy-status", "config", "trace", "analyze"],
     ),
     ("Traffic and clusters", &["failover", "cluster", "service"]),
+    ("Troubleshooting", &["log-level", "bug-report"]),
     ("This program", &["completion", "version", "help"]),
     (
         "Components, which containers and `isthmus up` run by themselves",

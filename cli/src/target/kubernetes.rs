@@ -33,7 +33,11 @@ impl KubernetesTarget {
         Self { kubeconfig, contexts, port_forwards: RefCell::default() }
     }
 
-    async fn client(&self, context: &Option<String>) -> Result<Client> {
+    pub fn contexts(&self) -> &[Option<String>] {
+        &self.contexts
+    }
+
+    pub async fn client(&self, context: &Option<String>) -> Result<Client> {
         Ok(kubeconfig::client(self.kubeconfig.as_deref(), context.as_deref()).await?)
     }
 

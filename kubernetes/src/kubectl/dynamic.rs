@@ -5,9 +5,10 @@ use std::time::SystemTime;
 
 use http::{Request, header};
 use isthmus_runtime::errors;
+use k8s_openapi::api::core::v1::Pod;
 use kube::{
     Api, Client,
-    api::{ApiResource, DeleteParams, DynamicObject, ListParams, Patch, PatchParams, PostParams},
+    api::{ApiResource, DeleteParams, DynamicObject, ListParams, LogParams, Patch, PatchParams, PostParams},
     core::Status,
     discovery::{Discovery, Scope, verbs},
 };
@@ -171,6 +172,23 @@ impl DynamicClient {
             Err(kube::Error::Api(status)) if status.code == 404 => Ok(false),
             Err(error) => Err(request_error(object.to_string(), "deleted", error)),
         }
+    }
+
+    /// Reads the last lines of a container's log, or of the log from before its last restart.
+    ///
+    /// # Errors
+    /// [`ObjectError`].
+    pub async fn log(
+        &self,
+        pod: &Reference,
+        container: &str,
+        lines: u32,
+        previous: bool,
+    ) -> Result<String, ObjectError> {
+        let pods = Api::<Pod>::namespaced(self.client.clone(), pod.namespace.as_deref().unwrap_or_default());
+        let (container, tail_lines) = (Some(container.to_owned()), Some(lines.into()));
+        let log = pods.logs(&pod.name, &LogParams { container, tail_lines, previous, ..LogParams::default() }).await;
+        log.map_err(|error| request_error(format!("the log of {pod}"), "read", error))
     }
 
     /// Reads the version and the clock of the API server.

@@ -1,0 +1,198 @@
+//! What a report contains. Secrets, state directories and the federation's backup are never read.
+
+use std::{
+    fs::{self, File},
+    io::{Read, Seek, SeekFrom},
+    net::SocketAddr,
+    path::Path,
+};
+
+use anyhow::{Result, anyhow};
+use isthmus_client::admin;
+use isthmus_core::name::SYSTEM_NAMESPACE;
+use isthmus_inject::names::{CAPTURE_CONTAINER, PROXY_CONTAINER};
+use isthmus_kubernetes::kubectl::{
+    dynamic::DynamicClient,
+    reference::{ObjectKind, Reference},
+};
+use serde_json::Value;
+
+use super::archive::{Content, Files};
+use crate::{
+    diagnostics::components::{Component, PROXY, Place, Resources, TIMEOUT, in_time},
+    kubernetes::json::{list_at, text_at},
+};
+
+/// The most that is read of the end of a log file.
+const MAX_LOG_BYTES: u64 = 16 << 20;
+
+const COMMON_ROUTES: [&str; 3] = ["certificates", "logging", "readyz"];
+const CONTROL_ROUTES: [&str; 11] = [
+    "config_dump",
+    "api/authority",
+    "api/clusters",
+    "api/config",
+    "api/endpoints",
+    "api/failover",
+    "api/history",
+    "api/proxies",
+    "api/services",
+    "api/speaker",
+    "api/verbs",
+];
+
+/// Kinds that are read in all namespaces.
+const MESH_KINDS: [(&str, &str); 11] = [
+    ("v1", "Namespace"),
+    ("v1", "Node"),
+    ("v1", "Service"),
+    ("discovery.k8s.io/v1", "EndpointSlice"),
+    ("isthmus.dev/v1alpha1", "FailoverPolicy"),
+    ("isthmus.dev/v1alpha1", "MeshCluster"),
+    ("multicluster.x-k8s.io/v1alpha1", "ServiceExport"),
+    ("multicluster.x-k8s.io/v1alpha1", "ServiceImport"),
+    ("networking.istio.io/v1", "DestinationRule"),
+    ("networking.istio.io/v1", "VirtualService"),
+    ("telemetry.istio.io/v1", "Telemetry"),
+];
+/// Kinds that are read in the mesh's own namespace.
+const SYSTEM_KINDS: [(&str, &str); 6] = [
+    ("v1", "ConfigMap"),
+    ("v1", "Event"),
+    ("v1", "PersistentVolumeClaim"),
+    ("apps/v1", "Deployment"),
+    ("apps/v1", "StatefulSet"),
+    ("coordination.k8s.io/v1", "Lease"),
+];
+
+/// Reads the resources of a cluster.
+pub async fn resources(resources: &Resources) -> Files {
+    match resources {
+        Resources::Directory(path) => directory(path).unwrap_or_else(|error| vec![("all".into(), Err(error))]),
+        Resources::ApiServer(objects) => {
+            let version = in_time(objects.server_info()).await.map(|server| Content::Text(server.version));
+            let mut files = vec![("kubernetes-version.txt".into(), version)];
+            for (kinds, namespace) in [(&MESH_KINDS[..], None), (&SYSTEM_KINDS[..], Some(SYSTEM_NAMESPACE))] {
+                for (version, kind) in kinds {
+                    let list = in_time(objects.list(&ObjectKind::new(version, kind), namespace, "")).await;
+                    files.push((format!("{kind}.json"), list.map(|list| Content::Json(list.into()))));
+                }
+            }
+            files
+        }
+    }
+}
+
+fn directory(path: &Path) -> Result<Files> {
+    let mut files = vec![];
+    for entry in fs::read_dir(path)? {
+        let entry = entry?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if [".yaml", ".yml"].iter().any(|end| name.to_ascii_lowercase().ends_with(end)) && entry.path().is_file() {
+            files.push((format!("{name}.json"), yaml_file(&entry.path())));
+        }
+    }
+    Ok(files)
+}
+
+/// Parses a file, because secrets are found by their place in it. The parser's message is dropped: it quotes the text.
+fn yaml_file(path: &Path) -> Result<Content> {
+    let documents = serde_saphyr::from_multiple::<Value>(fs::read_to_string(path)?.trim_start_matches('\u{feff}'));
+    Ok(Content::Json(documents.map_err(|_| anyhow!("it is not valid YAML"))?.into()))
+}
+
+/// Reads the state, configuration and logs of a process.
+pub async fn component(component: &Component, log_lines: u32) -> Files {
+    let mut files = admin_port(component).await.unwrap_or_else(|error| vec![("admin-port".into(), Err(error))]);
+    match &component.place {
+        Place::Host { files: None, .. } => {}
+        Place::Host { files: Some([log, config]), .. } => {
+            let log = end_of_file(log).map(|text| own_lines(&text, log_lines));
+            files.extend([("process.log".into(), log), ("config.json".into(), yaml_file(config))]);
+        }
+        Place::Pod { client, pod } => {
+            let objects = DynamicClient::new(client.clone(), "isthmus");
+            files.extend(pod_logs(&objects, pod, &component.role, log_lines).await);
+            files.push(("pod.json".into(), Ok(Content::Json(pod.clone()))));
+        }
+    }
+    files
+}
+
+async fn admin_port(component: &Component) -> Result<Files> {
+    let (address, _forward) = component.admin().await?;
+    // A process that does not answer this is not asked for the rest.
+    let mut files = vec![("version.json".into(), Ok(Content::Json(admin::get_json(address, "/version").await?)))];
+    let routes: &[&str] = match component.role.as_str() {
+        "control" => &CONTROL_ROUTES,
+        "federation" => &["status"],
+        "gateway" => &["tunnels"],
+        _ => &["config_dump"],
+    };
+    for route in COMMON_ROUTES.iter().chain(routes) {
+        files.push((format!("{route}.json"), admin::get_json(address, &format!("/{route}")).await.map(Content::Json)));
+    }
+    files.push(("metrics.txt".into(), metrics(address).await));
+    Ok(files)
+}
+
+/// Reads the metrics without the buckets of requests, which are most of a sidecar's text.
+async fn metrics(address: SocketAddr) -> Result<Content> {
+    let text = String::from_utf8(admin::get_bytes(address, "/metrics", TIMEOUT).await?)?;
+    let is_bucket = |line: &str| line.starts_with("istio_") && line.contains("_bucket{");
+    Ok(Content::Text(text.split_inclusive('\n').filter(|line| !is_bucket(line)).collect()))
+}
+
+async fn pod_logs(objects: &DynamicClient, pod: &Value, role: &str, lines: u32) -> Files {
+    let reference =
+        Reference::namespaced("v1", "Pod", text_at(pod, "/metadata/namespace"), text_at(pod, "/metadata/name"));
+    let mut files = vec![];
+    for status in list_at(pod, "/status/initContainerStatuses").iter().chain(list_at(pod, "/status/containerStatuses"))
+    {
+        let name = text_at(status, "/name");
+        if role == PROXY && ![CAPTURE_CONTAINER, PROXY_CONTAINER].contains(&name) {
+            continue;
+        }
+        let earlier = status.pointer("/lastState/terminated").map(|_| (true, "previous.log"));
+        for (previous, suffix) in earlier.into_iter().chain([(false, "log")]) {
+            let log = in_time(objects.log(&reference, name, lines, previous)).await;
+            files.push((format!("{name}.{suffix}"), log.map(|text| own_lines(&text, lines))));
+        }
+    }
+    files
+}
+
+fn end_of_file(path: &Path) -> Result<String> {
+    let (mut file, mut bytes) = (File::open(path)?, vec![]);
+    file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(MAX_LOG_BYTES)))?;
+    file.take(MAX_LOG_BYTES).read_to_end(&mut bytes)?;
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+/// Returns the last events, errors and panics of a log. The other lines are an access log, which may have any header.
+fn own_lines(log: &str, limit: u32) -> Content {
+    let mut follows_panic = false;
+    let is_own = |line: &&str| {
+        let level = line.split_whitespace().nth(1).unwrap_or_default();
+        let is_panic = line.starts_with("thread '");
+        std::mem::replace(&mut follows_panic, is_panic)
+            || is_panic
+            || line.starts_with("isthmus: ")
+            || ["ERROR", "WARN", "INFO", "DEBUG", "TRACE"].contains(&level)
+    };
+    let lines: Vec<_> = log.split_inclusive('\n').filter(is_own).collect();
+    Content::Text(lines.iter().skip(lines.len().saturating_sub(limit as usize)).copied().collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_log_keeps_its_last_events_and_loses_its_access_log() {
+        let kept = "2026-01-01T00:00:01Z  WARN late\nthread 'main' panicked at a.rs:\nwhy\nisthmus: it failed\n";
+        let log =
+            format!("2026-01-01T00:00:00Z  INFO early\n{kept}[2026] \"GET /a HTTP/1.1\" 200\n{{\"user\":\"a\"}}\n");
+        assert!(matches!(own_lines(&log, 4), Content::Text(text) if text == kept));
+    }
+}
