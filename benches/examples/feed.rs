@@ -129,6 +129,7 @@ async fn follow(identity: Identity, control: SocketAddr, index: u64, received: A
             digests: if run == buckets::CONTENT_RUN { digests.clone() } else { vec![] },
             run: run.clone(),
             replaces_buckets: true,
+            reads_telemetry: true,
             ..Hello::default()
         };
         let _ = stream(&identity, control, hello, &received, |response| {

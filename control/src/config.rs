@@ -5,7 +5,7 @@ mod address;
 use std::{net::IpAddr, path::PathBuf, time::Duration};
 
 pub use self::address::{Address, InvalidAddress};
-use isthmus_core::statement::GatewayAddresses;
+use isthmus_core::{statement::GatewayAddresses, telemetry::MeshConfig};
 use isthmus_kubernetes::ApiServerConfig;
 use isthmus_runtime::config::Common;
 use serde::{Deserialize, Serialize};
@@ -47,9 +47,18 @@ pub struct Config {
     /// `kubernetes`.
     #[serde(default)]
     pub injection: Option<PathBuf>,
+    /// Istio's `meshConfig` for telemetry. An IstioOperator in `config_dir` replaces it.
+    #[serde(default, deserialize_with = "valid_mesh_config", skip_serializing_if = "MeshConfig::is_default")]
+    pub mesh_config: MeshConfig,
     /// The certificate authority.
     #[serde(default)]
     pub ca: Ca,
+}
+
+fn valid_mesh_config<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<MeshConfig, D::Error> {
+    let config = MeshConfig::deserialize(deserializer)?;
+    config.validate().map_err(|(field, reason)| serde::de::Error::custom(format!("meshConfig.{field}: {reason}")))?;
+    Ok(config)
 }
 
 /// Settings of the certificate authority.

@@ -36,6 +36,7 @@ mod service;
 mod shared;
 mod slices;
 mod statements;
+mod telemetry;
 mod workloads;
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
@@ -51,6 +52,7 @@ use crate::{
     name::{ClusterName, EndpointId, Locality, MeshDomain, ServiceName, SpiffeId, TrustDomain},
     resource::Object,
     statement::{Content, GatewayAddresses, content_index::ContentIndex},
+    telemetry::MeshConfig,
 };
 
 /// The maximum number of groups of a service that are published to other clusters. The rest are merged.
@@ -77,6 +79,8 @@ pub struct LocalCluster {
     pub federation_member: Option<SocketAddr>,
     /// Its root certificates, DER in base64.
     pub roots: Vec<String>,
+    /// Its telemetry providers, unless a file has them.
+    pub mesh_config: MeshConfig,
 }
 
 /// A workload, as its sidecar registered it.

@@ -11,6 +11,7 @@
 //! | [`interception`] | which traffic of a pod is captured, in Istio's notation |
 //! | [`workload_name`] | the workload behind a pod |
 //! | [`clusterset_ip`], [`service_address`] | addresses of services: for the whole mesh, and on the machine of a local mesh |
+//! | [`telemetry`] | what sidecars report about requests: Telemetry objects, CEL, log formats, trace headers |
 //! | [`resource`] | the objects that users write |
 //! | [`statement`] | what clusters publish to each other |
 //! | [`model`] | the compiled configuration of proxies and gateways |
@@ -34,4 +35,5 @@ pub mod request;
 pub mod resource;
 pub mod service_address;
 pub mod statement;
+pub mod telemetry;
 pub mod workload_name;

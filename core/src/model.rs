@@ -7,6 +7,7 @@ mod endpoints;
 mod failover;
 pub mod partial;
 mod service;
+mod telemetry;
 
 use std::{collections::BTreeMap, net::SocketAddr};
 
@@ -19,6 +20,7 @@ pub use self::{
         CallerRouting, HttpMatch, HttpRoute, OutlierDetection, Retries, Service, StringMatch, Subset, TrafficPolicy,
         WeightedDestination, port_protocol,
     },
+    telemetry::Telemetry,
 };
 use crate::{
     name::{ClusterName, Locality, MeshDomain, ServiceName, TrustDomain},
@@ -46,6 +48,8 @@ pub enum Resource {
     Failover(Failover),
     /// The location of a node of the local cluster, for the sidecars on it.
     Node(Node),
+    /// The telemetry configuration of the mesh, or of a namespace for the sidecars in it.
+    Telemetry(Box<Telemetry>),
     /// The signed heartbeat of the local cluster, which gateways send through their tunnels. There is one.
     #[serde(rename = "lease")]
     Heartbeat {
@@ -56,8 +60,8 @@ pub enum Resource {
 
 impl Resource {
     /// Returns the resource's key in the feed: `mesh`, `trust`, `cluster/<name>`, `service/<ns>/<name>`,
-    /// `caller-routing/<ns of the callers>/<ns>/<name>`, `endpoints/<ns>/<name>`, `failover/<ns>/<name>`, `node/<name>`
-    /// or `lease`.
+    /// `caller-routing/<ns of the callers>/<ns>/<name>`, `endpoints/<ns>/<name>`, `failover/<ns>/<name>`, `node/<name>`,
+    /// `telemetry/<ns or *>` or `lease`.
     #[must_use]
     pub fn key(&self) -> String {
         match self {
@@ -69,6 +73,7 @@ impl Resource {
             Self::Endpoints(endpoints) => format!("endpoints/{}", endpoints.service),
             Self::Failover(failover) => format!("failover/{}", failover.service),
             Self::Node(node) => format!("node/{}", node.name),
+            Self::Telemetry(telemetry) => Telemetry::key(telemetry.namespace.as_deref()),
             Self::Heartbeat { .. } => "lease".into(),
         }
     }

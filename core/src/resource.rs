@@ -16,7 +16,10 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
-use crate::resource::policy::FailoverPolicy;
+use crate::{
+    resource::policy::FailoverPolicy,
+    telemetry::{MeshConfig, spec::TelemetrySpec},
+};
 pub use parse::{ObjectError, parse_changed_documents, parse_documents, parse_documents_unvalidated};
 
 /// An object's `metadata`. Fields that have no effect here are ignored.
@@ -75,6 +78,10 @@ pub enum Body {
     VirtualService(istio::VirtualServiceSpec),
     /// `networking.istio.io` DestinationRule.
     DestinationRule(istio::DestinationRuleSpec),
+    /// `telemetry.istio.io` Telemetry.
+    Telemetry(Box<TelemetrySpec>),
+    /// The `meshConfig` of an `install.istio.io` IstioOperator.
+    MeshConfig(Box<MeshConfig>),
     /// `isthmus.dev/v1alpha1` MeshCluster.
     MeshCluster(kubernetes::MeshClusterSpec),
     /// `isthmus.dev/v1alpha1` FailoverPolicy.

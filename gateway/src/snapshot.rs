@@ -97,6 +97,7 @@ impl SnapshotStore {
                 | Resource::TrustBundles(_)
                 | Resource::Failover(_)
                 | Resource::CallerRouting(_)
+                | Resource::Telemetry(_)
                 | Resource::Node(_) => continue,
             }
             changed = true;

@@ -90,4 +90,8 @@ impl<S: Transport> Transport for Rewind<S> {
     fn is_closed_by_peer(&self) -> bool {
         self.stream.is_closed_by_peer()
     }
+
+    fn tcp(&self) -> Option<&tokio::net::TcpStream> {
+        self.stream.tcp()
+    }
 }

@@ -19,6 +19,11 @@ pub trait Transport: AsyncRead + AsyncWrite + Unpin {
 
     /// Asks the system whether the peer has closed its half. A read may learn of it a moment later.
     fn is_closed_by_peer(&self) -> bool;
+
+    /// Returns the TCP connection below all layers, if there is one.
+    fn tcp(&self) -> Option<&TcpStream> {
+        None
+    }
 }
 
 impl<T: Transport + ?Sized> Transport for Box<T> {
@@ -33,6 +38,10 @@ impl<T: Transport + ?Sized> Transport for Box<T> {
     fn is_closed_by_peer(&self) -> bool {
         (**self).is_closed_by_peer()
     }
+
+    fn tcp(&self) -> Option<&TcpStream> {
+        (**self).tcp()
+    }
 }
 
 impl Transport for TcpStream {
@@ -46,6 +55,10 @@ impl Transport for TcpStream {
 
     fn is_closed_by_peer(&self) -> bool {
         matches!(SockRef::from(self).peek(&mut [MaybeUninit::uninit()]), Ok(0))
+    }
+
+    fn tcp(&self) -> Option<&TcpStream> {
+        Some(self)
     }
 }
 

@@ -64,6 +64,7 @@ fn compile_objects(objects: &[Object]) -> Compiled {
         advertised_gateways: GatewayAddresses::default(),
         federation_member: None,
         roots: vec!["root".into()],
+        mesh_config: Default::default(),
     };
     compile(&Inputs {
         local_cluster: &local_cluster,

@@ -23,7 +23,7 @@ pub fn content_version(body: &[u8]) -> u64 {
 /// the comparison, because control sends it to some clients only.
 #[must_use]
 pub fn bucket_of(key: &str) -> Option<usize> {
-    if key == "lease" || key.starts_with("node/") {
+    if key == "lease" || key.starts_with("node/") || key.starts_with("telemetry/") {
         return None;
     }
     let name = key.split_once('/').map_or(key, |(_, name)| name);

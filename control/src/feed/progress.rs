@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use isthmus_core::model::Telemetry;
 use isthmus_wire::{
     buckets,
     feed::{Hello, Resource as WireResource},
@@ -39,10 +40,9 @@ struct Pass {
 /// What a client has.
 pub(super) struct Progress {
     role: Role,
-    /// The key of the client's node; `None`: it has none.
-    node: Option<String>,
-    /// The version of the client's node. `Some(0)`: it has none. `None`: not known.
-    node_version: Option<u64>,
+    /// The keys that are in no bucket and that this client gets: its node and its telemetry. Each has the client's version.
+    /// `Some(0)`: it has none. `None`: not known.
+    own: Vec<(String, Option<u64>)>,
     /// True if the client replaces whole buckets. Older ones need the key of each removed resource.
     replaces_buckets: bool,
     /// The keys in the hello of an older client, until the first message tells it which ones are removed.
@@ -102,8 +102,8 @@ pub(super) struct NeedsHello;
 
 impl Progress {
     /// Returns what a client has when it connects.
-    pub(super) fn new(role: Role, hello: Hello) -> Self {
-        let Hello { versions, run, node, digests, replaces_buckets, .. } = hello;
+    pub(super) fn new(role: Role, namespace: &str, hello: Hello) -> Self {
+        let Hello { versions, run, node, digests, replaces_buckets, reads_telemetry, .. } = hello;
         let has_content_versions = run == buckets::CONTENT_RUN;
         let known = if digests.len() == buckets::COUNT && has_content_versions {
             digests
@@ -115,8 +115,10 @@ impl Progress {
         };
         let keys = if replaces_buckets { vec![] } else { versions.into_keys().collect() };
         let node = (role == Role::Proxy && !node.is_empty()).then(|| format!("node/{node}"));
-        let (node_version, pass, partial) = Default::default();
-        Self { role, node, node_version, replaces_buckets, keys, known: Known::Digests(known), pass, partial }
+        let telemetry = (role == Role::Proxy && reads_telemetry).then(|| [None, Some(namespace)].map(Telemetry::key));
+        let own = node.into_iter().chain(telemetry.into_iter().flatten()).map(|key| (key, None)).collect();
+        let (pass, partial) = Default::default();
+        Self { role, own, replaces_buckets, keys, known: Known::Digests(known), pass, partial }
     }
 
     /// Returns true until the client has had everything once.
@@ -135,7 +137,8 @@ impl Progress {
                 return Err(NeedsHello);
             }
             self.known = Known::Digests(vec![UNKNOWN; buckets::COUNT]);
-            (self.node_version, self.pass) = Default::default();
+            self.own.iter_mut().for_each(|(_, version)| *version = None);
+            self.pass = None;
         }
         Ok(())
     }
@@ -153,7 +156,7 @@ impl Progress {
             self.pass.take().unwrap_or(Pass { version: snapshot.version, next_bucket: 0 });
         let mut part = Part { version, first, last: true, ..Part::default() };
         if first {
-            self.add_node(snapshot, &mut part);
+            self.add_own(snapshot, &mut part);
             let stale = std::mem::take(&mut self.keys).into_iter().filter(|key| !self.is_in(snapshot, key));
             part.removals.extend(stale);
         }
@@ -189,21 +192,22 @@ impl Progress {
         Ok(Some(part))
     }
 
-    /// Adds the client's node if that has changed.
-    fn add_node(&mut self, snapshot: &Snapshot, part: &mut Part) {
-        let Some(key) = &self.node else { return };
-        let node = snapshot.get(key);
-        let version = Some(node.map_or(0, |node| node.version));
-        if std::mem::replace(&mut self.node_version, version) != version {
-            part.upserts.extend(node.cloned());
-            part.removals.extend(node.is_none().then(|| key.clone()));
+    /// Adds the resources outside the buckets that have changed.
+    fn add_own(&mut self, snapshot: &Snapshot, part: &mut Part) {
+        for (key, known) in &mut self.own {
+            let resource = snapshot.get(key);
+            let version = Some(resource.map_or(0, |resource| resource.version));
+            if std::mem::replace(known, version) != version {
+                part.upserts.extend(resource.cloned());
+                part.removals.extend(resource.is_none().then(|| key.clone()));
+            }
         }
     }
 
     /// Returns true if the snapshot has a resource for this client.
     fn is_in(&self, snapshot: &Snapshot, key: &str) -> bool {
         let is_relevant = match self.role {
-            Role::Proxy => !key.starts_with("node/") || self.node.as_deref() == Some(key),
+            Role::Proxy => !key.starts_with("node/") || self.own.iter().any(|(own, _)| own == key),
             // Heartbeats come by a channel of their own.
             Role::Gateway => is_for(self.role, key) && !key.starts_with("node/"),
         };

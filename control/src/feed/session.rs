@@ -95,7 +95,7 @@ impl Session {
             stream,
             name: hello.name.clone(),
             role,
-            progress: Progress::new(role, hello),
+            progress: Progress::new(role, identity.namespace(), hello),
             turn: Turn::new(turns),
             nonce,
             unacked,

@@ -89,6 +89,7 @@ mod tests {
             advertised_gateways: GatewayAddresses::default(),
             federation_member: None,
             roots: vec![],
+            mesh_config: Default::default(),
         }
     }
 

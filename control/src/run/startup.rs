@@ -75,6 +75,7 @@ impl<'a> Startup<'a> {
             advertised_gateways: config.advertise_gateways.clone(),
             federation_member: config.member.as_socket_addr(),
             roots: authority.roots(),
+            mesh_config: config.mesh_config.clone(),
         };
         let settings = LocalSettings { core: local_cluster, dns_for: config.dns_for };
         Self { config, ca: authority.ca(), settings, identity, metrics, readiness, drain }

@@ -8,8 +8,8 @@ use super::review::{AdmissionRequest, AdmissionResponse};
 
 /// The file name in parse errors. Messages leave it out.
 const FILE: &str = "object";
-/// The API group of Istio's objects.
-const ISTIO_GROUP: &str = "networking.istio.io/";
+/// The end of the API groups of Istio's objects.
+const ISTIO_GROUPS: &str = ".istio.io/";
 /// Most errors in one message.
 const MAX_ERRORS: usize = 10;
 
@@ -39,7 +39,7 @@ pub fn review(request: &AdmissionRequest) -> AdmissionResponse {
     messages.truncate(MAX_ERRORS);
     let message_text = messages.join("; ");
     let version = request.object.get("apiVersion").and_then(Value::as_str).unwrap_or_default();
-    if version.starts_with(ISTIO_GROUP) {
+    if version.contains(ISTIO_GROUPS) {
         return AdmissionResponse::with_warning(format!(
             "Isthmus ignores this version and keeps the last valid one: {message_text}"
         ));

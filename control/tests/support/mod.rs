@@ -101,6 +101,7 @@ impl TestCluster {
             gateways: vec![SocketAddr::new(self.at(3), 15444).into()],
             advertise_gateways: GatewayAddresses::udp_and_tcp(vec![format!("{}:15443", self.at(3))]),
             dns_for: Some(self.at(11)),
+            mesh_config: Default::default(),
             zones: vec!["us-east-a".into(), "us-east-b".into()],
             injection: None,
             ca: Ca::default(),

@@ -14,7 +14,7 @@ use super::{
     references::{self, Services},
     remote::Remotes,
     service::{Addresses, CompiledService, Outputs, Sources},
-    shared,
+    shared, telemetry,
     workloads::Workloads,
 };
 use crate::{
@@ -72,9 +72,11 @@ impl Compilation {
             outdated.extend(all.cloned().collect::<Vec<_>>());
         }
         self.compile_services(inputs, &context, outdated);
-        self.compile_shared(inputs, &context);
+        let (telemetry, telemetry_findings) = telemetry::compile(inputs, &self.objects);
+        self.compile_shared(inputs, &context, telemetry);
         self.compiled.findings = check::findings(&context, &self.objects, &self.services, &self.compiled.failover);
         self.compiled.findings.extend(check::missing_addresses(inputs.workloads, &self.services));
+        self.compiled.findings.extend(telemetry_findings);
         self.compiled.findings.sort();
         // A VirtualService with several hosts reports the same errors for each.
         self.compiled.findings.dedup();
@@ -228,8 +230,9 @@ impl Compilation {
     }
 
     /// Compiles what belongs to no service.
-    fn compile_shared(&mut self, inputs: &Inputs<'_>, context: &Context) {
-        let resources = shared::resources(inputs);
+    fn compile_shared(&mut self, inputs: &Inputs<'_>, context: &Context, telemetry: Vec<Resource>) {
+        let mut resources = shared::resources(inputs);
+        resources.extend(telemetry);
         let keys: BTreeSet<String> = resources.iter().map(Resource::key).collect();
         let is_gone = |key: &&Arc<str>| shared::is_key(key) && !keys.contains(&***key);
         let gone: Vec<_> = self.compiled.resources.keys().filter(is_gone).cloned().collect();

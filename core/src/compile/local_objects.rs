@@ -42,6 +42,7 @@ impl Located {
         let kind = match &self.object.body {
             Body::VirtualService(_) => "VirtualService",
             Body::DestinationRule(_) => "DestinationRule",
+            Body::Telemetry(_) => "Telemetry",
             _ => "the object",
         };
         format!("{kind} {}/{}", self.object.metadata.namespace, self.object.metadata.name)
@@ -53,7 +54,7 @@ impl Located {
 pub(super) struct LocalObjects {
     files: Arc<Files>,
     by_service: BTreeMap<ServiceName, Vec<Located>>,
-    /// Objects that are not for one service: Namespaces, MeshClusters and FailoverPolicies.
+    /// Objects that are not for one service, such as Namespaces and FailoverPolicies.
     shared: BTreeMap<(Arc<str>, usize), Located>,
     /// Errors of objects that do not depend on others, by file.
     findings: BTreeMap<Arc<str>, Vec<Finding>>,
@@ -109,7 +110,8 @@ impl LocalObjects {
                 }
                 Err((field, reason)) => findings.push(located.finding(Kind::FullyInvalid, field, reason)),
             }
-            if matches!(object.body, Body::Namespace | Body::MeshCluster(_) | Body::FailoverPolicy(_)) {
+            let is_telemetry = matches!(object.body, Body::Telemetry(_) | Body::MeshConfig(_));
+            if is_telemetry || matches!(object.body, Body::Namespace | Body::MeshCluster(_) | Body::FailoverPolicy(_)) {
                 self.shared.insert((Arc::clone(file), index), located);
             }
         }
@@ -123,7 +125,7 @@ impl LocalObjects {
         self.by_service.get(name).map_or(&[], Vec::as_slice)
     }
 
-    /// Returns the Namespaces, MeshClusters and FailoverPolicies.
+    /// Returns the objects that are not for one service.
     pub(super) fn shared(&self) -> impl Iterator<Item = &Located> {
         self.shared.values()
     }
@@ -148,6 +150,7 @@ fn services_of(object: &Object) -> ResolvedHosts {
         Body::Service(_) | Body::ServiceExport(_) => {
             service_name(&object.metadata.name).map(|name| vec![name]).map_err(|error| ("metadata", error.to_string()))
         }
+        Body::Telemetry(_) | Body::MeshConfig(_) => Ok(vec![]),
         Body::EndpointSlice(slice) => Ok(slice.service.iter().filter_map(|name| service_name(name).ok()).collect()),
         Body::DestinationRule(rule) => {
             resolve_host(&rule.host, namespace).map(|name| vec![name]).map_err(|reason| ("spec.host", reason))

@@ -12,7 +12,7 @@ use crate::{
 
 /// Returns true if a resource with this key belongs to no service.
 pub(super) fn is_key(key: &str) -> bool {
-    ["mesh", "trust"].contains(&key) || key.starts_with("cluster/") || key.starts_with("node/")
+    ["mesh", "trust"].contains(&key) || ["cluster/", "node/", "telemetry/"].iter().any(|kind| key.starts_with(kind))
 }
 
 pub(super) fn resources(inputs: &Inputs<'_>) -> Vec<Resource> {

@@ -10,6 +10,7 @@ use super::{
     Body, Metadata, Object,
     slice::{self, EndpointSlice},
 };
+use crate::telemetry::mesh_config::OperatorSpec;
 
 /// The error for an invalid document.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -97,10 +98,9 @@ struct TypeMeta {
 struct Envelope<T> {
     #[serde(rename = "apiVersion")]
     _api_version: String,
-    #[serde(rename = "kind")]
-    _kind: String,
-    #[serde(rename = "metadata")]
-    _metadata: Metadata,
+    kind: String,
+    #[serde(default, rename = "metadata")]
+    metadata: Option<Metadata>,
     #[serde(default = "Option::default")]
     spec: Option<T>,
     #[serde(default, rename = "status")]
@@ -111,6 +111,10 @@ impl Document<'_> {
     fn validated_object(&self) -> Result<Object, Vec<ObjectError>> {
         let object = self.parse_object().map_err(|error| vec![error])?;
         let errors = match &object.body {
+            Body::Telemetry(spec) => spec.validation_errors(),
+            Body::MeshConfig(config) => Vec::from_iter(
+                config.validate().err().map(|(field, reason)| (format!("spec.meshConfig.{field}"), reason)),
+            ),
             Body::FailoverPolicy(policy) => policy.validation_errors(&object.metadata.namespace),
             _ => vec![],
         };
@@ -138,6 +142,8 @@ impl Document<'_> {
             ("multicluster.x-k8s.io", "ServiceExport") => Body::ServiceExport(self.optional_spec()?),
             ("networking.istio.io", "VirtualService") => Body::VirtualService(self.spec()?),
             ("networking.istio.io", "DestinationRule") => Body::DestinationRule(self.spec()?),
+            ("telemetry.istio.io", "Telemetry") => Body::Telemetry(self.optional_spec()?),
+            ("install.istio.io", "IstioOperator") => Body::MeshConfig(self.spec::<OperatorSpec>()?.mesh_config.into()),
             ("isthmus.dev", "MeshCluster") => Body::MeshCluster(self.optional_spec()?),
             ("isthmus.dev", "FailoverPolicy") => Body::FailoverPolicy(Box::new(self.spec()?)),
             (_, kind) => {
@@ -148,12 +154,21 @@ impl Document<'_> {
     }
 
     fn spec<T: DeserializeOwned>(&self) -> Result<T, ObjectError> {
-        let spec = self.deserialize::<Envelope<T>>()?.spec;
+        let spec = self.envelope()?.spec;
         spec.ok_or_else(|| self.error(0, "spec", "it is missing".into()))
     }
 
     fn optional_spec<T: DeserializeOwned + Default>(&self) -> Result<T, ObjectError> {
-        Ok(self.deserialize::<Envelope<T>>()?.spec.unwrap_or_default())
+        Ok(self.envelope()?.spec.unwrap_or_default())
+    }
+
+    fn envelope<T: DeserializeOwned>(&self) -> Result<Envelope<T>, ObjectError> {
+        let envelope: Envelope<T> = self.deserialize()?;
+        // An IstioOperator is usually written without a name.
+        if envelope.metadata.is_none() && envelope.kind != "IstioOperator" {
+            return Err(self.error(0, "", "missing field `metadata`".into()));
+        }
+        Ok(envelope)
     }
 
     fn deserialize<T: DeserializeOwned>(&self) -> Result<T, ObjectError> {

@@ -184,6 +184,10 @@ impl<S: Layer> Transport for PrefacedStream<S> {
     fn is_closed_by_peer(&self) -> bool {
         self.socket().is_closed_by_peer()
     }
+
+    fn tcp(&self) -> Option<&TcpStream> {
+        Some(self.socket())
+    }
 }
 
 #[cfg(test)]

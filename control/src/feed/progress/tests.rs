@@ -31,12 +31,12 @@ fn hello(is_older: bool, run: &str, versions: &BTreeMap<String, u64>) -> Hello {
 impl Client {
     fn new(role: Role, is_older: bool) -> Self {
         let versions = BTreeMap::new();
-        let progress = Progress::new(role, hello(is_older, "", &versions));
+        let progress = Progress::new(role, "shop", hello(is_older, "", &versions));
         Self { role, is_older, versions, progress, messages: 0 }
     }
 
     fn reconnect(&mut self, run: &str) {
-        self.progress = Progress::new(self.role, hello(self.is_older, run, &self.versions));
+        self.progress = Progress::new(self.role, "shop", hello(self.is_older, run, &self.versions));
     }
 
     /// Applies messages until there is none. Returns the number of resources in them.

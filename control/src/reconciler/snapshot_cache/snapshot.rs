@@ -14,19 +14,19 @@ pub struct Snapshot {
     /// True if the statements of other clusters are not known yet. Clients then keep the clusters that they have.
     pub partial: bool,
     buckets: Vec<Bucket>,
-    /// The nodes, by key. A proxy gets only its own.
-    nodes: Arc<BTreeMap<Arc<str>, Arc<VersionedResource>>>,
+    /// Nodes and telemetry, by key. A proxy gets only its own.
+    unbucketed: Arc<BTreeMap<Arc<str>, Arc<VersionedResource>>>,
 }
 
 impl Default for Snapshot {
     fn default() -> Self {
-        let (version, partial, nodes) = Default::default();
-        Self { version, partial, buckets: vec![Bucket::default(); buckets::COUNT], nodes }
+        let (version, partial, unbucketed) = Default::default();
+        Self { version, partial, buckets: vec![Bucket::default(); buckets::COUNT], unbucketed }
     }
 }
 
 impl Snapshot {
-    /// Returns the buckets in their order. Nodes are in none.
+    /// Returns the buckets in their order. Nodes and telemetry are in none.
     #[must_use]
     pub fn buckets(&self) -> &[Bucket] {
         &self.buckets
@@ -37,19 +37,19 @@ impl Snapshot {
     pub fn get(&self, key: &str) -> Option<&Arc<VersionedResource>> {
         match buckets::bucket_of(key) {
             Some(index) => self.buckets.get(index)?.get(key),
-            None => self.nodes.get(key),
+            None => self.unbucketed.get(key),
         }
     }
 
     /// Returns all resources, in no particular order.
     pub fn resources(&self) -> impl Iterator<Item = &Arc<VersionedResource>> {
-        self.buckets.iter().flat_map(Bucket::resources).chain(self.nodes.values())
+        self.buckets.iter().flat_map(Bucket::resources).chain(self.unbucketed.values())
     }
 
     /// Returns the number of resources.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.buckets.iter().map(Bucket::len).sum::<usize>() + self.nodes.len()
+        self.buckets.iter().map(Bucket::len).sum::<usize>() + self.unbucketed.len()
     }
 
     /// Returns true if there are no resources.
@@ -61,14 +61,14 @@ impl Snapshot {
     pub(super) fn insert(&mut self, resource: Arc<VersionedResource>) {
         match buckets::bucket_of(&resource.key).and_then(|index| self.buckets.get_mut(index)) {
             Some(bucket) => bucket.insert(resource),
-            None => drop(Arc::make_mut(&mut self.nodes).insert(Arc::clone(&resource.key), resource)),
+            None => drop(Arc::make_mut(&mut self.unbucketed).insert(Arc::clone(&resource.key), resource)),
         }
     }
 
     pub(super) fn remove(&mut self, key: &str) {
         match buckets::bucket_of(key).and_then(|index| self.buckets.get_mut(index)) {
             Some(bucket) => bucket.remove(key, self.version),
-            None => drop(Arc::make_mut(&mut self.nodes).remove(key)),
+            None => drop(Arc::make_mut(&mut self.unbucketed).remove(key)),
         }
     }
 }

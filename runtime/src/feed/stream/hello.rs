@@ -24,5 +24,6 @@ pub(super) fn message(hello: &Hello, good: &LastKnownGood, control_is_older: boo
         digests,
         replaces_buckets: true,
         answers_traces: hello.role == wire::Role::Proxy,
+        reads_telemetry: true,
     }
 }

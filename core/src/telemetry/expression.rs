@@ -1,0 +1,137 @@
+//! Expressions in CEL over the attributes of a request. Unknown names are errors when the expression is read, and not
+//! when a request ends.
+
+mod bind;
+pub(super) mod names;
+
+use std::sync::{Arc, LazyLock};
+
+use cel::{Context, Env, IdedExpr, parser::Parser};
+use serde::{Deserialize, Serialize};
+
+use self::{
+    bind::{MAX_DEPTH, Variable, Variables},
+    names::Type,
+};
+use super::attribute::{Attribute, Attributes, Value};
+
+/// Bytes of an expression.
+const MAX_LENGTH: usize = 2048;
+
+static FUNCTIONS: LazyLock<Arc<Env>> = LazyLock::new(|| {
+    let mut functions = Env::stdlib();
+    // This fails only for an extension that is added twice.
+    let _ = functions.add_extension(cel::extensions::strings);
+    Arc::new(functions)
+});
+
+/// A checked expression. Clones share it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct Expression(Arc<Program>);
+
+#[derive(Debug)]
+struct Program {
+    source: String,
+    tree: IdedExpr,
+    variables: Variables,
+    result: Option<Type>,
+}
+
+impl Expression {
+    /// Returns true if the result is `true`. An expression that needs a missing attribute has no result.
+    pub fn is_true(&self, request: &impl Attributes) -> bool {
+        matches!(self.evaluate(request), Some(cel::Value::Bool(true)))
+    }
+
+    /// Returns the result as text. `None`: it has none, or a list or map.
+    pub fn text(&self, request: &impl Attributes) -> Option<String> {
+        match self.evaluate(request)? {
+            cel::Value::String(text) => Some(Arc::unwrap_or_clone(text)),
+            cel::Value::Int(number) => Some(number.to_string()),
+            cel::Value::UInt(number) => Some(number.to_string()),
+            cel::Value::Float(number) => Some(number.to_string()),
+            cel::Value::Bool(truth) => Some(truth.to_string()),
+            _ => None,
+        }
+    }
+
+    /// Returns false if the result is known to be neither true nor false.
+    #[must_use]
+    pub fn may_be_condition(&self) -> bool {
+        self.0.result.is_none_or(|result| result == Type::Bool)
+    }
+
+    /// Returns the attributes that it reads.
+    pub fn attributes(&self) -> impl Iterator<Item = &Attribute> {
+        self.0.variables.0.iter().filter_map(|(_, variable)| match variable {
+            Variable::Value(attribute) | Variable::IsSet(attribute) => Some(attribute),
+            Variable::Matches(..) => None,
+        })
+    }
+
+    fn evaluate(&self, request: &impl Attributes) -> Option<cel::Value> {
+        let mut context = Context::with_env(Arc::clone(&FUNCTIONS));
+        for (name, variable) in &self.0.variables.0 {
+            let value = match variable {
+                Variable::Value(attribute) => request.value(attribute).map(to_cel),
+                Variable::IsSet(attribute) => Some(cel::Value::Bool(request.value(attribute).is_some())),
+                Variable::Matches(text, regex) => match context.resolve(text) {
+                    Ok(cel::Value::String(text)) => Some(cel::Value::Bool(regex.is_match(&text))),
+                    _ => None,
+                },
+            };
+            if let Some(value) = value {
+                context.add_variable_from_value(name, value);
+            }
+        }
+        context.resolve(&self.0.tree).ok()
+    }
+}
+
+fn to_cel(value: Value<'_>) -> cel::Value {
+    match value {
+        Value::Text(text) => text.into_owned().into(),
+        Value::Number(number) => cel::Value::Int(number.try_into().unwrap_or(i64::MAX)),
+        Value::Bool(truth) => cel::Value::Bool(truth),
+        Value::Duration(time) | Value::Time(time) => cel::Value::Int(time.as_nanos().try_into().unwrap_or(i64::MAX)),
+    }
+}
+
+impl std::str::FromStr for Expression {
+    type Err = String;
+
+    fn from_str(source: &str) -> Result<Self, String> {
+        if source.len() > MAX_LENGTH {
+            return Err(format!("the expression has {} bytes; the limit is {MAX_LENGTH}", source.len()));
+        }
+        let mut tree = Parser::new().max_recursion_depth(MAX_DEPTH).parse(source).map_err(|errors| {
+            format!("{source:?} is not CEL: {}", errors.errors.first().map_or("", |error| &error.msg))
+        })?;
+        let mut variables = Variables::default();
+        let result = variables.bind(&mut tree.expr, 0).map_err(|reason| format!("{source:?}: {reason}"))?;
+        Ok(Self(Arc::new(Program { source: source.into(), tree, variables, result })))
+    }
+}
+
+impl TryFrom<String> for Expression {
+    type Error = String;
+
+    fn try_from(source: String) -> Result<Self, String> {
+        source.parse()
+    }
+}
+
+impl From<Expression> for String {
+    fn from(expression: Expression) -> Self {
+        expression.0.source.clone()
+    }
+}
+
+impl PartialEq for Expression {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.source == other.0.source
+    }
+}
+
+impl Eq for Expression {}

@@ -1,0 +1,164 @@
+//! The fields of Istio's `meshConfig` that concern telemetry.
+
+use serde::{Deserialize, Serialize};
+
+use super::{
+    format::JsonTemplate,
+    provider::{Empty, FileLog, FileLogFormat, Provider, Signal},
+    spec::Percentage,
+};
+
+/// Providers of a mesh. A sidecar has a queue for each one that it uses.
+const MAX_PROVIDERS: usize = 32;
+
+/// The `spec` of an IstioOperator, which is how files hold the mesh configuration.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub struct OperatorSpec {
+    /// The mesh configuration.
+    pub mesh_config: MeshConfig,
+}
+
+/// The providers of a cluster, and what holds without Telemetry objects.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub struct MeshConfig {
+    /// The namespace whose Telemetry object is for all workloads.
+    pub root_namespace: Option<String>,
+    /// Providers beside `prometheus` and `envoy`.
+    pub extension_providers: Vec<Provider>,
+    /// The providers of workloads for which no object names one.
+    pub default_providers: DefaultProviders,
+    /// The log of workloads without a provider. Empty: none. `None`: the sidecar decides.
+    pub access_log_file: Option<String>,
+    /// The default format of log files.
+    pub access_log_format: String,
+    /// Whether that format is text or JSON.
+    pub access_log_encoding: Option<Encoding>,
+    /// As in Istio, it does not concern providers.
+    pub enable_tracing: Option<bool>,
+    /// Defaults of sidecars.
+    pub default_config: ProxyDefaults,
+}
+
+/// The names of the default providers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub struct DefaultProviders {
+    /// For metrics. `None`: `prometheus`.
+    pub metrics: Option<Vec<String>>,
+    /// For access logs.
+    pub access_logging: Vec<String>,
+    /// For spans. Only the first one counts.
+    pub tracing: Vec<String>,
+}
+
+/// The encoding of a log file.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+pub enum Encoding {
+    /// Text.
+    #[default]
+    Text,
+    /// One JSON object in each line.
+    Json,
+}
+
+/// Defaults of sidecars.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub struct ProxyDefaults {
+    /// Those for traces.
+    pub tracing: TracingDefaults,
+}
+
+/// Defaults for traces.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub struct TracingDefaults {
+    /// The part of the requests that is sampled.
+    pub sampling: Option<Percentage>,
+}
+
+impl MeshConfig {
+    /// Returns true if nothing is set.
+    #[must_use]
+    pub fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Returns the namespace whose Telemetry object is for all workloads.
+    #[must_use]
+    pub fn root_namespace(&self) -> &str {
+        self.root_namespace.as_deref().unwrap_or(crate::name::SYSTEM_NAMESPACE)
+    }
+
+    /// Returns a provider.
+    ///
+    /// # Errors
+    /// Says why there is none with this name for the signal.
+    pub fn provider(&self, name: &str, signal: Signal) -> Result<Provider, String> {
+        let built_in = [
+            Provider { name: "prometheus".into(), prometheus: Some(Empty {}), ..Provider::default() },
+            Provider { name: "envoy".into(), envoy_file_access_log: Some(FileLog::default()), ..Provider::default() },
+        ];
+        let all = self.extension_providers.iter().chain(&built_in);
+        let mut fitting = all.filter(|provider| provider.signals().any(|own| own == signal));
+        fitting.find(|provider| provider.name.eq_ignore_ascii_case(name)).cloned().ok_or_else(|| {
+            let kinds = match signal {
+                Signal::Metrics => "prometheus",
+                Signal::Logs => "envoyFileAccessLog or envoyOtelAls",
+                Signal::Traces => "opentelemetry or zipkin",
+            };
+            format!("there is no provider {name:?} of the kind {kinds}; add it to meshConfig.extensionProviders")
+        })
+    }
+
+    /// Returns the default format of log files.
+    pub(super) fn log_format(&self) -> Result<FileLogFormat, String> {
+        match self.access_log_encoding.unwrap_or_default() {
+            Encoding::Text => self.access_log_format.clone().try_into().map(FileLogFormat::Text),
+            Encoding::Json if self.access_log_format.is_empty() => Ok(FileLogFormat::Labels(JsonTemplate::default())),
+            Encoding::Json => serde_json::from_str(&self.access_log_format)
+                .map(FileLogFormat::Labels)
+                .map_err(|error| format!("the encoding JSON needs a JSON object with operators: {error}")),
+        }
+    }
+
+    /// Checks the combinations of fields.
+    ///
+    /// # Errors
+    /// Returns the first wrong field with the reason.
+    pub fn validate(&self) -> Result<(), (String, String)> {
+        self.log_format().map_err(|reason| ("accessLogFormat".to_owned(), reason))?;
+        for (index, provider) in self.extension_providers.iter().enumerate() {
+            self.validate_provider(index, provider)
+                .map_err(|reason| (format!("extensionProviders[{index}]"), reason))?;
+        }
+        let DefaultProviders { metrics, access_logging, tracing } = &self.default_providers;
+        for (field, names, signal) in [
+            ("metrics", metrics.as_deref().unwrap_or_default(), Signal::Metrics),
+            ("accessLogging", access_logging, Signal::Logs),
+            ("tracing", tracing, Signal::Traces),
+        ] {
+            for name in names {
+                self.provider(name, signal).map_err(|reason| (format!("defaultProviders.{field}"), reason))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn validate_provider(&self, index: usize, provider: &Provider) -> Result<(), String> {
+        if index >= MAX_PROVIDERS {
+            return Err(format!("the limit is {MAX_PROVIDERS} providers"));
+        }
+        let mut earlier = self.extension_providers.iter().take(index);
+        if provider.name.is_empty() || earlier.any(|other| other.name.eq_ignore_ascii_case(&provider.name)) {
+            return Err("it needs a name that no other provider has".into());
+        }
+        if provider.signals().count() != 1 {
+            return Err("it needs one of prometheus, envoyFileAccessLog, envoyOtelAls, opentelemetry and zipkin".into());
+        }
+        provider.collector().map_or(Ok(()), |collector| collector.validate())
+    }
+}
