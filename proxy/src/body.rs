@@ -9,7 +9,7 @@ use std::{
 };
 
 use isthmus_http::{
-    Body,
+    Body, Headers,
     body::{Frame, Length, Polled, Stream},
 };
 
@@ -22,25 +22,28 @@ pub(crate) struct BodyStats {
     pub(crate) is_complete: bool,
     /// `grpc-status` from the trailers.
     pub(crate) grpc_status: Option<GrpcStatus>,
+    pub(crate) trailers: Option<Box<Headers>>,
 }
 
 /// A counted body with a callback at its end.
 pub(crate) struct Watched<F: FnOnce(BodyStats)> {
     stream: Box<dyn Stream>,
     bytes: u64,
-    grpc_status: Option<GrpcStatus>,
+    trailers: Option<Box<Headers>>,
     /// Called once.
     on_end: Option<F>,
 }
 
 impl<F: FnOnce(BodyStats)> Watched<F> {
     pub(crate) fn new(stream: Box<dyn Stream>, on_end: F) -> Self {
-        Self { stream, bytes: 0, grpc_status: None, on_end: Some(on_end) }
+        Self { stream, bytes: 0, trailers: None, on_end: Some(on_end) }
     }
 
     fn finish(&mut self, is_complete: bool) {
         if let Some(on_end) = self.on_end.take() {
-            on_end(BodyStats { bytes: self.bytes, is_complete, grpc_status: self.grpc_status.take() });
+            let with_status = self.trailers.as_ref().filter(|trailers| trailers.contains("grpc-status"));
+            let grpc_status = with_status.map(|trailers| GrpcStatus::parse(trailers.text_of("grpc-status")));
+            on_end(BodyStats { bytes: self.bytes, is_complete, grpc_status, trailers: self.trailers.take() });
         }
     }
 }
@@ -52,10 +55,7 @@ impl<F: FnOnce(BodyStats)> Stream for Watched<F> {
             Poll::Ready(Some(Ok(frame))) => {
                 match frame {
                     Frame::Data(data) => self.bytes += data.len() as u64,
-                    Frame::Trailers(trailers) if trailers.contains("grpc-status") => {
-                        self.grpc_status = Some(GrpcStatus::parse(trailers.text_of("grpc-status")));
-                    }
-                    Frame::Trailers(_) => {}
+                    Frame::Trailers(trailers) => self.trailers = Some(Box::new(trailers.clone())),
                 }
                 if self.stream.is_ended() {
                     self.finish(true);

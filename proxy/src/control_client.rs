@@ -64,6 +64,7 @@ pub(crate) async fn follow_feed(shared: Arc<Shared>, mut updates: Updates, dump:
         if readiness.became_unready(changed, |endpoint| shared.config.is_this_workload(endpoint)) {
             shared.set_unready();
         }
+        shared.outputs.update(&update.upserts, &update.removals);
         let snapshot = Arc::new(builder.apply(update.upserts, &update.removals, update.complete));
         dump.store(Some(Arc::clone(&snapshot)));
         shared.publish(snapshot);

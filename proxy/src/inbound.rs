@@ -23,7 +23,7 @@ use tokio_rustls::{TlsAcceptor, server::TlsStream};
 pub(crate) use self::bytes::serve_bytes;
 use self::http::proxy_http;
 use crate::{
-    telemetry::{DestinationService, Record, Reporter},
+    telemetry::{DestinationService, Record, Reporter, details::Downstream},
     upstream::{
         connect::{InnerProtocol, parse_server_name},
         dial::Dial,
@@ -55,6 +55,7 @@ pub(crate) struct Caller {
     /// The client's identity, and the value of `x-forwarded-client-cert` for it. `None`: it did not authenticate.
     identity: Option<(SpiffeId, String)>,
     peer: Peer,
+    downstream: Rc<Downstream>,
     address: IpAddr,
     /// The service and its port. `None`: the client called an address of the application.
     service: Option<(ServiceName, u16)>,
@@ -66,10 +67,14 @@ pub(crate) struct Caller {
 
 impl Caller {
     /// Returns a client that connected without mTLS.
-    pub(crate) fn unauthenticated(destination_service: Arc<DestinationService>, application: Dial) -> Self {
+    pub(crate) fn unauthenticated(
+        destination_service: Arc<DestinationService>,
+        application: Dial,
+        downstream: Rc<Downstream>,
+    ) -> Self {
         let (peer, address) = (Peer::new(None, None, Metadata::default()), application.to.ip());
         let application = RefCell::new(Application::new(application, destination_service));
-        Self { identity: None, peer, address, service: None, application, generation: Cell::default() }
+        Self { identity: None, peer, downstream, address, service: None, application, generation: Cell::default() }
     }
 
     /// Returns the application for the next request. Its port, and whether it offers the service at all, may change while
@@ -92,7 +97,11 @@ impl Caller {
     fn record(&self, worker: &Worker, application: &Application) -> Record {
         let peers = [self.peer.labels(), Arc::clone(&worker.shared.workload_labels)];
         let (service, upstream) = (Arc::clone(&application.destination_service), Arc::clone(&application.upstream));
-        Record { mutual_tls: self.identity.is_some(), ..Record::new(Reporter::Destination, peers, service, upstream) }
+        let mut record = Record::new(Reporter::Destination, peers, service, upstream);
+        record.mutual_tls = self.identity.is_some();
+        record.details.downstream = Some(Rc::clone(&self.downstream));
+        record.details.port.set(application.dial.to.port());
+        record
     }
 }
 
@@ -121,6 +130,8 @@ pub(crate) async fn serve(worker: Rc<Worker>, acceptor: TlsAcceptor, handshake_s
         tracing::debug!(%service, port, "an inbound connection is refused: this workload does not offer the service");
         return refuse("not_offered");
     };
+    let (tcp, session) = stream.get_ref();
+    let downstream = Downstream::new(&worker.shared.outputs.workload, tcp, session.server_name().unwrap_or_default());
     let connector = &worker.shared.connector;
     let (stream, preface) = PrefacedStream::new(stream, connector.metadata(), Kind::Metadata, |_| Ok(()));
     let xfcc = format!("By={};URI={id}", connector.identity().spiffe());
@@ -129,7 +140,7 @@ pub(crate) async fn serve(worker: Rc<Worker>, acceptor: TlsAcceptor, handshake_s
     let peer = Peer::new(Some(preface), Some(id.clone()), assumed);
     let application = RefCell::new(Application::new(dial, destination_service));
     let (identity, address, service) = (Some((id, xfcc)), client.ip(), Some((service, port)));
-    let caller = Caller { identity, peer, address, service, application, generation };
+    let caller = Caller { identity, peer, downstream, address, service, application, generation };
     match protocol {
         // The client's sidecar has waited for its first bytes already.
         InnerProtocol::Tcp => serve_bytes(worker, caller, stream, Duration::ZERO).await,

@@ -22,7 +22,8 @@
 //! | `control_client` | receives configuration from control, registers the workload, sends load reports |
 //! | `gateway_client` | receives path updates from the local gateways |
 //! | `dns` | answers the application's DNS queries for names of the mesh |
-//! | `telemetry` | metrics and access log |
+//! | `telemetry` | metrics, access logs, spans and taps |
+//! | `export` | sends spans and log records to collectors |
 //! | `trace` | runs the requests of `isthmus trace` |
 //! | `worker` | the state of one worker, and the state that all workers share |
 //! | `detect` | tells HTTP from other protocols by a client's first bytes |
@@ -36,6 +37,7 @@ mod copy;
 mod detect;
 mod dns;
 mod error;
+mod export;
 mod gateway_client;
 mod http_server;
 mod in_flight;

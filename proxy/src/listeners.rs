@@ -31,6 +31,7 @@ use crate::{
     inbound,
     outbound::{self, ClientEntry, StaticUpstream, stream},
     snapshot::ServiceState,
+    telemetry::details::Downstream,
     upstream::connect::InnerProtocol,
     worker::Worker,
 };
@@ -112,28 +113,30 @@ where
 /// Serves HTTP requests of the application.
 async fn serve_outbound_http<S: Transport + 'static>(worker: Rc<Worker>, entry: Rc<ClientEntry>, stream: S) {
     let drain = worker.shared.drain.clone();
-    serve_http(stream, OutboundService { worker, entry }, drain_announced(&drain)).await;
+    let downstream = worker.downstream(&stream);
+    serve_http(stream, OutboundService { worker, entry, downstream }, drain_announced(&drain)).await;
 }
 
 #[derive(Clone)]
 struct OutboundService {
     worker: Rc<Worker>,
     entry: Rc<ClientEntry>,
+    downstream: Rc<Downstream>,
 }
 
 impl Service for OutboundService {
     fn call(&self, request: Request) -> impl Future<Output = Response> + 'static {
-        let (worker, entry) = (Rc::clone(&self.worker), Rc::clone(&self.entry));
+        let Self { worker, entry, downstream } = self.clone();
         async move {
             if request.head.method == Method::CONNECT && matches!(*entry, ClientEntry::ExplicitProxy) {
                 return connect::serve(worker, request).await;
             }
-            outbound::serve(worker, entry, request).await
+            outbound::serve(worker, entry, downstream, request).await
         }
     }
 
     fn refuse(&self, refusal: Refusal) -> Response {
-        outbound::refuse(&self.worker, &refusal)
+        outbound::refuse(&self.worker, &self.downstream, &refusal)
     }
 }
 

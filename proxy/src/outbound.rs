@@ -21,11 +21,13 @@ use self::{
 use crate::{
     body::count_if_unknown,
     clock::now,
-    response::{Measurement, error_response, record_at_end, refuse_request, unknown_peer},
+    response::{Measurement, Pending, error_response, record_at_end, refuse_request, unknown_peer},
     snapshot::ServiceState,
     telemetry::{
         DestinationService, Record, Reporter,
+        details::{Details, Downstream},
         head::{self, Head},
+        sampling::Trace,
     },
     worker::Worker,
 };
@@ -46,6 +48,8 @@ struct RequestInfo {
     protocol: &'static str,
     received: u64,
     measurement: Measurement,
+    downstream: Option<Rc<Downstream>>,
+    trace: Option<Rc<Trace>>,
 }
 
 impl RequestInfo {
@@ -53,7 +57,7 @@ impl RequestInfo {
         let headers = &request.head.headers;
         let (protocol, received) = (head::protocol(headers), head::content_length(headers));
         let measurement = Measurement { began: Instant::now(), received: None };
-        Self { head: Head::new(&request.head), protocol, received, measurement }
+        Self { head: Head::new(&request.head), protocol, received, measurement, downstream: None, trace: None }
     }
 
     /// Returns the record of a request that has no response yet.
@@ -64,18 +68,25 @@ impl RequestInfo {
         upstream: &Arc<str>,
     ) -> (Record, Measurement) {
         let peers = [Arc::clone(&worker.shared.workload_labels), unknown_peer(worker)];
-        let record = Record::new(Reporter::Source, peers, Arc::clone(destination_service), Arc::clone(upstream));
+        let mut record = Record::new(Reporter::Source, peers, Arc::clone(destination_service), Arc::clone(upstream));
+        (record.details.downstream, record.details.trace) = (self.downstream, self.trace);
         (record.with_request(self.head, self.protocol, self.received), self.measurement)
     }
 }
 
 /// Serves one request of the application.
-pub(crate) async fn serve(worker: Rc<Worker>, entry: Rc<ClientEntry>, mut request: Request) -> Response {
+pub(crate) async fn serve(
+    worker: Rc<Worker>,
+    entry: Rc<ClientEntry>,
+    downstream: Rc<Downstream>,
+    mut request: Request,
+) -> Response {
     if request.head.headers.contains(ORIGINAL_PROTOCOL) {
         // Only sidecars say this.
         Rc::make_mut(&mut request.head).headers.remove(ORIGINAL_PROTOCOL);
     }
-    let mut info = RequestInfo::new(&request);
+    let trace = worker.telemetry.borrow_mut().log.start(Reporter::Source, &mut request.head);
+    let mut info = RequestInfo { downstream: Some(downstream), trace, ..RequestInfo::new(&request) };
     if let ClientEntry::Static(upstream) = &*entry {
         return passthrough::to_address(&worker, info, upstream, request).await;
     }
@@ -89,10 +100,15 @@ pub(crate) async fn serve(worker: Rc<Worker>, entry: Rc<ClientEntry>, mut reques
         return passthrough::to_host(&worker, info, host, port, request).await;
     };
     (request.body, info.measurement.received) = count_if_unknown(request.body);
-    let routed = route_request(&worker, &state, scope, port, request, &HopRecorder::default()).await;
-    let state = routed.destination.as_ref().unwrap_or(&state);
-    let (record, measurement) = info.record(&worker, state.destination_service(scope), &routed.outcome.upstream);
-    respond(&worker, measurement, Record { route: routed.route, ..record }, routed.outcome)
+    let (mut record, measurement) = info.record(&worker, state.destination_service(scope), &worker.shared.no_upstream);
+    let pending = Pending::new(&worker, &record, measurement.began);
+    let routed = route_request(&worker, &state, scope, port, request, (&HopRecorder::default(), &record.details)).await;
+    pending.answered();
+    if let Some(destination) = &routed.destination {
+        record.destination_service = Arc::clone(destination.destination_service(scope));
+    }
+    (record.route, record.upstream) = (routed.route, Arc::clone(&routed.outcome.upstream));
+    respond(&worker, measurement, record, routed.outcome)
 }
 
 /// Converts the request of a client that uses the explicit proxy: the target becomes a path, and its authority the field
@@ -145,13 +161,16 @@ pub(crate) async fn route_request(
     requested_scope: HostScope,
     port: u16,
     request: Request,
-    hops: &HopRecorder,
+    (hops, details): (&HopRecorder, &Details),
 ) -> RouteOutcome {
     let selected = match select_route(worker, state, port, &request.head) {
         Ok(selected) => selected,
         Err((flag, detail)) => return RouteOutcome::failed(flag, detail),
     };
-    let traceparent = request.head.headers.text_of("traceparent").to_owned();
+    details.port.set(selected.port);
+    if let Some(subset) = selected.subset {
+        details.subset.get_or_init(|| subset.into());
+    }
     let target = Target {
         state: selected.destination.as_ref().unwrap_or(state),
         scope: state.effective_scope(requested_scope),
@@ -160,7 +179,7 @@ pub(crate) async fn route_request(
         retries: selected.retries,
         per_try_timeout: selected.per_try_timeout,
         deadline: selected.timeout.map(|timeout| now() + timeout),
-        traceparent: &traceparent,
+        details: Some(details),
         hops,
     };
     let forwarding = forward::forward(worker, &target, request);
@@ -192,10 +211,12 @@ pub(crate) fn refuse_connect(
 }
 
 /// Returns the response to a request that cannot be read, and records it.
-pub(crate) fn refuse(worker: &Worker, refusal: &Refusal) -> Response {
+pub(crate) fn refuse(worker: &Worker, downstream: &Rc<Downstream>, refusal: &Refusal) -> Response {
     let peers = [Arc::clone(&worker.shared.workload_labels), unknown_peer(worker)];
     let (service, upstream) = (Arc::clone(&worker.shared.passthrough), Arc::clone(&worker.shared.no_upstream));
-    refuse_request(worker, Record::new(Reporter::Source, peers, service, upstream), refusal)
+    let mut record = Record::new(Reporter::Source, peers, service, upstream);
+    record.details.downstream = Some(Rc::clone(downstream));
+    refuse_request(worker, record, refusal)
 }
 
 /// Returns the upstream's response, or an error response of the sidecar if there is none.
@@ -203,6 +224,7 @@ fn respond(worker: &Rc<Worker>, measurement: Measurement, mut record: Record, ou
     let Outcome { response, detail, reset, peer, guard, pending_status, .. } = outcome;
     if let Some(peer) = &peer {
         record.destination = peer.labels();
+        record.details.upstream.clone_from(&peer.upstream);
     }
     let response = match response {
         Ok(response) => {

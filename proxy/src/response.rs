@@ -32,6 +32,41 @@ pub(crate) struct Measurement {
     pub(crate) received: Option<Rc<Cell<u64>>>,
 }
 
+/// A request that waits for its response. If the client cancels it, it is recorded as in Envoy, with status 0 and `DC`.
+pub(crate) struct Pending<'a> {
+    worker: &'a Worker,
+    record: Option<&'a Record>,
+    began: Instant,
+}
+
+impl<'a> Pending<'a> {
+    pub(crate) fn new(worker: &'a Worker, record: &'a Record, began: Instant) -> Self {
+        Self { worker, record: Some(record), began }
+    }
+
+    pub(crate) fn answered(mut self) {
+        self.record = None;
+    }
+}
+
+impl Drop for Pending<'_> {
+    fn drop(&mut self) {
+        if let Some(record) = self.record {
+            let (flag, duration) = (Some(ResponseFlag::DownstreamConnectionTermination), self.began.elapsed());
+            self.worker.telemetry.borrow_mut().record_request(&Record { flag, duration, ..record.clone() });
+        }
+    }
+}
+
+/// Adds what the head of a response says to the record.
+fn record_head(worker: &Worker, record: &mut Record, response: &Response, began: Instant) {
+    record.duration = began.elapsed();
+    record.details.response_duration = record.flag.is_none().then_some(record.duration);
+    if worker.telemetry.borrow_mut().log.needs_response_headers(record.reporter) {
+        record.details.response_headers = Some(Box::new(response.headers.clone()));
+    }
+}
+
 /// Returns the response, and records the request when its last byte has passed.
 pub(crate) fn record_at_end(
     worker: &Rc<Worker>,
@@ -40,13 +75,13 @@ pub(crate) fn record_at_end(
     response: Response,
     (guard, pending_status): (Guard, Option<PendingStatus>),
 ) -> Response {
+    record_head(worker, &mut record, &response, began);
     if record.protocol == "grpc" {
         record.grpc_status = GrpcStatus::parse(response.headers.text_of("grpc-status"));
     }
     if !response.body.is_stream() {
         record.sent = if let Length::Exact(length) = response.body.length() { length } else { 0 };
         record.received = received.map_or(record.received, |bytes| bytes.get());
-        record.duration = began.elapsed();
         worker.telemetry.borrow_mut().record_request(&record);
         return response;
     }
@@ -61,6 +96,7 @@ pub(crate) fn record_at_end(
         if let Some(status) = stats.grpc_status.filter(|_| record.protocol == "grpc") {
             record.grpc_status = status;
         }
+        record.details.trailers = stats.trailers;
         if !stats.is_complete {
             record.flag.get_or_insert(ResponseFlag::DownstreamConnectionTermination);
         }
@@ -74,7 +110,7 @@ pub(crate) fn record_at_end(
 /// Returns an error response of the sidecar in the protocol of the client, and records its status. The text names the
 /// authority, the reason, and the response flag that the access log has too.
 pub(crate) fn error_response(record: &mut Record, flag: ResponseFlag, detail: &str) -> Response {
-    record.flag = Some(flag);
+    (record.flag, record.details.failure) = (Some(flag), Some(detail.into()));
     let text = format!("{}: {detail} ({})", record.head_text(Head::authority), flag.as_str());
     let mut response = if record.protocol == "grpc" { grpc_error(flag, &text) } else { text_error(flag, text) };
     if record.reporter == Reporter::Destination {

@@ -15,7 +15,7 @@ use crate::{
     gateway_client,
     http_server::DRAIN_PROPAGATION,
     inbound::{application_metrics::Scraper, probes},
-    telemetry::{Metrics, PeerLabels, access_log::AccessLogWriter, metadata},
+    telemetry::{Metrics, PeerLabels, metadata, outputs::Outputs},
     trace,
     upstream::connect::Connector,
     worker::Shared,
@@ -44,14 +44,14 @@ pub async fn serve(config: Config, drain: Drain) -> Result<(), Error> {
     let admin = Admin::bind(&config.common, "proxy")?;
     let registry = metrics::registry("proxy")?;
     let metrics = Metrics::new(&registry)?;
-    let log = AccessLogWriter::open(&config.access_log)?;
-    tokio::spawn(log.clone().follow_rotation());
+    let (outputs, exports) = Outputs::new(&config, &registry)?;
+    tokio::spawn(Arc::clone(&outputs).follow_rotation());
     let readiness = Readiness::new();
     let has_feed = readiness.require("feed");
     drain.close_after(Duration::from_secs(config.drain_deadline_seconds.into()));
     let (trace_sender, trace_receiver) = trace::channel();
     let dump = ConfigDump::default();
-    let admin = admin.commands(trace::routes(trace_sender.clone())).config_dump({
+    let admin = admin.commands(trace::routes(trace_sender.clone()).merge(outputs.taps.routes())).config_dump({
         let dump = Arc::clone(&dump);
         move || control_client::dump_as_json(&dump)
     });
@@ -66,7 +66,8 @@ pub async fn serve(config: Config, drain: Drain) -> Result<(), Error> {
     certificates.add_leaf(&identity);
     let metadata = metadata::workload_metadata(&config);
     let labels = PeerLabels::new(metadata.clone(), Some(&identity.spiffe()));
-    let shared = Shared::new(config.clone(), Connector::new(identity.clone(), &metadata), labels, drain.clone());
+    let shared =
+        Shared::new(config.clone(), Connector::new(identity.clone(), &metadata), labels, outputs, drain.clone());
     let (name, node) = (config.common.name.clone(), config.node.clone());
     let hello = feed::Hello { role: feed::Role::Proxy, name, node };
     let cache = config.common.state_dir.join("feed");
@@ -77,11 +78,12 @@ pub async fn serve(config: Config, drain: Drain) -> Result<(), Error> {
     tokio::spawn(control_client::report(Arc::clone(&shared), metrics.clone(), reporter, drain.clone()));
     tokio::spawn(gateway_client::run(Arc::clone(&shared), drain.clone()));
     tokio::spawn(dns::serve(Arc::clone(&shared), drain.clone()));
-    let workers = workers::spawn(&shared, &metrics, &log, &drain, trace_receiver)?;
+    let workers = workers::spawn(&shared, &metrics, &drain, (trace_receiver, exports))?;
     tokio::select! {
         () = drain.closed() => {}
         () = drained(&shared) => drain.trigger().close("no connection is in flight any more"),
     }
+    shared.outputs.flush().await;
     drop(workers);
     admin_task.abort();
     Ok(())
@@ -92,4 +94,6 @@ async fn drained(shared: &Shared) {
     shared.drain.draining().await;
     tokio::time::sleep(DRAIN_PROPAGATION).await;
     shared.in_flight.idle().await;
+    // The workers, which send to collectors, end with the drain.
+    shared.outputs.flush().await;
 }

@@ -32,7 +32,11 @@ use isthmus_runtime::feed::Body;
 use parking_lot::Mutex;
 
 use self::{build::Context, original_dst::AddressIndex, services::Services};
-pub(crate) use self::{builder::Builder, entry::Summary, original_dst::Destination};
+pub(crate) use self::{
+    builder::Builder,
+    entry::Summary,
+    original_dst::{Destination, service_destination},
+};
 use crate::{
     telemetry::DestinationService,
     upstream::{

@@ -1,11 +1,20 @@
 //! Metrics and access log. One record ends a request or a connection and writes both, so they cannot disagree.
 
-pub(crate) mod access_log;
+mod access_log;
+mod attributes;
+pub(crate) mod details;
+mod encode;
 pub(crate) mod head;
 mod labels;
 pub(crate) mod metadata;
+pub(crate) mod outputs;
+pub(crate) mod queue;
 mod record;
+pub(crate) mod sampling;
 mod series;
+pub(crate) mod signals;
+mod span;
+mod tap;
 mod text;
 
 use std::{
@@ -114,7 +123,7 @@ type Cached = (InUse<Requests>, [Arc<PeerLabels>; 2], Arc<DestinationService>);
 /// The telemetry of a worker. It keeps the label sets that it uses.
 pub(crate) struct Telemetry {
     pub(crate) metrics: Metrics,
-    log: access_log::AccessLogWriter,
+    pub(crate) log: signals::Signals,
     cache: HashMap<LabelKey, Cached>,
     /// The time at the last clean-up, which is exact enough to tell what is unused.
     now: Duration,
@@ -126,7 +135,7 @@ const MAX_CACHED_LABEL_SETS: usize = 1024;
 const MAX_IDLE: Duration = Duration::from_secs(60);
 
 impl Telemetry {
-    pub(crate) fn new(metrics: Metrics, log: access_log::AccessLogWriter) -> Self {
+    pub(crate) fn new(metrics: Metrics, log: signals::Signals) -> Self {
         Self { metrics, log, cache: HashMap::new(), now: now() }
     }
 
@@ -196,10 +205,9 @@ mod tests {
     use isthmus_wire::tunnel::Metadata;
 
     use super::{series::MAX_LABEL_SETS, *};
-    use crate::config::{AccessLog, Format};
 
     fn telemetry() -> Telemetry {
-        let off = access_log::AccessLogWriter::open(&AccessLog { format: Format::Off, path: None }).unwrap();
+        let off = signals::Signals::off();
         Telemetry::new(Metrics::new(&Registry::new()).unwrap(), off)
     }
 

@@ -4,6 +4,7 @@ use std::{
     cell::RefCell,
     collections::BTreeMap,
     net::SocketAddr,
+    rc::Rc,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -12,6 +13,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use isthmus_core::name::ClusterName;
+use isthmus_http::Transport;
 use isthmus_runtime::drain::Drain;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -20,7 +22,7 @@ use crate::{
     config::Config,
     in_flight::InFlight,
     snapshot::Snapshot,
-    telemetry::{DestinationService, PeerLabels, Telemetry},
+    telemetry::{DestinationService, PeerLabels, Telemetry, details::Downstream, outputs::Outputs},
     upstream::{
         connect::Connector,
         path::PathUpdates,
@@ -42,6 +44,7 @@ pub(crate) struct Shared {
     pub(crate) snapshot: ArcSwap<Snapshot>,
     pub(crate) connector: Connector,
     pub(crate) path_updates: PathUpdates,
+    pub(crate) outputs: Arc<Outputs>,
     /// The labels of this workload in metrics.
     pub(crate) workload_labels: Arc<PeerLabels>,
     /// The upstream in the access log of a request that was not sent.
@@ -61,11 +64,18 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(crate) fn new(config: Config, connector: Connector, workload_labels: PeerLabels, drain: Drain) -> Arc<Self> {
+    pub(crate) fn new(
+        config: Config,
+        connector: Connector,
+        workload_labels: PeerLabels,
+        outputs: Arc<Outputs>,
+        drain: Drain,
+    ) -> Arc<Self> {
         Arc::new(Self {
             snapshot: ArcSwap::from_pointee(Snapshot::empty(config.common.clone(), config.workers)),
             config,
             connector,
+            outputs,
             path_updates: PathUpdates::default(),
             workload_labels: Arc::new(workload_labels),
             no_upstream: "".into(),
@@ -136,4 +146,11 @@ pub(crate) struct Worker {
     pub(crate) pools: Pools,
     pub(crate) remote_pool: RemotePool,
     pub(crate) telemetry: RefCell<Telemetry>,
+}
+
+impl Worker {
+    /// Describes the connection of a client without TLS.
+    pub(crate) fn downstream(&self, client: &impl Transport) -> Rc<Downstream> {
+        Downstream::new(&self.shared.outputs.workload, client, "")
+    }
 }

@@ -20,7 +20,7 @@ use super::{Application, Caller, proxy_http};
 use crate::{
     copy::copy_and_record,
     detect::{Detected, Opaque, detect, detect_within, is_http_server},
-    telemetry::Record,
+    telemetry::{Record, details::Upstream},
     worker::Worker,
 };
 
@@ -127,7 +127,9 @@ where
 {
     let mut record = caller.record(worker, application);
     let is_accepted = server.stream.is_ok();
+    record.details.failure = server.stream.as_ref().err().map(|error| error.to_string().into());
     if let Ok(mut stream) = server.stream {
+        record.details.upstream = Some(Upstream::new(&stream, String::new()));
         let set_labels = |record: &mut Record| record.source = caller.peer.labels();
         copy_and_record(worker, &mut record, &caller.peer, set_labels, client, &mut stream).await;
     } else {

@@ -11,8 +11,13 @@ use crate::{
     body::count_if_unknown,
     http_server::{DRAIN_PROPAGATION, drain_announced, serve_http},
     outbound::forward::{self, ORIGINAL_PROTOCOL},
-    response::{ERROR_DETAIL, Measurement, NOT_OFFERED, RESPONSE_FLAGS, error_response, record_at_end, refuse_request},
-    telemetry::head::{self, Head},
+    response::{
+        ERROR_DETAIL, Measurement, NOT_OFFERED, Pending, RESPONSE_FLAGS, error_response, record_at_end, refuse_request,
+    },
+    telemetry::{
+        Reporter,
+        head::{self, Head},
+    },
     worker::Worker,
 };
 
@@ -58,19 +63,24 @@ async fn handle_request(worker: Rc<Worker>, caller: Rc<Caller>, mut request: Req
     let began = Instant::now();
     let version = set_caller(&mut request, &caller);
     let Some(application) = caller.application(&worker) else { return not_offered(&worker, &caller, began, &request) };
+    let trace = worker.telemetry.borrow_mut().log.start(Reporter::Destination, &mut request.head);
     let headers = &request.head.headers;
     let (protocol, length) = (head::protocol(headers), head::content_length(headers));
     let mut record = caller.record(&worker, &application).with_request(Head::new(&request.head), protocol, length);
+    record.details.trace = trace;
     let mut body = request.body;
     if request.head.method == Method::CONNECT {
         body = body.map_stream(|stream| Box::new(Tunnel::new(stream)));
     }
     let (body, received) = count_if_unknown(body);
     let request = Request { body, ..request };
+    let pending = Pending::new(&worker, &record, began);
     let sent = forward::send_plain(&worker, application.dial, &request.into(), version).await;
+    pending.answered();
     record.source = caller.peer.labels();
     match sent {
-        Ok(mut response) => {
+        Ok((mut response, peer)) => {
+            record.details.upstream.clone_from(&peer.upstream);
             // Only sidecars set these headers.
             response
                 .headers

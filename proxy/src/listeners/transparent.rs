@@ -28,7 +28,10 @@ use crate::{
     outbound::stream::{self, EndpointTarget},
     response::unknown_peer,
     snapshot::Destination,
-    telemetry::{Record, Reporter},
+    telemetry::{
+        Record, Reporter,
+        details::{Upstream, redirected_from},
+    },
     upstream::dial::Dial,
     worker::Worker,
 };
@@ -82,14 +85,7 @@ async fn serve_inbound(
 
 /// Returns where the client connected to. For a connection that was not redirected, that is its local address.
 fn original_destination(stream: &TcpStream, mode: InterceptionMode) -> io::Result<SocketAddr> {
-    let local = stream.local_addr()?;
-    if mode == InterceptionMode::Tproxy {
-        return Ok(local);
-    }
-    let socket = SockRef::from(stream);
-    let original = if local.is_ipv4() { socket.original_dst_v4() } else { socket.original_dst_v6() };
-    // The kernel has an original destination only for redirected connections.
-    Ok(original.ok().and_then(|address| address.as_socket()).unwrap_or(local))
+    if mode == InterceptionMode::Tproxy { stream.local_addr() } else { redirected_from(stream) }
 }
 
 fn refuse(worker: &Worker, stream: &TcpStream, port: &str, reason: &str) {
@@ -130,9 +126,11 @@ async fn pass_through(worker: Rc<Worker>, mut client: TcpStream, to: SocketAddr)
     let service = Arc::clone(&worker.shared.passthrough);
     let record = Record::new(Reporter::Source, peers, service, to.to_string().into());
     let mut record = Record { mutual_tls: false, ..record };
+    record.details.downstream = Some(worker.downstream(&client));
     worker.telemetry.borrow().record_opened(&mut record);
     match tokio::time::timeout(CONNECT_TIMEOUT, Dial::external(to).connect()).await {
         Ok(Ok(mut server)) => {
+            record.details.upstream = Some(Upstream::new(&server, String::new()));
             // The application's keepalive ends at the sidecar, so the sidecar finds out for it whether the server is
             // alive.
             let keepalive = TcpKeepalive::new().with_time(KEEPALIVE.0).with_interval(KEEPALIVE.1);
@@ -163,5 +161,6 @@ async fn serve_plaintext(worker: Rc<Worker>, client: TcpStream, to: SocketAddr) 
     };
     let client_address = client.peer_addr().ok().map(|address| address.ip());
     let application = Dial::application(to, worker.shared.config.capture, client_address);
-    inbound::serve_bytes(worker, Caller::unauthenticated(service, application), client, SERVER_FIRST_TIMEOUT).await;
+    let caller = Caller::unauthenticated(service, application, worker.downstream(&client));
+    inbound::serve_bytes(worker, caller, client, SERVER_FIRST_TIMEOUT).await;
 }

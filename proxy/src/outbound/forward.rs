@@ -48,6 +48,7 @@ use crate::{
     body::replay::ReplayableBody,
     clock::now,
     snapshot::{Priorities, ServiceState},
+    telemetry::{details::Details, sampling::Trace},
     upstream::{
         endpoint_stats::EndpointStats,
         pool::remote::{Protocol, RemotePoolKey},
@@ -79,7 +80,8 @@ pub(crate) struct Target<'a> {
     pub(crate) per_try_timeout: Option<Duration>,
     /// When the route's timeout expires, by [`now`].
     pub(crate) deadline: Option<Duration>,
-    pub(crate) traceparent: &'a str,
+    /// What the record of a request learns of its attempts.
+    pub(crate) details: Option<&'a Details>,
     pub(crate) hops: &'a HopRecorder,
 }
 
@@ -88,12 +90,21 @@ impl<'a> Target<'a> {
     /// open.
     pub(super) fn connection(state: &'a Arc<ServiceState>, scope: HostScope, port: u16, hops: &'a HopRecorder) -> Self {
         let (subset, per_try_timeout, deadline) = (None, None, None);
-        Self { state, scope, subset, port, retries: 0, per_try_timeout, deadline, traceparent: "", hops }
+        Self { state, scope, subset, port, retries: 0, per_try_timeout, deadline, details: None, hops }
     }
 
     /// Returns the priorities of the subset and scope. `None`: the subset does not exist.
     pub(super) fn priorities(&self) -> Option<&'a Priorities> {
         Some(self.state.priorities(self.subset)?.for_scope(self.scope))
+    }
+
+    fn count_attempt(&self, upstream: &Arc<str>) {
+        self.details.inspect(|details| details.count_attempt(upstream));
+    }
+
+    /// Returns the trace of a sampled request.
+    fn trace(&self) -> Option<&'a Trace> {
+        self.details?.trace.as_deref()
     }
 
     /// Returns the key under which its connections to a cluster are pooled.

@@ -10,7 +10,7 @@ use super::{
     forward::{self, Outcome},
     respond,
 };
-use crate::{telemetry::Record, upstream::dial::Dial, worker::Worker};
+use crate::{response::Pending, upstream::dial::Dial, worker::Worker};
 
 /// An upstream outside the mesh, with its name in the access log.
 pub(crate) struct StaticUpstream {
@@ -65,12 +65,17 @@ pub(super) async fn to_address(
     upstream: &StaticUpstream,
     request: Request,
 ) -> Response {
-    let (record, measurement) = info.record(worker, &worker.shared.passthrough, &upstream.name);
+    let (mut record, measurement) = info.record(worker, &worker.shared.passthrough, &upstream.name);
+    record.mutual_tls = false;
     let dial = Dial::external(upstream.address);
     // Servers outside the mesh are asked over HTTP/2 only if the client does.
     let version = request.head.version;
-    let outcome = match forward::send_plain(worker, dial, &request.into(), version).await {
-        Ok(response) => Outcome {
+    let pending = Pending::new(worker, &record, measurement.began);
+    let sent = forward::send_plain(worker, dial, &request.into(), version).await;
+    pending.answered();
+    record.details.upstream = sent.as_ref().ok().and_then(|(_, peer)| peer.upstream.clone());
+    let outcome = match sent {
+        Ok((response, _)) => Outcome {
             response: Ok(response),
             detail: String::new(),
             reset: None,
@@ -82,5 +87,5 @@ pub(super) async fn to_address(
         },
         Err(error) => Outcome::from_error(error),
     };
-    respond(worker, measurement, Record { mutual_tls: false, ..record }, outcome)
+    respond(worker, measurement, record, outcome)
 }

@@ -8,7 +8,6 @@ use isthmus_core::{
     request::{priority::Scope, response_flag::ResponseFlag},
 };
 use isthmus_http::{Rewind, Transport};
-use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::forward::{HopRecorder, RateLimited, StreamOpener, Target, connect_to_endpoint, no_usable_endpoint};
 use crate::{
@@ -132,13 +131,14 @@ pub(crate) struct ServiceConnection {
     began: Instant,
     /// The scope of the name that the client called.
     scope: HostScope,
+    port: u16,
 }
 
 impl ServiceConnection {
     pub(crate) async fn open(worker: &Rc<Worker>, state: &Arc<ServiceState>, scope: HostScope, port: u16) -> Self {
         let (began, hops) = (Instant::now(), HopRecorder::default());
         let target = Target::connection(state, state.effective_scope(scope), port, &hops);
-        Self { opened: open(worker, &target).await, began, scope }
+        Self { opened: open(worker, &target).await, began, scope, port }
     }
 
     pub(crate) fn stream(&mut self) -> Option<&mut Rewind<Box<dyn Transport>>> {
@@ -148,7 +148,7 @@ impl ServiceConnection {
     /// Copies bytes between the client and the service, and records the connection.
     pub(crate) async fn proxy<S>(self, worker: &Rc<Worker>, state: &ServiceState, client: &mut S)
     where
-        S: AsyncRead + AsyncWrite + Unpin,
+        S: Transport,
     {
         proxy_opened(worker, state, self, client).await;
     }
@@ -162,7 +162,7 @@ pub(crate) async fn proxy_to_service<S>(
     port: u16,
     mut client: S,
 ) where
-    S: AsyncRead + AsyncWrite + Unpin,
+    S: Transport,
 {
     ServiceConnection::open(&worker, &state, scope, port).await.proxy(&worker, &state, &mut client).await;
 }
@@ -179,7 +179,7 @@ pub(crate) struct EndpointTarget<'a> {
 /// Proxies a TCP connection to one endpoint. Returns true if the endpoint accepted it.
 pub(crate) async fn proxy_to_endpoint<S>(worker: &Rc<Worker>, target: &EndpointTarget<'_>, client: &mut S) -> bool
 where
-    S: AsyncRead + AsyncWrite + Unpin,
+    S: Transport,
 {
     let (began, state) = (Instant::now(), target.state);
     let endpoint = state.endpoint_stats.get(target.endpoint).zip(state.endpoints.local.get(target.endpoint));
@@ -188,7 +188,7 @@ where
         None => Err("the endpoint no longer exists".to_owned()),
     };
     let opened = opened.map_err(|detail| (ResponseFlag::UpstreamConnectionFailure, detail));
-    let connection = ServiceConnection { opened, began, scope: HostScope::Cluster };
+    let connection = ServiceConnection { opened, began, scope: HostScope::Cluster, port: target.port };
     proxy_opened(worker, state, connection, client).await
 }
 
@@ -196,22 +196,23 @@ where
 async fn proxy_opened<S>(
     worker: &Rc<Worker>,
     state: &ServiceState,
-    ServiceConnection { opened, began, scope }: ServiceConnection,
+    ServiceConnection { opened, began, scope, port }: ServiceConnection,
     client: &mut S,
 ) -> bool
 where
-    S: AsyncRead + AsyncWrite + Unpin,
+    S: Transport,
 {
     let mut record = new_record(worker, state, scope);
+    (record.details.downstream, record.details.port) = (Some(worker.downstream(client)), port.into());
     let is_open = opened.is_ok();
     match opened {
         Err((flag, detail)) => {
             tracing::info!(service = %state.service.name, detail, flag = flag.as_str(), "a TCP connection is refused");
-            record.flag = Some(flag);
+            (record.flag, record.details.failure) = (Some(flag), Some(detail.into()));
             worker.telemetry.borrow().record_opened(&mut record);
         }
         Ok(OpenedStream { mut stream, peer, upstream, guard }) => {
-            record.upstream = upstream;
+            (record.upstream, record.details.upstream) = (upstream, peer.upstream.clone());
             let set_labels = |record: &mut Record| record.destination = peer.labels();
             let copied = copy_and_record(worker, &mut record, &peer, set_labels, client, &mut stream).await;
             if !copied.is_complete {

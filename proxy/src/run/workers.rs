@@ -12,8 +12,8 @@ use tokio::{
 use crate::{
     clock::now,
     error::Error,
-    listeners,
-    telemetry::{Metrics, Telemetry, access_log::AccessLogWriter},
+    export, listeners,
+    telemetry::{Metrics, Telemetry, outputs::Exports, signals::Signals},
     trace::{self, TraceReceiver},
     upstream::{
         path::PathState,
@@ -27,19 +27,18 @@ const DRAINING_PATH_GRACE: Duration = Duration::from_secs(1);
 /// How often each worker drops connections that the other side closed, or that idled for too long.
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Starts the configured number of workers. The first one also answers `isthmus trace`.
+/// Starts the configured number of workers. The first one also answers `isthmus trace` and sends to collectors.
 pub(super) fn spawn(
     shared: &Arc<Shared>,
     metrics: &Metrics,
-    log: &AccessLogWriter,
     drain: &Drain,
-    traces: TraceReceiver,
+    duties: (TraceReceiver, Exports),
 ) -> Result<Vec<JoinHandle<()>>, Error> {
-    let mut traces = Some(traces);
+    let mut duties = Some(duties);
     let mut threads = vec![];
     for number in 0..shared.config.workers.max(1) {
-        let (shared, metrics, log, drain) = (Arc::clone(shared), metrics.clone(), log.clone(), drain.clone());
-        let traces = traces.take();
+        let (shared, metrics, drain) = (Arc::clone(shared), metrics.clone(), drain.clone());
+        let (duties, signals) = (duties.take(), Signals::new(&shared.outputs));
         let builder = std::thread::Builder::new().name(format!("worker-{number}"));
         let thread = builder.spawn(move || {
             let worker = Worker {
@@ -47,9 +46,9 @@ pub(super) fn spawn(
                 shared,
                 pools: Pools::default(),
                 remote_pool: RemotePool::default(),
-                telemetry: RefCell::new(Telemetry::new(metrics, log)),
+                telemetry: RefCell::new(Telemetry::new(metrics, signals)),
             };
-            if let Err(error) = run_worker(Rc::new(worker), &drain, traces) {
+            if let Err(error) = run_worker(Rc::new(worker), &drain, duties) {
                 tracing::error!(%error, "a worker failed; the sidecar exits");
                 drain.trigger().close("a worker failed");
             }
@@ -59,10 +58,11 @@ pub(super) fn spawn(
     Ok(threads)
 }
 
-fn run_worker(worker: Rc<Worker>, drain: &Drain, traces: Option<TraceReceiver>) -> Result<(), Error> {
+fn run_worker(worker: Rc<Worker>, drain: &Drain, duties: Option<(TraceReceiver, Exports)>) -> Result<(), Error> {
     let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default());
     runtime.map_err(Error::io("cannot start the runtime of a worker"))?.block_on(async {
-        if let Some(traces) = traces {
+        if let Some((traces, exports)) = duties {
+            tokio::task::spawn_local(export::serve(Rc::clone(&worker), exports));
             tokio::task::spawn_local(trace::serve(Rc::clone(&worker), traces));
         }
         tokio::task::spawn_local(remove_unusable_connections(Rc::clone(&worker)));

@@ -91,7 +91,7 @@ impl Snapshot {
 
 /// Returns the destination of a connection to a service address. A cluster IP is passed through if the mesh has no such
 /// port or no endpoint with a sidecar. Then it leads to pods without one, as it would without a mesh.
-fn service_destination(state: Arc<ServiceState>, scope: HostScope, port: u16) -> Destination {
+pub(crate) fn service_destination(state: Arc<ServiceState>, scope: HostScope, port: u16) -> Destination {
     let has_port = port_protocol(&state.service, port).is_some();
     match scope {
         HostScope::ClusterSet if has_port => Destination::Service(state, scope),

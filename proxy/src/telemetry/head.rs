@@ -32,16 +32,12 @@ impl Head {
         authority(&self.0)
     }
 
-    pub(crate) fn user_agent(&self) -> &str {
-        self.0.headers.text_of("user-agent")
+    pub(crate) fn scheme(&self) -> &str {
+        self.0.scheme.as_ref().map_or("http", |scheme| scheme.as_str())
     }
 
-    pub(crate) fn request_id(&self) -> &str {
-        self.0.headers.text_of("x-request-id")
-    }
-
-    pub(crate) fn forwarded_for(&self) -> &str {
-        self.0.headers.text_of("x-forwarded-for")
+    pub(crate) fn headers(&self) -> &Headers {
+        &self.0.headers
     }
 }
 
@@ -90,7 +86,6 @@ mod tests {
         assert_eq!(head("http://meant:81/a?b=c").authority(), "meant:81");
         assert_eq!(head("http://meant:81/a?b=c").path(), "/a?b=c");
         assert_eq!(head("/a").authority(), "said:80");
-        assert_eq!(head("/a").user_agent(), "");
     }
 
     #[test]

@@ -21,14 +21,14 @@ const OTHER: &str = "other";
 /// The labels of one end.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct PeerLabels {
-    workload: Box<str>,
-    namespace: Box<str>,
-    principal: Box<str>,
-    app: Box<str>,
-    version: Box<str>,
-    cluster: Box<str>,
-    canonical_service: Box<str>,
-    canonical_revision: Box<str>,
+    pub(super) workload: Box<str>,
+    pub(super) namespace: Box<str>,
+    pub(super) principal: Box<str>,
+    pub(super) app: Box<str>,
+    pub(super) version: Box<str>,
+    pub(super) cluster: Box<str>,
+    pub(super) canonical_service: Box<str>,
+    pub(super) canonical_revision: Box<str>,
 }
 
 impl PeerLabels {

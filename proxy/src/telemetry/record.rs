@@ -5,6 +5,7 @@ use std::{borrow::Cow, sync::Arc, time::Duration};
 use isthmus_core::request::response_flag::ResponseFlag;
 
 use super::{
+    details::Details,
     head::Head,
     labels::{DestinationService, GrpcStatus, PeerLabels},
     series::{Connections, InUse},
@@ -45,6 +46,7 @@ pub(crate) struct Record {
     pub(crate) head: Option<Head>,
     pub(crate) upstream: Arc<str>,
     pub(crate) route: Cow<'static, str>,
+    pub(crate) details: Details,
     /// The metrics under which a connection counts as opened.
     pub(crate) opened: Option<Arc<InUse<Connections>>>,
 }
@@ -73,6 +75,7 @@ impl Record {
             head: None,
             upstream,
             route: Cow::Borrowed(""),
+            details: Details::default(),
             opened: None,
         }
     }

@@ -16,12 +16,12 @@ use futures_util::{
     future::{LocalBoxFuture, Shared},
 };
 use isthmus_core::name::{ServiceName, SpiffeId};
-use isthmus_http::{http1, http2};
+use isthmus_http::{Transport, http1, http2};
 use isthmus_wire::tunnel::Metadata;
 use prost::Message;
 
 use crate::{
-    telemetry::PeerLabels,
+    telemetry::{PeerLabels, details::Upstream},
     upstream::{
         dial::{Dial, SourceAddress},
         preface::ReceivedPreface,
@@ -40,11 +40,18 @@ pub(crate) struct Peer {
     assumed: Metadata,
     labels: OnceCell<Arc<PeerLabels>>,
     assumed_labels: OnceCell<Arc<PeerLabels>>,
+    /// The connection, if the peer is a server.
+    pub(crate) upstream: Option<Rc<Upstream>>,
 }
 
 impl Peer {
     pub(crate) fn new(preface: Option<ReceivedPreface>, identity: Option<SpiffeId>, assumed: Metadata) -> Self {
-        Self { preface, identity, assumed, labels: OnceCell::new(), assumed_labels: OnceCell::new() }
+        Self { preface, identity, assumed, labels: OnceCell::new(), assumed_labels: OnceCell::new(), upstream: None }
+    }
+
+    /// Adds the connection to a server.
+    pub(crate) fn reached_by(self, stream: &impl Transport, gateway_path: String) -> Self {
+        Self { upstream: Some(Upstream::new(stream, gateway_path)), ..self }
     }
 
     pub(crate) fn identity(&self) -> Option<&SpiffeId> {

@@ -162,7 +162,8 @@ fn assert_access_log_format(mesh: &RunningMesh) {
         assert_eq!(request.split(' ').count(), 3, "{line}");
         let [code, flags, received, sent, duration, service] = numbers[..] else { panic!("{line}") };
         assert!([code, received, sent, duration].iter().all(|number| number.parse::<u64>().is_ok()), "{line}");
-        assert!(service == "-" && flags.chars().all(|char| char.is_ascii_uppercase() || char == '-'), "{line}");
+        assert!(code != "200" || service.parse::<u64>().is_ok(), "{line}");
+        assert!(flags.chars().all(|char| char.is_ascii_uppercase() || char == '-'), "{line}");
         let protocol = request.rsplit(' ').next().expect("a protocol");
         kinds.insert(format!("{protocol} {code} {flags}"));
         let is_empty_upgrade = code == "101" && (received == "0" || sent == "0");

@@ -111,9 +111,13 @@ impl Attempts {
                         self.request.body.settle();
                         return Some(outcome);
                     }
-                    Some(error) => self.last_error = Some(error),
+                    Some(error) => {
+                        target.trace().inspect(|trace| trace.fail_attempt(&error.detail));
+                        self.last_error = Some(error);
+                    }
                 },
                 Err(error) => {
+                    target.trace().inspect(|trace| trace.fail_attempt(&error.detail));
                     self.sent_attempts += u32::from(error.is_sent && !error.path_lost);
                     // A lost path or a stale connection is not the fault of the endpoints.
                     remaining += usize::from(error.path_lost || error.is_stale_connection());

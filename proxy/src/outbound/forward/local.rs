@@ -50,6 +50,7 @@ pub(super) async fn attempt(
         return Err(AttemptError::unsent(ResponseFlag::NoHealthyUpstream, detail));
     };
     tried.local.push(index);
+    target.count_attempt(&stats.upstream);
     let guard = stats.start_request();
     let began = Instant::now();
     let result = send(worker, target, endpoint, request).await;
@@ -137,7 +138,8 @@ pub(crate) async fn connect_to_endpoint(
     let (stream, preface) = connected.map_err(|error| error.to_string())?;
     let cluster = worker.shared.config.common.cluster.to_string();
     let assumed = metadata::assumed(endpoint.id.as_str(), endpoint.identity.namespace(), cluster, String::new());
-    Ok((stream, Peer::new(Some(preface), Some(endpoint.identity.clone()), assumed)))
+    let peer = Peer::new(Some(preface), Some(endpoint.identity.clone()), assumed).reached_by(&stream, String::new());
+    Ok((stream, peer))
 }
 
 /// Picks the less loaded of two random endpoints (power of two choices) among those that were not tried and are not

@@ -47,7 +47,6 @@ impl StreamOpener {
             labels: subset.map(|subset| subset.labels.clone().into_iter().collect()).unwrap_or_default(),
             avoid,
             cluster: key.cluster.to_string(),
-            traceparent: target.traceparent.to_owned(),
             include_unready: priority.include_unready,
             ..Header::default()
         };
@@ -136,7 +135,10 @@ impl StreamOpener {
         let (namespace, cluster) = (self.key.service.namespace(), self.key.cluster.to_string());
         let assumed = metadata::assumed(&accept.endpoint_id, namespace, cluster, accept.zone.clone());
         let identity = tls::peer_spiffe_id(stream.stream().get_ref().1.peer_certificates());
-        Ok((stream, Peer::new(Some(preface), identity, assumed), accept, gateway))
+        let (here, there) = (&shared.config.common.cluster, &self.key.cluster);
+        let gateway_path = format!("{here}/{},{there}/{}", accept.local_gateway, accept.gateway);
+        let peer = Peer::new(Some(preface), identity, assumed).reached_by(&stream, gateway_path);
+        Ok((stream, peer, accept, gateway))
     }
 
     /// Ejects an endpoint that has no identity of the service. The remote gateway cannot see that, and would pick the

@@ -3,10 +3,14 @@
 use std::{rc::Rc, time::Duration};
 
 use isthmus_core::request::response_flag::is_safe;
-use isthmus_http::{Response, Version, http2};
+use isthmus_http::{Version, http2};
 use isthmus_wire::tunnel::Metadata;
+use tokio::net::TcpStream;
 
-use super::{OutgoingRequest, attempt_error::AttemptError};
+use super::{
+    OutgoingRequest,
+    attempt_error::{AttemptError, AttemptResult},
+};
 use crate::{
     upstream::{
         dial::Dial,
@@ -26,7 +30,7 @@ pub(crate) async fn send_plain(
     dial: Dial,
     request: &OutgoingRequest,
     version: Version,
-) -> Result<Response, AttemptError> {
+) -> AttemptResult {
     let mut attempts = 1;
     loop {
         let sent = match version {
@@ -44,41 +48,41 @@ pub(crate) async fn send_plain(
     }
 }
 
-async fn send_http1(
-    worker: &Rc<Worker>,
-    dial: Dial,
-    request: &OutgoingRequest,
-    may_reuse: bool,
-) -> Result<Response, AttemptError> {
+async fn send_http1(worker: &Rc<Worker>, dial: Dial, request: &OutgoingRequest, may_reuse: bool) -> AttemptResult {
     let pool = worker.pools.http1(PoolKey::plain(dial));
     let connection = match may_reuse.then(|| pool.take(MAX_IDLE, is_safe(request.head.method.as_str()))).flatten() {
         Some(connection) => connection,
-        None => pool.connection(Box::new(connect(dial).await.map_err(AttemptError::not_connected)?), plain_peer()),
+        None => {
+            let (peer, stream) = connect(dial).await.map_err(AttemptError::not_connected)?;
+            pool.connection(Box::new(stream), peer)
+        }
     };
-    Ok(connection.send(&request.head, &[], request.body.attempt(), &request.exchange).await?)
+    let peer = Rc::clone(&connection.peer);
+    Ok((connection.send(&request.head, &[], request.body.attempt(), &request.exchange).await?, peer))
 }
 
-async fn send_http2(worker: &Rc<Worker>, dial: Dial, request: &OutgoingRequest) -> Result<Response, AttemptError> {
+async fn send_http2(worker: &Rc<Worker>, dial: Dial, request: &OutgoingRequest) -> AttemptResult {
     let open = || -> Opening {
         Box::pin(async move {
-            let stream = connect(dial).await?;
-            let opened = http2::Connection::new(Box::new(stream), plain_peer(), http2::Settings::Unknown).await;
+            let (peer, stream) = connect(dial).await?;
+            let opened = http2::Connection::new(Box::new(stream), peer, http2::Settings::Unknown).await;
             Ok(Rc::new(opened.map_err(|error| format!("{}: {error}", dial.to))?))
         })
     };
     let connection = worker.pools.http2(PoolKey::plain(dial), open).await.map_err(AttemptError::not_connected)?;
-    Ok(connection.send(&request.head, &[], request.body.attempt(), &request.exchange).await?)
+    let peer = Rc::clone(&connection.peer);
+    Ok((connection.send(&request.head, &[], request.body.attempt(), &request.exchange).await?, peer))
 }
 
-async fn connect(dial: Dial) -> Result<tokio::net::TcpStream, Rc<str>> {
+async fn connect(dial: Dial) -> Result<(Rc<Peer>, TcpStream), Rc<str>> {
     match tokio::time::timeout(CONNECT_TIMEOUT, dial.connect()).await {
-        Ok(Ok(stream)) => Ok(stream),
+        Ok(Ok(stream)) => Ok((plain_peer(&stream), stream)),
         Ok(Err(error)) => Err(format!("{}: {error}", dial.to).into()),
         Err(_) => Err(format!("{}: no connection within {CONNECT_TIMEOUT:?}", dial.to).into()),
     }
 }
 
 /// Servers without mTLS send no metadata.
-fn plain_peer() -> Rc<Peer> {
-    Rc::new(Peer::new(None, None, Metadata::default()))
+fn plain_peer(stream: &TcpStream) -> Rc<Peer> {
+    Rc::new(Peer::new(None, None, Metadata::default()).reached_by(stream, String::new()))
 }

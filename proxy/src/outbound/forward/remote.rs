@@ -77,7 +77,7 @@ async fn attempt_via_tunnel(
     tried.remote.push(Arc::clone(&connection.endpoint_stats));
     let guard = connection.start_request();
     let sent_at = target.hops.is_enabled().then(Instant::now);
-    let result = send(target, cluster, &connection, request, is_safe).await;
+    let result = send(worker, target, cluster, &connection, request, is_safe).await;
     let is_path_lost = result.as_ref().is_err_and(|error| error.path_lost);
     if is_path_lost {
         tried.lost_gateways.push(connection.accept.gateway.clone());
@@ -101,6 +101,7 @@ async fn attempt_via_tunnel(
 
 /// Sends a request and waits for the response. A safe request stops waiting when its path is lost.
 async fn send(
+    worker: &Worker,
     target: &Target<'_>,
     cluster: &ClusterName,
     connection: &Rc<RemoteConnection>,
@@ -111,7 +112,13 @@ async fn send(
     // The other sidecar sends the request to its application as the client sent it here.
     let was_http1: &[(&str, &[u8])] =
         if request.head.version == Version::Http2 { &[] } else { &[(ORIGINAL_PROTOCOL, b"http/1.1")] };
-    let sending = connection.send(&request.head, was_http1, request.body.attempt(), &request.exchange);
+    target.count_attempt(&connection.endpoint_stats.upstream);
+    let traced = target.trace().map(|trace| {
+        let rtt = worker.shared.path_updates.rtt(connection.gateway, cluster);
+        trace.start_remote_attempt(&request.head, cluster.as_str(), &connection.accept, rtt)
+    });
+    let head = traced.as_ref().unwrap_or(&request.head);
+    let sending = connection.send(head, was_http1, request.body.attempt(), &request.exchange);
     let result = tokio::select! {
         sent = target.within_per_try_timeout(sending) => match sent {
             Ok(sent) => sent.map(|response| (response, Rc::clone(&connection.peer))).map_err(AttemptError::from),

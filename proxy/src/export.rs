@@ -1,0 +1,97 @@
+//! Sends spans and log records to collectors. A collector in the mesh is called like any service, with mutual TLS and
+//! failover. Others are found by DNS. The sidecar neither logs nor traces these requests.
+
+mod message;
+
+use std::{rc::Rc, time::Duration};
+
+use bytes::Bytes;
+use isthmus_core::telemetry::provider::Collector;
+use isthmus_http::Response;
+
+use self::message::Failure;
+use crate::{
+    outbound::{
+        forward::{HopRecorder, send_plain},
+        route_request,
+    },
+    snapshot::{Destination, service_destination},
+    telemetry::{details::Details, outputs::Exports, queue::Receiver},
+    upstream::dial::Dial,
+    worker::Worker,
+};
+
+/// Time for which entries gather before they are sent.
+const BATCH_DELAY: Duration = Duration::from_millis(200);
+/// The mean times between the attempts of one batch. After the last one it is dropped.
+const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(2)];
+
+/// Starts a task for each collector.
+pub(crate) async fn serve(worker: Rc<Worker>, mut exports: Exports) {
+    while let Some((collector, queue)) = exports.recv().await {
+        tokio::task::spawn_local(export(Rc::clone(&worker), collector, queue));
+    }
+}
+
+async fn export(worker: Rc<Worker>, collector: Collector, mut queue: Receiver) {
+    let (host, port, mut was_failing) = (&collector.host, collector.port, false);
+    while queue.woken.recv().await.is_some() {
+        tokio::time::sleep(BATCH_DELAY).await;
+        let batch = queue.take();
+        if batch.entries == 0 {
+            continue;
+        }
+        let result = deliver(&worker, &collector, message::body(collector.protocol, batch.bytes)).await;
+        queue.finish(*result.as_ref().unwrap_or(&batch.entries));
+        match (std::mem::replace(&mut was_failing, result.is_err()), result) {
+            (false, Err(Failure { reason, .. })) => {
+                tracing::warn!(host, port, reason, "the collector takes no telemetry; it is dropped until it does");
+            }
+            (true, Ok(_)) => tracing::info!(host, port, "the collector takes telemetry again"),
+            _ => {}
+        }
+    }
+}
+
+/// Sends a batch. Returns the number of entries that the collector rejected.
+async fn deliver(worker: &Rc<Worker>, collector: &Collector, body: Bytes) -> Result<u64, Failure> {
+    let mut delays = RETRY_DELAYS.into_iter();
+    loop {
+        let result = tokio::time::timeout(collector.timeout, attempt(worker, collector, &body)).await;
+        let result = result.unwrap_or_else(|_| Err(format!("no response within {:?}", collector.timeout).into()));
+        match (result, delays.next()) {
+            (Err(failure), Some(delay)) if failure.is_temporary => {
+                tokio::time::sleep(delay.mul_f64(0.5 + fastrand::f64())).await;
+            }
+            (result, _) => return result,
+        }
+    }
+}
+
+async fn attempt(worker: &Rc<Worker>, collector: &Collector, body: &Bytes) -> Result<u64, Failure> {
+    let service = worker.shared.snapshot.load().service_by_host(&collector.host);
+    let destination = service.map(|(state, scope)| service_destination(state, scope, collector.port));
+    let Some(Destination::Service(state, scope)) = destination else {
+        return message::read_response(collector.protocol, send_outside(worker, collector, body).await?).await;
+    };
+    let (request, observers) = (message::request(collector, body), (&HopRecorder::default(), &Details::default()));
+    let outcome = route_request(worker, &state, scope, collector.port, request, observers).await.outcome;
+    message::read_response(collector.protocol, outcome.response.map_err(|_| outcome.detail)?).await
+}
+
+/// Sends to the first address of the collector that accepts a connection.
+async fn send_outside(worker: &Rc<Worker>, collector: &Collector, body: &Bytes) -> Result<Response, String> {
+    let addresses = tokio::net::lookup_host((collector.host.as_str(), collector.port)).await;
+    let addresses = addresses.map_err(|error| error.to_string())?;
+    let mut reason = "its name has no usable address".to_owned();
+    for address in addresses.filter(|address| !worker.shared.config.is_own_port(*address)) {
+        let request = message::request(collector, body);
+        let version = request.head.version;
+        match send_plain(worker, Dial::external(address), &request.into(), version).await {
+            Ok((response, _)) => return Ok(response),
+            Err(error) if error.is_sent => return Err(error.detail),
+            Err(error) => reason = error.detail,
+        }
+    }
+    Err(reason)
+}

@@ -1,0 +1,108 @@
+//! What logs, spans and expressions know of a request beyond the labels of its metrics.
+
+use std::{
+    cell::{Cell, OnceCell, RefCell},
+    collections::BTreeMap,
+    net::SocketAddr,
+    rc::Rc,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use isthmus_http::{Headers, Transport};
+use socket2::SockRef;
+use tokio::net::TcpStream;
+
+use super::sampling::Trace;
+
+/// The details of one request or connection. Forwarding fills in the cells, so a cancelled request has them too.
+#[derive(Clone, Default)]
+pub(crate) struct Details {
+    pub(crate) downstream: Option<Rc<Downstream>>,
+    pub(crate) upstream: Option<Rc<Upstream>>,
+    /// The port of the service, or of the application. 0: the destination is outside the mesh.
+    pub(crate) port: Cell<u16>,
+    pub(crate) subset: OnceCell<Box<str>>,
+    pub(crate) attempts: Cell<u32>,
+    /// The endpoint of the last attempt.
+    pub(crate) attempted: RefCell<Option<Arc<str>>>,
+    /// The time since the Unix epoch, once something has asked for it.
+    pub(crate) start_time: OnceCell<Duration>,
+    /// The time until the head of the upstream's response.
+    pub(crate) response_duration: Option<Duration>,
+    /// They are kept only if the configuration reads them.
+    pub(crate) response_headers: Option<Box<Headers>>,
+    pub(crate) trailers: Option<Box<Headers>>,
+    /// Why the sidecar itself answered, or refused the connection.
+    pub(crate) failure: Option<Box<str>>,
+    /// `None`: the request is not sampled.
+    pub(crate) trace: Option<Rc<Trace>>,
+}
+
+impl Details {
+    pub(crate) fn count_attempt(&self, upstream: &Arc<str>) {
+        self.attempts.set(self.attempts.get() + 1);
+        self.attempted.replace(Some(Arc::clone(upstream)));
+    }
+}
+
+/// The workload of this sidecar.
+#[derive(Default)]
+pub(crate) struct Workload {
+    pub(crate) name: String,
+    pub(crate) address: String,
+    pub(crate) mesh: String,
+    pub(crate) labels: BTreeMap<String, String>,
+    pub(crate) has_capture: bool,
+}
+
+/// The connection of a client. Its addresses are formatted once for all its requests.
+pub(crate) struct Downstream {
+    pub(crate) id: u64,
+    pub(crate) remote: String,
+    pub(crate) local: String,
+    pub(crate) server_name: String,
+    /// The workload whose sidecar accepted it.
+    pub(crate) workload: Arc<Workload>,
+}
+
+impl Downstream {
+    pub(crate) fn new(workload: &Arc<Workload>, client: &impl Transport, server_name: &str) -> Rc<Self> {
+        static NEXT_ID: AtomicU64 = AtomicU64::new(1);
+        let local = |tcp| if workload.has_capture { redirected_from(tcp) } else { tcp.local_addr() };
+        Rc::new(Self {
+            id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
+            remote: text(client.tcp().map(TcpStream::peer_addr)),
+            local: text(client.tcp().map(local)),
+            server_name: server_name.into(),
+            workload: Arc::clone(workload),
+        })
+    }
+}
+
+/// Returns where the client connected to. For a connection that was not redirected, that is its local address.
+pub(crate) fn redirected_from(stream: &TcpStream) -> std::io::Result<SocketAddr> {
+    let (local, socket) = (stream.local_addr()?, SockRef::from(stream));
+    let original = if local.is_ipv4() { socket.original_dst_v4() } else { socket.original_dst_v6() };
+    Ok(original.ok().and_then(|address| address.as_socket()).unwrap_or(local))
+}
+
+/// The connection to a server.
+pub(crate) struct Upstream {
+    pub(crate) local: String,
+    /// Both gateways as `cluster/name`. Empty within a cluster.
+    pub(crate) gateway_path: String,
+}
+
+impl Upstream {
+    pub(crate) fn new(server: &impl Transport, gateway_path: String) -> Rc<Self> {
+        Rc::new(Self { local: text(server.tcp().map(TcpStream::local_addr)), gateway_path })
+    }
+}
+
+fn text(address: Option<std::io::Result<SocketAddr>>) -> String {
+    address.and_then(Result::ok).map(|address| address.to_string()).unwrap_or_default()
+}

@@ -1,0 +1,213 @@
+//! The telemetry configuration in force, with a queue for each file and collector that it names. An update keeps the
+//! queues that are still named, so nothing is lost or reordered.
+
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use arc_swap::ArcSwap;
+use isthmus_core::{
+    model::{Resource, Telemetry},
+    name,
+    telemetry::{
+        effective::{Effective, Levels, Log, LogOutput},
+        format::LineFormat,
+        metrics::MetricOverrides,
+        provider::{Collector, STDOUT},
+        spec::Mode,
+    },
+};
+use isthmus_runtime::feed::Upsert;
+use parking_lot::Mutex;
+use prometheus::Registry;
+use tokio::{
+    signal::unix::{SignalKind, signal},
+    sync::mpsc,
+};
+
+use super::{
+    access_log,
+    details::Workload,
+    queue::{Counters, Receiver, Sender},
+    sampling::SpanOutput,
+    tap::Taps,
+};
+use crate::{
+    config::{Config, Format},
+    error::Error,
+};
+
+/// Bytes that may wait for a file.
+const FILE_QUEUE_BYTES: usize = 4 << 20;
+/// Bytes that may wait for a collector. They are one request, and gRPC servers take 4 MiB by default.
+const COLLECTOR_QUEUE_BYTES: usize = 2 << 20;
+/// How long a sidecar that ends waits for its outputs.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The queues of new collectors, for the worker that sends to them.
+pub(crate) type Exports = mpsc::UnboundedReceiver<(Collector, Receiver)>;
+
+/// What the workload reports as a client or as a server.
+#[derive(Default)]
+pub(super) struct Settings {
+    pub(super) metrics: Arc<MetricOverrides>,
+    pub(super) logs: Vec<(Log, Sender)>,
+    pub(super) spans: Option<Arc<SpanOutput>>,
+    pub(super) removes_trace_headers: bool,
+    pub(super) needs_response_headers: bool,
+}
+
+#[derive(Clone, PartialEq)]
+enum Destination {
+    File(String),
+    Logs(Collector),
+    Spans(Collector),
+}
+
+type Queues = Vec<(Destination, Sender)>;
+
+/// The telemetry outputs of the process.
+pub(crate) struct Outputs {
+    pub(crate) workload: Arc<Workload>,
+    pub(crate) taps: Arc<Taps>,
+    /// For the client and for the server.
+    pub(super) settings: Arc<ArcSwap<[Settings; 2]>>,
+    namespace: String,
+    own_log: Option<(String, LineFormat)>,
+    resources: Mutex<BTreeMap<String, Telemetry>>,
+    queues: Mutex<Queues>,
+    counters: Counters,
+    exports: mpsc::UnboundedSender<(Collector, Receiver)>,
+    /// Counts the requests to open all files anew.
+    rotations: Arc<AtomicU64>,
+}
+
+impl Outputs {
+    /// Starts with the log of the sidecar's own configuration.
+    pub(crate) fn new(config: &Config, registry: &Registry) -> Result<(Arc<Self>, Exports), Error> {
+        let (exports, receiver) = mpsc::unbounded_channel();
+        let name = &config.common.name;
+        let workload = Workload {
+            name: name::unqualify_pod(name, &config.namespace).unwrap_or(name).into(),
+            address: config.common.address.to_string(),
+            mesh: config.common.mesh.to_string(),
+            labels: config.labels.clone(),
+            has_capture: config.capture.is_some(),
+        };
+        let (workload, namespace) = (Arc::new(workload), config.namespace.clone());
+        let (own_log, counters) = (own_log(config)?, Counters::new(registry)?);
+        let (taps, settings, resources, queues, rotations) = Default::default();
+        let outputs =
+            Self { workload, taps, settings, namespace, own_log, resources, queues, counters, exports, rotations };
+        outputs.rebuild(&BTreeMap::new());
+        Ok((Arc::new(outputs), receiver))
+    }
+
+    /// Applies an update of the feed. The next request follows it.
+    pub(crate) fn update(&self, upserts: &[Upsert], removals: &[String]) {
+        let (mut resources, mut has_changed) = (self.resources.lock(), false);
+        for upsert in upserts {
+            if let Resource::Telemetry(telemetry) = &upsert.resource {
+                resources.insert(upsert.key.to_string(), Telemetry::clone(telemetry));
+                has_changed = true;
+            }
+        }
+        removals.iter().for_each(|key| has_changed |= resources.remove(key).is_some());
+        if has_changed {
+            self.rebuild(&resources);
+        }
+    }
+
+    fn rebuild(&self, resources: &BTreeMap<String, Telemetry>) {
+        let [mesh, namespace] = [None, Some(&*self.namespace)].map(|scope| resources.get(&Telemetry::key(scope)));
+        let config = mesh.and_then(|mesh| mesh.config.clone()).unwrap_or_default();
+        let specs = mesh.into_iter().chain(namespace).flat_map(|level| level.specs_for(&self.workload.labels));
+        let levels = Levels { config: &config, specs: specs.collect(), own_log: self.own_log.clone() };
+        let mut used = Queues::new();
+        let [client, server] = &*self.settings.load_full();
+        let settings = [(Mode::Client, client), (Mode::Server, server)]
+            .map(|(mode, previous)| self.connect(levels.effective(mode), previous, &mut used));
+        *self.queues.lock() = used;
+        self.settings.store(Arc::new(settings));
+    }
+
+    /// Gives each output its queue.
+    fn connect(&self, effective: Effective, previous: &Settings, used: &mut Queues) -> Settings {
+        let needs_response_headers = effective.needs_response_headers();
+        let Effective { metrics, logs, tracer, removes_trace_headers } = effective;
+        let metrics = if *previous.metrics == metrics { Arc::clone(&previous.metrics) } else { Arc::new(metrics) };
+        let spans = tracer.map(|tracer| {
+            Arc::new(SpanOutput { queue: self.queue(Destination::Spans(tracer.collector.clone()), used), tracer })
+        });
+        let logs = logs.into_iter().map(|log| {
+            let destination = match &log.output {
+                LogOutput::File(path, _) => Destination::File(path.clone()),
+                LogOutput::Otlp(collector, ..) => Destination::Logs(collector.clone()),
+            };
+            (log, self.queue(destination, used))
+        });
+        Settings { metrics, logs: logs.collect(), spans, removes_trace_headers, needs_response_headers }
+    }
+
+    fn queue(&self, destination: Destination, used: &mut Queues) -> Sender {
+        let known = self.queues.lock().iter().chain(&*used).find(|(known, _)| *known == destination).cloned();
+        let sender = known.map_or_else(|| self.open(destination.clone()), |(_, sender)| sender);
+        used.push((destination, sender.clone()));
+        sender
+    }
+
+    fn open(&self, destination: Destination) -> Sender {
+        let (sender, receiver) = match destination {
+            Destination::File(_) => self.counters.queue("log_file", FILE_QUEUE_BYTES),
+            Destination::Logs(_) => self.counters.queue("log_otlp", COLLECTOR_QUEUE_BYTES),
+            Destination::Spans(_) => self.counters.queue("spans", COLLECTOR_QUEUE_BYTES),
+        };
+        match destination {
+            Destination::File(path) => access_log::spawn(path, receiver, Arc::clone(&self.rotations)),
+            // This fails only when the process ends.
+            Destination::Logs(collector) | Destination::Spans(collector) => {
+                drop(self.exports.send((collector, receiver)))
+            }
+        }
+        sender
+    }
+
+    /// Opens the files anew at each SIGHUP, which logrotate(8) sends once it has renamed them.
+    pub(crate) async fn follow_rotation(self: Arc<Self>) {
+        let Ok(mut hangup) = signal(SignalKind::hangup()) else { return };
+        while hangup.recv().await.is_some() {
+            self.rotations.fetch_add(1, Ordering::Relaxed);
+            self.queues.lock().iter().for_each(|(_, queue)| queue.wake());
+        }
+    }
+
+    /// Waits a short time for what is still queued.
+    pub(crate) async fn flush(&self) {
+        let flushed = async {
+            while !self.queues.lock().iter().all(|(_, queue)| queue.is_flushed()) {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        let _ = tokio::time::timeout(FLUSH_TIMEOUT, flushed).await;
+    }
+}
+
+/// Returns the path and format of the log in the sidecar's configuration, if it can be opened.
+fn own_log(config: &Config) -> Result<Option<(String, LineFormat)>, Error> {
+    let format = match config.access_log.format {
+        Format::Off => return Ok(None),
+        Format::Text => LineFormat::sidecar_text(),
+        Format::Json => LineFormat::sidecar_json(),
+    };
+    let path = config.access_log.path.as_ref().map_or(STDOUT.into(), |path| path.display().to_string());
+    // The reader of a pipe would take this check for the end of the log.
+    if !std::fs::metadata(&path).is_ok_and(|file| std::os::unix::fs::FileTypeExt::is_fifo(&file.file_type())) {
+        access_log::open(&path).map_err(Error::io(format!("cannot open the access log {path}")))?;
+    }
+    Ok(Some((path, format)))
+}
