@@ -8,27 +8,18 @@ mod events;
 mod failover;
 mod federation;
 mod mesh;
+mod operations;
 mod services;
+mod session;
+mod trace;
 mod trust;
 
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
 
-pub use self::{config::*, events::*, failover::*, federation::*, mesh::*, services::*, trust::*};
-
-/// An event of `GET stream`. It has the answers that changed since the last event, each as a whole.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-pub struct Update {
-    /// As `GET mesh`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub mesh: Option<Mesh>,
-    /// As `GET services`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub services: Option<Vec<Service>>,
-    /// As `GET events`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub events: Option<Vec<Event>>,
-}
+pub use self::{
+    config::*, events::*, failover::*, federation::*, mesh::*, operations::*, services::*, session::*, trace::*,
+    trust::*,
+};
 
 /// The body of each route.
 #[derive(JsonSchema)]
@@ -44,7 +35,15 @@ struct Api {
     trust: Trust,
     federation: Federation,
     config: Vec<ConfigObject>,
-    stream: Update,
+    session: Session,
+    operation_request: OperationRequest,
+    operation_started: OperationStarted,
+    cancellation: Cancellation,
+    operation_cancelled: OperationCancelled,
+    token_revoked: TokenRevoked,
+    trace_request: TraceRequest,
+    trace: Trace,
+    error: ApiError,
 }
 
 /// Returns the JSON Schema of the API.
