@@ -24,6 +24,7 @@
 //! | [`shares`] | turns shares into a traffic split |
 //! | [`quota`], [`token_bucket`] | divide a rate limit by demand, and enforce it |
 //! | [`load_forecast`] | predicts each cluster's load when limits apply |
+//! | [`service_forecast`] | combines the forecasts of all importing clusters for a service |
 //! | [`drill`] | stops a drill that does harm |
 
 pub mod breaker;
@@ -37,6 +38,7 @@ mod properties;
 pub mod quota;
 pub mod ramp;
 pub mod rtt;
+pub mod service_forecast;
 pub mod shares;
 pub mod steering;
 pub mod tiers;

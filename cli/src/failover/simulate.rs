@@ -3,11 +3,9 @@
 //!
 //! | module | content |
 //! | --- | --- |
-//! | [`load`] | pure: the load of one service, with rate limits applied |
 //! | [`outcome`] | pure: the load of each cluster, and the requests that would be lost |
 //! | [`text`] | the outcome as text |
 
-mod load;
 mod outcome;
 mod text;
 

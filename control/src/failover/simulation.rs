@@ -12,17 +12,17 @@ use isthmus_core::{
     compile::ServiceFailover,
     failover::{
         load_forecast::ForecastTarget,
-        steering::{ClusterDecision, TierDecision, can_serve},
+        service_forecast::reachable_targets,
+        steering::{ClusterDecision, TierDecision},
     },
     name::{ClusterName, ServiceName},
-    resource::policy::WhenNothingHealthy,
 };
 
 use crate::api::{RampingShare, Scenario, ServiceForecast};
 
 use super::{
     DecisionInputs, Failover,
-    steering::{AssumedState, RATE_WINDOW, traffic_split},
+    steering::{AssumedState, RATE_WINDOW},
 };
 
 /// Returns a forecast for each service.
@@ -94,40 +94,6 @@ fn request_rate(failover: &Failover, service: &ServiceName, targets: &[ForecastT
     // A request that goes on to the next cluster counts at each limit, and is refused only at the last one.
     let refused = recent.iter().map(|stats| stats.rate_limited).min().unwrap_or_default();
     (sent + refused) as f64 / RATE_WINDOW.as_secs_f64()
-}
-
-/// Returns the clusters to which sidecars would send requests ([`isthmus_core::request::priority`]): those with a
-/// share. If none has one, all that can serve, unless the policy says `Fail`.
-fn reachable_targets(
-    tiers: &[TierDecision],
-    when_nothing_healthy: Option<WhenNothingHealthy>,
-    down: &BTreeSet<ClusterName>,
-) -> Vec<ForecastTarget> {
-    let mut tiers = tiers.to_vec();
-    for decision in tiers.iter_mut().flat_map(|tier| &mut tier.clusters) {
-        if down.contains(&decision.cluster.name) {
-            (decision.cluster.healthy, decision.cluster.total) = (0, 0);
-        }
-    }
-    let split = traffic_split(&tiers, when_nothing_healthy);
-    let is_usable = can_serve(&tiers, when_nothing_healthy);
-    let has_share = |tier: &TierDecision, decision: &ClusterDecision| {
-        tier.share > 0.0 && decision.share > 0.0 && decision.cluster.weight > 0
-    };
-    let usable = || {
-        let all = tiers.iter().flat_map(|tier| tier.clusters.iter().map(move |decision| (tier, decision)));
-        all.filter(|(_, decision)| is_usable(decision))
-    };
-    let any_has_share = usable().any(|(tier, decision)| has_share(tier, decision));
-    let may_use_others = when_nothing_healthy != Some(WhenNothingHealthy::Fail);
-    usable()
-        .filter(|(tier, decision)| if any_has_share { has_share(tier, decision) } else { may_use_others })
-        .map(|(_, decision)| ForecastTarget {
-            cluster: decision.cluster.name.clone(),
-            traffic: split.get(&decision.cluster.name).copied().unwrap_or_default(),
-            limit: decision.cluster.limit,
-        })
-        .collect()
 }
 
 /// Returns the shares that are still changing, with their targets.

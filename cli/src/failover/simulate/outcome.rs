@@ -4,10 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_control::api::{Scenario, ServiceForecast};
-use isthmus_core::name::ClusterName;
+use isthmus_core::{
+    failover::service_forecast::{self, ImporterForecast, ServiceLoad},
+    name::ClusterName,
+};
 use serde::Serialize;
 
-use super::load::{self, ImporterForecast, ServiceLoad};
 use crate::failover::control_planes::UnreachableControl;
 
 /// The outcome of a simulation, as `-o json` prints it.
@@ -105,7 +107,7 @@ impl Outcome {
         }
         let (mut services, mut loads) = (vec![], BTreeMap::<ClusterName, BTreeMap<&str, ServiceLoad>>::new());
         for (service, forecasts) in &by_service {
-            let forecast = load::forecast(forecasts, &scenario.down);
+            let forecast = service_forecast::forecast(forecasts, &scenario.down);
             services.extend(forecast.rows);
             for (cluster, load) in forecast.loads {
                 loads.entry(cluster).or_default().insert(service, load);

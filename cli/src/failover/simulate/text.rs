@@ -2,12 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::name::ClusterName;
+use isthmus_core::{failover::service_forecast::ImporterForecast, name::ClusterName};
 
-use super::{
-    load::ImporterForecast,
-    outcome::{ClusterLoad, ExcludedClients, Outcome, Overload, UnservedService},
-};
+use super::outcome::{ClusterLoad, ExcludedClients, Outcome, Overload, UnservedService};
 use crate::{
     failover::status::{format_percent, format_split},
     output::table,

@@ -1,14 +1,49 @@
-//! Pure: the load of one service from all importing clusters, now and in the simulated scenario, with rate limits
+//! The load of one service from all importing clusters, now and in the simulated scenario, with rate limits
 //! applied.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_control::api::{RampingShare, ServiceForecast};
-use isthmus_core::{
-    failover::load_forecast::{self, Forecast, ForecastTarget, ImporterLoad},
-    name::ClusterName,
+use serde::{Deserialize, Serialize};
+
+use super::{
+    load_forecast::{self, Forecast, ForecastTarget, ImporterLoad},
+    steering::{ClusterDecision, TierDecision, can_serve, traffic_split},
 };
-use serde::Serialize;
+use crate::{name::ClusterName, resource::policy::WhenNothingHealthy};
+
+/// The forecast for one service and the clients of one cluster.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ServiceForecast {
+    /// `namespace/name`.
+    pub service: String,
+    /// The name of that cluster.
+    pub importer: String,
+    /// Requests a second that the clients send now.
+    pub requests_per_second: f64,
+    /// The clusters to which requests may go now, by priority.
+    #[serde(rename = "now")]
+    pub current: Vec<ForecastTarget>,
+    /// The clusters to which they may go in the scenario, by priority.
+    #[serde(rename = "then")]
+    pub then: Vec<ForecastTarget>,
+    /// Requests a second that the endpoints of each cluster can handle, if that is known.
+    pub capacity: BTreeMap<ClusterName, f64>,
+    /// Clusters that the policy excludes, with the reason.
+    pub excluded: BTreeMap<ClusterName, String>,
+    /// Shares that are still changing. The forecast uses their targets.
+    #[serde(rename = "moving")]
+    pub ramping: BTreeMap<ClusterName, RampingShare>,
+}
+
+/// A share that is changing.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct RampingShare {
+    /// The current share, 0 to 1.
+    pub share: f64,
+    /// The final share, 0 to 1.
+    #[serde(rename = "rests_at")]
+    pub target: f64,
+}
 
 /// The forecast for a service and one importing cluster.
 #[derive(Clone, Debug, Serialize)]
@@ -114,15 +149,15 @@ fn importer_forecast(forecast: &ServiceForecast, current: &Forecast, then: &Fore
         service: forecast.service.clone(),
         importer: forecast.importer.clone(),
         requests_per_second: forecast.requests_per_second,
-        current: traffic_split(forecast.requests_per_second, &forecast.current, current),
-        then: traffic_split(forecast.requests_per_second, &forecast.then, then),
+        current: served_split(forecast.requests_per_second, &forecast.current, current),
+        then: served_split(forecast.requests_per_second, &forecast.then, then),
         refused_per_second: if forecast.then.is_empty() { 0.0 } else { then.refused },
         ramping: forecast.ramping.clone(),
     }
 }
 
 /// Returns the fraction of requests that each cluster serves. Without requests, it is the split that they would get.
-fn traffic_split(rate: f64, targets: &[ForecastTarget], forecast: &Forecast) -> BTreeMap<ClusterName, f64> {
+fn served_split(rate: f64, targets: &[ForecastTarget], forecast: &Forecast) -> BTreeMap<ClusterName, f64> {
     let fraction = |target: &ForecastTarget| match forecast.served.get(&target.cluster) {
         Some(served) if rate > 0.0 => served / rate,
         _ => target.traffic,
@@ -150,4 +185,39 @@ fn add_importer(loads: &mut BTreeMap<ClusterName, ServiceLoad>, forecast: &Servi
             load.limit = min(load.limit, target.limit);
         }
     }
+}
+
+/// Returns the clusters to which sidecars would send requests ([`crate::request::priority`]): those with a
+/// share. If none has one, all that can serve, unless the policy says `Fail`.
+#[must_use]
+pub fn reachable_targets(
+    tiers: &[TierDecision],
+    when_nothing_healthy: Option<WhenNothingHealthy>,
+    down: &BTreeSet<ClusterName>,
+) -> Vec<ForecastTarget> {
+    let mut tiers = tiers.to_vec();
+    for decision in tiers.iter_mut().flat_map(|tier| &mut tier.clusters) {
+        if down.contains(&decision.cluster.name) {
+            (decision.cluster.healthy, decision.cluster.total) = (0, 0);
+        }
+    }
+    let split = traffic_split(&tiers, when_nothing_healthy);
+    let is_usable = can_serve(&tiers, when_nothing_healthy);
+    let has_share = |tier: &TierDecision, decision: &ClusterDecision| {
+        tier.share > 0.0 && decision.share > 0.0 && decision.cluster.weight > 0
+    };
+    let usable = || {
+        let all = tiers.iter().flat_map(|tier| tier.clusters.iter().map(move |decision| (tier, decision)));
+        all.filter(|(_, decision)| is_usable(decision))
+    };
+    let any_has_share = usable().any(|(tier, decision)| has_share(tier, decision));
+    let may_use_others = when_nothing_healthy != Some(WhenNothingHealthy::Fail);
+    usable()
+        .filter(|(tier, decision)| if any_has_share { has_share(tier, decision) } else { may_use_others })
+        .map(|(_, decision)| ForecastTarget {
+            cluster: decision.cluster.name.clone(),
+            traffic: split.get(&decision.cluster.name).copied().unwrap_or_default(),
+            limit: decision.cluster.limit,
+        })
+        .collect()
 }
