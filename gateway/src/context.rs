@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use isthmus_core::name::ClusterName;
-use isthmus_runtime::{drain::Drain, identity::Identity, slots::Slots};
+use isthmus_runtime::{drain::Drain, feed::RefusalLog, identity::Identity, slots::Slots};
 use tokio::sync::{Semaphore, mpsc};
 
 use crate::{
@@ -45,6 +45,8 @@ pub struct Context {
     pub endpoint: quinn::Endpoint,
     /// Heartbeats that arrived on tunnels, for control.
     pub heartbeats: mpsc::Sender<Bytes>,
+    /// Refused tunnels and streams, for control.
+    pub refusals: RefusalLog,
     /// Limits on connections and streams.
     pub limits: Limits,
 }

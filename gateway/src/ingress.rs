@@ -70,6 +70,9 @@ async fn serve(context: Context, tunnel: Arc<Tunnel>, (mut send, mut receive): (
         Ok(chosen) => chosen,
         Err(refused) => {
             count(reason_name(refused.reason()));
+            if matches!(refused.reason(), Reason::Forbidden | Reason::NotExported) {
+                context.refusals.record(format_args!("a gateway of {cluster}"), &refused.detail);
+            }
             send_answer(&mut send, open_response::Outcome::Refuse(refused)).await;
             let (_, _) = (send.finish(), receive.stop(pipe::RESET_CODE));
             return;

@@ -1,10 +1,17 @@
 //! Updates the state of all paths, and reports them to control: every 500 ms, and at once when a path changes.
 //! Heartbeats that arrive on tunnels are reported too.
 
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
-use isthmus_runtime::feed::{PathReport, Report};
+use isthmus_core::name::ClusterName;
+use isthmus_runtime::{
+    feed::{PathReport, Report},
+    wall_clock::to_unix_ms,
+};
 use tokio::{sync::mpsc, time::MissedTickBehavior};
 
 use crate::{context::Context, path::State, tunnel::TRANSPORT};
@@ -42,6 +49,7 @@ pub async fn report(context: Context, mut heartbeats: mpsc::Receiver<Bytes>, sen
     let mut interval = tokio::time::interval(REPORT_INTERVAL);
     interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut connectivity = context.tunnels.connectivity();
+    let mut reported_bytes = BTreeMap::new();
     loop {
         tokio::select! {
             _ = interval.tick() => update_metrics(&context),
@@ -55,11 +63,21 @@ pub async fn report(context: Context, mut heartbeats: mpsc::Receiver<Bytes>, sen
                 continue;
             }
         }
-        send(Report { paths: path_reports(&context, Instant::now()), ..Report::default() });
+        send(Report {
+            paths: path_reports(&context, &mut reported_bytes, Instant::now()),
+            refused: context.refusals.take(),
+            certificate_expires_ms: to_unix_ms(context.identity.leaf().not_after),
+            ..Report::default()
+        });
     }
 }
 
-fn path_reports(context: &Context, now: Instant) -> Vec<PathReport> {
+fn path_reports(context: &Context, reported_bytes: &mut BTreeMap<ClusterName, u64>, now: Instant) -> Vec<PathReport> {
+    let mut newly_sent = |cluster: &ClusterName| {
+        let sent = |direction| context.metrics.bytes.with_label_values(&[direction, cluster.as_str(), "sent"]).get();
+        let total = sent("in").saturating_add(sent("out"));
+        total.saturating_sub(reported_bytes.insert(cluster.clone(), total).unwrap_or_default())
+    };
     let details = context.tunnels.path_details(now).into_iter();
     details
         .map(|(cluster, detail)| PathReport {
@@ -71,6 +89,7 @@ fn path_reports(context: &Context, now: Instant) -> Vec<PathReport> {
             tunnels: detail.tunnels,
             transport: TRANSPORT.to_owned(),
             reason: detail.reason,
+            sent_bytes: newly_sent(&cluster),
         })
         .collect()
 }

@@ -123,6 +123,7 @@ impl Gateway {
                 transport,
                 endpoint,
                 heartbeats: heartbeat_sender,
+                refusals: feed::RefusalLog::default(),
                 limits: Limits::default(),
             },
         })

@@ -14,6 +14,7 @@ use isthmus_runtime::{
     drain::Drain,
     feed::{Body, ClusterLoadReport, Registration, Report, Reporter, ServiceLoadReport, Updates},
     readiness::{Condition, Readiness},
+    wall_clock::to_unix_ms,
 };
 use tokio::net::TcpStream;
 
@@ -28,6 +29,8 @@ use crate::{
 
 /// Time between load reports (docs/decisions.md, 26).
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
+/// A sidecar without requests sends one report in this many, with the expiry of its certificate.
+const IDLE_REPORT_EVERY: u32 = 120;
 /// Time between probes of the application: before it accepts connections, and after.
 const PROBE_INTERVALS: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(1));
 /// Time between two looks for services that are not called any more.
@@ -118,6 +121,7 @@ fn registration(config: &Config, state: &str) -> Registration {
 
 /// Sends load reports until the drain: the results of requests by cluster, and by service and cluster.
 pub(crate) async fn report(shared: Arc<Shared>, metrics: Metrics, reporter: Reporter, drain: Drain) {
+    let mut skipped = 0;
     while drain.unless_draining(tokio::time::sleep(REPORT_INTERVAL)).await.is_some() {
         let load_stats = std::mem::take(&mut *shared.load_stats.lock());
         let clusters = load_stats.into_iter().map(|(cluster, stats)| ClusterLoadReport {
@@ -127,9 +131,12 @@ pub(crate) async fn report(shared: Arc<Shared>, metrics: Metrics, reporter: Repo
             unanswered: stats.unanswered,
         });
         let (clusters, services) = (clusters.collect(), service_load_reports(&shared, &metrics));
-        let report = Report { clusters, services, ..Report::default() };
-        if report != Report::default() {
-            reporter.report(report);
+        let report = Report { clusters, services, refused: shared.refusals.take(), ..Report::default() };
+        skipped += 1;
+        if report != Report::default() || skipped >= IDLE_REPORT_EVERY {
+            let certificate_expires_ms = to_unix_ms(shared.connector.identity().leaf().not_after);
+            reporter.report(Report { certificate_expires_ms, ..report });
+            skipped = 0;
         }
     }
 }
@@ -165,5 +172,6 @@ fn service_load_report(state: &ServiceState, cluster: String, counts: &RequestCo
         demand: counts.demand,
         rate_limited: counts.limited,
         refused: 0,
+        calls: Some(counts.calls.clone()),
     }
 }

@@ -116,6 +116,10 @@ pub(crate) async fn serve(worker: Rc<Worker>, acceptor: TlsAcceptor, handshake_s
         Some(Ok(Ok(stream))) => stream,
         Some(Ok(Err(error))) => {
             refuse("handshake");
+            // A health check of the port connects and closes.
+            if error.kind() == std::io::ErrorKind::InvalidData {
+                worker.shared.refusals.record(client.ip(), &tls::explain(&error));
+            }
             tracing::debug!(reason = tls::explain(&error), "an inbound connection is refused: its handshake failed");
             return;
         }
@@ -128,6 +132,7 @@ pub(crate) async fn serve(worker: Rc<Worker>, acceptor: TlsAcceptor, handshake_s
     let Some((destination_service, dial)) = application_of_service(&worker, Some(&id), (&service, port), client.ip())
     else {
         tracing::debug!(%service, port, "an inbound connection is refused: this workload does not offer the service");
+        worker.shared.refusals.record(&id, &format!("{service}:{port} is not offered to this client here"));
         return refuse("not_offered");
     };
     let (tcp, session) = stream.get_ref();

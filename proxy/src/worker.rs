@@ -14,7 +14,7 @@ use std::{
 use arc_swap::ArcSwap;
 use isthmus_core::name::ClusterName;
 use isthmus_http::Transport;
-use isthmus_runtime::drain::Drain;
+use isthmus_runtime::{drain::Drain, feed::RefusalLog};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -52,6 +52,7 @@ pub(crate) struct Shared {
     /// The labels of destinations outside the mesh.
     pub(crate) passthrough: Arc<DestinationService>,
     pub(crate) load_stats: Mutex<BTreeMap<ClusterName, LoadStats>>,
+    pub(crate) refusals: RefusalLog,
     /// Tells when the process drains and when it ends.
     pub(crate) drain: Drain,
     /// The open connections that a drain waits for.
@@ -81,6 +82,7 @@ impl Shared {
             no_upstream: "".into(),
             passthrough: Arc::new(DestinationService::passthrough()),
             load_stats: Mutex::default(),
+            refusals: RefusalLog::default(),
             drain,
             in_flight: InFlight::default(),
             generation: watch::Sender::new(0),

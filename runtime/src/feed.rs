@@ -6,6 +6,7 @@
 //! version stays in force. New roots are applied to the identity of the process before the update is delivered.
 
 mod cache;
+mod refusals;
 mod stream;
 
 use std::{path::PathBuf, sync::Arc};
@@ -14,6 +15,7 @@ use isthmus_core::model;
 use isthmus_wire::feed as wire;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 
+pub use self::refusals::RefusalLog;
 pub use wire::{ClusterLoadReport, PathReport, Registration, Report, Role, ServiceLoadReport};
 
 use crate::{drain::Drain, identity::Identity};

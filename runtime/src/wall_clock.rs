@@ -11,7 +11,13 @@ const SMALL_CORRECTION: Duration = Duration::from_secs(60);
 /// Returns the time in Unix milliseconds.
 #[must_use]
 pub fn unix_ms() -> u64 {
-    millis(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default())
+    to_unix_ms(SystemTime::now())
+}
+
+/// Converts a time to Unix milliseconds.
+#[must_use]
+pub fn to_unix_ms(time: SystemTime) -> u64 {
+    millis(time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default())
 }
 
 /// Returns a duration in whole milliseconds.

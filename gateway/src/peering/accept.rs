@@ -48,6 +48,9 @@ async fn accept(context: Context, incoming: quinn::Incoming, slot: Slot) {
         }
         Ok(Err((outcome, reason))) => {
             record_outcome(&context, outcome);
+            if matches!(outcome, "handshake" | "unknown_cluster") {
+                context.refusals.record(from.ip(), tls::explain_text(&reason));
+            }
             tracing::debug!(%from, reason, "tunnel of a peer refused");
         }
         Err(_) => record_outcome(&context, "late"),

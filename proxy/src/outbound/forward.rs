@@ -50,6 +50,7 @@ use crate::{
     snapshot::{Priorities, ServiceState},
     telemetry::{details::Details, sampling::Trace},
     upstream::{
+        cluster::Call,
         endpoint_stats::EndpointStats,
         pool::remote::{Protocol, RemotePoolKey},
     },
@@ -158,7 +159,7 @@ pub(crate) async fn forward(worker: &Rc<Worker>, target: &Target<'_>, request: R
         return Outcome::failed(ResponseFlag::NoHealthyUpstream, no_usable_endpoint(target, &priorities.list));
     };
     target.state.retry_budget.lock().deposit(now());
-    let mut attempts = Attempts::new(request.into());
+    let mut attempts = Attempts::new(request.into(), Call::request(worker.number, target.deadline));
     if let Some(outcome) = attempts.try_priorities(worker, target, priorities, chosen).await {
         prewarm::open_fallback_connection(worker, target, priorities, chosen);
         return outcome;

@@ -16,6 +16,7 @@ use crate::{
     snapshot::ServiceState,
     telemetry::{Record, Reporter},
     upstream::{
+        cluster::Call,
         connect::InnerProtocol,
         endpoint_stats::EndpointStats,
         pool::{
@@ -45,6 +46,7 @@ pub(super) async fn open(worker: &Rc<Worker>, target: &Target<'_>) -> Result<Ope
         return Err(unavailable(no_usable_endpoint(target, list)));
     };
     let (mut last_error, mut rate_limited) = (None, RateLimited::default());
+    let mut call = Call::connection(worker.number);
     for index in std::iter::once(chosen).chain(list.fallbacks(chosen)) {
         let Some((priority, upstream_cluster)) = priorities.get(index) else { continue };
         if last_error.is_none() && rate_limited.blocks_fallback(list, chosen, index) {
@@ -73,6 +75,8 @@ pub(super) async fn open(worker: &Rc<Worker>, target: &Target<'_>) -> Result<Ope
             _ => open_local(worker, target, &priority.endpoints).await,
         };
         attempt.finish(opened.is_err());
+        call.cluster = Some(upstream_cluster);
+        call.set_failed(opened.is_err());
         match opened {
             Ok(opened) => return Ok(opened),
             Err(detail) => last_error = Some(detail),

@@ -3,6 +3,8 @@
 //! All snapshots share this state. Each worker counts in its own counters, and the load report empties them. So no
 //! request waits for another one to be counted, and only a rate-limited request takes a lock.
 
+mod call;
+
 use std::{
     sync::{
         Arc,
@@ -18,8 +20,11 @@ use isthmus_core::{
     },
     name::ClusterName,
 };
+use isthmus_wire::feed::Calls;
 use parking_lot::Mutex;
 
+pub(crate) use self::call::Call;
+use self::call::CallCounters;
 use crate::clock::now;
 
 /// Time after which a worker checks again whether it has a connection to the fallback cluster, in milliseconds.
@@ -44,12 +49,13 @@ struct WorkerCounters {
     limited: AtomicU32,
     errors: AtomicU32,
     latency: [AtomicU32; LATENCY_BUCKETS],
+    calls: CallCounters,
     /// When the worker last checked its connection to the fallback cluster, in milliseconds since the process started.
     prewarmed_at: AtomicU64,
 }
 
 /// The counts since the last load report.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RequestCounts {
     /// Attempts, including those that the rate limit rejected.
     pub(crate) demand: u64,
@@ -59,6 +65,8 @@ pub(crate) struct RequestCounts {
     pub(crate) errors: u64,
     /// Finished attempts by the time until the response head.
     pub(crate) latency: [u64; LATENCY_BUCKETS],
+    /// The requests whose last attempt went to this cluster.
+    pub(crate) calls: Calls,
 }
 
 impl RequestCounts {
@@ -148,6 +156,7 @@ impl UpstreamCluster {
             sum.demand += take(&counters.demand);
             sum.limited += take(&counters.limited);
             sum.errors += take(&counters.errors);
+            counters.calls.move_to(&mut sum.calls);
             for (sum, count) in sum.latency.iter_mut().zip(&counters.latency) {
                 *sum += take(count);
             }
@@ -201,6 +210,7 @@ impl PendingStatus {
     pub(crate) fn finish(self, status: &str) {
         if let Some(counters) = self.upstream_cluster.counters_of(self.worker).filter(|_| is_grpc_failure(status)) {
             counters.errors.fetch_add(1, Ordering::Relaxed);
+            counters.calls.failed.fetch_add(1, Ordering::Relaxed);
             counters.has_changed.store(true, Ordering::Release);
         }
     }

@@ -14,7 +14,7 @@ use crate::{
     response::{RESPONSE_FLAGS, error_detail},
     snapshot::Priorities,
     upstream::{
-        cluster::{Attempt, PendingStatus, UpstreamCluster},
+        cluster::{Attempt, Call, PendingStatus, UpstreamCluster},
         endpoint_stats::EndpointStats,
     },
     worker::Worker,
@@ -34,7 +34,8 @@ pub(super) struct TriedUpstreams {
 }
 
 /// The state of one request over its attempts.
-pub(super) struct Attempts {
+pub(super) struct Attempts<'a> {
+    call: Call<'a>,
     request: OutgoingRequest,
     /// True if the request may be sent again after an upstream has processed it: its method is safe, and it has no body.
     is_safe: bool,
@@ -47,11 +48,11 @@ pub(super) struct Attempts {
     rate_limited: RateLimited,
 }
 
-impl Attempts {
-    pub(super) fn new(request: OutgoingRequest) -> Self {
+impl<'a> Attempts<'a> {
+    pub(super) fn new(request: OutgoingRequest, call: Call<'a>) -> Self {
         let is_safe = request.body.is_empty() && is_safe(request.head.method.as_str());
         let rate_limited = RateLimited::default();
-        Self { request, is_safe, is_open: true, sent_attempts: 0, attempts: 0, last_error: None, rate_limited }
+        Self { call, request, is_safe, is_open: true, sent_attempts: 0, attempts: 0, last_error: None, rate_limited }
     }
 
     /// Returns true if the request can still be sent.
@@ -65,7 +66,7 @@ impl Attempts {
         &mut self,
         worker: &Rc<Worker>,
         target: &Target<'_>,
-        priorities: &Priorities,
+        priorities: &'a Priorities,
         chosen: usize,
     ) -> Option<Outcome> {
         for index in std::iter::once(chosen).chain(priorities.list.fallbacks(chosen)) {
@@ -84,7 +85,7 @@ impl Attempts {
         &mut self,
         worker: &Rc<Worker>,
         target: &Target<'_>,
-        priorities: &Priorities,
+        priorities: &'a Priorities,
         index: usize,
     ) -> Option<Outcome> {
         let (priority, upstream_cluster) = priorities.get(index)?;
@@ -103,12 +104,14 @@ impl Attempts {
                 }
             };
             self.attempts += 1;
+            self.call.cluster = Some(upstream_cluster);
             let mut result = attempt(worker, target, priority, &mut tried, &self.request, self.is_safe).await;
             record_attempt(counted, &mut result, upstream_cluster, worker.number);
             match result {
                 Ok(outcome) => match self.retry_after_response(target, &outcome) {
                     None => {
                         self.request.body.settle();
+                        self.call.set_failed(outcome.is_error().unwrap_or_default());
                         return Some(outcome);
                     }
                     Some(error) => {
@@ -124,6 +127,7 @@ impl Attempts {
                     worker.telemetry.borrow().metrics.retries.with_label_values(&[error.flag.as_str()]).inc();
                     if !self.may_retry_after_error(target, &error) {
                         self.is_open = false;
+                        self.call.set_failed(!error.is_client_gone());
                         return Some(Outcome::from_error(error));
                     }
                     self.last_error = Some(error);
@@ -175,7 +179,8 @@ impl Attempts {
     }
 
     /// Returns the error for the client after the last attempt.
-    pub(super) fn into_failure(self, target: &Target<'_>) -> Outcome {
+    pub(super) fn into_failure(mut self, target: &Target<'_>) -> Outcome {
+        self.call.set_failed(true);
         if self.attempts == 0 {
             target.state.record_refusal();
         }
