@@ -1,6 +1,46 @@
-//! What the dashboard shows. The crate is pure: no I/O and no clock.
+//! What the dashboard shows: the summary of each cluster, and the answers for the whole mesh that follow from them. The
+//! crate is pure: no I/O, and time is an argument. Control collects its inputs and serves its answers.
+//!
+//! ```text
+//! summaries ──┐          ┌─► rates ───────► series
+//!             ├─► state ─┤     ▼                      all of them ──► views ──► api
+//! membership ─┘          └─► assessment ──► events ──► journal
+//! ```
+//!
+//! | module | content |
+//! | --- | --- |
+//! | [`api`] | the types of `/api/v1` |
+//! | [`summary`] | what a cluster tells the others, within fixed limits |
+//! | `state`, `rates` | what is known of each cluster; the sum of their requests |
+//! | `assessment` | what is wrong, from what all observers see |
+//! | [`series`] | the format of past values |
+//! | `events`, `journal` | what counts as an event; the events of a week |
+//! | `views`, `words` | the answers; lists and numbers in their sentences |
+//! | [`Dashboard`] | holds all of this |
 
 pub mod api;
+mod assessment;
+mod dashboard;
+mod error;
+mod events;
+mod journal;
+mod rates;
+pub mod series;
+mod state;
+pub mod summary;
+mod views;
+mod words;
 
+pub use self::{
+    dashboard::Dashboard,
+    error::Error,
+    journal::Journal,
+    state::{Member, Membership, RunningOperation},
+    words::clip,
+};
+
+// The tests share their sample with the benchmark.
+#[cfg(test)]
+extern crate self as isthmus_dashboard;
 #[cfg(test)]
 mod tests;

@@ -1,12 +1,24 @@
 //! Tests of the crate as a whole.
 
+pub(crate) mod sample;
+mod stories;
+
+use std::path::Path;
+
+use serde_json::Value;
+
+/// Returns a file of the crate. With `ISTHMUS_GOLDEN=write` it is written first.
+pub(crate) fn golden(name: &str, content: &[u8]) -> Vec<u8> {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(name);
+    if std::env::var("ISTHMUS_GOLDEN").is_ok_and(|value| value == "write") {
+        std::fs::write(&path, content).unwrap();
+    }
+    std::fs::read(path).unwrap()
+}
+
 #[test]
 fn the_schema_file_matches_the_types() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/schema.json");
     let schema = serde_json::to_value(crate::api::schema()).unwrap();
-    if std::env::var("ISTHMUS_GOLDEN").is_ok_and(|value| value == "write") {
-        std::fs::write(path, format!("{schema:#}\n")).unwrap();
-    }
-    let stored: serde_json::Value = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
-    assert!(stored == schema, "{path} is outdated: run this test with ISTHMUS_GOLDEN=write");
+    let stored: Value = serde_json::from_slice(&golden("schema.json", format!("{schema:#}\n").as_bytes())).unwrap();
+    assert!(stored == schema, "schema.json is outdated: run this test with ISTHMUS_GOLDEN=write");
 }

@@ -80,15 +80,17 @@ pub struct Token {
     pub expires_ms: u64,
 }
 
-/// A change in the federation's log.
+/// A change of members, operators or tokens.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Change {
-    /// Its log index.
+    /// Its number in the history of these changes.
     pub revision: u64,
     /// When it was applied.
     pub at_ms: u64,
-    /// The cluster that made it.
+    /// The cluster that it concerns.
     pub cluster: String,
+    /// Who made it.
+    pub by: String,
     /// What changed.
     pub text: String,
 }

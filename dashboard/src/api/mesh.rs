@@ -196,7 +196,7 @@ pub struct ProxyCount {
 pub struct Gateway {
     /// Its name; empty if not known.
     pub name: String,
-    /// The address at which other clusters reach it; empty if not known.
+    /// The addresses of its cluster's gateways, with commas between them.
     pub address: String,
 }
 

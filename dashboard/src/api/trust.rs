@@ -51,7 +51,7 @@ pub struct Root {
     pub fingerprint: String,
     /// What it does.
     pub role: RootRole,
-    /// `own` or `cacerts`.
+    /// `own` or `cacerts`; empty if not known.
     pub source: String,
     /// The start of its validity.
     pub not_before_ms: u64,

@@ -1,0 +1,116 @@
+//! `cargo bench -p isthmus-dashboard --bench large_mesh [-- DIRECTORY]`: what the dashboard costs one control plane in a
+//! mesh of 20 clusters with 300 services each. With a directory, it writes the answers there as JSON.
+//!
+//! Goals: each answer within 1 s, and the steady work within 1 % of a core. Signatures and the network are not included.
+
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a measurement reports failures by panics")]
+
+#[path = "../src/tests/sample.rs"]
+mod sample;
+
+use std::{
+    hint::black_box,
+    path::PathBuf,
+    time::{Duration, Instant},
+};
+
+use isthmus_dashboard::{
+    api::{Range, Scenario},
+    series::{Record, STEPS_PER_SEGMENT, Series},
+    summary::Part,
+};
+use sample::Sample;
+use serde::Serialize;
+
+const CLUSTERS: usize = 20;
+const SERVICES: usize = 300;
+/// Windows of 5 s.
+const WINDOWS: u32 = 60;
+/// Two sidecars of each caller report twice a second.
+const REPORTS: usize = 20;
+/// The catalog of every cluster changes once in this many windows.
+const CATALOG_EVERY: u32 = 6;
+
+fn main() {
+    // `cargo test --benches` starts every target to list its tests; this one has none.
+    if std::env::args().any(|argument| argument == "--list" || argument == "--test") {
+        return;
+    }
+    let mut sample = Sample::new(CLUSTERS, SERVICES);
+    let (busy, records) = steady_work(&mut sample);
+    let percent = 100.0 * busy.as_secs_f64() / f64::from(5 * WINDOWS);
+    let (summary, record) = (sample.summary(0).encode().len(), records[0].bytes.len());
+    println!("steady work: {percent:.2} % of a core; a summary has {summary} bytes, a record {record}\n");
+    println!("| answer | ms | kB |\n| --- | --- | --- |");
+    let slowest = answers(&sample, &records);
+    assert!(cfg!(debug_assertions) || percent < 1.0 && slowest < Duration::from_secs(1), "a goal is missed");
+}
+
+/// Returns the time that the first cluster works, and its records.
+fn steady_work(sample: &mut Sample) -> (Duration, Vec<Record>) {
+    let mut summaries: Vec<_> = (0..CLUSTERS).map(|from| sample.summary(from)).collect();
+    let (mut busy, mut records) = (Duration::ZERO, vec![]);
+    for window in 0..WINDOWS {
+        for (from, summary) in summaries.iter_mut().enumerate() {
+            let began = Instant::now();
+            summary.traffic = Part::new(sample.traffic(from, if from == 0 { REPORTS } else { 1 }));
+            summary.status.set(sample.status(from));
+            if window % CATALOG_EVERY == 0 {
+                let mut catalog = sample.catalog(from);
+                catalog.entries[1].total += window;
+                summary.catalog.set(catalog);
+            }
+            let bytes = summary.encode();
+            let began = if from == 0 { began } else { Instant::now() };
+            sample.dashboard.receive(&sample.names[from], &bytes, sample.now_ms).unwrap();
+            busy += began.elapsed();
+        }
+        let began = Instant::now();
+        for _ in 0..5 {
+            sample.now_ms += 1000;
+            black_box(Part::new(sample.status(0)));
+            records.extend(sample.dashboard.update(sample.membership.clone(), sample.now_ms));
+        }
+        busy += began.elapsed();
+    }
+    (busy, records)
+}
+
+/// Measures each answer, and returns the longest time. One full segment on disk stands for each of a range.
+fn answers(sample: &Sample, records: &[Record]) -> Duration {
+    let (dashboard, name, file) = (&sample.dashboard, &sample.services[11], tempfile::NamedTempFile::new().unwrap());
+    let segment = records.iter().cycle().take(STEPS_PER_SEGMENT as usize).flat_map(|record| record.bytes.clone());
+    std::fs::write(&file, segment.collect::<Vec<_>>()).unwrap();
+    let service = |range| {
+        let mut series = Series::new(Some(name), range, sample.now_ms);
+        series.segments().iter().for_each(|_| series.read(&std::fs::read(&file).unwrap()));
+        dashboard.service_detail(name, &series).unwrap()
+    };
+    let scenario = Scenario { drained: Some(sample.names[CLUSTERS - 1].to_string()), ..Scenario::default() };
+    let times = [
+        measure("mesh", || dashboard.mesh(None)),
+        measure("services", || dashboard.services().to_vec()),
+        measure("service", || service(Range::Hour)),
+        measure("service-week", || service(Range::Week)),
+        measure("graph", || dashboard.graph()),
+        measure("events", || dashboard.events(0)),
+        measure("simulate", || dashboard.simulate(scenario).unwrap()),
+        measure("failover", || dashboard.failover()),
+        measure("trust", || dashboard.trust()),
+        measure("federation", || dashboard.federation().unwrap()),
+        measure("config", || dashboard.config()),
+    ];
+    times.into_iter().max().unwrap()
+}
+
+fn measure<T: Serialize>(name: &str, answer: impl FnOnce() -> T) -> Duration {
+    let began = Instant::now();
+    let json = serde_json::to_vec(&answer()).unwrap();
+    let time = began.elapsed();
+    println!("| {name} | {:.1} | {} |", time.as_secs_f64() * 1000.0, json.len() / 1000);
+    if let Some(directory) = std::env::args().skip(1).find(|argument| !argument.starts_with('-')).map(PathBuf::from) {
+        std::fs::create_dir_all(&directory).unwrap();
+        std::fs::write(directory.join(format!("{name}.json")), json).unwrap();
+    }
+    time
+}

@@ -1,0 +1,137 @@
+//! The dashboard of one control plane: takes summaries and the membership, and keeps what follows from them.
+
+mod answers;
+mod baseline;
+
+use std::{cell::OnceCell, collections::BTreeSet, sync::Arc};
+
+use isthmus_core::name::ClusterName;
+
+use self::baseline::Baseline;
+use crate::{
+    api::{Event, Service},
+    assessment::Assessment,
+    events::{conditions, moments},
+    journal::Journal,
+    rates::Rates,
+    series::{self, Record, Recorder, Series},
+    state::{Membership, Received, State},
+    summary::{InvalidSummary, Summary},
+    views::clusters::west_to_east,
+};
+
+/// The time after a start in which summaries may still be missing. No event of the last run ends in it.
+const STARTUP_MS: u64 = 10_000;
+
+/// The dashboard. Call [`Dashboard::update`] every second.
+#[derive(Debug)]
+pub struct Dashboard {
+    state: State,
+    assessment: Assessment,
+    journal: Journal,
+    recorder: Recorder,
+    baseline: Baseline,
+    /// The last hour of the mesh.
+    totals: Series,
+    /// The last step that was recorded.
+    step: u64,
+    /// Built when an answer first needs it.
+    services: OnceCell<Vec<Service>>,
+}
+
+impl Dashboard {
+    /// Creates it with the events and the last hour of the previous run.
+    #[must_use]
+    pub fn new(local: ClusterName, journal: Journal, totals: Series, now_ms: u64) -> Self {
+        let (membership, received, rates, assessment, recorder, baseline, services) = Default::default();
+        let state = State { local, now_ms, started_ms: now_ms, membership, received, rates, before: None };
+        Self { state, assessment, journal, recorder, baseline, totals, step: series::last_step(now_ms), services }
+    }
+
+    /// Takes the encoded summary of another cluster.
+    ///
+    /// # Errors
+    /// Fails if it is invalid. The last one stays, and ages.
+    pub fn receive(&mut self, cluster: &ClusterName, bytes: &[u8], at_ms: u64) -> Result<(), InvalidSummary> {
+        let summary = self.state.last_summary(cluster).cloned().unwrap_or_default().decode_next(bytes)?;
+        self.set_summary(cluster, summary, at_ms);
+        Ok(())
+    }
+
+    /// Takes the summary of a cluster.
+    pub fn set_summary(&mut self, cluster: &ClusterName, summary: Summary, at_ms: u64) {
+        let last = self.state.last_summary(cluster).cloned().unwrap_or_default();
+        if !last.catalog.is_same(&summary.catalog) {
+            self.services.take();
+        }
+        self.record(moments::deployments(cluster, [&last, &summary], at_ms));
+        self.state.received.insert(cluster.clone(), Received { summary, at_ms });
+    }
+
+    /// Records moments. One whose key is known is ignored.
+    pub fn record(&mut self, moments: Vec<(String, Event)>) {
+        moments.into_iter().for_each(|(key, event)| self.journal.record(&key, event, self.state.now_ms));
+    }
+
+    /// Assesses the mesh. Returns the records to append to the series.
+    pub fn update(&mut self, membership: Membership, now_ms: u64) -> Vec<Record> {
+        self.state.now_ms = now_ms;
+        self.set_membership(membership);
+        let records = self.update_rates();
+        let assessment = Assessment::new(&self.state);
+        let mut conditions = conditions::of_traffic(&self.state, &assessment);
+        let before = self.baseline.update(conditions.iter().map(|(key, _)| key.clone()).collect(), now_ms);
+        if assessment.services != self.assessment.services || before.is_some() != self.state.before.is_some() {
+            self.services.take();
+        }
+        (self.assessment, self.state.before) = (assessment, before);
+        for (cluster, summary) in self.state.last_summaries() {
+            conditions.extend(conditions::of_summary(cluster, summary, now_ms));
+        }
+        self.journal.set_conditions(conditions, now_ms.abs_diff(self.state.started_ms) >= STARTUP_MS, now_ms);
+        records
+    }
+
+    /// Returns the journal if it has changed since the last call.
+    pub fn unsaved_journal(&mut self) -> Option<&Journal> {
+        std::mem::take(&mut self.journal.is_unsaved).then_some(&self.journal)
+    }
+
+    fn set_membership(&mut self, mut membership: Membership) {
+        membership.members.sort_by_cached_key(|one| (west_to_east(&one.region), one.region.clone(), one.name.clone()));
+        let old = std::mem::take(&mut self.state.membership);
+        for member in &membership.members {
+            let before =
+                old.members.iter().find(|known| known.name == member.name).map_or(&[][..], |known| &known.policies);
+            self.record(moments::policy_edits(before, member, self.state.now_ms));
+        }
+        self.record(moments::federation_changes(old.federation.as_ref(), membership.federation.as_ref()));
+        self.state.received.retain(|name, _| membership.members.iter().any(|member| member.name == *name));
+        self.state.membership = membership;
+    }
+
+    /// Sums up the requests at each step, and when a cluster begins or stops to report.
+    fn update_rates(&mut self) -> Vec<Record> {
+        let (step, state) = (series::last_step(self.state.now_ms), &mut self.state);
+        let reporting: BTreeSet<_> = state.reporting().map(|(name, _)| name.as_str()).collect();
+        if step == self.step && reporting.iter().eq(state.rates.pairs.keys()) {
+            return vec![];
+        }
+        let members: Vec<_> = state.names().map(ClusterName::as_str).collect();
+        let mut rates = Rates::default();
+        for (from, summary) in state.reporting() {
+            rates.add_traffic(from.as_str(), &summary.traffic, |to| to == from.as_str() || members.contains(&to));
+        }
+        let (rates, mut records) = (Arc::new(rates), vec![]);
+        if std::mem::replace(&mut self.step, step) != step {
+            let (fine, coarse) = self.recorder.record(step, &rates, &members);
+            self.totals.advance(step);
+            self.totals.read(&fine.bytes);
+            self.baseline.push(Arc::clone(&rates));
+            records.extend([fine].into_iter().chain(coarse));
+        }
+        state.rates = rates;
+        self.services.take();
+        records
+    }
+}

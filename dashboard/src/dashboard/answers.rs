@@ -1,0 +1,123 @@
+//! The answer of each `GET`, as of the last update.
+
+use super::Dashboard;
+use crate::{
+    api::{
+        ConfigObject, Event, Failover, Federation, Graph, Mesh, Scenario, Service, ServiceDetail, Simulation, Totals,
+        Trust,
+    },
+    error::Error,
+    series::Series,
+    views::{
+        activities::activities, attention::attention, clusters, graph, policies::policies, services, simulation,
+        situation::situation, trust::trust,
+    },
+    words::clip,
+};
+
+impl Dashboard {
+    /// Returns the state of the mesh, with this series or else with the last hour.
+    pub fn mesh(&self, series: Option<&Series>) -> Mesh {
+        let Self { state, assessment, journal, totals, .. } = self;
+        let activities = activities(state, assessment, journal);
+        Mesh {
+            mesh: state.membership.mesh.clone(),
+            observer: state.local.to_string(),
+            at_ms: state.now_ms,
+            summary: situation(state, assessment, &activities),
+            quorum: state.membership.federation.as_ref().is_some_and(|federation| federation.quorum.reached),
+            totals: Totals { signals: state.rates.total.rate.signals(), series: series.unwrap_or(totals).totals() },
+            clusters: clusters::clusters(state, assessment, self.services()),
+            links: clusters::links(state),
+            traffic: clusters::traffic(state),
+            activities,
+            attention: attention(state),
+        }
+    }
+
+    /// Returns all services: those in trouble first, then by requests.
+    pub fn services(&self) -> &[Service] {
+        self.services.get_or_init(|| services::services(&self.state, &self.assessment))
+    }
+
+    /// Returns the service `namespace/name`.
+    ///
+    /// # Errors
+    /// Fails if no cluster has it.
+    pub fn service(&self, name: &str) -> Result<&Service, Error> {
+        let found = self.services().iter().find(|service| service.service == name);
+        found.ok_or_else(|| Error::NotFound(format!("no cluster has a service {}", clip(name, 127))))
+    }
+
+    /// Returns a service with its series, routes and calls.
+    ///
+    /// # Errors
+    /// As [`Dashboard::service`].
+    pub fn service_detail(&self, name: &str, series: &Series) -> Result<ServiceDetail, Error> {
+        let service = self.service(name)?.clone();
+        Ok(ServiceDetail {
+            series: series.by_cluster(service.clusters.keys()),
+            routes: services::routes(&self.state, name),
+            calls: graph::edges(&self.state, Some(name)),
+            service,
+        })
+    }
+
+    /// Returns who calls whom.
+    pub fn graph(&self) -> Graph {
+        Graph { services: self.services().to_vec(), edges: graph::edges(&self.state, None) }
+    }
+
+    /// Returns the events that had not ended before this time, newest first.
+    pub fn events(&self, since_ms: u64) -> Vec<Event> {
+        self.journal.since(since_ms)
+    }
+
+    /// Predicts where requests would go.
+    ///
+    /// # Errors
+    /// Fails if the scenario contradicts itself, or names a cluster or a service that the mesh does not have.
+    pub fn simulate(&self, scenario: Scenario) -> Result<Simulation, Error> {
+        let services = match &scenario.service {
+            Some(name) => std::slice::from_ref(self.service(name)?),
+            None => self.services(),
+        };
+        simulation::simulate(&self.state, scenario, services)
+    }
+
+    /// Returns the activities and the policies.
+    pub fn failover(&self) -> Failover {
+        Failover {
+            activities: activities(&self.state, &self.assessment, &self.journal),
+            policies: policies(&self.state),
+        }
+    }
+
+    /// Returns the certificates and refusals.
+    pub fn trust(&self) -> Trust {
+        trust(&self.state)
+    }
+
+    /// Returns the members and tokens.
+    ///
+    /// # Errors
+    /// Fails while the local federation member is not connected.
+    pub fn federation(&self) -> Result<Federation, Error> {
+        self.state.membership.federation.clone().ok_or_else(|| {
+            let local = &self.state.local;
+            Error::Unavailable(format!(
+                "the federation member of {local} is not connected; check it, or ask another cluster"
+            ))
+        })
+    }
+
+    /// Returns the objects of all clusters, those with faults first.
+    pub fn config(&self) -> Vec<ConfigObject> {
+        let objects = self.state.last_summaries().flat_map(|(cluster, summary)| {
+            summary.config.objects.iter().map(|object| ConfigObject { cluster: cluster.to_string(), ..object.clone() })
+        });
+        let mut objects: Vec<_> = objects.collect();
+        objects.sort_by_key(|object| object.state);
+        objects
+    }
+}

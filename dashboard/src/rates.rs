@@ -1,0 +1,174 @@
+//! Requests a second with their latency histogram. Rates of different clusters and times add up, and percentiles are
+//! taken from the sum.
+
+use std::collections::BTreeMap;
+
+use isthmus_core::failover::window::{LATENCY_BOUNDS_MS, LATENCY_BUCKETS};
+
+use crate::{
+    api::Signals,
+    summary::{Counts, OTHER, Traffic},
+};
+
+/// The number of services in a sum over time.
+const MAX_SERVICES: usize = 10_000;
+
+/// Requests a second.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Rate {
+    pub(crate) all: f64,
+    /// With the refused ones.
+    pub(crate) failed: f64,
+    pub(crate) refused: f64,
+    pub(crate) connections: f64,
+    latency: [f32; LATENCY_BUCKETS],
+}
+
+impl Rate {
+    pub(crate) fn new(counts: &Counts, per_second: f64) -> Self {
+        let rate = |count: u64| count as f64 * per_second;
+        let mut latency = [0.0; LATENCY_BUCKETS];
+        latency.iter_mut().zip(&counts.latency).for_each(|(bucket, count)| *bucket = rate(*count) as f32);
+        Self {
+            all: rate(counts.total()),
+            failed: rate(counts.failed.saturating_add(counts.refused)),
+            refused: rate(counts.refused),
+            connections: rate(counts.connections),
+            latency,
+        }
+    }
+
+    pub(crate) fn add(&mut self, other: &Self) {
+        self.all += other.all;
+        self.failed += other.failed;
+        self.refused += other.refused;
+        self.connections += other.connections;
+        self.latency.iter_mut().zip(other.latency).for_each(|(sum, more)| *sum += more);
+    }
+
+    /// Returns a quantile in milliseconds, interpolated within its bucket as Prometheus does.
+    pub(crate) fn quantile(&self, quantile: f64) -> Option<f64> {
+        let rates = self.latency.map(f64::from);
+        let (mut rank, mut lower) = (rates.iter().sum::<f64>() * quantile, 0.0);
+        if rank <= 0.0 {
+            return None;
+        }
+        for (rate, upper) in rates.into_iter().zip(LATENCY_BOUNDS_MS.map(|bound| bound as f64)) {
+            if rank <= rate {
+                return Some(round(lower + (upper - lower) * rank / rate));
+            }
+            (rank, lower) = (rank - rate, upper);
+        }
+        Some(lower)
+    }
+
+    pub(crate) fn signals(&self) -> Signals {
+        let [p50_ms, p90_ms, p99_ms] = [0.5, 0.9, 0.99].map(|quantile| self.quantile(quantile));
+        // A gRPC status may arrive in a later window than its response head.
+        Signals {
+            rps: Some(round(self.all)),
+            failed_rps: Some(round(self.failed.min(self.all))),
+            p50_ms,
+            p90_ms,
+            p99_ms,
+        }
+    }
+
+    pub(crate) fn has_latency(&self) -> bool {
+        self.latency.iter().any(|rate| *rate > 0.0)
+    }
+}
+
+/// The requests to a service or to the whole mesh.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Load {
+    pub(crate) rate: Rate,
+    /// Requests a second by the cluster that served them.
+    pub(crate) served: BTreeMap<String, f64>,
+}
+
+impl Load {
+    pub(crate) fn served_by(&self, cluster: &str) -> f64 {
+        self.served.get(cluster).copied().map_or(0.0, round)
+    }
+
+    fn add_flow(&mut self, cluster: &str, rate: &Rate) {
+        self.rate.add(rate);
+        if !cluster.is_empty() {
+            update(&mut self.served, cluster, |sum| *sum += rate.all);
+        }
+    }
+
+    fn add(&mut self, other: &Self) {
+        self.rate.add(&other.rate);
+        other.served.iter().for_each(|(cluster, rate)| update(&mut self.served, cluster, |sum| *sum += rate));
+    }
+}
+
+/// The requests of the mesh.
+#[derive(Debug, Default)]
+pub(crate) struct Rates {
+    pub(crate) total: Load,
+    pub(crate) services: BTreeMap<String, Load>,
+    /// By the cluster of the client, then of the server.
+    pub(crate) pairs: BTreeMap<String, BTreeMap<String, Rate>>,
+}
+
+impl Rates {
+    /// Adds the requests of the clients in one cluster.
+    pub(crate) fn add_traffic(&mut self, from: &str, traffic: &Traffic, is_member: impl Fn(&str) -> bool) {
+        let pairs = self.pairs.entry(from.to_owned()).or_default();
+        for (key, counts) in traffic.flows().filter(|(key, _)| key.cluster.is_empty() || is_member(key.cluster)) {
+            let rate = Rate::new(counts, traffic.per_second());
+            update(pairs, key.cluster, |sum| sum.add(&rate));
+            if key.service != OTHER && !key.service.is_empty() {
+                update(&mut self.services, key.service, |load| load.add_flow(key.cluster, &rate));
+            }
+        }
+        pairs.iter().for_each(|(to, rate)| self.total.add_flow(to, rate));
+    }
+
+    /// Adds the loads of another time, and notes the clusters that reported then.
+    pub(crate) fn add_loads(&mut self, other: &Self) {
+        self.total.add(&other.total);
+        other.pairs.keys().for_each(|from| update(&mut self.pairs, from, |_| {}));
+        for (service, load) in &other.services {
+            if self.services.len() < MAX_SERVICES || self.services.contains_key(service) {
+                update(&mut self.services, service, |sum| sum.add(load));
+            }
+        }
+    }
+
+    pub(crate) fn pair(&self, from: &str, to: &str) -> Option<&Rate> {
+        self.pairs.get(from)?.get(to)
+    }
+}
+
+/// Changes a value, which is created if it is new. Only then is the key copied.
+pub(crate) fn update<T: Default>(map: &mut BTreeMap<String, T>, key: &str, change: impl FnOnce(&mut T)) {
+    match map.get_mut(key) {
+        Some(value) => change(value),
+        None => change(map.entry(key.to_owned()).or_default()),
+    }
+}
+
+/// Rounds to thousandths, which keeps answers short.
+pub(crate) fn round(value: f64) -> f64 {
+    (value * 1000.0).round() / 1000.0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn percentiles_come_from_the_sum_of_histograms_with_different_windows() {
+        let in_bucket =
+            |bucket: usize, count| Counts { latency: [vec![0; bucket], vec![count]].concat(), ..Counts::default() };
+        let mut rate = Rate::new(&in_bucket(1, 400), 0.2);
+        rate.add(&Rate::new(&in_bucket(12, 20), 1.0));
+        assert_eq!([0.5, 0.9, 0.99].map(|q| rate.quantile(q).unwrap()), [1.625, 125.0, 147.5]);
+        assert_eq!(Rate::new(&in_bucket(LATENCY_BUCKETS - 1, 1), 1.0).quantile(0.5), Some(10_000.0));
+        assert_eq!(Rate::default().quantile(0.5), None);
+    }
+}

@@ -1,0 +1,152 @@
+//! What a control plane knows of the mesh: the members, the last summary of each, and the sum of their requests.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use isthmus_core::{name::ClusterName, resource::policy::PublishedPolicy, statement::operation::Operation};
+
+use crate::{
+    api::{Federation, Health},
+    rates::Rates,
+    summary::{Catalog, Entry, Peer, Place, RouteState, Summary},
+};
+
+/// A cluster does not report once its summary is this old. One is sent at least every 5 s.
+const MAX_AGE_MS: u64 = 15_000;
+
+/// What a control plane knows from the federation, without summaries. It includes clusters of older releases.
+#[derive(Clone, Debug, Default)]
+pub struct Membership {
+    /// The mesh's domain.
+    pub mesh: String,
+    /// All clusters.
+    pub members: Vec<Member>,
+    /// The operations in force.
+    pub operations: Vec<RunningOperation>,
+    /// `None` while the local federation member is not connected.
+    pub federation: Option<Federation>,
+}
+
+/// A cluster, as its statements describe it.
+#[derive(Clone, Debug)]
+pub struct Member {
+    /// Its name.
+    pub name: ClusterName,
+    /// Its region.
+    pub region: String,
+    /// Its zones.
+    pub zones: Vec<String>,
+    /// Its release.
+    pub release: String,
+    /// The addresses of its gateways.
+    pub gateways: Vec<String>,
+    /// The clusters whose operations apply to it.
+    pub operators: Vec<ClusterName>,
+    /// Its FailoverPolicies.
+    pub policies: Vec<PublishedPolicy>,
+}
+
+/// An operation in force.
+#[derive(Clone, Debug)]
+pub struct RunningOperation {
+    /// The cluster that started it.
+    pub origin: ClusterName,
+    /// The operation.
+    pub operation: Operation,
+    /// For how long it has been in force.
+    pub elapsed: Duration,
+    /// True if it is not in the federation's log yet.
+    pub uncommitted: bool,
+    /// The reason why the local cluster has stopped a drill for itself.
+    pub aborted: Option<String>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Received {
+    pub(crate) summary: Summary,
+    pub(crate) at_ms: u64,
+}
+
+#[derive(Debug)]
+pub(crate) struct State {
+    pub(crate) local: ClusterName,
+    pub(crate) now_ms: u64,
+    pub(crate) started_ms: u64,
+    pub(crate) membership: Membership,
+    /// The last summary of each cluster, however old.
+    pub(crate) received: BTreeMap<ClusterName, Received>,
+    pub(crate) rates: Arc<Rates>,
+    /// The rates before the current failovers and operations.
+    pub(crate) before: Option<Arc<Rates>>,
+}
+
+/// Where the clients in one cluster send their requests for one service.
+#[derive(Clone, Copy)]
+pub(crate) struct Route<'a> {
+    pub(crate) from: &'a ClusterName,
+    pub(crate) catalog: &'a Catalog,
+    pub(crate) entry: &'a Entry,
+}
+
+impl<'a> Route<'a> {
+    pub(crate) fn places(self) -> impl Iterator<Item = (&'a str, &'a Place)> {
+        self.entry.places.iter().map(move |place| (self.catalog.name(place), place))
+    }
+
+    /// Returns the clusters that requests have left.
+    pub(crate) fn left(self) -> impl Iterator<Item = &'a str> {
+        self.places().filter(|(_, place)| place.left).map(|(name, _)| name)
+    }
+
+    /// Returns the other clusters that get requests.
+    pub(crate) fn serving(self) -> impl Iterator<Item = &'a str> {
+        self.places().filter(|(_, place)| !place.left && place.traffic > 0.0).map(|(name, _)| name)
+    }
+}
+
+impl State {
+    pub(crate) fn names(&self) -> impl Iterator<Item = &ClusterName> {
+        self.membership.members.iter().map(|member| &member.name)
+    }
+
+    pub(crate) fn last_summary(&self, cluster: &ClusterName) -> Option<&Summary> {
+        self.received.get(cluster).map(|received| &received.summary)
+    }
+
+    /// Returns another cluster as the local one sees it.
+    pub(crate) fn peer(&self, cluster: &ClusterName) -> Option<&Peer> {
+        self.last_summary(&self.local)?.status.peers.get(cluster)
+    }
+
+    /// Returns the summary of a cluster that reports.
+    pub(crate) fn current(&self, cluster: &ClusterName) -> Option<&Summary> {
+        let received = self.received.get(cluster)?;
+        let is_gone = self.peer(cluster).is_some_and(|peer| peer.health == Health::Down);
+        (!is_gone && self.now_ms.abs_diff(received.at_ms) < MAX_AGE_MS).then_some(&received.summary)
+    }
+
+    pub(crate) fn reporting(&self) -> impl Iterator<Item = (&ClusterName, &Summary)> {
+        self.names().filter_map(|name| Some((name, self.current(name)?)))
+    }
+
+    /// Returns the last summaries, also those of clusters that have stopped reporting.
+    pub(crate) fn last_summaries(&self) -> impl Iterator<Item = (&ClusterName, &Summary)> {
+        self.names().filter_map(|name| Some((name, self.last_summary(name)?)))
+    }
+
+    /// Returns the routes of all clusters that report.
+    pub(crate) fn routes(&self) -> impl Iterator<Item = Route<'_>> {
+        self.reporting().flat_map(|(from, summary)| {
+            summary.catalog.entries.iter().map(move |entry| Route { from, catalog: &summary.catalog, entry })
+        })
+    }
+
+    pub(crate) fn disturbed_routes(&self) -> impl Iterator<Item = Route<'_>> {
+        self.routes().filter(|route| route.entry.state() != RouteState::Normal)
+    }
+
+    /// Returns the clusters that ignore the operations of `origin`.
+    pub(crate) fn not_operated_by(&self, origin: &ClusterName) -> Vec<String> {
+        let others = self.membership.members.iter().filter(|member| !member.operators.contains(origin));
+        others.map(|member| member.name.to_string()).collect()
+    }
+}

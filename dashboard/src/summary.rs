@@ -1,0 +1,75 @@
+//! What a control plane tells the others about its cluster. A summary is complete, so any of them may be lost.
+//!
+//! Its parts change at different rates. Each is compressed by itself: the sender encodes a part only when it has
+//! changed, and a receiver decodes it only when its bytes differ. Each has a limit, to which the sender cuts it.
+
+mod catalog;
+mod part;
+mod status;
+mod traffic;
+
+use prost::Message;
+
+pub use self::{
+    catalog::{Catalog, Cause, Entry, MAX_SERVICES, Place, RouteState},
+    part::{Content, InvalidSummary, Part},
+    status::{Config, MAX_OBJECTS, MAX_REFUSALS, Peer, Status, Trust},
+    traffic::{Counts, FlowKey, FlowTable, OTHER, Traffic},
+};
+
+/// No encoded summary is larger.
+pub const MAX_SIZE: usize =
+    Status::MAX_SIZE + Traffic::MAX_SIZE + Catalog::MAX_SIZE + Config::MAX_SIZE + Trust::MAX_SIZE + 64;
+
+/// The summary of a cluster. Clones share their parts.
+#[derive(Clone, Debug, Default)]
+pub struct Summary {
+    /// Its proxies, and its view of the other clusters.
+    pub status: Part<Status>,
+    /// The recent requests of its clients.
+    pub traffic: Part<Traffic>,
+    /// Its services and their routes.
+    pub catalog: Part<Catalog>,
+    /// Its objects and their faults.
+    pub config: Part<Config>,
+    /// Its certificates and refusals.
+    pub trust: Part<Trust>,
+}
+
+/// The encoded parts. Later releases may add more.
+#[derive(Message)]
+struct Envelope {
+    #[prost(bytes, repeated, tag = "1")]
+    parts: Vec<Vec<u8>>,
+}
+
+impl Summary {
+    /// Encodes it in at most [`MAX_SIZE`] bytes.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        let Self { status, traffic, catalog, config, trust } = self;
+        let parts = [status.bytes(), traffic.bytes(), catalog.bytes(), config.bytes(), trust.bytes()];
+        Envelope { parts: parts.map(<[u8]>::to_vec).into() }.encode_to_vec()
+    }
+
+    /// Decodes the next summary of the same cluster. It shares the parts that have not changed.
+    ///
+    /// # Errors
+    /// Fails if a part is missing, malformed or beyond its limits.
+    pub fn decode_next(&self, bytes: &[u8]) -> Result<Self, InvalidSummary> {
+        let envelope = Envelope::decode(bytes)?;
+        let [status, traffic, catalog, config, trust, ..] = envelope.parts.as_slice() else {
+            return Err(InvalidSummary::Limit("the number of parts"));
+        };
+        Ok(Self {
+            status: self.status.decode_next(status)?,
+            traffic: self.traffic.decode_next(traffic)?,
+            catalog: self.catalog.decode_next(catalog)?,
+            config: self.config.decode_next(config)?,
+            trust: self.trust.decode_next(trust)?,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,130 @@
+//! The small parts of a summary, which are JSON: status, configuration and trust.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use isthmus_core::name::ClusterName;
+use serde::{Deserialize, Serialize};
+
+use super::part::{Content, InvalidSummary, require};
+use crate::api::{ConfigObject, Health, Link, OtherCertificate, ProxyCount, RefusedConnection, TrustDomain};
+
+/// The number of objects in a summary.
+pub const MAX_OBJECTS: usize = 500;
+/// The number of different refusals in a summary.
+pub const MAX_REFUSALS: usize = 50;
+/// The number of clusters that a summary may name.
+pub(super) const MAX_CLUSTERS: usize = 256;
+
+/// The proxies of a cluster, and its view of the others.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Status {
+    /// For how long its control plane has run.
+    pub uptime_ms: u64,
+    /// Its sidecars.
+    pub proxies: ProxyCount,
+    /// The names of its connected gateways.
+    pub gateways: Vec<String>,
+    /// The other clusters.
+    pub peers: BTreeMap<ClusterName, Peer>,
+}
+
+/// A cluster as another one sees it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Peer {
+    /// Its health.
+    pub health: Health,
+    /// The reason.
+    pub why: String,
+    /// Since when it has this health.
+    pub since_ms: u64,
+    /// The part of its normal traffic that its health allows, 0 to 1.
+    pub share: f64,
+    /// The link to it. The receiver fills in the names of its ends.
+    pub link: Link,
+}
+
+impl Peer {
+    pub(crate) fn has_no_path(&self) -> bool {
+        matches!(self.health, Health::Unreachable | Health::Down)
+    }
+}
+
+impl Content for Status {
+    const MAX_SIZE: usize = 24 << 10;
+
+    fn to_bytes(&self) -> Vec<u8> {
+        serde_json::to_vec(self).unwrap_or_default()
+    }
+
+    fn from_bytes(bytes: &[u8]) -> Result<Self, InvalidSummary> {
+        let status: Self = serde_json::from_slice(bytes)?;
+        require(status.peers.len() <= MAX_CLUSTERS, "the number of clusters")?;
+        Ok(status)
+    }
+
+    fn shrink(&mut self) {
+        self.gateways.truncate(self.gateways.len() / 2);
+        self.peers.values_mut().for_each(|peer| peer.why.clear());
+    }
+}
+
+/// The configuration of a cluster.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Config {
+    /// At most [`MAX_OBJECTS`] objects, those with faults first. The receiver fills in their cluster.
+    pub objects: Vec<ConfigObject>,
+}
+
+impl Content for Config {
+    const MAX_SIZE: usize = 32 << 10;
+
+    fn to_bytes(&self) -> Vec<u8> {
+        serde_json::to_vec(self).unwrap_or_default()
+    }
+
+    fn from_bytes(bytes: &[u8]) -> Result<Self, InvalidSummary> {
+        let config: Self = serde_json::from_slice(bytes)?;
+        require(config.objects.len() <= MAX_OBJECTS, "the number of objects")?;
+        Ok(config)
+    }
+
+    fn shrink(&mut self) {
+        self.objects.truncate(self.objects.len() / 2);
+    }
+}
+
+/// The certificates of a cluster. The receiver fills in the cluster and its trust domain.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Trust {
+    /// Its certificate authority.
+    pub domain: TrustDomain,
+    /// The fingerprints of all roots that it trusts.
+    pub trusted: BTreeSet<String>,
+    /// The certificate of its admission webhook.
+    pub webhook: Option<OtherCertificate>,
+    /// At most [`MAX_REFUSALS`] refusals, newest first.
+    pub refused: Vec<RefusedConnection>,
+}
+
+impl Content for Trust {
+    const MAX_SIZE: usize = 16 << 10;
+
+    fn to_bytes(&self) -> Vec<u8> {
+        serde_json::to_vec(self).unwrap_or_default()
+    }
+
+    fn from_bytes(bytes: &[u8]) -> Result<Self, InvalidSummary> {
+        let trust: Self = serde_json::from_slice(bytes)?;
+        require(trust.refused.len() <= MAX_REFUSALS, "the number of refusals")?;
+        require(trust.domain.roots.len() <= 16, "the number of roots")?;
+        Ok(trust)
+    }
+
+    fn shrink(&mut self) {
+        self.refused.truncate(self.refused.len() / 2);
+    }
+}

@@ -1,0 +1,189 @@
+//! The requests of a cluster's clients within one window. A flow is those of one caller to one service in one cluster.
+//! Beyond a limit, flows lose their caller and then their service, so that sums stay right whatever the load.
+
+use std::{cmp::Reverse, collections::HashMap};
+
+use isthmus_core::failover::window::LATENCY_BUCKETS;
+use prost::Message;
+
+use super::{
+    part::{Content, InvalidSummary, require},
+    status::MAX_CLUSTERS,
+};
+
+/// Stands for the callers or services beyond the limit.
+pub const OTHER: &str = "other";
+/// The number of flows with their caller. As many again keep their service.
+const MAX_FLOWS: usize = 2000;
+/// The length of a namespace and a service account.
+const MAX_NAME: usize = 63 + 1 + 253;
+
+/// Requests and TCP connections. Counts of different proxies and clusters add up.
+#[derive(Clone, PartialEq, Message)]
+pub struct Counts {
+    /// Requests in the buckets of [`isthmus_core::failover::window::LATENCY_BOUNDS_MS`].
+    #[prost(uint64, repeated, tag = "1")]
+    pub latency: Vec<u64>,
+    /// TCP connections.
+    #[prost(uint64, tag = "2")]
+    pub connections: u64,
+    /// Those of both that failed.
+    #[prost(uint64, tag = "3")]
+    pub failed: u64,
+    /// Further ones that no cluster could take.
+    #[prost(uint64, tag = "4")]
+    pub refused: u64,
+}
+
+impl Counts {
+    fn add(&mut self, more: &Self) {
+        let buckets =
+            more.latency.iter().take(LATENCY_BUCKETS).rposition(|count| *count > 0).map_or(0, |last| last + 1);
+        self.latency.resize(self.latency.len().max(buckets), 0);
+        self.latency.iter_mut().zip(&more.latency).for_each(|(sum, count)| *sum = sum.saturating_add(*count));
+        self.connections = self.connections.saturating_add(more.connections);
+        self.failed = self.failed.saturating_add(more.failed);
+        self.refused = self.refused.saturating_add(more.refused);
+    }
+
+    pub(crate) fn total(&self) -> u64 {
+        self.latency.iter().chain([&self.connections]).fold(self.refused, |sum, count| sum.saturating_add(*count))
+    }
+}
+
+/// The names of a flow.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FlowKey<'a> {
+    /// The client's service, or its `namespace/service account`.
+    pub caller: &'a str,
+    /// The service that it calls.
+    pub service: &'a str,
+    /// The cluster that served it; empty for refused requests.
+    pub cluster: &'a str,
+}
+
+/// A flow, with indexes into the names of its window.
+#[derive(Clone, PartialEq, Message)]
+struct Flow {
+    #[prost(uint32, tag = "1")]
+    caller: u32,
+    #[prost(uint32, tag = "2")]
+    service: u32,
+    #[prost(uint32, tag = "3")]
+    cluster: u32,
+    #[prost(message, required, tag = "4")]
+    counts: Counts,
+}
+
+/// The flows of a window that has ended.
+#[derive(Clone, PartialEq, Message)]
+pub struct Traffic {
+    #[prost(uint64, tag = "1")]
+    window_ms: u64,
+    #[prost(string, repeated, tag = "2")]
+    names: Vec<String>,
+    #[prost(message, repeated, tag = "3")]
+    flows: Vec<Flow>,
+}
+
+impl Traffic {
+    /// Returns the flows.
+    pub fn flows(&self) -> impl Iterator<Item = (FlowKey<'_>, &Counts)> {
+        let name = |index: u32| self.names.get(index as usize).map(String::as_str);
+        self.flows.iter().filter_map(move |flow| {
+            let key =
+                FlowKey { caller: name(flow.caller)?, service: name(flow.service)?, cluster: name(flow.cluster)? };
+            Some((key, &flow.counts))
+        })
+    }
+
+    /// Returns the factor that turns a count into a rate.
+    pub(crate) fn per_second(&self) -> f64 {
+        1000.0 / self.window_ms.max(1000) as f64
+    }
+}
+
+impl Content for Traffic {
+    const MAX_SIZE: usize = 88 << 10;
+
+    fn to_bytes(&self) -> Vec<u8> {
+        self.encode_to_vec()
+    }
+
+    fn from_bytes(bytes: &[u8]) -> Result<Self, InvalidSummary> {
+        let traffic = Self::decode(bytes)?;
+        let is_name = |name: &String| name.len() <= MAX_NAME && name.bytes().all(|byte| byte.is_ascii_graphic());
+        require(traffic.flows.len() <= 2 * MAX_FLOWS + MAX_CLUSTERS, "the number of flows")?;
+        require(traffic.names.len() <= 3 * traffic.flows.len() && traffic.names.iter().all(is_name), "a flow's name")?;
+        require(traffic.flows.iter().all(|flow| flow.counts.latency.len() <= LATENCY_BUCKETS), "a histogram")?;
+        Ok(traffic)
+    }
+
+    fn shrink(&mut self) {
+        let mut flows: Vec<_> = self.flows().collect();
+        flows.sort_by_key(|(_, counts)| Reverse((counts.failed.max(counts.refused), counts.total())));
+        let mut table = FlowTable { limit: flows.len() / 3, ..FlowTable::default() };
+        flows.into_iter().for_each(|(key, counts)| table.add(key, counts, || true));
+        *self = table.finish(self.window_ms);
+    }
+}
+
+/// Sums up the flows of the current window.
+#[derive(Debug)]
+pub struct FlowTable {
+    limit: usize,
+    traffic: Traffic,
+    name_indexes: HashMap<String, u32>,
+    flow_indexes: HashMap<[u32; 3], usize>,
+}
+
+impl Default for FlowTable {
+    fn default() -> Self {
+        let (traffic, name_indexes, flow_indexes) = Default::default();
+        Self { limit: MAX_FLOWS, traffic, name_indexes, flow_indexes }
+    }
+}
+
+impl FlowTable {
+    /// Adds to a flow. A new one is ignored unless `exists` confirms its service and its cluster.
+    pub fn add(&mut self, key: FlowKey<'_>, counts: &Counts, exists: impl FnOnce() -> bool) {
+        let index = self.find(key).or_else(|| exists().then(|| self.find_or_insert(self.within_limit(key))));
+        if let Some(flow) = index.and_then(|index| self.traffic.flows.get_mut(index)) {
+            flow.counts.add(counts);
+        }
+    }
+
+    /// Ends the window, which has lasted this long.
+    #[must_use]
+    pub fn finish(self, window_ms: u64) -> Traffic {
+        Traffic { window_ms, ..self.traffic }
+    }
+
+    fn within_limit<'a>(&self, key: FlowKey<'a>) -> FlowKey<'a> {
+        let without_caller = FlowKey { caller: OTHER, ..key };
+        match self.traffic.flows.len() {
+            flows if flows < self.limit => key,
+            flows if flows < 2 * self.limit || self.find(without_caller).is_some() => without_caller,
+            _ => FlowKey { service: OTHER, ..without_caller },
+        }
+    }
+
+    fn find(&self, key: FlowKey<'_>) -> Option<usize> {
+        let index = |name| self.name_indexes.get(name).copied();
+        self.flow_indexes.get(&[index(key.caller)?, index(key.service)?, index(key.cluster)?]).copied()
+    }
+
+    fn find_or_insert(&mut self, key: FlowKey<'_>) -> usize {
+        let Traffic { names, flows, .. } = &mut self.traffic;
+        let [caller, service, cluster] = [key.caller, key.service, key.cluster].map(|name| {
+            *self.name_indexes.entry(name.to_owned()).or_insert_with(|| {
+                names.push(name.to_owned());
+                names.len() as u32 - 1
+            })
+        });
+        *self.flow_indexes.entry([caller, service, cluster]).or_insert_with(|| {
+            flows.push(Flow { caller, service, cluster, counts: Counts::default() });
+            flows.len() - 1
+        })
+    }
+}

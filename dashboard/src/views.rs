@@ -1,0 +1,11 @@
+//! Builds the answers of the API from the state and its assessment.
+
+pub(crate) mod activities;
+pub(crate) mod attention;
+pub(crate) mod clusters;
+pub(crate) mod graph;
+pub(crate) mod policies;
+pub(crate) mod services;
+pub(crate) mod simulation;
+pub(crate) mod situation;
+pub(crate) mod trust;

@@ -1,0 +1,105 @@
+//! FailoverPolicies in words.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use isthmus_core::{
+    duration::format_duration,
+    name::ClusterName,
+    resource::{
+        policy::{Cap, FailoverPolicy, PublishedPolicy, TierSpec, Triggers, WhenNothingHealthy},
+        selector::SAME_AS_IMPORTER,
+    },
+};
+
+use crate::{api::Policy, state::State, words::percent};
+
+pub(crate) fn policies(state: &State) -> Vec<Policy> {
+    let mut services = BTreeMap::<&str, BTreeSet<&String>>::new();
+    for entry in state.last_summaries().flat_map(|(_, summary)| &summary.catalog.entries) {
+        services.entry(&entry.policy).or_default().insert(&entry.service);
+    }
+    let members = state.membership.members.iter();
+    let policies = members.flat_map(|member| member.policies.iter().map(|policy| describe(&member.name, policy)));
+    let with_services = |policy: Policy| {
+        let services = services.get(format!("{} of {}", policy.name, policy.cluster).as_str());
+        let state = if services.is_some() { "in force" } else { "unused" }.into();
+        Policy { services: services.into_iter().flatten().copied().cloned().collect(), state, ..policy }
+    };
+    policies.map(with_services).collect()
+}
+
+pub(crate) fn describe(
+    cluster: &ClusterName,
+    PublishedPolicy { namespace, name, spec, .. }: &PublishedPolicy,
+) -> Policy {
+    let limits: Vec<_> = spec.caps.iter().map(limit).collect();
+    let when_nothing = match spec.when_nothing_healthy {
+        Some(WhenNothingHealthy::Fail) => "refuse at once",
+        Some(WhenNothingHealthy::TryAll) => "try any endpoint",
+        None => "try any ready endpoint",
+    };
+    Policy {
+        name: format!("{namespace}/{name}"),
+        cluster: cluster.to_string(),
+        priorities: priorities(spec),
+        leaves_when: triggers(&spec.leave),
+        limits: if limits.is_empty() { "none".into() } else { limits.join("; ") },
+        failback: format!(
+            "after {}, over {}",
+            format_duration(spec.failback.after),
+            format_duration(spec.failback.ramp)
+        ),
+        when_nothing: when_nothing.into(),
+        ..Policy::default()
+    }
+}
+
+fn join(clusters: &[ClusterName]) -> String {
+    clusters.iter().map(ClusterName::as_str).collect::<Vec<_>>().join(", ")
+}
+
+fn priorities(spec: &FailoverPolicy) -> Vec<String> {
+    let regions = |names: &[String]| names.join(", ").replace(SAME_AS_IMPORTER, "own region");
+    let tier = |tier: &TierSpec| match &tier.property_selector {
+        Some(_) if tier.name.is_empty() => "by properties".into(),
+        Some(_) => tier.name.clone(),
+        None => tier.clusters.join(", ").replace(SAME_AS_IMPORTER, "own cluster") + &regions(&tier.regions),
+    };
+    let mut priorities: Vec<_> = spec.tiers.iter().take_while(|tier| !tier.nearest).map(tier).collect();
+    if priorities.is_empty() {
+        priorities.push("own cluster".into());
+    }
+    let mut last = "nearest".to_owned();
+    if !spec.constraints.regions.is_empty() {
+        last += &format!("; all only in {}", regions(&spec.constraints.regions));
+    }
+    if !spec.constraints.never.is_empty() {
+        last += &format!("; never {}", join(&spec.constraints.never));
+    }
+    priorities.push(last);
+    priorities
+}
+
+fn triggers(leave: &Triggers) -> String {
+    let triggers = [
+        Some(format!("below {} healthy", percent(leave.healthy_share))),
+        (leave.healthy_at_least > 0).then(|| format!("fewer than {} healthy", leave.healthy_at_least)),
+        leave
+            .error_rate
+            .as_ref()
+            .map(|one| format!("over {} failed in {}", percent(one.above), format_duration(one.over))),
+        leave.burn_rate.as_ref().map(|one| format!("a burn rate over {} in {}", one.above, format_duration(one.over))),
+        leave.latency.as_ref().map(|one| {
+            format!("p{} over {} in {}", one.percentile, format_duration(one.above), format_duration(one.over))
+        }),
+    ];
+    triggers.into_iter().flatten().collect::<Vec<_>>().join(", or ")
+}
+
+fn limit(cap: &Cap) -> String {
+    let amount = match cap.requests_per_second {
+        Some(rate) => format!("{rate}/s"),
+        None => format!("{} of capacity", percent(cap.share_of_capacity.unwrap_or_default())),
+    };
+    if cap.clusters.is_empty() { amount } else { format!("{amount} into {}", join(&cap.clusters)) }
+}

@@ -1,0 +1,174 @@
+//! Predicts where the requests of all clusters would go. It repeats each cluster's decision from its summary, with the
+//! functions that `isthmus failover simulate` uses.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use isthmus_core::{
+    failover::{
+        load_forecast::ForecastTarget,
+        service_forecast::{self, ImporterForecast, ServiceForecast, reachable_targets},
+        steering::{ClusterDecision, TierDecision},
+        tiers::TierCluster,
+    },
+    name::ClusterName,
+    resource::policy::WhenNothingHealthy,
+};
+
+use super::graph;
+use crate::{
+    api::{Scenario, Service, SimulatedCluster, SimulatedRoute, Simulation},
+    error::Error,
+    rates::round,
+    state::{Route, State},
+    summary::{Cause, Place},
+    words::clip,
+};
+
+/// A checked scenario.
+struct Assumptions<'a> {
+    members: BTreeMap<&'a str, &'a ClusterName>,
+    down: BTreeSet<ClusterName>,
+    drained: BTreeSet<ClusterName>,
+    pinned: BTreeSet<ClusterName>,
+}
+
+/// Simulates a scenario for these services.
+pub(crate) fn simulate(state: &State, scenario: Scenario, services: &[Service]) -> Result<Simulation, Error> {
+    let assumed = Assumptions::new(state, &scenario)?;
+    let mut routes = BTreeMap::<&str, Vec<Route<'_>>>::new();
+    state.routes().for_each(|route| routes.entry(&route.entry.service).or_default().push(route));
+    let (rates, mut rows, mut change) = (client_rates(state), vec![], BTreeMap::<ClusterName, f64>::new());
+    for routes in services.iter().filter_map(|service| routes.get(service.service.as_str())) {
+        let rate = |route: &Route<'_>| rates.get(&(route.from, &route.entry.service)).copied().unwrap_or_default();
+        let forecasts: Vec<_> = routes.iter().map(|route| assumed.forecast(*route, rate(route))).collect();
+        let forecast = service_forecast::forecast(&forecasts.iter().collect::<Vec<_>>(), &assumed.down);
+        rows.extend(forecast.rows.into_iter().filter_map(|row| assumed.row(row)));
+        for (cluster, load) in forecast.loads {
+            *change.entry(cluster).or_default() += load.then - load.current;
+        }
+    }
+    let harmed = rows.iter().filter(|row| row.refused_rps > 0.0 || row.then.is_empty());
+    let cluster = |name| assumed.load(state, name, services, change.get(name).copied().unwrap_or_default());
+    let Scenario { down, drained, pinned, service } = scenario;
+    Ok(Simulation {
+        clusters: state.names().map(cluster).collect(),
+        needed_by: graph::dependents(state, harmed.map(|row| row.service.as_str()).collect()),
+        silent: state.names().filter(|name| state.current(name).is_none()).map(ToString::to_string).collect(),
+        not_applied_to: state.not_operated_by(&state.local),
+        rows,
+        down,
+        drained,
+        pinned,
+        service,
+    })
+}
+
+/// Returns the requests a second by the cluster of the client and the service.
+fn client_rates(state: &State) -> BTreeMap<(&ClusterName, &str), f64> {
+    let mut rates = BTreeMap::new();
+    for (from, summary) in state.reporting() {
+        for (key, counts) in summary.traffic.flows() {
+            *rates.entry((from, key.service)).or_default() += counts.total() as f64 * summary.traffic.per_second();
+        }
+    }
+    rates
+}
+
+impl<'a> Assumptions<'a> {
+    fn new(state: &'a State, scenario: &Scenario) -> Result<Self, Error> {
+        let members: BTreeMap<_, _> = state.names().map(|name| (name.as_str(), name)).collect();
+        let find = |name: &str| {
+            members.get(name).copied().cloned().ok_or_else(|| {
+                let known = members.keys().copied().collect::<Vec<_>>().join(", ");
+                Error::NotFound(format!("no cluster {} in this mesh; its clusters are {known}", clip(name, 63)))
+            })
+        };
+        let parse = |names: &Option<String>| -> Result<BTreeSet<_>, _> {
+            names
+                .iter()
+                .flat_map(|names| names.split(','))
+                .map(str::trim)
+                .filter(|name| !name.is_empty())
+                .map(find)
+                .collect()
+        };
+        let (down, drained, pinned) = (parse(&scenario.down)?, parse(&scenario.drained)?, parse(&scenario.pinned)?);
+        if let Some(both) = down.intersection(&drained).next() {
+            return Err(Error::Invalid(format!("{both} cannot be both down and drained; leave one out")));
+        }
+        if !pinned.is_empty() && scenario.service.is_none() {
+            return Err(Error::Invalid("a pin is for one service; add service=namespace/name".into()));
+        }
+        Ok(Self { members, down, drained, pinned })
+    }
+
+    fn forecast(&self, route: Route<'_>, requests_per_second: f64) -> ServiceForecast {
+        let (mut current, mut tiers, mut gone) = (vec![], BTreeMap::<_, Vec<_>>::new(), self.down.clone());
+        for (name, place) in route.places().filter_map(|(name, place)| Some((*self.members.get(name)?, place))) {
+            if place.cause() == Cause::Unreachable {
+                gone.insert(name.clone());
+            } else if place.traffic > 0.0 || place.healthy > 0 && place.cause() == Cause::None {
+                let (traffic, limit) = (place.traffic.into(), place.limit.map(f64::from));
+                current.push(ForecastTarget { cluster: name.clone(), traffic, limit });
+            }
+            // A pinned cluster is a tier before all others.
+            let tier = (!self.pinned.contains(name)).then_some(place.tier);
+            tiers.entry(tier).or_default().push(self.decision(name, place));
+        }
+        let tiers: Vec<_> =
+            tiers.into_values().map(|tier| TierDecision::new("", tier, route.entry.healthy_share)).collect();
+        let when =
+            route.entry.tries_all.map(|all| if all { WhenNothingHealthy::TryAll } else { WhenNothingHealthy::Fail });
+        let (service, importer) = (route.entry.service.clone(), route.from.to_string());
+        let (then, (capacity, excluded, ramping)) = (reachable_targets(&tiers, when, &gone), Default::default());
+        ServiceForecast { service, importer, requests_per_second, current, then, capacity, excluded, ramping }
+    }
+
+    fn decision(&self, name: &ClusterName, place: &Place) -> ClusterDecision {
+        let (healthy, total, limit) = (place.healthy, place.total, place.limit.map(f64::from));
+        let weight = if self.pinned.contains(name) { 1 } else { place.weight };
+        let is_out = self.down.contains(name) || self.drained.contains(name);
+        ClusterDecision {
+            cluster: TierCluster { name: name.clone(), weight, healthy, total, capacity: None, limit },
+            share: if is_out { 0.0 } else { 1.0 - f64::from(place.withheld) },
+            reason: String::new(),
+            changes_when: String::new(),
+            since: Duration::ZERO,
+        }
+    }
+
+    /// Returns `None` for a route that the scenario does not concern.
+    fn row(&self, forecast: ImporterForecast) -> Option<SimulatedRoute> {
+        let stays = forecast.then.keys().any(|cluster| self.drained.contains(cluster));
+        let [now, then] = [forecast.current, forecast.then].map(|split| {
+            split.into_iter().map(|(name, part)| (name.to_string(), round(part))).collect::<BTreeMap<_, _>>()
+        });
+        let rps = round(forecast.requests_per_second);
+        let refused_rps = if then.is_empty() { rps } else { round(forecast.refused_per_second) };
+        let (service, from) = (forecast.service, forecast.importer);
+        (stays || refused_rps > 0.0 || now != then).then_some(SimulatedRoute {
+            service,
+            from,
+            rps,
+            now,
+            then,
+            refused_rps,
+            stays,
+        })
+    }
+
+    fn load(&self, state: &State, name: &ClusterName, services: &[Service], change: f64) -> SimulatedCluster {
+        let own = || services.iter().filter_map(|service| service.clusters.get(name.as_str()));
+        let now_rps =
+            state.current(name).map(|_| round(own().filter_map(|one| one.rps).fold(0.0, |sum, more| sum + more)));
+        SimulatedCluster {
+            cluster: name.to_string(),
+            now_rps,
+            then_rps: now_rps.filter(|_| !self.down.contains(name)).map(|now| round((now + change).max(0.0))),
+            capacity_rps: own().filter_map(|one| one.capacity_rps).reduce(|sum, more| sum + more),
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! The situation in words. The headline names the largest cause, and the level follows the harm to requests.
+
+use crate::{
+    api::{Activity, ActivityKind, Health, Level, ServiceState, Situation},
+    assessment::{Assessment, Trouble},
+    state::State,
+    summary::RouteState,
+    words::{list, subject},
+};
+
+pub(crate) fn situation(state: &State, assessment: &Assessment, activities: &[Activity]) -> Situation {
+    let (level, headline) = outage(state, assessment)
+        .or_else(|| service_trouble(assessment))
+        .map(|headline| (Level::Warning, headline))
+        .or_else(|| Some((Level::Notice, transition(assessment, activities)?)))
+        .unwrap_or_else(|| match assessment.clusters.len() {
+            0 | 1 => (Level::Ok, format!("{} is healthy.", state.local)),
+            2 => (Level::Ok, "Both clusters are healthy.".into()),
+            clusters => (Level::Ok, format!("All {clusters} clusters are healthy.")),
+        });
+    let mut sentences = consequences(state, assessment);
+    if sentences.is_empty() {
+        let calm = if level == Level::Ok {
+            "Nothing is failing over and nothing is being drained."
+        } else {
+            "No service is failing."
+        };
+        sentences.push(calm.into());
+    }
+    let is_critical = assessment.services.values().any(Trouble::loses_requests);
+    Situation { level: if is_critical { Level::Critical } else { level }, headline, detail: sentences.join(" ") }
+}
+
+/// Returns `a is down.` or `a and b are down.`; `None` without names.
+fn sentence(names: &[&str], [singular, plural]: [&str; 2], rest: &str) -> Option<String> {
+    (!names.is_empty()).then(|| format!("{} {rest}.", subject(names, singular, plural)))
+}
+
+const IS: [&str; 2] = ["is", "are"];
+const HAS: [&str; 2] = ["has", "have"];
+
+fn outage(state: &State, assessment: &Assessment) -> Option<String> {
+    if assessment.is_isolated {
+        return Some(format!("{} cannot reach any other cluster.", state.local));
+    }
+    let lost = assessment.clusters_where(|verdict| verdict.is_lost);
+    let are_down = lost == assessment.clusters_where(|verdict| verdict.health == Health::Down);
+    if let Some(cause) = sentence(&lost, IS, if are_down { "down" } else { "unreachable" }) {
+        let mut moved = state.disturbed_routes().filter(|route| route.entry.state() == RouteState::FailedOver);
+        let has_moved = moved.any(|route| route.left().any(|cluster| lost.contains(&cluster)));
+        let whose = if lost.len() == 1 { "Its" } else { "Their" };
+        return Some(if has_moved { format!("{cause} {whose} traffic has moved.") } else { cause });
+    }
+    let [a, b] = assessment.cuts.keys().next()?;
+    Some(match assessment.cuts.len() {
+        1 => format!("{a} and {b} cannot reach each other."),
+        cuts => format!("{cuts} links are cut, among them that between {a} and {b}."),
+    })
+}
+
+fn service_trouble(assessment: &Assessment) -> Option<String> {
+    let in_state = |state| assessment.services_where(|trouble| trouble.state == state);
+    sentence(&assessment.services_where(Trouble::loses_requests), IS, "failing")
+        .or_else(|| sentence(&assessment.clusters_where(|one| one.health == Health::Degraded), IS, "degraded"))
+        .or_else(|| sentence(&in_state(ServiceState::Degraded), IS, "degraded"))
+        .or_else(|| {
+            // Requests stay away from a recovering cluster until its path has held.
+            let recovering = assessment.clusters_where(|verdict| verdict.health == Health::Recovering);
+            let waits = |one: &Trouble| one.cluster.as_deref().is_some_and(|name| recovering.contains(&name));
+            let moved = assessment.services_where(|one| one.state == ServiceState::FailedOver && !waits(one));
+            sentence(&moved, HAS, "failed over")
+        })
+}
+
+fn transition(assessment: &Assessment, activities: &[Activity]) -> Option<String> {
+    let with_health = |health| assessment.clusters_where(|verdict| verdict.health == health);
+    let operation =
+        |pins: bool| activities.iter().filter(|one| (one.kind == ActivityKind::Pin) == pins).find_map(operation);
+    let returning = list(
+        assessment
+            .services
+            .values()
+            .filter(|one| one.route == RouteState::Returning)
+            .filter_map(|one| one.cluster.as_deref()),
+    );
+    operation(false)
+        .or_else(|| sentence(&with_health(Health::Recovering), IS, "recovering"))
+        .or_else(|| (!returning.is_empty()).then(|| format!("Traffic is returning to {returning}.")))
+        .or_else(|| sentence(&with_health(Health::Unknown), HAS, "not been seen yet"))
+        .or_else(|| operation(true))
+}
+
+fn operation(activity: &Activity) -> Option<String> {
+    let (cluster, service) = (&activity.cluster, activity.service.as_deref().unwrap_or_default());
+    let (moved, is_done) = ((activity.progress * 100.0).floor(), activity.progress >= 1.0);
+    Some(match activity.kind {
+        ActivityKind::Failover => return None,
+        ActivityKind::Drain if is_done => format!("{cluster} is drained."),
+        ActivityKind::Drain => format!("{cluster} is being drained. {moved} % has moved."),
+        ActivityKind::Evacuate if is_done => format!("{service} is evacuated from {cluster}."),
+        ActivityKind::Evacuate => format!("{service} is leaving {cluster}. {moved} % has moved."),
+        ActivityKind::Pin => format!("{service} is pinned to {cluster}."),
+        ActivityKind::Drill => format!("A drill keeps traffic away from {cluster}."),
+    })
+}
+
+fn consequences(state: &State, assessment: &Assessment) -> Vec<String> {
+    let with_route = |route| assessment.services_where(|trouble| trouble.route == route);
+    let harmed = assessment.services.values().filter(|trouble| trouble.state <= ServiceState::Degraded);
+    let failed: f64 = harmed.map(|trouble| trouble.failed_rps).sum();
+    let silent = assessment.clusters.iter().filter(|(name, verdict)| !verdict.is_lost && state.current(name).is_none());
+    let silent: Vec<_> = silent.map(|(name, _)| name.as_str()).collect();
+    let lacks_quorum = state.membership.federation.as_ref().is_some_and(|federation| !federation.quorum.reached);
+    let sentences = [
+        sentence(&with_route(RouteState::Nowhere), HAS, "nowhere to go"),
+        (failed > 0.0).then(|| format!("{failed:.*} requests a second fail.", usize::from(failed < 10.0))),
+        sentence(&with_route(RouteState::FailedOver), IS, "served elsewhere"),
+        sentence(&with_route(RouteState::Staying), HAS, "no other cluster to move to"),
+        sentence(&silent, ["does", "do"], "not report"),
+        lacks_quorum.then(|| "The federation has no quorum: changes wait, traffic goes on.".into()),
+    ];
+    sentences.into_iter().flatten().collect()
+}

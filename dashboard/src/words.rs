@@ -1,0 +1,32 @@
+//! Lists and numbers in sentences.
+
+use std::collections::BTreeSet;
+
+/// The number of names in a list. Further ones are only counted.
+const MAX_NAMES: usize = 3;
+
+/// Returns sorted names without duplicates, such as `a and b` or `a, b, c and 4 more`.
+pub(crate) fn list<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
+    let mut names: Vec<_> = names.into_iter().collect::<BTreeSet<_>>().into_iter().collect();
+    let last = match names.len() {
+        0 | 1 => return names.concat(),
+        2..=MAX_NAMES => names.pop().unwrap_or_default().to_owned(),
+        _ => format!("{} more", names.split_off(MAX_NAMES).len()),
+    };
+    format!("{} and {last}", names.join(", "))
+}
+
+/// Returns names with their verb, such as `a is` or `a and b are`.
+pub(crate) fn subject(names: &[&str], singular: &str, plural: &str) -> String {
+    format!("{} {}", list(names.iter().copied()), if names.len() == 1 { singular } else { plural })
+}
+
+pub(crate) fn percent(ratio: f64) -> String {
+    format!("{} %", (ratio * 1000.0).round() / 10.0)
+}
+
+/// Cuts a text to a number of characters, and replaces control characters.
+#[must_use]
+pub fn clip(text: &str, length: usize) -> String {
+    text.chars().take(length).map(|character| if character.is_control() { ' ' } else { character }).collect()
+}
