@@ -45,6 +45,9 @@ pub struct Client {
     pub registration_refused: Option<String>,
     /// Its zone; empty until it has registered.
     pub zone: String,
+    /// When its certificate expires, in Unix milliseconds, if it has reported that.
+    #[serde(skip)]
+    pub certificate_expires_ms: Option<u64>,
     #[serde(skip)]
     stream: u64,
     #[serde(skip)]
@@ -88,6 +91,7 @@ impl Clients {
             refusals: BTreeMap::new(),
             registration_refused: refused,
             zone: String::new(),
+            certificate_expires_ms: None,
             stream,
             disconnected_at: 0,
             unacked: BTreeMap::new(),

@@ -9,6 +9,7 @@
 //! ```
 
 mod callers;
+mod catalog;
 pub mod history;
 pub mod limits;
 pub mod operations;

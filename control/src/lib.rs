@@ -27,6 +27,7 @@
 //! | [`tracers`] | asks a connected sidecar for a trace |
 //! | [`replicas`] | shares clients and decisions between the replicas of control |
 //! | [`ca`], [`kubernetes`] | the certificate authority; its Secrets, and the trusted roots in every namespace |
+//! | [`observe`] | the summary of this cluster, and the dashboard's data for the whole mesh |
 //! | [`webhook`] | sidecar injection and validation for the API server (port 15017) |
 //! | [`api`], [`admin`] | the types and the routes of `/api/*` |
 
@@ -44,6 +45,7 @@ pub mod health;
 pub mod kubernetes;
 pub mod metrics;
 pub mod objects;
+pub mod observe;
 pub mod reconciler;
 pub mod registry;
 pub mod remote_clusters;

@@ -1,6 +1,6 @@
 //! The objects that sources load, and the diagnostics of invalid ones.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use isthmus_core::{
     compile::{
@@ -94,6 +94,8 @@ pub struct SourceSnapshot {
     pub objects: Arc<Files>,
     /// The status of each file.
     pub files: Arc<Vec<FileStatus>>,
+    /// The current text of each file of a directory, valid or not.
+    pub texts: Arc<BTreeMap<String, Arc<str>>>,
     /// Workloads and gateways as Kubernetes has them; `None` if the source is a directory.
     pub topology: Option<Arc<Topology>>,
 }

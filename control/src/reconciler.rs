@@ -17,6 +17,7 @@ mod dispatch;
 pub mod gauges;
 mod handle;
 mod input;
+mod observation;
 mod operations;
 mod persist;
 mod replication;
@@ -29,6 +30,7 @@ pub use self::{
     client_events::EventHub,
     handle::Handle,
     input::{Input, ReplicaState},
+    observation::{Observation, Window},
     persist::StateFiles,
     settings::{LocalSettings, ResolvedAddresses},
 };
@@ -136,6 +138,7 @@ pub struct Reconciler {
     commit_waiters: Vec<(String, oneshot::Sender<()>)>,
     /// The endpoints of the last compilation. They also change by time alone, for example to unknown.
     compiled_endpoints: Vec<RegisteredWorkload>,
+    observed: observation::Observed,
 }
 
 impl Reconciler {
@@ -186,6 +189,7 @@ impl Reconciler {
             compile_duration: Duration::ZERO,
             commit_waiters: vec![],
             compiled_endpoints: vec![],
+            observed: observation::Observed::default(),
         })
     }
 

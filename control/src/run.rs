@@ -33,6 +33,7 @@ use crate::{
     feed,
     kubernetes::{Kubernetes, Observability},
     metrics::Metrics,
+    observe::{self, Observer},
     reconciler::{Handle, gauges::GaugeSource, snapshot_cache::Snapshot},
     replicas::{self, grpc::ActiveStateReceiver},
 };
@@ -69,7 +70,7 @@ pub async fn run(config: Config, drain: Drain) -> Result<(), Error> {
     certificates.add_leaf(&identity);
     certificates.add("authority", authority.validity());
     let startup = Startup::new(&config, &authority, identity.clone(), metrics, readiness.clone(), drain.clone());
-    let (reconciler, active_state) = startup.start_tasks(&mut tasks).await?;
+    let (reconciler, active_state, exchange) = startup.start_tasks(&mut tasks).await?;
     let ca = authority.service(cluster.as_ref().map(Kubernetes::token_reviewer));
     serve(&config, (ca, active_state), &identity, (reconciler.clone(), authority.ca()), (&mut tasks, &drain))?;
     let admin = admin.metrics(GaugeSource::new(reconciler.clone()));
@@ -79,6 +80,8 @@ pub async fn run(config: Config, drain: Drain) -> Result<(), Error> {
         events: cluster.as_ref().map(|cluster| cluster.events(&config, (&mut tasks, &drain))),
     };
     let (roots, ca_status) = authority.start_sync(&config, options, reconciler.clone(), (&mut tasks, &drain));
+    let trust = observe::Authority::new(&config, authority.ca(), ca_status.clone(), certificates.clone());
+    Observer::start(&config, (reconciler.clone(), exchange), trust, (&mut tasks, &drain));
     if let Some(cluster) = cluster {
         let observability = Observability { registry: &registry, certificates: &certificates };
         cluster.start(&config, &authority, observability, roots, (&mut tasks, &drain))?;

@@ -37,6 +37,13 @@ impl History {
         }
     }
 
+    /// Returns the events of operations from this number on, and advances it.
+    pub fn operations_from(&self, next: &mut u64) -> Vec<Event> {
+        let first = std::mem::replace(next, self.next_number);
+        let start = self.operations.partition_point(|(number, _)| *number < first);
+        self.operations.range(start..).map(|(_, event)| event.clone()).collect()
+    }
+
     /// Returns all events, oldest first.
     pub fn iter(&self) -> impl Iterator<Item = &Event> {
         let (mut operations, mut others) = (self.operations.iter().peekable(), self.others.iter().peekable());

@@ -49,12 +49,12 @@ pub fn simulate(failover: &Failover, inputs: &DecisionInputs<'_>, scenario: &Sce
     inputs.failover_by_service.iter().map(forecast).collect()
 }
 
-fn decisions(tiers: &[TierDecision]) -> impl Iterator<Item = &ClusterDecision> {
+pub(super) fn decisions(tiers: &[TierDecision]) -> impl Iterator<Item = &ClusterDecision> {
     tiers.iter().flat_map(|tier| &tier.clusters)
 }
 
 /// Returns the tiers of a service with their final shares in this scenario, if everything else stays as it is.
-fn settled_tiers(
+pub(super) fn settled_tiers(
     failover: &Failover,
     service: &ServiceName,
     service_failover: &ServiceFailover,

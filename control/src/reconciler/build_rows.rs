@@ -61,7 +61,7 @@ impl Reconciler {
             .collect()
     }
 
-    fn local_cluster_row(&self) -> ClusterRow {
+    pub(super) fn local_cluster_row(&self) -> ClusterRow {
         let reason = match (self.publisher_status.member_connected, self.federation_status.quorum) {
             (false, _) => "this cluster; its federation member is not connected".to_owned(),
             (true, false) => "this cluster; the federation has no quorum".to_owned(),

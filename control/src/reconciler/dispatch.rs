@@ -47,6 +47,7 @@ impl Reconciler {
             Input::ListRows(reply) => {
                 let _ = reply.send(self.rows());
             }
+            Input::Observe(reply) => drop(reply.send(self.observe())),
             Input::StartOperation(request, reply) => {
                 let started = self.start_operation(request);
                 self.respond_when_saved(reply, started);

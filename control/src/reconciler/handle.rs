@@ -14,7 +14,7 @@ use isthmus_wire::{buckets, federation::SignedStatement, feed::Resource as WireR
 use prost::Message as _;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::{EventHub, Input, ReplicaState, snapshot_cache::Snapshot};
+use super::{EventHub, Input, Observation, ReplicaState, snapshot_cache::Snapshot};
 use crate::{
     api::{CancelRequest, Cancelled, Rows, Scenario, ServiceForecast, StartRequest, Started},
     registry::RegisteredWorkload,
@@ -156,6 +156,13 @@ impl Handle {
         let (reply, response) = oneshot::channel();
         self.send(Input::Simulate(scenario, reply)).await;
         response.await.ok()
+    }
+
+    /// Returns what is new for the dashboard; `None` before the first compilation, or if the reconciler has stopped.
+    pub async fn observe(&self) -> Option<Observation> {
+        let (reply, response) = oneshot::channel();
+        self.send_local(Input::Observe(reply)).await;
+        response.await.ok()?
     }
 
     /// Returns the rows of `/api/*`; `None` if the reconciler has stopped.

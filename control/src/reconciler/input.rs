@@ -11,7 +11,7 @@ use isthmus_wire::{
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
-use super::settings::ResolvedAddresses;
+use super::{observation::Observation, settings::ResolvedAddresses};
 use crate::{
     api::{CancelRequest, Cancelled, PublisherStatus, Rows, Scenario, ServiceForecast, StartRequest, Started},
     clients::Role,
@@ -112,6 +112,8 @@ pub enum Input {
     ReadGauges(oneshot::Sender<Gauges>),
     /// A request for all rows.
     ListRows(oneshot::Sender<Rows>),
+    /// A request for the dashboard's view of this cluster.
+    Observe(oneshot::Sender<Option<Observation>>),
     /// An operator starts an operation.
     StartOperation(StartRequest, oneshot::Sender<Result<Started, String>>),
     /// An operator cancels the operation of this name.

@@ -12,6 +12,7 @@ use crate::{clients::Role, failover::Caller, health::Via, remote_clusters};
 impl Reconciler {
     /// Records a report. Loads of services count only from proxies, paths and heartbeats only from gateways.
     pub(super) fn handle_report(&mut self, stream: u64, role: Role, report: Report) {
+        self.measure(stream, &report);
         let now = self.now_ms();
         for requests in &report.clusters {
             self.health.record_requests(requests, now);

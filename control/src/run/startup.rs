@@ -86,7 +86,10 @@ impl<'a> Startup<'a> {
     }
 
     /// Starts the reconciler, its sources, the two streams to the federation member, and DNS.
-    pub(super) async fn start_tasks(self, tasks: &mut JoinSet<()>) -> Result<(Handle, ActiveStateReceiver), Error> {
+    pub(super) async fn start_tasks(
+        self,
+        tasks: &mut JoinSet<()>,
+    ) -> Result<(Handle, ActiveStateReceiver, Exchange), Error> {
         let (input_sender, inputs) = mpsc::channel(reconciler::QUEUE_CAPACITY);
         let (snapshots, snapshot_receiver) = watch::channel(None);
         let (contents, contents_receiver) = watch::channel(None);
@@ -130,7 +133,7 @@ impl<'a> Startup<'a> {
             ObjectSource::Files(_) => common.local_address(),
         };
         dns::start(&self.settings, dns_address, compiled_receiver, tasks, &drain)?;
-        Ok((handle, active_state_receiver))
+        Ok((handle, active_state_receiver, exchange))
     }
 
     /// Starts the sources of objects and addresses. Returns the role of this replica in the leader election.

@@ -238,6 +238,7 @@ impl Source {
                 revision: self.revision,
                 objects: Arc::new(active),
                 files: self.last_statuses.clone(),
+                texts: Arc::default(),
                 topology,
             }))
             .await;

@@ -110,6 +110,7 @@ impl Source {
                 revision: 0,
                 objects: Arc::new(active),
                 files: Arc::new(files),
+                texts: Arc::new(self.validated_files.current_texts()),
                 topology: None,
             }))
             .await;

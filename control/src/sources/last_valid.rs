@@ -3,7 +3,7 @@
 //! Each file is validated separately. If a file becomes invalid, its last valid content stays active, also after a
 //! restart. Deleting a file removes its objects. If the directory cannot be read, nothing changes.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use isthmus_core::compile::finding;
 
@@ -12,7 +12,7 @@ use crate::objects::Diagnostic;
 #[derive(Debug)]
 struct ValidatedFile<T> {
     /// The text that was read last, valid or not.
-    last_read: Option<String>,
+    last_read: Option<Arc<str>>,
     /// The last valid text, and its parsed content.
     last_valid: Option<(String, T)>,
     diagnostics: Vec<Diagnostic>,
@@ -89,6 +89,11 @@ impl<T> ValidatedFiles<T> {
         self.files.iter().filter_map(text).collect()
     }
 
+    /// Returns the text that was read last of each file.
+    pub fn current_texts(&self) -> BTreeMap<String, Arc<str>> {
+        self.files.iter().filter_map(|(file, state)| Some((file.clone(), state.last_read.clone()?))).collect()
+    }
+
     /// Returns each file with its errors, and whether some content of it is active.
     pub fn statuses(&self) -> impl Iterator<Item = (&str, bool, &[Diagnostic])> {
         self.files.iter().map(|(file, file_state)| {
@@ -104,7 +109,9 @@ impl<T> ValidatedFile<T> {
         text: String,
         parse: impl Fn(&str, &str, Option<&(String, T)>) -> Result<T, Vec<Diagnostic>>,
     ) -> bool {
-        if self.last_read.as_ref() == Some(&text) && self.diagnostics.iter().all(|error| error.field != UNREADABLE) {
+        if self.last_read.as_deref() == Some(text.as_str())
+            && self.diagnostics.iter().all(|error| error.field != UNREADABLE)
+        {
             return false;
         }
         match parse(file, &text, self.last_valid.as_ref()) {
@@ -113,12 +120,12 @@ impl<T> ValidatedFile<T> {
                     !self.diagnostics.is_empty() || self.last_valid.as_ref().is_none_or(|(valid, _)| *valid != text);
                 self.diagnostics.clear();
                 self.last_valid = Some((text.clone(), parsed));
-                self.last_read = Some(text);
+                self.last_read = Some(text.into());
                 changed
             }
             Err(errors) => {
                 self.diagnostics = errors;
-                self.last_read = Some(text);
+                self.last_read = Some(text.into());
                 true
             }
         }

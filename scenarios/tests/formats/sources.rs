@@ -59,12 +59,12 @@ fn files(folder: &Path) -> Vec<PathBuf> {
 }
 
 /// Replaces names: `clusters/us-east/curl.sidecar/identity.json` becomes `clusters/*/*.sidecar/identity.json`. `None` for
-/// temporary files, logs and configuration.
+/// temporary files, logs, configuration, and the dashboard's files, whose content depends on time (see `dashboard/formats`).
 fn without_names(name: &str) -> Option<String> {
     let is_temporary =
         !["json", "journal", "redb", "yaml", "key", "secret"].iter().any(|end| name.ends_with(&format!(".{end}")));
     let parts: Vec<_> = name.split('/').collect();
-    if is_temporary || parts.contains(&"logs") || parts.get(2) == Some(&"config") {
+    if is_temporary || parts.contains(&"logs") || parts.contains(&"dashboard") || parts.get(2) == Some(&"config") {
         return None;
     }
     let short = |(index, part): (usize, &&str)| match part.split_once('.') {

@@ -1,0 +1,44 @@
+//! The decision on a service, as the cluster's summary has it.
+
+use std::cell::LazyCell;
+
+use isthmus_core::{compile::ServiceFailover, name::ServiceName};
+use isthmus_dashboard::summary::{Catalog, Cause, Entry};
+
+use super::{
+    DecisionInputs, Failover,
+    reason::explain_active,
+    simulation::{decisions, settled_tiers},
+    steering::traffic_split,
+};
+use crate::api::Scenario;
+
+impl Failover {
+    /// Adds the entry of a service to a catalog, with its route.
+    pub fn add_route(
+        &self,
+        catalog: &mut Catalog,
+        mut entry: Entry,
+        (service, failover): (&ServiceName, &ServiceFailover),
+        inputs: &DecisionInputs<'_>,
+    ) {
+        let (tiers, active) = (self.steering.tiers(service), self.steering.active_cluster(service));
+        let split = traffic_split(tiers, failover.policy.when_nothing_healthy);
+        (entry.reason, entry.next) = explain_active(tiers, &split, active.map(|(name, _)| name));
+        entry.policy = failover.policies.first().cloned().unwrap_or_default();
+        let local = decisions(tiers).find(|decision| decision.cluster.name == self.local_cluster);
+        entry.capacity = local.and_then(|decision| decision.cluster.capacity);
+        let settled = LazyCell::new(|| settled_tiers(self, service, failover, inputs, &Scenario::default()));
+        catalog.push(entry, (tiers, &failover.policy), |decision| {
+            let name = &decision.cluster.name;
+            if inputs.health.health_of(name).is_some_and(|(failed_over, ..)| failed_over) {
+                return (Cause::Unreachable, 0.0);
+            }
+            if self.operations.remaining_share(inputs.at.now, service, name).0 < 1.0 {
+                return (Cause::Operation, 0.0);
+            }
+            let target = decisions(&settled).find(|one| one.cluster.name == *name).map_or(0.0, |one| one.share);
+            (if target > decision.share { Cause::Returning } else { Cause::Unhealthy }, target)
+        });
+    }
+}

@@ -1,0 +1,159 @@
+//! Collects what the dashboard shows, and answers its `GET` requests. [`isthmus_dashboard`] decides what they say.
+//!
+//! ```text
+//! reconciler ──► observation ──► local summary ──► exchange ──► other clusters
+//!                                     ▼               │
+//! answers ◄──────────────────── Dashboard ◄───────────┘
+//!    ▲                                ▼
+//!    └─────────── store ◄──── series, events
+//! ```
+//! Encoding, summing up and answering run on blocking threads, one at a time, so the reconciler never waits for them.
+
+mod authority;
+mod collector;
+mod config;
+mod federation;
+mod store;
+
+use std::{sync::Arc, time::Duration};
+
+use isthmus_dashboard::{
+    Dashboard, Error,
+    api::{
+        ConfigObject, Event, Failover, Federation, Graph, Mesh, Range, Scenario, Service, ServiceDetail, Simulation,
+        Trust,
+    },
+    series::Series,
+};
+use isthmus_runtime::{drain::Drain, wall_clock::unix_ms};
+use tokio::{
+    sync::{Mutex, watch},
+    task::{JoinSet, spawn_blocking},
+};
+
+pub use self::authority::Authority;
+use self::{collector::Collector, store::Store};
+use crate::{config::Config, federation::exchange::Exchange, reconciler::Handle};
+
+/// A handle to the dashboard's data. Clones share it.
+///
+/// Each answer fails with [`Error::Unavailable`] until control has compiled its configuration.
+#[derive(Clone)]
+pub struct Observer {
+    reconciler: Handle,
+    store: Store,
+    /// `None` until the state of the previous run is read.
+    collector: Arc<Mutex<Option<Collector>>>,
+    changes: watch::Sender<u64>,
+}
+
+impl Observer {
+    /// Starts to collect, until the drain.
+    pub fn start(
+        config: &Config,
+        (reconciler, exchange): (Handle, Exchange),
+        authority: Authority,
+        (tasks, drain): (&mut JoinSet<()>, &Drain),
+    ) -> Self {
+        let store = Store::new(config.common.state_dir.join("dashboard"));
+        let observer = Self { reconciler, store, collector: Arc::default(), changes: watch::Sender::new(0) };
+        let (this, cluster, drain) = (observer.clone(), config.common.cluster.clone(), drain.clone());
+        tasks.spawn(async move {
+            let (journal, totals) = (this.store.open().await, this.store.read(None, Range::Hour).await);
+            let dashboard = Dashboard::new(cluster.clone(), journal, totals, unix_ms());
+            *this.collector.lock().await = Some(Collector::new(cluster, dashboard, exchange, authority));
+            drain.unless_draining(this.refresh_every_second()).await;
+        });
+        observer
+    }
+
+    /// It follows the wall clock, so that windows end in all clusters at once.
+    async fn refresh_every_second(&self) {
+        loop {
+            self.refresh().await;
+            self.changes.send_modify(|count| *count += 1);
+            tokio::time::sleep(Duration::from_millis(1000 - unix_ms() % 1000)).await;
+        }
+    }
+
+    /// Brings the answers up to date at once.
+    pub async fn refresh(&self) {
+        let (mut guard, reconciler, store) =
+            (Arc::clone(&self.collector).lock_owned().await, self.reconciler.clone(), self.store.clone());
+        // The reconciler hands out each window once, so the work goes on if the caller leaves.
+        let work = tokio::spawn(async move {
+            guard.as_ref()?;
+            let observation = reconciler.observe().await?;
+            spawn_blocking(move || guard.as_mut().map(|collector| collector.update(observation, &store))).await.ok()
+        });
+        let _ = work.await;
+    }
+
+    /// Returns a counter that rises every second, when the answers may have changed.
+    #[must_use]
+    pub fn changes(&self) -> watch::Receiver<u64> {
+        self.changes.subscribe()
+    }
+
+    async fn answer<T: Send + 'static>(
+        &self,
+        build: impl FnOnce(&Dashboard) -> T + Send + 'static,
+    ) -> Result<T, Error> {
+        let guard = Arc::clone(&self.collector).lock_owned().await;
+        let answer = spawn_blocking(move || guard.as_ref()?.dashboard().map(build)).await.ok().flatten();
+        answer.ok_or_else(|| Error::Unavailable("this control plane is starting or stopping; try again".into()))
+    }
+
+    /// Answers `GET mesh`.
+    pub async fn mesh(&self, range: Range) -> Result<Mesh, Error> {
+        let series: Option<Series> = if range == Range::Hour { None } else { Some(self.store.read(None, range).await) };
+        self.answer(move |dashboard| dashboard.mesh(series.as_ref())).await
+    }
+
+    /// Answers `GET services`.
+    pub async fn services(&self) -> Result<Vec<Service>, Error> {
+        self.answer(|dashboard| dashboard.services().to_vec()).await
+    }
+
+    /// Answers `GET services/{namespace}/{name}`.
+    pub async fn service(&self, name: String, range: Range) -> Result<ServiceDetail, Error> {
+        let name = self.answer(move |dashboard| dashboard.service(&name).map(|_| name)).await??;
+        let series = self.store.read(Some(&name), range).await;
+        self.answer(move |dashboard| dashboard.service_detail(&name, &series)).await?
+    }
+
+    /// Answers `GET graph`.
+    pub async fn graph(&self) -> Result<Graph, Error> {
+        self.answer(Dashboard::graph).await
+    }
+
+    /// Answers `GET events`.
+    pub async fn events(&self, since_ms: u64) -> Result<Vec<Event>, Error> {
+        self.answer(move |dashboard| dashboard.events(since_ms)).await
+    }
+
+    /// Answers `GET simulate`.
+    pub async fn simulate(&self, scenario: Scenario) -> Result<Simulation, Error> {
+        self.answer(|dashboard| dashboard.simulate(scenario)).await?
+    }
+
+    /// Answers `GET failover`.
+    pub async fn failover(&self) -> Result<Failover, Error> {
+        self.answer(Dashboard::failover).await
+    }
+
+    /// Answers `GET trust`.
+    pub async fn trust(&self) -> Result<Trust, Error> {
+        self.answer(Dashboard::trust).await
+    }
+
+    /// Answers `GET federation`.
+    pub async fn federation(&self) -> Result<Federation, Error> {
+        self.answer(Dashboard::federation).await?
+    }
+
+    /// Answers `GET config`.
+    pub async fn config(&self) -> Result<Vec<ConfigObject>, Error> {
+        self.answer(Dashboard::config).await
+    }
+}

@@ -1,0 +1,104 @@
+//! The work of each second: renews and publishes the local summary, takes those of other clusters, and updates the
+//! dashboard.
+
+use std::collections::BTreeMap;
+
+use isthmus_core::name::ClusterName;
+use isthmus_dashboard::{
+    Dashboard, Member,
+    api::{self, EventKind, Level},
+    summary::{self, Status, Summary},
+};
+use isthmus_runtime::wall_clock::unix_ms;
+
+use super::{authority::Authority, config::ConfigTracker, federation::federation, store::Store};
+use crate::{api::Event, federation::exchange::Exchange, reconciler::Observation};
+
+const _: () = assert!(summary::MAX_SIZE <= isthmus_wire::MAX_SUMMARY_SIZE);
+
+pub(super) struct Collector {
+    cluster: ClusterName,
+    dashboard: Dashboard,
+    is_ready: bool,
+    exchange: Exchange,
+    authority: Authority,
+    config: ConfigTracker,
+    summary: Summary,
+    /// The version of the last summary of each other cluster, and whether it was valid.
+    received: BTreeMap<ClusterName, (u64, bool)>,
+}
+
+impl Collector {
+    pub(super) fn new(cluster: ClusterName, dashboard: Dashboard, exchange: Exchange, authority: Authority) -> Self {
+        let (config, summary, received) = Default::default();
+        Self { cluster, dashboard, is_ready: false, exchange, authority, config, summary, received }
+    }
+
+    /// Returns `None` before the first update.
+    pub(super) fn dashboard(&self) -> Option<&Dashboard> {
+        self.is_ready.then_some(&self.dashboard)
+    }
+
+    pub(super) fn update(&mut self, observation: Observation, store: &Store) {
+        let (Observation { mut membership, status, window, catalog, operation_events }, now_ms) =
+            (observation, unix_ms());
+        let mut is_news = window.is_some() || has_health_changed(&self.summary.status, &status);
+        self.summary.status.set(status);
+        if let Some((catalog, sources, compiled)) = catalog {
+            is_news |= self.summary.catalog.set(catalog);
+            is_news |= self.summary.config.set(self.config.describe(sources, &compiled.diagnostics, now_ms));
+        }
+        if let Some(window) = window {
+            self.summary.trust.set(self.authority.describe(&window, &self.summary.trust.domain, now_ms));
+            self.summary.traffic.set(window.traffic);
+        }
+        if is_news && let Err(error) = self.exchange.publish(self.summary.encode().into()) {
+            tracing::warn!(%error, "other clusters do not get the summary of this one");
+        }
+        self.dashboard.set_summary(&self.cluster, self.summary.clone(), now_ms);
+        self.receive(&membership.members);
+        let details = self.exchange.member().borrow().clone();
+        membership.federation = details.map(|details| federation(&details, &membership.members));
+        self.dashboard.record(operation_events.into_iter().filter_map(early_end).collect());
+        store.append(self.dashboard.update(membership, now_ms));
+        if let Some(journal) = self.dashboard.unsaved_journal() {
+            store.save(journal);
+        }
+        self.is_ready = true;
+    }
+
+    fn receive(&mut self, members: &[Member]) {
+        let mut summaries = self.exchange.summaries().borrow().clone();
+        summaries.retain(|cluster, _| members.iter().any(|member| member.name == *cluster));
+        self.received.retain(|cluster, _| summaries.contains_key(cluster));
+        for (cluster, summary) in summaries {
+            let last = self.received.get(&cluster).copied();
+            if last.is_some_and(|(version, _)| version == summary.version) {
+                continue;
+            }
+            let result = self.dashboard.receive(&cluster, &summary.content, summary.received_ms);
+            if let Err(error) = &result
+                && last.is_none_or(|(_, was_valid)| was_valid)
+            {
+                tracing::warn!(%cluster, %error, "the summary of a cluster is invalid; the dashboard shows it as not reporting");
+            }
+            self.received.insert(cluster, (summary.version, result.is_ok()));
+        }
+    }
+}
+
+fn has_health_changed(old: &Status, new: &Status) -> bool {
+    let [old, new] = [old, new].map(|status| status.peers.values().map(|peer| (peer.health, peer.link.state)));
+    old.ne(new)
+}
+
+/// Returns the event of an operation that was cancelled, or of a drill that stopped itself.
+fn early_end(Event { at_ms, subject, change, reason, author, .. }: Event) -> Option<(String, api::Event)> {
+    let (level, by) = match change.as_str() {
+        "cancelled" => (Level::Info, Some(author)),
+        "stopped" => (Level::Warning, None),
+        _ => return None,
+    };
+    let (key, text) = (format!("{change}/{at_ms}/{subject}"), format!("The {subject} was {change}"));
+    Some((key, api::Event { at_ms, kind: EventKind::Operation, level, text, why: reason, by, ..api::Event::default() }))
+}

@@ -1,0 +1,200 @@
+//! The objects of the local cluster with their faults, as its summary has them.
+
+mod document;
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use isthmus_core::{
+    compile::finding::Kind,
+    resource::{Body, Object},
+};
+use isthmus_dashboard::{
+    api::{ConfigObject, ConfigState, Fault, FaultLevel},
+    clip,
+    summary::{Config, MAX_OBJECTS},
+};
+
+use self::document::Document;
+use crate::objects::{Diagnostic, SourceSnapshot};
+
+/// The number of faults of an object.
+const MAX_FAULTS: usize = 10;
+/// The number of objects with lines of their source.
+const MAX_EXCERPTS: usize = 50;
+
+/// Notes when files change. What was there at the start has no time.
+#[derive(Default)]
+pub(super) struct ConfigTracker {
+    last: SourceSnapshot,
+    /// When the version in force was read, by file.
+    accepted_ms: BTreeMap<String, u64>,
+    /// When the current errors appeared, by file.
+    rejected_ms: BTreeMap<String, u64>,
+}
+
+impl ConfigTracker {
+    pub(super) fn describe(&mut self, sources: SourceSnapshot, findings: &[Diagnostic], now_ms: u64) -> Config {
+        self.track(sources, now_ms);
+        let rejected = self.last.files.iter().filter_map(|(_, is_active, errors)| self.rejected(*is_active, errors));
+        let mut by_object = BTreeMap::<_, Vec<_>>::new();
+        findings.iter().for_each(|finding| by_object.entry((&finding.file, finding.line)).or_default().push(finding));
+        let objects = self.last.objects.iter().flat_map(|(file, objects)| objects.iter().map(move |one| (file, one)));
+        let mut accepted: Vec<_> = objects
+            .map(|(file, object)| (file, object, by_object.remove(&(file, object.line)).unwrap_or_default()))
+            .filter(|(_, object, findings)| !findings.is_empty() || is_mesh_object(object))
+            .collect();
+        accepted
+            .sort_by_key(|(_, object, findings)| (findings.is_empty(), matches!(object.body, Body::ServiceExport(_))));
+        let mut objects: Vec<_> = rejected.take(MAX_OBJECTS).collect();
+        let invalid = objects.len();
+        for (file, object, findings) in accepted.into_iter().take(MAX_OBJECTS - invalid) {
+            let mut row = self.accepted(file, object, &findings);
+            // The text of an invalid file is not that of its objects in force.
+            let rejected = objects.iter().take(invalid).find(|one| one.source == *file);
+            if rejected.is_none() && !findings.is_empty() && objects.len() < MAX_EXCERPTS {
+                row.excerpt = self.document(file, object.line).and_then(|document| document.excerpt(object.line));
+            }
+            if rejected.is_none_or(|one| (&one.kind, &one.name) != (&row.kind, &row.name)) {
+                objects.push(row);
+            }
+        }
+        objects.sort_by_key(|object| object.state);
+        Config { objects }
+    }
+
+    fn track(&mut self, sources: SourceSnapshot, now_ms: u64) {
+        let old = std::mem::replace(&mut self.last, sources);
+        if !old.loaded || Arc::ptr_eq(&old.files, &self.last.files) {
+            return;
+        }
+        self.accepted_ms.retain(|file, _| self.last.objects.contains_key(file));
+        for (file, objects) in self.last.objects.iter() {
+            if old.objects.get(file).is_none_or(|old| !Arc::ptr_eq(old, objects) && old != objects) {
+                self.accepted_ms.insert(file.clone(), now_ms);
+            }
+        }
+        let invalid = self.last.files.iter().filter(|(_, _, errors)| !errors.is_empty()).take(MAX_OBJECTS);
+        let since = invalid.filter_map(|status @ (file, ..)| {
+            Some((file.clone(), if old.files.contains(status) { *self.rejected_ms.get(file)? } else { now_ms }))
+        });
+        self.rejected_ms = since.collect();
+    }
+
+    fn document(&self, file: &str, line: u64) -> Option<Document<'_>> {
+        Document::at(self.last.texts.get(file)?, line)
+    }
+
+    /// An invalid file is named after the object with its first error.
+    fn rejected(&self, is_active: bool, errors: &[Diagnostic]) -> Option<ConfigObject> {
+        let Diagnostic { file, line, .. } = errors.first()?;
+        let document = self.document(file, *line);
+        // An object of the API server is named `Kind/namespace/name`.
+        let of_api_server = file.split_once('/').filter(|_| self.last.topology.is_some());
+        let (kind, name) = document.as_ref().and_then(Document::kind_and_name).unwrap_or_else(|| {
+            let (kind, name) = of_api_server.unwrap_or(("File", file));
+            (kind.to_owned(), name.to_owned())
+        });
+        let note = if is_active { "its last good version is in force" } else { "no version of it is in force" };
+        Some(ConfigObject {
+            kind,
+            name,
+            cluster: String::new(),
+            state: ConfigState::Rejected,
+            source: file.clone(),
+            changed_ms: self.rejected_ms.get(file).copied(),
+            last_good_ms: self.accepted_ms.get(file).copied(),
+            faults: errors.iter().take(MAX_FAULTS).map(|error| fault(error, FaultLevel::Error)).collect(),
+            excerpt: document.and_then(|document| document.excerpt(*line)),
+            note: Some(note.into()),
+        })
+    }
+
+    fn accepted(&self, file: &str, object: &Object, findings: &[&Diagnostic]) -> ConfigObject {
+        let judge = |finding: &Diagnostic| match finding.kind {
+            Kind::FullyInvalid => (ConfigState::Rejected, FaultLevel::Error),
+            Kind::TakesPrecedence => (ConfigState::InForce, FaultLevel::Warning),
+            _ => (ConfigState::Waiting, FaultLevel::Warning),
+        };
+        ConfigObject {
+            kind: kind_of(&object.body).into(),
+            name: match object.body {
+                Body::MeshCluster(_) | Body::Namespace => object.metadata.name.clone(),
+                _ => format!("{}/{}", object.metadata.namespace, object.metadata.name),
+            },
+            state: findings.iter().map(|finding| judge(finding).0).min().unwrap_or_default(),
+            source: file.to_owned(),
+            changed_ms: self.accepted_ms.get(file).copied(),
+            faults: findings.iter().take(MAX_FAULTS).map(|finding| fault(finding, judge(finding).1)).collect(),
+            ..ConfigObject::default()
+        }
+    }
+}
+
+/// The objects of Kubernetes itself are listed only with a fault.
+fn is_mesh_object(object: &Object) -> bool {
+    !matches!(object.body, Body::Service(_) | Body::Namespace | Body::EndpointSlice(_))
+}
+
+fn kind_of(body: &Body) -> &'static str {
+    match body {
+        Body::Service(_) => "Service",
+        Body::Namespace => "Namespace",
+        Body::EndpointSlice(_) => "EndpointSlice",
+        Body::ServiceExport(_) => "ServiceExport",
+        Body::VirtualService(_) => "VirtualService",
+        Body::DestinationRule(_) => "DestinationRule",
+        Body::Telemetry(_) => "Telemetry",
+        Body::MeshConfig(_) => "MeshConfig",
+        Body::MeshCluster(_) => "MeshCluster",
+        Body::FailoverPolicy(_) => "FailoverPolicy",
+    }
+}
+
+/// A diagnostic says what is wrong and, after a semicolon, what to do.
+fn fault(diagnostic: &Diagnostic, level: FaultLevel) -> Fault {
+    let (reason, fix) = diagnostic.reason.split_once("; ").unwrap_or((&diagnostic.reason, ""));
+    let [field, reason, fix] = [&diagnostic.field, reason, fix].map(|text| clip(text, 500));
+    Fault { level, line: Some(diagnostic.line).filter(|line| *line > 0), field, reason, fix }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::objects;
+
+    const GOOD: &str = "apiVersion: isthmus.dev/v1alpha1\r\nkind: FailoverPolicy\r\nmetadata: {name: cart, namespace: shop}\r\nspec:\r\n  tiers: []\r\n";
+
+    fn sources(text: &str) -> SourceSnapshot {
+        SourceSnapshot {
+            loaded: true,
+            objects: Arc::new([("a.yaml".into(), Arc::new(objects::parse("a.yaml", GOOD).unwrap()))].into()),
+            files: Arc::new(vec![("a.yaml".into(), true, objects::parse("a.yaml", text).err().unwrap_or_default())]),
+            texts: Arc::new([("a.yaml".into(), text.into())].into()),
+            ..SourceSnapshot::default()
+        }
+    }
+
+    #[test]
+    fn a_rejected_object_is_listed_once_with_its_lines_and_the_time_of_the_edit() {
+        let (mut tracker, bad) = (ConfigTracker::default(), format!("# shop\n---\n{GOOD}  typo: 1\r\n"));
+        assert_eq!(tracker.describe(sources(GOOD), &[], 1).objects[0].state, ConfigState::InForce);
+        tracker.describe(sources(&bad), &[], 2);
+        let [object] = &tracker.describe(sources(&bad), &[], 3).objects[..] else { panic!("not one object") };
+        assert_eq!(
+            (object.name.as_str(), object.state, object.changed_ms),
+            ("shop/cart", ConfigState::Rejected, Some(2))
+        );
+        let (excerpt, line) = (object.excerpt.as_ref().unwrap(), object.faults[0].line.unwrap());
+        assert_eq!(excerpt.text.lines().nth((line - excerpt.from) as usize), Some("  typo: 1"));
+    }
+
+    #[test]
+    fn the_lines_of_a_misplaced_secret_stay_in_the_cluster() {
+        let text = format!(
+            "{GOOD}---\napiVersion: v1\nkind: Secret\nmetadata: {{name: db}}\nstringData: {{key: swordfish}}\n"
+        );
+        let config = ConfigTracker::default().describe(sources(&text), &[], 1);
+        assert_eq!((config.objects[0].kind.as_str(), config.objects[0].state), ("Secret", ConfigState::Rejected));
+        assert!(!format!("{config:?}").contains("swordfish"));
+    }
+}

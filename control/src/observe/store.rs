@@ -1,0 +1,128 @@
+//! The dashboard's directory: the segments of the series, and the events. Control does not depend on it, so a damaged
+//! file or a slow disk only leaves a gap.
+
+use std::{
+    fs::{self, File},
+    io::{self, Write as _},
+    os::unix::fs::OpenOptionsExt as _,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use isthmus_dashboard::{
+    Journal,
+    api::Range,
+    series::{MAX_RECORD_SIZE, Record, STEPS_PER_SEGMENT, Series},
+};
+use isthmus_runtime::{
+    disk::{self, StateFile},
+    wall_clock::unix_ms,
+};
+use tokio::{sync::Mutex, task::spawn_blocking};
+
+/// The format of the file with the events.
+const JOURNAL_VERSION: u32 = 1;
+/// A segment could grow beyond this only if the clock were set back.
+const MAX_SEGMENT_SIZE: u64 = STEPS_PER_SEGMENT * MAX_RECORD_SIZE as u64;
+
+/// A handle to the directory. Clones share it.
+#[derive(Clone)]
+pub(super) struct Store {
+    directory: Arc<Path>,
+    journal: Arc<StateFile>,
+    /// Held by the one who reads, so that at most one segment is in memory.
+    reading: Arc<Mutex<()>>,
+    /// Held by the one who writes. True if the last write failed.
+    writing: Arc<Mutex<bool>>,
+}
+
+impl Store {
+    pub(super) fn new(directory: PathBuf) -> Self {
+        let journal = Arc::new(StateFile::new(directory.join("events.json"), "the events of the dashboard"));
+        Self { directory: directory.into(), journal, reading: Arc::default(), writing: Arc::default() }
+    }
+
+    /// Creates the directory, and returns the events of the previous run.
+    pub(super) async fn open(&self) -> Journal {
+        let Self { directory, journal, .. } = self.clone();
+        let load = move || {
+            let loaded =
+                disk::make_dir(&directory).and_then(|()| disk::load_versioned(journal.path(), JOURNAL_VERSION));
+            loaded
+                .inspect_err(|error| tracing::warn!(%error, "the dashboard starts without its earlier events"))
+                .ok()?
+        };
+        spawn_blocking(load).await.ok().flatten().unwrap_or_default()
+    }
+
+    pub(super) fn save(&self, journal: &Journal) {
+        self.journal.write_in_background(JOURNAL_VERSION, journal);
+    }
+
+    /// Appends records in the background. They are dropped if the disk is still busy with the last ones.
+    pub(super) fn append(&self, records: Vec<Record>) {
+        let writing = Arc::clone(&self.writing).try_lock_owned().ok().filter(|_| !records.is_empty());
+        let (Some(mut has_failed), directory) = (writing, Arc::clone(&self.directory)) else { return };
+        spawn_blocking(move || {
+            let result = records.iter().try_for_each(|record| append(&directory, record, unix_ms()));
+            if let (Err(error), false) = (&result, *has_failed) {
+                tracing::warn!(directory = %directory.display(), %error, "the dashboard's series cannot be written; they have a gap");
+            }
+            *has_failed = result.is_err();
+        });
+    }
+
+    /// Returns the series of a service, or of the mesh.
+    pub(super) async fn read(&self, service: Option<&str>, range: Range) -> Series {
+        let (turn, directory) = (Arc::clone(&self.reading).lock_owned().await, Arc::clone(&self.directory));
+        let mut series = Series::new(service, range, unix_ms());
+        let read = move || {
+            let segments = series.segments().into_iter().filter_map(|name| fs::read(directory.join(name)).ok());
+            segments.for_each(|segment| series.read(&segment));
+            drop(turn);
+            series
+        };
+        spawn_blocking(read).await.unwrap_or_else(|_| Series::new(service, range, unix_ms()))
+    }
+}
+
+/// Appends a record. A new segment deletes those that are out of range.
+fn append(directory: &Path, record: &Record, now_ms: u64) -> io::Result<()> {
+    let path = directory.join(&record.segment);
+    if !path.exists() {
+        let kept = [Range::Hour, Range::Week].map(|range| Series::new(None, range, now_ms).segments()).concat();
+        for entry in fs::read_dir(directory)?.flatten() {
+            let name = entry.file_name().to_string_lossy().into_owned();
+            if name.ends_with(".series") && !kept.contains(&name) {
+                fs::remove_file(entry.path())?;
+            }
+        }
+    }
+    let mut file = File::options().append(true).create(true).mode(0o600).open(path)?;
+    if file.metadata()?.len() < MAX_SEGMENT_SIZE { file.write_all(&record.bytes) } else { Ok(()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use isthmus_dashboard::{Dashboard, Membership};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_last_week_survives_a_restart_and_damaged_events_and_older_segments_are_deleted() {
+        let (directory, now_ms) = (tempfile::tempdir().unwrap(), unix_ms());
+        fs::write(directory.path().join("events.json"), "{").unwrap();
+        let store = Store::new(directory.path().into());
+        let mut dashboard =
+            Dashboard::new("east".parse().unwrap(), store.open().await, Series::new(None, Range::Hour, 0), 0);
+        for at_ms in (0..300).rev().map(|hours| now_ms - hours * 3_600_000) {
+            for record in dashboard.update(Membership::default(), at_ms) {
+                append(directory.path(), &record, at_ms).unwrap();
+            }
+        }
+        assert!(fs::read_dir(directory.path()).unwrap().count() <= 35 + 2 + 1);
+        let week = Store::new(directory.path().into()).read(None, Range::Week).await;
+        let values = dashboard.mesh(Some(&week)).totals.series.rps.into_iter().flatten().count();
+        assert!((167..=168).contains(&values), "{values} hours");
+    }
+}

@@ -1,0 +1,173 @@
+//! What the reconciler tells [`crate::observe`] every second. Only the catalog takes a walk over all services, and it is
+//! built only after a change.
+
+mod catalog;
+mod measurements;
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use isthmus_core::{
+    model::{ClusterHealth, Resource},
+    name::ClusterName,
+    statement::Content,
+};
+use isthmus_dashboard::{
+    Member, Membership, RunningOperation,
+    api::{Health, Link, LinkState, ProxyCount, RefusedConnection},
+    summary::{Catalog, Peer, Status, Traffic},
+};
+
+use self::{catalog::LastCatalog, measurements::Measurements};
+use super::{Reconciler, compiler::Compiled};
+use crate::{
+    api::{ClusterRow, Event},
+    clients::{Client, Role},
+    objects::SourceSnapshot,
+};
+
+/// The local cluster at one moment.
+#[derive(Debug)]
+pub struct Observation {
+    /// The clusters and operations, without the federation.
+    pub membership: Membership,
+    /// The proxies and the other clusters.
+    pub status: Status,
+    /// The window that has just ended.
+    pub window: Option<Window>,
+    /// The services, if they may have changed, with what they were compiled from and to.
+    pub catalog: Option<(Catalog, SourceSnapshot, Arc<Compiled>)>,
+    /// The new events of operations.
+    pub operation_events: Vec<Event>,
+}
+
+/// What proxies and gateways have reported within a window.
+#[derive(Debug)]
+pub struct Window {
+    /// Their requests.
+    pub traffic: Traffic,
+    /// The recent refusals, also of earlier windows.
+    pub refused: Vec<RefusedConnection>,
+    /// The number of their certificates, and when the first expires.
+    pub certificates: (u32, Option<u64>),
+    /// The roots that they trust, DER in base64.
+    pub trusted_roots: Vec<String>,
+}
+
+/// The state between observations.
+#[derive(Debug, Default)]
+pub(super) struct Observed {
+    measurements: Measurements,
+    catalog: LastCatalog,
+    peers: BTreeMap<ClusterName, Peer>,
+    /// The number of the next event of the history.
+    next_event: u64,
+}
+
+impl Reconciler {
+    /// Returns `None` before the first compilation.
+    pub(super) fn observe(&mut self) -> Option<Observation> {
+        self.outputs.snapshots.borrow().as_ref()?;
+        let (at, rows) = (self.timestamps(), self.member_rows());
+        let window = self.end_window(at.unix_ms);
+        let peers = rows.iter().filter(|(_, row)| !row.is_local);
+        self.observed.peers = peers.map(|(name, row)| (name.clone(), self.peer(name, row, at.unix_ms))).collect();
+        let members = rows.into_iter().map(|(name, row)| self.member(name, row)).collect();
+        let (mesh, operations) = (self.settings.mesh.to_string(), self.running_operations(at.now));
+        let catalog = self.catalog_if_due();
+        Some(Observation {
+            membership: Membership { mesh, members, operations, federation: None },
+            status: self.status(),
+            window,
+            catalog: catalog.map(|new| (new, self.sources.clone().unwrap_or_default(), Arc::clone(&self.compiled))),
+            operation_events: self.failover.history.operations_from(&mut self.observed.next_event),
+        })
+    }
+
+    fn resource(&self, key: &str) -> Option<&Resource> {
+        self.snapshot_cache.snapshot().get(key).map(|entry| entry.resource.as_ref())
+    }
+
+    fn member_rows(&self) -> Vec<(ClusterName, ClusterRow)> {
+        let remote = self.remote_clusters.as_deref();
+        let rows = remote.into_iter().flat_map(|remote| remote.memberships.keys()).filter_map(|name| {
+            let Resource::Cluster(cluster) = self.resource(&format!("cluster/{name}"))? else { return None };
+            Some((name.clone(), self.health.cluster_row(cluster, remote, self.now_ms())))
+        });
+        rows.chain([(self.settings.cluster.clone(), self.local_cluster_row())]).collect()
+    }
+
+    fn member(&self, name: ClusterName, row: ClusterRow) -> Member {
+        const PREFIX: &str = "failover-policy/";
+        let local = self.compiled.contents.range(PREFIX.to_owned()..);
+        let local = local.take_while(|(key, _)| row.is_local && key.starts_with(PREFIX)).map(|(_, content)| content);
+        let remote = self.remote_clusters.iter().filter_map(|remote| remote.contents.get(&name));
+        let policies =
+            local.chain(remote.flat_map(|contents| contents.others())).filter_map(|content| match &**content {
+                Content::FailoverPolicy(policy) => Some((**policy).clone()),
+                _ => None,
+            });
+        let policies = policies.collect();
+        let ClusterRow { region, zones, release, gateways, operators, .. } = row;
+        Member { name, region, zones, release, gateways, operators, policies }
+    }
+
+    fn peer(&self, name: &ClusterName, row: &ClusterRow, unix_ms: u64) -> Peer {
+        let mut link = link(row, self.observed.measurements.bytes_per_second(name));
+        let health = match row.health {
+            ClusterHealth::Healthy => Health::Healthy,
+            ClusterHealth::Recovering => Health::Recovering,
+            ClusterHealth::FederationDown | ClusterHealth::ControlUnreachable => Health::Degraded,
+            // The path is back, and must hold for a while.
+            ClusterHealth::PathDown if link.state == LinkState::Up => Health::Recovering,
+            ClusterHealth::PathDown => Health::Unreachable,
+            ClusterHealth::Down => Health::Down,
+            ClusterHealth::Unknown => Health::Unknown,
+        };
+        let last = self.observed.peers.get(name);
+        link.since_ms =
+            last.filter(|last| last.link.state == link.state).map_or(Some(unix_ms), |last| last.link.since_ms);
+        let since_ms = last.filter(|last| last.health == health).map_or(unix_ms, |last| last.since_ms);
+        Peer { health, why: row.reason.clone(), since_ms, share: row.share, link }
+    }
+
+    fn status(&self) -> Status {
+        let connected = |role| self.clients.iter().filter(move |client| client.connected && client.role == role);
+        let is_in_sync = |client: &&Client| client.acked_version >= client.sent_version && client.refusals.is_empty();
+        let in_sync = Some(connected(Role::Proxy).filter(is_in_sync).count() as u32);
+        Status {
+            uptime_ms: self.now_ms(),
+            proxies: ProxyCount { in_sync, total: connected(Role::Proxy).count() as u32 },
+            gateways: connected(Role::Gateway).map(|gateway| gateway.name.clone()).collect(),
+            peers: self.observed.peers.clone(),
+        }
+    }
+
+    fn running_operations(&self, now: Duration) -> Vec<RunningOperation> {
+        let operations = self.failover.operations.list(now).map(|active| RunningOperation {
+            origin: active.origin.clone(),
+            operation: active.operation.clone(),
+            elapsed: active.elapsed,
+            uncommitted: active.uncommitted,
+            aborted: active.aborted.map(str::to_owned),
+        });
+        operations.collect()
+    }
+}
+
+fn link(row: &ClusterRow, bytes_per_second: f64) -> Link {
+    // One late probe of a cluster in use is no lost link.
+    let up = row.paths.iter().filter(|path| path.state != "lost" && (path.state != "suspect" || row.share > 0.0));
+    let transport = row.transport.clone();
+    match up.min_by_key(|path| (path.rtt_us == 0, path.rtt_us)) {
+        Some(best) => Link {
+            state: LinkState::Up,
+            transport,
+            rtt_ms: (best.rtt_us > 0).then(|| best.rtt_us as f64 / 1e3),
+            loss_ratio: Some(f64::from(row.loss_ppm) / 1e6),
+            bytes_per_second: Some(bytes_per_second),
+            ..Link::default()
+        },
+        None if row.paths.is_empty() && row.share > 0.0 => Link::default(),
+        None => Link { state: LinkState::Lost, transport, ..Link::default() },
+    }
+}

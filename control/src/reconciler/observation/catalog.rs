@@ -1,0 +1,158 @@
+//! Builds the catalog of the cluster's summary, and finds the service of each sidecar.
+
+use std::{
+    borrow::Cow,
+    collections::{BTreeSet, HashMap, HashSet},
+    sync::{Arc, Weak},
+};
+
+use isthmus_core::{
+    model::{Endpoint, Resource},
+    name::{ClusterName, ServiceName, SpiffeId},
+    statement::Consumers,
+};
+use isthmus_dashboard::{
+    clip,
+    summary::{Catalog, Entry, MAX_SERVICES, RouteState},
+};
+
+use crate::{
+    clients::{Client, Role},
+    failover::DecisionInputs,
+    reconciler::{Reconciler, compiler::Compiled},
+};
+
+/// The next catalog waits a millisecond for each place in the last one, up to this time.
+const MAX_PAUSE_MS: u64 = 5000;
+/// Reasons that count down, and the choice among too many services, are renewed after this time.
+const REFRESH_MS: u64 = 15_000;
+
+#[derive(Debug, Default)]
+pub(super) struct LastCatalog {
+    compiled: Weak<Compiled>,
+    snapshot_version: u64,
+    built_at: u64,
+    pause_ms: u64,
+    has_trouble: bool,
+    /// The identity and the service of each local endpoint, by its name.
+    services: HashMap<String, (SpiffeId, String)>,
+}
+
+impl LastCatalog {
+    /// Returns the service of which a client is an endpoint with its proven identity, or else its service account.
+    pub(super) fn name_of<'a>(&'a self, Client { name, role, identity, .. }: &'a Client) -> Cow<'a, str> {
+        match self.services.get(name) {
+            _ if *role == Role::Gateway => name.into(),
+            Some((registered, service)) if registered == identity => service.into(),
+            _ => format!("{}/{}", identity.namespace(), identity.service_account()).into(),
+        }
+    }
+}
+
+impl Reconciler {
+    pub(super) fn catalog_if_due(&mut self) -> Option<Catalog> {
+        let (last, built_at) = (&self.observed.catalog, self.now_ms());
+        let (compiled, snapshot_version) = (Arc::downgrade(&self.compiled), self.snapshot_cache.snapshot().version);
+        let has_changed = !last.compiled.ptr_eq(&compiled) || last.snapshot_version != snapshot_version;
+        let is_choice =
+            self.compiled.failover_by_service.len() > MAX_SERVICES && !self.observed.measurements.called.is_empty();
+        let age = built_at.saturating_sub(last.built_at);
+        if !(has_changed && age >= last.pause_ms || (last.has_trouble || is_choice) && age >= REFRESH_MS) {
+            return None;
+        }
+        let catalog = self.catalog();
+        self.observed.catalog = LastCatalog {
+            compiled,
+            snapshot_version,
+            built_at,
+            pause_ms: MAX_PAUSE_MS.min(catalog.entries.iter().map(|entry| entry.places.len() as u64).sum()),
+            has_trouble: catalog.entries.iter().any(|entry| entry.state() != RouteState::Normal),
+            services: services_by_endpoint(&self.compiled),
+        };
+        Some(catalog)
+    }
+
+    fn catalog(&self) -> Catalog {
+        let (failover_by_service, proxies) = (&self.compiled.failover_by_service, &BTreeSet::new());
+        let inputs = DecisionInputs { at: self.timestamps(), failover_by_service, health: &self.health, proxies };
+        let called = self.observed.measurements.called.iter().filter_map(|name| name.parse().ok());
+        let (called, local): (HashSet<ServiceName>, _) =
+            (called.collect(), self.compiled.services_with_local_endpoints());
+        let mut services: Vec<_> = failover_by_service.iter().collect();
+        services.sort_by_cached_key(|(name, _)| (!called.contains(name), !local.contains(name)));
+        let omitted = services.iter().skip(MAX_SERVICES).filter(|(name, _)| local.contains(name)).count() as u64;
+        let mut catalog = Catalog { omitted, ..Catalog::default() };
+        for (name, failover) in services.into_iter().take(MAX_SERVICES) {
+            self.failover.add_route(&mut catalog, self.entry(name), (name, failover), &inputs);
+        }
+        catalog
+    }
+
+    fn entry(&self, service: &ServiceName) -> Entry {
+        let endpoints = match self.resource(&format!("endpoints/{service}")) {
+            Some(Resource::Endpoints(endpoints)) => endpoints.local.as_slice(),
+            _ => &[],
+        };
+        let exported = match self.resource(&format!("service/{service}")) {
+            Some(Resource::Service(service)) => service.exported.as_ref(),
+            _ => None,
+        };
+        let versions: BTreeSet<_> = endpoints.iter().filter_map(version).collect();
+        Entry {
+            service: service.to_string(),
+            healthy: endpoints.iter().filter(|endpoint| endpoint.state.is_usable()).count() as u32,
+            total: endpoints.len() as u32,
+            versions: versions.into_iter().take(Entry::MAX_VERSIONS).collect(),
+            exported_to: match exported {
+                Some(Consumers::All) => "all".into(),
+                Some(Consumers::Clusters(names)) => {
+                    names.iter().map(ClusterName::as_str).collect::<Vec<_>>().join(", ")
+                }
+                None => String::new(),
+            },
+            ..Entry::default()
+        }
+    }
+}
+
+/// Returns the version in the labels, with the revision of the pod's template, which changes with each rollout.
+fn version(endpoint: &Endpoint) -> Option<String> {
+    let label = |names: &[&str]| names.iter().find_map(|name| endpoint.labels.get(*name)).map(|value| clip(value, 63));
+    let version = label(&["service.istio.io/canonical-revision", "app.kubernetes.io/version", "version"]);
+    match (version, label(&["pod-template-hash", "rollouts-pod-template-hash", "controller-revision-hash"])) {
+        (Some(version), Some(revision)) => Some(format!("{version} ({revision})")),
+        (version, revision) => version.or(revision),
+    }
+}
+
+/// Of several services of an endpoint, the one that is named like its application counts, or else the first.
+fn services_by_endpoint(compiled: &Compiled) -> HashMap<String, (SpiffeId, String)> {
+    let mut services = HashMap::new();
+    for resource in &compiled.resources {
+        let Resource::Endpoints(endpoints) = resource.as_ref() else { continue };
+        for endpoint in &endpoints.local {
+            let mut apps = ["app.kubernetes.io/name", "app"].into_iter().filter_map(|label| endpoint.labels.get(label));
+            if apps.any(|app| app == endpoints.service.name()) || !services.contains_key(endpoint.id.as_str()) {
+                services.insert(endpoint.id.to_string(), (endpoint.identity.clone(), endpoints.service.to_string()));
+            }
+        }
+    }
+    services
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::clients::Clients;
+
+    #[test]
+    fn a_client_that_takes_the_name_of_another_workload_is_named_after_its_own_identity() {
+        let identity = |account| format!("spiffe://east.mesh.test/ns/shop/sa/{account}").parse::<SpiffeId>().unwrap();
+        let services = [("cart-1".into(), (identity("carts"), "shop/cart".into()))].into();
+        let (catalog, mut clients) = (LastCatalog { services, ..LastCatalog::default() }, Clients::default());
+        for (account, expected) in [("carts", "shop/cart"), ("batch", "shop/batch")] {
+            clients.connect(1, Role::Proxy, "cart-1", identity(account));
+            assert_eq!(catalog.name_of(clients.by_stream(1).unwrap()), expected);
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! Sums up the reports of proxies and gateways in windows of 5 s. Windows end at multiples of that on the wall clock,
+//! so those of all clusters cover the same time.
+
+use std::collections::BTreeMap;
+
+use isthmus_core::{
+    model::Resource,
+    name::{ClusterName, ServiceName},
+};
+use isthmus_dashboard::{
+    api::RefusedConnection,
+    clip,
+    series::Resolution,
+    summary::{Counts, FlowKey, FlowTable, MAX_REFUSALS},
+};
+use isthmus_wire::feed::{RefusedConnections, Report, ServiceLoadReport};
+
+use super::Window;
+use crate::{clients::Role, reconciler::Reconciler};
+
+/// How long a refusal is listed.
+const REFUSAL_RETENTION_MS: u64 = 24 * 3_600_000;
+/// The refusals that one service or gateway may have in the list, so that it does not evict those of others.
+const REFUSALS_PER_SERVER: usize = 10;
+
+#[derive(Debug, Default)]
+pub(super) struct Measurements {
+    /// The number of the current window on the wall clock.
+    window: u64,
+    /// When it began, in milliseconds since the process started.
+    began_at: u64,
+    flows: FlowTable,
+    sent_bytes: BTreeMap<ClusterName, f64>,
+    /// Of the last window.
+    bytes_per_second: BTreeMap<ClusterName, f64>,
+    /// The services that were called in the last window.
+    pub(super) called: Vec<String>,
+    /// Newest first.
+    refused: Vec<RefusedConnection>,
+}
+
+impl Measurements {
+    pub(super) fn bytes_per_second(&self, cluster: &ClusterName) -> f64 {
+        self.bytes_per_second.get(cluster).copied().unwrap_or_default()
+    }
+
+    fn record_refusal(&mut self, server: &str, refusal: &RefusedConnections, at_ms: u64) {
+        let (peer, why, mut count) = (clip(&refusal.peer, 300), clip(&refusal.reason, 300), refusal.count);
+        for known in self.refused.extract_if(.., |one| one.asked == server && one.peer == peer && one.why == why) {
+            count = count.saturating_add(known.count);
+        }
+        self.refused
+            .insert(0, RefusedConnection { at_ms, cluster: String::new(), peer, asked: server.into(), why, count });
+        let mut own = self.refused.iter().enumerate().filter(|(_, one)| one.asked == server);
+        if let Some((oldest, _)) = own.nth(REFUSALS_PER_SERVER) {
+            self.refused.remove(oldest);
+        }
+        self.refused.truncate(MAX_REFUSALS);
+    }
+}
+
+impl Reconciler {
+    /// Adds a report to the current window. Who reports follows from the certificate of the stream.
+    pub(in crate::reconciler) fn measure(&mut self, stream: u64, report: &Report) {
+        let unix_ms = self.timestamps().unix_ms;
+        let Some(client) = self.clients.by_stream(stream) else { return };
+        if report.certificate_expires_ms > 0 {
+            client.certificate_expires_ms = Some(report.certificate_expires_ms);
+        }
+        let (caller, measurements) = (self.observed.catalog.name_of(client), &mut self.observed.measurements);
+        for refusal in report.refused.iter().take(REFUSALS_PER_SERVER) {
+            measurements.record_refusal(&caller, refusal, unix_ms);
+        }
+        let peers = &self.observed.peers;
+        let peer = |name: &str| peers.keys().find(|peer| peer.as_str() == name);
+        for path in report.paths.iter().filter(|_| client.role == Role::Gateway) {
+            if let Some(cluster) = peer(&path.cluster) {
+                *measurements.sent_bytes.entry(cluster.clone()).or_default() += path.sent_bytes as f64;
+            }
+        }
+        for load in report.services.iter().filter(|_| client.role == Role::Proxy) {
+            let key = FlowKey { caller: &caller, service: &load.service, cluster: &load.cluster };
+            measurements.flows.add(key, &counts(load), || {
+                let is_known = |service: ServiceName| self.compiled.failover_by_service.contains_key(&service);
+                let is_local = ["", self.settings.cluster.as_str()].contains(&key.cluster);
+                key.service.parse().is_ok_and(is_known) && (is_local || peer(key.cluster).is_some())
+            });
+        }
+    }
+
+    /// Ends the current window if its time is over.
+    pub(super) fn end_window(&mut self, unix_ms: u64) -> Option<Window> {
+        let (now, window) = (self.now_ms(), unix_ms / Resolution::Fine.step_ms());
+        let measurements = &mut self.observed.measurements;
+        if std::mem::replace(&mut measurements.window, window) == window {
+            return None;
+        }
+        let length_ms = now.saturating_sub(std::mem::replace(&mut measurements.began_at, now)).max(1);
+        measurements.bytes_per_second = std::mem::take(&mut measurements.sent_bytes);
+        measurements.bytes_per_second.values_mut().for_each(|bytes| *bytes = (*bytes * 1e3 / length_ms as f64).round());
+        measurements.refused.retain(|refusal| unix_ms.saturating_sub(refusal.at_ms) < REFUSAL_RETENTION_MS);
+        let traffic = std::mem::take(&mut measurements.flows).finish(length_ms);
+        measurements.called = traffic.flows().map(|(key, _)| key.service.to_owned()).collect();
+        let soonest = self.clients.connected().filter_map(|(_, client)| client.certificate_expires_ms).min();
+        Some(Window {
+            traffic,
+            refused: measurements.refused.clone(),
+            certificates: (self.clients.connected().count() as u32, soonest),
+            trusted_roots: match self.resource("trust") {
+                Some(Resource::TrustBundles(bundles)) => bundles.roots.values().flatten().cloned().collect(),
+                _ => vec![],
+            },
+        })
+    }
+}
+
+/// Sidecars of older releases report only attempts, which then stand for their requests.
+fn counts(load: &ServiceLoadReport) -> Counts {
+    let (latency, connections, failed) = match &load.calls {
+        Some(calls) => (&calls.latency, calls.connections, calls.failed),
+        None => (&load.latency, 0, load.errors),
+    };
+    Counts { latency: latency.clone(), connections, failed, refused: load.refused }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn equal_refusals_add_up_and_one_server_does_not_evict_the_others() {
+        let mut measurements = Measurements::default();
+        let refusal =
+            |peer: u32| RefusedConnections { peer: peer.to_string(), reason: "no\ncertificate".into(), count: 2 };
+        [0, 0].into_iter().for_each(|peer| measurements.record_refusal("shop/cart", &refusal(peer), 1));
+        (0..100).for_each(|peer| measurements.record_refusal("gateway", &refusal(peer), 2));
+        let [cart] = &measurements.refused[REFUSALS_PER_SERVER..] else { panic!("{measurements:?}") };
+        assert_eq!((cart.asked.as_str(), cart.why.as_str(), cart.count), ("shop/cart", "no certificate", 4));
+    }
+}
