@@ -1,5 +1,6 @@
 //! Bodies on their way through the sidecar: counted for the record, and kept so that a request can be sent again.
 
+mod messages;
 pub(crate) mod replay;
 
 use std::{
@@ -13,7 +14,8 @@ use isthmus_http::{
     body::{Frame, Length, Polled, Stream},
 };
 
-use crate::telemetry::GrpcStatus;
+use self::messages::Messages;
+use crate::telemetry::{Counter, GrpcStatus};
 
 /// What passed of a body.
 pub(crate) struct BodyStats {
@@ -80,14 +82,35 @@ impl<F: FnOnce(BodyStats)> Drop for Watched<F> {
     }
 }
 
-/// A body whose bytes are counted while they pass.
-struct Counted(Box<dyn Stream>, Rc<Cell<u64>>);
+/// What has passed of a body so far.
+pub(crate) struct Progress {
+    bytes: Cell<u64>,
+    /// Only gRPC has them.
+    messages: Option<Messages>,
+}
+
+impl Progress {
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes.get()
+    }
+
+    /// Adds the messages to a counter, those that have passed and those to come.
+    pub(crate) fn count_messages_in(&self, counter: Counter) {
+        if let Some(messages) = &self.messages {
+            messages.count_in(counter);
+        }
+    }
+}
+
+/// A body that is counted while it passes.
+struct Counted(Box<dyn Stream>, Rc<Progress>);
 
 impl Stream for Counted {
     fn poll_frame(&mut self, context: &mut Context<'_>) -> Polled {
         let polled = self.0.poll_frame(context);
         if let Poll::Ready(Some(Ok(Frame::Data(data)))) = &polled {
-            self.1.set(self.1.get() + data.len() as u64);
+            self.1.bytes.set(self.1.bytes() + data.len() as u64);
+            self.1.messages.iter().for_each(|messages| messages.read(data));
         }
         polled
     }
@@ -97,11 +120,12 @@ impl Stream for Counted {
     }
 }
 
-/// Counts the bytes of a request body, if the head does not tell their number.
-pub(crate) fn count_if_unknown(body: Body) -> (Body, Option<Rc<Cell<u64>>>) {
-    if matches!(body.length(), Length::Exact(1..)) || body.is_ended() {
+/// Counts a body if it has gRPC messages, or if the head does not tell its length.
+pub(crate) fn count_if_unknown(body: Body, protocol: &str) -> (Body, Option<Rc<Progress>>) {
+    let is_grpc = protocol == "grpc";
+    if !is_grpc && matches!(body.length(), Length::Exact(1..)) || !body.is_stream() {
         return (body, None);
     }
-    let bytes = Rc::<Cell<u64>>::default();
-    (body.map_stream(|stream| Box::new(Counted(stream, Rc::clone(&bytes)))), Some(bytes))
+    let progress = Rc::new(Progress { bytes: Cell::new(0), messages: is_grpc.then(Messages::default) });
+    (body.map_stream(|stream| Box::new(Counted(stream, Rc::clone(&progress)))), Some(progress))
 }

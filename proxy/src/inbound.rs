@@ -42,11 +42,22 @@ struct Application {
     dial: Dial,
     upstream: Arc<str>,
     destination_service: Arc<DestinationService>,
+    /// The labels under the other name of the service, with its scope.
+    other_name: Option<(HostScope, Arc<DestinationService>)>,
 }
 
 impl Application {
     fn new(dial: Dial, destination_service: Arc<DestinationService>) -> Self {
-        Self { dial, upstream: dial.to.to_string().into(), destination_service }
+        Self { dial, upstream: dial.to.to_string().into(), destination_service, other_name: None }
+    }
+
+    /// Names the service in a record as its client has called it.
+    fn set_called_host(&self, record: &mut Record, host: &str) {
+        if let Some((scope, service)) = &self.other_name
+            && service.scope_of(host) == Some(*scope)
+        {
+            record.destination_service = Arc::clone(service);
+        }
     }
 }
 
@@ -84,9 +95,8 @@ impl Caller {
             let generation = worker.shared.snapshot.load().generation;
             if generation != self.generation.get() {
                 let client = self.identity.as_ref().map(|(id, _)| id);
-                let (destination_service, dial) =
+                *self.application.borrow_mut() =
                     application_of_service(worker, client, (service, *port), self.address)?;
-                *self.application.borrow_mut() = Application::new(dial, destination_service);
                 self.generation.set(generation);
             }
         }
@@ -129,8 +139,7 @@ pub(crate) async fn serve(worker: Rc<Worker>, acceptor: TlsAcceptor, handshake_s
     drop(slot);
     let Some((protocol, id, service, port)) = parse_handshake(&stream) else { return refuse("unnamed") };
     let generation = Cell::new(worker.shared.snapshot.load().generation);
-    let Some((destination_service, dial)) = application_of_service(&worker, Some(&id), (&service, port), client.ip())
-    else {
+    let Some(application) = application_of_service(&worker, Some(&id), (&service, port), client.ip()) else {
         tracing::debug!(%service, port, "an inbound connection is refused: this workload does not offer the service");
         worker.shared.refusals.record(&id, &format!("{service}:{port} is not offered to this client here"));
         return refuse("not_offered");
@@ -143,7 +152,7 @@ pub(crate) async fn serve(worker: Rc<Worker>, acceptor: TlsAcceptor, handshake_s
     let namespace = id.namespace().to_owned();
     let assumed = Metadata { cluster: cluster_of_trust_domain(&id), namespace, ..Metadata::default() };
     let peer = Peer::new(Some(preface), Some(id.clone()), assumed);
-    let application = RefCell::new(Application::new(dial, destination_service));
+    let application = RefCell::new(application);
     let (identity, address, service) = (Some((id, xfcc)), client.ip(), Some((service, port)));
     let caller = Caller { identity, peer, downstream, address, service, application, generation };
     match protocol {
@@ -175,7 +184,7 @@ fn application_of_service(
     client: Option<&SpiffeId>,
     (service, port): (&ServiceName, u16),
     address: IpAddr,
-) -> Option<(Arc<DestinationService>, Dial)> {
+) -> Option<Application> {
     let config = &worker.shared.config;
     let snapshot = worker.shared.snapshot.load();
     let state = snapshot.service(service)?;
@@ -187,8 +196,14 @@ fn application_of_service(
     }
     // The name by which a client usually calls a service: on hosts, and from other clusters, it is that of the ClusterSet.
     let is_clusterset = config.capture.is_none() || other.is_some();
-    let scope = if is_clusterset { HostScope::ClusterSet } else { HostScope::Cluster };
+    let (scope, other_scope) = if is_clusterset {
+        (HostScope::ClusterSet, HostScope::Cluster)
+    } else {
+        (HostScope::Cluster, HostScope::ClusterSet)
+    };
     let endpoint = state.endpoints.local.iter().find(|endpoint| config.is_this_workload(endpoint))?;
     let to = SocketAddr::new(config.application, *endpoint.targets.get(&port)?);
-    Some((Arc::clone(state.destination_service(scope)), Dial::application(to, config.capture, Some(address))))
+    let labels = |scope| Arc::clone(state.destination_service(scope));
+    let application = Application::new(Dial::application(to, config.capture, Some(address)), labels(scope));
+    Some(Application { other_name: Some((other_scope, labels(other_scope))), ..application })
 }

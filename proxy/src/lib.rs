@@ -52,6 +52,6 @@ mod trace;
 mod upstream;
 mod worker;
 
-pub use config::{AccessLog, Config, Format, Listener, pod, probe};
+pub use config::{AccessLog, ApplicationMetrics, Config, Format, Listener, pod, probe};
 pub use error::Error;
 pub use run::{run, serve};

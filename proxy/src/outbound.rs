@@ -87,8 +87,9 @@ pub(crate) async fn serve(
     }
     let trace = worker.telemetry.borrow_mut().log.start(Reporter::Source, &mut request.head);
     let mut info = RequestInfo { downstream: Some(downstream), trace, ..RequestInfo::new(&request) };
+    (request.body, info.measurement.received) = count_if_unknown(request.body, info.protocol);
     if let ClientEntry::Static(upstream) = &*entry {
-        return passthrough::to_address(&worker, info, upstream, request).await;
+        return passthrough::to_address(&worker, info, (upstream, &worker.shared.passthrough), request).await;
     }
     let (host, port) = split_authority(info.head.authority());
     let service = requested_service(&worker, &entry, host, port);
@@ -99,7 +100,6 @@ pub(crate) async fn serve(
         let host = host.to_owned();
         return passthrough::to_host(&worker, info, host, port, request).await;
     };
-    (request.body, info.measurement.received) = count_if_unknown(request.body);
     let (mut record, measurement) = info.record(&worker, state.destination_service(scope), &worker.shared.no_upstream);
     let pending = Pending::new(&worker, &record, measurement.began);
     let routed = route_request(&worker, &state, scope, port, request, (&HopRecorder::default(), &record.details)).await;

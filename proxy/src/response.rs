@@ -1,14 +1,17 @@
 //! Responses to clients: the upstream's or the sidecar's own, recorded when their last byte has passed.
 
-use std::{any::Any, cell::Cell, cell::OnceCell, rc::Rc, sync::Arc, time::Instant};
+use std::{any::Any, cell::OnceCell, rc::Rc, sync::Arc, time::Instant};
 
 use isthmus_core::request::response_flag::ResponseFlag;
 use isthmus_http::{Body, Refusal, Response, StatusCode, body::Length};
 use isthmus_wire::tunnel::Metadata;
 
 use crate::{
-    body::{BodyStats, Watched},
-    telemetry::{GrpcStatus, PeerLabels, Record, Reporter, head::Head},
+    body::{BodyStats, Progress, Watched, count_if_unknown},
+    telemetry::{
+        GrpcStatus, PeerLabels, Record, Reporter,
+        head::{Head, is_grpc},
+    },
     upstream::cluster::PendingStatus,
     worker::Worker,
 };
@@ -28,8 +31,8 @@ pub(crate) type Guard = Option<Box<dyn Any>>;
 /// Measures one request.
 pub(crate) struct Measurement {
     pub(crate) began: Instant,
-    /// Counts the bytes of a request body without a content length.
-    pub(crate) received: Option<Rc<Cell<u64>>>,
+    /// Counts a request body with gRPC messages or without a content length.
+    pub(crate) received: Option<Rc<Progress>>,
 }
 
 /// A request that waits for its response. If the client cancels it, it is recorded as in Envoy, with status 0 and `DC`.
@@ -67,28 +70,44 @@ fn record_head(worker: &Worker, record: &mut Record, response: &Response, began:
     }
 }
 
+/// Counts the messages of a gRPC call. Its labels are known now that the response begins.
+fn count_messages(worker: &Worker, record: &Record, request: Option<&Progress>, mut response: Response) -> Response {
+    let counters = worker.telemetry.borrow_mut().message_counters(record);
+    let mut sent = None;
+    if is_grpc(&response.headers) {
+        (response.body, sent) = count_if_unknown(response.body, record.protocol);
+    }
+    for (body, counter) in [request, sent.as_deref()].into_iter().zip(counters) {
+        if let Some(body) = body {
+            body.count_messages_in(counter);
+        }
+    }
+    response
+}
+
 /// Returns the response, and records the request when its last byte has passed.
 pub(crate) fn record_at_end(
     worker: &Rc<Worker>,
     Measurement { began, received }: Measurement,
     mut record: Record,
-    response: Response,
+    mut response: Response,
     (guard, pending_status): (Guard, Option<PendingStatus>),
 ) -> Response {
     record_head(worker, &mut record, &response, began);
     if record.protocol == "grpc" {
         record.grpc_status = GrpcStatus::parse(response.headers.text_of("grpc-status"));
+        response = count_messages(worker, &record, received.as_deref(), response);
     }
     if !response.body.is_stream() {
         record.sent = if let Length::Exact(length) = response.body.length() { length } else { 0 };
-        record.received = received.map_or(record.received, |bytes| bytes.get());
+        record.received = received.map_or(record.received, |body| body.bytes());
         worker.telemetry.borrow_mut().record_request(&record);
         return response;
     }
     let worker = Rc::clone(worker);
     let on_end = move |stats: BodyStats| {
         record.sent = stats.bytes;
-        record.received = received.map_or(record.received, |bytes| bytes.get());
+        record.received = received.map_or(record.received, |body| body.bytes());
         record.duration = began.elapsed();
         if let Some(status) = &stats.grpc_status {
             pending_status.into_iter().for_each(|pending| pending.finish(status.as_str()));

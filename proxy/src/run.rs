@@ -43,7 +43,7 @@ pub fn run(config: Config) -> Result<(), Error> {
 pub async fn serve(config: Config, drain: Drain) -> Result<(), Error> {
     let admin = Admin::bind(&config.common, "proxy")?;
     let registry = metrics::registry("proxy")?;
-    let metrics = Metrics::new(&registry)?;
+    let metrics = Metrics::new(&registry, config.stats_eviction_seconds)?;
     let (outputs, exports) = Outputs::new(&config, &registry)?;
     tokio::spawn(Arc::clone(&outputs).follow_rotation());
     let readiness = Readiness::new();

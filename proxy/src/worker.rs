@@ -19,6 +19,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::{
+    clock::now,
     config::Config,
     in_flight::InFlight,
     snapshot::Snapshot,
@@ -151,6 +152,12 @@ pub(crate) struct Worker {
 }
 
 impl Worker {
+    /// Returns the labels of a host outside the mesh.
+    pub(crate) fn external_host(&self, authority: &str) -> Arc<DestinationService> {
+        let labels = self.telemetry.borrow_mut().external_hosts.labels(authority, now());
+        labels.unwrap_or_else(|| Arc::clone(&self.shared.passthrough))
+    }
+
     /// Describes the connection of a client without TLS.
     pub(crate) fn downstream(&self, client: &impl Transport) -> Rc<Downstream> {
         Downstream::new(&self.shared.outputs.workload, client, "")

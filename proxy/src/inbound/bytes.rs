@@ -130,11 +130,14 @@ where
     record.details.failure = server.stream.as_ref().err().map(|error| error.to_string().into());
     if let Ok(mut stream) = server.stream {
         record.details.upstream = Some(Upstream::new(&stream, String::new()));
-        let set_labels = |record: &mut Record| record.source = caller.peer.labels();
+        let set_labels = |record: &mut Record| {
+            record.source = caller.peer.labels();
+            application.set_called_host(record, &caller.peer.metadata().unwrap_or_default().called_host);
+        };
         copy_and_record(worker, &mut record, &caller.peer, set_labels, client, &mut stream).await;
     } else {
         record.flag = Some(ResponseFlag::UpstreamConnectionFailure);
-        worker.telemetry.borrow().record_opened(&mut record);
+        worker.telemetry.borrow_mut().record_opened(&mut record);
     }
     record.duration = server.began.elapsed();
     worker.telemetry.borrow_mut().record_closed(&record);

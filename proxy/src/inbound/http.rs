@@ -10,7 +10,10 @@ use super::{Caller, tunnel::Tunnel};
 use crate::{
     body::count_if_unknown,
     http_server::{DRAIN_PROPAGATION, drain_announced, serve_http},
-    outbound::forward::{self, ORIGINAL_PROTOCOL},
+    outbound::{
+        forward::{self, ORIGINAL_PROTOCOL},
+        split_authority,
+    },
     response::{
         ERROR_DETAIL, Measurement, NOT_OFFERED, Pending, RESPONSE_FLAGS, error_response, record_at_end, refuse_request,
     },
@@ -68,11 +71,12 @@ async fn handle_request(worker: Rc<Worker>, caller: Rc<Caller>, mut request: Req
     let (protocol, length) = (head::protocol(headers), head::content_length(headers));
     let mut record = caller.record(&worker, &application).with_request(Head::new(&request.head), protocol, length);
     record.details.trace = trace;
+    application.set_called_host(&mut record, split_authority(head::authority(&request.head)).0);
     let mut body = request.body;
     if request.head.method == Method::CONNECT {
         body = body.map_stream(|stream| Box::new(Tunnel::new(stream)));
     }
-    let (body, received) = count_if_unknown(body);
+    let (body, received) = count_if_unknown(body, protocol);
     let request = Request { body, ..request };
     let pending = Pending::new(&worker, &record, began);
     let sent = forward::send_plain(&worker, application.dial, &request.into(), version).await;

@@ -4,7 +4,9 @@ use std::{
     io,
     pin::Pin,
     rc::Rc,
+    sync::Arc,
     task::{Context, Poll},
+    time::Instant,
 };
 
 use bytes::Bytes;
@@ -14,11 +16,15 @@ use isthmus_http::{
     body::{Frame, Length, Polled, Stream},
 };
 use tokio::io::{AsyncRead, AsyncWriteExt, DuplexStream, ReadBuf, ReadHalf};
+use tokio::net::TcpStream;
 
 use super::serve_client;
 use crate::{
+    copy::copy_counted,
     outbound::{is_mesh_host, refuse_connect, split_authority},
+    response::unknown_peer,
     snapshot::ServiceState,
+    telemetry::{Record, Reporter},
     upstream::dial,
     worker::Worker,
 };
@@ -43,14 +49,11 @@ pub(super) async fn serve(worker: Rc<Worker>, request: Request) -> Response {
     if let Some((state, scope)) = service {
         serve_service(&worker, state, scope, port, tunnel);
     } else {
-        let mut server = match dial::connect_to_host(host, port).await {
+        let server = match dial::connect_to_host(host, port).await {
             Ok(server) => server,
             Err(error) => return refuse(ResponseFlag::UpstreamConnectionFailure, &error.to_string()),
         };
-        tokio::task::spawn_local(async move {
-            let mut tunnel = tunnel;
-            let _ = tokio::io::copy_bidirectional(&mut tunnel, &mut server).await;
-        });
+        tokio::task::spawn_local(serve_external(Rc::clone(&worker), target, tunnel, server));
     }
     let (from_tunnel, mut to_tunnel) = tokio::io::split(client);
     let mut upload = request.body;
@@ -68,13 +71,20 @@ pub(super) async fn serve(worker: Rc<Worker>, request: Request) -> Response {
     }
 }
 
-fn serve_service(
-    worker: &Rc<Worker>,
-    state: std::sync::Arc<ServiceState>,
-    scope: HostScope,
-    port: u16,
-    tunnel: DuplexStream,
-) {
+/// Copies bytes between a client and a host outside the mesh, and records the connection.
+async fn serve_external(worker: Rc<Worker>, authority: String, mut tunnel: DuplexStream, mut server: TcpStream) {
+    let (began, peers) = (Instant::now(), [Arc::clone(&worker.shared.workload_labels), unknown_peer(&worker)]);
+    let mut record = Record::new(Reporter::Source, peers, worker.external_host(&authority), authority.into());
+    record.mutual_tls = false;
+    worker.telemetry.borrow_mut().record_opened(&mut record);
+    if !copy_counted(&mut tunnel, &mut server, |received, sent| record.add_bytes(received, sent)).await {
+        record.flag = Some(ResponseFlag::UpstreamConnectionTermination);
+    }
+    record.duration = began.elapsed();
+    worker.telemetry.borrow_mut().record_closed(&record);
+}
+
+fn serve_service(worker: &Rc<Worker>, state: Arc<ServiceState>, scope: HostScope, port: u16, tunnel: DuplexStream) {
     let (worker, in_flight) = (Rc::clone(worker), worker.shared.in_flight.enter());
     tokio::task::spawn_local(async move {
         serve_client(worker, state, scope, port, tunnel).await;

@@ -127,7 +127,7 @@ async fn pass_through(worker: Rc<Worker>, mut client: TcpStream, to: SocketAddr)
     let record = Record::new(Reporter::Source, peers, service, to.to_string().into());
     let mut record = Record { mutual_tls: false, ..record };
     record.details.downstream = Some(worker.downstream(&client));
-    worker.telemetry.borrow().record_opened(&mut record);
+    worker.telemetry.borrow_mut().record_opened(&mut record);
     match tokio::time::timeout(CONNECT_TIMEOUT, Dial::external(to).connect()).await {
         Ok(Ok(mut server)) => {
             record.details.upstream = Some(Upstream::new(&server, String::new()));
@@ -135,9 +135,7 @@ async fn pass_through(worker: Rc<Worker>, mut client: TcpStream, to: SocketAddr)
             // alive.
             let keepalive = TcpKeepalive::new().with_time(KEEPALIVE.0).with_interval(KEEPALIVE.1);
             let _ = SockRef::from(&server).set_tcp_keepalive(&keepalive);
-            let copied = copy_counted(&mut client, &mut server, || {}).await;
-            (record.received, record.sent) = (copied.received, copied.sent);
-            if !copied.is_complete {
+            if !copy_counted(&mut client, &mut server, |received, sent| record.add_bytes(received, sent)).await {
                 record.flag = Some(ResponseFlag::UpstreamConnectionTermination);
                 client.reset();
                 server.reset();

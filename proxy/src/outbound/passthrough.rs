@@ -10,7 +10,7 @@ use super::{
     forward::{self, Outcome},
     respond,
 };
-use crate::{response::Pending, upstream::dial::Dial, worker::Worker};
+use crate::{response::Pending, telemetry::DestinationService, upstream::dial::Dial, worker::Worker};
 
 /// An upstream outside the mesh, with its name in the access log.
 pub(crate) struct StaticUpstream {
@@ -50,11 +50,13 @@ pub(super) async fn to_host(
     if worker.shared.config.is_own_port(address) {
         return refuse(worker, info, ResponseFlag::NoRouteFound, format!("{address} is a port of the sidecar itself"));
     }
-    to_address(worker, info, &StaticUpstream::new(address), request).await
+    let labels = worker.external_host(info.head.authority());
+    to_address(worker, info, (&StaticUpstream::new(address), &labels), request).await
 }
 
 fn refuse(worker: &Rc<Worker>, info: RequestInfo, flag: ResponseFlag, detail: String) -> Response {
-    let (record, measurement) = info.record(worker, &worker.shared.passthrough, &worker.shared.no_upstream);
+    let labels = worker.external_host(info.head.authority());
+    let (record, measurement) = info.record(worker, &labels, &worker.shared.no_upstream);
     respond(worker, measurement, record, Outcome::failed(flag, detail))
 }
 
@@ -62,10 +64,10 @@ fn refuse(worker: &Rc<Worker>, info: RequestInfo, flag: ResponseFlag, detail: St
 pub(super) async fn to_address(
     worker: &Rc<Worker>,
     info: RequestInfo,
-    upstream: &StaticUpstream,
+    (upstream, labels): (&StaticUpstream, &Arc<DestinationService>),
     request: Request,
 ) -> Response {
-    let (mut record, measurement) = info.record(worker, &worker.shared.passthrough, &upstream.name);
+    let (mut record, measurement) = info.record(worker, labels, &upstream.name);
     record.mutual_tls = false;
     let dial = Dial::external(upstream.address);
     // Servers outside the mesh are asked over HTTP/2 only if the client does.

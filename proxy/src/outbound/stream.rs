@@ -36,8 +36,12 @@ pub(super) struct OpenedStream {
     pub(super) guard: Guard,
 }
 
-/// Opens a stream to the first endpoint that accepts it, priority by priority.
-pub(super) async fn open(worker: &Rc<Worker>, target: &Target<'_>) -> Result<OpenedStream, (ResponseFlag, String)> {
+/// Opens a stream to the first endpoint that accepts it, priority by priority. The client has called `host`.
+pub(super) async fn open(
+    worker: &Rc<Worker>,
+    target: &Target<'_>,
+    host: &str,
+) -> Result<OpenedStream, (ResponseFlag, String)> {
     let unavailable = |detail: String| (ResponseFlag::NoHealthyUpstream, detail);
     let priorities = target.priorities().ok_or_else(|| unavailable("no such subset".into()))?;
     let list = &priorities.list;
@@ -66,13 +70,13 @@ pub(super) async fn open(worker: &Rc<Worker>, target: &Target<'_>) -> Result<Ope
                 let (subset, protocol) = (None, Protocol::Http1);
                 let key = RemotePoolKey { service, port: target.port, subset, cluster: cluster.clone(), protocol };
                 let opener = StreamOpener::new(target, priority, &key, vec![]);
-                match open_remote(worker, &opener, cluster.as_str()).await {
+                match open_remote(worker, &opener, cluster.as_str(), host).await {
                     // Nothing was sent yet. If there are several gateways, the second attempt uses another one.
-                    Err(_) => open_remote(worker, &opener, cluster.as_str()).await,
+                    Err(_) => open_remote(worker, &opener, cluster.as_str(), host).await,
                     opened => opened,
                 }
             }
-            _ => open_local(worker, target, &priority.endpoints).await,
+            _ => open_local(worker, target, &priority.endpoints, host).await,
         };
         attempt.finish(opened.is_err());
         call.cluster = Some(upstream_cluster);
@@ -95,7 +99,12 @@ pub(super) async fn open(worker: &Rc<Worker>, target: &Target<'_>) -> Result<Ope
 }
 
 /// Opens a stream to a local endpoint: those that are not ejected first, then by open requests.
-async fn open_local(worker: &Rc<Worker>, target: &Target<'_>, endpoints: &[usize]) -> Result<OpenedStream, String> {
+async fn open_local(
+    worker: &Rc<Worker>,
+    target: &Target<'_>,
+    endpoints: &[usize],
+    host: &str,
+) -> Result<OpenedStream, String> {
     let state = target.state;
     let endpoint = |index: &usize| Some((state.endpoint_stats.get(*index)?, state.endpoints.local.get(*index)?));
     let mut candidates: Vec<_> = endpoints.iter().filter_map(endpoint).collect();
@@ -103,7 +112,7 @@ async fn open_local(worker: &Rc<Worker>, target: &Target<'_>, endpoints: &[usize
     candidates.sort_by_key(|(stats, _)| (stats.is_ejected(), stats.active_requests()));
     let mut last_error = "no endpoint left".to_owned();
     for candidate in candidates {
-        match open_direct(worker, state, target.port, candidate).await {
+        match open_direct(worker, state, (host, target.port), candidate).await {
             Ok(opened) => return Ok(opened),
             Err(error) => last_error = error,
         }
@@ -114,18 +123,25 @@ async fn open_local(worker: &Rc<Worker>, target: &Target<'_>, endpoints: &[usize
 async fn open_direct(
     worker: &Rc<Worker>,
     state: &ServiceState,
-    port: u16,
+    (host, port): (&str, u16),
     (stats, endpoint): (&Arc<EndpointStats>, &Endpoint),
 ) -> Result<OpenedStream, String> {
     let service = (&state.service.name, state.service.policy.connect_timeout);
     let (stream, peer) = connect_to_endpoint(worker, service, endpoint, port, InnerProtocol::Tcp).await?;
+    let stream = worker.shared.connector.name_host(stream, host);
     let (upstream, guard) = (Arc::clone(&stats.upstream), stats.start_request());
     Ok(OpenedStream { stream: Rewind::new(Box::new(stream)), peer, upstream, guard: Some(Box::new(guard)) })
 }
 
-async fn open_remote(worker: &Rc<Worker>, opener: &StreamOpener, cluster: &str) -> Result<OpenedStream, String> {
+async fn open_remote(
+    worker: &Rc<Worker>,
+    opener: &StreamOpener,
+    cluster: &str,
+    host: &str,
+) -> Result<OpenedStream, String> {
     let opened = opener.open(worker, InnerProtocol::Tcp).await;
     let (stream, peer, accept, _) = opened.map_err(|error| format!("{cluster}: {error}"))?;
+    let stream = worker.shared.connector.name_host(stream, host);
     Ok(OpenedStream { stream: Rewind::new(Box::new(stream)), peer, upstream: accept.endpoint_id.into(), guard: None })
 }
 
@@ -142,7 +158,7 @@ impl ServiceConnection {
     pub(crate) async fn open(worker: &Rc<Worker>, state: &Arc<ServiceState>, scope: HostScope, port: u16) -> Self {
         let (began, hops) = (Instant::now(), HopRecorder::default());
         let target = Target::connection(state, state.effective_scope(scope), port, &hops);
-        Self { opened: open(worker, &target).await, began, scope, port }
+        Self { opened: open(worker, &target, &state.destination_service(scope).host).await, began, scope, port }
     }
 
     pub(crate) fn stream(&mut self) -> Option<&mut Rewind<Box<dyn Transport>>> {
@@ -187,8 +203,9 @@ where
 {
     let (began, state) = (Instant::now(), target.state);
     let endpoint = state.endpoint_stats.get(target.endpoint).zip(state.endpoints.local.get(target.endpoint));
+    let host = &state.destination_service(HostScope::Cluster).host;
     let opened = match endpoint {
-        Some(endpoint) => open_direct(worker, state, target.port, endpoint).await,
+        Some(endpoint) => open_direct(worker, state, (host, target.port), endpoint).await,
         None => Err("the endpoint no longer exists".to_owned()),
     };
     let opened = opened.map_err(|detail| (ResponseFlag::UpstreamConnectionFailure, detail));
@@ -213,13 +230,12 @@ where
         Err((flag, detail)) => {
             tracing::info!(service = %state.service.name, detail, flag = flag.as_str(), "a TCP connection is refused");
             (record.flag, record.details.failure) = (Some(flag), Some(detail.into()));
-            worker.telemetry.borrow().record_opened(&mut record);
+            worker.telemetry.borrow_mut().record_opened(&mut record);
         }
         Ok(OpenedStream { mut stream, peer, upstream, guard }) => {
             (record.upstream, record.details.upstream) = (upstream, peer.upstream.clone());
             let set_labels = |record: &mut Record| record.destination = peer.labels();
-            let copied = copy_and_record(worker, &mut record, &peer, set_labels, client, &mut stream).await;
-            if !copied.is_complete {
+            if !copy_and_record(worker, &mut record, &peer, set_labels, client, &mut stream).await {
                 record.flag = Some(ResponseFlag::UpstreamConnectionTermination);
             }
             drop(guard);

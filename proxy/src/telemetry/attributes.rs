@@ -63,7 +63,6 @@ impl Attributes for Record {
 
 impl Record {
     /// Returns the value of a label that a Telemetry object sets.
-    #[allow(dead_code)]
     pub(crate) fn tag(&self, expression: &Expression) -> String {
         let mut value = expression.text(self).unwrap_or_else(|| "unknown".into());
         value.truncate(value.floor_char_boundary(MAX_TAG));

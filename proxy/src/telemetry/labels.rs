@@ -1,22 +1,31 @@
 //! The labels of Istio's standard metrics. What peers and applications choose is bounded in length, and the number of label
-//! sets by [`super::series`].
+//! sets by [`super::metrics`].
 
-use std::sync::Arc;
-
-use isthmus_core::{
-    name::{HostScope, ServiceName, SpiffeId},
-    request::response_flag::ResponseFlag,
+use std::{
+    hash::{BuildHasher, Hash, RandomState},
+    sync::{Arc, LazyLock},
 };
-use isthmus_wire::tunnel::Metadata;
 
-use super::record::{Record, Reporter};
+use isthmus_core::name::{HostScope, ServiceName, SpiffeId};
+use isthmus_wire::tunnel::Metadata;
 
 /// Bytes of a label that a peer chose. Names in Kubernetes have at most 253.
 const MAX_LABEL: usize = 253;
 /// The value of a label that is not known.
-const UNKNOWN: &str = "unknown";
-/// The value of labels beyond the limit of label sets.
-const OTHER: &str = "other";
+pub(super) const UNKNOWN: &str = "unknown";
+/// Istio's name for all destinations outside the mesh.
+const PASSTHROUGH: &str = "PassthroughCluster";
+
+/// Cuts a text to the length of a label.
+pub(super) fn truncate(text: &str) -> &str {
+    text.get(..text.floor_char_boundary(MAX_LABEL)).unwrap_or_default()
+}
+
+/// Returns a number that stands for some labels. Its key is random, so peers cannot choose labels that collide.
+pub(super) fn fingerprint(labels: &impl Hash) -> u64 {
+    static KEY: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+    KEY.hash_one(labels)
+}
 
 /// The labels of one end.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -29,15 +38,15 @@ pub(crate) struct PeerLabels {
     pub(super) cluster: Box<str>,
     pub(super) canonical_service: Box<str>,
     pub(super) canonical_revision: Box<str>,
+    pub(super) fingerprint: u64,
 }
 
 impl PeerLabels {
     pub(crate) fn new(metadata: Metadata, id: Option<&SpiffeId>) -> Self {
         let label = |text: String, missing: &str| -> Box<str> {
-            let end = (0..=text.len().min(MAX_LABEL)).rev().find(|end| text.is_char_boundary(*end)).unwrap_or(0);
-            if end == 0 { missing.into() } else { text.get(..end).unwrap_or_default().into() }
+            if text.is_empty() { missing.into() } else { truncate(&text).into() }
         };
-        Self {
+        let labels = Self {
             workload: label(metadata.workload, UNKNOWN),
             namespace: label(metadata.namespace, UNKNOWN),
             principal: id.map_or_else(|| UNKNOWN.into(), |id| id.to_string().into()),
@@ -46,22 +55,9 @@ impl PeerLabels {
             cluster: label(metadata.cluster, UNKNOWN),
             canonical_service: label(metadata.canonical_service, UNKNOWN),
             canonical_revision: label(metadata.canonical_revision, "latest"),
-        }
-    }
-
-    /// Returns the labels of all peers beyond the limit of label sets.
-    fn other() -> Self {
-        let other = || OTHER.into();
-        Self {
-            workload: other(),
-            namespace: other(),
-            principal: other(),
-            app: other(),
-            version: other(),
-            cluster: other(),
-            canonical_service: other(),
-            canonical_revision: other(),
-        }
+            fingerprint: 0,
+        };
+        Self { fingerprint: fingerprint(&labels), ..labels }
     }
 
     /// Returns the SPIFFE ID, or an empty text if it is not known.
@@ -85,8 +81,9 @@ impl Default for PeerLabels {
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub(crate) struct DestinationService {
     pub(crate) host: Arc<str>,
-    name: Arc<str>,
-    namespace: Arc<str>,
+    pub(super) name: Arc<str>,
+    pub(super) namespace: Arc<str>,
+    pub(super) fingerprint: u64,
 }
 
 impl DestinationService {
@@ -96,17 +93,37 @@ impl DestinationService {
             HostScope::ClusterSet => service.clusterset_host(),
             HostScope::Cluster => service.cluster_host(),
         };
-        Self { host: host.into(), name: service.name().into(), namespace: service.namespace().into() }
+        Self::new(&host, service.name(), service.namespace())
     }
 
-    /// Returns the labels of a destination outside the mesh, named as in Istio.
+    /// Returns the labels of a host outside the mesh.
+    pub(super) fn external(host: &str) -> Self {
+        Self::new(host, PASSTHROUGH, UNKNOWN)
+    }
+
+    /// Returns the labels of a destination outside the mesh whose host is not known.
     pub(crate) fn passthrough() -> Self {
-        let name: Arc<str> = "PassthroughCluster".into();
-        Self { host: Arc::clone(&name), name, namespace: UNKNOWN.into() }
+        Self::external(PASSTHROUGH)
     }
 
-    fn other() -> Self {
-        Self { host: OTHER.into(), name: OTHER.into(), namespace: OTHER.into() }
+    fn new(host: &str, name: &str, namespace: &str) -> Self {
+        let fingerprint = fingerprint(&(host, name, namespace));
+        Self { host: host.into(), name: name.into(), namespace: namespace.into(), fingerprint }
+    }
+
+    /// Returns the scope of a host by which this service was called. `None`: it is an address, or no name of the mesh.
+    pub(crate) fn scope_of(&self, host: &str) -> Option<HostScope> {
+        let has_end = |end: &str| {
+            let host = host.trim_end_matches('.');
+            host.get(host.len().saturating_sub(end.len())..).is_some_and(|tail| tail.eq_ignore_ascii_case(end))
+        };
+        if has_end(".svc.clusterset.local") {
+            return Some(HostScope::ClusterSet);
+        }
+        // A pod's resolver completes a short name to that of its cluster.
+        let mut parts = host.split('.').zip([&*self.name, &self.namespace, "svc"]);
+        (has_end(".svc.cluster.local") || parts.all(|(part, own)| part.eq_ignore_ascii_case(own)))
+            .then_some(HostScope::Cluster)
     }
 }
 
@@ -129,119 +146,12 @@ impl GrpcStatus {
     }
 }
 
-/// The labels of a request or connection.
-#[derive(Debug, PartialEq, Eq, Hash)]
-pub(super) struct LabelSet {
-    pub(super) reporter: Reporter,
-    mutual_tls: bool,
-    protocol: &'static str,
-    pub(super) flag: &'static str,
-    code: u16,
-    grpc_status: GrpcStatus,
-    source: Arc<PeerLabels>,
-    destination: Arc<PeerLabels>,
-    service: Arc<DestinationService>,
-}
-
-impl LabelSet {
-    pub(super) fn new(record: &Record) -> Self {
-        Self {
-            reporter: record.reporter,
-            // As in Istio, the client's side does not know whether the connection was secured.
-            mutual_tls: record.mutual_tls && record.reporter == Reporter::Destination,
-            protocol: record.protocol,
-            flag: record.flag.map_or("-", ResponseFlag::as_str),
-            code: record.code,
-            grpc_status: record.grpc_status,
-            source: Arc::clone(&record.source),
-            destination: Arc::clone(&record.destination),
-            service: Arc::clone(&record.destination_service),
-        }
-    }
-
-    /// Returns the label set of everything beyond the limit, for each reporter one.
-    pub(super) fn other(reporter: Reporter) -> Self {
-        let peer = Arc::new(PeerLabels::other());
-        Self {
-            reporter,
-            mutual_tls: false,
-            protocol: OTHER,
-            flag: OTHER,
-            code: 0,
-            grpc_status: GrpcStatus::default(),
-            source: Arc::clone(&peer),
-            destination: peer,
-            service: Arc::new(DestinationService::other()),
-        }
-    }
-
-    /// Writes the labels by name, as `name="value",…`. Those of connections have no response code and no gRPC status.
-    pub(super) fn write(&self, out: &mut String, of_requests: bool) {
-        let (source, destination, service) = (&self.source, &self.destination, &self.service);
-        let policy = match (self.reporter, self.mutual_tls) {
-            _ if self.protocol == OTHER => OTHER,
-            (Reporter::Source, _) => UNKNOWN,
-            (Reporter::Destination, true) => "mutual_tls",
-            (Reporter::Destination, false) => "none",
-        };
-        let code = self.code.to_string();
-        let mut write = |name: &str, value: &str| {
-            out.extend([name, "=\""]);
-            write_escaped(out, value);
-            out.push_str("\",");
-        };
-        write("connection_security_policy", policy);
-        write("destination_app", &destination.app);
-        write("destination_canonical_revision", &destination.canonical_revision);
-        write("destination_canonical_service", &destination.canonical_service);
-        write("destination_cluster", &destination.cluster);
-        write("destination_principal", &destination.principal);
-        write("destination_service", &service.host);
-        write("destination_service_name", &service.name);
-        write("destination_service_namespace", &service.namespace);
-        write("destination_version", &destination.version);
-        write("destination_workload", &destination.workload);
-        write("destination_workload_namespace", &destination.namespace);
-        if of_requests {
-            write("grpc_response_status", self.grpc_status.as_str());
-        }
-        write("reporter", self.reporter.as_str());
-        write("request_protocol", self.protocol);
-        if of_requests {
-            write("response_code", if self.protocol == OTHER { OTHER } else { &code });
-        }
-        write("response_flags", self.flag);
-        write("source_app", &source.app);
-        write("source_canonical_revision", &source.canonical_revision);
-        write("source_canonical_service", &source.canonical_service);
-        write("source_cluster", &source.cluster);
-        write("source_principal", &source.principal);
-        write("source_version", &source.version);
-        write("source_workload", &source.workload);
-        write("source_workload_namespace", &source.namespace);
-        out.pop();
-    }
-}
-
-/// Writes a label's value (Prometheus' text format, "Comments, help text, and type information").
-fn write_escaped(out: &mut String, value: &str) {
-    for part in value.split_inclusive(['\\', '"', '\n']) {
-        let (text, escaped) = match part.as_bytes().last() {
-            Some(b'\\') => (part.get(..part.len() - 1), "\\\\"),
-            Some(b'"') => (part.get(..part.len() - 1), "\\\""),
-            Some(b'\n') => (part.get(..part.len() - 1), "\\n"),
-            _ => (Some(part), ""),
-        };
-        out.extend([text.unwrap_or_default(), escaped]);
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn what_others_choose_is_bounded_and_escaped() {
+    fn what_others_choose_is_bounded() {
         let long = Metadata { version: "é".repeat(200), ..Metadata::default() };
         assert_eq!(PeerLabels::new(long, None).version.len(), 252);
         for (text, label) in
@@ -249,8 +159,15 @@ mod tests {
         {
             assert_eq!(GrpcStatus::parse(text).as_str(), label);
         }
-        let mut out = String::new();
-        write_escaped(&mut out, "a\\b\"\nc");
-        assert_eq!(out, "a\\\\b\\\"\\nc");
+    }
+
+    #[test]
+    fn the_host_that_was_called_tells_the_scope() {
+        let service = DestinationService::service(&"shop/cart".parse().unwrap(), HostScope::Cluster);
+        assert_eq!(service.scope_of("cart.shop.svc.ClusterSet.local."), Some(HostScope::ClusterSet));
+        for host in ["cart", "cart.shop", "cart.shop.svc.cluster.local", "old-cart.shop.svc.cluster.local"] {
+            assert_eq!(service.scope_of(host), Some(HostScope::Cluster), "{host}");
+        }
+        assert_eq!(["", "127.0.0.1", "cart.example.com"].map(|host| service.scope_of(host)), [None; 3]);
     }
 }

@@ -1,6 +1,6 @@
 //! The record of one request or connection: both ends, the service, and how it ended.
 
-use std::{borrow::Cow, sync::Arc, time::Duration};
+use std::{borrow::Cow, rc::Rc, sync::Arc, time::Duration};
 
 use isthmus_core::request::response_flag::ResponseFlag;
 
@@ -8,7 +8,7 @@ use super::{
     details::Details,
     head::Head,
     labels::{DestinationService, GrpcStatus, PeerLabels},
-    series::{Connections, InUse},
+    metrics::series::OpenConnection,
 };
 
 /// The side that reports.
@@ -48,7 +48,7 @@ pub(crate) struct Record {
     pub(crate) route: Cow<'static, str>,
     pub(crate) details: Details,
     /// The metrics under which a connection counts as opened.
-    pub(crate) opened: Option<Arc<InUse<Connections>>>,
+    pub(crate) opened: Option<Rc<OpenConnection>>,
 }
 
 impl Record {
@@ -77,6 +77,16 @@ impl Record {
             route: Cow::Borrowed(""),
             details: Details::default(),
             opened: None,
+        }
+    }
+
+    /// Counts bytes of a connection, from the client and to it.
+    pub(crate) fn add_bytes(&mut self, received: u64, sent: u64) {
+        self.received += received;
+        self.sent += sent;
+        if let Some(counters) = &self.opened {
+            counters.received.add(received);
+            counters.sent.add(sent);
         }
     }
 

@@ -38,18 +38,7 @@ impl Signals {
         Self { settings: Cache::new(Arc::clone(&outputs.settings)), workload, taps, line: String::new() }
     }
 
-    #[cfg(test)]
-    pub(crate) fn off() -> Self {
-        Self {
-            settings: Cache::new(Arc::default()),
-            workload: Arc::default(),
-            taps: Arc::default(),
-            line: String::new(),
-        }
-    }
-
     /// Returns the changes to the standard metrics. It is the same allocation until they change.
-    #[allow(dead_code)]
     pub(crate) fn metric_overrides(&mut self, reporter: Reporter) -> &Arc<MetricOverrides> {
         &current(&mut self.settings, reporter).metrics
     }

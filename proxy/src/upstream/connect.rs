@@ -88,6 +88,8 @@ type CachedConfig = (BTreeSet<SpiffeId>, InnerProtocol, Arc<ClientConfig>);
 /// Opens inner connections. All workers share it.
 pub(crate) struct Connector {
     identity: Identity,
+    workload: Metadata,
+    /// The frame with `workload`.
     metadata: Bytes,
     /// TLS configurations by the identities that they accept.
     configs: Mutex<Vec<CachedConfig>>,
@@ -111,9 +113,9 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_CACHED_CONFIGS: usize = 512;
 
 impl Connector {
-    pub(crate) fn new(identity: Identity, metadata: &Metadata) -> Self {
-        let metadata = frame::encode(Kind::Metadata, metadata).unwrap_or_default();
-        Self { identity, metadata, configs: Mutex::new(vec![]) }
+    pub(crate) fn new(identity: Identity, workload: &Metadata) -> Self {
+        let metadata = frame::encode(Kind::Metadata, workload).unwrap_or_default();
+        Self { identity, workload: workload.clone(), metadata, configs: Mutex::new(vec![]) }
     }
 
     pub(crate) fn identity(&self) -> &Identity {
@@ -122,6 +124,12 @@ impl Connector {
 
     pub(crate) fn metadata(&self) -> Bytes {
         self.metadata.clone()
+    }
+
+    /// Tells the server of a new TCP connection which host the client has called, so that both report the same.
+    pub(crate) fn name_host<S>(&self, stream: InnerStream<S>, host: &str) -> InnerStream<S> {
+        let metadata = Metadata { called_host: host.to_owned(), ..self.workload.clone() };
+        stream.with_outgoing(frame::encode(Kind::Metadata, &metadata).unwrap_or_else(|_| self.metadata()))
     }
 
     fn config(&self, identities: &BTreeSet<SpiffeId>, inner: InnerProtocol) -> Arc<ClientConfig> {

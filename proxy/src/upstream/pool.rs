@@ -63,11 +63,15 @@ impl Peer {
         self.preface.as_ref().is_some_and(|preface| preface.get().is_some())
     }
 
+    /// Returns the peer's metadata, once it has arrived.
+    pub(crate) fn metadata(&self) -> Option<Metadata> {
+        Metadata::decode(self.preface.as_ref()?.get()?.clone()).ok()
+    }
+
     /// Returns the peer's labels for metrics: from its metadata, or assumed until that has arrived.
     pub(crate) fn labels(&self) -> Arc<PeerLabels> {
         let from_metadata = || {
-            let bytes = self.preface.as_ref()?.get()?.clone();
-            let metadata = Metadata::decode(bytes).ok()?;
+            let metadata = self.metadata()?;
             // If the metadata names no cluster, the one that the connection leads to is right.
             let cluster =
                 if metadata.cluster.is_empty() { self.assumed.cluster.clone() } else { metadata.cluster.clone() };

@@ -52,6 +52,11 @@ impl<S> PrefacedStream<S> {
         (stream_with_preface, received)
     }
 
+    /// Replaces the outgoing frame of a stream that was not used yet.
+    pub(super) fn with_outgoing(self, outgoing: Bytes) -> Self {
+        Self { outgoing: outgoing.into(), ..self }
+    }
+
     pub(crate) fn stream(&self) -> &S {
         &self.stream
     }

@@ -20,7 +20,7 @@ use tokio::{
 };
 
 use super::support::{
-    PORT, TIMEOUT, eventually,
+    PORT, TIMEOUT, eventually, metric,
     ways::{Ways, application_address},
 };
 
@@ -236,5 +236,22 @@ async fn errors_of_the_mesh_are_grpc_errors_with_their_reason() {
             assert!(message.contains("details"), "{way:?}, {when}: the message names the service: {status}");
         }
         ways.change(&[]);
+    }
+}
+
+#[tokio::test]
+async fn both_sidecars_count_the_messages_of_an_open_stream() {
+    let ways = Server::new(100, usize::MAX).start(234).await;
+    for ((_, to), (_, client)) in ways.addresses(PORT).into_iter().zip(&ways.clients) {
+        let counts = async || {
+            let texts = [client.metrics().await, ways.servers[0].metrics().await];
+            texts.map(|text| {
+                ["request", "response"].map(|way| metric(&text, &format!("istio_{way}_messages_total"), ""))
+            })
+        };
+        let before = counts().await;
+        let mut stream = Client { to, connection: None }.open("/watch").await.unwrap().into_body();
+        stream.data().await.unwrap().unwrap();
+        assert_eq!(counts().await, before.map(|counts| counts.map(|count| count + 1)));
     }
 }

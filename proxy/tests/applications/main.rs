@@ -12,5 +12,6 @@ mod changes;
 mod connections;
 mod grpc;
 mod http1;
+mod metrics;
 #[path = "../support/mod.rs"]
 mod support;

@@ -136,6 +136,11 @@ impl Cluster {
 
     /// Starts a sidecar at the workload address with this index, with these resources on its disk.
     pub fn sidecar(&self, name: &str, account: &str, index: u8, resources: Vec<Resource>) -> Sidecar {
+        Sidecar::start(self.sidecar_config(name, account, index, resources))
+    }
+
+    /// Prepares what [`Cluster::sidecar`] starts.
+    pub fn sidecar_config(&self, name: &str, account: &str, index: u8, resources: Vec<Resource>) -> Config {
         let address = self.addresses.workload(index);
         let common = self.common(name, account, address);
         let feed = common.state_dir.join("feed");
@@ -146,7 +151,7 @@ impl Cluster {
             .collect();
         let saved = json!({ "version": 1, "body": { "run": "test", "resources": resources } });
         std::fs::write(feed.join("feed.json"), saved.to_string()).unwrap();
-        let config = Config {
+        Config {
             common,
             control: self.control().to_string(),
             node: String::new(),
@@ -166,8 +171,7 @@ impl Cluster {
             resolv_conf: "/etc/resolv.conf".into(),
             probes: BTreeMap::new(),
             drain_deadline_seconds: 5,
-        };
-        Sidecar::start(config)
+        }
     }
 }
 

@@ -33,8 +33,8 @@ pub struct Ways {
     east: Cluster,
     west: Cluster,
     gateway: Gateway,
-    _servers: Vec<Sidecar>,
-    clients: [(Way, Sidecar); 2],
+    pub servers: Vec<Sidecar>,
+    pub clients: [(Way, Sidecar); 2],
 }
 
 /// Returns the address of the applications behind an endpoint of the service. `number` is that of the first cluster.
@@ -58,7 +58,7 @@ impl Ways {
             (Way::SameCluster, east.sidecar("curl", "curl", 9, local(&[]))),
             (Way::OtherCluster, west.sidecar("curl", "curl", 1, remote)),
         ];
-        let ways = Self { east, west, gateway, _servers: servers, clients };
+        let ways = Self { east, west, gateway, servers, clients };
         for (_, to) in ports.iter().flat_map(|(port, _)| ways.addresses(*port)) {
             eventually("the clients' sidecars listen", || async {
                 TcpStream::connect(to).await.map_err(|error| error.to_string())

@@ -1,0 +1,79 @@
+//! Istio's standard metrics, and the sidecar's own.
+//!
+//! ```text
+//! record ──► recorder: a worker's cache ──(miss)──► label_set: the labels as text ──► series: shared values ──► text
+//! ```
+//! A request costs one lookup in its worker's cache and some atomic additions. It takes no lock and reads no label.
+
+mod family;
+mod label_set;
+mod recorder;
+pub(super) mod series;
+mod text;
+
+use std::{num::NonZeroU32, sync::Arc, time::Duration};
+
+use isthmus_runtime::metrics::{Format, Pending, Pieces, Source, istio_build};
+use prometheus::{IntCounter, IntCounterVec, Opts, Registry};
+
+pub(super) use self::recorder::Recorder;
+use self::{family::FAMILIES, series::Store};
+
+/// Time without use after which a label set is forgotten, unless the configuration says otherwise.
+const DEFAULT_EVICTION: Duration = Duration::from_secs(3600);
+
+/// The metrics of the process.
+#[derive(Clone)]
+pub(crate) struct Metrics {
+    stores: Arc<[Store]>,
+    pub(super) eviction: Duration,
+    overflow: IntCounter,
+    pub(crate) refused: IntCounterVec,
+    pub(crate) retries: IntCounterVec,
+    pub(crate) limited: IntCounterVec,
+}
+
+impl Metrics {
+    pub(crate) fn new(registry: &Registry, eviction_seconds: Option<NonZeroU32>) -> Result<Self, prometheus::Error> {
+        let counter = |name: &str, help: &str, labels: &[&str]| {
+            let counter = IntCounterVec::new(Opts::new(name, help), labels)?;
+            registry.register(Box::new(counter.clone()))?;
+            Ok::<_, prometheus::Error>(counter)
+        };
+        let help = "Requests and connections that count under the labels `other`.";
+        let overflow = IntCounter::new("isthmus_proxy_metrics_overflow_total", help)?;
+        registry.register(Box::new(overflow.clone()))?;
+        istio_build(registry, "proxy")?;
+        Ok(Self {
+            stores: FAMILIES.iter().map(Store::new).collect(),
+            eviction: eviction_seconds.map_or(DEFAULT_EVICTION, |seconds| Duration::from_secs(seconds.get().into())),
+            overflow,
+            refused: counter(
+                "isthmus_proxy_refused_total",
+                "Refused connections, by port and reason.",
+                &["port", "reason"],
+            )?,
+            limited: counter(
+                "isthmus_limited_requests_total",
+                "Requests and connections that exceeded the rate limit of a cluster.",
+                &["destination_service", "destination_cluster"],
+            )?,
+            retries: counter("isthmus_proxy_retries_total", "Failed attempts, by response flag.", &["why"])?,
+        })
+    }
+
+    fn text(&self, format: Format) -> Pieces {
+        let families: Vec<_> =
+            self.stores.iter().map(|store| text::pieces(store.family, store.all(), format)).collect();
+        Box::new(families.into_iter().flatten())
+    }
+}
+
+impl Source for Metrics {
+    fn pieces(&self, format: Format) -> Pending<'_, Pieces> {
+        Box::pin(std::future::ready(self.text(format)))
+    }
+}
+
+#[cfg(test)]
+mod tests;
