@@ -58,8 +58,8 @@ impl Settings {
         let config = ProxyConfig::from_annotations(&mut annotations);
         let hold = annotations.read::<Bool>(HOLD).map(|switch| switch.0);
         let concurrency = annotations.read::<WorkerCount>(CONCURRENCY).map(|threads| threads.0);
-        let merges =
-            annotations.read::<Bool>(MERGE_METRICS).map_or(values.proxy.enable_prometheus_merge, |switch| switch.0);
+        let merges = annotations.read::<Bool>(MERGE_METRICS).map(|switch| switch.0);
+        let merges = merges.or(values.proxy.enable_prometheus_merge).unwrap_or(true);
         let settings = Self {
             image: annotations.read::<Image>(IMAGE).map_or_else(|| values.image.clone(), |image| image.0),
             resources: Resources::from_annotations(&mut annotations, &values.resources),

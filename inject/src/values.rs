@@ -83,7 +83,8 @@ pub struct Proxy {
     #[serde(rename = "rewriteAppHTTPProbers")]
     pub rewrite_probes: bool,
     /// If true, the pod's annotations for Prometheus name the sidecar, which also serves the application's metrics.
-    pub enable_prometheus_merge: bool,
+    /// `None`: true.
+    pub enable_prometheus_merge: Option<bool>,
     /// The captured traffic.
     pub traffic: CaptureRules,
 }
@@ -94,7 +95,7 @@ impl Default for Proxy {
             hold_application_until_proxy_starts: true,
             concurrency: None,
             rewrite_probes: true,
-            enable_prometheus_merge: true,
+            enable_prometheus_merge: None,
             traffic: CaptureRules::default(),
         }
     }

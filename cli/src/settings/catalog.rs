@@ -141,6 +141,11 @@ const OTHER_SETTINGS: [SettingSpec; 50] = [
         "whether applications start only after their sidecar",
     ),
     spec(
+        "injection.proxy.enablePrometheusMerge",
+        SWITCH,
+        "whether Prometheus scrapes applications through their sidecar",
+    ),
+    spec(
         "injection.proxy.rewriteAppHTTPProbers",
         SWITCH,
         "whether the sidecar forwards HTTP probes to the application",

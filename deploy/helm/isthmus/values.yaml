@@ -154,6 +154,8 @@ injection:
     holdApplicationUntilProxyStarts: true
     # The number of worker threads. The default is 2.
     concurrency: null
+    # The annotations prometheus.io/* of pods name the sidecar, which also serves the application's metrics; null: true.
+    enablePrometheusMerge: null
     # The kubelet's probes go through the sidecar.
     rewriteAppHTTPProbers: true
     # The captured traffic; by default all. The keys are those of the annotations traffic.sidecar.istio.io/*, such as
