@@ -1,0 +1,92 @@
+"""Kiali, on the first cluster's API server and a Prometheus with both clusters, returns the graph that its page draws."""
+
+import json
+from pathlib import Path
+
+from kube import Cluster, Failed, Json, eventually, run
+from mesh import SHOP, SYSTEM
+from servers import Prometheus, free_port, get_json, running
+
+MODULE, VERSION = "github.com/kiali/kiali", "v1.82.0"
+# Kiali waits for all of Istio's kinds. A cluster that had Istio has their definitions.
+KINDS = {
+    "networking.istio.io/v1beta1": "DestinationRule Gateway ServiceEntry Sidecar VirtualService WorkloadEntry WorkloadGroup",
+    "networking.istio.io/v1alpha3": "EnvoyFilter",
+    "security.istio.io/v1beta1": "AuthorizationPolicy PeerAuthentication RequestAuthentication",
+    "telemetry.istio.io/v1alpha1": "Telemetry",
+    "extensions.istio.io/v1alpha1": "WasmPlugin",
+}
+
+
+def build(work: Path) -> Path:
+    module = work / "kiali-build"
+    module.mkdir()
+    for arguments in [["mod", "init", "build"], ["get", "-tool", f"{MODULE}@{VERSION}"], ["build", MODULE]]:
+        run(["go", *arguments], directory=module, timeout=3600)
+    return module / "kiali"
+
+
+def definition(api_version: str, kind: str) -> Json:
+    group, version = api_version.split("/")
+    plural = "gateways" if kind == "Gateway" else f"{kind.lower()}s".replace("ys", "ies")
+    versions = [{"name": version, "served": True, "storage": True, "schema": {"openAPIV3Schema": {"type": "object"}}}]
+    spec = {"group": group, "scope": "Namespaced", "names": {"kind": kind, "plural": plural}, "versions": versions}
+    return {
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
+        "metadata": {"name": f"{plural}.{group}"},
+        "spec": spec,
+    }
+
+
+def configure(prometheus: Prometheus, home: Cluster, port: int, work: Path) -> Path:
+    definitions = [definition(version, kind) for version, kinds in KINDS.items() for kind in kinds.split()]
+    home.apply(json.dumps({"apiVersion": "v1", "kind": "List", "items": definitions}))
+    home.kubectl("wait", "--for=condition=Established", "crd", "--all")
+    (work / "console").mkdir(exist_ok=True)
+    config = {
+        "auth": {"strategy": "anonymous"},
+        "login_token": {"signing_key": "0123456789abcdef"},
+        "deployment": {"remote_secret_path": str(home.kubeconfig)},
+        "server": {
+            "address": "127.0.0.1",
+            "port": port,
+            "static_content_root_directory": str(work / "console"),
+            "observability": {"metrics": {"enabled": False}},
+        },
+        "kubernetes_config": {"cluster_name": home.name},
+        "istio_namespace": SYSTEM,
+        "external_services": {
+            "istio": {"istio_api_enabled": False, "istio_sidecar_annotation": "isthmus.dev/status"},
+            "prometheus": {"url": prometheus.url},
+            **{name: {"enabled": False} for name in ["custom_dashboards", "grafana", "tracing"]},
+        },
+    }
+    (work / "kiali.yaml").write_text(json.dumps(config))
+    return work / "kiali.yaml"
+
+
+def check(program: Path, prometheus: Prometheus, clusters: list[Cluster], work: Path) -> None:
+    (east, west), port = clusters, free_port()
+    expected = {f"curl-v1@{west.name} → echo-v1@{east.name} {protocol}, mTLS 100 %" for protocol in ["http", "grpc", "tcp"]}
+
+    def edges() -> set[str]:
+        graph = get_json(f"http://127.0.0.1:{port}/api/namespaces/graph", namespaces=SHOP, graphType="workload", duration="60s")[
+            "elements"
+        ]
+        nodes = {node["data"]["id"]: node["data"] for node in graph["nodes"]}
+        found = {describe(edge["data"], nodes) for edge in graph["edges"]}
+        if not expected <= found:
+            raise Failed(f"its edges are {sorted(found)}")
+        return found
+
+    with running([program, "-config", configure(prometheus, east, port, work)], work / "kiali.log"):
+        print("Kiali's graph:", *sorted(eventually("Kiali's graph of both clusters", edges, seconds=90)), sep="\n  ", flush=True)
+
+
+def describe(edge: Json, nodes: dict[str, Json]) -> str:
+    def name(node: Json) -> str:
+        marks = "".join(f" ({mark})" for mark in ["isOutOfMesh", "isDead"] if node.get(mark))
+        return f"{node.get('workload') or node.get('service')}@{node['cluster']}{marks}"
+
+    return f"{name(nodes[edge['source']])} → {name(nodes[edge['target']])} {edge['traffic']['protocol']}, mTLS {edge.get('isMTLS', 0)} %"

@@ -1,0 +1,101 @@
+"""Two Kubernetes clusters. The first has the echo service and a client without a sidecar, the second a client with one."""
+
+import json
+import tarfile
+from contextlib import ExitStack
+from pathlib import Path
+
+from kube import ROOT, Cluster, Failed, Isthmus, Json, eventually, run
+from mesh import SHOP
+from servers import Prometheus, free_port, running
+from stories.install import volume
+
+NAMES = ("mon-east", "mon-west")
+IMAGE, CLIENT_IMAGE = "localhost/isthmus:monitoring", "localhost/box:1"
+ANNOTATION = "__meta_kubernetes_pod_annotation_prometheus_io_"
+# Metrics of an application, on loopback only, one of them with a name that the sidecar has too.
+EXPORTER = r"printf 'orders_total 7\nprocess_open_fds 3\n' >/dev/shm/own && exec httpd -f -p 127.0.0.1:9102 -h /dev/shm"
+
+
+def start(bed: Path, binary: Path, work: Path, stack: ExitStack) -> list[Cluster]:
+    run([bed / "up", *NAMES], timeout=1800)
+    stack.callback(run, [bed / "down"])
+    run(["strip", "-o", work / "isthmus", binary])
+    files = [f"{work / 'isthmus'}:/usr/local/bin/isthmus", "/usr/sbin/nft", "/usr/bin/ip:/usr/sbin/ip"]
+    run([bed / "image", IMAGE, work / "image.tar", "--entry", "/usr/local/bin/isthmus", "--user", "1337:1337", *files])
+    run([bed / "load", work / "image.tar"])
+    clusters = [Cluster(name, Path(run([bed / "kubeconfig", name]).strip())) for name in NAMES]
+    for cluster in clusters:
+        (work / cluster.name).mkdir()
+        cluster.apply(volume(cluster, work))
+    isthmus, (east, west) = Isthmus(str(binary)), clusters
+    values = ["federation.persistence.storageClass=-", "control.replicas=1", "gateway.replicas=1"]
+    options = ["--image", IMAGE, *(f"--set={value}" for value in values)]
+    isthmus(east, "install", "--cluster", east.name, *options)
+    isthmus(
+        west, "join", "-", *options, text=eventually("a token", lambda: isthmus(east, "token", "create", "--cluster", west.name))
+    )
+    deploy_workloads(east, west)
+    return clusters
+
+
+def deployment(app: str, containers: list[Json], annotations: dict[str, str]) -> str:
+    labels = {"app": app, "version": "v1"}
+    pod = {"metadata": {"labels": labels, "annotations": annotations}, "spec": {"containers": containers}}
+    metadata, spec = {"name": f"{app}-v1", "namespace": SHOP}, {"selector": {"matchLabels": labels}, "template": pod}
+    return json.dumps({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": spec})
+
+
+def shell(name: str, script: str, *arguments: str) -> Json:
+    return {"name": name, "image": CLIENT_IMAGE, "command": ["sh", "-c", script, name, *arguments]}
+
+
+def deploy_workloads(east: Cluster, west: Cluster) -> None:
+    for cluster in east, west:
+        cluster.kubectl("create", "namespace", SHOP)
+        cluster.kubectl("label", "namespace", SHOP, "istio-injection=enabled")
+    echo: Json = {"name": "echo", "image": IMAGE, "args": ["app", "--pod"], "securityContext": {"runAsUser": 1000, "runAsGroup": 1000}}
+    echo["env"] = [{"name": "DATABASE", "value": "hunter2"}]
+    scrape = {"prometheus.io/scrape": "true", "prometheus.io/port": "9102", "prometheus.io/path": "/own"}
+    east.kubectl("apply", "-f", ROOT / "deploy/examples/bookinfo/echo.yaml")
+    east.apply(deployment("echo", [echo, shell("exporter", EXPORTER)], scrape))
+    east.wait_rollout(SHOP, "deploy/echo-v1")
+    traffic = Path(__file__).with_name("traffic.sh").read_text()
+    east.apply(deployment("plain", [shell("curl", traffic, "echo")], {"sidecar.istio.io/inject": "false"}))
+    west.apply(deployment("curl", [shell("curl", traffic, f"echo.{SHOP}.svc.clusterset.local")], {}))
+    west.wait_rollout(SHOP, "deploy/curl-v1")
+
+
+def scrape_config(clusters: list[Cluster], work: Path, stack: ExitStack) -> Path:
+    """Prometheus follows the annotations of pods, as it does for Istio. It reaches them through their API server."""
+    jobs = []
+    for cluster in clusters:
+        port = free_port()
+        proxy = ["kubectl", "--kubeconfig", cluster.kubeconfig, "proxy", f"--port={port}"]
+        stack.enter_context(running(proxy, work / f"{cluster.name}.log"))
+        pod = ["__meta_kubernetes_namespace", "__meta_kubernetes_pod_name"]
+        path = {"regex": "(.+);(.+);(.+);(.+)", "replacement": "/api/v1/namespaces/$1/pods/$2:$3/proxy$4"}
+        rules = [
+            {"source_labels": [f"{ANNOTATION}scrape"], "regex": "true", "action": "keep"},
+            {"source_labels": [*pod, f"{ANNOTATION}port", f"{ANNOTATION}path"], "target_label": "__metrics_path__", **path},
+            {"source_labels": pod, "separator": "/", "target_label": "instance"},
+            {"target_label": "__address__", "replacement": f"127.0.0.1:{port}"},
+        ]
+        discovery = [{"role": "pod", "api_server": f"http://127.0.0.1:{port}"}]
+        jobs.append({"job_name": cluster.name, "kubernetes_sd_configs": discovery, "relabel_configs": rules})
+    (work / "prometheus.yaml").write_text(json.dumps({"global": {"scrape_interval": "5s"}, "scrape_configs": jobs}))
+    return work / "prometheus.yaml"
+
+
+def check_pods(prometheus: Prometheus, east: Cluster, binary: Path, work: Path) -> None:
+    prometheus.wait_for("orders_total == 7 and process_open_fds == 3 and isthmus_proxy_process_open_fds > 3")
+    isthmus = Isthmus(str(binary))
+    isthmus(east, "log-level", f"echo@{east.name}", "--level", "warn")
+    changed = [row["role"] for row in isthmus.rows(east, "log-level") if row["level"] == "warn"]
+    report = isthmus.rows(east, "bug-report", "--file", work / "report.tar.gz")
+    with tarfile.open(report["file"]) as archive:
+        content = b"".join(file.read() for member in archive if (file := archive.extractfile(member)))
+    leaked = [secret for secret in [b"hunter2", b"PRIVATE KEY", b"eyJhbGci", b"/status/404"] if secret in content]
+    if changed != ["proxy"] or report["failures"] or leaked or b"control runs" not in content:
+        raise Failed(f"log-level changed {changed}; the report has {leaked}: {report}")
+    print("one scrape has the metrics of sidecar and application; log-level and bug-report reach the pods", flush=True)
