@@ -27,6 +27,7 @@ mod usage;
 
 use std::time::{Duration, Instant};
 
+use isthmus_localmesh::plan::bookinfo;
 use support::{
     RunningMesh,
     load::{Load, Target},
@@ -49,20 +50,24 @@ fn main() {
         return;
     }
     let minutes = std::env::args().find_map(|argument| argument.parse::<u64>().ok()).unwrap_or(30);
-    let hour = Duration::from_secs(minutes * 60) / (HOURS + WARM_UP_HOURS);
+    // Each of the two measurements follows a quiet hour.
+    let hour = Duration::from_secs(minutes * 60) / (HOURS + WARM_UP_HOURS + 2);
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     runtime.block_on(play(hour));
 }
 
 async fn play(length: Duration) {
-    let mesh = RunningMesh::start_demo(180).await;
+    let mut plan = bookinfo::plan(3, 180).unwrap();
+    // Sidecars forget a label set after an hour of this day.
+    plan.tuning.stats_eviction = Some(Duration::from_secs(length.as_secs()));
+    let mesh = RunningMesh::start_plan(plan).await;
     mesh.wait_for_services(&[("details", "/details/0"), ("reviews", "/reviews/0")]).await;
     let load =
         Load::start(Target { proxy: mesh.client_proxy("us-east"), url: url("details", "/details/0"), rate: RATE });
     let mut before = Usage::default();
     for number in 0..WARM_UP_HOURS + HOURS {
         if number == WARM_UP_HOURS {
-            hour::clean(&mesh).await;
+            hour::clean(&mesh, length).await;
             before = Usage::measure(&mesh, &OBSERVED).await;
         }
         let until = Instant::now() + length;
@@ -70,7 +75,7 @@ async fn play(length: Duration) {
         eprintln!("hour {number}: {} kB in control of us-east", mesh.resident_kb("us-east", "control"));
         tokio::time::sleep_until(until.into()).await;
     }
-    hour::clean(&mesh).await;
+    hour::clean(&mesh, length).await;
     let after = Usage::measure(&mesh, &OBSERVED).await;
     let samples = load.finish().await;
     let failed = samples.iter().filter(|sample| sample.is_failure()).count();

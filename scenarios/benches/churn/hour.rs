@@ -51,8 +51,8 @@ pub async fn play(mesh: &RunningMesh, number: u32, until: Instant) {
     }
 }
 
-/// Removes what the last hour left, and waits until other clusters know.
-pub async fn clean(mesh: &RunningMesh) {
+/// Removes what the last hour left, waits until other clusters know, and lets a quiet hour pass.
+pub async fn clean(mesh: &RunningMesh, hour: Duration) {
     write_objects(mesh, "");
     eventually("no preview is left in us-west", LIMIT, || async {
         let services = admin::get_json(mesh.control("us-west"), "/api/services").await?.to_string();
@@ -61,7 +61,7 @@ pub async fn clean(mesh: &RunningMesh) {
     })
     .await;
     // Files are written some seconds after a change, and allocators return memory late.
-    tokio::time::sleep(Duration::from_secs(15)).await;
+    tokio::time::sleep(hour + Duration::from_secs(15)).await;
 }
 
 fn write_objects(mesh: &RunningMesh, text: &str) {
