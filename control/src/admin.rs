@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    api::{CaStatus, CancelRequest, Rows, Scenario, StartRequest},
+    api::{CaStatus, CancelRequest, Cancelled, Rows, Scenario, StartRequest, Started},
     reconciler::Handle,
 };
 
@@ -91,12 +91,8 @@ async fn simulate(
 async fn start_operation(State(reconciler): State<Handle>, body: Bytes) -> Response {
     match serde_json::from_slice::<StartRequest>(&body) {
         Err(error) => (StatusCode::BAD_REQUEST, format!("the body is not a valid operation: {error}")).into_response(),
-        Ok(request) => match reconciler.start_operation(request).await {
-            Ok(mut started) => {
-                started.uncommitted =
-                    !(started.quorum && reconciler.wait_committed(started.name.clone(), COMMIT_TIMEOUT).await);
-                Json(started).into_response()
-            }
+        Ok(request) => match start_and_commit(&reconciler, request).await {
+            Ok(started) => Json(started).into_response(),
             Err(reason) => (StatusCode::CONFLICT, reason).into_response(),
         },
     }
@@ -112,17 +108,32 @@ async fn cancel_operation(State(reconciler): State<Handle>, Path(name): Path<Str
         }
         Ok(request) => request,
     };
-    match reconciler.cancel_operation(name, request).await {
-        Ok(mut cancelled) => {
-            cancelled.uncommitted =
-                !(cancelled.quorum && reconciler.wait_committed(cancelled.name.clone(), COMMIT_TIMEOUT).await);
-            if !cancelled.uncommitted {
-                cancelled.still_active_in.clear();
-            }
-            Json(cancelled).into_response()
-        }
+    match cancel_and_commit(&reconciler, name, request).await {
+        Ok(cancelled) => Json(cancelled).into_response(),
         Err(reason) => (StatusCode::NOT_FOUND, reason).into_response(),
     }
+}
+
+/// Starts an operation, and waits a moment for its commit.
+pub(crate) async fn start_and_commit(reconciler: &Handle, request: StartRequest) -> Result<Started, String> {
+    let mut started = reconciler.start_operation(request).await?;
+    started.uncommitted = !(started.quorum && reconciler.wait_committed(started.name.clone(), COMMIT_TIMEOUT).await);
+    Ok(started)
+}
+
+/// Cancels an operation, and waits a moment for the commit of its end.
+pub(crate) async fn cancel_and_commit(
+    reconciler: &Handle,
+    name: String,
+    request: CancelRequest,
+) -> Result<Cancelled, String> {
+    let mut cancelled = reconciler.cancel_operation(name, request).await?;
+    cancelled.uncommitted =
+        !(cancelled.quorum && reconciler.wait_committed(cancelled.name.clone(), COMMIT_TIMEOUT).await);
+    if !cancelled.uncommitted {
+        cancelled.still_active_in.clear();
+    }
+    Ok(cancelled)
 }
 
 async fn rows<T: Serialize>(reconciler: Handle, pick: impl FnOnce(Rows) -> T) -> Response {

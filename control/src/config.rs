@@ -53,6 +53,23 @@ pub struct Config {
     /// The certificate authority.
     #[serde(default)]
     pub ca: Ca,
+    /// The dashboard.
+    #[serde(default)]
+    pub dashboard: Dashboard,
+}
+
+/// Settings of the dashboard.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Dashboard {
+    /// On Kubernetes, it is also served on the pod's address, to those who log in.
+    pub https: bool,
+}
+
+impl Default for Dashboard {
+    fn default() -> Self {
+        Self { https: true }
+    }
 }
 
 fn valid_mesh_config<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<MeshConfig, D::Error> {

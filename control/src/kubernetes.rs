@@ -140,6 +140,12 @@ impl Kubernetes {
         events::start(&self.client, &config.common.name, tasks, drain)
     }
 
+    /// Returns the client of the API server.
+    #[must_use]
+    pub fn client(&self) -> Client {
+        self.client.clone()
+    }
+
     /// Returns the reviewer of service account tokens.
     #[must_use]
     pub fn token_reviewer(&self) -> Arc<dyn TokenReviewer> {

@@ -29,6 +29,7 @@
 //! | [`ca`], [`kubernetes`] | the certificate authority; its Secrets, and the trusted roots in every namespace |
 //! | [`observe`] | the summary of this cluster, and the dashboard's data for the whole mesh |
 //! | [`webhook`] | sidecar injection and validation for the API server (port 15017) |
+//! | [`dashboard`] | the page and its API, with logins and actions (port 15070) |
 //! | [`api`], [`admin`] | the types and the routes of `/api/*` |
 
 pub mod admin;
@@ -36,6 +37,7 @@ pub mod api;
 pub mod ca;
 pub mod clients;
 pub mod config;
+pub mod dashboard;
 pub mod dns;
 pub mod error;
 pub mod failover;

@@ -29,6 +29,7 @@ use crate::{
     admin,
     ca::{self, Authority, plugin},
     config::{Config, ObjectSource},
+    dashboard::Dashboard,
     error::Error,
     feed,
     kubernetes::{Kubernetes, Observability},
@@ -81,7 +82,10 @@ pub async fn run(config: Config, drain: Drain) -> Result<(), Error> {
     };
     let (roots, ca_status) = authority.start_sync(&config, options, reconciler.clone(), (&mut tasks, &drain));
     let trust = observe::Authority::new(&config, authority.ca(), ca_status.clone(), certificates.clone());
-    Observer::start(&config, (reconciler.clone(), exchange), trust, (&mut tasks, &drain));
+    let observer = Observer::start(&config, (reconciler.clone(), exchange.clone()), trust, (&mut tasks, &drain));
+    let api_server = cluster.as_ref().map(Kubernetes::client);
+    let dashboard = Dashboard { observer, reconciler: reconciler.clone(), exchange, api_server };
+    let admin = admin.router(dashboard.start(&config, (&authority, &certificates), (&mut tasks, &drain))?);
     if let Some(cluster) = cluster {
         let observability = Observability { registry: &registry, certificates: &certificates };
         cluster.start(&config, &authority, observability, roots, (&mut tasks, &drain))?;

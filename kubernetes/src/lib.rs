@@ -29,6 +29,7 @@
 //! | [`roots_configmap`] | the trust roots, in a ConfigMap in every namespace |
 //! | [`webhook_ca_bundle`] | the CA bundle of the webhook configurations |
 //! | [`token_review`] | validates service account tokens |
+//! | [`login`] | who uses the dashboard, and what RBAC allows that user |
 //! | `reconcile`, `owner_reference` | schedule of the loops that write objects, and the owner of these objects |
 //! | [`kubectl`] | what the CLI needs, like kubectl: kubeconfig contexts, objects of any kind, port forwarding |
 
@@ -40,6 +41,7 @@ pub mod gateway_service;
 pub mod kind;
 pub mod kubectl;
 pub mod leader;
+pub mod login;
 pub mod metadata;
 pub mod namespaces;
 pub mod node;

@@ -44,6 +44,7 @@ impl Reconciler {
             Input::ExportState(reply) => {
                 let _ = reply.send(self.replica_state());
             }
+            Input::ListOperators(reply) => drop(reply.send(self.effective_operators())),
             Input::ListRows(reply) => {
                 let _ = reply.send(self.rows());
             }

@@ -9,7 +9,7 @@ use std::{
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use isthmus_core::model::Resource;
+use isthmus_core::{model::Resource, name::ClusterName};
 use isthmus_wire::{buckets, federation::SignedStatement, feed::Resource as WireResource};
 use prost::Message as _;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -149,6 +149,13 @@ impl Handle {
         let (reply, response) = oneshot::channel();
         self.send(Input::AwaitCommit(name, reply)).await;
         matches!(tokio::time::timeout(timeout, response).await, Ok(Ok(())))
+    }
+
+    /// Returns the clusters whose policies and operations apply to this one; none if the reconciler has stopped.
+    pub async fn operators(&self) -> Vec<ClusterName> {
+        let (reply, response) = oneshot::channel();
+        self.send_local(Input::ListOperators(reply)).await;
+        response.await.unwrap_or_default()
     }
 
     /// Predicts the traffic of each service; `None` if the reconciler has stopped.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use isthmus_core::name::SpiffeId;
+use isthmus_core::name::{ClusterName, SpiffeId};
 use isthmus_runtime::metrics::Gauges;
 use isthmus_wire::{
     federation::{FederationStatus, SignedStatement},
@@ -114,6 +114,8 @@ pub enum Input {
     ListRows(oneshot::Sender<Rows>),
     /// A request for the dashboard's view of this cluster.
     Observe(oneshot::Sender<Option<Observation>>),
+    /// A request for the operators of this cluster.
+    ListOperators(oneshot::Sender<Vec<ClusterName>>),
     /// An operator starts an operation.
     StartOperation(StartRequest, oneshot::Sender<Result<Started, String>>),
     /// An operator cancels the operation of this name.

@@ -1,0 +1,44 @@
+//! Pure: turns an operation of the dashboard's API into one of control, with the defaults of the commands.
+
+use std::time::Duration;
+
+use isthmus_core::statement::operation::Action;
+use isthmus_dashboard::api::{OperationKind, OperationRequest};
+
+use super::refusal::Refusal;
+use crate::api::StartRequest;
+
+const DEFAULT_RAMP: Duration = Duration::from_secs(60);
+const DEFAULT_DRILL: Duration = Duration::from_secs(300);
+
+/// Returns the subresource of `dashboard` on which RBAC grants an operation.
+pub(super) fn permission(kind: OperationKind) -> &'static str {
+    match kind {
+        OperationKind::Drain => "drain",
+        OperationKind::Evacuate => "evacuate",
+        OperationKind::Pin => "pin",
+        OperationKind::Drill => "drill",
+    }
+}
+
+/// A field that the kind does not use is an error: a drain that ignored its service would move all services.
+pub(super) fn start_request(request: OperationRequest, author: String) -> Result<StartRequest, Refusal> {
+    let OperationRequest { kind, cluster, service, over_ms, for_ms, reason } = request;
+    let cluster = cluster.parse().map_err(Refusal::invalid)?;
+    let service = service.map(|name| name.parse()).transpose().map_err(Refusal::invalid)?;
+    let over = over_ms.map_or(DEFAULT_RAMP, Duration::from_millis);
+    let action = match (kind, service, over_ms) {
+        (OperationKind::Drain, None, _) => Action::Drain { cluster, over },
+        (OperationKind::Evacuate, Some(service), _) => Action::Evacuate { service, cluster, over },
+        (OperationKind::Pin, Some(service), None | Some(0)) => Action::Pin { service, cluster },
+        (OperationKind::Drill, None, None | Some(0)) => Action::Drill { cluster },
+        _ => {
+            let refusal = Refusal::invalid(format!("these fields do not fit the kind {}", permission(kind)));
+            return Err(
+                refusal.remedy("give `service` to evacuate and pin only, and `over_ms` to drain and evacuate only")
+            );
+        }
+    };
+    let duration = for_ms.map(Duration::from_millis).or((kind == OperationKind::Drill).then_some(DEFAULT_DRILL));
+    Ok(StartRequest { action, duration, author, reason: reason.unwrap_or_default() })
+}

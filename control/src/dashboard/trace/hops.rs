@@ -1,0 +1,110 @@
+//! Pure: turns the steps that a sidecar measured into the hops of the dashboard.
+
+use isthmus_dashboard::api::{Hop, HopKind};
+use serde::Deserialize;
+
+/// A step as `/trace` of a sidecar returns it.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Step {
+    hop: String,
+    what: String,
+    detail: String,
+    identity: String,
+    error: String,
+    at_micros: u64,
+    micros: u64,
+    /// Of a gateway: the cluster that it leads to, and the round trip.
+    cluster: Option<String>,
+    rtt_micros: u64,
+}
+
+/// `local` is the cluster of the sidecar.
+pub(super) fn from_steps(steps: Vec<Step>, local: &str) -> Vec<Hop> {
+    let (mut hops, mut link) = (vec![], None);
+    for mut step in steps {
+        let crossed = std::mem::replace(&mut link, step.cluster.take().map(|cluster| (cluster, step.rtt_micros)));
+        let hop = to_hop(step, local);
+        match crossed.filter(|_| hop.kind == HopKind::Server) {
+            Some((remote, rtt_us)) if hop.ok => hops.extend(across_link(hop, local, &remote, rtt_us)),
+            Some((remote, _)) => hops.push(Hop { cluster: Some(remote), ..hop }),
+            None => hops.push(hop),
+        }
+    }
+    hops
+}
+
+fn to_hop(step: Step, cluster: &str) -> Hop {
+    let (kind, title) = match step.hop.as_str() {
+        "sidecar" => (HopKind::Client, format!("Sidecar of {}", step.what)),
+        "name" => (HopKind::Name, step.what),
+        "route" => (HopKind::Route, format!("Route {}", step.what)),
+        "limit" => (HopKind::Decision, format!("Rate limit of {}", step.what)),
+        "gateway" => (HopKind::Gateway, step.what),
+        "endpoint" => (HopKind::Server, step.what),
+        "answer" => (HopKind::Answer, step.what),
+        _ => (HopKind::Decision, step.what),
+    };
+    // The step of the answer lasts as long as the whole request.
+    let (at_us, us) = if kind == HopKind::Answer {
+        (step.at_micros.saturating_add(step.micros), 0)
+    } else {
+        (step.at_micros, step.micros)
+    };
+    let (ok, identity) = (step.error.is_empty(), Some(step.identity).filter(|identity| !identity.is_empty()));
+    Hop {
+        kind,
+        cluster: Some(cluster.into()),
+        title,
+        detail: if ok { step.detail } else { step.error },
+        identity,
+        at_us,
+        us,
+        ok,
+    }
+}
+
+/// Divides the time of a remote endpoint into the way there, the endpoint, and the way back.
+fn across_link(server: Hop, local: &str, remote: &str, rtt_us: u64) -> [Hop; 3] {
+    let one_way = rtt_us.min(server.us) / 2;
+    let link = |from: &str, to: &str, at_us| Hop {
+        kind: HopKind::Link,
+        cluster: None,
+        title: format!("{from} to {to}"),
+        detail: "estimated as half the round trip of the tunnel".into(),
+        identity: None,
+        at_us,
+        us: one_way,
+        ok: true,
+    };
+    let (at_us, us) = (server.at_us.saturating_add(one_way), server.us - 2 * one_way);
+    [
+        link(local, remote, server.at_us),
+        Hop { cluster: Some(remote.into()), at_us, us, ..server },
+        link(remote, local, at_us.saturating_add(us)),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_retry_in_another_cluster_has_the_link_in_both_directions() {
+        let steps = json!([
+            { "hop": "endpoint", "at_micros": 0, "micros": 10, "error": "refused" },
+            { "hop": "gateway", "at_micros": 10, "micros": 5, "cluster": "west", "rtt_micros": 60 },
+            { "hop": "endpoint", "at_micros": 15, "micros": 100 },
+            { "hop": "answer", "at_micros": 0, "micros": 116 },
+        ]);
+        let hops = from_steps(serde_json::from_value(steps).unwrap(), "east");
+        let hops: Vec<_> =
+            hops.iter().map(|hop| (hop.cluster.as_deref().unwrap_or("link"), hop.at_us, hop.us)).collect();
+        assert_eq!(
+            hops,
+            [("east", 0, 10), ("east", 10, 5), ("link", 15, 30), ("west", 45, 40), ("link", 85, 30), ("east", 116, 0)]
+        );
+    }
+}

@@ -1,0 +1,52 @@
+//! The routes that only read. The [`Observer`] has their answers.
+
+use axum::{
+    Json, Router,
+    extract::{Path, Query, State, rejection::QueryRejection},
+    routing::get,
+};
+use isthmus_dashboard::{
+    Error,
+    api::{Range, Scenario},
+};
+use serde::Deserialize;
+
+use super::refusal::Refusal;
+use crate::observe::Observer;
+
+type Mesh = State<Observer>;
+type Parsed<T> = Result<Query<T>, QueryRejection>;
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Series {
+    range: Range,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Events {
+    since_ms: u64,
+}
+
+pub(super) fn routes(observer: Observer) -> Router {
+    let service = async |mesh: Mesh, Path(name): Path<String>, query: Parsed<Series>| {
+        json(mesh.service(name, query?.range).await)
+    };
+    Router::new()
+        .route("/mesh", get(async |mesh: Mesh, query: Parsed<Series>| json(mesh.mesh(query?.range).await)))
+        .route("/services", get(async |mesh: Mesh| json(mesh.services().await)))
+        .route("/services/{*name}", get(service))
+        .route("/graph", get(async |mesh: Mesh| json(mesh.graph().await)))
+        .route("/events", get(async |mesh: Mesh, query: Parsed<Events>| json(mesh.events(query?.since_ms).await)))
+        .route("/simulate", get(async |mesh: Mesh, query: Parsed<Scenario>| json(mesh.simulate(query?.0).await)))
+        .route("/failover", get(async |mesh: Mesh| json(mesh.failover().await)))
+        .route("/trust", get(async |mesh: Mesh| json(mesh.trust().await)))
+        .route("/federation", get(async |mesh: Mesh| json(mesh.federation().await)))
+        .route("/config", get(async |mesh: Mesh| json(mesh.config().await)))
+        .with_state(observer)
+}
+
+fn json<T>(answer: Result<T, Error>) -> Result<Json<T>, Refusal> {
+    Ok(Json(answer?))
+}
