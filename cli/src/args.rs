@@ -3,7 +3,7 @@
 //! | module | content |
 //! | --- | --- |
 //! | [`help`] | the top-level help, with commands grouped by purpose |
-//! | [`cluster`], [`diagnostics`], [`failover`], [`federation`], [`install`], [`link`], [`local`], [`roles`] | groups of commands |
+//! | [`cluster`], [`dashboard`], [`diagnostics`], [`failover`], [`federation`], [`install`], [`link`], [`local`], [`roles`] | groups of commands |
 //! | [`capture`], [`inject`] | options of one command each |
 //! | [`context`] | `--context` and `--kubeconfig`, and the commands that accept them |
 //! | [`completion`] | names that the shell completes |
@@ -13,6 +13,7 @@ mod capture;
 mod cluster;
 mod completion;
 mod context;
+mod dashboard;
 mod diagnostics;
 mod duration;
 mod failover;
@@ -33,6 +34,7 @@ pub use capture::{CaptureArgs, RuleBackend};
 pub use cluster::{ClusterCommand, ProcessArgs};
 use completion::complete_service;
 pub use context::ContextArgs;
+pub use dashboard::{DashboardArgs, SortKey, TrafficArgs};
 pub use diagnostics::{BugReportArgs, ComponentSelector, DiagnosticsCommand, LogLevelArgs};
 pub use failover::{
     ChangeArgs, ControlSelector, DrainArgs, FailoverCommand, OperationArgs, QueryArgs, ScenarioArgs, ServiceCommand,
@@ -76,6 +78,18 @@ pub enum Command {
         #[command(flatten)]
         output: OutputArgs,
     },
+    /// Open the dashboard of the whole mesh in a browser.
+    ///
+    /// On Kubernetes it logs you in as the user of the context, and runs until Ctrl-C.
+    Dashboard(DashboardArgs),
+    /// Show requests, failures and latency of each service, in all clusters.
+    ///
+    /// In a terminal the table is updated until Ctrl-C.
+    Top(TrafficArgs),
+    /// Show which services call which, and which calls cross clusters.
+    ///
+    /// In a terminal the table is updated until Ctrl-C.
+    Edges(TrafficArgs),
     /// Drain a cluster, remove it from the mesh, or stop and start its processes.
     #[command(subcommand)]
     Cluster(ClusterCommand),

@@ -26,6 +26,7 @@ use std::time::Duration;
 use anyhow::Result;
 use isthmus_core::{name::ClusterName, statement::operation::Action};
 
+pub use self::{operations::current_user, time_format::format_time};
 use crate::{
     args::{ChangeArgs, DrainArgs, FailoverCommand, ScenarioArgs, ServiceCommand, parse_service},
     target::MeshTarget,

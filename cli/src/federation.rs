@@ -1,4 +1,4 @@
-//! The commands for membership: `bootstrap`, `token create`, `join`, and `cluster eject`, `vote` and `operators`.
+//! The commands for membership: `bootstrap`, `token`, `join`, and `cluster eject`, `vote` and `operators`.
 
 use std::net::SocketAddr;
 
@@ -13,9 +13,10 @@ use crate::{
     kubernetes::install,
     output::{stderr, stdout, table::field},
     target::MeshTarget,
+    tokens,
 };
 
-/// Runs `isthmus bootstrap`, `token create` or `join`.
+/// Runs `isthmus bootstrap`, `token` or `join`.
 pub async fn run(target: &MeshTarget, command: FederationCommand) -> Result<()> {
     match command {
         FederationCommand::Bootstrap(selector) => {
@@ -27,6 +28,12 @@ pub async fn run(target: &MeshTarget, command: FederationCommand) -> Result<()> 
             let member = target.member_address(&selector, None).await?;
             bootstrap_if_needed(target, member).await?;
             stdout::write_line(federation::create_token(member, cluster.as_str(), ttl).await?);
+        }
+        FederationCommand::Token(TokenCommand::List { selector, output }) => {
+            tokens::list(target.member_address(&selector, None).await?, output).await?;
+        }
+        FederationCommand::Token(TokenCommand::Revoke { token, selector }) => {
+            tokens::revoke(target.member_address(&selector, None).await?, token).await?;
         }
         FederationCommand::Join { token, install, selector } => {
             let token = if token == "-" { std::io::read_to_string(std::io::stdin())? } else { token };

@@ -8,8 +8,9 @@
 //! | [`kubernetes`] | the mesh in Kubernetes clusters |
 //! | [`target`] | connects to either |
 //! | [`inspect`] | reads the state of a mesh |
+//! | [`dashboard`] | `dashboard`, `top` and `edges` |
 //! | [`failover`] | `failover`, `service`, `cluster drain` and `undrain` |
-//! | [`federation`] | `bootstrap`, `token`, `join`, and the other commands of `cluster` |
+//! | [`federation`], [`tokens`] | `bootstrap`, `token`, `join`, and the other commands of `cluster` |
 //! | [`members`] | `federation status`, `backup` and `restore` |
 //! | [`diagnostics`] | `log-level` and `bug-report` |
 //! | [`capture`] | `capture`: redirects a pod's traffic |
@@ -18,6 +19,7 @@
 
 mod args;
 mod capture;
+mod dashboard;
 mod diagnostics;
 mod failover;
 mod federation;
@@ -30,6 +32,7 @@ mod roles;
 mod settings;
 mod shutdown;
 mod target;
+mod tokens;
 
 use std::{io::Write, process::ExitCode};
 
@@ -40,6 +43,7 @@ use isthmus_runtime::errors;
 
 use crate::{
     args::{Cli, ClusterCommand, Command, ContextArgs, FederationArgs, InstallCommand, RoleCommand, StateDirArg},
+    dashboard::traffic::{self, View},
     inspect::{analyze, listing, trace},
     kubernetes::{check, inject, install, status, uninstall},
     local::{commands, link, up},
@@ -101,6 +105,9 @@ async fn run(command: Command, contexts: ContextArgs, state: StateDirArg) -> any
             status::run(&MeshTarget::kubernetes(contexts), output).await
         }
         Command::Status { output } => commands::status(&state.resolve()?, output).await,
+        Command::Dashboard(args) => dashboard::open::run(&MeshTarget::resolve(contexts, state)?, &args).await,
+        Command::Top(args) => traffic::run(&MeshTarget::resolve(contexts, state)?, View::Services, &args).await,
+        Command::Edges(args) => traffic::run(&MeshTarget::resolve(contexts, state)?, View::Edges, &args).await,
         Command::Cluster(command) => run_cluster_command(&MeshTarget::resolve(contexts, state)?, command).await,
         Command::Service(command) => failover::service(&MeshTarget::resolve(contexts, state)?, command).await,
         Command::Failover(command) => failover::run(&MeshTarget::resolve(contexts, state)?, command).await,

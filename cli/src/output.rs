@@ -4,10 +4,12 @@
 //! | --- | --- |
 //! | [`stdout`] | writes lines, and ignores a closed pipe |
 //! | [`table`] | renders JSON objects as a table |
+//! | [`terminal`] | the size of the terminal |
 
 pub mod stderr;
 pub mod stdout;
 pub mod table;
+pub mod terminal;
 
 use clap::{Args, ValueEnum};
 

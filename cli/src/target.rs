@@ -13,6 +13,7 @@ use serde_json::Value;
 
 use crate::args::{ContextArgs, ControlSelector, MemberSelector, StateDirArg};
 use kubernetes::KubernetesTarget;
+pub use kubernetes::active_control_pod;
 
 /// The mesh that a command uses.
 pub enum MeshTarget {

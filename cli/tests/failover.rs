@@ -8,6 +8,8 @@
     reason = "a test that fails says so by a panic"
 )]
 
+#[path = "failover/dashboard.rs"]
+mod dashboard;
 mod support;
 
 use std::{
@@ -37,6 +39,7 @@ fn operations_are_started_shown_and_cancelled() {
     drain_is_cancelled_in_its_origin_cluster(&mesh);
     service_is_evacuated_pinned_and_restored(&mesh);
     drill_reports_and_leaves_no_operation(&mesh);
+    dashboard::is_served_and_acts(&mesh, &output);
     drill_is_aborted_when_requests_fail(&mesh);
     without_quorum_remaining_clusters_are_named(&mesh);
     operator_cluster_is_preferred(&mesh);

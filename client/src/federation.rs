@@ -37,6 +37,16 @@ pub async fn create_token(member: SocketAddr, cluster: &str, ttl: Duration) -> R
     }
 }
 
+/// Revokes the token with this id.
+///
+/// # Errors
+/// Fails if the token is unknown or used, its issuer cannot be reached, or there is no quorum.
+pub async fn revoke_token(member: SocketAddr, id: &str, author: &str) -> Result<Value> {
+    admin::post_json(member, "/tokens/revoke", &json!({ "id": id, "by": author }), REQUEST_TIMEOUT)
+        .await
+        .with_context(|| format!("the member at {member} did not revoke the token"))
+}
+
 /// Joins the mesh that the token belongs to; see [`bootstrap`] for `advertise`.
 ///
 /// # Errors

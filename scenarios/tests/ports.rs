@@ -89,6 +89,9 @@ async fn check_answer(row: &Row, socket: &Socket) {
             let rebound = request_as(address, "GET", "/version", "evil.example").await;
             assert!(rebound.starts_with("HTTP/1.1 403") && rebound.contains("evil.example"), "{port}: {rebound}");
         }
+        "the dashboard; no actions of other users" => {
+            assert!(request(address, "GET", "/").await.contains("<title>Isthmus"), "{port}");
+        }
         "metrics" => assert!(request(address, "GET", "/metrics").await.contains("isthmus_build_info"), "{port}"),
         "health" => assert!(request(address, "GET", "/healthz").await.ends_with("ok\n"), "{port}"),
         "nothing" if row.protocol == "tcp" => {

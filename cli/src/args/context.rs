@@ -34,7 +34,15 @@ impl ContextArgs {
         command: &Command,
         has_local_mesh: impl FnOnce() -> bool,
     ) -> Self {
-        let is_query = matches!(command, Command::Status { .. } | Command::List(_) | Command::Trace(_));
+        let is_query = matches!(
+            command,
+            Command::Status { .. }
+                | Command::List(_)
+                | Command::Dashboard(_)
+                | Command::Top(_)
+                | Command::Edges(_)
+                | Command::Trace(_)
+        );
         let is_query = is_query || matches!(command, Command::Diagnostics(command) if command.is_query());
         if !self.is_given() && is_query && !has_local_mesh() {
             self.context.extend(current());

@@ -14,7 +14,7 @@ pub enum FederationCommand {
     ///
     /// On Kubernetes, the first `isthmus token create` does this by itself.
     Bootstrap(MemberSelector),
-    /// Create tokens with which clusters join the mesh.
+    /// Create, list and revoke tokens with which clusters join the mesh.
     #[command(subcommand)]
     Token(TokenCommand),
     /// Join this cluster to a mesh, with a token from `isthmus token create`.
@@ -40,6 +40,20 @@ pub enum TokenCommand {
         /// Let the token expire after this time, such as 30s, 15m, 1h or 7d.
         #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = parse_simple_duration)]
         ttl: Duration,
+        #[command(flatten)]
+        selector: MemberSelector,
+    },
+    /// List the join tokens of the mesh, without their secrets.
+    List {
+        #[command(flatten)]
+        selector: MemberSelector,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
+    /// Revoke a token that no cluster has used yet.
+    Revoke {
+        /// Choose the token by its id from `isthmus token list`, or give the token itself; - reads it from standard input.
+        token: String,
         #[command(flatten)]
         selector: MemberSelector,
     },

@@ -8,6 +8,7 @@ use isthmus_kubernetes::kubectl::reference::ObjectKind;
 use serde_json::{Value, json};
 
 use crate::{
+    dashboard::headline,
     kubernetes::{
         check::{has_ended, sidecar_image},
         install::{
@@ -18,7 +19,7 @@ use crate::{
         rollout::{self, SystemObjects},
     },
     output::{
-        OutputArgs,
+        OutputArgs, stdout,
         table::{self, Column, field},
     },
     target::MeshTarget,
@@ -41,6 +42,9 @@ pub async fn run(target: &MeshTarget, output: OutputArgs) -> Result<()> {
     };
     let pods = cluster.objects.list(&ObjectKind::new("v1", "Pod"), None, "").await?;
     let rows = rows(text_at(&config_map, "/data/cluster"), &cluster.system_objects().await?, &pods);
+    if output.is_table() {
+        stdout::write_text(&headline::render(headline::find(target).await.as_ref()));
+    }
     table::print(&Value::Array(rows), output, &COLUMNS)
 }
 

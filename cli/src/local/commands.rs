@@ -14,6 +14,7 @@ use serde_json::Value;
 
 use crate::{
     args::ProcessArgs,
+    dashboard::headline,
     local::live_view,
     output::{OutputArgs, OutputFormat, stdout, table},
     target::MeshTarget,
@@ -39,12 +40,17 @@ pub async fn down(state: &StateDir) -> Result<()> {
 
 /// Runs `isthmus status`.
 pub async fn status(state: &StateDir, output: OutputArgs) -> Result<()> {
-    let response = command_socket::send_command(state, &MeshCommand::Status).await?;
+    let mut response = command_socket::send_command(state, &MeshCommand::Status).await?;
+    let situation = headline::find(&MeshTarget::Local(state.clone())).await;
     if output.output == OutputFormat::Json {
+        if let Some(fields) = response.as_object_mut() {
+            fields.insert("summary".into(), serde_json::to_value(situation)?);
+        }
         stdout::write_line(serde_json::to_string_pretty(&response)?);
         return Ok(());
     }
     let status = serde_json::from_value::<Status>(response)?;
+    stdout::write_text(&headline::render(situation.as_ref()));
     stdout::write_text(&live_view::render(&status));
     let processes = status.clusters.iter().flat_map(|cluster| &cluster.processes);
     let rows = Value::Array(processes.map(serde_json::to_value).collect::<Result<_, _>>()?);

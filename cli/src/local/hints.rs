@@ -11,21 +11,22 @@ use crate::args::StateDirArg;
 pub fn hints(plan: &Plan, state: &StateDir) -> String {
     let Some(first) = plan.clusters.first() else { return String::new() };
     let client = first.client_workload().map_or_else(String::new, |client| first.address_of(client).to_string());
-    let dns = first.addresses().control();
+    let control = first.addresses().control();
     let last = plan.clusters.iter().rfind(|cluster| !cluster.is_witness()).map_or("", |cluster| cluster.name.as_str());
     // One cluster alone has no details.
     let has_details = plan.clusters.iter().any(|cluster| cluster.workload("details").is_some());
     let service = if has_details { "details" } else { "reviews" };
     let domain = "bookinfo.svc.clusterset.local";
-    let (proxy, dns_port) = (ports::EXPLICIT_PROXY, ports::DNS);
+    let (proxy, dns_port, dashboard_port) = (ports::EXPLICIT_PROXY, ports::DNS, ports::DASHBOARD);
     let prometheus = state.path().join(prometheus::CONFIG_FILE).display().to_string();
     format!(
-        "try next:\n\
+        "dashboard: http://{control}:{dashboard_port}/\n\
+         try next:\n\
          {}\
          \x20 curl -x http://{client}:{proxy} http://reviews.{domain}:9080/reviews/0\n\
          \x20 curl -x http://{client}:{proxy} http://productpage.bookinfo.svc.cluster.local:9080/productpage\n\
-         \x20 dig @{dns} -p {dns_port} {service}.{domain}\n\
-         \x20 isthmus trace curl@{} {service}.bookinfo\n\
+         \x20 dig @{control} -p {dns_port} {service}.{domain}\n\
+         \x20 isthmus edges --once; isthmus trace curl@{} {service}.bookinfo\n\
          \x20 isthmus clusters; isthmus services; isthmus endpoints reviews.bookinfo; isthmus proxy-status\n\
          \x20 isthmus failover status; isthmus failover simulate --down {last}\n\
          \x20 isthmus cluster drain {last} --over 10s; isthmus cluster undrain {last}\n\

@@ -8,16 +8,7 @@ use isthmus_localmesh::{
     wan::links::LinkRow,
 };
 
-use crate::output::table::format_micros;
-
-/// The size of a terminal, in characters.
-#[derive(Clone, Copy, Debug)]
-pub struct TerminalSize {
-    /// Number of lines.
-    pub rows: usize,
-    /// Characters per line.
-    pub columns: usize,
-}
+use crate::output::{table::format_micros, terminal::TerminalSize};
 
 /// Returns a frame of the live view: the status, and commands to try below it. It overwrites the previous frame line by
 /// line, because clearing the screen first would flicker.

@@ -16,14 +16,8 @@ use tokio::sync::{Notify, broadcast};
 
 use crate::{
     args::UpArgs,
-    local::{
-        SETTLE_TIMEOUT,
-        detach::detach,
-        hints::hints,
-        isthmus_binary,
-        live_view::{self, TerminalSize},
-    },
-    output::stdout,
+    local::{SETTLE_TIMEOUT, detach::detach, hints::hints, isthmus_binary, live_view},
+    output::{stdout, terminal::TerminalSize},
     shutdown::ShutdownSignal,
 };
 
@@ -116,7 +110,7 @@ async fn run_until_stopped(mesh: &Mesh, up: &UpArgs, stop: &mut ShutdownSignal, 
         loop {
             tick.tick().await;
             let mut frame =
-                live_view::render_frame(&mesh.status().await, &hints(&mesh.plan, &mesh.state), terminal_size());
+                live_view::render_frame(&mesh.status().await, &hints(&mesh.plan, &mesh.state), TerminalSize::current());
             if std::mem::take(&mut is_first) {
                 frame.insert_str(0, "\x1b[2J");
             }
@@ -128,15 +122,6 @@ async fn run_until_stopped(mesh: &Mesh, up: &UpArgs, stop: &mut ShutdownSignal, 
         () = stop.received() => {},
         () = down.notified() => {},
     }
-}
-
-/// Returns the current size of the terminal, or 80 × 24 if it is unknown.
-fn terminal_size() -> TerminalSize {
-    let size = rustix::termios::tcgetwinsize(std::io::stdout()).ok().filter(|size| size.ws_row > 0 && size.ws_col > 0);
-    size.map_or(TerminalSize { rows: 24, columns: 80 }, |size| TerminalSize {
-        rows: size.ws_row.into(),
-        columns: size.ws_col.into(),
-    })
 }
 
 /// Prints a line for each process that exited and will be restarted, unless the live view shows it.

@@ -45,7 +45,7 @@ macro_rules! component {
 const COMPONENT_SETTINGS: [[SettingSpec; 8]; 3] =
     [component!("control"), component!("federation"), component!("gateway")];
 
-const OTHER_SETTINGS: [SettingSpec; 50] = [
+const OTHER_SETTINGS: [SettingSpec; 52] = [
     spec("cluster.region", Values::Text, "region of the cluster, if pods cannot read it from their node"),
     spec(
         "control.announceSeconds",
@@ -59,6 +59,11 @@ const OTHER_SETTINGS: [SettingSpec; 50] = [
         "crds.mcs",
         SWITCH,
         "whether the CRDs ServiceExport and ServiceImport are installed; false if another MCS implementation has installed them",
+    ),
+    spec(
+        "dashboard.https",
+        SWITCH,
+        "whether the Service of control has the dashboard; else only port forwarding reaches it",
     ),
     spec("federation.persistence.enabled", SWITCH, "whether the federation server has a volume; false only for tests"),
     spec("federation.persistence.size", Values::Text, "size of the federation server's volume, such as 1Gi"),
@@ -183,7 +188,7 @@ pub const REPLACEMENTS: [(&str, &str); 6] = [
 
 /// Returns all settings.
 pub fn all() -> impl Iterator<Item = &'static SettingSpec> {
-    static ALL: ([[SettingSpec; 8]; 3], [SettingSpec; 50]) = (COMPONENT_SETTINGS, OTHER_SETTINGS);
+    static ALL: ([[SettingSpec; 8]; 3], [SettingSpec; 52]) = (COMPONENT_SETTINGS, OTHER_SETTINGS);
     ALL.0.iter().flatten().chain(&ALL.1)
 }
 

@@ -59,25 +59,8 @@ impl KubernetesTarget {
         Ok(address)
     }
 
-    /// Returns the admin address of a component: of the `preferred` pod, or else of any ready one.
-    async fn component_admin_address(
-        &self,
-        client: &Client,
-        component: &str,
-        preferred: Option<&str>,
-    ) -> Result<SocketAddr> {
-        let selector = format!("app.kubernetes.io/name=isthmus,app.kubernetes.io/component={component}");
-        let description = format!("the mesh's {component}");
-        let pods = (description.as_str(), selector.as_str());
-        let pod = port_forward::find_ready_pod(client, SYSTEM_NAMESPACE, pods, preferred).await?;
-        self.forward_port(client, &pod, ports::ADMIN).await
-    }
-
-    /// Returns the admin address of the active replica of control, because only that one starts operations. If no
-    /// replica holds the Lease, it is any of them.
     async fn active_control_address(&self, client: &Client) -> Result<SocketAddr> {
-        let holder = leader::lease_holder(client, SYSTEM_NAMESPACE, leader::CONTROL_LEASE).await;
-        self.component_admin_address(client, "control", holder.as_deref()).await
+        self.forward_port(client, &active_control_pod(client).await?, ports::ADMIN).await
     }
 
     async fn control_plane(&self, context: &Option<String>) -> Result<ControlPlane> {
@@ -101,7 +84,7 @@ impl KubernetesTarget {
 
     pub async fn member_address(&self) -> Result<SocketAddr> {
         let client = self.single_client().await?;
-        self.component_admin_address(&client, "federation", None).await
+        self.forward_port(&client, &component_pod(&client, "federation", None).await?, ports::ADMIN).await
     }
 
     pub async fn pod_admin_address(&self, pod: &Value) -> Result<SocketAddr> {
@@ -130,4 +113,18 @@ impl KubernetesTarget {
         }
         bail!("no given context leads to {cluster}; add its context with --context")
     }
+}
+
+/// Returns a pod of a component: the `preferred` one, or else any that is ready.
+async fn component_pod(client: &Client, component: &str, preferred: Option<&str>) -> Result<Pod> {
+    let selector = format!("app.kubernetes.io/name=isthmus,app.kubernetes.io/component={component}");
+    let description = format!("the mesh's {component}");
+    Ok(port_forward::find_ready_pod(client, SYSTEM_NAMESPACE, (&description, &selector), preferred).await?)
+}
+
+/// Returns the active replica of control, because only that one starts operations. If no replica holds the Lease, it is
+/// any of them.
+pub async fn active_control_pod(client: &Client) -> Result<Pod> {
+    let holder = leader::lease_holder(client, SYSTEM_NAMESPACE, leader::CONTROL_LEASE).await;
+    component_pod(client, "control", holder.as_deref()).await
 }

@@ -140,6 +140,11 @@ impl RunningCommand {
         }
     }
 
+    /// Returns the line that was last waited for.
+    pub fn last_line(&self) -> &str {
+        self.output.last().expect("a line was waited for")
+    }
+
     pub fn signal(&self, signal: Signal) {
         kill(self.child.id(), signal);
     }

@@ -185,6 +185,11 @@ rbac:
   # Adds FailoverPolicy, ServiceExport and ServiceImport to the ClusterRoles view, edit and admin.
   aggregate: true
 
+dashboard:
+  # Serves the dashboard on port 15070 of the Service isthmus-control, to those whom RBAC allows. Without it, only port forwarding
+  # reaches it.
+  https: true
+
 networkPolicy:
   # Adds NetworkPolicies that allow only the ports of the components.
   enabled: false

@@ -182,6 +182,53 @@ data:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
+  name: isthmus-dashboard-viewer
+  labels:
+    app.kubernetes.io/name: isthmus
+    app.kubernetes.io/part-of: isthmus
+    app.kubernetes.io/version: "0.1.0"
+rules:
+  # The way to the dashboard, and to no other port of control.
+  - apiGroups: [""]
+    resources: [services/proxy]
+    resourceNames: ["https:isthmus-control:15070"]
+    verbs: [get, create, delete]
+  # The login: the API server writes the user's name into a request that nobody signs.
+  - apiGroups: [certificates.k8s.io]
+    resources: [certificatesigningrequests]
+    verbs: [create]
+  - apiGroups: [isthmus.dev]
+    resources: [dashboard]
+    verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: isthmus-dashboard-operator
+  labels:
+    app.kubernetes.io/name: isthmus
+    app.kubernetes.io/part-of: isthmus
+    app.kubernetes.io/version: "0.1.0"
+rules:
+  # The way to the dashboard, and to no other port of control.
+  - apiGroups: [""]
+    resources: [services/proxy]
+    resourceNames: ["https:isthmus-control:15070"]
+    verbs: [get, create, delete]
+  # The login: the API server writes the user's name into a request that nobody signs.
+  - apiGroups: [certificates.k8s.io]
+    resources: [certificatesigningrequests]
+    verbs: [create]
+  - apiGroups: [isthmus.dev]
+    resources: [dashboard]
+    verbs: [get]
+  - apiGroups: [isthmus.dev]
+    resources: [dashboard/drain, dashboard/evacuate, dashboard/pin, dashboard/drill, dashboard/cancel, dashboard/revoke, dashboard/trace]
+    verbs: [create]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
   name: isthmus-control
   labels:
     app.kubernetes.io/name: isthmus
@@ -240,6 +287,13 @@ rules:
   # Verification of service account tokens.
   - apiGroups: [authentication.k8s.io]
     resources: [tokenreviews]
+    verbs: [create]
+  # Who has logged in to the dashboard, and what that user may do.
+  - apiGroups: [certificates.k8s.io]
+    resources: [certificatesigningrequests]
+    verbs: [get]
+  - apiGroups: [authorization.k8s.io]
+    resources: [subjectaccessreviews]
     verbs: [create]
   # The root certificates in every namespace. They are written by server-side apply, so `create` can be limited by name.
   - apiGroups: [""]
@@ -381,6 +435,7 @@ spec:
     - {name: https-webhook, port: 443, targetPort: https-webhook, protocol: TCP}
     - {name: dns, port: 15053, targetPort: dns, protocol: UDP}
     - {name: dns-tcp, port: 15053, targetPort: dns-tcp, protocol: TCP}
+    - {name: https-dashboard, port: 15070, targetPort: https-dashboard, protocol: TCP, appProtocol: https}
 ---
 apiVersion: v1
 kind: Service
@@ -525,6 +580,7 @@ spec:
             - {name: https-webhook, containerPort: 15017, protocol: TCP}
             - {name: dns, containerPort: 15053, protocol: UDP}
             - {name: dns-tcp, containerPort: 15053, protocol: TCP}
+            - {name: https-dashboard, containerPort: 15070, protocol: TCP}
           volumeMounts:
             - {name: configuration, mountPath: /etc/isthmus, readOnly: true}
             - {name: state, mountPath: /var/lib/isthmus}

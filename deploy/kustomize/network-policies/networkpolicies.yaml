@@ -24,6 +24,7 @@ spec:
         - {port: 15017, protocol: TCP}
         - {port: 15053, protocol: TCP}
         - {port: 15053, protocol: UDP}
+        - {port: 15070, protocol: TCP}
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy

@@ -6,6 +6,7 @@ from mesh import Mesh
 
 from stories import (
     ca_rotation,
+    dashboard,
     exposure,
     faults,
     forged_tokens,
@@ -41,6 +42,7 @@ STORIES: list[Callable[[Mesh], None]] = [
     invalid_objects.many_ports,
     forged_tokens.forged,
     tenant_isolation.isolated,
+    dashboard.dashboard,
     least_privilege.least_privilege,
     gitops.no_drift,
     upgrade.upgrade,

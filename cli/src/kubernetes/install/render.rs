@@ -97,7 +97,7 @@ fn apply_setting(objects: &mut Vec<Manifest>, setting: &Setting) -> Result<()> {
         ("injection", field) => apply_injection_setting(objects, field, setting),
         ("validation", "failurePolicy") => optional::set_validation_failure_policy(objects, value),
         ("log", _) => replace_in_config(objects, "log: \"info\"", &format!("log: \"{value}\"")),
-        ("crds" | "istioCRDs" | "networkPolicy" | "rbac" | "validation", _) => {
+        ("crds" | "dashboard" | "istioCRDs" | "networkPolicy" | "rbac" | "validation", _) => {
             apply_switch(objects, name, value == "true")
         }
         _ => bail!("the setting {name} does not occur in the base manifests"),
@@ -124,6 +124,7 @@ fn apply_switch(objects: &mut Vec<Manifest>, name: &str, is_on: bool) -> Result<
     match (name, is_on) {
         ("crds.enabled", false) => optional::remove_crds(objects),
         ("crds.mcs", false) => optional::remove_mcs_crds(objects),
+        ("dashboard.https", false) => optional::remove_dashboard_https(objects),
         ("istioCRDs.enabled", true) => optional::add_istio_crds(objects),
         ("injection.enabled", false) => optional::remove_injection_webhook(objects),
         ("injection.istioLabels", false) => webhook_selectors::without_istio_labels(objects),

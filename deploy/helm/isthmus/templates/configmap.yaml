@@ -21,6 +21,9 @@ mesh.yaml: |
 control.yaml: |
   {{- include "isthmus.common" (dict "root" . "enrolled" false) | nindent 2 }}
   kubernetes: {namespace: isthmus-system}
+  {{- if not (dig "https" true (.Values.dashboard | default dict)) }}
+  dashboard: {https: false}
+  {{- end }}
   {{- if or .Values.injection.enabled .Values.validation.enabled }}
   injection: /etc/isthmus/mesh.yaml
   {{- end }}

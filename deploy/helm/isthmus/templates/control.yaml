@@ -30,6 +30,7 @@ spec:
             - {name: https-webhook, containerPort: 15017, protocol: TCP}
             - {name: dns, containerPort: 15053, protocol: UDP}
             - {name: dns-tcp, containerPort: 15053, protocol: TCP}
+            - {name: https-dashboard, containerPort: 15070, protocol: TCP}
           volumeMounts:
             - {name: configuration, mountPath: /etc/isthmus, readOnly: true}
             - {name: state, mountPath: /var/lib/isthmus}
@@ -58,6 +59,7 @@ spec:
     - {name: https-webhook, port: 443, targetPort: https-webhook, protocol: TCP}
     - {name: dns, port: 15053, targetPort: dns, protocol: UDP}
     - {name: dns-tcp, port: 15053, targetPort: dns-tcp, protocol: TCP}
+    - {name: https-dashboard, port: 15070, targetPort: https-dashboard, protocol: TCP, appProtocol: https}
 {{- if .Values.control.podDisruptionBudget.enabled }}
 ---
 apiVersion: policy/v1

@@ -62,6 +62,13 @@ rules:
   - apiGroups: [authentication.k8s.io]
     resources: [tokenreviews]
     verbs: [create]
+  # Who has logged in to the dashboard, and what that user may do.
+  - apiGroups: [certificates.k8s.io]
+    resources: [certificatesigningrequests]
+    verbs: [get]
+  - apiGroups: [authorization.k8s.io]
+    resources: [subjectaccessreviews]
+    verbs: [create]
   # The root certificates in every namespace. They are written by server-side apply, so `create` can be limited by name.
   - apiGroups: [""]
     resources: [configmaps]

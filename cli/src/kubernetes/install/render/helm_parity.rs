@@ -23,6 +23,7 @@ const CASES: [&[&str]; 13] = [
         "metrics.prometheusAnnotations=false",
         "rbac.aggregate=false",
         "networkPolicy.enabled=true",
+        "dashboard.https=false",
     ],
     &[
         r#"control.affinity={"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": []}}}"#,

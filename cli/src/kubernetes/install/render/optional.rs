@@ -90,3 +90,9 @@ pub(super) fn add_network_policies(objects: &mut Vec<Manifest>) -> Result<()> {
     objects.splice(position..position, manifests::network_policies()?);
     Ok(())
 }
+
+/// Lets control serve the dashboard on loopback only.
+pub(super) fn remove_dashboard_https(objects: &mut [Manifest]) -> Result<()> {
+    let line = "kubernetes: {namespace: isthmus-system}\n";
+    replace_in_config(objects, line, &format!("{line}dashboard: {{https: false}}\n"))
+}
