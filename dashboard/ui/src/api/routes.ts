@@ -1,0 +1,33 @@
+// The routes of the API with the types of their answers.
+import { computed } from "@preact/signals";
+import { withQuery } from "../state/route";
+import { answerOf, useAnswer } from "./cache";
+import type { Api } from "./types";
+
+export type Range = "hour" | "day" | "week";
+export type Scenario = Partial<Record<"down" | "drained" | "pinned" | "service", string | null>>;
+
+/** For answers that rarely change, or whose changes the stream delivers. */
+const SLOW_MS = 20_000;
+
+export function useApi<Route extends "mesh" | "services" | "graph" | "failover" | "trust" | "federation" | "config">(
+  route: Route,
+) {
+  return useAnswer<Api[Route]>(route);
+}
+
+export const useSession = () => useAnswer<Api["session"]>("session", SLOW_MS);
+export const useEvents = () => useAnswer<Api["events"]>("events", SLOW_MS);
+export const useSimulation = (scenario: Scenario) => useAnswer<Api["simulate"]>(withQuery("simulate", scenario));
+export const useService = (service: string, range: Range) =>
+  useAnswer<Api["service"]>(withQuery(`services/${service}`, { range }));
+
+export function useMeshOver(range: Range) {
+  return useAnswer<Api["mesh"]>(
+    range === "hour" ? "mesh" : withQuery("mesh", { range }),
+    range === "hour" ? undefined : SLOW_MS,
+  );
+}
+
+/** The time by control's clock, which ages are measured against. The browser's clock may be wrong. */
+export const meshTime = computed(() => answerOf<Api["mesh"]>("mesh").data?.at_ms ?? Date.now());

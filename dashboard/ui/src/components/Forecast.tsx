@@ -1,0 +1,91 @@
+// The result of a simulation.
+import type { SimulatedRoute, Simulation } from "../api/types";
+import { forecast, isLimited, isUnserved } from "../model/forecast";
+import { DASH, listed, percent, rate } from "../model/format";
+import { HIGH_LOAD, max, ratio } from "../model/numbers";
+import { Bar } from "./Bar";
+import { ServiceLink } from "./Names";
+import { Message, State } from "./State";
+import { Table, type Column } from "./Table";
+
+export function ForecastSummary({ simulation }: { simulation: Simulation }) {
+  const { level, headline, details } = forecast(simulation);
+  return (
+    <Message state={level}>
+      <strong>{headline}</strong> {details.join(" ")}
+    </Message>
+  );
+}
+
+export function ForecastLoads({ clusters }: Pick<Simulation, "clusters">) {
+  const scale = max(clusters.flatMap((row) => [row.capacity_rps, row.now_rps, row.then_rps]));
+  return (
+    <table class="capacity">
+      <caption>
+        Load of each cluster: dashed now, filled then
+        {clusters.some((row) => row.capacity_rps) && "; the line is its capacity"}
+      </caption>
+      <tbody>
+        {clusters.map(({ cluster, now_rps, then_rps, capacity_rps }) => {
+          const load = ratio(then_rps, capacity_rps);
+          return (
+            <tr key={cluster}>
+              <th scope="row">{cluster}</th>
+              <td class="track">
+                <Bar
+                  value={ratio(then_rps, scale)}
+                  before={ratio(now_rps, scale)}
+                  kind={(load ?? 0) > HIGH_LOAD ? "high" : ""}
+                />
+                {!!capacity_rps && <i class="limit" style={{ "--v": ratio(capacity_rps, scale) }} />}
+              </td>
+              <td class="n">
+                {rate(now_rps)} → <b>{then_rps === null ? "down" : rate(then_rps)}</b>
+                {load !== null && <small>{percent(load, 0)} of capacity</small>}
+              </td>
+            </tr>
+          );
+        })}
+      </tbody>
+    </table>
+  );
+}
+
+function shares(parts: SimulatedRoute["now"]): string {
+  const sorted = Object.entries(parts).sort((a, b) => b[1] - a[1]);
+  return listed(sorted.map(([name, share]) => (share > 0.995 ? name : `${name} ${percent(share, 0)}`))) || DASH;
+}
+
+function outcome(route: SimulatedRoute) {
+  if (isUnserved(route)) return <State state="failing">Nowhere to go</State>;
+  if (isLimited(route))
+    return (
+      <>
+        <State state="failing">{rate(route.refused_rps)} refused</State>
+        <small>{shares(route.then)}</small>
+      </>
+    );
+  return route.stays ? <State state="warning">Stays</State> : shares(route.then);
+}
+
+const COLUMNS: Column<SimulatedRoute>[] = [
+  { title: "Service", cell: (route) => <ServiceLink name={route.service} /> },
+  { title: "Clients in", cell: (route) => route.from },
+  { title: "Requests", numeric: true, cell: (route) => rate(route.rps) },
+  { title: "Now", cell: (route) => shares(route.now) },
+  { title: "Then", cell: outcome },
+];
+
+export function ForecastRoutes({ rows }: Pick<Simulation, "rows">) {
+  const rank = (route: SimulatedRoute) => (isUnserved(route) || isLimited(route) ? 0 : route.stays ? 1 : 2);
+  return (
+    <Table
+      label="Routes that would change"
+      columns={COLUMNS}
+      rows={rows.toSorted((a, b) => rank(a) - rank(b) || b.rps - a.rps)}
+      rowKey={(route) => `${route.service} ${route.from}`}
+      empty="No request would move."
+      limit={9}
+    />
+  );
+}

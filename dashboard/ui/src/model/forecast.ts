@@ -1,0 +1,62 @@
+// What a simulation means, in sentences.
+import type { SimulatedRoute, Simulation } from "../api/types";
+import { listed, percent, plural, rate } from "./format";
+import { HIGH_LOAD, ratio, sum } from "./numbers";
+
+export interface Forecast {
+  level: "ok" | "warning" | "critical";
+  headline: string;
+  details: string[];
+  /** True if requests would be lost, or a cluster that takes more of them would be nearly full. */
+  dangerous: boolean;
+}
+
+const isServedNow = (route: SimulatedRoute) => Object.keys(route.now).length > 0;
+export const isUnserved = (route: SimulatedRoute) => Object.keys(route.then).length === 0;
+export const isLimited = (route: SimulatedRoute) => !isUnserved(route) && route.refused_rps > 0.05;
+const them = (names: string[]) => (names.length === 1 ? "it" : "them");
+
+function overloads({ clusters }: Simulation): string[] {
+  return clusters.flatMap(({ cluster, now_rps, then_rps, capacity_rps }) => {
+    const load = ratio(then_rps, capacity_rps) ?? 0;
+    return load > HIGH_LOAD && (then_rps ?? 0) >= (now_rps ?? 0)
+      ? [`${cluster} would reach ${percent(load, 0)} of its capacity.`]
+      : [];
+  });
+}
+
+export function forecast(simulation: Simulation): Forecast {
+  const { rows, needed_by, silent, down, not_applied_to } = simulation;
+  const services = (test: (route: SimulatedRoute) => boolean) => [
+    ...new Set(rows.filter(test).map((route) => route.service)),
+  ];
+  const lost = services((route) => isServedNow(route) && isUnserved(route));
+  const lostAlready = services((route) => !isServedNow(route) && isUnserved(route));
+  const limited = services(isLimited);
+  const staying = services((route) => route.stays);
+  const clients = [...new Set(lost.flatMap((service) => needed_by[service] ?? []))].filter(
+    (name) => !lost.includes(name),
+  );
+  const refused = sum(rows.filter(isLimited).map((route) => route.refused_rps));
+  const full = overloads(simulation);
+  const losses = [
+    lost.length > 0 && `${plural(lost.length, "service")} would have nowhere to go: ${listed(lost)}.`,
+    clients.length > 0 && `${listed(clients)} ${clients.length === 1 ? "needs" : "need"} ${them(lost)}.`,
+    limited.length > 0 && `Limits would refuse ${rate(refused)} of the requests to ${listed(limited)}.`,
+  ].filter((text) => text !== false);
+  const caveats = [
+    ...full,
+    !down &&
+      not_applied_to.length > 0 &&
+      `Clients in ${listed(not_applied_to)} would ignore it: start it in an operator cluster to include them.`,
+    staying.length > 0 && `${listed(staying)} would stay: no other cluster can serve ${them(staying)}.`,
+    lostAlready.length > 0 && `Not served already: ${listed(lostAlready)}.`,
+    silent.length > 0 && `Requests from ${listed(silent)} are unknown and not counted.`,
+  ].filter((text) => text !== false);
+  return {
+    level: losses.length ? "critical" : caveats.length ? "warning" : "ok",
+    headline: losses[0] ?? (lostAlready.length ? "Nothing more would be lost." : "Every service would be served."),
+    details: [...losses.slice(1), ...caveats],
+    dangerous: losses.length + full.length > 0,
+  };
+}

@@ -1,0 +1,40 @@
+// The order, the states and the colours of clusters and services, which are the same on all pages.
+import type { Cluster, Mesh, Service, ServiceState } from "../api/types";
+
+const SERVICE_RANK: Record<ServiceState, number> = {
+  failing: 0,
+  degraded: 1,
+  "failed over": 2,
+  recovering: 3,
+  draining: 4,
+  unknown: 5,
+  healthy: 7,
+};
+const BURNING_RANK = 6;
+const CLUSTER_COLOURS = 8;
+
+export const isBurning = (service: Service) => service.objectives.some((objective) => objective.state === "burning");
+
+/** A burning objective shows only where nothing else is wrong. */
+export const serviceState = (service: Service) =>
+  service.state === "healthy" && isBurning(service) ? "burning" : service.state;
+
+/** Affected services first, then busy ones. Rates count by their magnitude, so that noise does not reorder rows. */
+export function bySeverity(services: Service[]): Service[] {
+  const rank = (service: Service) => (serviceState(service) === "burning" ? BURNING_RANK : SERVICE_RANK[service.state]);
+  const magnitude = (service: Service) => Math.ceil(Math.log1p(service.rps ?? 0));
+  return services.toSorted(
+    (a, b) => rank(a) - rank(b) || magnitude(b) - magnitude(a) || (a.service < b.service ? -1 : 1),
+  );
+}
+
+/** Planned work shows only where nothing is wrong. */
+export const clusterState = (cluster: Cluster) =>
+  cluster.health === "healthy" && cluster.admin !== "active" ? cluster.admin : cluster.health;
+
+export const isSilent = (cluster: Cluster) => cluster.health === "down" || !cluster.reporting;
+
+export function clusterColour(mesh: Mesh, name: string | null): string {
+  const index = mesh.clusters.findIndex((cluster) => cluster.name === name);
+  return index < 0 ? "--ink-3" : `--c${(index % CLUSTER_COLOURS) + 1}`;
+}

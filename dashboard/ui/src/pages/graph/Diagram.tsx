@@ -1,0 +1,125 @@
+// The drawing of the service graph.
+import type { Edge, Mesh, Service } from "../../api/types";
+import { Scroller } from "../../components/Layout";
+import { toneOf, wordOf } from "../../components/State";
+import { useWidth } from "../../components/useWidth";
+import { percent, rate } from "../../model/format";
+import { layers } from "../../model/layout";
+import { serviceState } from "../../model/mesh";
+import { failedRatio, isFailing, max, ratio } from "../../model/numbers";
+import { hrefWith, parameter } from "../../state/route";
+
+const NODE = { width: 164, height: 54 };
+const MIN_GAP = 48;
+
+interface Point {
+  x: number;
+  y: number;
+}
+
+const shorten = (text: string, length: number) => (text.length > length ? `${text.slice(0, length - 1)}…` : text);
+
+/** A call that skips columns runs in a curve, so that it is not hidden behind the nodes between. */
+function Call({
+  edge,
+  from,
+  to,
+  busiest,
+  step,
+}: {
+  edge: Edge;
+  from: Point;
+  to: Point;
+  busiest: number | null;
+  step: number;
+}) {
+  const [start, end] = [from.x + NODE.width, to.x - 7];
+  const reach = Math.max(MIN_GAP / 2, (end - start) / 2);
+  const adjacent = Math.round((to.x - from.x) / step) === 1;
+  const bend = adjacent || Math.abs(to.y - from.y) > NODE.height ? 0 : NODE.height * 1.2;
+  const path = `M${start} ${from.y}C${start + reach} ${from.y + bend} ${end - reach} ${to.y + bend} ${end} ${to.y}`;
+  const thickness = 1 + 3 * Math.sqrt(ratio(edge.rps, busiest) ?? 0);
+  const double = edge.crossing.length > 0 && !isFailing(edge);
+  return (
+    <g class={isFailing(edge) ? "edge bad" : "edge"}>
+      <path d={path} stroke-width={thickness + (double ? 2.5 : 0)} />
+      {double && <path class="gap" d={path} stroke-width={2} />}
+      <polygon points={`${end - 1},${to.y - 6} ${to.x},${to.y} ${end - 1},${to.y + 6}`} />
+      {isFailing(edge) && (
+        <text x={(start + end) / 2} y={(from.y + to.y) / 2 + bend * 0.75 - 8}>
+          ✕ {percent(failedRatio(edge))}
+        </text>
+      )}
+    </g>
+  );
+}
+
+function Node({ name, at, service, mesh }: { name: string; at: Point; service?: Service; mesh: Mesh }) {
+  const state = service ? serviceState(service) : "unknown";
+  const slash = name.indexOf("/");
+  const pitch = Math.min(11, (NODE.width - 20) / mesh.clusters.length);
+  return (
+    <a
+      href={hrefWith({ service: name })}
+      class={`node ${toneOf(state)} ${parameter("service") === name ? "chosen" : ""}`}
+    >
+      <g transform={`translate(${at.x} ${at.y - NODE.height / 2})`}>
+        <rect {...NODE} rx={5} />
+        <title>{name}</title>
+        <text class="space" x={10} y={17}>
+          {shorten(name.slice(0, Math.max(0, slash)), 13)}
+        </text>
+        <text class="own" x={10} y={34}>
+          {shorten(name.slice(slash + 1), 19)}
+        </text>
+        <text class="rate" x={NODE.width - 8} y={17} text-anchor="end">
+          {!service ? "client" : state === "healthy" ? rate(service.rps) : wordOf(state)}
+        </text>
+        {mesh.clusters.map((cluster, index) => {
+          const here = service?.clusters[cluster.name];
+          return (
+            here && (
+              <rect
+                class={here.rps ? "presence on" : "presence"}
+                x={10 + index * pitch}
+                y={41}
+                width={pitch * 0.7}
+                height={5}
+              />
+            )
+          );
+        })}
+      </g>
+    </a>
+  );
+}
+
+export function Diagram({ edges, services, mesh }: { edges: Edge[]; services: Map<string, Service>; mesh: Mesh }) {
+  const [ref, available] = useWidth();
+  const columns = layers(edges);
+  const step = Math.max(NODE.width + MIN_GAP, (available - NODE.width - 8) / Math.max(1, columns.length - 1));
+  const height = Math.max(320, ...columns.map((column) => column.length * (NODE.height + 14)));
+  const points = new Map(
+    columns.flatMap((column, depth) =>
+      column.map((name, row) => [name, { x: 4 + depth * step, y: ((row + 0.5) * height) / column.length }] as const),
+    ),
+  );
+  const busiest = max(edges.map((edge) => edge.rps));
+  return (
+    <div ref={ref} class="graph">
+      <Scroller label="Calls between services">
+        <svg width={(columns.length - 1) * step + NODE.width + 8} height={height}>
+          <g>
+            {edges.toReversed().map((edge) => {
+              const [from, to] = [points.get(edge.from), points.get(edge.to)];
+              return from && to && <Call edge={edge} from={from} to={to} busiest={busiest} step={step} />;
+            })}
+          </g>
+          {[...points].map(([name, at]) => (
+            <Node key={name} name={name} at={at} service={services.get(name)} mesh={mesh} />
+          ))}
+        </svg>
+      </Scroller>
+    </div>
+  );
+}
