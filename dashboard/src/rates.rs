@@ -144,6 +144,23 @@ impl Rates {
     }
 }
 
+/// Returns the requests a second at which a cluster is full, from the load and the declared capacity of each service.
+/// Services without a capacity count as being as full as the others.
+pub(crate) fn capacity(services: impl Iterator<Item = (f64, Option<f64>)>) -> Option<f64> {
+    let (mut declared, mut with, mut without) = (None, 0.0, 0.0);
+    for (load, capacity) in services {
+        match capacity {
+            Some(capacity) => (declared, with) = (Some(declared.unwrap_or(0.0) + capacity), with + load),
+            None => without += load,
+        }
+    }
+    if without > 0.0 {
+        declared.filter(|_| with > 0.0).map(|sum| round(sum * (1.0 + without / with)))
+    } else {
+        declared
+    }
+}
+
 /// Changes a value, which is created if it is new. Only then is the key copied.
 pub(crate) fn update<T: Default>(map: &mut BTreeMap<String, T>, key: &str, change: impl FnOnce(&mut T)) {
     match map.get_mut(key) {
@@ -160,6 +177,12 @@ pub(crate) fn round(value: f64) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn services_without_a_capacity_do_not_make_a_cluster_look_full() {
+        let of = |with, without| capacity([(with, Some(100.0)), (without, None)].into_iter());
+        assert_eq!([of(50.0, 450.0), of(0.0, 0.0), of(0.0, 450.0)], [Some(1000.0), Some(100.0), None]);
+    }
 
     #[test]
     fn percentiles_come_from_the_sum_of_histograms_with_different_windows() {

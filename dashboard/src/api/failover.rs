@@ -151,7 +151,7 @@ pub struct SimulatedCluster {
     pub now_rps: Option<f64>,
     /// Those that it would serve; `null` if it is down.
     pub then_rps: Option<f64>,
-    /// The sum of the capacities that its services declare.
+    /// The declared capacity of its services. Those without one count as being as full as the others.
     pub capacity_rps: Option<f64>,
 }
 

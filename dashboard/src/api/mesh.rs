@@ -161,7 +161,7 @@ pub struct Cluster {
     pub rps: Option<f64>,
     /// The same before the current failover or operation; `null` without one.
     pub before_rps: Option<f64>,
-    /// The sum of the capacities that its services declare.
+    /// The declared capacity of its services. Those without one count as being as full as the others.
     pub capacity_rps: Option<f64>,
     /// Its endpoints.
     pub endpoints: EndpointCount,

@@ -7,7 +7,7 @@ use crate::{
         AdminState, Cluster, EndpointCount, Gateway, Health, Link, Observation, ProxyCount, Service, Signals, Traffic,
     },
     assessment::{Assessment, Verdict},
-    rates::round,
+    rates::{capacity, round},
     state::{Member, State},
 };
 
@@ -60,7 +60,7 @@ fn cluster(state: &State, member: &Member, verdict: &Verdict, services: &[Servic
             .as_ref()
             .filter(|rates| rates.pairs.contains_key(name))
             .map(|rates| rates.total.served_by(name)),
-        capacity_rps: own.iter().filter_map(|service| service.capacity_rps).reduce(|sum, more| sum + more),
+        capacity_rps: capacity(own.iter().map(|service| (service.rps.unwrap_or_default(), service.capacity_rps))),
         endpoints: EndpointCount {
             healthy: healthy.or(reporting.then_some(0)),
             total: own.iter().map(|service| service.total).fold(0, u32::saturating_add),

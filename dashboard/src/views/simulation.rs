@@ -21,11 +21,14 @@ use super::graph;
 use crate::{
     api::{Scenario, Service, SimulatedCluster, SimulatedRoute, Simulation},
     error::Error,
-    rates::round,
+    rates::{capacity, round},
     state::{Route, State},
     summary::{Cause, Place},
     words::clip,
 };
+
+/// The requests a second that each service would gain, by cluster.
+type Changes<'a> = BTreeMap<(ClusterName, &'a str), f64>;
 
 /// A checked scenario.
 struct Assumptions<'a> {
@@ -40,18 +43,18 @@ pub(crate) fn simulate(state: &State, scenario: Scenario, services: &[Service]) 
     let assumed = Assumptions::new(state, &scenario)?;
     let mut routes = BTreeMap::<&str, Vec<Route<'_>>>::new();
     state.routes().for_each(|route| routes.entry(&route.entry.service).or_default().push(route));
-    let (rates, mut rows, mut change) = (client_rates(state), vec![], BTreeMap::<ClusterName, f64>::new());
-    for routes in services.iter().filter_map(|service| routes.get(service.service.as_str())) {
+    let (rates, mut rows, mut change) = (client_rates(state), vec![], Changes::new());
+    for (service, routes) in services.iter().filter_map(|service| routes.get_key_value(service.service.as_str())) {
         let rate = |route: &Route<'_>| rates.get(&(route.from, &route.entry.service)).copied().unwrap_or_default();
         let forecasts: Vec<_> = routes.iter().map(|route| assumed.forecast(*route, rate(route))).collect();
         let forecast = service_forecast::forecast(&forecasts.iter().collect::<Vec<_>>(), &assumed.down);
         rows.extend(forecast.rows.into_iter().filter_map(|row| assumed.row(row)));
         for (cluster, load) in forecast.loads {
-            *change.entry(cluster).or_default() += load.then - load.current;
+            change.insert((cluster, service), load.then - load.current);
         }
     }
     let harmed = rows.iter().filter(|row| row.refused_rps > 0.0 || row.then.is_empty());
-    let cluster = |name| assumed.load(state, name, services, change.get(name).copied().unwrap_or_default());
+    let cluster = |name| assumed.load(state, name, services, &change);
     let Scenario { down, drained, pinned, service } = scenario;
     Ok(Simulation {
         clusters: state.names().map(cluster).collect(),
@@ -160,15 +163,20 @@ impl<'a> Assumptions<'a> {
         })
     }
 
-    fn load(&self, state: &State, name: &ClusterName, services: &[Service], change: f64) -> SimulatedCluster {
-        let own = || services.iter().filter_map(|service| service.clusters.get(name.as_str()));
-        let now_rps =
-            state.current(name).map(|_| round(own().filter_map(|one| one.rps).fold(0.0, |sum, more| sum + more)));
+    fn load(&self, state: &State, name: &ClusterName, services: &[Service], changes: &Changes<'_>) -> SimulatedCluster {
+        let (mut now, mut then, is_known) = (0.0, vec![], state.current(name).is_some());
+        for service in services {
+            let Some(here) = service.clusters.get(name.as_str()) else { continue };
+            let (rps, change) = (here.rps.unwrap_or_default(), changes.get(&(name.clone(), service.service.as_str())));
+            now += rps;
+            then.push((change.map_or(rps, |change| (rps + change).max(0.0)), here.capacity_rps));
+        }
+        let then_rps = round(then.iter().fold(0.0, |sum, (rps, _)| sum + rps));
         SimulatedCluster {
             cluster: name.to_string(),
-            now_rps,
-            then_rps: now_rps.filter(|_| !self.down.contains(name)).map(|now| round((now + change).max(0.0))),
-            capacity_rps: own().filter_map(|one| one.capacity_rps).reduce(|sum, more| sum + more),
+            now_rps: is_known.then(|| round(now)),
+            then_rps: (is_known && !self.down.contains(name)).then_some(then_rps),
+            capacity_rps: capacity(then.into_iter()),
         }
     }
 }
