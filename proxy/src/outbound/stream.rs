@@ -208,6 +208,11 @@ where
         Some(endpoint) => open_direct(worker, state, (host, target.port), endpoint).await,
         None => Err("the endpoint no longer exists".to_owned()),
     };
+    let local = state.upstream_clusters.iter().find(|upstream| upstream.cluster == worker.shared.config.common.cluster);
+    let mut call = Call::connection(worker.number);
+    call.cluster = local.map(Arc::as_ref);
+    call.set_failed(opened.is_err());
+    drop(call);
     let opened = opened.map_err(|detail| (ResponseFlag::UpstreamConnectionFailure, detail));
     let connection = ServiceConnection { opened, began, scope: HostScope::Cluster, port: target.port };
     proxy_opened(worker, state, connection, client).await
