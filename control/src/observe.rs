@@ -13,6 +13,7 @@ mod authority;
 mod collector;
 mod config;
 mod federation;
+mod gauges;
 mod store;
 
 use std::{sync::Arc, time::Duration};
@@ -59,8 +60,8 @@ impl Observer {
         let observer = Self { reconciler, store, collector: Arc::default(), changes: watch::Sender::new(0) };
         let (this, cluster, drain) = (observer.clone(), config.common.cluster.clone(), drain.clone());
         tasks.spawn(async move {
-            let (journal, totals) = (this.store.open().await, this.store.read(None, Range::Hour).await);
-            let dashboard = Dashboard::new(cluster.clone(), journal, totals, unix_ms());
+            let (saved, totals) = (this.store.open().await, this.store.read(None, Range::Hour).await);
+            let dashboard = Dashboard::new(cluster.clone(), saved, totals, unix_ms());
             *this.collector.lock().await = Some(Collector::new(cluster, dashboard, exchange, authority));
             drain.unless_draining(this.refresh_every_second()).await;
         });

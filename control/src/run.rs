@@ -83,6 +83,7 @@ pub async fn run(config: Config, drain: Drain) -> Result<(), Error> {
     let (roots, ca_status) = authority.start_sync(&config, options, reconciler.clone(), (&mut tasks, &drain));
     let trust = observe::Authority::new(&config, authority.ca(), ca_status.clone(), certificates.clone());
     let observer = Observer::start(&config, (reconciler.clone(), exchange.clone()), trust, (&mut tasks, &drain));
+    let admin = admin.metrics(observer.clone());
     let api_server = cluster.as_ref().map(Kubernetes::client);
     let dashboard = Dashboard { observer, reconciler: reconciler.clone(), exchange, api_server };
     let admin = admin.router(dashboard.start(&config, (&authority, &certificates), (&mut tasks, &drain))?);

@@ -11,6 +11,7 @@ use self::baseline::Baseline;
 use crate::{
     api::{Event, Service},
     assessment::Assessment,
+    budgets::Budgets,
     events::{conditions, moments},
     journal::Journal,
     rates::Rates,
@@ -40,11 +41,11 @@ pub struct Dashboard {
 }
 
 impl Dashboard {
-    /// Creates it with the events and the last hour of the previous run.
+    /// Creates it with the events, the error budgets and the last hour of the previous run.
     #[must_use]
-    pub fn new(local: ClusterName, journal: Journal, totals: Series, now_ms: u64) -> Self {
+    pub fn new(local: ClusterName, (journal, budgets): (Journal, Budgets), totals: Series, now_ms: u64) -> Self {
         let (membership, received, rates, assessment, recorder, baseline, services) = Default::default();
-        let state = State { local, now_ms, started_ms: now_ms, membership, received, rates, before: None };
+        let state = State { local, now_ms, started_ms: now_ms, membership, received, rates, before: None, budgets };
         Self { state, assessment, journal, recorder, baseline, totals, step: series::last_step(now_ms), services }
     }
 
@@ -77,7 +78,11 @@ impl Dashboard {
     pub fn update(&mut self, membership: Membership, now_ms: u64) -> Vec<Record> {
         self.state.now_ms = now_ms;
         self.set_membership(membership);
-        let records = self.update_rates();
+        let (records, has_started) = (self.update_rates(), now_ms.abs_diff(self.state.started_ms) >= STARTUP_MS);
+        if !records.is_empty() {
+            let entries = self.state.received.values().flat_map(|received| &received.summary.catalog.entries);
+            self.state.budgets.record(entries, has_started, &self.state.rates, now_ms);
+        }
         let assessment = Assessment::new(&self.state);
         let mut conditions = conditions::of_traffic(&self.state, &assessment);
         let before = self.baseline.update(conditions.iter().map(|(key, _)| key.clone()).collect(), now_ms);
@@ -88,13 +93,19 @@ impl Dashboard {
         for (cluster, summary) in self.state.last_summaries() {
             conditions.extend(conditions::of_summary(cluster, summary, now_ms));
         }
-        self.journal.set_conditions(conditions, now_ms.abs_diff(self.state.started_ms) >= STARTUP_MS, now_ms);
+        conditions.extend(conditions::of_objectives(&self.state));
+        self.journal.set_conditions(conditions, has_started, now_ms);
         records
     }
 
     /// Returns the journal if it has changed since the last call.
     pub fn unsaved_journal(&mut self) -> Option<&Journal> {
         std::mem::take(&mut self.journal.is_unsaved).then_some(&self.journal)
+    }
+
+    /// Returns the error budgets once a minute.
+    pub fn unsaved_budgets(&mut self) -> Option<&Budgets> {
+        self.state.budgets.is_save_due(self.state.now_ms).then_some(&self.state.budgets)
     }
 
     fn set_membership(&mut self, mut membership: Membership) {

@@ -14,12 +14,14 @@
 //! | `state`, `rates` | what is known of each cluster; the sum of their requests |
 //! | `assessment` | what is wrong, from what all observers see |
 //! | [`series`] | the format of past values |
+//! | `budgets` | the burn rates of objectives |
 //! | `events`, `journal` | what counts as an event; the events of a week |
 //! | `views`, `words` | the answers; lists and numbers in their sentences |
 //! | [`Dashboard`] | holds all of this |
 
 pub mod api;
 mod assessment;
+mod budgets;
 mod dashboard;
 mod error;
 mod events;
@@ -32,6 +34,7 @@ mod views;
 mod words;
 
 pub use self::{
+    budgets::Budgets,
     dashboard::Dashboard,
     error::Error,
     journal::Journal,

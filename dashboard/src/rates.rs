@@ -74,6 +74,12 @@ impl Rate {
         }
     }
 
+    /// Returns the requests that have a latency, and those above this bound of a bucket.
+    pub(crate) fn timed_and_slower(&self, bound_ms: u64) -> [f64; 2] {
+        let fast = LATENCY_BOUNDS_MS.partition_point(|bound| *bound <= bound_ms);
+        [0, fast].map(|skipped| self.latency.iter().skip(skipped).copied().map(f64::from).sum())
+    }
+
     pub(crate) fn has_latency(&self) -> bool {
         self.latency.iter().any(|rate| *rate > 0.0)
     }

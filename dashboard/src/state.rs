@@ -6,6 +6,7 @@ use isthmus_core::{name::ClusterName, resource::policy::PublishedPolicy, stateme
 
 use crate::{
     api::{Federation, Health},
+    budgets::Budgets,
     rates::Rates,
     summary::{Catalog, Entry, Peer, Place, RouteState, Summary},
 };
@@ -77,6 +78,7 @@ pub(crate) struct State {
     pub(crate) rates: Arc<Rates>,
     /// The rates before the current failovers and operations.
     pub(crate) before: Option<Arc<Rates>>,
+    pub(crate) budgets: Budgets,
 }
 
 /// Where the clients in one cluster send their requests for one service.

@@ -11,7 +11,7 @@ mod traffic;
 use prost::Message;
 
 pub use self::{
-    catalog::{Catalog, Cause, Entry, MAX_SERVICES, Place, RouteState},
+    catalog::{Catalog, Cause, Entry, MAX_SERVICES, Place, RouteState, Target},
     part::{Content, InvalidSummary, Part},
     status::{Config, MAX_OBJECTS, MAX_REFUSALS, Peer, Status, Trust},
     traffic::{Counts, FlowKey, FlowTable, OTHER, Traffic},

@@ -2,8 +2,12 @@
 
 use std::cell::LazyCell;
 
-use isthmus_core::{compile::ServiceFailover, name::ServiceName};
-use isthmus_dashboard::summary::{Catalog, Cause, Entry};
+use isthmus_core::{
+    compile::ServiceFailover,
+    name::ServiceName,
+    resource::objective::{Indicator, Objective},
+};
+use isthmus_dashboard::summary::{Catalog, Cause, Entry, Target};
 
 use super::{
     DecisionInputs, Failover,
@@ -26,6 +30,7 @@ impl Failover {
         let split = traffic_split(tiers, failover.policy.when_nothing_healthy);
         (entry.reason, entry.next) = explain_active(tiers, &split, active.map(|(name, _)| name));
         entry.policy = failover.policies.first().cloned().unwrap_or_default();
+        entry.objectives = failover.objectives.iter().map(target_of).collect();
         let local = decisions(tiers).find(|decision| decision.cluster.name == self.local_cluster);
         entry.capacity = local.and_then(|decision| decision.cluster.capacity);
         let settled = LazyCell::new(|| settled_tiers(self, service, failover, inputs, &Scenario::default()));
@@ -41,4 +46,12 @@ impl Failover {
             (if target > decision.share { Cause::Returning } else { Cause::Unhealthy }, target)
         });
     }
+}
+
+fn target_of(objective: &Objective) -> Target {
+    let threshold_ms = match objective.indicator {
+        Indicator::Availability => None,
+        Indicator::Latency(time) => Some(time.as_millis() as u64),
+    };
+    Target { percent: objective.percent, threshold_ms }
 }

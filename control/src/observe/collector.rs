@@ -61,9 +61,7 @@ impl Collector {
         membership.federation = details.map(|details| federation(&details, &membership.members));
         self.dashboard.record(operation_events.into_iter().filter_map(early_end).collect());
         store.append(self.dashboard.update(membership, now_ms));
-        if let Some(journal) = self.dashboard.unsaved_journal() {
-            store.save(journal);
-        }
+        store.save(&mut self.dashboard);
         self.is_ready = true;
     }
 

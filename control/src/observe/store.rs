@@ -1,4 +1,4 @@
-//! The dashboard's directory: the segments of the series, and the events. Control does not depend on it, so a damaged
+//! The dashboard's directory: series, events and error budgets. Control does not depend on it, so a damaged
 //! file or a slow disk only leaves a gap.
 
 use std::{
@@ -10,7 +10,7 @@ use std::{
 };
 
 use isthmus_dashboard::{
-    Journal,
+    Budgets, Dashboard, Journal,
     api::Range,
     series::{MAX_RECORD_SIZE, Record, STEPS_PER_SEGMENT, Series},
 };
@@ -18,10 +18,11 @@ use isthmus_runtime::{
     disk::{self, StateFile},
     wall_clock::unix_ms,
 };
+use serde::de::DeserializeOwned;
 use tokio::{sync::Mutex, task::spawn_blocking};
 
-/// The format of the file with the events.
-const JOURNAL_VERSION: u32 = 1;
+/// The format of the JSON files.
+const DISK_VERSION: u32 = 1;
 /// A segment could grow beyond this only if the clock were set back.
 const MAX_SEGMENT_SIZE: u64 = STEPS_PER_SEGMENT * MAX_RECORD_SIZE as u64;
 
@@ -30,6 +31,7 @@ const MAX_SEGMENT_SIZE: u64 = STEPS_PER_SEGMENT * MAX_RECORD_SIZE as u64;
 pub(super) struct Store {
     directory: Arc<Path>,
     journal: Arc<StateFile>,
+    budgets: Arc<StateFile>,
     /// Held by the one who reads, so that at most one segment is in memory.
     reading: Arc<Mutex<()>>,
     /// Held by the one who writes. True if the last write failed.
@@ -39,24 +41,30 @@ pub(super) struct Store {
 impl Store {
     pub(super) fn new(directory: PathBuf) -> Self {
         let journal = Arc::new(StateFile::new(directory.join("events.json"), "the events of the dashboard"));
-        Self { directory: directory.into(), journal, reading: Arc::default(), writing: Arc::default() }
+        let budgets = Arc::new(StateFile::new(directory.join("budgets.json"), "the error budgets"));
+        Self { directory: directory.into(), journal, budgets, reading: Arc::default(), writing: Arc::default() }
     }
 
-    /// Creates the directory, and returns the events of the previous run.
-    pub(super) async fn open(&self) -> Journal {
-        let Self { directory, journal, .. } = self.clone();
-        let load = move || {
-            let loaded =
-                disk::make_dir(&directory).and_then(|()| disk::load_versioned(journal.path(), JOURNAL_VERSION));
-            loaded
-                .inspect_err(|error| tracing::warn!(%error, "the dashboard starts without its earlier events"))
-                .ok()?
-        };
-        spawn_blocking(load).await.ok().flatten().unwrap_or_default()
+    /// Creates the directory, and returns the events and error budgets of the previous run.
+    pub(super) async fn open(&self) -> (Journal, Budgets) {
+        let store = self.clone();
+        spawn_blocking(move || (store.load(&store.journal), store.load(&store.budgets))).await.unwrap_or_default()
     }
 
-    pub(super) fn save(&self, journal: &Journal) {
-        self.journal.write_in_background(JOURNAL_VERSION, journal);
+    fn load<T: DeserializeOwned + Default>(&self, file: &StateFile) -> T {
+        let loaded = disk::make_dir(&self.directory).and_then(|()| disk::load_versioned(file.path(), DISK_VERSION));
+        let loaded = loaded.inspect_err(|error| tracing::warn!(%error, "the dashboard starts without a file"));
+        loaded.ok().flatten().unwrap_or_default()
+    }
+
+    /// Writes what has changed in the background.
+    pub(super) fn save(&self, dashboard: &mut Dashboard) {
+        if let Some(journal) = dashboard.unsaved_journal() {
+            self.journal.write_in_background(DISK_VERSION, journal);
+        }
+        if let Some(budgets) = dashboard.unsaved_budgets() {
+            self.budgets.write_in_background(DISK_VERSION, budgets);
+        }
     }
 
     /// Appends records in the background. They are dropped if the disk is still busy with the last ones.
@@ -104,7 +112,7 @@ fn append(directory: &Path, record: &Record, now_ms: u64) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use isthmus_dashboard::{Dashboard, Membership};
+    use isthmus_dashboard::Membership;
 
     use super::*;
 

@@ -1,10 +1,12 @@
 //! The answer of each `GET`, as of the last update.
 
+use std::collections::BTreeMap;
+
 use super::Dashboard;
 use crate::{
     api::{
-        ConfigObject, Event, Failover, Federation, Graph, Mesh, Scenario, Service, ServiceDetail, Simulation, Totals,
-        Trust,
+        ConfigObject, Event, Failover, Federation, Graph, Mesh, Objective, Scenario, Service, ServiceDetail,
+        Simulation, Totals, Trust,
     },
     error::Error,
     series::Series,
@@ -61,6 +63,11 @@ impl Dashboard {
             calls: graph::edges(&self.state, Some(name)),
             service,
         })
+    }
+
+    /// Returns the objectives by service.
+    pub fn objectives(&self) -> &BTreeMap<String, Vec<Objective>> {
+        &self.state.budgets.objectives
     }
 
     /// Returns who calls whom.

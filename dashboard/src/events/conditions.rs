@@ -86,6 +86,14 @@ fn operation(RunningOperation { origin, operation, .. }: &RunningOperation) -> (
     (format!("operation/{origin}/{}/{}", operation.name, operation.created_ms), event)
 }
 
+/// Returns the objectives that are burning.
+pub(crate) fn of_objectives(state: &State) -> impl Iterator<Item = (String, Event)> {
+    state.budgets.burning().take(MAX_SERVICES).map(|(service, text)| {
+        let (why, service) = ("its burn rate is high in a short and in a long window".into(), Some(service.clone()));
+        (text.clone(), Event { at_ms: state.now_ms, level: Level::Warning, text, why, service, ..Event::default() })
+    })
+}
+
 /// Returns the rejected objects of a cluster, and the steps of its rotation.
 pub(crate) fn of_summary(cluster: &ClusterName, summary: &Summary, now_ms: u64) -> Vec<(String, Event)> {
     let event = |kind, text, why| Event {

@@ -74,6 +74,20 @@ pub struct Entry {
     /// The state of the route.
     #[prost(enumeration = "RouteState", tag = "13")]
     pub state: i32,
+    /// Its service level objectives.
+    #[prost(message, repeated, tag = "14")]
+    pub objectives: Vec<Target>,
+}
+
+/// A service level objective.
+#[derive(Clone, PartialEq, Message)]
+pub struct Target {
+    /// The percentage of requests that must be good.
+    #[prost(double, tag = "1")]
+    pub percent: f64,
+    /// The latency up to which a request is good; `None` for availability.
+    #[prost(uint64, optional, tag = "2")]
+    pub threshold_ms: Option<u64>,
 }
 
 /// A cluster in a route.
@@ -239,6 +253,9 @@ impl Content for Catalog {
             entry.service.parse::<ServiceName>()?;
             require(entry.places.len() <= clusters && entry.places.iter().all(is_valid), "a route")?;
             require((0.0..=1.0).contains(&entry.healthy_share) && entry.capacity() >= 0.0, "a service's number")?;
+            let kinds = entry.objectives.iter().map(|target| target.threshold_ms.is_some());
+            let are_percentages = entry.objectives.iter().all(|target| (0.0..100.0).contains(&target.percent));
+            require(are_percentages && kinds.is_sorted_by(|a, b| a < b), "an objective")?;
             require(entry.versions.len() <= Entry::MAX_VERSIONS, "the number of versions")?;
         }
         Ok(catalog)

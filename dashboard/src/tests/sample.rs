@@ -14,7 +14,7 @@ use isthmus_core::{
     resource::policy::{FailoverPolicy, PublishedPolicy},
 };
 use isthmus_dashboard::{
-    Dashboard, Journal, Member, Membership,
+    Dashboard, Member, Membership,
     api::{self, ConfigObject, Federation, Health, Link, LinkState, Quorum, Range, Root},
     series::Series,
     summary::{Catalog, Cause, Config, Counts, Entry, FlowKey, FlowTable, Part, Peer, Status, Summary, Traffic, Trust},
@@ -69,7 +69,7 @@ impl Sample {
             },
             seen: BTreeMap::new(),
             version: "v1",
-            dashboard: Dashboard::new(names[0].clone(), Journal::default(), totals, START_MS),
+            dashboard: Dashboard::new(names[0].clone(), Default::default(), totals, START_MS),
             now_ms: START_MS,
             names,
         }

@@ -1,4 +1,4 @@
-//! What needs a person: rejected configuration, certificates that expire, and unused join tokens.
+//! What needs a person: burning objectives, rejected configuration, certificates that expire, and unused join tokens.
 
 use std::cmp::Reverse;
 
@@ -19,6 +19,7 @@ pub(crate) fn attention(state: &State) -> Vec<Attention> {
     let mut add = |level, page: &str, at_ms, text: String| {
         items.push(Attention { level, text: clip(&text, 400), page: page.into(), at_ms });
     };
+    state.budgets.burning().for_each(|(_, text)| add(Level::Warning, "services", None, text));
     for (cluster, summary) in state.last_summaries() {
         for object in summary.config.objects.iter().take_while(|object| object.state == ConfigState::Rejected) {
             let instead = object.note.as_ref().map(|note| format!("; {note}")).unwrap_or_default();

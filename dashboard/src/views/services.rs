@@ -80,7 +80,8 @@ fn with_load(state: &State, assessment: &Assessment, name: &str, mut service: Se
     } else if service.clusters.values().all(|here| here.total == 0) {
         service.note = "it has no endpoints in the mesh".into();
     }
-    Service { service: name.to_owned(), ..service }
+    let objectives = state.budgets.objectives.get(name).cloned().unwrap_or_default();
+    Service { service: name.to_owned(), objectives, ..service }
 }
 
 /// Returns the route of each cluster that knows the service or does not report.

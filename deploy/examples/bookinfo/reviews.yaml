@@ -4,6 +4,9 @@ kind: Service
 metadata:
   name: reviews
   namespace: bookinfo
+  annotations:
+    isthmus.dev/slo-availability: "99.9%"
+    isthmus.dev/slo-latency: "99% within 1s"
   labels:
     app: reviews
 spec:

@@ -1,0 +1,34 @@
+//! The burn rates as gauges. They are read when Prometheus asks.
+
+use std::time::Duration;
+
+use isthmus_core::duration::format_duration;
+use isthmus_dashboard::Dashboard;
+use isthmus_runtime::metrics::{Format, Gauges, Pending, Pieces, Source, pieces};
+
+use super::Observer;
+
+/// Time after which a scrape goes on without them.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+impl Source for Observer {
+    fn pieces(&self, format: Format) -> Pending<'_, Pieces> {
+        Box::pin(async move {
+            let gauges = tokio::time::timeout(TIMEOUT, self.answer(burn_rates)).await;
+            pieces(gauges.ok().and_then(Result::ok).unwrap_or_default().families(), format)
+        })
+    }
+}
+
+fn burn_rates(dashboard: &Dashboard) -> Gauges {
+    let mut gauges = Gauges::default();
+    for (service, objectives) in dashboard.objectives() {
+        for (name, burn) in objectives.iter().flat_map(|one| one.burn_rates.iter().map(|burn| (&one.name, burn))) {
+            let window = format_duration(Duration::from_millis(burn.window_ms));
+            let labels = [("service", service.as_str()), ("objective", name), ("window", &window)];
+            let help = "How many times faster than allowed the mesh spends an error budget";
+            gauges.gauge("isthmus_slo_burn_rate", help, &labels, burn.rate.unwrap_or_default());
+        }
+    }
+    gauges
+}
