@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | [`help`] | the top-level help, with commands grouped by purpose |
 //! | [`cluster`], [`dashboard`], [`diagnostics`], [`failover`], [`federation`], [`install`], [`link`], [`local`], [`roles`] | groups of commands |
-//! | [`capture`], [`inject`] | options of one command each |
+//! | [`capture`], [`inject`], [`tap`] | options of one command each |
 //! | [`context`] | `--context` and `--kubeconfig`, and the commands that accept them |
 //! | [`completion`] | names that the shell completes |
 //! | [`duration`], [`service_name`] | parsers of values |
@@ -25,6 +25,7 @@ mod link;
 mod local;
 mod roles;
 mod service_name;
+mod tap;
 
 use std::path::PathBuf;
 
@@ -47,6 +48,7 @@ pub use link::{LinkCommand, LinkSetArgs};
 pub use local::{StateDirArg, UpArgs};
 pub use roles::{FederationArgs, RoleCommand};
 pub use service_name::parse_service;
+pub use tap::TapArgs;
 
 use crate::output::OutputArgs;
 

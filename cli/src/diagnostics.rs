@@ -3,12 +3,14 @@
 //! | module | content |
 //! | --- | --- |
 //! | [`components`] | finds the processes of a mesh, on hosts and on Kubernetes |
+//! | [`tap`] | `tap` |
 //! | [`log_level`] | `log-level` |
 //! | [`bug_report`] | `bug-report` |
 
 mod bug_report;
 mod components;
 mod log_level;
+mod tap;
 
 use anyhow::Result;
 
@@ -17,6 +19,7 @@ use crate::{args::DiagnosticsCommand, target::MeshTarget};
 /// Runs one of the commands.
 pub async fn run(target: &MeshTarget, command: DiagnosticsCommand) -> Result<()> {
     match command {
+        DiagnosticsCommand::Tap(args) => tap::run(target, &args).await,
         DiagnosticsCommand::LogLevel(args) => log_level::run(target, &args).await,
         DiagnosticsCommand::BugReport(args) => bug_report::run(target, &args).await,
     }

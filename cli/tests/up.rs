@@ -37,6 +37,7 @@ fn detached_mesh_answers_commands_and_stops_cleanly() {
     }
     invalid_commands_are_rejected_in_one_line(&mesh);
     every_listing_has_json_output(&mesh);
+    tap_shows_matching_requests_without_their_query(&mesh);
     crashed_processes_restart_and_killed_ones_stay_down(&mesh);
     rejected_file_is_shown_in_config_and_status(&mesh);
     diagnostics::log_levels_change_and_return(&mesh);
@@ -76,6 +77,18 @@ fn invalid_commands_are_rejected_in_one_line(mesh: &TestMesh) {
     let token = mesh.run_ok(&["token", "create", "--cluster", "ap-south", "--ttl", "5m"]);
     let output = mesh.run_err(&["join", token.trim()]);
     assert!(output.contains("the token is for ap-south; select that cluster with --context"), "{output}");
+}
+
+fn tap_shows_matching_requests_without_their_query(mesh: &TestMesh) {
+    let mut tap = mesh.start(&["tap", "echo", "--path", "/wanted", "--status", "2xx", "--count", "1"]);
+    tap.wait_for_line("DURATION");
+    for path in ["other", "wanted?key=hidden"] {
+        mesh.run_ok(&["trace", "curl@us-east", &format!("echo.bookinfo:9080/{path}")]);
+    }
+    tap.wait_for_line("curl@us-east");
+    let (succeeded, output) = tap.wait();
+    assert!(succeeded && output.ends_with("GET echo.bookinfo/wanted"), "{output}");
+    assert!(mesh.run_err(&["tap", "gateway"]).contains("only sidecars see requests"));
 }
 
 fn every_listing_has_json_output(mesh: &TestMesh) {

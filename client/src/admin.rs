@@ -13,6 +13,7 @@ use anyhow::{Result, anyhow, bail};
 use bytes::Bytes;
 use http::{Request, StatusCode, header};
 use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
 use tokio::{
@@ -64,19 +65,27 @@ async fn exchange<S>(stream: S, name: &str, request: Request<Full<Bytes>>, until
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let exchange = async {
-        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-        let connection = tokio::spawn(connection);
-        let response = sender.send_request(request).await?;
-        let (head, body) = response.into_parts();
-        let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await.map_err(|e| anyhow!("{e}"))?.to_bytes();
-        connection.abort();
-        Ok::<_, anyhow::Error>(Response { status: head.status, headers: head.headers, body })
-    };
+    let exchange = async { read_whole(start_request(stream, request).await?).await };
     match tokio::time::timeout_at(until, exchange).await {
         Ok(response) => response,
         Err(_) => bail!("{name} did not respond in time"),
     }
+}
+
+/// Sends a request and waits for the head of the response. The connection closes when the response is dropped.
+pub(crate) async fn start_request<S>(stream: S, request: Request<Full<Bytes>>) -> Result<http::Response<Incoming>>
+where
+    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+{
+    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+    tokio::spawn(connection);
+    Ok(sender.send_request(request).await?)
+}
+
+pub(crate) async fn read_whole(response: http::Response<Incoming>) -> Result<Response> {
+    let (head, body) = response.into_parts();
+    let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await.map_err(|e| anyhow!("{e}"))?.to_bytes();
+    Ok(Response { status: head.status, headers: head.headers, body })
 }
 
 /// Sends a request to an admin port, and to the admin socket if the port refuses it and names one.
@@ -110,7 +119,7 @@ fn with_admin_address(admin: SocketAddr, error: anyhow::Error) -> anyhow::Error 
 }
 
 /// Returns the admin socket that a refusal names.
-fn admin_socket(response: &Response) -> Option<String> {
+pub(crate) fn admin_socket(response: &Response) -> Option<String> {
     if response.status != StatusCode::FORBIDDEN {
         return None;
     }
@@ -120,7 +129,7 @@ fn admin_socket(response: &Response) -> Option<String> {
     (Path::new(socket).file_name()? == "admin.sock").then(|| socket.to_owned())
 }
 
-fn socket_error(admin: SocketAddr, socket: &Path, error: &std::io::Error) -> ErrorResponse {
+pub(crate) fn socket_error(admin: SocketAddr, socket: &Path, error: &std::io::Error) -> ErrorResponse {
     let remedy = match error.kind() {
         std::io::ErrorKind::NotFound => "run this command on the machine of that process",
         std::io::ErrorKind::PermissionDenied => {
@@ -136,7 +145,7 @@ fn socket_error(admin: SocketAddr, socket: &Path, error: &std::io::Error) -> Err
 }
 
 /// Connects to Unix sockets. A path that is too long for a socket address is reached through its directory.
-mod unix_socket {
+pub(crate) mod unix_socket {
     use std::{
         fs::OpenOptions,
         io,
@@ -151,7 +160,7 @@ mod unix_socket {
     /// `O_PATH`: needs no permission to read the directory.
     const PATH_ONLY: i32 = 0o10_000_000;
 
-    pub(super) async fn connect(path: &Path) -> io::Result<UnixStream> {
+    pub(crate) async fn connect(path: &Path) -> io::Result<UnixStream> {
         let (Some(directory), Some(name)) = (path.parent(), path.file_name()) else {
             return Err(io::ErrorKind::InvalidInput.into());
         };
@@ -188,11 +197,15 @@ pub async fn get_json(admin: SocketAddr, path: &str) -> Result<Value> {
 /// # Errors
 /// See [`get_json`].
 pub async fn post_json(admin: SocketAddr, path: &str, body: &Value, timeout: Duration) -> Result<Value> {
+    send_to_admin(admin, json_post(admin, path, body)?, timeout).await
+}
+
+pub(crate) fn json_post(admin: SocketAddr, path: &str, body: &Value) -> Result<Request<Full<Bytes>>> {
     let request = Request::post(path)
         .header(header::HOST, admin.to_string())
         .header(header::CONTENT_TYPE, "application/json")
         .body(Full::new(serde_json::to_vec(body)?.into()))?;
-    send_to_admin(admin, request, timeout).await
+    Ok(request)
 }
 
 /// Reads a file from an admin endpoint.
@@ -232,7 +245,7 @@ pub async fn delete_json(admin: SocketAddr, path: &str, body: &Value, timeout: D
     send_to_admin(admin, request, timeout).await
 }
 
-fn parse_response(response: Response) -> Result<Value> {
+pub(crate) fn parse_response(response: Response) -> Result<Value> {
     let text = String::from_utf8_lossy(&response.body);
     let parsed = serde_json::from_str::<Value>(&text);
     if !response.status.is_success() {

@@ -4,7 +4,9 @@
 //! | module | purpose |
 //! | --- | --- |
 //! | [`admin`] | requests with JSON to any admin endpoint, and requests through a sidecar |
+//! | [`lines`] | responses that do not end, line by line |
 //! | [`federation`] | requests to federation members: bootstrap, token, join, eject, ... |
 
 pub mod admin;
 pub mod federation;
+pub mod lines;

@@ -27,11 +27,19 @@ pub fn complete_service() -> ArgValueCompleter {
 /// Completes a role, or the name of a workload.
 pub fn complete_component() -> ArgValueCompleter {
     ArgValueCompleter::new(|typed: &OsStr| {
-        let clusters = load_plan().into_iter().flat_map(|plan| plan.clusters);
-        let workloads = clusters.flat_map(|cluster| cluster.workloads).map(|workload| workload.name);
         let roles = ["all", "control", "federation", "gateway", "proxy"].map(String::from);
-        candidates(typed, workloads.chain(roles).collect())
+        candidates(typed, workload_names().chain(roles).collect())
     })
+}
+
+/// Completes the name of a workload.
+pub fn complete_workload() -> ArgValueCompleter {
+    ArgValueCompleter::new(|typed: &OsStr| candidates(typed, workload_names().collect()))
+}
+
+fn workload_names() -> impl Iterator<Item = String> {
+    let clusters = load_plan().into_iter().flat_map(|plan| plan.clusters);
+    clusters.flat_map(|cluster| cluster.workloads).map(|workload| workload.name)
 }
 
 /// Returns the names that begin with the typed text.

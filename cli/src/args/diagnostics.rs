@@ -5,13 +5,17 @@ use std::{net::SocketAddr, path::PathBuf, time::Duration};
 use clap::{Args, Subcommand};
 use clap_complete::engine::{ArgValueCandidates, CompletionCandidate};
 
-use super::{completion::complete_component, duration::parse_simple_duration};
+use super::{completion::complete_component, duration::parse_simple_duration, tap::TapArgs};
 use crate::output::OutputArgs;
 
 const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
 
 #[derive(Debug, Subcommand)]
 pub enum DiagnosticsCommand {
+    /// Show the requests of a workload as they happen, until Ctrl-C.
+    ///
+    /// Queries, headers and bodies are never shown. With -o json, each request is one line.
+    Tap(Box<TapArgs>),
     /// Show or change the log level of running components.
     ///
     /// A change lasts until the process restarts, unless --for or --reset ends it earlier.

@@ -31,7 +31,7 @@ const GROUPS: [(&str, &[&str]); 8] = [
         ],
     ),
     ("Traffic and clusters", &["failover", "cluster", "service"]),
-    ("Troubleshooting", &["log-level", "bug-report"]),
+    ("Troubleshooting", &["tap", "log-level", "bug-report"]),
     ("This program", &["completion", "version", "help"]),
     (
         "Components, which containers and `isthmus up` run by themselves",
