@@ -61,7 +61,7 @@ fn mesh_cluster() -> Known {
 }
 
 /// Kinds of other projects. Core supports, or rejects by name, a part of their published APIs.
-fn third_party_crds() -> [(&'static str, Known); 3] {
+fn third_party_crds() -> [(&'static str, Known); 4] {
     let virtual_service = vec![
         ("spec", fields::<VirtualServiceSpec>()),
         ("spec.http[]", fields::<HttpRoute>()),
@@ -86,6 +86,19 @@ fn third_party_crds() -> [(&'static str, Known); 3] {
         ("multicluster.x-k8s.io_serviceexports.yaml", vec![("spec", fields::<ServiceExportSpec>())]),
         ("istio/networking.istio.io_virtualservices.yaml", virtual_service),
         ("istio/networking.istio.io_destinationrules.yaml", destination_rule),
+        ("istio/telemetry.istio.io_telemetries.yaml", telemetry()),
+    ]
+}
+
+fn telemetry() -> Known {
+    use isthmus_core::telemetry::spec;
+    vec![
+        ("spec", fields::<spec::TelemetrySpec>()),
+        ("spec.accessLogging[]", fields::<spec::AccessLogging>()),
+        ("spec.metrics[]", fields::<spec::Metrics>()),
+        ("spec.metrics[].overrides[]", fields::<spec::MetricsOverride>()),
+        ("spec.metrics[].overrides[].match", fields::<spec::MetricSelector>()),
+        ("spec.tracing[]", fields::<spec::Tracing>()),
     ]
 }
 

@@ -23,6 +23,8 @@ pub enum Kind {
     VirtualService,
     /// `networking.istio.io` DestinationRule.
     DestinationRule,
+    /// `telemetry.istio.io` Telemetry.
+    Telemetry,
     /// `isthmus.dev` MeshCluster.
     MeshCluster,
     /// `isthmus.dev` FailoverPolicy.
@@ -31,7 +33,7 @@ pub enum Kind {
 
 impl Kind {
     /// All kinds.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::Service,
         Self::Namespace,
         Self::Pod,
@@ -40,6 +42,7 @@ impl Kind {
         Self::ServiceExport,
         Self::VirtualService,
         Self::DestinationRule,
+        Self::Telemetry,
         Self::MeshCluster,
         Self::FailoverPolicy,
     ];
@@ -56,6 +59,7 @@ impl Kind {
             Self::ServiceExport => "ServiceExport",
             Self::VirtualService => "VirtualService",
             Self::DestinationRule => "DestinationRule",
+            Self::Telemetry => "Telemetry",
             Self::MeshCluster => "MeshCluster",
             Self::FailoverPolicy => "FailoverPolicy",
         }
@@ -69,6 +73,7 @@ impl Kind {
             Self::EndpointSlice => "discovery.k8s.io",
             Self::ServiceExport => "multicluster.x-k8s.io",
             Self::VirtualService | Self::DestinationRule => "networking.istio.io",
+            Self::Telemetry => "telemetry.istio.io",
             Self::MeshCluster | Self::FailoverPolicy => "isthmus.dev",
         }
     }
@@ -85,6 +90,7 @@ impl Kind {
             Self::ServiceExport => "serviceexports",
             Self::VirtualService => "virtualservices",
             Self::DestinationRule => "destinationrules",
+            Self::Telemetry => "telemetries",
             Self::MeshCluster => "meshclusters",
             Self::FailoverPolicy => "failoverpolicies",
         }
@@ -118,6 +124,7 @@ impl Kind {
             Self::ServiceExport
                 | Self::VirtualService
                 | Self::DestinationRule
+                | Self::Telemetry
                 | Self::MeshCluster
                 | Self::FailoverPolicy
         )

@@ -45,7 +45,7 @@ macro_rules! component {
 const COMPONENT_SETTINGS: [[SettingSpec; 8]; 3] =
     [component!("control"), component!("federation"), component!("gateway")];
 
-const OTHER_SETTINGS: [SettingSpec; 52] = [
+const OTHER_SETTINGS: [SettingSpec; 53] = [
     spec("cluster.region", Values::Text, "region of the cluster, if pods cannot read it from their node"),
     spec(
         "control.announceSeconds",
@@ -163,8 +163,9 @@ const OTHER_SETTINGS: [SettingSpec; 52] = [
     spec("injection.resources", Values::Amounts, "resource requests and limits of a sidecar"),
     spec("injection.revision", NAME, "revision that the label istio.io/rev selects"),
     spec("injection.timeoutSeconds", Values::Integer(1, 30), "seconds that the API server waits for the webhook"),
-    spec("istioCRDs.enabled", SWITCH, "whether Istio's CRDs VirtualService and DestinationRule are installed"),
+    spec("istioCRDs.enabled", SWITCH, "whether Istio's VirtualService, DestinationRule and Telemetry are installed"),
     spec("log", Values::Text, "log filter of every component, such as info"),
+    spec("meshConfig", Values::MeshConfig, "providers and defaults of telemetry, as in Istio"),
     spec("metrics.prometheusAnnotations", SWITCH, "whether pods have annotations for Prometheus"),
     spec("networkPolicy.enabled", SWITCH, "whether NetworkPolicies allow only the components' ports"),
     spec("rbac.aggregate", SWITCH, "whether the cluster roles view, edit and admin include the mesh's objects"),
@@ -188,7 +189,7 @@ pub const REPLACEMENTS: [(&str, &str); 6] = [
 
 /// Returns all settings.
 pub fn all() -> impl Iterator<Item = &'static SettingSpec> {
-    static ALL: ([[SettingSpec; 8]; 3], [SettingSpec; 52]) = (COMPONENT_SETTINGS, OTHER_SETTINGS);
+    static ALL: ([[SettingSpec; 8]; 3], [SettingSpec; 53]) = (COMPONENT_SETTINGS, OTHER_SETTINGS);
     ALL.0.iter().flatten().chain(&ALL.1)
 }
 

@@ -21,6 +21,8 @@ pub enum Values {
     Texts,
     /// Resource requests and limits of a container.
     Amounts,
+    /// Istio's mesh configuration. It is checked as a whole when the objects are rendered.
+    MeshConfig,
     /// Any JSON object.
     Object,
     /// A JSON list of objects.
@@ -33,7 +35,7 @@ pub const SWITCH: Values = Values::OneOf(&["true", "false"]);
 impl Values {
     /// Returns true for a map whose entries can be set one by one.
     pub fn has_entries(&self) -> bool {
-        matches!(self, Self::Texts | Self::Amounts)
+        matches!(self, Self::Texts | Self::Amounts | Self::MeshConfig)
     }
 
     /// Returns the expected type if the value does not match it.
@@ -45,7 +47,7 @@ impl Values {
             Self::Matching(is_valid, _) => is_valid(value),
             Self::ListOf(is_valid, _) => value.split(',').all(is_valid),
             Self::Addresses => parse_addresses(value).is_some(),
-            Self::Texts | Self::Amounts | Self::Object => {
+            Self::Texts | Self::Amounts | Self::Object | Self::MeshConfig => {
                 serde_json::from_str::<Value>(value).is_ok_and(|map| map.is_object() && self.entries_match(&map))
             }
             Self::Objects => {
@@ -58,7 +60,7 @@ impl Values {
     /// Does the same as [`Self::mismatch`] for an entry of a map.
     pub fn entry_mismatch(&self, path: &[String], value: &str) -> Option<String> {
         let matches = match (self, path) {
-            (Self::Texts, [_]) => true,
+            (Self::Texts | Self::MeshConfig, [_]) => true,
             (Self::Amounts, [section, resource]) => is_quantity(section, resource, value),
             _ => false,
         };
@@ -98,6 +100,7 @@ impl Values {
                  sets one entry"
                     .into()
             }
+Self::MeshConfig => "an object as JSON; meshConfig.accessLogFile=/dev/stdout sets one field".into(),
             Self::Object => "an object as JSON".into(),
             Self::Objects => "a list of objects as JSON".into(),
         }

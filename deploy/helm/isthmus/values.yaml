@@ -177,8 +177,11 @@ crds:
   # Keeps the CRDs when the chart is uninstalled. Deleting a CRD deletes all its objects.
   keep: true
 
+# The fields of Istio's meshConfig for telemetry, such as extensionProviders and accessLogFile (docs/telemetry.md).
+meshConfig: {}
+
 istioCRDs:
-  # Installs Istio's VirtualService and DestinationRule, for clusters without Istio.
+  # Installs Istio's VirtualService, DestinationRule and Telemetry, for clusters without Istio.
   enabled: false
 
 rbac:

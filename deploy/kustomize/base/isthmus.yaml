@@ -256,6 +256,9 @@ rules:
   - apiGroups: [networking.istio.io]
     resources: [virtualservices, destinationrules]
     verbs: [list, watch]
+  - apiGroups: [telemetry.istio.io]
+    resources: [telemetries]
+    verbs: [list, watch]
   # Whether these kinds are installed. Each is listed and watched with a field selector for its name.
   - apiGroups: [apiextensions.k8s.io]
     resources: [customresourcedefinitions]
@@ -266,6 +269,7 @@ rules:
       - serviceimports.multicluster.x-k8s.io
       - virtualservices.networking.istio.io
       - destinationrules.networking.istio.io
+      - telemetries.telemetry.istio.io
     verbs: [list, watch]
   # The status of the objects.
   - apiGroups: [isthmus.dev]
@@ -276,6 +280,9 @@ rules:
     verbs: [patch]
   - apiGroups: [networking.istio.io]
     resources: [virtualservices/status, destinationrules/status]
+    verbs: [patch]
+  - apiGroups: [telemetry.istio.io]
+    resources: [telemetries/status]
     verbs: [patch]
   - apiGroups: [events.k8s.io]
     resources: [events]
@@ -1036,6 +1043,7 @@ webhooks:
       service: {name: isthmus-control, namespace: isthmus-system, path: /validate, port: 443}
     rules:
       - {apiGroups: [networking.istio.io], apiVersions: ["*"], resources: [virtualservices, destinationrules], operations: [CREATE, UPDATE], scope: Namespaced}
+      - {apiGroups: [telemetry.istio.io], apiVersions: ["*"], resources: [telemetries], operations: [CREATE, UPDATE], scope: Namespaced}
     failurePolicy: Ignore
     matchPolicy: Equivalent
     sideEffects: None

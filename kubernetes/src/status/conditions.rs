@@ -203,7 +203,7 @@ impl StatusUpdate {
 
     /// Returns true if server-side apply merges conditions by type. Istio's CRDs treat the list as one value.
     pub(crate) fn is_merged_by_type(&self) -> bool {
-        !matches!(self.object.kind, Kind::VirtualService | Kind::DestinationRule)
+        !matches!(self.object.kind, Kind::VirtualService | Kind::DestinationRule | Kind::Telemetry)
     }
 }
 

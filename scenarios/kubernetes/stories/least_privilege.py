@@ -14,6 +14,11 @@ kind: DestinationRule
 metadata: {name: ratings, namespace: bookinfo}
 spec: {host: ratings}
 ---
+apiVersion: telemetry.istio.io/v1
+kind: Telemetry
+metadata: {name: logs, namespace: bookinfo}
+spec: {accessLogging: [{providers: [{name: envoy}]}]}
+---
 apiVersion: isthmus.dev/v1alpha1
 kind: MeshCluster
 metadata: {name: NAME}

@@ -19,9 +19,10 @@ const FILES: [&str; 3] = [
 ];
 
 /// Istio's CRDs, which `istioCRDs.enabled` adds.
-const ISTIO_CRDS: [&str; 2] = [
+const ISTIO_CRDS: [&str; 3] = [
     include_str!("../../../../deploy/helm/isthmus/files/crds/istio/networking.istio.io_destinationrules.yaml"),
     include_str!("../../../../deploy/helm/isthmus/files/crds/istio/networking.istio.io_virtualservices.yaml"),
+    include_str!("../../../../deploy/helm/isthmus/files/crds/istio/telemetry.istio.io_telemetries.yaml"),
 ];
 /// NetworkPolicies for the ports of the components, which `networkPolicy.enabled` adds.
 const NETWORK_POLICIES: [&str; 1] =

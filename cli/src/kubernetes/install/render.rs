@@ -11,6 +11,7 @@
 
 mod federation;
 mod gateways;
+mod mesh_config;
 mod optional;
 mod roles;
 mod sidecars;
@@ -37,7 +38,8 @@ use crate::settings::Setting;
 pub fn manifests(release: &Release, owns_namespace: bool) -> Result<Vec<Manifest>> {
     federation::check_timing(&release.settings)?;
     let mut objects = manifests::all()?;
-    for setting in &release.settings {
+    mesh_config::set(&mut objects, &release.settings)?;
+    for setting in release.settings.iter().filter(|setting| setting.name() != mesh_config::NAME) {
         apply_setting(&mut objects, setting)?;
     }
     set_names(&mut objects, release)?;

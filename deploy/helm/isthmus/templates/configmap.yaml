@@ -24,6 +24,9 @@ control.yaml: |
   {{- if not (dig "https" true (.Values.dashboard | default dict)) }}
   dashboard: {https: false}
   {{- end }}
+  {{- with .Values.meshConfig }}
+  mesh_config: {{ toJson . | replace "${" "$${" }}
+  {{- end }}
   {{- if or .Values.injection.enabled .Values.validation.enabled }}
   injection: /etc/isthmus/mesh.yaml
   {{- end }}

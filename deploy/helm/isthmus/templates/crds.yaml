@@ -11,7 +11,7 @@ than this chart keeps its definition. Without access to the cluster, as in `helm
 {{- $group := $crd.spec.group }}
 {{- $wanted := $.Values.crds.enabled }}
 {{- if eq $group "multicluster.x-k8s.io" }}{{ $wanted = and $.Values.crds.enabled $.Values.crds.mcs }}{{ end }}
-{{- if eq $group "networking.istio.io" }}{{ $wanted = $.Values.istioCRDs.enabled }}{{ end }}
+{{- if hasSuffix ".istio.io" $group }}{{ $wanted = $.Values.istioCRDs.enabled }}{{ end }}
 {{- $existing := lookup "apiextensions.k8s.io/v1" "CustomResourceDefinition" "" $crd.metadata.name }}
 {{- if and $wanted $existing }}
 {{- $annotations := $existing.metadata.annotations | default dict }}

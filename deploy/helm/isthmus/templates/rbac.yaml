@@ -30,6 +30,9 @@ rules:
   - apiGroups: [networking.istio.io]
     resources: [virtualservices, destinationrules]
     verbs: [list, watch]
+  - apiGroups: [telemetry.istio.io]
+    resources: [telemetries]
+    verbs: [list, watch]
   # Whether these kinds are installed. Each is listed and watched with a field selector for its name.
   - apiGroups: [apiextensions.k8s.io]
     resources: [customresourcedefinitions]
@@ -40,6 +43,7 @@ rules:
       - serviceimports.multicluster.x-k8s.io
       - virtualservices.networking.istio.io
       - destinationrules.networking.istio.io
+      - telemetries.telemetry.istio.io
     verbs: [list, watch]
   # The status of the objects.
   - apiGroups: [isthmus.dev]
@@ -50,6 +54,9 @@ rules:
     verbs: [patch]
   - apiGroups: [networking.istio.io]
     resources: [virtualservices/status, destinationrules/status]
+    verbs: [patch]
+  - apiGroups: [telemetry.istio.io]
+    resources: [telemetries/status]
     verbs: [patch]
   - apiGroups: [events.k8s.io]
     resources: [events]

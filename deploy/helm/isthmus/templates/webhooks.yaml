@@ -108,6 +108,7 @@ webhooks:
       service: {name: isthmus-control, namespace: {{ include "isthmus.namespace" . }}, path: /validate, port: 443}
     rules:
       - {apiGroups: [networking.istio.io], apiVersions: ["*"], resources: [virtualservices, destinationrules], operations: [CREATE, UPDATE], scope: Namespaced}
+      - {apiGroups: [telemetry.istio.io], apiVersions: ["*"], resources: [telemetries], operations: [CREATE, UPDATE], scope: Namespaced}
     failurePolicy: Ignore
     matchPolicy: Equivalent
     sideEffects: None

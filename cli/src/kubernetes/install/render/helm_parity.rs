@@ -105,6 +105,8 @@ const CASES: [&[&str]; 13] = [
         "injection.resources.limits.cpu=1",
         "validation.failurePolicy=Fail",
         "istioCRDs.enabled=true",
+        r#"meshConfig={"accessLogFormat": "${a} <%PATH%>", "extensionProviders": [{"name": "a", "zipkin": {"service": "b", "port": 9411}}]}"#,
+        "meshConfig.accessLogFile=/dev/stdout",
         "crds.mcs=false",
     ],
     &["injection.istioLabels=false", "injection.policy=enabled", "validation.enabled=false", "crds.enabled=false"],

@@ -1,0 +1,29 @@
+//! Pure: the value `meshConfig`, in the configuration of control.
+
+use anyhow::{Context, Result, anyhow};
+use isthmus_core::telemetry::MeshConfig;
+use serde_json::json;
+
+use super::{Manifest, Setting, merge, replace_in_config};
+
+pub(super) const NAME: &str = "meshConfig";
+/// The line of `control.yaml` that it follows.
+const PREVIOUS_LINE: &str = "kubernetes: {namespace: isthmus-system}";
+
+/// Merges its settings and checks them, because control does not start with invalid ones.
+pub(super) fn set(objects: &mut [Manifest], settings: &[Setting]) -> Result<()> {
+    let mut value = json!({});
+    for setting in settings.iter().filter(|setting| setting.name() == NAME) {
+        match (setting.key.as_str(), setting.value.parse::<bool>()) {
+            ("meshConfig.enableTracing", Ok(is_on)) => merge(&mut value, json!({ "enableTracing": is_on })),
+            _ => merge(&mut value, setting.to_json()?),
+        }
+    }
+    if value == json!({}) {
+        return Ok(());
+    }
+    let config: MeshConfig = serde_json::from_value(value.clone()).context("meshConfig is invalid")?;
+    config.validate().map_err(|(field, reason)| anyhow!("meshConfig.{field}: {reason}"))?;
+    let text = value.to_string().replace("${", "$${");
+    replace_in_config(objects, PREVIOUS_LINE, &format!("{PREVIOUS_LINE}\nmesh_config: {text}"))
+}
