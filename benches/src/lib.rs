@@ -25,6 +25,7 @@
 //! | [`counters`], [`access_logs`] | check that the proxies count and log the requests |
 //! | [`proxies`] | starts each proxy |
 //! | [`measure`] | runs the rounds |
+//! | [`signals`] | compares a bare hop with one that has metrics, an access log and traces |
 //! | [`report`], [`results_page`] | medians and ratios; `benches/RESULTS.md` |
 
 pub mod access_logs;
@@ -39,5 +40,6 @@ pub mod process;
 pub mod proxies;
 pub mod report;
 pub mod results_page;
+pub mod signals;
 pub mod tools;
 pub mod workspace;

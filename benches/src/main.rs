@@ -1,4 +1,4 @@
-//! `cargo run --release -p isthmus-benches -- hop|pair|remote|all`: measures and prints the results; `--write` saves them.
+//! `cargo run --release -p isthmus-benches -- hop|pair|remote|all|signals`: measures and prints the results; `--write` saves them.
 
 use std::{path::PathBuf, process::ExitCode};
 
@@ -8,7 +8,7 @@ use isthmus_benches::{
     case::{Case, ProxyUnderTest},
     measure::{self, Plan},
     report::Report,
-    results_page,
+    results_page, signals,
     tools::Tools,
     workspace::Workspace,
 };
@@ -51,8 +51,10 @@ enum What {
     Pair,
     /// A call to another cluster, through sidecars and gateways with access logs.
     Remote,
-    /// All cases.
+    /// These three cases.
     All,
+    /// A bare hop beside one with metrics, an access log and 1 % of traces.
+    Signals,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -74,7 +76,7 @@ fn main() -> ExitCode {
 }
 
 fn run(arguments: Arguments) -> Result<()> {
-    let mut proxies = if arguments.only.is_empty() { ProxyUnderTest::DEFAULT.to_vec() } else { arguments.only };
+    let mut proxies = if arguments.only.is_empty() { ProxyUnderTest::DEFAULT.to_vec() } else { arguments.only.clone() };
     if arguments.baseline.is_some() {
         proxies.push(ProxyUnderTest::Baseline);
     }
@@ -83,6 +85,7 @@ fn run(arguments: Arguments) -> Result<()> {
         What::Pair => vec![Case::Pair],
         What::Remote => vec![Case::Remote],
         What::All => Case::ALL.to_vec(),
+        What::Signals => return run_signals(arguments),
     };
     let workspace = Workspace::prepare(Tools::find(&proxies, arguments.binary, arguments.baseline)?)?;
     let plan = Plan { proxies, rounds: arguments.rounds, seconds: arguments.seconds };
@@ -96,6 +99,21 @@ fn run(arguments: Arguments) -> Result<()> {
     }
     if arguments.write {
         results_page::write(&reports, &plan, &workspace.tools)?;
+    }
+    Ok(())
+}
+
+fn run_signals(arguments: Arguments) -> Result<()> {
+    let is_plain = !arguments.write && arguments.baseline.is_none() && arguments.only.is_empty();
+    anyhow::ensure!(
+        is_plain,
+        "signals measures one build and prints the result; remove --write, --baseline and --only"
+    );
+    let plan = Plan { proxies: vec![ProxyUnderTest::Isthmus], rounds: arguments.rounds, seconds: arguments.seconds };
+    let report = signals::run(&plan, &Workspace::prepare(Tools::find(&plan.proxies, arguments.binary, None)?)?)?;
+    match arguments.output {
+        Output::Table => println!("{report}"),
+        Output::Json => println!("{}", serde_json::to_string_pretty(&report)?),
     }
     Ok(())
 }

@@ -46,7 +46,7 @@ pub struct Sample {
 }
 
 /// Duration of the load before the first measurement, in seconds.
-const WARM_UP_SECONDS: u32 = 1;
+pub(crate) const WARM_UP_SECONDS: u32 = 1;
 
 /// Measures a case; progress is printed to standard error.
 ///
@@ -85,7 +85,12 @@ pub fn run(case: Case, plan: &Plan, workspace: &Workspace) -> Result<Vec<Sample>
 
 /// Measures a proxy once; its counters and access logs are read outside of the measured time.
 #[expect(clippy::cast_precision_loss, reason = "counts of a run are far below 2^52")]
-fn measure_once(proxy: ProxyUnderTest, running: &RunningProxy, load: &LoadGenerator, seconds: u32) -> Result<Sample> {
+pub(crate) fn measure_once(
+    proxy: ProxyUnderTest,
+    running: &RunningProxy,
+    load: &LoadGenerator,
+    seconds: u32,
+) -> Result<Sample> {
     running.access_logs.iter().try_for_each(AccessLog::clear)?;
     let counts_before = counters::read_all(&running.counters)?;
     let cpu_before = running.cpu()?;

@@ -146,7 +146,12 @@ fn min_median_max(
     proxy: ProxyUnderTest,
     pick: impl Fn(&Sample) -> Option<f64>,
 ) -> Option<[f64; 3]> {
-    let mut values: Vec<f64> = samples.iter().filter(|sample| sample.proxy == proxy).filter_map(pick).collect();
+    spread(samples.iter().filter(|sample| sample.proxy == proxy).filter_map(pick))
+}
+
+/// Minimum, median and maximum; `None` without values.
+pub(crate) fn spread(values: impl Iterator<Item = f64>) -> Option<[f64; 3]> {
+    let mut values: Vec<f64> = values.collect();
     values.sort_by(f64::total_cmp);
     let (min, max) = (*values.first()?, *values.last()?);
     let upper = *values.get(values.len() / 2)?;

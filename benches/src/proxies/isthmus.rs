@@ -6,6 +6,7 @@
 
 mod mesh;
 mod remote;
+pub mod signals;
 
 use std::{net::SocketAddr, path::PathBuf};
 

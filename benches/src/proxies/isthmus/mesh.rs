@@ -127,6 +127,18 @@ impl<'a> Mesh<'a> {
         })
     }
 
+    /// Waits until the sidecar of a workload has a resource.
+    pub(super) fn wait_for_resource(&self, cluster: &str, workload: &str, key: &str) -> Result<()> {
+        let (sidecar, deadline) = (self.admin(cluster, &sidecar_name(workload))?, Instant::now() + START_TIMEOUT);
+        while !http::get(&sidecar, "/config_dump").is_ok_and(|dump| dump.contains(key)) {
+            if Instant::now() > deadline {
+                bail!("the sidecar of {workload} did not get {key} within {START_TIMEOUT:?}");
+            }
+            thread::sleep(Duration::from_millis(50));
+        }
+        Ok(())
+    }
+
     /// Waits until control has assigned an address to the service, and returns where a workload's sidecar listens for
     /// it. `check` fails if a process has exited.
     pub(super) fn wait_for_service_address(
