@@ -93,7 +93,9 @@ pub async fn run(config: Config, drain: Drain) -> Result<(), Error> {
     }
     let (snapshots, heartbeats) = (reconciler.snapshots(), reconciler.heartbeats());
     let dump = move || {
-        let dump = |snapshot: &Snapshot| dump_snapshot(snapshot, heartbeats.borrow().as_ref());
+        let dump = |snapshot: &Snapshot| {
+            isthmus_core::model::without_secrets(dump_snapshot(snapshot, heartbeats.borrow().as_ref()))
+        };
         snapshots.borrow().as_deref().map_or(serde_json::Value::Null, dump)
     };
     let admin = admin.router(admin::router(reconciler)).router(admin::ca_router(ca_status)).config_dump(dump);

@@ -20,7 +20,7 @@ pub use self::{
         CallerRouting, HttpMatch, HttpRoute, OutlierDetection, Retries, Service, StringMatch, Subset, TrafficPolicy,
         WeightedDestination, port_protocol,
     },
-    telemetry::Telemetry,
+    telemetry::{Telemetry, without_secrets},
 };
 use crate::{
     name::{ClusterName, Locality, MeshDomain, ServiceName, TrustDomain},

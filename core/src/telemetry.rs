@@ -20,6 +20,8 @@ pub mod metrics;
 pub mod provider;
 pub mod spec;
 pub mod tap;
+#[cfg(test)]
+mod tests;
 pub mod trace_context;
 
 pub use self::{expression::Expression, mesh_config::MeshConfig};

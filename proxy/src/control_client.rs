@@ -9,7 +9,7 @@ use std::{
 };
 
 use arc_swap::ArcSwapOption;
-use isthmus_core::{name::HostScope, ports};
+use isthmus_core::{model::without_secrets, name::HostScope, ports};
 use isthmus_runtime::{
     drain::Drain,
     feed::{Body, ClusterLoadReport, Registration, Report, Reporter, ServiceLoadReport, Updates},
@@ -45,7 +45,7 @@ pub(crate) type ConfigDump = Arc<ArcSwapOption<Snapshot>>;
 pub(crate) fn dump_as_json(dump: &ConfigDump) -> serde_json::Value {
     let resources = dump.load_full().map(|snapshot| snapshot.resources()).unwrap_or_default();
     let parse = |(key, body): (String, Body)| Some((key, serde_json::from_slice(&body).ok()?));
-    serde_json::Value::Object(resources.into_iter().filter_map(parse).collect())
+    without_secrets(serde_json::Value::Object(resources.into_iter().filter_map(parse).collect()))
 }
 
 /// Applies every update of the feed until the process closes, and lets go of what no request has used for long.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::telemetry::{MeshConfig, spec::TelemetrySpec};
 
@@ -30,5 +31,23 @@ impl Telemetry {
     /// Returns the objects for a workload with these labels, the wider one first.
     pub fn specs_for(&self, labels: &BTreeMap<String, String>) -> impl Iterator<Item = &TelemetrySpec> {
         self.general.iter().chain(self.selective.iter().find(|spec| spec.selector.selects(labels)))
+    }
+}
+
+/// Returns a dump of resources without the values of the headers for collectors, which are often API keys.
+#[must_use]
+pub fn without_secrets(mut dump: Value) -> Value {
+    hide_header_values(&mut dump);
+    dump
+}
+
+fn hide_header_values(value: &mut Value) {
+    match value {
+        Value::Object(header) if ["envName", "value"].iter().all(|key| header.contains_key(*key)) => {
+            drop(header.insert("value".into(), "REDACTED".into()))
+        }
+        Value::Object(fields) => fields.values_mut().for_each(hide_header_values),
+        Value::Array(items) => items.iter_mut().for_each(hide_header_values),
+        _ => {}
     }
 }

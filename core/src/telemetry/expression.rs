@@ -6,7 +6,7 @@ pub(super) mod names;
 
 use std::sync::{Arc, LazyLock};
 
-use cel::{Context, Env, IdedExpr, parser::Parser};
+use cel::{Context, Env, IdedExpr, parser::PrattParser};
 use serde::{Deserialize, Serialize};
 
 use self::{
@@ -105,7 +105,7 @@ impl std::str::FromStr for Expression {
         if source.len() > MAX_LENGTH {
             return Err(format!("the expression has {} bytes; the limit is {MAX_LENGTH}", source.len()));
         }
-        let mut tree = Parser::new().max_recursion_depth(MAX_DEPTH).parse(source).map_err(|errors| {
+        let mut tree = PrattParser::new().max_recursion_depth(MAX_DEPTH).parse(source).map_err(|errors| {
             format!("{source:?} is not CEL: {}", errors.errors.first().map_or("", |error| &error.msg))
         })?;
         let mut variables = Variables::default();

@@ -9,3 +9,4 @@ mod policies;
 mod routing;
 mod services;
 mod support;
+mod telemetry;

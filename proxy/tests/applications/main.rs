@@ -15,3 +15,4 @@ mod http1;
 mod metrics;
 #[path = "../support/mod.rs"]
 mod support;
+mod telemetry;

@@ -7,7 +7,7 @@ use std::{
 };
 
 use isthmus_core::{
-    model::{Endpoint, Endpoints, Resource},
+    model::{Endpoint, Endpoints, Resource, without_secrets},
     service_address,
     statement::{Port, Protocol},
 };
@@ -84,6 +84,24 @@ impl Ways {
     /// Returns the number of connections between the clusters.
     pub fn remote_connections(&self) -> usize {
         self.gateway.streams("first")
+    }
+
+    /// Returns the sidecar of the client in the other cluster.
+    pub fn remote_client(&self) -> &Sidecar {
+        &self.clients[1].1
+    }
+
+    /// Sends a resource to all sidecars, and waits until it is in force.
+    pub async fn configure(&self, resource: &Resource) {
+        [&self.east, &self.west].iter().for_each(|cluster| cluster.fake_control.send_update(resource));
+        let expected = without_secrets(serde_json::json!(resource)).to_string();
+        for sidecar in self.servers.iter().chain(self.clients.iter().map(|(_, sidecar)| sidecar)) {
+            eventually("the sidecar has the resource", || async {
+                let dump = super::http::ok(sidecar.port(15000), "/config_dump").await?;
+                if dump.contains(&expected) { Ok(()) } else { Err(dump) }
+            })
+            .await;
+        }
     }
 
     /// Gives the service other endpoints, or other ports of its applications.

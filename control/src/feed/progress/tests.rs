@@ -101,6 +101,21 @@ fn expected(snapshot: &Snapshot, role: Role) -> BTreeMap<String, u64> {
 }
 
 #[test]
+fn a_sidecar_gets_the_telemetry_of_the_mesh_and_of_its_namespace_if_it_can_read_it() {
+    let of = |namespace: Option<&str>| Telemetry { namespace: namespace.map(Into::into), ..Telemetry::default() };
+    let all = [None, Some("shop"), Some("bank")].map(|namespace| Arc::new(Resource::Telemetry(of(namespace).into())));
+    let (mut cache, mut client) = (snapshot(all.into()), Client::new(Role::Proxy, false));
+    assert_eq!(client.catch_up(cache.snapshot()), 0);
+    let hello = Hello { reads_telemetry: true, ..hello(false, "", &BTreeMap::new()) };
+    client.progress = Progress::new(Role::Proxy, "shop", hello);
+    client.catch_up(cache.snapshot());
+    assert_eq!(Vec::from_iter(client.versions.keys()), ["telemetry/*", "telemetry/shop"]);
+    cache.replace(vec![]).unwrap();
+    client.catch_up(cache.snapshot());
+    assert!(client.versions.is_empty());
+}
+
+#[test]
 fn a_client_that_has_everything_gets_one_empty_message_from_a_restarted_control() {
     let resources = || (0..500).flat_map(|index| [endpoints(index, 1), failover(index)]).collect();
     for (role, is_older) in [(Role::Proxy, false), (Role::Proxy, true), (Role::Gateway, false)] {
