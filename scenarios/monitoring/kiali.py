@@ -3,9 +3,9 @@
 import json
 from pathlib import Path
 
-from kube import Cluster, Failed, Json, eventually, run
+from kube import Cluster, Failed, Json, eventually
 from mesh import SHOP, SYSTEM
-from servers import Prometheus, free_port, get_json, running
+from servers import Prometheus, free_port, get_json, go_build, running
 
 MODULE, VERSION = "github.com/kiali/kiali", "v1.82.0"
 # Kiali waits for all of Istio's kinds. A cluster that had Istio has their definitions.
@@ -19,11 +19,7 @@ KINDS = {
 
 
 def build(work: Path) -> Path:
-    module = work / "kiali-build"
-    module.mkdir()
-    for arguments in [["mod", "init", "build"], ["get", "-tool", f"{MODULE}@{VERSION}"], ["build", MODULE]]:
-        run(["go", *arguments], directory=module, timeout=3600)
-    return module / "kiali"
+    return go_build(MODULE, VERSION, work)
 
 
 def definition(api_version: str, kind: str) -> Json:

@@ -11,7 +11,15 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from kube import Failed, Json, eventually
+from kube import Failed, Json, eventually, run
+
+
+def go_build(package: str, version: str, work: Path) -> Path:
+    module = work / "go-build"
+    module.mkdir()
+    for arguments in [["mod", "init", "build"], ["get", "-tool", f"{package}@{version}"], ["build", package]]:
+        run(["go", *arguments], directory=module, timeout=3600)
+    return module / Path(package).name
 
 
 def free_port() -> int:
