@@ -68,7 +68,7 @@ mod tests {
 
     #[test]
     fn examples_are_valid() {
-        for directory in ["bookinfo", "failover"] {
+        for directory in ["bookinfo", "failover", "telemetry"] {
             run(&project().join("deploy/examples").join(directory), TABLE).unwrap();
         }
     }
