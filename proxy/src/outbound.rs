@@ -225,6 +225,8 @@ fn respond(worker: &Rc<Worker>, measurement: Measurement, mut record: Record, ou
     if let Some(peer) = &peer {
         record.destination = peer.labels();
         record.details.upstream.clone_from(&peer.upstream);
+    } else if let Some(attempted) = record.details.attempted_peer.take() {
+        record.destination = attempted;
     }
     let response = match response {
         Ok(response) => {

@@ -56,7 +56,13 @@ impl Drop for Pending<'_> {
     fn drop(&mut self) {
         if let Some(record) = self.record {
             let (flag, duration) = (Some(ResponseFlag::DownstreamConnectionTermination), self.began.elapsed());
-            self.worker.telemetry.borrow_mut().record_request(&Record { flag, duration, ..record.clone() });
+            let destination = record.details.attempted_peer.take().unwrap_or_else(|| Arc::clone(&record.destination));
+            self.worker.telemetry.borrow_mut().record_request(&Record {
+                flag,
+                duration,
+                destination,
+                ..record.clone()
+            });
         }
     }
 }

@@ -52,7 +52,10 @@ use crate::{
     upstream::{
         cluster::Call,
         endpoint_stats::EndpointStats,
-        pool::remote::{Protocol, RemotePoolKey},
+        pool::{
+            Peer,
+            remote::{Protocol, RemotePoolKey},
+        },
     },
     worker::Worker,
 };
@@ -101,6 +104,13 @@ impl<'a> Target<'a> {
 
     fn count_attempt(&self, upstream: &Arc<str>) {
         self.details.inspect(|details| details.count_attempt(upstream));
+    }
+
+    /// Notes the workload that an attempt goes to, so that a request without a response counts for it too.
+    fn set_peer(&self, peer: &Peer) {
+        if let Some(details) = self.details {
+            details.attempted_peer.replace(Some(peer.labels()));
+        }
     }
 
     /// Returns the trace of a sampled request.

@@ -16,7 +16,7 @@ use isthmus_http::{Headers, Transport};
 use socket2::SockRef;
 use tokio::net::TcpStream;
 
-use super::sampling::Trace;
+use super::{labels::PeerLabels, sampling::Trace};
 
 /// The details of one request or connection. Forwarding fills in the cells, so a cancelled request has them too.
 #[derive(Clone, Default)]
@@ -29,6 +29,8 @@ pub(crate) struct Details {
     pub(crate) attempts: Cell<u32>,
     /// The endpoint of the last attempt.
     pub(crate) attempted: RefCell<Option<Arc<str>>>,
+    /// Its labels, if that attempt had a connection.
+    pub(crate) attempted_peer: RefCell<Option<Arc<PeerLabels>>>,
     /// The time since the Unix epoch, once something has asked for it.
     pub(crate) start_time: OnceCell<Duration>,
     /// The time until the head of the upstream's response.
@@ -46,6 +48,7 @@ impl Details {
     pub(crate) fn count_attempt(&self, upstream: &Arc<str>) {
         self.attempts.set(self.attempts.get() + 1);
         self.attempted.replace(Some(Arc::clone(upstream)));
+        self.attempted_peer.take();
     }
 }
 

@@ -132,6 +132,15 @@ async fn timeouts_apply_across_clusters(mesh: &RunningMesh) {
     std::fs::write(&file, rule("echo", route)).expect("written");
     let is_timeout = |response: &Sample| response.status == 504 && response.error.contains("(UT)");
     wait_for_response(mesh, "us-west", &url("echo", "/delay/10000"), "the timeout takes effect", is_timeout).await;
+    eventually("a timeout counts for the workload that did not respond", TIMEOUT, || async {
+        get(mesh.client_proxy("us-west"), &url("echo", "/delay/10000")).await?;
+        let metrics = mesh.metrics("us-west", "curl").await;
+        let is_counted =
+            |line: &str| line.contains("response_flags=\"UT\"") && line.contains("destination_workload=\"echo-");
+        anyhow::ensure!(metrics.lines().any(is_counted), "it does not");
+        Ok(())
+    })
+    .await;
     std::fs::remove_file(&file).expect("removed");
     wait_for_response(mesh, "us-west", &url("echo", "/delay/400"), "the timeout is removed", |response| {
         response.status == 200

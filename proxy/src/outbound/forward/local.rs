@@ -87,6 +87,7 @@ async fn send(
     if request.head.version == Version::Http2 {
         let open = || -> Opening { Box::pin(connecting().open_http2()) };
         let connection = worker.pools.http2(key, open).await.map_err(AttemptError::not_connected)?;
+        target.set_peer(&connection.peer);
         let sending = connection.send(&request.head, &[], request.body.attempt(), &request.exchange);
         return Ok((target.within_per_try_timeout(sending).await??, Rc::clone(&connection.peer)));
     }
@@ -100,6 +101,7 @@ async fn send(
         }
     };
     let peer = Rc::clone(&connection.peer);
+    target.set_peer(&peer);
     let sending = connection.send(&request.head, &[], request.body.attempt(), &request.exchange);
     Ok((target.within_per_try_timeout(sending).await??, peer))
 }

@@ -113,6 +113,7 @@ async fn send(
     let was_http1: &[(&str, &[u8])] =
         if request.head.version == Version::Http2 { &[] } else { &[(ORIGINAL_PROTOCOL, b"http/1.1")] };
     target.count_attempt(&connection.endpoint_stats.upstream);
+    target.set_peer(&connection.peer);
     let traced = target.trace().map(|trace| {
         let rtt = worker.shared.path_updates.rtt(connection.gateway, cluster);
         trace.start_remote_attempt(&request.head, cluster.as_str(), &connection.accept, rtt)

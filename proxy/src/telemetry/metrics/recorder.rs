@@ -4,7 +4,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use isthmus_core::telemetry::{
     expression::Expression,
-    metrics::{MetricOverride, MetricOverrides},
+    metrics::{Metric, MetricOverride, MetricOverrides},
 };
 
 use super::{
@@ -58,6 +58,8 @@ struct Cache {
     /// The expressions of the group's tags. One that several metrics have is evaluated once.
     expressions: Vec<Expression>,
     entries: HashMap<Key, Entry>,
+    /// The entry of all records if the whole group is disabled.
+    disabled: Option<Entry>,
 }
 
 impl Cache {
@@ -69,10 +71,15 @@ impl Cache {
                 expressions.push(expression.clone());
             }
         }
-        Self { overrides: Arc::clone(overrides), expressions, entries: HashMap::new() }
+        let is_disabled = |metric: &Metric| overrides.metrics.get(metric).is_some_and(|change| change.disabled);
+        let disabled = group.metrics().iter().all(is_disabled).then(Entry::default);
+        Self { overrides: Arc::clone(overrides), expressions, entries: HashMap::new(), disabled }
     }
 
     fn entry(&mut self, metrics: &Metrics, group: Group, record: &Record) -> &mut Entry {
+        if let Some(entry) = &mut self.disabled {
+            return entry;
+        }
         let key = Key {
             ends: [record.source.fingerprint, record.destination.fingerprint, record.destination_service.fingerprint],
             mutual_tls: record.mutual_tls,
