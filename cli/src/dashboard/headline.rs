@@ -1,15 +1,23 @@
 //! The sentence at the top of the dashboard, which control writes.
 
-use std::net::SocketAddr;
+use std::{net::SocketAddr, time::Duration};
 
 use isthmus_client::admin;
 use isthmus_dashboard::api::Situation;
 
 use crate::{args::ControlSelector, target::MeshTarget};
 
+/// A control plane that hangs delays the status by this time.
+const TIMEOUT: Duration = Duration::from_secs(3);
+
 /// Returns the situation as the first control plane that responds sees it. Those of earlier releases have none.
 pub async fn find(target: &MeshTarget) -> Option<Situation> {
-    of_control(target.control_plane_address(&ControlSelector { at: None, control: None }).await.ok()?).await
+    for control in target.control_planes(&ControlSelector { at: None, control: None }).await.ok()? {
+        if let Ok(Some(situation)) = tokio::time::timeout(TIMEOUT, of_control(control.admin_address)).await {
+            return Some(situation);
+        }
+    }
+    None
 }
 
 pub(super) async fn of_control(admin: SocketAddr) -> Option<Situation> {

@@ -124,7 +124,7 @@ fn traces_start_only_in_operated_clusters() {
     let trace = |base, from| {
         call(base, "POST", "trace", &json!({ "from": from, "to": "bookinfo/details", "path": "/details/0" }))
     };
-    let across = trace(EAST, "bookinfo/reviews@us-east");
+    let across = trace(EAST, "bookinfo/bookinfo-curl@us-east");
     let hops = across["hops"].as_array().unwrap_or_else(|| panic!("{across}"));
     assert!(
         hops.iter().any(|hop| hop["kind"] == "link") && hops.is_sorted_by_key(|hop| hop["at_us"].as_u64()),

@@ -44,10 +44,11 @@ impl<'a> Target<'a> {
         Ok(Self { cluster, namespace, source, service, path })
     }
 
-    /// Returns true for an endpoint of the service with the source's name, or else for a pod of such a workload.
+    /// Returns true for an endpoint of the service with the source's name, or else for such a service account or workload.
     fn is_source(&self, sidecar: &Tracer, service: Option<&Endpoints>) -> bool {
         let has_name = match service {
             Some(service) => service.local.iter().any(|endpoint| endpoint.id.as_str() == sidecar.name),
+            None if sidecar.identity.service_account() == self.source => true,
             None => sidecar
                 .name
                 .strip_prefix(self.source)

@@ -12,6 +12,14 @@ use crate::{
 };
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+/// A token that was just issued reaches this member within this time.
+const REPLICATION_TIME: Duration = Duration::from_secs(2);
+
+async fn wait_until(holds: impl Fn() -> bool) {
+    while !holds() {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+    }
+}
 
 impl Member {
     /// Revokes a token in the name of `author`. It may be repeated.
@@ -20,6 +28,8 @@ impl Member {
     /// Fails if the token is unknown or used, if its issuer cannot enforce the revocation, or if there is no quorum.
     pub(crate) async fn revoke_token(&self, id: &str, author: &str) -> Result<(), Refusal> {
         validate_text("the author", author).map_err(|error| Refusal::new(error.to_string(), "use a shorter name"))?;
+        let is_known = || self.with_state(|state| state.token(id).is_some()).unwrap_or(true);
+        let _ = tokio::time::timeout(REPLICATION_TIME, wait_until(is_known)).await;
         let TokenRecord { cluster, issuer, .. } = self.unused_token(id)?;
         if issuer != self.cluster() && !self.sessions.has_exchange(&issuer) {
             return Err(Refusal::new(
@@ -44,13 +54,9 @@ impl Member {
     }
 
     async fn revocation_applied(&self, id: &str, issuer: &str) {
-        while !self.is_revoked(id) {
-            tokio::time::sleep(CHECK_INTERVAL).await;
-        }
+        wait_until(|| self.is_revoked(id)).await;
         let index = self.applied_by(self.cluster());
-        while self.applied_by(issuer) < index {
-            tokio::time::sleep(CHECK_INTERVAL).await;
-        }
+        wait_until(|| self.applied_by(issuer) >= index).await;
     }
 
     fn unused_token(&self, id: &str) -> Result<TokenRecord, Refusal> {

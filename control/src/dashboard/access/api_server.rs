@@ -12,6 +12,7 @@ use isthmus_kubernetes::{
     login::{self, LoginError, UserInfo},
 };
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 
 use super::LOGIN_HEADER;
 use crate::{
@@ -24,6 +25,7 @@ const CACHE_TIME: Duration = Duration::from_secs(30);
 const MAX_CACHED: usize = 1024;
 /// Sources are spread over this many queues, each of which has one check at a time.
 const QUEUES: usize = 16;
+const QUEUE_LENGTH: usize = 32;
 /// A queue pauses for this long after a caller that may not view.
 const REFUSAL_PAUSE: Duration = Duration::from_millis(250);
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -42,12 +44,23 @@ pub(super) struct Login {
     checked: Instant,
 }
 
+struct Queue {
+    places: Semaphore,
+    /// The time before which the next check does not start.
+    not_before: tokio::sync::Mutex<Option<Instant>>,
+}
+
+impl Default for Queue {
+    fn default() -> Self {
+        Self { places: Semaphore::new(QUEUE_LENGTH), not_before: Default::default() }
+    }
+}
+
 pub(in crate::dashboard) struct ApiServer {
     client: Client,
     /// By the hash of the credential.
     logins: Mutex<HashMap<String, Login>>,
-    /// Each has the time before which its next check does not start.
-    queues: [tokio::sync::Mutex<Option<Instant>>; QUEUES],
+    queues: [Queue; QUEUES],
     hasher: RandomState,
 }
 
@@ -65,7 +78,11 @@ impl ApiServer {
             return Ok(login);
         }
         let source = self.hasher.hash_one(request.extensions.get::<ClientIp>().map(|source| source.0));
-        let login = in_time(self.check_in_turn(source, credential, key)).await?;
+        let busy =
+            || Refusal::new(StatusCode::TOO_MANY_REQUESTS, "too many logins wait for their check").remedy("try again");
+        let queue = self.queues.get(source as usize % QUEUES).ok_or_else(busy)?;
+        let _place = queue.places.try_acquire().map_err(|_| busy())?;
+        let login = in_time(self.check_in_turn(queue, credential, key)).await?;
         login.ok_or_else(|| unauthenticated("the login is not valid, or has expired"))
     }
 
@@ -75,12 +92,11 @@ impl ApiServer {
 
     async fn check_in_turn(
         &self,
-        source: u64,
+        queue: &Queue,
         credential: Credential<'_>,
         key: String,
     ) -> Result<Option<Login>, LoginError> {
-        let Some(queue) = self.queues.get(source as usize % QUEUES) else { return Ok(None) };
-        let mut not_before = queue.lock().await;
+        let mut not_before = queue.not_before.lock().await;
         if let Some(login) = self.cached(&key) {
             return Ok(Some(login));
         }
