@@ -13,6 +13,7 @@
 )]
 
 mod configuration;
+mod dashboard_data;
 mod ejection;
 mod load_balancing;
 mod malformed_input;
@@ -42,6 +43,7 @@ async fn the_features_that_new_users_try_first_work() {
     telemetry::both_sides_report_every_request(&mesh).await;
     invalid_tokens_are_rejected_with_the_reason(&mesh).await;
     malformed_input::malformed_input_is_harmless(&mesh).await;
+    dashboard_data::another_cluster_shows_calls_faults_refusals_and_tokens(&mesh).await;
     ejection::an_ejected_cluster_gets_no_traffic(&mesh).await;
     mesh.supervisor.stop().await;
 }
