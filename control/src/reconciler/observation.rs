@@ -155,8 +155,8 @@ impl Reconciler {
 }
 
 fn link(row: &ClusterRow, bytes_per_second: f64) -> Link {
-    // One late probe of a cluster in use is no lost link.
-    let up = row.paths.iter().filter(|path| path.state != "lost" && (path.state != "suspect" || row.share > 0.0));
+    // A late probe or a draining gateway is no lost link while the cluster is in use.
+    let up = row.paths.iter().filter(|path| path.state == "up" || path.state != "lost" && row.share > 0.0);
     let transport = row.transport.clone();
     match up.min_by_key(|path| (path.rtt_us == 0, path.rtt_us)) {
         Some(best) => Link {
