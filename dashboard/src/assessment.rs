@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use isthmus_core::name::ClusterName;
 
 use crate::{
-    api::{Health, ServiceState},
+    api::{Health, LinkState, ServiceState},
     rates::Rate,
     state::{Route, State},
     summary::{Peer, RouteState},
@@ -102,7 +102,8 @@ fn verdict(state: &State, cluster: &ClusterName, is_isolated: bool) -> Verdict {
         return Verdict { health, why: why.into(), since_ms, is_lost: false };
     };
     let known = || seen.iter().filter(|(_, peer)| peer.health != Health::Unknown);
-    let reached_by = list(known().filter(|(_, peer)| !peer.has_no_path()).map(|(name, _)| name.as_str()));
+    let reaching = known().filter(|(_, peer)| !peer.has_no_path() && peer.link.state == LinkState::Up);
+    let reached_by = list(reaching.map(|(name, _)| name.as_str()));
     let is_heard = known().any(|(_, peer)| peer.health != Health::Down);
     let (health, why) = match peer.health {
         _ if peer.has_no_path() && !reached_by.is_empty() => {

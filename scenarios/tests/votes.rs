@@ -70,6 +70,15 @@ async fn the_only_vote_is_transferred_and_with_a_witness_any_voter_may_fail() {
     for member in [east, west] {
         wait_for_voters(member, &["us-east", "us-west", "witness"]).await;
     }
+    for cluster in ["us-east", "witness"] {
+        let dashboard = SocketAddr::new(mesh.control(cluster).ip(), isthmus_core::ports::DASHBOARD);
+        eventually("the dashboard misses no path to the witness", TIMEOUT, || async {
+            let summary = &isthmus_client::admin::get_json(dashboard, "/api/v1/mesh").await?["summary"];
+            anyhow::ensure!(summary["headline"] == "All 3 clusters are healthy.", "{cluster}: {summary}");
+            Ok(())
+        })
+        .await;
+    }
     let error =
         federation::transfer_vote(east, "us-west").await.expect_err("the vote cannot be transferred with three voters");
     assert!(format!("{error:#}").contains("3 voters"), "{error:#}");

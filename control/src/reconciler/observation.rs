@@ -7,6 +7,7 @@ mod measurements;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use isthmus_core::{
+    failover::failure_detector::HEARTBEAT_TIMEOUT,
     model::{ClusterHealth, Resource},
     name::ClusterName,
     statement::Content,
@@ -112,22 +113,20 @@ impl Reconciler {
     }
 
     fn peer(&self, name: &ClusterName, row: &ClusterRow, unix_ms: u64) -> Peer {
-        let mut link = link(row, self.observed.measurements.bytes_per_second(name));
-        let health = match row.health {
-            ClusterHealth::Healthy => Health::Healthy,
-            ClusterHealth::Recovering => Health::Recovering,
-            ClusterHealth::FederationDown | ClusterHealth::ControlUnreachable => Health::Degraded,
-            // The path is back, and must hold for a while.
-            ClusterHealth::PathDown if link.state == LinkState::Up => Health::Recovering,
-            ClusterHealth::PathDown => Health::Unreachable,
-            ClusterHealth::Down => Health::Down,
-            ClusterHealth::Unknown => Health::Unknown,
+        // A witness only votes. It has no gateways, so there is no path to it or from it.
+        let contents = self.remote_clusters.as_ref().and_then(|remote| remote.contents.get(name));
+        let exports = contents.is_some_and(|contents| !contents.services().is_empty());
+        let is_witness = row.gateways.is_empty() && row.tunnels == 0 && !exports;
+        let mut peer = if is_witness || self.settings.gateways.is_empty() && row.paths.is_empty() {
+            by_heartbeat(row.heartbeat_age_ms)
+        } else {
+            by_path(row, self.observed.measurements.bytes_per_second(name))
         };
         let last = self.observed.peers.get(name);
-        link.since_ms =
-            last.filter(|last| last.link.state == link.state).map_or(Some(unix_ms), |last| last.link.since_ms);
-        let since_ms = last.filter(|last| last.health == health).map_or(unix_ms, |last| last.since_ms);
-        Peer { health, why: row.reason.clone(), since_ms, share: row.share, link }
+        peer.link.since_ms =
+            last.filter(|last| last.link.state == peer.link.state).map_or(Some(unix_ms), |last| last.link.since_ms);
+        peer.since_ms = last.filter(|last| last.health == peer.health).map_or(unix_ms, |last| last.since_ms);
+        peer
     }
 
     fn status(&self) -> Status {
@@ -152,6 +151,32 @@ impl Reconciler {
         });
         operations.collect()
     }
+}
+
+fn by_heartbeat(age_ms: Option<u64>) -> Peer {
+    let (health, why, share) = match age_ms.map(Duration::from_millis) {
+        Some(age) if age < HEARTBEAT_TIMEOUT => {
+            (Health::Healthy, "heartbeats arrive; no gateways connect the two", 1.0)
+        }
+        Some(_) => (Health::Down, "no heartbeats", 0.0),
+        None => (Health::Unknown, "its first heartbeat is awaited", 1.0),
+    };
+    Peer { health, why: why.into(), share, ..Peer::default() }
+}
+
+fn by_path(row: &ClusterRow, bytes_per_second: f64) -> Peer {
+    let link = link(row, bytes_per_second);
+    let health = match row.health {
+        ClusterHealth::Healthy => Health::Healthy,
+        ClusterHealth::Recovering => Health::Recovering,
+        ClusterHealth::FederationDown | ClusterHealth::ControlUnreachable => Health::Degraded,
+        // The path is back, and must hold for a while.
+        ClusterHealth::PathDown if link.state == LinkState::Up => Health::Recovering,
+        ClusterHealth::PathDown => Health::Unreachable,
+        ClusterHealth::Down => Health::Down,
+        ClusterHealth::Unknown => Health::Unknown,
+    };
+    Peer { health, why: row.reason.clone(), since_ms: 0, share: row.share, link }
 }
 
 fn link(row: &ClusterRow, bytes_per_second: f64) -> Link {
