@@ -54,7 +54,12 @@ def deploy_workloads(east: Cluster, west: Cluster) -> None:
     for cluster in east, west:
         cluster.kubectl("create", "namespace", SHOP)
         cluster.kubectl("label", "namespace", SHOP, "istio-injection=enabled")
-    echo: Json = {"name": "echo", "image": IMAGE, "args": ["app", "--pod"], "securityContext": {"runAsUser": 1000, "runAsGroup": 1000}}
+    echo: Json = {
+        "name": "echo",
+        "image": IMAGE,
+        "args": ["app", "--pod"],
+        "securityContext": {"runAsUser": 1000, "runAsGroup": 1000},
+    }
     echo["env"] = [{"name": "DATABASE", "value": "hunter2"}]
     scrape = {"prometheus.io/scrape": "true", "prometheus.io/port": "9102", "prometheus.io/path": "/own"}
     east.kubectl("apply", "-f", ROOT / "deploy/examples/bookinfo/echo.yaml")
