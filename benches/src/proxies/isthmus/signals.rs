@@ -25,7 +25,6 @@ const OBJECTS: &str = "apiVersion: install.istio.io/v1alpha1
 kind: IstioOperator
 spec:
   meshConfig:
-    accessLogFile: ''
     extensionProviders:
       - {name: file, envoyFileAccessLog: {path: LOG}}
       - {name: otlp, opentelemetry: {service: HOST, port: PORT, http: {}}}
@@ -60,7 +59,10 @@ pub fn start(workspace: &Workspace) -> Result<Vec<(RunningProxy, Counter)>> {
     let start_hop = |(name, host): (&str, u8)| {
         let address = SocketAddr::from((address(4, host), 8080));
         let listeners = json!([{ "address": address, "upstream": backend }]);
-        let sidecar = mesh.start_sidecar(CLUSTER, name, |config| set(config, "listeners", listeners))?;
+        let sidecar = mesh.start_sidecar(CLUSTER, name, |config| {
+            set(config, "access_log", json!({ "format": "off" }));
+            set(config, "listeners", listeners);
+        })?;
         let counter = mesh.sidecar_counter(CLUSTER, name)?;
         let mut running = RunningProxy {
             target: Target { address, host: "backend".into() },
