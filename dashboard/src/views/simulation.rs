@@ -27,8 +27,8 @@ use crate::{
     words::clip,
 };
 
-/// The requests a second that each service would gain, by cluster.
-type Changes<'a> = BTreeMap<(ClusterName, &'a str), f64>;
+/// The requests a second that each service would get, by cluster.
+type Loads<'a> = BTreeMap<(ClusterName, &'a str), f64>;
 
 /// A checked scenario.
 struct Assumptions<'a> {
@@ -43,18 +43,18 @@ pub(crate) fn simulate(state: &State, scenario: Scenario, services: &[Service]) 
     let assumed = Assumptions::new(state, &scenario)?;
     let mut routes = BTreeMap::<&str, Vec<Route<'_>>>::new();
     state.routes().for_each(|route| routes.entry(&route.entry.service).or_default().push(route));
-    let (rates, mut rows, mut change) = (client_rates(state), vec![], Changes::new());
+    let (rates, mut rows, mut loads) = (client_rates(state), vec![], Loads::new());
     for (service, routes) in services.iter().filter_map(|service| routes.get_key_value(service.service.as_str())) {
         let rate = |route: &Route<'_>| rates.get(&(route.from, &route.entry.service)).copied().unwrap_or_default();
         let forecasts: Vec<_> = routes.iter().map(|route| assumed.forecast(*route, rate(route))).collect();
         let forecast = service_forecast::forecast(&forecasts.iter().collect::<Vec<_>>(), &assumed.down);
         rows.extend(forecast.rows.into_iter().filter_map(|row| assumed.row(row)));
         for (cluster, load) in forecast.loads {
-            change.insert((cluster, service), load.then - load.current);
+            loads.insert((cluster, service), load.then);
         }
     }
     let harmed = rows.iter().filter(|row| row.refused_rps > 0.0 || row.then.is_empty());
-    let cluster = |name| assumed.load(state, name, services, &change);
+    let cluster = |name| assumed.load(state, name, services, &loads);
     let Scenario { down, drained, pinned, service } = scenario;
     Ok(Simulation {
         clusters: state.names().map(cluster).collect(),
@@ -163,13 +163,13 @@ impl<'a> Assumptions<'a> {
         })
     }
 
-    fn load(&self, state: &State, name: &ClusterName, services: &[Service], changes: &Changes<'_>) -> SimulatedCluster {
+    fn load(&self, state: &State, name: &ClusterName, services: &[Service], loads: &Loads<'_>) -> SimulatedCluster {
         let (mut now, mut then, is_known) = (0.0, vec![], state.current(name).is_some());
         for service in services {
             let Some(here) = service.clusters.get(name.as_str()) else { continue };
-            let (rps, change) = (here.rps.unwrap_or_default(), changes.get(&(name.clone(), service.service.as_str())));
-            now += rps;
-            then.push((change.map_or(rps, |change| (rps + change).max(0.0)), here.capacity_rps));
+            let load = loads.get(&(name.clone(), service.service.as_str()));
+            now += here.rps.unwrap_or_default();
+            then.push((load.copied().unwrap_or_default(), here.capacity_rps));
         }
         let then_rps = round(then.iter().fold(0.0, |sum, (rps, _)| sum + rps));
         SimulatedCluster {
