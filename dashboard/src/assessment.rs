@@ -21,6 +21,9 @@ const FAILING_ABOVE: f64 = 0.5;
 /// Fewer failures, one or two in a window, change no state.
 const MIN_FAILED_RPS: f64 = 0.5;
 
+/// Observers notice the failure of a cluster within this time of each other.
+const NOTICE_MS: u64 = 2000;
+
 /// The health of a cluster.
 #[derive(Debug)]
 pub(crate) struct Verdict {
@@ -63,7 +66,9 @@ impl Assessment {
         let works = |name| clusters.get(name).is_some_and(|one| !one.is_lost && one.health != Health::Recovering);
         let mut cuts = BTreeMap::new();
         for (from, summary) in state.reporting().filter(|(from, _)| works(*from)) {
-            for (to, peer) in summary.status.peers.iter().filter(|(to, peer)| peer.has_no_path() && works(*to)) {
+            for (to, peer) in
+                summary.status.peers.iter().filter(|(to, peer)| is_cut(state, [from, to], peer) && works(*to))
+            {
                 cuts.entry([from.min(to).clone(), from.max(to).clone()]).or_insert(peer.since_ms);
             }
         }
@@ -84,6 +89,12 @@ impl Trouble {
     pub(crate) fn loses_requests(&self) -> bool {
         self.state == ServiceState::Failing && self.failed_rps > 0.0
     }
+}
+
+/// Returns true if a path is missing at both ends, or for longer than the others need to notice a failed cluster.
+fn is_cut(state: &State, [from, to]: [&ClusterName; 2], peer: &Peer) -> bool {
+    let back = || state.last_summary(to)?.status.peers.get(from);
+    peer.has_no_path() && (state.now_ms.abs_diff(peer.since_ms) > NOTICE_MS || back().is_some_and(Peer::has_no_path))
 }
 
 fn verdict(state: &State, cluster: &ClusterName, is_isolated: bool) -> Verdict {
@@ -113,7 +124,8 @@ fn verdict(state: &State, cluster: &ClusterName, is_isolated: bool) -> Verdict {
         Health::Down if is_heard => (Health::Unreachable, "no path, but other clusters get its heartbeats".into()),
         health => (health, peer.why.clone()),
     };
-    Verdict { health, why, since_ms: peer.since_ms, is_lost: peer.has_no_path() && reached_by.is_empty() }
+    let is_lost = peer.has_no_path() && (reached_by.is_empty() || !is_cut(state, [&state.local, cluster], peer));
+    Verdict { health, why, since_ms: peer.since_ms, is_lost }
 }
 
 fn troubles(state: &State) -> BTreeMap<String, Trouble> {

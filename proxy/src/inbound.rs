@@ -128,7 +128,8 @@ pub(crate) async fn serve(worker: Rc<Worker>, acceptor: TlsAcceptor, handshake_s
             refuse("handshake");
             // A health check of the port connects and closes.
             if error.kind() == std::io::ErrorKind::InvalidData {
-                worker.shared.refusals.record(client.ip(), &tls::explain(&error));
+                let reason = format!("the mutual TLS handshake failed: {}", tls::explain(&error));
+                worker.shared.refusals.record(client.ip(), &reason);
             }
             tracing::debug!(reason = tls::explain(&error), "an inbound connection is refused: its handshake failed");
             return;

@@ -79,7 +79,7 @@ fn differences(policies: [Policy; 2]) -> String {
 
 /// Returns the new changes of members and tokens.
 pub(crate) fn federation_changes(before: Option<&Federation>, now: Option<&Federation>) -> Vec<(String, Event)> {
-    let changes = now.into_iter().flat_map(|federation| &federation.changes);
+    let changes = now.into_iter().flat_map(|federation| federation.changes.iter().rev());
     let new = changes.filter(|change| before.is_none_or(|before| !before.changes.contains(change)));
     let events = new.map(|change| {
         let (text, cluster) = (change.text.clone(), Some(change.cluster.clone()).filter(|name| !name.is_empty()));

@@ -50,6 +50,8 @@ fn a_cluster_goes_from_healthy_to_failed_over_to_recovered() {
     let mesh = sample.run(1, ALL);
     assert_eq!((mesh.summary.headline.as_str(), mesh.totals.signals.rps), ("All 3 clusters are healthy.", Some(270.0)));
 
+    sample.seen = [((0, 2), Health::Unreachable)].into();
+    assert!(sample.run(1, &[0]).summary.headline.starts_with("eu-west-1 is unreachable."), "one observer is first");
     sample.seen = [((0, 2), Health::Down), ((1, 2), Health::Down)].into();
     let mesh = sample.run(10, &[0, 1]);
     assert_eq!(

@@ -59,17 +59,14 @@ fn outage(state: &State, assessment: &Assessment) -> Option<String> {
 }
 
 fn service_trouble(assessment: &Assessment) -> Option<String> {
-    let in_state = |state| assessment.services_where(|trouble| trouble.state == state);
-    sentence(&assessment.services_where(Trouble::loses_requests), IS, "failing")
+    // Requests stay away from a recovering cluster until its path has held. The headline is about that cluster then.
+    let recovering = assessment.clusters_where(|verdict| verdict.health == Health::Recovering);
+    let waits = |one: &Trouble| one.cluster.as_deref().is_some_and(|name| recovering.contains(&name));
+    let in_state = |state| assessment.services_where(|one| one.state == state && !waits(one));
+    sentence(&assessment.services_where(|one| one.loses_requests() && !waits(one)), IS, "failing")
         .or_else(|| sentence(&assessment.clusters_where(|one| one.health == Health::Degraded), IS, "degraded"))
         .or_else(|| sentence(&in_state(ServiceState::Degraded), IS, "degraded"))
-        .or_else(|| {
-            // Requests stay away from a recovering cluster until its path has held.
-            let recovering = assessment.clusters_where(|verdict| verdict.health == Health::Recovering);
-            let waits = |one: &Trouble| one.cluster.as_deref().is_some_and(|name| recovering.contains(&name));
-            let moved = assessment.services_where(|one| one.state == ServiceState::FailedOver && !waits(one));
-            sentence(&moved, HAS, "failed over")
-        })
+        .or_else(|| sentence(&in_state(ServiceState::FailedOver), HAS, "failed over"))
 }
 
 fn transition(assessment: &Assessment, activities: &[Activity]) -> Option<String> {
