@@ -14,6 +14,9 @@ use super::{
 };
 use crate::{name::ServiceName, service_address};
 
+/// The most services that are reported for having no address. Thousands of equal findings would hide all others.
+const MAX_MISSING_ADDRESSES: usize = 20;
+
 /// Returns the findings of all objects, in no order.
 pub(super) fn findings(
     context: &Context,
@@ -44,7 +47,7 @@ fn lost_hosts(services: &Services) -> Vec<Finding> {
     lost().map(finding).collect()
 }
 
-/// Reports services for which the sidecars of a local mesh have no address left. Elsewhere they need none.
+/// Reports the first services for which the sidecars of a local mesh have no address left. Elsewhere they need none.
 pub(super) fn missing_addresses(workloads: &[Arc<Workload>], services: &Services) -> Vec<Finding> {
     let (first, count) = (*service_address::INDEXES.start(), service_address::INDEXES.count());
     if !workloads.iter().any(|workload| service_address::on_workload(workload.address.ip(), first).is_some()) {
@@ -60,5 +63,5 @@ pub(super) fn missing_addresses(workloads: &[Arc<Workload>], services: &Services
         Finding { file, line, field: "metadata.name".into(), kind: Kind::Invalid, reason }
     };
     let without = services.iter().filter(|(_, service)| service.address_index().is_none());
-    without.map(|(name, service)| finding(name, service)).collect()
+    without.take(MAX_MISSING_ADDRESSES).map(|(name, service)| finding(name, service)).collect()
 }
