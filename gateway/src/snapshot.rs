@@ -1,7 +1,7 @@
 //! The configuration of a gateway: the resources of the feed that it needs, as one immutable snapshot that readers get
 //! without waiting.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 
 use arc_swap::ArcSwap;
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -79,13 +79,19 @@ impl SnapshotStore {
     /// Adds, replaces and removes resources. Returns the keys that were refused, with the reason. There must be one
     /// writer only.
     pub fn apply(&self, upserts: impl IntoIterator<Item = Resource>, removals: &[String]) -> Vec<(String, String)> {
-        let mut next = Snapshot::clone(&self.current());
+        // Most updates are heartbeats and failover decisions, for which nothing is copied.
+        let current = self.current();
+        let mut next = Cow::Borrowed(&*current);
         let (mut changed, mut refused) = (false, Vec::new());
         for resource in upserts {
             match resource {
-                Resource::Cluster(cluster) => drop(next.clusters.insert(cluster.name.clone(), Arc::new(cluster))),
-                Resource::Service(service) => drop(next.services.insert(service.name.clone(), Arc::new(service))),
-                Resource::Endpoints(all) => drop(next.endpoints.insert(all.service.clone(), Arc::new(all))),
+                Resource::Cluster(cluster) => {
+                    drop(next.to_mut().clusters.insert(cluster.name.clone(), Arc::new(cluster)))
+                }
+                Resource::Service(service) => {
+                    drop(next.to_mut().services.insert(service.name.clone(), Arc::new(service)))
+                }
+                Resource::Endpoints(all) => drop(next.to_mut().endpoints.insert(all.service.clone(), Arc::new(all))),
                 Resource::Heartbeat { ref statement } => {
                     match STANDARD.decode(statement) {
                         Ok(bytes) => drop(self.0.heartbeat.send_replace(bytes.into())),
@@ -103,10 +109,10 @@ impl SnapshotStore {
             changed = true;
         }
         for key in removals {
-            changed |= remove(&mut next, key);
+            changed |= remove(next.to_mut(), key);
         }
         if changed {
-            self.0.current.store(Arc::new(next));
+            self.0.current.store(Arc::new(next.into_owned()));
             self.0.changes.send_modify(|count| *count += 1);
         }
         refused

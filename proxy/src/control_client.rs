@@ -16,7 +16,7 @@ use isthmus_runtime::{
     readiness::{Condition, Readiness},
     wall_clock::to_unix_ms,
 };
-use tokio::net::TcpStream;
+use tokio::{net::TcpStream, time::Instant};
 
 use self::readiness::LocalReadiness;
 use crate::{
@@ -35,6 +35,9 @@ const IDLE_REPORT_EVERY: u32 = 120;
 const PROBE_INTERVALS: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(1));
 /// Time between two looks for services that are not called any more.
 const RELEASE_INTERVAL: Duration = Duration::from_secs(60);
+/// The longest time for which the first messages of a large change wait for the others. Each snapshot with new names
+/// rebuilds the addresses and DNS names of all services.
+const MAX_STAGED: Duration = Duration::from_millis(500);
 /// Limit for one probe.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -54,8 +57,19 @@ pub(crate) async fn follow_feed(shared: Arc<Shared>, mut updates: Updates, dump:
     let mut builder = builder.in_namespace(&shared.config.namespace);
     let mut readiness = LocalReadiness::default();
     let mut releases = tokio::time::interval(RELEASE_INTERVAL);
+    let publish = |snapshot: Snapshot| {
+        let snapshot = Arc::new(snapshot);
+        dump.store(Some(Arc::clone(&snapshot)));
+        shared.publish(snapshot);
+    };
+    let mut staged_until = None;
     loop {
         let update = tokio::select! {
+            () = tokio::time::sleep_until(staged_until.unwrap_or_else(Instant::now)), if staged_until.is_some() => {
+                staged_until = None;
+                publish(builder.apply(vec![], &[], false));
+                continue;
+            }
             update = updates.next() => update,
             _ = releases.tick() => {
                 builder.release_unused();
@@ -68,13 +82,15 @@ pub(crate) async fn follow_feed(shared: Arc<Shared>, mut updates: Updates, dump:
             shared.set_unready();
         }
         shared.outputs.update(&update.upserts, &update.removals);
-        let snapshot = Arc::new(builder.apply(update.upserts, &update.removals, update.complete));
-        dump.store(Some(Arc::clone(&snapshot)));
-        shared.publish(snapshot);
-        update.ack.accept();
         if update.complete {
+            staged_until = None;
+            publish(builder.apply(update.upserts, &update.removals, true));
             has_feed.set_ready();
+        } else {
+            staged_until.get_or_insert_with(|| Instant::now() + MAX_STAGED);
+            builder.stage(update.upserts, &update.removals, false);
         }
+        update.ack.accept();
     }
 }
 

@@ -24,6 +24,8 @@ use super::{
 /// Builds snapshots.
 pub(crate) struct Builder {
     snapshot: Snapshot,
+    /// True if names or addresses have changed since the last snapshot.
+    has_new_names: bool,
 }
 
 /// What an update changes.
@@ -49,7 +51,7 @@ impl Snapshot {
 
 impl Builder {
     pub(crate) fn new(common: Common, workers: usize) -> Self {
-        Self { snapshot: Snapshot::empty(common, workers) }
+        Self { snapshot: Snapshot::empty(common, workers), has_new_names: false }
     }
 
     /// Sets the namespace of the workload, whose routes and rules its requests follow.
@@ -60,6 +62,16 @@ impl Builder {
 
     /// Applies an update of the feed and returns the new snapshot.
     pub(crate) fn apply(&mut self, upserts: Vec<Upsert>, removals: &[String], synced: bool) -> Snapshot {
+        self.stage(upserts, removals, synced);
+        if std::mem::take(&mut self.has_new_names) {
+            self.snapshot.names_version += 1;
+            self.snapshot.addresses = Arc::new(AddressIndex::new(self.snapshot.summaries()));
+        }
+        self.snapshot.clone()
+    }
+
+    /// Applies an update that a later snapshot will have. It costs nothing for the services that it is not about.
+    pub(crate) fn stage(&mut self, upserts: Vec<Upsert>, removals: &[String], synced: bool) {
         let mut changes = Changes { generation: synced && !self.snapshot.synced, ..Changes::default() };
         for Upsert { key, resource, body, .. } in upserts {
             match self.service_of(&key) {
@@ -76,7 +88,6 @@ impl Builder {
         self.snapshot.synced |= synced;
         self.snapshot.generation += u64::from(changes.generation);
         self.rebuild(changes);
-        self.snapshot.clone()
     }
 
     /// Drops the states of services that no request has used for long. Call it once a minute.
@@ -157,7 +168,6 @@ impl Builder {
         if locality || !clusters.is_empty() {
             self.change_context(|state| locality || state.endpoints.remote.keys().any(|name| clusters.contains(name)));
         }
-        let mut has_new_names = false;
         for (name, inputs) in services {
             let snapshot = &mut self.snapshot;
             let old = snapshot.services.get(name.namespace(), name.name()).cloned();
@@ -166,17 +176,13 @@ impl Builder {
             }
             if inputs == Inputs::default() {
                 snapshot.services.remove(name.namespace(), name.name());
-                has_new_names |= old.is_some_and(|old| old.exists());
+                self.has_new_names |= old.is_some_and(|old| old.exists());
                 continue;
             }
             let entry = Entry::new(&name, inputs, old.as_ref(), &snapshot.context);
-            has_new_names |=
+            self.has_new_names |=
                 old.as_ref().is_none_or(|old| old.summary != entry.summary || old.exists() != entry.exists());
             snapshot.services.insert(Arc::new(entry));
-        }
-        if has_new_names {
-            self.snapshot.names_version += 1;
-            self.snapshot.addresses = Arc::new(AddressIndex::new(self.snapshot.summaries()));
         }
     }
 
