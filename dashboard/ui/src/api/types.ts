@@ -799,7 +799,7 @@ export interface Cluster {
    */
   before_rps: number | null;
   /**
-   * The sum of the capacities that its services declare.
+   * The declared capacity of its services. Those without one count as being as full as the others.
    */
   capacity_rps: number | null;
   /**
@@ -1435,7 +1435,7 @@ export interface Simulation {
  */
 export interface SimulatedCluster {
   /**
-   * The sum of the capacities that its services declare.
+   * The declared capacity of its services. Those without one count as being as full as the others.
    */
   capacity_rps: number | null;
   /**

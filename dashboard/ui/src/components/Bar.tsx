@@ -2,12 +2,12 @@
 import type { Value } from "../model/format";
 import { clamp, max } from "../model/numbers";
 
-/** A bar from 0 to 1. `before` is drawn as a dashed outline. */
+/** A bar from 0 to 1. `before` is drawn as a dashed outline if it differs visibly. */
 export function Bar({ value, before, kind = "" }: { value: Value; before?: Value; kind?: "" | "high" | "work" }) {
   return (
     <span class={`bar ${kind}`} aria-hidden="true">
       <i style={{ "--v": clamp(value ?? 0) }} />
-      {!!before && <i class="was" style={{ "--v": clamp(before) }} />}
+      {!!before && Math.abs(before - (value ?? 0)) > 0.02 && <i class="was" style={{ "--v": clamp(before) }} />}
     </span>
   );
 }

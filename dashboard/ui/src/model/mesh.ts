@@ -34,6 +34,11 @@ export const clusterState = (cluster: Cluster) =>
 
 export const isSilent = (cluster: Cluster) => cluster.health === "down" || !cluster.reporting;
 
+export function inClusterOrder<T>(mesh: Mesh, rows: T[], clusterOf: (row: T) => string): T[] {
+  const position = (row: T) => mesh.clusters.findIndex(({ name }) => name === clusterOf(row));
+  return rows.toSorted((a, b) => position(a) - position(b));
+}
+
 export function clusterColour(mesh: Mesh, name: string | null): string {
   const index = mesh.clusters.findIndex((cluster) => cluster.name === name);
   return index < 0 ? "--ink-3" : `--c${(index % CLUSTER_COLOURS) + 1}`;

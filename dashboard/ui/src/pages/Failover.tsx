@@ -97,7 +97,7 @@ function WhatIf({ mesh }: { mesh: Mesh }) {
         If{" "}
         <Choices label="Cluster">
           {mesh.clusters
-            .filter(({ health }) => health !== "down")
+            .filter(({ name, health }) => health !== "down" || name === chosen)
             .map(({ name }) => (
               <Choice key={name} href={link(event, name)} current={name === chosen}>
                 {name}

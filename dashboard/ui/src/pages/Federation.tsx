@@ -1,7 +1,7 @@
 // How many members may still fail, how far each is behind, the join tokens, and the last changes.
 import { Invite, RevokeButton } from "../actions/Tokens";
 import { useApi } from "../api/routes";
-import type { Change, Federation, Member, Token } from "../api/types";
+import type { Change, Federation, Member, Mesh, Token } from "../api/types";
 import { Note, Panel, Title } from "../components/Layout";
 import { Loaded } from "../components/Loaded";
 import { ClusterLink } from "../components/Names";
@@ -9,6 +9,7 @@ import { State } from "../components/State";
 import { Table, type Column } from "../components/Table";
 import { Ago, Due } from "../components/Time";
 import { DASH, number, plural } from "../model/format";
+import { inClusterOrder } from "../model/mesh";
 import { max } from "../model/numbers";
 
 const SILENT_MS = 5000;
@@ -77,12 +78,12 @@ const TOKENS: Column<Token>[] = [
 
 const CHANGES: Column<Change>[] = [
   { title: "Change", cell: (change) => change.text },
-  { title: "By", cell: (change) => <span class="cluster">{change.cluster}</span> },
-  { title: "Revision", numeric: true, cell: (change) => number(change.revision) },
+  { title: "By", cell: (change) => change.by || DASH },
+
   { title: "When", numeric: true, cell: (change) => <Ago ms={change.at_ms} /> },
 ];
 
-export function FederationPage() {
+export function FederationPage({ mesh }: { mesh: Mesh }) {
   return (
     <Loaded answer={useApi("federation")} title="Federation">
       {(federation) => (
@@ -94,7 +95,7 @@ export function FederationPage() {
             <Table
               label="Members"
               columns={memberColumns(federation)}
-              rows={federation.members}
+              rows={inClusterOrder(mesh, federation.members, (member) => member.cluster)}
               rowKey={(member) => member.cluster}
               empty="No member is known."
             />

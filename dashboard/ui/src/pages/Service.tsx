@@ -12,7 +12,7 @@ import { FAILED, latency, REQUESTS } from "../components/Signals";
 import { State } from "../components/State";
 import { Table } from "../components/Table";
 import { amount, listed, percent, sentence } from "../model/format";
-import { clusterColour, serviceState } from "../model/mesh";
+import { clusterColour, inClusterOrder, serviceState } from "../model/mesh";
 import { ratio, sum } from "../model/numbers";
 import { chosenRange, failuresPlot, History, latencyPlot, Plots } from "../plot/History";
 import type { PlotSpec } from "../plot/spec";
@@ -21,11 +21,9 @@ import { Objectives } from "./service/Objectives";
 import { Routes } from "./service/Routes";
 
 function plotsOf({ series, clusters }: ServiceDetail, mesh: Mesh): PlotSpec[] {
-  const position = (name: string) => mesh.clusters.findIndex((cluster) => cluster.name === name);
-  const served = Object.entries(series.rps)
+  const served = inClusterOrder(mesh, Object.entries(series.rps), ([name]) => name)
     .filter(([, values]) => values.some(Boolean))
-    .map(([name, values]) => ({ name, values, colour: clusterColour(mesh, name) }))
-    .sort((a, b) => position(a.name) - position(b.name));
+    .map(([name, values]) => ({ name, values, colour: clusterColour(mesh, name) }));
   const refused = { name: "refused", values: series.refused_rps, colour: "--bad" };
   const lines = refused.values.some(Boolean) ? [...served, refused] : served;
   const zeros = { ...refused, name: "", colour: "--c1" };

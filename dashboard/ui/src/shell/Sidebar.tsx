@@ -59,7 +59,7 @@ function Footer({ mesh }: { mesh?: Mesh }) {
           <span class={status === "Live" ? "live" : "alarm"}>{status}</span>, seen from {mesh.observer}
         </p>
       )}
-      {user && <p>{user}</p>}
+      {user && <p>User: {user}</p>}
       <p>
         <button onClick={togglePause}>{paused.value ? "Resume" : "Pause"}</button>
         <button onClick={openHelp}>Keys</button>

@@ -17,7 +17,8 @@ function summarize(links: Link[]): { state: Link["state"]; labels: string[] } {
   const up = links.filter((link) => link.state === "up");
   const lostAt = max(lost.map((link) => link.since_ms));
   if (lost.length && up.length) return { state: "lost", labels: [`✕ ${lost.length} of ${links.length} lost`, "✕"] };
-  if (lost.length) return { state: "lost", labels: [`✕ no answer${lostAt ? ` for ${since(lostAt)}` : ""}`, "✕ lost"] };
+  if (lost.length)
+    return { state: "lost", labels: [`✕ no answer${lostAt ? ` for ${since(lostAt)}` : ""}`, "✕ no answer", "✕ lost"] };
   if (!up.length) return { state: "unknown", labels: ["unknown"] };
   const parts = [
     millis(max(up.map((link) => link.rtt_ms))),
