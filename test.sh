@@ -41,3 +41,5 @@ fi
 # End-to-end tests start the binary that is built here, too.
 export ISTHMUS_BIN=${ISTHMUS_BIN:-${CARGO_TARGET_DIR:-$PWD/target}/debug/isthmus}
 cargo nextest run --workspace --locked --no-fail-fast "${only[@]}" "$@"
+# The dashboard's tests in Chromium use that binary. Arguments select Rust tests, and leave these out.
+if [ $# -eq 0 ]; then .ci/dashboard test; fi

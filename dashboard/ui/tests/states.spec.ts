@@ -1,0 +1,86 @@
+// What the pages show when not everything is there, and in a large mesh.
+import { expect } from "@playwright/test";
+import { loaded, PHONE } from "./support/browser";
+import { button, column, editAnswer, expectAccessible, heading, test } from "./support/fixtures";
+
+test("a page loads in its frame, says when its data is old, and catches up", async ({ page, expectedErrors }) => {
+  expectedErrors.push(/ERR_FAILED/);
+  await page.clock.install();
+  await page.route("**/api/v1/stream?*", (route) => route.abort());
+  await page.route("**/api/v1/trust", () => undefined);
+  await page.goto("/#/trust");
+  await expect(page.getByText("Live", { exact: true })).toBeVisible();
+  await expect(heading(page)).toHaveText("Trust");
+  await expect(page.locator("[aria-busy]")).toBeVisible();
+  await page.route("**/api/v1/mesh", (route) => route.abort());
+  await page.clock.fastForward(16_000);
+  await expect(page.getByText("This is how it was at")).toBeVisible();
+  await expect(page.getByRole("banner")).toContainText("old, seen from us-east");
+  await page.unroute("**/api/v1/mesh");
+  await page.clock.fastForward(3000);
+  await expect(page.getByText("This is how it was at")).toBeHidden();
+});
+
+test("a button without its permission says what is missing", async ({ page }) => {
+  const drain = { allowed: false, missing: "You may not create drains." };
+  await editAnswer(page, "session", (session) => ({ ...session, permissions: { ...session.permissions, drain } }));
+  await page.goto("/#/clusters/us-east");
+  await expect(button(page, "Drill…")).toBeEnabled();
+  await expect(button(page, "Drain…")).toBeDisabled();
+  await expect(button(page, "Drain…")).toHaveAccessibleDescription(drain.missing);
+});
+
+test("an empty mesh shows the first steps", async ({ page }) => {
+  await editAnswer(page, "mesh", (mesh) => ({ ...mesh, clusters: mesh.clusters.slice(0, 1), links: [], traffic: [] }));
+  await editAnswer(page, "services", () => []);
+  await page.goto("/");
+  await expect(page.getByRole("main")).toContainText(
+    /No other cluster has joined.*isthmus token create.*No services yet/,
+  );
+});
+
+test("a partition hatches only the pair that is cut, and a lost quorum is one line", async ({ page }) => {
+  await editAnswer(page, "mesh", (mesh) => ({
+    ...mesh,
+    quorum: false,
+    clusters: mesh.clusters.map((cluster) => ({
+      ...cluster,
+      reporting: true,
+      health: cluster.name === "eu-west" ? "unreachable" : "healthy",
+      seen_by: [{ observer: "us-west", health: "healthy", why: "" }],
+    })),
+    links: mesh.links.map((link) => ({ ...link, state: [link.from, link.to].includes("us-west") ? "up" : "lost" })),
+  }));
+  await page.goto("/");
+  await loaded(page, "table");
+  await expect(column(page, "eu-west")).toContainText(/No path from us-east.*reached by us-west/);
+  await expect(page.locator(".matrix .silent")).toHaveCount(2);
+  await expect(page.getByText("Changes wait; traffic goes on.")).toBeVisible();
+});
+
+test("a large mesh has regions as columns, and the affected services first", async ({ page }) => {
+  const copies = <T>([first]: T[], length: number, edit: (index: number) => Partial<T>) =>
+    first ? Array.from({ length }, (_, index) => ({ ...first, ...edit(index) })) : [];
+  await editAnswer(page, "mesh", (mesh) => ({
+    ...mesh,
+    clusters: copies(mesh.clusters, 20, (index) => ({ name: `cluster-${index}`, region: `region-${index % 5}` })),
+  }));
+  await editAnswer(page, "services", (services) =>
+    copies(services, 300, (index) => ({
+      service: `shop/s${index}`,
+      state: index === 299 ? ("failing" as const) : ("healthy" as const),
+    })),
+  );
+  await page.goto("/");
+  await expect(column(page, "region-")).toHaveCount(5);
+  await page.getByRole("link", { name: "region-2" }).click();
+  await expect(column(page, "cluster-")).toHaveCount(4);
+  const rows = page.getByRole("rowheader", { name: "shop/" });
+  await expect(rows).toHaveCount(40);
+  await expect(rows.first()).toHaveText("shop/s299");
+  await page.setViewportSize(PHONE);
+  await expectAccessible(page);
+  await page.getByRole("link", { name: "All 300 services" }).click();
+  await button(page, "Show more").click();
+  await expect(rows).toHaveCount(140);
+});

@@ -1,0 +1,54 @@
+// The Chromium of this machine, and the pages that tests and scripts visit with it.
+import type { LaunchOptions, Page } from "@playwright/test";
+import { existsSync } from "node:fs";
+
+function findChromium(): string {
+  const candidates = (process.env.PATH ?? "")
+    .split(":")
+    .flatMap((directory) => ["chromium", "chromium-browser", "google-chrome"].map((name) => `${directory}/${name}`));
+  const found = process.env.CHROMIUM ?? candidates.find((file) => existsSync(file));
+  if (!found) throw new Error("Chromium is not in PATH. Install it, or set CHROMIUM to its file.");
+  return found;
+}
+
+export const launchOptions: LaunchOptions = {
+  executablePath: findChromium(),
+  args: [
+    "--disable-gpu",
+    "--disable-quic",
+    "--disable-background-networking",
+    "--disable-component-update",
+    "--disable-sync",
+  ],
+};
+
+export const PHONE = { width: 390, height: 844 };
+export const DESKTOP = { width: 1440, height: 900 };
+
+/** The ten pages: name, address, and an element that is there only when the page has its data. */
+export const pages = (cluster: string, service: string) =>
+  [
+    ["Mesh", "/#/", ".plot canvas"],
+    ["Cluster", `/#/clusters/${cluster}`, "table[aria-label=Services]"],
+    ["Services", "/#/services", "table[aria-label=Services]"],
+    ["Service", `/#/services/${service}`, ".plot canvas"],
+    ["Graph", "/#/graph", ".node"],
+    ["Failover", `/#/failover?down=${cluster}`, ".capacity"],
+    ["Trust", "/#/trust", "table[aria-label=Certificates]"],
+    ["Federation", "/#/federation", "table[aria-label=Members]"],
+    ["Configuration", "/#/config", "table[aria-label=Objects]"],
+    ["Trace", "/#/trace", "form"],
+  ] as const;
+
+/** With ISTHMUS_ASSETS=DIRECTORY, the page gets script and styles from there, so that a change needs no new binary. */
+export async function overrideAssets(page: Page): Promise<void> {
+  const directory = process.env.ISTHMUS_ASSETS;
+  if (!directory) return;
+  for (const name of ["app.js", "app.css"])
+    await page.route(`**/${name}`, (route) => route.fulfill({ path: `${directory}/${name}` }));
+}
+
+/** Waits until the element is there and nothing loads any more. */
+export async function loaded(page: Page, selector: string): Promise<void> {
+  await page.locator(`main:not(:has([aria-busy])) ${selector}`).first().waitFor();
+}
