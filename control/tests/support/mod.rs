@@ -93,6 +93,7 @@ impl TestCluster {
 
     pub fn config(&self) -> Config {
         Config {
+            dashboard: Default::default(),
             common: self.common("control", 1),
             config_dir: Some(self.path("config")),
             kubernetes: None,
