@@ -12,7 +12,6 @@ from stories.install import volume
 
 NAMES = ("mon-east", "mon-west")
 IMAGE, CLIENT_IMAGE = "localhost/isthmus:monitoring", "localhost/box:1"
-ANNOTATION = "__meta_kubernetes_pod_annotation_prometheus_io_"
 # Metrics of an application, on loopback only, one of them with a name that the sidecar has too.
 EXPORTER = r"printf 'orders_total 7\nprocess_open_fds 3\n' >/dev/shm/own && exec httpd -f -p 127.0.0.1:9102 -h /dev/shm"
 
@@ -71,23 +70,23 @@ def deploy_workloads(east: Cluster, west: Cluster) -> None:
     west.wait_rollout(SHOP, "deploy/curl-v1")
 
 
+def target(pod: Json, proxy_port: int) -> Json:
+    """Returns what the annotations of a pod name, as its API server forwards to it."""
+    port, path = (pod["annotations"][f"prometheus.io/{key}"] for key in ["port", "path"])
+    path = f"/api/v1/namespaces/{pod['namespace']}/pods/{pod['name']}:{port}/proxy{path}"
+    return {"targets": [f"127.0.0.1:{proxy_port}"], "labels": {"instance": pod["name"], "__metrics_path__": path}}
+
+
 def scrape_config(clusters: list[Cluster], work: Path, stack: ExitStack) -> Path:
-    """Prometheus follows the annotations of pods, as it does for Istio. It reaches them through their API server."""
+    """Lists the pods with annotations for Prometheus, because Debian's build has no discovery for Kubernetes."""
     jobs = []
     for cluster in clusters:
         port = free_port()
         proxy = ["kubectl", "--kubeconfig", cluster.kubeconfig, "proxy", f"--port={port}"]
         stack.enter_context(running(proxy, work / f"{cluster.name}.log"))
-        pod = ["__meta_kubernetes_namespace", "__meta_kubernetes_pod_name"]
-        path = {"regex": "(.+);(.+);(.+);(.+)", "replacement": "/api/v1/namespaces/$1/pods/$2:$3/proxy$4"}
-        rules = [
-            {"source_labels": [f"{ANNOTATION}scrape"], "regex": "true", "action": "keep"},
-            {"source_labels": [*pod, f"{ANNOTATION}port", f"{ANNOTATION}path"], "target_label": "__metrics_path__", **path},
-            {"source_labels": pod, "separator": "/", "target_label": "instance"},
-            {"target_label": "__address__", "replacement": f"127.0.0.1:{port}"},
-        ]
-        discovery = [{"role": "pod", "api_server": f"http://127.0.0.1:{port}"}]
-        jobs.append({"job_name": cluster.name, "kubernetes_sd_configs": discovery, "relabel_configs": rules})
+        pods = [pod["metadata"] for pod in cluster.get("pods", "--all-namespaces")["items"]]
+        targets = [target(pod, port) for pod in pods if pod.get("annotations", {}).get("prometheus.io/scrape") == "true"]
+        jobs.append({"job_name": cluster.name, "static_configs": targets})
     (work / "prometheus.yaml").write_text(json.dumps({"global": {"scrape_interval": "5s"}, "scrape_configs": jobs}))
     return work / "prometheus.yaml"
 
