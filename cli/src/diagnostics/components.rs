@@ -5,7 +5,7 @@ use std::{net::SocketAddr, path::PathBuf, time::Duration};
 use anyhow::{Context, Result, bail};
 use isthmus_client::admin;
 use isthmus_core::{name::SYSTEM_NAMESPACE, ports};
-use isthmus_inject::{Values, names::INJECTED_LABEL};
+use isthmus_inject::names::INJECTED_LABEL;
 use isthmus_kubernetes::{
     Client,
     kubectl::{
@@ -193,7 +193,7 @@ pub async fn in_time<T, E: Into<anyhow::Error>>(request: impl Future<Output = Re
 async fn cluster_name(objects: &DynamicClient) -> Option<String> {
     let config_map =
         objects.find(&Reference::namespaced("v1", "ConfigMap", SYSTEM_NAMESPACE, "isthmus")).await.ok()??;
-    Some(Values::from_mesh_yaml(text_at(&config_map, "/data/mesh.yaml")).ok()?.cluster.to_string())
+    config_map.pointer("/data/cluster").and_then(Value::as_str).map(str::to_owned)
 }
 
 fn is_ready(pod: &Value) -> bool {
