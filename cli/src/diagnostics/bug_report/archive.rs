@@ -64,6 +64,8 @@ impl Archive {
             }
         };
         let mut header = tar::Header::new_gnu();
+        // Without a type, some readers take a long name whose first 100 bytes end with a slash for a directory.
+        header.set_entry_type(tar::EntryType::Regular);
         header.set_size(text.len() as u64);
         header.set_mode(PRIVATE);
         header.set_mtime(UNIX_EPOCH.elapsed().unwrap_or_default().as_secs());
