@@ -1,6 +1,9 @@
-"""Kiali, on the first cluster's API server and a Prometheus with both clusters, returns the graph that its page draws."""
+"""Kiali, on two clusters and one Prometheus, returns the graph that its page draws."""
 
 import json
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from kube import Cluster, Failed, Json, eventually
@@ -35,10 +38,26 @@ def definition(api_version: str, kind: str) -> Json:
     }
 
 
-def configure(prometheus: Prometheus, home: Cluster, port: int, work: Path) -> Path:
+def define_kinds(cluster: Cluster) -> None:
     definitions = [definition(version, kind) for version, kinds in KINDS.items() for kind in kinds.split()]
-    home.apply(json.dumps({"apiVersion": "v1", "kind": "List", "items": definitions}))
-    home.kubectl("wait", "--for=condition=Established", "crd", "--all")
+    cluster.apply(json.dumps({"apiVersion": "v1", "kind": "List", "items": definitions}))
+    cluster.kubectl("wait", "--for=condition=Established", "crd", "--all")
+
+
+@contextmanager
+def remote_secret(cluster: Cluster) -> Iterator[None]:
+    """Puts a kubeconfig where Kiali's pod has those of other clusters. No setting changes that place."""
+    directory = Path("/kiali-remote-cluster-secrets") / cluster.name
+    directory.mkdir(parents=True)
+    try:
+        (directory / cluster.name).symlink_to(cluster.kubeconfig)
+        yield
+    finally:
+        (directory / cluster.name).unlink()
+        os.removedirs(directory)
+
+
+def configure(prometheus: Prometheus, home: Cluster, port: int, work: Path) -> Path:
     (work / "console").mkdir(exist_ok=True)
     config = {
         "auth": {"strategy": "anonymous"},
@@ -76,7 +95,9 @@ def check(program: Path, prometheus: Prometheus, clusters: list[Cluster], work: 
             raise Failed(f"its edges are {sorted(found)}")
         return found
 
-    with running([program, "-config", configure(prometheus, east, port, work)], work / "kiali.log"):
+    for cluster in clusters:
+        define_kinds(cluster)
+    with remote_secret(west), running([program, "-config", configure(prometheus, east, port, work)], work / "kiali.log"):
         print("Kiali's graph:", *sorted(eventually("Kiali's graph of both clusters", edges, seconds=90)), sep="\n  ", flush=True)
 
 
