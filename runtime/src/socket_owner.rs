@@ -22,7 +22,10 @@ const REQUEST: u16 = 1;
 const TCP: u8 = 6;
 /// The length of an `nlmsghdr` and of an `inet_diag_req_v2`.
 const LENGTHS: (usize, usize) = (16, 56);
-/// The positions of `idiag_uid` and `idiag_inode` in a response: `nlmsghdr`, then `inet_diag_msg`.
+/// `TCP_LISTEN`.
+const LISTENING: u8 = 10;
+/// The positions of `idiag_state`, `idiag_uid` and `idiag_inode` in a response: `nlmsghdr`, then `inet_diag_msg`.
+const STATE: usize = 16 + 1;
 const USER: usize = 16 + 64;
 const INODE: usize = 16 + 68;
 
@@ -41,7 +44,9 @@ impl SocketOwners {
         match self.ask(from, to) {
             Ok(Some(Owner { inode: 0, .. })) => Ok(None),
             Ok(Some(owner)) => Ok(Some(owner.user)),
-            // A kernel without the module tcp_diag gives the same error as for an unknown socket.
+            // A kernel without the module tcp_diag gives the same error as for an unknown socket, but for our own end too.
+            // Reading the table takes as long as the machine has connections.
+            Ok(None) if matches!(self.ask(to, from), Ok(Some(_))) => Ok(None),
             Ok(None) | Err(_) => {
                 let file = if from.is_ipv4() { "/proc/net/tcp" } else { "/proc/net/tcp6" };
                 let owner = find_in_table(&std::fs::read_to_string(file)?, from, to);
@@ -114,7 +119,9 @@ fn parse_response(response: &[u8]) -> Result<Option<Owner>, Errno> {
         return if error == Errno::NOENT { Ok(None) } else { Err(error) };
     }
     let (user, inode) = number(USER).zip(number(INODE)).ok_or(Errno::BADMSG)?;
-    Ok(Some(Owner { user, inode: inode.into() }))
+    // Without such a connection, the kernel answers with a listener on that port. Its owner has not connected.
+    let inode = if response.get(STATE) == Some(&LISTENING) { 0 } else { inode.into() };
+    Ok(Some(Owner { user, inode }))
 }
 
 /// Finds a socket in the text of `/proc/net/tcp` or `tcp6`.
@@ -159,6 +166,13 @@ mod tests {
             drop(client);
             assert_eq!(owners.find(from, to).unwrap(), None, "a closed socket has no owner, and is not root's");
         }
+    }
+
+    #[test]
+    fn a_listener_on_the_port_of_a_client_is_not_its_owner() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let (from, to) = (listener.local_addr().unwrap(), "127.0.0.1:1".parse().unwrap());
+        assert_eq!(SocketOwners::default().find(from, to).unwrap(), None);
     }
 
     #[test]
