@@ -42,7 +42,7 @@ fn main() {
         ended_exports(&mesh).await;
         for count in [100, 5000] {
             apply(&mesh, "many", &format!("local{count}"), 0..count, EXPORTER).await;
-            println!("| an edit of one service among {count} | {:.1?} of CPU |", cpu_of_change(&mesh, EXPORTER).await);
+            println!("| one service replaced among {count} | {:.1?} of CPU |", cpu_of_change(&mesh, EXPORTER).await);
         }
         apply(&mesh, "many", "none", 0..1, EXPORTER).await;
         tokio::time::sleep(SETTLE_TIME).await;
