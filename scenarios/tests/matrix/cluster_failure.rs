@@ -93,6 +93,9 @@ pub async fn fallback_cluster_dies(test: &TestMesh) -> Results {
     eventually("the fallback cluster serves all requests", TIMEOUT, || async {
         let row = test.service_cluster("bookinfo/reviews", FALLBACK).await?;
         anyhow::ensure!(row["part"].as_f64() == Some(1.0), "{row}");
+        // Otherwise the wait below could see the endpoint from before it died.
+        let row = test.service_cluster("bookinfo/reviews", NEAREST).await?;
+        anyhow::ensure!(row["healthy"] == 0, "{row}");
         Ok(())
     })
     .await;
@@ -104,6 +107,8 @@ pub async fn fallback_cluster_dies(test: &TestMesh) -> Results {
         Ok(())
     })
     .await;
+    // A request is retried among the endpoints that its sidecar knew when it began.
+    measurement.run_for(1).await;
     let died_at = measurement.now();
     test.mesh.kill(FALLBACK, &[]).await;
     test.mesh.wait_for_health(CLIENT_CLUSTER, FALLBACK, "dead", TIMEOUT).await;
