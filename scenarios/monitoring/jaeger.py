@@ -85,7 +85,7 @@ def read_span(trace: Json, span: Json) -> Span:
     process = trace["processes"][span["processID"]]
     tags = {tag["key"]: tag["value"] for tag in span["tags"] + process["tags"]}
     parent = next((reference["spanID"] for reference in span["references"]), None)
-    description = f"{tags['span.kind']} {process['serviceName']} in {tags['k8s.cluster.name']}"
+    description = f"{tags['span.kind']} {process['serviceName']} in {tags['istio.cluster_id']}"
     return Span(span["spanID"], parent, description, span["duration"] / 1000)
 
 

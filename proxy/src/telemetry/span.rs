@@ -172,6 +172,8 @@ fn gateway_spans(own: &Span, attempt: &RemoteAttempt, record: &Record, workload:
         ]),
         tags: tags([
             ("component", "gateway"),
+            // Collectors merge the resources of Zipkin spans that have the same service.
+            ("istio.cluster_id", cluster),
             ("isthmus.reported_by", &workload.name),
             ("isthmus.timing", timing),
             ("isthmus.tunnel", &accept.tunnel),
