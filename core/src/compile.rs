@@ -14,6 +14,7 @@
 //!                   service: draft, endpoints, failover ─► references: routes ─► resources, statements, findings
 //! ```
 
+mod added_ports;
 mod address_indexes;
 pub mod authorization;
 mod check;

@@ -27,7 +27,7 @@ pub use self::{
     failover::{Failover, FailoverCluster, FailoverTier, ProxyQuotas},
     policy::*,
     route::*,
-    service::{ALL_CALLERS, CallerRouting, Routing, Service, missing_labels, port_protocol},
+    service::{ALL_CALLERS, AddedPort, CallerRouting, Routing, Service, missing_labels, port_protocol},
     sidecar::{EgressHost, EgressListener, SidecarScope, Sidecars},
     telemetry::{Telemetry, without_secrets},
 };

@@ -172,6 +172,7 @@ mod tests {
             exported: None,
             routes: vec![],
             stream_routes: vec![],
+            added_ports: vec![],
             subsets: BTreeMap::new(),
             policy: TrafficPolicy::default(),
         };

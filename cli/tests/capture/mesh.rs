@@ -103,6 +103,7 @@ impl Mesh {
             exported: Some(Consumers::All),
             routes: vec![],
             stream_routes: vec![],
+            added_ports: vec![],
             subsets: BTreeMap::new(),
             policy: TrafficPolicy::default(),
         };

@@ -111,6 +111,7 @@ mod tests {
             exported: exported.then_some(Consumers::All),
             routes: vec![],
             stream_routes: vec![],
+            added_ports: vec![],
             subsets: BTreeMap::new(),
             policy: Default::default(),
         }))

@@ -96,6 +96,7 @@ pub(super) fn export_to(object: &Object) -> &[String] {
     match &object.body {
         Body::VirtualService(spec) => &spec.export_to,
         Body::DestinationRule(spec) => &spec.export_to,
+        Body::ServiceEntry(spec) => &spec.export_to,
         _ => &[],
     }
 }

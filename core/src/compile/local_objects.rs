@@ -1,7 +1,7 @@
 //! The local objects, by the service that each is for. An update reads only the objects that changed.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
     sync::Arc,
 };
 
@@ -85,8 +85,8 @@ pub(super) struct LocalObjects {
     policies: BTreeMap<String, Arc<NamespacePolicies>>,
     /// The routes of the Gateway API, by `namespace/name` of each ServiceEntry that they are attached to.
     entry_routes: BTreeMap<String, Vec<Located>>,
-    /// The ServiceEntries, which policies and routes refer to by name and not by host.
-    service_entries: BTreeMap<(Arc<str>, usize), Located>,
+    /// The ServiceEntries by `namespace/name`, as policies and routes refer to them.
+    service_entries: BTreeMap<String, BTreeMap<(Arc<str>, usize), Located>>,
     /// Errors of objects that do not depend on others, by file and position.
     findings: BTreeMap<(Arc<str>, usize), Vec<Finding>>,
 }
@@ -156,11 +156,17 @@ impl LocalObjects {
     }
 
     /// Removes an object. `before` gets the earlier objects of each service that it concerns.
-    fn remove(&mut self, Located { file, index, object }: &Located, before: &mut BTreeMap<ServiceName, Vec<Located>>) {
+    fn remove(&mut self, located: &Located, before: &mut BTreeMap<ServiceName, Vec<Located>>) {
+        let Located { file, index, object } = located;
         let place = (Arc::clone(file), *index);
         self.findings.remove(&place);
         self.shared.remove(&place);
-        self.service_entries.remove(&place);
+        if let Entry::Occupied(mut entries) = self.service_entries.entry(located.qualified_name()) {
+            entries.get_mut().remove(&place);
+            if entries.get().is_empty() {
+                entries.remove();
+            }
+        }
         if let (Body::Security(_), Some(policies)) = (&object.body, self.policies.get_mut(&object.metadata.namespace)) {
             Arc::make_mut(policies).remove(&place);
             if policies.is_empty() {
@@ -197,7 +203,7 @@ impl LocalObjects {
         }
         let index = match object.body {
             Body::Security(_) => Some(Arc::make_mut(self.policies.entry(located.namespace().into()).or_default())),
-            Body::ServiceEntry(_) => Some(&mut self.service_entries),
+            Body::ServiceEntry(_) => Some(self.service_entries.entry(located.qualified_name()).or_default()),
             _ => hosts::is_shared(object).then_some(&mut self.shared),
         };
         if let Some(index) = index {
@@ -222,14 +228,9 @@ impl LocalObjects {
         &self.policies
     }
 
-    pub(super) fn service_entries(&self) -> impl Iterator<Item = &Located> {
-        self.service_entries.values()
-    }
-
     /// Returns the ServiceEntries with this `namespace/name`. Only files can have more than one.
-    pub(super) fn service_entries_named(&self, name: &str) -> impl Iterator<Item = &Located> {
-        let wanted = name.split_once('/');
-        self.service_entries().filter(move |one| wanted == Some((one.namespace(), &one.object.metadata.name)))
+    pub(super) fn service_entries_named(&self, name: &str) -> impl Iterator<Item = &Located> + use<'_> {
+        self.service_entries.get(name).into_iter().flat_map(BTreeMap::values)
     }
 
     /// Returns the routes that are attached to an object, if it is a ServiceEntry.

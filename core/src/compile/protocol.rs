@@ -4,7 +4,10 @@
 //! A connection whose protocol is detected waits for the client's first bytes. Where the server speaks first, that is a delay
 //! for every connection, so those protocols are recognised without a declaration.
 
-use crate::{resource::kubernetes::ServicePort, statement::Protocol};
+use crate::{
+    resource::{istio::service_entry::EntryPort, kubernetes::ServicePort},
+    statement::Protocol,
+};
 
 /// Protocols in which the server speaks first, by their IANA name or the name that ports commonly have.
 const SERVER_FIRST: [&str; 18] = [
@@ -51,6 +54,19 @@ fn declared_protocol(name: &str) -> Option<Protocol> {
         "tcp" | "mongo" | "mongodb" | "redis" => Some(Protocol::Tcp),
         "tls" | "https" | "kubernetes.io/wss" => Some(Protocol::Tls),
         other => SERVER_FIRST.contains(&other).then_some(Protocol::Tcp),
+    }
+}
+
+/// Returns the protocol of a port of a ServiceEntry or a Sidecar, unless it is UDP.
+pub(super) fn protocol_of_entry(port: &EntryPort) -> Option<Protocol> {
+    match port.protocol.to_ascii_uppercase().as_str() {
+        "" => Some(Protocol::Detect),
+        "HTTP" | "HTTP_PROXY" | "GRPC-WEB" => Some(Protocol::Http),
+        "HTTP2" => Some(Protocol::Http2),
+        "GRPC" => Some(Protocol::Grpc),
+        "HTTPS" | "TLS" => Some(Protocol::Tls),
+        "UDP" => None,
+        _ => Some(Protocol::Tcp),
     }
 }
 

@@ -52,7 +52,9 @@ pub(super) fn check_destination(
     let name = &to.service;
     let service = services.get(name).filter(|_| exists(services, name));
     let service = service.ok_or_else(|| (Kind::NoService, unknown_service(name)))?;
-    if let Some(reason) = to.port.and_then(|port| service.service.missing_port(port)) {
+    let added = service.routing().map_or(&[][..], |routing| &routing.for_caller(caller).added_ports);
+    let port = to.port.filter(|port| added.iter().all(|added| added.port.port != *port));
+    if let Some(reason) = port.and_then(|port| service.service.missing_port(port)) {
         return Err((Kind::NoPort, reason));
     }
     let Some(subset) = &to.subset else { return Ok(()) };

@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    destination_rules,
+    added_ports, destination_rules,
     finding::{Finding, Kind},
     gateway_api, hosts,
     local_objects::{LocalObjects, Located},
@@ -19,15 +19,17 @@ use super::{
     virtual_service,
 };
 use crate::{
-    model::{HostDefinition, Subset, TrafficPolicy},
+    model::{AddedPort, HostDefinition, Subset, TrafficPolicy},
     name::{SYSTEM_NAMESPACE, ServiceName},
     resource::{Body, istio::MESH},
+    statement::Port,
 };
 
 /// What applies to the requests of some callers.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Rules {
     pub(super) routes: Routes,
+    pub(super) added_ports: Vec<AddedPort>,
     pub(super) subsets: BTreeMap<String, Subset>,
     pub(super) policy: TrafficPolicy,
 }
@@ -59,7 +61,13 @@ pub(super) struct Routing {
 }
 
 impl Routing {
-    pub(super) fn new(service: &ServiceName, definitions: &[HostDefinition], all: &LocalObjects) -> Self {
+    /// `ports` are those of the local Service.
+    pub(super) fn new(
+        service: &ServiceName,
+        ports: &[Port],
+        definitions: &[HostDefinition],
+        all: &LocalObjects,
+    ) -> Self {
         let own = all.of_service(service);
         let mut exact: Vec<_> = own.iter().collect();
         for route in own.iter().flat_map(|located| all.routes_at(located)) {
@@ -71,7 +79,7 @@ impl Routing {
         let mut objects: Vec<_> = exact.chain(all.wildcards_for(service, definitions)).collect();
         objects.sort_by_key(|(specificity, located)| (std::cmp::Reverse(*specificity), precedence(located)));
         let home = hosts::home(service, definitions);
-        let candidates = Candidates { service, home, objects, all };
+        let candidates = Candidates { service, ports, home, objects, all };
         let mut routing = Self::default();
         routing.general = routing.rules(&candidates, None);
         for namespace in candidates.callers() {
@@ -89,16 +97,17 @@ impl Routing {
     }
 
     fn rules(&mut self, candidates: &Candidates<'_>, caller: Option<&str>) -> Rules {
-        let Candidates { service, home, objects, .. } = candidates;
+        let Candidates { service, ports, home, objects, .. } = candidates;
         let visible = || objects.iter().copied().filter(|(_, located)| hosts::is_exported(&located.object, caller));
-        let routes = caller.into_iter().chain([*home, SYSTEM_NAMESPACE]).find_map(|namespace| {
-            let objects: Vec<_> = visible().filter(|(_, located)| located.namespace() == namespace).collect();
-            self.routes(candidates, &objects)
-        });
+        let namespaces = || caller.into_iter().chain([*home, SYSTEM_NAMESPACE]);
+        let within = |namespace| visible().filter(move |(_, located)| located.namespace() == namespace);
+        let routes = namespaces().find_map(|namespace| self.routes(candidates, &Vec::from_iter(within(namespace))));
+        let (routes, applying) = (routes.unwrap_or_default(), namespaces().flat_map(within).map(|(_, one)| one));
+        let added_ports = added_ports::resolve(ports, applying, &routes, &mut self.findings);
         let visible: Vec<_> = visible().map(|(_, located)| located.clone()).collect();
         let (mut subsets, mut policy) = destination_rules::resolve(service, home, &visible, caller, &mut self.findings);
         gateway_api::add_tls_subset(service, candidates.all, &mut subsets, &mut policy);
-        Rules { routes: routes.unwrap_or_default(), subsets, policy }
+        Rules { routes, added_ports, subsets, policy }
     }
 
     /// Returns the routes that the objects of one namespace give. A VirtualService comes before routes of the Gateway API.
@@ -153,6 +162,7 @@ fn ineffective_export(located: &Located, home: &str) -> Option<Finding> {
 /// The objects that may apply to a service.
 struct Candidates<'a> {
     service: &'a ServiceName,
+    ports: &'a [Port],
     /// The namespace of its Service or ServiceEntry.
     home: &'a str,
     /// In the order of precedence, each with the length of its wildcard host; an exact host counts as the longest.

@@ -52,8 +52,9 @@ impl<'a> Sources<'a> {
         };
         let objects = self.objects.of_service(name);
         let draft = Draft::new(objects, in_global_namespace, &self.context.regions).or_else(for_wildcards)?;
-        let host = Host::new(name, objects, draft.defined || is_imported(), |namespace| self.candidates(namespace));
-        let mut routing = Routing::new(name, &host.definitions, self.objects);
+        let has_service = draft.defined || is_imported();
+        let host = Host::new(name, objects, (has_service, &draft.ports), |namespace| self.candidates(namespace));
+        let mut routing = Routing::new(name, &draft.ports, &host.definitions, self.objects);
         let service = objects.iter().find(|located| matches!(located.object.body, Body::Service(_)));
         let entry = || objects.iter().find(|located| matches!(located.object.body, Body::ServiceEntry(_)));
         if let Some(defining) = service.or_else(|| entry().filter(|_| !host.definitions.is_empty())) {
@@ -199,8 +200,9 @@ impl CompiledService {
         let (mut service, mut callers) = (self.service.clone(), vec![]);
         for (namespace, rules) in self.routing().into_iter().flat_map(|routing| with_subset_owners(routing, services)) {
             let (routes, stream_routes) = rules.routes.resolve(services, namespace, findings);
-            let routing =
-                model::Routing { routes, stream_routes, subsets: rules.subsets.clone(), policy: rules.policy.clone() };
+            let (added_ports, subsets, policy) =
+                (rules.added_ports.clone(), rules.subsets.clone(), rules.policy.clone());
+            let routing = model::Routing { routes, stream_routes, added_ports, subsets, policy };
             if namespace.is_none() {
                 service = service.with_routing(routing.reduced());
             }
@@ -266,6 +268,7 @@ fn service(name: &ServiceName, draft: Option<&Draft>, exports: &[Exported<'_>], 
         exported,
         routes: vec![],
         stream_routes: vec![],
+        added_ports: vec![],
         subsets: BTreeMap::new(),
         policy: TrafficPolicy::default(),
     }

@@ -1,13 +1,14 @@
 //! Compiles the hosts of ServiceEntries, and ExternalName Services. A Service of the same name, here or in a cluster that
-//! exports it, always comes first.
+//! exports it, always comes first: an entry can only [add ports](super::added_ports) to it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
+    added_ports,
     finding::{Finding, Kind},
     local_objects::Located,
     precedence::precedence,
-    protocol::protocol_of,
+    protocol::{protocol_of, protocol_of_entry},
     workload_entries::{Candidates, NO_SIDECAR, sorted},
 };
 use crate::{
@@ -16,12 +17,12 @@ use crate::{
     resource::{
         Body,
         istio::{
-            service_entry::{AUTOALLOCATE_LABEL, EntryPort, Location, Resolution, ServiceEntrySpec, parse_block},
+            service_entry::{AUTOALLOCATE_LABEL, Location, Resolution, ServiceEntrySpec, parse_block},
             workload_entry::WorkloadEntrySpec,
         },
         kubernetes::ServiceSpec,
     },
-    statement::{Port, Protocol},
+    statement::Port,
 };
 
 /// The most ServiceEntries for one host.
@@ -40,11 +41,11 @@ pub(super) struct Host {
 }
 
 impl Host {
-    /// `has_service` is true if a Service with endpoints of its own has the name.
+    /// `has_service` is true if a Service with endpoints of its own has the name. `ports` are those of a local one.
     pub(super) fn new<'a>(
         name: &ServiceName,
         objects: &'a [Located],
-        has_service: bool,
+        (has_service, ports): (bool, &[Port]),
         candidates: impl Fn(&'a str) -> Candidates<'a>,
     ) -> Self {
         let (mut host, mut entries) = (Self::default(), vec![]);
@@ -53,7 +54,9 @@ impl Host {
                 Body::Service(spec) if !has_service => {
                     host.definitions.extend(alias(name, spec, &candidates(located.namespace())));
                 }
-                Body::ServiceEntry(spec) => entries.push((located, spec)),
+                Body::ServiceEntry(spec) if added_ports::of_entry(spec, ports).next().is_none() => {
+                    entries.push((located, spec))
+                }
                 _ => {}
             }
         }
@@ -80,7 +83,9 @@ impl Host {
 
     fn refusal(&self, name: &ServiceName, is_taken: bool, endpoints: usize) -> Option<String> {
         if is_taken {
-            return Some(format!("it names the Service {name}, which comes first; add endpoints by WorkloadEntries"));
+            return Some(format!(
+                "it names the Service {name}, which comes first; an entry without endpoints can add ports to it, and WorkloadEntries add endpoints"
+            ));
         }
         (self.definitions.len() >= MAX_DEFINITIONS || endpoints > MAX_ENDPOINTS).then(|| {
             format!("a host has at most {MAX_DEFINITIONS} ServiceEntries and {MAX_ENDPOINTS} endpoints; merge them")
@@ -127,19 +132,6 @@ fn alias(name: &ServiceName, spec: &ServiceSpec, candidates: &Candidates<'_>) ->
     })
 }
 
-/// Returns the protocol of a port, unless it is UDP.
-fn tcp_protocol(port: &EntryPort) -> Option<Protocol> {
-    match port.protocol.to_ascii_uppercase().as_str() {
-        "" => Some(Protocol::Detect),
-        "HTTP" | "HTTP_PROXY" | "GRPC-WEB" => Some(Protocol::Http),
-        "HTTP2" => Some(Protocol::Http2),
-        "GRPC" => Some(Protocol::Grpc),
-        "HTTPS" | "TLS" => Some(Protocol::Tls),
-        "UDP" => None,
-        _ => Some(Protocol::Tcp),
-    }
-}
-
 /// One host of a ServiceEntry.
 struct Entry<'a> {
     located: &'a Located,
@@ -153,7 +145,7 @@ impl Entry<'_> {
         let (spec, metadata) = (self.spec, &self.located.object.metadata);
         let export_to = spec.export_to.iter().map(|name| if name == "." { &metadata.namespace } else { name });
         let ports = spec.ports.iter().filter_map(|port| {
-            Some(Port { name: port.name.clone(), port: port.number, protocol: tcp_protocol(port)? })
+            Some(Port { name: port.name.clone(), port: port.number, protocol: protocol_of_entry(port)? })
         });
         let ports: Vec<_> = ports.collect();
         // Only TCP reaches the sidecar, so a host with a UDP port keeps its own addresses.
@@ -225,7 +217,7 @@ impl Entry<'_> {
     fn findings(&self, definition: &HostDefinition) -> Vec<Finding> {
         let mut findings = vec![];
         let mut report = |kind, field, reason: &str| findings.push(self.located.finding(kind, field, reason.into()));
-        for (index, _) in self.spec.ports.iter().enumerate().filter(|(_, port)| tcp_protocol(port).is_none()) {
+        for (index, _) in self.spec.ports.iter().enumerate().filter(|(_, port)| protocol_of_entry(port).is_none()) {
             let reason = "only TCP is carried, so UDP goes past the sidecar; limit it with a NetworkPolicy";
             report(Kind::Unsupported, format!("spec.ports[{index}].protocol"), reason);
         }

@@ -79,7 +79,9 @@ impl Hop<'_> {
 
     fn check(&self, endpoint: &Endpoint, is_http: bool) -> Result<Check, String> {
         let identity = self.caller.identity().ok_or("the caller's proxy does not tell its identity; restart it")?;
-        let port = endpoint.targets.get(&self.share.port).copied().unwrap_or(self.share.port);
+        let Share { service, port, .. } = self.share;
+        let port = self.caller.service(service).and_then(|known| known.service.target_of_added(*port)).unwrap_or(*port);
+        let port = endpoint.targets.get(&port).copied().unwrap_or(port);
         let applied = self.view.policies(endpoint.identity.namespace(), &endpoint.labels);
         let mtls = applied.mtls(Some(port));
         let source_ip = self.caller.proxy.address.filter(|_| self.is_local());

@@ -72,7 +72,7 @@ fn stream_row(host: &str, port: Option<u16>, route: &StreamRoute) -> Value {
 pub fn clusters(view: &ProxyView) -> Vec<Value> {
     let mut rows = vec![];
     for (host, known) in services(view) {
-        for port in known.service.ports.iter().filter(|port| view.imports(&known, Some(port.port))) {
+        for port in known.service.all_ports().filter(|port| view.imports(&known, Some(port.port))) {
             for subset in std::iter::once(None).chain(known.service.subsets.iter().map(Some)) {
                 let name = subset.map(|(name, _)| name.as_str());
                 let policy = known.policy(name, port.port);
@@ -139,7 +139,7 @@ pub fn listeners(view: &ProxyView) -> Vec<Value> {
     }
     for (host, known) in of_application(view) {
         let addresses = Some(addresses(view, &known).join(",")).filter(|all| !all.is_empty());
-        let ports = known.service.ports.iter().filter(|port| view.imports(&known, Some(port.port)));
+        let ports = known.service.all_ports().filter(|port| view.imports(&known, Some(port.port)));
         ports.for_each(|port| add(addresses.clone(), port.port, &host, "outbound"));
     }
     rows

@@ -46,10 +46,22 @@ pub struct Service {
     /// Its routes for connections. In the feed they are part of a [`CallerRouting`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub stream_routes: Vec<StreamRoute>,
+    /// The ports that only some callers have. In the feed they are part of a [`CallerRouting`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub added_ports: Vec<AddedPort>,
     /// Subsets by name (DestinationRule).
     pub subsets: BTreeMap<String, Subset>,
     /// Timeouts and outlier detection of its endpoints.
     pub policy: TrafficPolicy,
+}
+
+/// A port that a ServiceEntry or a route adds to the name of a Service. It has routes and a traffic policy of its own.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct AddedPort {
+    /// What clients connect to.
+    pub port: Port,
+    /// The port of the Service at whose endpoints its requests arrive.
+    pub target: u16,
 }
 
 /// The routes, subsets and traffic policy of a service for callers in one namespace that has a VirtualService or
@@ -83,6 +95,9 @@ pub struct Routing {
     pub routes: Vec<HttpRoute>,
     /// Routes for connections.
     pub stream_routes: Vec<StreamRoute>,
+    /// Ports that the Service lacks.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub added_ports: Vec<AddedPort>,
     /// Subsets by name.
     pub subsets: BTreeMap<String, Subset>,
     /// The traffic policy.
@@ -96,6 +111,7 @@ impl Routing {
         Self {
             routes: self.routes.iter().filter_map(HttpRoute::reduced).collect(),
             stream_routes: vec![],
+            added_ports: vec![],
             subsets: self.subsets.iter().map(|(name, subset)| (name.clone(), subset.reduced())).collect(),
             policy: self.policy.reduced(),
         }
@@ -116,7 +132,7 @@ impl CallerRouting {
     #[must_use]
     pub fn into_routing(self) -> Routing {
         let Self { routes, subsets, policy, complete, .. } = self;
-        complete.map_or(Routing { routes, stream_routes: vec![], subsets, policy }, |complete| *complete)
+        complete.map_or(Routing { routes, subsets, policy, ..Routing::default() }, |complete| *complete)
     }
 }
 
@@ -151,7 +167,7 @@ impl Service {
                 "" => has.port.to_string(),
                 name => format!("{} ({name})", has.port),
             };
-            let ports = self.ports.iter().take(MAX_LISTED).map(describe).collect::<Vec<_>>().join(", ");
+            let ports = self.all_ports().take(MAX_LISTED).map(describe).collect::<Vec<_>>().join(", ");
             let name = &self.name;
             let subject = if name.is_kubernetes() {
                 format!("Service {name}")
@@ -162,15 +178,26 @@ impl Service {
         })
     }
 
+    /// Returns its own ports, and then the added ones.
+    pub fn all_ports(&self) -> impl Iterator<Item = &Port> {
+        self.ports.iter().chain(self.added_ports.iter().map(|added| &added.port))
+    }
+
+    /// Returns the port that an added port leads to. `None`: it is not an added one.
+    #[must_use]
+    pub fn target_of_added(&self, port: u16) -> Option<u16> {
+        self.added_ports.iter().find(|added| added.port.port == port).map(|added| added.target)
+    }
+
     /// Returns the service with another routing.
     #[must_use]
-    pub fn with_routing(self, Routing { routes, stream_routes, subsets, policy }: Routing) -> Self {
-        Self { routes, stream_routes, subsets, policy, ..self }
+    pub fn with_routing(self, Routing { routes, stream_routes, added_ports, subsets, policy }: Routing) -> Self {
+        Self { routes, stream_routes, added_ports, subsets, policy, ..self }
     }
 }
 
 /// Returns the protocol of a service's port. `None` if the service does not have the port.
 #[must_use]
 pub fn port_protocol(service: &Service, port: u16) -> Option<Protocol> {
-    service.ports.iter().find(|candidate| candidate.port == port).map(|service_port| service_port.protocol)
+    service.all_ports().find(|candidate| candidate.port == port).map(|service_port| service_port.protocol)
 }

@@ -51,7 +51,7 @@ pub fn is_sampled(percent: f64, random: u32) -> bool {
 /// Names the ports of the service if it lacks that one.
 pub fn destination_port(to: &WeightedDestination, service: &Service, called: u16) -> Result<u16, String> {
     let port = match (to.port, service.ports.as_slice()) {
-        (None, [only]) => only.port,
+        (None, [only]) if service.target_of_added(called).is_none() => only.port,
         (port, _) => port.unwrap_or(called),
     };
     service.missing_port(port).map_or(Ok(port), Err)

@@ -199,3 +199,45 @@ proptest! {
         }
     }
 }
+
+const DETAILS_HOST: &str = "hosts: [details.bookinfo.svc.cluster.local]";
+
+/// Returns the port that port 80 of `details` leads to, for callers in three namespaces.
+fn targets_of_80(compiled: &Compiled) -> [Option<u16>; 3] {
+    let name = "bookinfo/details".parse().unwrap();
+    ["shop", "bookinfo", "other"].map(|caller| compiled.service_for(caller, &name).unwrap().target_of_added(80))
+}
+
+#[test]
+fn an_entry_adds_a_port_to_a_service_only_for_the_callers_that_it_may_route() {
+    let ports = "ports: [{number: 80, name: a, protocol: HTTP, targetPort: 9080}, {number: 9080, name: b}]";
+    let to = Some(9080);
+    for (name, spec, expected) in [
+        ("shop/e", "resolution: DNS", [to, None, None]),
+        ("shop/e", "exportTo: [other]", [None; 3]),
+        ("bookinfo/e", "", [to; 3]),
+        ("isthmus-system/e", "exportTo: [other]", [None, None, to]),
+    ] {
+        let compiled =
+            cluster(&[DETAILS, &object("ServiceEntry", name, &format!("{DETAILS_HOST}, {ports}, {spec}"))]).compile();
+        assert_eq!((targets_of_80(&compiled), finding_fields(&compiled)), (expected, vec![]), "{name} {spec}");
+        assert!(!serde_json::to_string(&*compiled.resources["service/bookinfo/details"]).unwrap().contains("added"));
+    }
+    let own_endpoints = format!("{DETAILS_HOST}, {ports}, resolution: STATIC, endpoints: [{{address: 10.1.0.1}}]");
+    let compiled = cluster(&[DETAILS, &object("ServiceEntry", "shop/e", &own_endpoints)]).compile();
+    assert_eq!(
+        (targets_of_80(&compiled), finding_fields(&compiled)),
+        ([None; 3], vec![(Kind::Invalid, "spec.hosts[0]")])
+    );
+    let compiled = cluster(&[DETAILS, &object("ServiceEntry", "shop/e", &format!("{DETAILS_HOST}, {HTTP}"))]).compile();
+    assert_eq!(finding_fields(&compiled), [(Kind::NoPort, "spec.ports[0].targetPort")]);
+}
+
+#[test]
+fn a_route_adds_port_80_to_a_service_and_no_other() {
+    for (port, expected) in [(80, Some(9080)), (81, None)] {
+        let rule = format!("{{match: [{{port: {port}}}], route: [{{destination: {{host: details.bookinfo}}}}]}}");
+        let routes = object("VirtualService", "shop/r", &format!("{DETAILS_HOST}, http: [{rule}]"));
+        assert_eq!(targets_of_80(&cluster(&[DETAILS, &routes]).compile()), [expected, None, None]);
+    }
+}

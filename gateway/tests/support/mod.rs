@@ -235,6 +235,7 @@ pub fn reviews(consumers: Consumers, endpoints: &[(&str, SocketAddr)]) -> Vec<Re
             exported: Some(consumers),
             routes: vec![],
             stream_routes: vec![],
+            added_ports: vec![],
             subsets: BTreeMap::new(),
             policy: TrafficPolicy::default(),
         }),

@@ -161,7 +161,7 @@ struct PriorityBuilder<'a> {
 impl PriorityBuilder<'_> {
     fn subset(&mut self, name: &str, subset: &Subset) -> ServicePriorities {
         let policy = subset.policy.as_deref().unwrap_or(&self.service.policy);
-        let (ports, state) = (self.service.ports.iter().map(|port| port.port), &mut self.retained.policy_state);
+        let (ports, state) = (self.service.all_ports().map(|port| port.port), &mut self.retained.policy_state);
         let breakers =
             ports.filter_map(|port| Some((port, state.breaker(name, port, policy.for_port(port))?))).collect();
         ServicePriorities { breakers, ..self.level(&subset.labels, policy) }

@@ -92,7 +92,9 @@ pub(crate) fn service_destination(state: Arc<ServiceState>, scope: HostScope, po
         HostScope::ClusterSet if has_port => Destination::Service(state, scope),
         HostScope::ClusterSet => Destination::Unassigned,
         HostScope::Cluster if !has_port => Destination::Unknown,
-        HostScope::Cluster if is_served_by_mesh(&state) => Destination::Service(state, scope),
+        HostScope::Cluster if is_served_by_mesh(&state) || state.service.target_of_added(port).is_some() => {
+            Destination::Service(state, scope)
+        }
         HostScope::Cluster => Destination::Passthrough,
     }
 }
@@ -133,6 +135,7 @@ mod tests {
             exported: None,
             routes: vec![],
             stream_routes: vec![],
+            added_ports: vec![],
             subsets: BTreeMap::new(),
             policy: TrafficPolicy::default(),
         };

@@ -253,6 +253,7 @@ pub fn resources(
         exported: Some(Consumers::All),
         routes: vec![],
         stream_routes: vec![],
+        added_ports: vec![],
         subsets: BTreeMap::new(),
         policy: TrafficPolicy::default(),
     };

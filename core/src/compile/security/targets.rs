@@ -138,10 +138,9 @@ impl Lookup<'_> {
     }
 
     fn service_entry(&self, namespace: &str, name: &str) -> Found {
-        let spec = self.objects.service_entries().find_map(|Located { object, .. }| match &object.body {
-            Body::ServiceEntry(spec) if object.metadata.name == name && object.metadata.namespace == namespace => {
-                Some(spec)
-            }
+        let mut entries = self.objects.service_entries_named(&format!("{namespace}/{name}"));
+        let spec = entries.find_map(|Located { object, .. }| match &object.body {
+            Body::ServiceEntry(spec) => Some(spec),
             _ => None,
         });
         let spec = spec.ok_or_else(|| missing("ServiceEntry", namespace, name))?;

@@ -36,6 +36,7 @@ pub(crate) struct Target<'a> {
     pub(crate) state: &'a Arc<ServiceState>,
     pub(crate) scope: HostScope,
     pub(crate) subset: Option<&'a str>,
+    /// A port that the endpoints know. An added port has become the one that it leads to.
     pub(crate) port: u16,
     /// The policy of the subset and port.
     pub(crate) policy: &'a TrafficPolicy,
@@ -69,7 +70,7 @@ impl<'a> Target<'a> {
             state,
             scope,
             subset,
-            port,
+            port: state.service.target_of_added(port).unwrap_or(port),
             policy: of_subset.unwrap_or(&state.service.policy).for_port(port),
             priorities: all.map(|all| all.for_port(port).for_scope(scope)),
             breaker: all.and_then(|all| all.breaker(port)),

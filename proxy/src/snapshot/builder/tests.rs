@@ -28,6 +28,7 @@ fn service(name: &str) -> Upsert {
         exported: None,
         routes: vec![],
         stream_routes: vec![],
+        added_ports: vec![],
         subsets: BTreeMap::new(),
         policy: TrafficPolicy::default(),
     }))

@@ -9,8 +9,8 @@ use tempfile::TempDir;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 
-use super::{PROTOCOLS, assert_fails, get, object, start, static_entry};
-use crate::support::{Sidecar, eventually, ways::Way};
+use super::{PROTOCOLS, assert_fails, entry, get, object, start, static_entry};
+use crate::support::{PORT, Sidecar, eventually, ways::Way};
 
 const HOST: &str = "api.example.test";
 
@@ -104,6 +104,32 @@ async fn a_sidecar_originates_tls_and_verifies_the_server() {
             assert_eq!(mesh.client(Way::SameCluster, speaks, HOST).get("/", &[]).await.received().workload, "outside");
         }
     }
+}
+
+#[tokio::test]
+async fn a_port_that_an_entry_adds_to_a_service_has_a_policy_of_its_own() {
+    let (mut mesh, outside) = start().await;
+    let servers = Servers::start(outside).await;
+    let (to, directory) = (servers.addresses[0], servers.files.path().display());
+    let add_port =
+        |service, target| entry(&format!("{service}.bookinfo.svc.cluster.local"), "HTTP", target, "resolution: DNS");
+    let tls = format!("mode: SIMPLE, caCertificates: {directory}/ca.crt, sni: {HOST}");
+    let rule =
+        format!("host: secure, trafficPolicy: {{portLevelSettings: [{{port: {{number: 80}}, tls: {{{tls}}}}}]}}");
+    let objects = [
+        object(
+            "Service",
+            "secure",
+            &format!("selector: {{app: secure}}, ports: [{{port: 443, targetPort: {}}}]", to.port()),
+        ),
+        object("WorkloadEntry", "secure", &format!("address: {}, labels: {{app: secure}}", to.ip())),
+        object("DestinationRule", "secure", &rule),
+        add_port("secure", 443),
+        add_port("ratings", PORT),
+    ];
+    mesh.apply(&objects.concat()).await;
+    assert_eq!(get(&mesh, "secure.bookinfo.svc.cluster.local").await.received().workload, "outside");
+    assert_eq!(get(&mesh, "ratings.bookinfo.svc.cluster.local").await.received().workload, "ratings-v1");
 }
 
 const TRACING: &str = "---
