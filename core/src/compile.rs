@@ -46,6 +46,7 @@ mod remote;
 mod route_list;
 mod routing;
 mod security;
+mod server_tls;
 mod service;
 mod service_entry;
 mod service_index;

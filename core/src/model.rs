@@ -28,7 +28,7 @@ pub use self::{
     policy::*,
     route::*,
     service::{ALL_CALLERS, AddedPort, CallerRouting, Routing, Service, missing_labels, port_protocol},
-    sidecar::{EgressHost, EgressListener, SidecarScope, Sidecars},
+    sidecar::{EgressHost, EgressListener, InboundListener, SidecarScope, Sidecars},
     telemetry::{Telemetry, without_secrets},
 };
 use crate::{

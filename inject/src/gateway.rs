@@ -49,7 +49,7 @@ pub(crate) fn inject(mut pod: Value, settings: &Settings, values: &Values) -> Op
             _ => {}
         }
     }
-    add_missing(list_at(spec, "volumes")?, &volume::volumes());
+    add_missing(list_at(spec, "volumes")?, &volume::volumes(&settings.user_volumes));
     if settings.metrics.is_some() {
         prometheus::redirect(object_at(pod.get_mut("metadata")?, "annotations")?);
     }

@@ -77,14 +77,14 @@ pub fn inject_template(pod: &Value, workload: Option<&str>, values: &Values) -> 
     if gateway::is_requested(view) {
         return Ok(Injected { pod: gateway::inject(bare, &settings, values).unwrap_or_else(|| pod.clone()), warnings });
     }
-    check_names(view)?;
+    check_names(view, &settings)?;
     warnings.extend(uid_conflicts(view).chain(port_conflicts(view)));
     let made = Status::missing_fields(&bare);
     let rewritten = if settings.rewrites_probes { probe::rewrite(&mut bare) } else { RewrittenProbes::default() };
     warnings.extend(rewritten.warnings);
     let mut added = SidecarSpec {
         containers: container::containers(&settings, values, &rewritten.handlers),
-        volumes: volume::volumes(),
+        volumes: volume::volumes(&settings.user_volumes),
     };
     let clients = &settings.workload_api_clients;
     if !clients.is_empty() {
@@ -122,7 +122,7 @@ pub fn remove(pod: &Value) -> Result<Value, Error> {
     Ok(pod)
 }
 
-fn check_names(pod: Pod<'_>) -> Result<(), Error> {
+fn check_names(pod: Pod<'_>, settings: &Settings) -> Result<(), Error> {
     let name_taken = |list, item| Error::NameTaken { list, name: name(item).to_owned() };
     for container in pod.containers() {
         if [CAPTURE_CONTAINER, PROXY_CONTAINER].contains(&name(container)) {
@@ -132,7 +132,7 @@ fn check_names(pod: Pod<'_>) -> Result<(), Error> {
             return Err(Error::IstioContainer);
         }
     }
-    let added = volume::volumes();
+    let added = volume::volumes(&settings.user_volumes);
     let clash = pod
         .volumes()
         .find(|volume| name(volume) == workload_api::VOLUME || added.iter().any(|item| name(item) == name(volume)));

@@ -22,7 +22,7 @@
 //! | [`mod@decide`] | whether a pod gets a sidecar |
 //! | [`annotation`] | annotations by their Isthmus or Istio name, and errors in their values |
 //! | [`settings`] | the annotations of a pod combined with the operator's values |
-//! | [`traffic`], [`resources`], [`quantity`], `image` | parts of the settings |
+//! | [`traffic`], [`resources`], [`quantity`], [`user_volume`], `image` | parts of the settings |
 //! | [`probe`] | the kubelet's probes, redirected through the sidecar |
 //! | [`prometheus`] | the annotations for Prometheus, pointed at the sidecar |
 //! | [`container`], [`volume`], `sidecar` | the additions to a pod |
@@ -49,6 +49,7 @@ pub mod settings;
 mod sidecar;
 pub mod status;
 pub mod traffic;
+pub mod user_volume;
 pub mod values;
 pub mod volume;
 pub mod workload;

@@ -13,6 +13,7 @@ use crate::{
     prometheus::Merge,
     resources::Resources,
     traffic::CaptureRules,
+    user_volume::UserVolumes,
     values::Values,
     workload_api,
 };
@@ -42,6 +43,8 @@ pub struct Settings {
     pub stats_eviction_seconds: Option<u32>,
     /// The containers that get the socket of the SPIFFE Workload API.
     pub workload_api_clients: BTreeSet<String>,
+    /// The further volumes of its proxy.
+    pub user_volumes: UserVolumes,
 }
 
 const IMAGE: Key = Key::sidecar("proxyImage");
@@ -75,6 +78,7 @@ impl Settings {
             metrics: merges.then(|| Merge::from_pod(pod, &mut annotations)).flatten(),
             stats_eviction_seconds: annotations.read::<Seconds>(STATS_EVICTION).map(|seconds| seconds.0),
             workload_api_clients: workload_api::clients(pod, &mut annotations),
+            user_volumes: UserVolumes::from_annotations(&mut annotations),
         };
         annotations.report_unread();
         if annotations.errors.is_empty() { Ok((settings, annotations.warnings)) } else { Err(annotations.errors) }

@@ -6,9 +6,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use crate::{
+    annotation::Annotations,
     names::{INJECTED_LABEL, PREFIX, STATUS},
     pod::{Pod, name},
     prometheus,
+    user_volume::UserVolumes,
 };
 
 /// The release of this build.
@@ -100,12 +102,17 @@ impl Status {
 
     /// Removes the additions from a pod, except for the probes.
     pub(crate) fn remove_from(&self, pod: &mut Value) {
-        // Only items with the prefix: anyone can write the annotation, and it must not remove anything else.
-        let is_ours =
-            |item: &Value, added: &BTreeSet<String>| name(item).starts_with(PREFIX) && added.contains(name(item));
-        for (list, added) in [("/spec/initContainers", &self.containers), ("/spec/volumes", &self.volumes)] {
+        // Only items that injection may have added: anyone can write the annotation, and it must not remove anything else.
+        let asked_for = UserVolumes::from_annotations(&mut Annotations::from_pod(Pod(pod))).volumes;
+        let lists = [
+            ("/spec/initContainers", &self.containers, vec![]),
+            ("/spec/volumes", &self.volumes, asked_for.iter().map(name).collect()),
+        ];
+        for (list, added, without_prefix) in lists {
+            let is_ours =
+                |name: &str| added.contains(name) && (name.starts_with(PREFIX) || without_prefix.contains(&name));
             if let Some(items) = pod.pointer_mut(list).and_then(Value::as_array_mut) {
-                items.retain(|item| !is_ours(item, added));
+                items.retain(|item| !is_ours(name(item)));
             }
         }
         let annotations = pod.pointer_mut("/metadata/annotations").and_then(Value::as_object_mut);

@@ -53,7 +53,9 @@ fn an_invalid_value_is_reported_with_a_valid_example() {
 
 /// Istio's annotations and labels for pods (istio.io, "Resource Annotations" and "Resource Labels") that are supported,
 /// each with a value.
-const SUPPORTED: [(&str, &str); 19] = [
+const SUPPORTED: [(&str, &str); 21] = [
+    ("sidecar.istio.io/userVolume", "[]"),
+    ("sidecar.istio.io/userVolumeMount", "[]"),
     ("prometheus.istio.io/merge-metrics", "true"),
     ("sidecar.istio.io/statsEvictionInterval", "10m"),
     ("proxy.istio.io/config", "{holdApplicationUntilProxyStarts: true, concurrency: 2}"),
@@ -76,7 +78,7 @@ const SUPPORTED: [(&str, &str); 19] = [
 ];
 
 /// Those that are not supported, and misspelt ones. Each causes a warning.
-const UNSUPPORTED: [(&str, &str); 29] = [
+const UNSUPPORTED: [(&str, &str); 27] = [
     ("ambient.istio.io/bypass-inbound-capture", "true"),
     ("ambient.istio.io/dns-capture", "false"),
     ("istio.io/reroute-virtual-interfaces", "net1"),
@@ -100,8 +102,6 @@ const UNSUPPORTED: [(&str, &str); 29] = [
     ("sidecar.istio.io/statsInclusionPrefixes", "a"),
     ("sidecar.istio.io/statsInclusionRegexps", "a"),
     ("sidecar.istio.io/statsInclusionSuffixes", "a"),
-    ("sidecar.istio.io/userVolume", "[]"),
-    ("sidecar.istio.io/userVolumeMount", "[]"),
     ("status.sidecar.istio.io/port", "0"),
     ("traffic.sidecar.istio.io/kubevirtInterfaces", "net1"),
     ("isthmus.dev/excludeOutboundPort", "80"),
@@ -254,4 +254,24 @@ fn only_the_containers_that_a_pod_names_get_the_workload_api() {
     assert_eq!(with("true").unwrap().matches("SPIFFE_ENDPOINT_SOCKET").count(), 2);
     assert!(!with("false").unwrap().contains("workload-api"));
     assert!(with("ap").unwrap_err().to_string().contains("no container of the pod"));
+}
+
+#[test]
+fn the_sidecar_mounts_the_volumes_that_a_pod_asks_for_in_either_form() {
+    let as_map = (r#"{"certs": {"secret": {"secretName": "a"}}}"#, r#"{"certs": {"mountPath": "/c"}}"#);
+    let as_list =
+        (r#"[{"name": "certs", "secret": {"secretName": "a"}}]"#, r#"[{"name": "certs", "mountPath": "/c"}]"#);
+    for (volumes, mounts) in [as_map, as_list] {
+        let pod = pod(&[("sidecar.istio.io/userVolume", volumes), ("sidecar.istio.io/userVolumeMount", mounts)]);
+        let injected = inject(&pod, &values()).unwrap().pod;
+        let last = |list: &str| injected.pointer(list).unwrap().as_array().unwrap().last().unwrap();
+        assert_eq!(*last("/spec/volumes"), json!({"name": "certs", "secret": {"secretName": "a"}}));
+        assert_eq!(*last("/spec/initContainers/1/volumeMounts"), json!({"name": "certs", "mountPath": "/c"}));
+        assert_eq!(inject(&injected, &values()).unwrap().pod, injected);
+        assert_eq!(isthmus_inject::remove(&injected).unwrap(), pod);
+    }
+    for invalid in ["certs", r#"{"certs": 1}"#, r#"[{"secret": {}}]"#] {
+        let error = inject(&pod(&[("sidecar.istio.io/userVolume", invalid)]), &values()).unwrap_err();
+        assert!(error.to_string().contains("an object for each name"), "{error}");
+    }
 }

@@ -26,7 +26,10 @@ pub(crate) fn retain_certificates(kind: Kind, fields: &mut Map<String, Value>) {
 /// Returns the names of the Secrets and ConfigMaps that a document may need, without namespaces.
 pub(crate) fn mentioned_names(kind: Kind, document: &str) -> Vec<String> {
     let mut names = vec![];
-    if matches!(kind, Kind::IstioGateway | Kind::DestinationRule | Kind::Gateway | Kind::BackendTlsPolicy) {
+    if matches!(
+        kind,
+        Kind::IstioGateway | Kind::DestinationRule | Kind::Sidecar | Kind::Gateway | Kind::BackendTlsPolicy
+    ) {
         collect_names(&serde_json::from_str(document).unwrap_or_default(), false, &mut names);
     }
     names

@@ -54,13 +54,20 @@ pub(crate) fn dump_as_json(dump: &ConfigDump) -> serde_json::Value {
 
 /// Applies every update of the feed until the process closes, and lets go of what no request has used for long.
 pub(crate) async fn follow_feed(shared: Arc<Shared>, mut updates: Updates, dump: ConfigDump, has_feed: Condition) {
-    let builder = Builder::new(shared.config.common.clone(), shared.config.workers);
+    let config = shared.config.clone();
+    let builder =
+        Builder::new(config.common.clone(), config.workers).identified_by(move |it| config.is_this_workload(it));
     let mut labels = shared.config.labels.clone();
     labels.entry(NODE_LABEL.into()).or_insert_with(|| shared.config.node.clone());
     let mut builder = builder.in_namespace(&shared.config.namespace).selected_by(&labels);
     let mut readiness = LocalReadiness::default();
     let mut releases = tokio::time::interval(RELEASE_INTERVAL);
     let publish = |snapshot: Snapshot| {
+        // Before the snapshot, whose new generation makes open connections look at their ports again.
+        if shared.config.ingress.is_none() {
+            shared.servers.stage_inbound(&snapshot.scope.ingress);
+            shared.publish_servers();
+        }
         let snapshot = Arc::new(snapshot);
         dump.store(Some(Arc::clone(&snapshot)));
         let previous = shared.snapshot.load_full();

@@ -6,6 +6,7 @@ mod bytes;
 mod caller;
 mod filtering;
 mod http;
+mod port_tls;
 pub(crate) mod probes;
 mod tunnel;
 
@@ -53,6 +54,9 @@ type Refusal = &'static str;
 pub(crate) async fn serve(worker: Rc<Worker>, acceptor: TlsAcceptor, handshake_slots: Slots, stream: TcpStream) {
     let accepted = handshake(&worker, acceptor, &handshake_slots, stream).await;
     match accepted.and_then(|stream| identify(&worker, stream)) {
+        Ok((InnerProtocol::Tcp, caller, stream)) if port_tls::is_required(&worker, &caller) => {
+            Box::pin(serve_tls(worker, caller, stream)).await;
+        }
         // The client's sidecar has waited for its first bytes already.
         Ok((InnerProtocol::Tcp, caller, stream)) => serve_bytes(worker, caller, stream, Duration::ZERO).await,
         Ok((_, caller, stream)) => proxy_http(worker, caller, stream).await,
@@ -66,11 +70,22 @@ pub(crate) async fn serve_plaintext(worker: Rc<Worker>, stream: TcpStream, to: S
     let _ = tokio::time::timeout(HANDSHAKE_TIMEOUT, configured(&worker)).await;
     let Some(caller) = Caller::unauthenticated(&worker, &stream, to) else { return };
     let refusal = caller.arrival(&caller.application.borrow()).check_peer(&worker).err();
-    if let Some(reason) = refusal {
-        caller.record_refusal(&worker, reason);
-        return stream.reset();
+    match refusal {
+        None => serve_bytes(worker, caller, stream, patience).await,
+        Some(Reason::WithoutTls) => Box::pin(serve_tls(worker, caller, Box::new(stream))).await,
+        Some(reason) => {
+            caller.record_refusal(&worker, reason);
+            stream.reset();
+        }
     }
-    serve_bytes(worker, caller, stream, patience).await;
+}
+
+/// Serves a client of a port that terminates TLS.
+async fn serve_tls(worker: Rc<Worker>, mut caller: Caller, stream: Box<dyn Transport>) {
+    match port_tls::terminate(&worker, &mut caller, stream).await {
+        Ok(stream) => serve_bytes(worker, caller, stream, Duration::ZERO).await,
+        Err(reason) => worker.telemetry.borrow().metrics.refused.with_label_values(&["inbound", reason]).inc(),
+    }
 }
 
 /// Completes once the sidecar knows its policies and its services.
@@ -134,7 +149,17 @@ fn identify(
     let assumed = Metadata { cluster: cluster_of_trust_domain(&id), namespace, ..Metadata::default() };
     let peer = Peer::new(Some(preface), Some(id), assumed);
     let (application, service) = (RefCell::new(application), Some((service, port)));
-    let caller = Caller { client, certificate, peer, downstream, address, service, application, generation };
+    let caller = Caller {
+        client,
+        certificate,
+        port_certificate: None,
+        peer,
+        downstream,
+        address,
+        service,
+        application,
+        generation,
+    };
     Ok((protocol, caller, Box::new(stream)))
 }
 
@@ -153,6 +178,7 @@ fn verified_client(
         address: socket.peer_addr().ok().filter(|_| is_local),
         server_name: session.server_name()?.to_owned(),
         import: if is_local { None } else { Some((cluster_of_trust_domain(id).parse().ok()?, service.clone())) },
+        ..Client::default()
     })
 }
 

@@ -65,7 +65,7 @@ async fn serve_client(worker: &Rc<Worker>, address: Address, slot: &Rc<Slot>, cl
     }
     let identity = session.as_ref().and_then(|session| session.identity(worker));
     let proof = session.as_ref().map(|session| session.proof(worker, address, &server_name)).unwrap_or_default();
-    let client = Rc::new(Client { identity, proof, address: Some(source), server_name, import: None });
+    let client = Rc::new(Client { identity, proof, address: Some(source), server_name, ..Client::default() });
     let (original_client, scheme) = (Some(peer.ip()), if session.is_some() { "https" } else { "http" });
     let arrival = Arrival { client, original_client, destination, is_tcp_port: streams.is_some(), scheme };
     let Some((port, routes)) = streams else {

@@ -31,7 +31,7 @@ use crate::{
     workload_api,
 };
 
-/// Time between two looks at the certificate files of an ingress.
+/// Time between two looks at the certificate files of listeners.
 const FILE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Runs a sidecar until SIGTERM or SIGINT, or until its admin port receives a drain request.
@@ -97,7 +97,8 @@ pub async fn serve(config: Config, drain: Drain) -> Result<(), Error> {
     tokio::spawn(control_client::report(Arc::clone(&shared), metrics.clone(), reporter, drain.clone()));
     tokio::spawn(follow_pod_labels(Arc::clone(&shared)));
     tokio::spawn(gateway_client::run(Arc::clone(&shared), drain.clone()));
-    tokio::spawn(serve_role(Arc::clone(&shared)));
+    tokio::spawn(serve_dns(Arc::clone(&shared)));
+    tokio::spawn(follow_certificate_files(Arc::clone(&shared)));
     let workers = workers::spawn(&shared, &metrics, &drain, duties)?;
     tokio::select! {
         () = drain.closed() => {}
@@ -109,11 +110,14 @@ pub async fn serve(config: Config, drain: Drain) -> Result<(), Error> {
     Ok(())
 }
 
-/// Answers the DNS queries of a sidecar's application, or follows the certificate files of an ingress.
-async fn serve_role(shared: Arc<Shared>) {
+/// Answers the DNS queries of a sidecar's application.
+async fn serve_dns(shared: Arc<Shared>) {
     if shared.config.ingress.is_none() {
-        return dns::serve(Arc::clone(&shared), shared.drain.clone()).await;
+        dns::serve(Arc::clone(&shared), shared.drain.clone()).await;
     }
+}
+
+async fn follow_certificate_files(shared: Arc<Shared>) {
     while shared.drain.unless_draining(tokio::time::sleep(FILE_INTERVAL)).await.is_some() {
         if shared.servers.stage_files() {
             shared.publish_servers();

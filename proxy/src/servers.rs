@@ -1,10 +1,11 @@
-//! The listeners of an ingress as they are in force, built from the Gateways that select it. Connections look them up for
-//! each handshake and each request, so a change closes none.
+//! The listeners in force: those of an ingress, from the Gateways that select it, or the ports that a Sidecar object
+//! describes. Connections look them up for each handshake and each request, so a change closes none that it still admits.
 
 mod acceptor;
 mod client_certificate;
 mod client_verifier;
 mod files;
+mod handshake;
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -14,24 +15,43 @@ use std::{
 use arc_swap::ArcSwap;
 use isthmus_core::{
     model::{
-        Resource,
+        InboundListener, Resource,
         ingress::{CredentialSource, Ingress, ServerTls, Settings},
     },
-    request::ingress::{self, Address, Listener, MergedServer},
+    request::ingress::{self, Address, Listener},
+    statement::Protocol,
 };
 use isthmus_runtime::{feed::Upsert, identity::Identity};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-pub(crate) use self::{acceptor::Acceptor, client_certificate::ClientCertificate};
+pub(crate) use self::{acceptor::Acceptor, client_certificate::ClientCertificate, handshake::Handshake};
 use self::{acceptor::Material, files::Files};
-use crate::{config::Config, credentials::Credentials};
+use crate::{
+    config::{self, Config},
+    credentials::Credentials,
+};
 
 /// All listeners, with the settings.
 #[derive(Default)]
 pub(crate) struct Table {
     pub(crate) ports: BTreeMap<Address, Port>,
     pub(crate) settings: Settings,
+    pub(crate) inbound: BTreeMap<u16, InboundPort>,
+}
+
+/// A port of a sidecar's workload.
+pub(crate) struct InboundPort {
+    pub(crate) listener: InboundListener,
+    /// `None`: it terminates no TLS, or lacks a certificate.
+    pub(crate) acceptor: Option<Arc<Acceptor>>,
+}
+
+impl Table {
+    /// Returns a port of the workload if it terminates TLS.
+    pub(crate) fn inbound_tls(&self, port: u16) -> Option<&InboundPort> {
+        self.inbound.get(&port).filter(|port| port.listener.tls != ServerTls::None)
+    }
 }
 
 /// A listener, with the TLS configuration of each server.
@@ -62,6 +82,7 @@ type Acceptors = HashMap<(ServerTls, bool), Arc<Acceptor>>;
 struct Inputs {
     gateways: BTreeMap<Arc<str>, Ingress>,
     settings: Settings,
+    inbound: Vec<InboundListener>,
     files: Files,
     acceptors: Acceptors,
     has_changed: bool,
@@ -94,6 +115,14 @@ impl Servers {
         }
     }
 
+    /// Takes note of the ports that the workload's Sidecar object describes.
+    pub(crate) fn stage_inbound(&self, listeners: &[InboundListener]) {
+        let mut inputs = self.inputs.lock();
+        if inputs.inbound != listeners {
+            (inputs.inbound, inputs.has_changed) = (listeners.to_vec(), true);
+        }
+    }
+
     /// Takes note of changes in the files with certificates. Returns true if there are any.
     pub(crate) fn stage_files(&self) -> bool {
         let mut inputs = self.inputs.lock();
@@ -105,45 +134,69 @@ impl Servers {
     /// Puts the changes in force.
     pub(crate) fn publish(&self, config: &Config, credentials: &Credentials, identity: &Identity) {
         let inputs = &mut *self.inputs.lock();
-        let Some(own) = config.ingress.as_ref().filter(|_| std::mem::take(&mut inputs.has_changed)) else { return };
-        let Config { namespace, labels, .. } = config;
-        let selected = inputs.gateways.values().filter(|gateway| gateway.selects(namespace, labels)).collect();
-        let listeners = ingress::listeners(selected, |gateway, port| {
-            gateway.target_port(port, namespace, labels).unwrap_or_else(|| own.target_port(port))
-        });
-        let previous = std::mem::take(&mut inputs.acceptors);
-        inputs.files = Files::default();
-        let mut ports = BTreeMap::new();
-        for (address, listener) in listeners {
-            let acceptors = listener.servers.iter().map(|it| inputs.acceptor(it, &previous, credentials, identity));
-            ports.insert(address, Port { acceptors: acceptors.collect(), listener });
+        if !std::mem::take(&mut inputs.has_changed) {
+            return;
         }
-        let settings = Settings { topology: own.topology.unwrap_or(inputs.settings.topology), ..inputs.settings };
-        self.table.store(Arc::new(Table { ports, settings }));
+        let sources = Sources { previous: std::mem::take(&mut inputs.acceptors), credentials, identity };
+        inputs.files = Files::default();
+        self.table.store(Arc::new(match &config.ingress {
+            Some(own) => inputs.ingress_table(config, own, &sources),
+            None => inputs.sidecar_table(&sources),
+        }));
         self.changes.send_replace(());
     }
 }
 
+/// Where the TLS configurations of a new table come from.
+struct Sources<'a> {
+    previous: Acceptors,
+    credentials: &'a Credentials,
+    identity: &'a Identity,
+}
+
 impl Inputs {
+    fn ingress_table(&mut self, config: &Config, own: &config::Ingress, sources: &Sources<'_>) -> Table {
+        let Config { namespace, labels, .. } = config;
+        let selected = self.gateways.values().filter(|gateway| gateway.selects(namespace, labels)).collect();
+        let listeners = ingress::listeners(selected, |gateway, port| {
+            gateway.target_port(port, namespace, labels).unwrap_or_else(|| own.target_port(port))
+        });
+        let mut ports = BTreeMap::new();
+        for (address, listener) in listeners {
+            let acceptors =
+                listener.servers.iter().map(|it| self.acceptor(it.port, &it.tls, it.streams.is_none(), sources));
+            ports.insert(address, Port { acceptors: acceptors.collect(), listener });
+        }
+        let settings = Settings { topology: own.topology.unwrap_or(self.settings.topology), ..self.settings };
+        Table { ports, settings, ..Table::default() }
+    }
+
+    fn sidecar_table(&mut self, sources: &Sources<'_>) -> Table {
+        let inbound = self.inbound.clone().into_iter().map(|listener| {
+            let acceptor = self.acceptor(listener.port, &listener.tls, listener.protocol == Protocol::Http, sources);
+            (listener.port, InboundPort { listener, acceptor })
+        });
+        Table { inbound: inbound.collect(), ..Table::default() }
+    }
+
     /// Returns the TLS configuration of a server. The previous one stays if nothing has changed, so that sessions can be
     /// resumed, and if the new certificates are invalid.
     fn acceptor(
         &mut self,
-        server: &MergedServer,
-        previous: &Acceptors,
-        credentials: &Credentials,
-        identity: &Identity,
+        port: u16,
+        tls: &ServerTls,
+        reads_http: bool,
+        sources: &Sources<'_>,
     ) -> Option<Arc<Acceptor>> {
-        let key @ (_, reads_http) = &(server.tls.clone(), server.streams.is_none());
+        let (Sources { previous, credentials, identity }, key) = (sources, &(tls.clone(), reads_http));
         let known = self.acceptors.get(key).or_else(|| previous.get(key)).cloned();
-        let acceptor = match &server.tls {
+        let acceptor = match tls {
             ServerTls::None | ServerTls::Passthrough => return None,
             ServerTls::Mesh { clients } => {
-                known.unwrap_or_else(|| Acceptor::mesh(identity, clients, *reads_http).into())
+                known.unwrap_or_else(|| Acceptor::mesh(identity, clients, reads_http).into())
             }
             ServerTls::Terminate(settings) => {
-                let warn =
-                    |reason: &String| tracing::warn!(server.port, reason, "a server's certificates cannot be used");
+                let warn = |reason: &String| tracing::warn!(port, reason, "a server's certificates cannot be used");
                 let material = Material::load(settings, |source| match source {
                     CredentialSource::Feed(name) => credentials.get(name).ok_or_else(|| {
                         format!(
@@ -158,7 +211,7 @@ impl Inputs {
                 match known {
                     Some(known) if known.material == material => known,
                     _ => {
-                        Acceptor::new(settings, material, *reads_http).inspect_err(warn).ok().map(Arc::new).or(known)?
+                        Acceptor::new(settings, material, reads_http).inspect_err(warn).ok().map(Arc::new).or(known)?
                     }
                 }
             }

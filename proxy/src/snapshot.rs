@@ -8,6 +8,7 @@
 mod addresses;
 mod build;
 mod builder;
+mod declared_ports;
 mod entry;
 mod inputs;
 mod original_dst;
@@ -33,7 +34,7 @@ use isthmus_core::{
 use isthmus_runtime::feed::Body;
 use parking_lot::Mutex;
 
-use self::{addresses::AddressIndex, build::Context, services::Services};
+use self::{addresses::AddressIndex, build::Context, declared_ports::DeclaredPorts, services::Services};
 pub(crate) use self::{
     builder::Builder,
     inputs::Summary,
@@ -111,6 +112,7 @@ pub(crate) struct Snapshot {
     pub(crate) mesh: Option<Mesh>,
     services: Services,
     addresses: AddressIndex,
+    pub(crate) declared_ports: DeclaredPorts,
     /// The hosts of ServiceEntries that the workload may call.
     pub(crate) external_hosts: Arc<ExternalHosts>,
     /// What its Sidecar object says.

@@ -3,15 +3,15 @@
 mod binding;
 mod conflicts;
 mod proxies;
-mod tls;
 
 use std::collections::BTreeMap;
 
-use self::{binding::Binding, proxies::ServicesByNamespace, tls::TlsCompiler};
+use self::{binding::Binding, proxies::ServicesByNamespace};
 use super::{
     credentials::Secrets,
     finding::Kind,
     local_objects::Located,
+    server_tls::TlsCompiler,
     shared_objects::{SharedOutput, SharedSources},
     telemetry,
 };

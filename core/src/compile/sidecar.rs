@@ -1,9 +1,12 @@
 //! Compiles Sidecar objects and the mesh's `outboundTrafficPolicy`. A workload follows the oldest Sidecar of its namespace
 //! that selects it, else the one without a selector, else that of the root namespace.
 
+mod inbound;
+
 use std::collections::BTreeMap;
 
 use super::{
+    credentials::Secrets,
     finding::{Finding, Kind},
     local_objects::Located,
     precedence::{Owners, claim, precedence},
@@ -21,6 +24,8 @@ use crate::{
 
 /// The most objects of one namespace. Proxies get them in one message.
 const MAX_OBJECTS: usize = 500;
+/// The values of `bind` that ask for no address of their own.
+const ANY_ADDRESS: [&str; 3] = ["", "0.0.0.0", "::"];
 
 type Entry<'a> = (&'a Located, &'a SidecarSpec);
 
@@ -39,9 +44,14 @@ pub(super) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
             output.findings.extend(unsupported(located, spec));
         }
     }
+    let secrets = Secrets::new(sources.objects);
     for (&namespace, entries) in &mut namespaces {
         keep_effective(entries, &mut output.findings);
-        let scopes: Vec<_> = entries.iter().map(|(located, spec)| scope(located, spec, mode)).collect();
+        let compile = |&(located, spec): &Entry<'_>| SidecarScope {
+            ingress: inbound::listeners(located, spec, &secrets, output),
+            ..scope(located, spec, mode)
+        };
+        let scopes: Vec<_> = entries.iter().map(compile).collect();
         if namespace == config.root_namespace() {
             default = scopes.last().filter(|scope| scope.selector.is_empty()).cloned().or(default);
         }
@@ -99,6 +109,7 @@ fn scope(located: &Located, spec: &SidecarSpec, mesh_mode: OutboundMode) -> Side
         selector: spec.workload_selector.labels.clone(),
         egress: egress.collect(),
         registry_only: mode == OutboundMode::RegistryOnly,
+        ingress: vec![],
     }
 }
 
@@ -116,16 +127,22 @@ fn unsupported(located: &Located, spec: &SidecarSpec) -> Vec<Finding> {
         let reason = || format!("it is not supported, so {instead}");
         findings.extend(is_set.then(|| located.finding(Kind::Unsupported, format!("spec.{field}"), reason())));
     };
-    let instead = "requests go to the workload's address at the Service's targetPort; let the application listen there";
-    report(!spec.ingress.is_empty(), "ingress", instead);
     let instead = "inbound connections are not limited; set connectionPool in a DestinationRule, or use a RateLimit";
     report(spec.inbound_connection_pool.is_some(), "inboundConnectionPool", instead);
+    for (index, listener) in spec.ingress.iter().enumerate() {
+        report(listener.connection_pool.is_some(), &format!("ingress[{index}].connectionPool"), instead);
+        let instead = "no further port is opened; clients reach this one at the address of the workload";
+        report(!ANY_ADDRESS.contains(&listener.bind.as_str()), &format!("ingress[{index}].bind"), instead);
+        report(listener.capture_mode == CaptureMode::None, &format!("ingress[{index}].captureMode"), instead);
+        let instead = "connections go to the port of the listener; let the application listen on a TCP port";
+        report(listener.has_unix_socket(), &format!("ingress[{index}].defaultEndpoint"), instead);
+    }
     let has_proxy = spec.outbound_traffic_policy.as_ref().is_some_and(|policy| policy.egress_proxy.is_some());
     let instead = "unknown destinations are called directly; route a ServiceEntry to an egress gateway";
     report(has_proxy, "outboundTrafficPolicy.egressProxy", instead);
     for (index, listener) in spec.egress.iter().enumerate() {
         let instead = "no further port is opened; call the services by name, or through the sidecar's HTTP proxy";
-        report(!["", "0.0.0.0", "::"].contains(&listener.bind.as_str()), &format!("egress[{index}].bind"), instead);
+        report(!ANY_ADDRESS.contains(&listener.bind.as_str()), &format!("egress[{index}].bind"), instead);
         report(listener.capture_mode == CaptureMode::None, &format!("egress[{index}].captureMode"), instead);
         let is_proxy = listener.port.as_ref().is_some_and(|port| port.protocol.eq_ignore_ascii_case("HTTP_PROXY"));
         report(is_proxy, &format!("egress[{index}].port.protocol"), instead);

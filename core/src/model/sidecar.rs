@@ -1,10 +1,12 @@
-//! Which services a workload knows, and what happens to its connections to anything else (Istio's Sidecar).
+//! Which services a workload knows, what happens to its connections to anything else, and how its own ports are served
+//! (Istio's Sidecar).
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, net::SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
-use super::is_default;
+use super::{ingress::ServerTls, is_default};
+use crate::statement::Protocol;
 
 /// The scopes of the workloads in one namespace, or the default of all namespaces.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,6 +32,34 @@ pub struct SidecarScope {
     /// If true, all other destinations are refused.
     #[serde(skip_serializing_if = "is_default")]
     pub registry_only: bool,
+    /// The ports of the workloads that it describes.
+    #[serde(skip_serializing_if = "is_default")]
+    pub ingress: Vec<InboundListener>,
+}
+
+/// A port of a workload.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct InboundListener {
+    /// The port that clients connect to, and that policies name.
+    pub port: u16,
+    /// What the application gets.
+    pub protocol: Protocol,
+    /// Where the application listens. An unspecified address stands for the workload's. `None`: at the same port.
+    pub endpoint: Option<SocketAddr>,
+    /// The TLS that every client must speak, with or without the mesh's own around it.
+    pub tls: ServerTls,
+}
+
+impl InboundListener {
+    /// Returns the address of the application, for a client that connected to this address of the workload.
+    #[must_use]
+    pub fn application(&self, called: SocketAddr) -> SocketAddr {
+        match self.endpoint {
+            Some(endpoint) if endpoint.ip().is_unspecified() => SocketAddr::new(called.ip(), endpoint.port()),
+            endpoint => endpoint.unwrap_or(called),
+        }
+    }
 }
 
 /// The services that are known at a port.

@@ -241,3 +241,22 @@ fn a_route_adds_port_80_to_a_service_and_no_other() {
         assert_eq!(targets_of_80(&cluster(&[DETAILS, &routes]).compile()), [expected, None, None]);
     }
 }
+
+#[test]
+fn an_inbound_listener_cannot_lead_to_the_sidecar_or_to_another_host() {
+    let errors = |listener: &str| -> Vec<_> {
+        let text =
+            object("Sidecar", "shop/s", &format!("workloadSelector: {{labels: {{a: b}}}}, ingress: [{{{listener}}}]"));
+        parse_documents("f", &text).remove(0).err().into_iter().flatten().map(|error| error.field).collect()
+    };
+    for endpoint in ["", ":80", "127.0.0.1:80", "[::1]:80", "0.0.0.0:80", "[::]:80", "unix:///a"] {
+        assert_eq!(errors(&format!("port: {{number: 81}}, defaultEndpoint: '{endpoint}'")), [""; 0], "{endpoint}");
+    }
+    for endpoint in ["127.0.0.1:15000", ":15020", "10.0.0.1:80", "example.com:80", "0.0.0.0:0"] {
+        let listener = format!("port: {{number: 81}}, defaultEndpoint: '{endpoint}'");
+        assert_eq!(errors(&listener), ["spec.ingress[0].defaultEndpoint"], "{endpoint}");
+    }
+    assert_eq!(errors("port: {number: 81, protocol: TLS}, tls: {mode: PASSTHROUGH}"), ["spec.ingress[0].tls.mode"]);
+    let without_selector = object("Sidecar", "shop/s", "ingress: [{port: {number: 81}}]");
+    assert_eq!(finding_fields(&cluster(&[&without_selector]).compile()), [(Kind::Invalid, "spec.ingress")]);
+}

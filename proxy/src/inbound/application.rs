@@ -13,6 +13,8 @@ use isthmus_core::{
 
 use crate::{
     security::Client,
+    servers::Table,
+    snapshot::Snapshot,
     telemetry::{DestinationService, Record},
     upstream::dial::Dial,
     worker::Worker,
@@ -21,6 +23,8 @@ use crate::{
 /// The application, and how it is named in the access log and in metrics.
 #[derive(Clone)]
 pub(super) struct Application {
+    /// The port of the workload that the client reaches, which policies name.
+    pub(super) address: SocketAddr,
     pub(super) dial: Dial,
     pub(super) protocol: Protocol,
     pub(super) upstream: Arc<str>,
@@ -32,9 +36,14 @@ pub(super) struct Application {
 }
 
 impl Application {
-    pub(super) fn new(worker: &Worker, dial: Dial, destination_service: Arc<DestinationService>) -> Self {
-        let (protocol, upstream) = (declared_protocol(worker, dial.to.port()), dial.to.to_string().into());
-        Self { dial, protocol, upstream, destination_service, other_name: None, is_endpoint: true }
+    fn new(worker: &Worker, address: SocketAddr, client: IpAddr, destination_service: Arc<DestinationService>) -> Self {
+        let table = worker.shared.servers.table.load();
+        let to = table.inbound.get(&address.port()).map_or(address, |port| port.listener.application(address));
+        // Replies from a loopback address cannot be routed to the client's.
+        let dial = Dial::application(to, worker.shared.config.capture, Some(client).filter(|_| !to.ip().is_loopback()));
+        let protocol = declared_protocol(&worker.shared.snapshot.load(), &table, address, to.port());
+        let upstream = to.to_string().into();
+        Self { address, dial, protocol, upstream, destination_service, other_name: None, is_endpoint: true }
     }
 
     /// Returns the host of the service in the cluster.
@@ -53,6 +62,15 @@ impl Application {
             record.destination_service = Arc::clone(service);
         }
     }
+}
+
+/// Returns the application for a client that connected to an address of the workload.
+pub(super) fn application_at(worker: &Worker, address: SocketAddr, client: IpAddr) -> Application {
+    let service = match worker.shared.snapshot.load().workload_by_address(address) {
+        Some((state, ..)) => Arc::clone(state.destination_service(HostScope::Cluster)),
+        None => Arc::clone(&worker.shared.passthrough),
+    };
+    Application::new(worker, address, client, service)
 }
 
 /// Returns the application's port for a port of a service, if the client may call it. A client of another cluster may
@@ -80,7 +98,7 @@ pub(super) fn application_of_service(
     }
     let to = SocketAddr::new(config.application, target.unwrap_or_default());
     let labels = |scope| Arc::clone(state.destination_service(scope));
-    let application = Application::new(worker, Dial::application(to, config.capture, Some(address)), labels(scope));
+    let application = Application::new(worker, to, address, labels(scope));
     Some(Application {
         other_name: Some((other_scope, labels(other_scope))),
         is_endpoint: target.is_some(),
@@ -88,26 +106,26 @@ pub(super) fn application_of_service(
     })
 }
 
-/// Returns what the services of this workload declare for a port of its application. If they disagree, it counts as not
-/// declared: who calls the service of a TCP port must not reach an HTTP server unseen.
-fn declared_protocol(worker: &Worker, target: u16) -> Protocol {
-    let config = &worker.shared.config;
-    let own: IpAddr = if config.capture.is_some() { config.application } else { config.common.address };
-    let snapshot = worker.shared.snapshot.load();
-    let mut declared = None;
-    for state in snapshot.services_at(own) {
-        let endpoint = state.endpoints.local.iter().find(|endpoint| config.is_this_workload(endpoint));
-        let ports = endpoint.into_iter().flat_map(|endpoint| &endpoint.targets).filter(|(_, port)| **port == target);
-        for (port, _) in ports {
-            let protocol = match port_protocol(&state.service, *port).unwrap_or_default() {
-                Protocol::Tcp | Protocol::Tls => Protocol::Tcp,
-                Protocol::Http | Protocol::Http2 | Protocol::Grpc => Protocol::Http,
-                Protocol::Detect => Protocol::Detect,
-            };
-            if *declared.get_or_insert(protocol) != protocol {
-                return Protocol::Detect;
-            }
-        }
+/// Returns what is declared for the port `target` of the application, for a client that connected to `called`. A
+/// listener of the Sidecar object decides for its own port. Where the ways to one port disagree, it counts as not declared:
+/// who calls a TCP port must not reach an HTTP server unseen.
+fn declared_protocol(snapshot: &Snapshot, table: &Table, called: SocketAddr, target: u16) -> Protocol {
+    let own = table.inbound.get(&called.port()).map(|port| &port.listener);
+    if own.is_some_and(|listener| http_or_tcp(listener.protocol) == Protocol::Http) {
+        return Protocol::Http;
     }
-    declared.unwrap_or_default()
+    let listeners = table.inbound.values().map(|port| &port.listener);
+    let of_listeners =
+        listeners.filter(|it| it.endpoint.map_or(it.port, |to| to.port()) == target).map(|it| it.protocol);
+    let of_services = snapshot.declared_ports.protocols(target).filter(|_| !table.inbound.contains_key(&target));
+    let all = of_listeners.chain(of_services).map(http_or_tcp);
+    all.reduce(|one, other| if one == other { one } else { Protocol::Detect }).unwrap_or_default()
+}
+
+fn http_or_tcp(protocol: Protocol) -> Protocol {
+    match protocol {
+        Protocol::Tcp | Protocol::Tls => Protocol::Tcp,
+        Protocol::Http | Protocol::Http2 | Protocol::Grpc => Protocol::Http,
+        Protocol::Detect => Protocol::Detect,
+    }
 }

@@ -7,18 +7,15 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::{
-    name::{HostScope, ServiceName},
-    statement::Protocol,
-};
+use isthmus_core::{name::ServiceName, statement::Protocol};
 use isthmus_wire::tunnel::Metadata;
 use tokio::net::TcpStream;
 
-use super::application::{Application, application_of_service};
+use super::application::{Application, application_at, application_of_service};
 use crate::{
     security::{Arrival, Client, Reason},
     telemetry::{Record, Reporter, details::Downstream},
-    upstream::{dial::Dial, pool::Peer},
+    upstream::pool::Peer,
     worker::Worker,
 };
 
@@ -27,6 +24,8 @@ pub(super) struct Caller {
     pub(super) client: Rc<Client>,
     /// The value of `x-forwarded-client-cert` for it. `None`: it did not authenticate.
     pub(super) certificate: Option<String>,
+    /// The same for the certificate that it has shown to the TLS of the port.
+    pub(super) port_certificate: Option<String>,
     pub(super) peer: Peer,
     pub(super) downstream: Rc<Downstream>,
     /// The other end of the socket, which may be a gateway.
@@ -42,21 +41,17 @@ pub(super) struct Caller {
 impl Caller {
     /// Returns a client that connected to an address of the application without mTLS. `None`: it has left.
     pub(super) fn unauthenticated(worker: &Worker, stream: &TcpStream, to: SocketAddr) -> Option<Self> {
-        let service = match worker.shared.snapshot.load().workload_by_address(to) {
-            Some((state, ..)) => Arc::clone(state.destination_service(HostScope::Cluster)),
-            None => Arc::clone(&worker.shared.passthrough),
-        };
-        let address = stream.peer_addr().ok()?;
-        let dial = Dial::application(to, worker.shared.config.capture, Some(address.ip()));
+        let (address, generation) = (stream.peer_addr().ok()?, worker.shared.snapshot.load().generation);
         Some(Self {
             client: Rc::new(Client { address: Some(address), ..Client::default() }),
             certificate: None,
+            port_certificate: None,
             peer: Peer::new(None, None, Metadata::default()),
             downstream: worker.downstream(stream),
             address: address.ip(),
             service: None,
-            application: RefCell::new(Application::new(worker, dial, service)),
-            generation: Cell::default(),
+            application: RefCell::new(application_at(worker, to, address.ip())),
+            generation: Cell::new(generation),
         })
     }
 
@@ -66,8 +61,9 @@ impl Caller {
 
     /// Tells the security checks how its call arrives.
     pub(super) fn arrival(&self, application: &Application) -> Arrival {
-        let (destination, is_tcp_port) = (application.dial.to, application.protocol == Protocol::Tcp);
-        Arrival { client: Rc::clone(&self.client), original_client: None, destination, is_tcp_port, scheme: "http" }
+        let (destination, is_tcp_port) = (application.address, application.protocol == Protocol::Tcp);
+        let scheme = if self.client.port_tls.get().is_some() { "https" } else { "http" };
+        Arrival { client: Rc::clone(&self.client), original_client: None, destination, is_tcp_port, scheme }
     }
 
     /// Records that its connection is not accepted.
@@ -75,7 +71,7 @@ impl Caller {
         let application = self.application.borrow();
         if reason == Reason::Plaintext {
             let text =
-                format!("port {} takes only mutual TLS: its PeerAuthentication is STRICT", application.dial.to.port());
+                format!("port {} takes only mutual TLS: its PeerAuthentication is STRICT", application.address.port());
             worker.shared.refusals.record(&self.client, &text);
         }
         let mut record = self.record(worker, &application);
@@ -88,13 +84,14 @@ impl Caller {
     /// Returns the application for the next request. Its port, and whether it offers the service at all, may change while
     /// the connection is open. `None`: it does not offer the service now.
     pub(super) fn application(&self, worker: &Worker) -> Option<Application> {
-        if let Some((service, port)) = &self.service {
-            let generation = worker.shared.snapshot.load().generation;
-            if generation != self.generation.get() {
-                *self.application.borrow_mut() =
-                    application_of_service(worker, &self.client, (service, *port), self.address)?;
-                self.generation.set(generation);
-            }
+        let generation = worker.shared.snapshot.load().generation;
+        if generation != self.generation.get() {
+            let current = match &self.service {
+                Some((service, port)) => application_of_service(worker, &self.client, (service, *port), self.address)?,
+                None => application_at(worker, self.application.borrow().address, self.address),
+            };
+            self.application.replace(current);
+            self.generation.set(generation);
         }
         Some(self.application.borrow().clone()).filter(|application| application.is_endpoint)
     }
@@ -107,7 +104,7 @@ impl Caller {
         record.mutual_tls = self.has_sidecar();
         record.details.decisions = Some(Rc::default());
         record.details.downstream = Some(Rc::clone(&self.downstream));
-        record.details.port.set(application.dial.to.port());
+        record.details.port.set(application.address.port());
         record
     }
 }

@@ -26,12 +26,12 @@ pub(super) async fn admit<'a>(
     request: &mut Request,
     record: &mut Record,
 ) -> (Option<Box<Filtering<'a>>>, Option<Response>) {
-    let (service, target_port) = (application.cluster_host(), application.dial.to.port());
+    let (service, target_port) = (application.cluster_host(), application.address.port());
     let snapshot = worker.shared.snapshot.load_full();
     let (state, port) = match &caller.service {
         Some((name, port)) => (snapshot.service(name), *port),
         None => snapshot
-            .workload_by_address(application.dial.to)
+            .workload_by_address(application.address)
             .map_or((None, target_port), |(state, _, port)| (Some(state), port)),
     };
     let (direction, caller) = (Direction::Inbound, caller.client.identity.as_ref());

@@ -23,7 +23,7 @@ use crate::{
     security::{self, Arrival, Denial},
     telemetry::{
         Record, Reporter,
-        head::{self, Head},
+        head::{self, Head, is_grpc},
     },
     upstream::dial::Dial,
     worker::Worker,
@@ -76,7 +76,7 @@ impl Service for InboundService {
 async fn handle_request(worker: Rc<Worker>, caller: Rc<Caller>, mut request: Request) -> Response {
     let began = Instant::now();
     let Some(application) = caller.application(&worker) else { return not_offered(&worker, &caller, began, &request) };
-    let version = set_caller(&worker, &mut request, &caller, application.dial.to.port());
+    let version = set_caller(&worker, &mut request, &caller, application.address.port());
     let trace = worker.telemetry.borrow_mut().log.start(Reporter::Destination, &mut request.head);
     let headers = &request.head.headers;
     let (protocol, length) = (head::protocol(headers), head::content_length(headers));
@@ -169,7 +169,7 @@ async fn send(
     }
 }
 
-/// Names the client to the application, and returns the version in which the client spoke first.
+/// Names the client to the application, and returns the version in which the application gets the request.
 fn set_caller(worker: &Worker, request: &mut Request, caller: &Caller, port: u16) -> Version {
     let head = Rc::make_mut(&mut request.head);
     // Only sidecars say this.
@@ -177,13 +177,16 @@ fn set_caller(worker: &Worker, request: &mut Request, caller: &Caller, port: u16
     let counts = worker.shared.policies.of_port(port).is_some_and(|port| !caller.client.counts_as_plaintext(port.mtls));
     let own = caller.certificate.as_ref().filter(|_| counts).map(String::as_bytes);
     let forwarded = is_own_ingress(caller).then(|| head.headers.value_of(CLIENT_CERTIFICATE)).flatten();
-    let both = forwarded.zip(own).map(|(forwarded, own)| [forwarded, own].join(&b','));
+    let outside = caller.port_certificate.as_ref().map(String::as_bytes);
+    let both = outside.or(forwarded).zip(own).map(|(first, own)| [first, own].join(&b','));
     // Removed in any case, so that an unauthenticated client cannot claim an identity.
     head.headers.remove_spellings(CLIENT_CERTIFICATE);
-    if let Some(value) = both.as_deref().or(own) {
+    if let Some(value) = both.as_deref().or(own).or(outside) {
         head.headers.append(CLIENT_CERTIFICATE, value);
     }
-    if was_http1 { Version::Http11 } else { head.version }
+    // The sidecar has offered HTTP/2 in the TLS of the port. That says nothing about the application.
+    let has_negotiated = caller.client.port_tls.get().is_some() && !is_grpc(&head.headers);
+    if was_http1 || has_negotiated { Version::Http11 } else { head.version }
 }
 
 /// Only the ingress of this cluster is believed about its own client.

@@ -73,7 +73,8 @@ impl Connection {
         session: Option<Rc<Session>>,
         slot: &Rc<Slot>,
     ) -> Rc<Self> {
-        let certificate = session.as_ref().and_then(|session| ClientCertificate::parse(session.chain.first()?));
+        let certificate =
+            session.as_ref().and_then(|session| ClientCertificate::parse(session.handshake.chain.first()?));
         let peer = Peer {
             address: peer,
             text: peer.to_string(),
@@ -184,7 +185,7 @@ impl Connection {
             return (port.listener.protocol == Protocol::Http).then(|| port.listener.routes(None, host));
         };
         let (server, _) = port.listener.server(&self.downstream.server_name)?;
-        session.is_admitted_by(port.acceptor(server)?).then(|| port.listener.routes(Some(server), host))
+        session.handshake.is_admitted_by(port.acceptor(server)?).then(|| port.listener.routes(Some(server), host))
     }
 
     fn refuse(&self, refusal: &Refusal) -> Response {

@@ -36,8 +36,17 @@ impl Arrival {
             Proof::None if policies.mtls == MtlsMode::Strict => Err(Reason::Plaintext),
             Proof::Mesh(peer) if peer.check().is_err() => Err(Reason::Untrusted),
             Proof::External(is_trusted) if !is_trusted() => Err(Reason::Untrusted),
-            _ => Ok(policies),
+            _ => self.check_port_tls(worker).map(|()| policies),
         }
+    }
+
+    /// Checks that a client has passed the TLS of its port, if a Sidecar object gives that any.
+    fn check_port_tls(&self, worker: &Worker) -> Result<(), Reason> {
+        let table = worker.shared.servers.table.load();
+        let Some(port) = table.inbound_tls(self.destination.port()) else { return Ok(()) };
+        let handshake = self.client.port_tls.get().ok_or(Reason::WithoutTls)?;
+        let is_admitted = port.acceptor.as_ref().is_some_and(|acceptor| handshake.is_admitted_by(acceptor));
+        if is_admitted { Ok(()) } else { Err(Reason::Untrusted) }
     }
 
     /// Returns what authorization policies see of the connection.

@@ -1,6 +1,6 @@
 //! What a proxy has verified or seen itself of a connection. Nothing in it is taken from a header or a preface.
 
-use std::{fmt, net::SocketAddr};
+use std::{cell::OnceCell, fmt, net::SocketAddr};
 
 use isthmus_core::{
     model::security::MtlsMode,
@@ -8,7 +8,7 @@ use isthmus_core::{
 };
 use isthmus_runtime::tls::VerifiedPeer;
 
-use crate::snapshot::Snapshot;
+use crate::{servers::Handshake, snapshot::Snapshot};
 
 /// The client of a connection.
 #[derive(Default)]
@@ -22,6 +22,8 @@ pub(crate) struct Client {
     pub(crate) server_name: String,
     /// If it is in another cluster: that cluster, and the service that it calls.
     pub(crate) import: Option<(ClusterName, ServiceName)>,
+    /// The TLS that a sidecar has terminated for its port. It gives the client no identity.
+    pub(crate) port_tls: OnceCell<Handshake>,
 }
 
 /// The certificate of a client.

@@ -44,6 +44,8 @@ pub(crate) enum Reason {
     Plaintext,
     /// Its certificate is revoked, or its cluster is ejected.
     Untrusted,
+    /// It lacks the TLS that a Sidecar object demands at its port.
+    WithoutTls,
 }
 
 impl Reason {
@@ -53,6 +55,7 @@ impl Reason {
             Self::NotReady => "not_ready",
             Self::Plaintext => "plaintext",
             Self::Untrusted => "untrusted",
+            Self::WithoutTls => "without_tls",
         }
     }
 
@@ -62,6 +65,7 @@ impl Reason {
             Self::NotReady => "policies_not_known_yet",
             Self::Plaintext => "peer_authentication_requires_mtls",
             Self::Untrusted => "peer_certificate_not_trusted",
+            Self::WithoutTls => "sidecar_listener_requires_tls",
         }
     }
 }

@@ -143,7 +143,7 @@ fn bare_record(worker: &Worker, head: &Rc<RequestHead>) -> Record {
 }
 
 /// Reviews the open calls of this worker after each change of policies, of the mesh's roots and revocation lists, or of
-/// the servers of an ingress.
+/// the listeners.
 pub(crate) async fn review_on_changes(worker: Rc<Worker>) {
     tokio::task::spawn_local(follow_exports(Rc::clone(&worker)));
     let shared = &worker.shared;

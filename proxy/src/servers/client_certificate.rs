@@ -1,4 +1,4 @@
-//! What an ingress reads of the certificate of a client.
+//! What a proxy reads of the certificate of a client from outside the mesh.
 
 use std::net::IpAddr;
 

@@ -1,4 +1,4 @@
-//! Certificates in files that are mounted into an ingress.
+//! Certificates in files that are mounted into a proxy.
 
 use std::{collections::BTreeMap, fs, sync::Arc};
 

@@ -39,6 +39,8 @@ pub(super) struct Context {
     pub(super) namespace: Arc<str>,
     /// The labels of the workload.
     pub(super) labels: Arc<BTreeMap<String, String>>,
+    /// Returns true for the endpoints that are this workload.
+    pub(super) is_own: Arc<dyn Fn(&Endpoint) -> bool + Send + Sync>,
     pub(super) workers: usize,
     pub(super) clusters: BTreeMap<ClusterName, RemoteCluster>,
 }
@@ -97,7 +99,16 @@ impl Context {
     pub(super) fn new(common: Common, workers: usize) -> Self {
         let (version, labels, clusters) = Default::default();
         let (locality, namespace) = (common.locality.clone(), "".into());
-        Self { version, labels, locality, namespace, common: Arc::new(common), workers, clusters }
+        Self {
+            version,
+            labels,
+            locality,
+            namespace,
+            is_own: Arc::new(|_| false),
+            common: Arc::new(common),
+            workers,
+            clusters,
+        }
     }
 
     /// Builds the state of a service.

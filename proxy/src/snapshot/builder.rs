@@ -7,7 +7,7 @@ use std::{
 };
 
 use isthmus_core::{
-    model::{ALL_CALLERS, RemoteCluster, Resource, Sidecars},
+    model::{ALL_CALLERS, Endpoint, RemoteCluster, Resource, Sidecars},
     name::{ClusterName, Locality, ServiceName},
 };
 use isthmus_runtime::{
@@ -19,7 +19,7 @@ use super::{
     ServiceState, Snapshot,
     build::Context,
     entry::Entry,
-    inputs::{Inputs, Kind, parse},
+    inputs::{Inputs, Kind, Parsed, parse},
 };
 
 /// Builds snapshots.
@@ -39,7 +39,7 @@ pub(crate) struct Builder {
 #[derive(Default)]
 struct Changes {
     /// The new resources of each changed service.
-    services: BTreeMap<ServiceName, Inputs>,
+    services: BTreeMap<ServiceName, (Inputs, Parsed)>,
     /// Clusters with another health or distance. They change every service that has endpoints there.
     clusters: BTreeSet<ClusterName>,
     /// True if the sidecar's own locality changed, on which all priorities depend.
@@ -54,8 +54,20 @@ impl Snapshot {
     pub(crate) fn empty(common: Common, workers: usize) -> Self {
         let (mesh, services, addresses, others, synced, generation, names_version) = Default::default();
         let context = Arc::new(Context::new(common, workers));
-        let (external_hosts, scope) = Default::default();
-        Self { mesh, services, addresses, external_hosts, scope, context, others, synced, generation, names_version }
+        let (declared_ports, external_hosts, scope) = Default::default();
+        Self {
+            mesh,
+            services,
+            addresses,
+            declared_ports,
+            external_hosts,
+            scope,
+            context,
+            others,
+            synced,
+            generation,
+            names_version,
+        }
     }
 }
 
@@ -77,6 +89,12 @@ impl Builder {
         self
     }
 
+    /// Sets how the workload finds itself among the endpoints of services.
+    pub(crate) fn identified_by(mut self, is_own: impl Fn(&Endpoint) -> bool + Send + Sync + 'static) -> Self {
+        Arc::make_mut(&mut self.snapshot.context).is_own = Arc::new(is_own);
+        self
+    }
+
     /// Applies an update of the feed and returns the new snapshot.
     pub(crate) fn apply(&mut self, upserts: Vec<Upsert>, removals: &[String], synced: bool) -> Snapshot {
         self.stage(upserts, removals, synced);
@@ -94,7 +112,7 @@ impl Builder {
         let mut changes = Changes { generation: synced && !self.snapshot.synced, ..Changes::default() };
         for Upsert { key, resource, body, .. } in upserts {
             match self.service_of(&key) {
-                Some((kind, name)) => self.set(&mut changes, name, kind, Some(body)),
+                Some((kind, name)) => self.set(&mut changes, name, kind, Some((resource, body))),
                 None => self.set_other(&mut changes, key, Some((resource, body))),
             }
         }
@@ -135,12 +153,16 @@ impl Builder {
     }
 
     /// Replaces or removes a resource of a service.
-    fn set(&self, changes: &mut Changes, name: ServiceName, kind: Kind, body: Option<Body>) {
-        let known = || self.snapshot.services.get(name.namespace(), name.name()).map(|entry| entry.inputs.clone());
-        let known = known().unwrap_or_default();
-        let input = changes.services.entry(name).or_insert(known).get_mut(kind);
+    fn set(&self, changes: &mut Changes, name: ServiceName, kind: Kind, new: Option<(Resource, Body)>) {
+        let known =
+            |name: &ServiceName| self.snapshot.entry(name).map(|entry| entry.inputs.clone()).unwrap_or_default();
+        let (inputs, parsed) = changes.services.entry(name).or_insert_with_key(|name| (known(name), Parsed::default()));
+        let (input, body) = (inputs.get_mut(kind), new.as_ref().map(|(_, body)| body.clone()));
         changes.generation |= *input != body && kind != Kind::Failover;
         *input = body;
+        if let Some((resource, body)) = new.filter(|_| kind != Kind::Failover) {
+            parsed.add(body, resource);
+        }
     }
 
     /// Replaces or removes a resource that belongs to no service.
@@ -195,22 +217,23 @@ impl Builder {
         if locality || !clusters.is_empty() {
             self.change_context(|state| locality || state.endpoints.remote.keys().any(|name| clusters.contains(name)));
         }
-        for (name, inputs) in services {
+        for (name, (inputs, parsed)) in services {
             if self.snapshot.entry(&name).is_none_or(|old| old.inputs != inputs) {
-                self.replace(name, inputs);
+                self.replace(name, inputs, parsed);
             }
         }
     }
 
     /// Gives a service new resources, or removes it if there are none.
-    fn replace(&mut self, name: ServiceName, inputs: Inputs) {
-        let Snapshot { services, addresses, context, scope, .. } = &mut self.snapshot;
+    fn replace(&mut self, name: ServiceName, inputs: Inputs, parsed: Parsed) {
+        let Snapshot { services, addresses, declared_ports, context, scope, .. } = &mut self.snapshot;
         let old = services.get(name.namespace(), name.name());
-        let entry = Entry::new(&name, inputs, old, context, scope);
+        let entry = Entry::new(&name, (inputs, parsed), old, context, scope);
         self.has_new_names |=
             old.map_or(entry.exists(), |old| old.summary != entry.summary || old.exists() != entry.exists());
         self.has_new_external |= old.and_then(|old| old.summary.external.as_ref()) != entry.summary.external.as_ref();
         addresses.replace(&name, old.map(|old| &old.summary), &entry.summary);
+        declared_ports.replace(old.map_or(&[], |old| &old.summary.own_ports), &entry.summary.own_ports);
         let is_external = entry.inputs.external.is_some();
         if entry.inputs == Inputs::default() {
             services.remove(name.namespace(), name.name());
@@ -237,7 +260,7 @@ impl Builder {
         self.snapshot.scope = Arc::new(scope);
         for name in self.external.clone() {
             let inputs = self.snapshot.entry(&name).map(|entry| entry.inputs.clone());
-            self.replace(name, inputs.unwrap_or_default());
+            self.replace(name, inputs.unwrap_or_default(), Parsed::default());
         }
     }
 
@@ -253,7 +276,13 @@ impl Builder {
             }
         }
         for old in affected {
-            services.insert(Arc::new(Entry::new(&old.name, old.inputs.clone(), Some(&old), context, scope)));
+            services.insert(Arc::new(Entry::new(
+                &old.name,
+                (old.inputs.clone(), Parsed::default()),
+                Some(&old),
+                context,
+                scope,
+            )));
         }
     }
 }

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use super::{
     ServiceState,
     build::{Context, Retained},
-    inputs::{Inputs, Summary},
+    inputs::{Inputs, Parsed, Summary},
 };
 use crate::telemetry::DestinationService;
 
@@ -45,7 +45,7 @@ impl Entry {
     /// Creates the entry for new resources of a service. If the state was in use, it is built anew at once.
     pub(super) fn new(
         name: &ServiceName,
-        inputs: Inputs,
+        (inputs, parsed): (Inputs, Parsed),
         old: Option<&Arc<Self>>,
         context: &Context,
         scope: &SidecarScope,
@@ -57,7 +57,7 @@ impl Entry {
         });
         let summary = match old.filter(|_| is_same && inputs.service.is_some()) {
             Some(old) => old.summary.clone(),
-            None => inputs.summary(&context.namespace, scope),
+            None => inputs.summary(context, scope, parsed),
         };
         let retained = old.map(|old| Arc::clone(&old.retained)).unwrap_or_default();
         let idle = AtomicU8::new(old.map_or(0, |old| old.idle.load(Ordering::Relaxed)));
@@ -93,7 +93,7 @@ impl Entry {
         }
         let external = self.summary.external.as_ref();
         let is_chosen = |one: &HostDefinition| external.is_some_and(|chosen| chosen.namespace == one.namespace);
-        let (service, endpoints, definition) = self.inputs.read(&context.namespace, is_chosen)?;
+        let (service, endpoints, definition) = self.inputs.read(&context.namespace, is_chosen, Parsed::default())?;
         let retained = retained.get_or_insert_with(|| Box::new(Retained::new(&self.name)));
         let mut state = context.service_state(service, Some(endpoints), self.inputs.failover().as_ref(), retained);
         if let Some(HostDefinition { host, namespace, .. }) = definition {

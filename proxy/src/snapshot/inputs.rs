@@ -7,10 +7,13 @@ use std::{
 };
 
 use isthmus_core::{
-    model::{Endpoints, Failover, HostDefinition, Resource, Service, SidecarScope},
+    model::{Endpoints, Failover, HostDefinition, Resource, Service, SidecarScope, port_protocol},
     request::external_hosts::ExternalHost,
+    statement::Protocol,
 };
 use isthmus_runtime::feed::Body;
+
+use super::build::Context;
 
 /// The resources of a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -52,6 +55,8 @@ pub(crate) struct Summary {
     pub(super) cluster_ips: Box<[IpAddr]>,
     /// The addresses of its local endpoints.
     pub(super) workload_ips: Box<[IpAddr]>,
+    /// Its target ports at this workload, if that is an endpoint, with their protocols.
+    pub(super) own_ports: Box<[(u16, Protocol)]>,
     pub(crate) external: Option<Arc<ExternalSummary>>,
 }
 
@@ -63,6 +68,22 @@ pub(crate) struct ExternalSummary {
     pub(super) namespace: String,
     pub(crate) subject_alt_names: Vec<String>,
     pub(super) alias_of: Option<String>,
+}
+
+/// The resources of an update as the feed has parsed them. They spare parsing their bodies again.
+#[derive(Default)]
+pub(super) struct Parsed(Vec<(Body, Resource)>);
+
+impl Parsed {
+    pub(super) fn add(&mut self, body: Body, resource: Resource) {
+        self.0.reserve_exact(1);
+        self.0.push((body, resource));
+    }
+
+    fn take_or_parse(&mut self, body: Option<&Body>) -> Option<Resource> {
+        let position = self.0.iter().position(|(known, _)| Some(known) == body);
+        position.map(|position| self.0.swap_remove(position).1).or_else(|| parse(body))
+    }
 }
 
 impl Inputs {
@@ -84,7 +105,9 @@ impl Inputs {
         &self,
         namespace: &str,
         imports: impl Fn(&HostDefinition) -> bool,
+        mut parsed: Parsed,
     ) -> Option<(Service, Endpoints, Option<HostDefinition>)> {
+        let mut parse = |body: Option<&Body>| parsed.take_or_parse(body);
         let (mut service, mut definition) = match parse(self.service.as_ref().or(self.external.as_ref()))? {
             Resource::Service(service) => (service, None),
             Resource::ExternalService(external) => {
@@ -121,12 +144,12 @@ impl Inputs {
         }
     }
 
-    pub(super) fn summary(&self, namespace: &str, scope: &SidecarScope) -> Summary {
+    pub(super) fn summary(&self, context: &Context, scope: &SidecarScope, parsed: Parsed) -> Summary {
         let imports = |one: &HostDefinition, port| scope.imports(&one.namespace, &[&one.host], port);
         // Only the routes of an external host say how it is called.
         let unrouted =
             self.service.is_some().then(|| Self { caller_routing: None, general_routing: None, ..self.clone() });
-        let read = unrouted.as_ref().unwrap_or(self).read(namespace, |one| imports(one, None));
+        let read = unrouted.as_ref().unwrap_or(self).read(&context.namespace, |one| imports(one, None), parsed);
         let Some((service, endpoints, definition)) = read else { return Summary::default() };
         let external = definition.map(|definition| {
             let mut host = ExternalHost::new(&service, &definition);
@@ -139,7 +162,12 @@ impl Inputs {
         workload_ips.sort_unstable();
         workload_ips.dedup();
         let is_local = !service.clusterset || service.exported.is_some() || !workload_ips.is_empty();
+        let own = endpoints.local.iter().find(|endpoint| (context.is_own)(endpoint)).into_iter();
+        let own_ports = own.flat_map(|endpoint| &endpoint.targets);
         Summary {
+            own_ports: own_ports
+                .map(|(port, target)| (*target, port_protocol(&service, *port).unwrap_or_default()))
+                .collect(),
             clusterset: service.clusterset,
             has_cluster_host: is_local && external.as_ref().is_none_or(|external| external.alias_of.is_some()),
             address_index: service.address_index,

@@ -51,11 +51,6 @@ impl Snapshot {
         destination
     }
 
-    /// Returns the services that have an endpoint at this address.
-    pub(crate) fn services_at(&self, address: IpAddr) -> impl Iterator<Item = Arc<ServiceState>> {
-        self.addresses.with_endpoint_at(address).filter_map(|name| self.service(name))
-    }
-
     /// Returns the service that a workload with a sidecar offers at this address and port. Of several, the first by name.
     pub(crate) fn workload_by_address(&self, at: SocketAddr) -> Option<ServiceEndpoint> {
         self.endpoints_at(at).find_map(|(_, endpoint, has_sidecar)| has_sidecar.then_some(endpoint))

@@ -1,14 +1,25 @@
-//! Sidecar (`networking.istio.io`): narrows the services that workloads know, and decides about all other destinations.
+//! Sidecar (`networking.istio.io`): narrows the services that workloads know, decides about all other destinations, and
+//! describes their own ports.
+
+use std::net::{Ipv4Addr, SocketAddr};
 
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::service_entry::{EntryPort, LabelSelector};
-use crate::name::{EndpointId, ServiceName};
+use super::{
+    gateway::{ServerTlsSettings, TlsMode},
+    service_entry::{EntryPort, LabelSelector},
+};
 pub use crate::outbound_policy::OutboundMode;
+use crate::{
+    name::{EndpointId, ServiceName},
+    ports,
+};
 
 /// The most hosts of all listeners of one object. Each new connection is compared with them.
 const MAX_HOSTS: usize = 1024;
+/// The most inbound listeners of one object.
+const MAX_INGRESS: usize = 256;
 
 /// `spec` of a Sidecar.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
@@ -16,14 +27,82 @@ const MAX_HOSTS: usize = 1024;
 pub struct SidecarSpec {
     /// Its workloads. Without labels, those of the namespace that no other Sidecar selects.
     pub workload_selector: LabelSelector,
-    /// Inbound listeners. Unsupported.
-    pub ingress: Vec<Value>,
+    /// Ports of the workloads.
+    pub ingress: Vec<IngressListenerSpec>,
     /// The services that the workloads know. Empty: all.
     pub egress: Vec<EgressListenerSpec>,
     /// Limits of inbound connections. Unsupported.
     pub inbound_connection_pool: Option<Value>,
     /// `None`: that of the mesh.
     pub outbound_traffic_policy: Option<OutboundTrafficPolicy>,
+}
+
+/// An item of `ingress`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub struct IngressListenerSpec {
+    /// The port of the workload that clients connect to.
+    pub port: EntryPort,
+    /// An address to listen on. Unsupported.
+    pub bind: String,
+    /// How connections reach the listener.
+    pub capture_mode: CaptureMode,
+    /// Where the application listens. Empty: at the same port.
+    pub default_endpoint: String,
+    /// The TLS that the sidecar terminates.
+    pub tls: Option<ServerTlsSettings>,
+    /// Limits of its connections. Unsupported.
+    pub connection_pool: Option<Value>,
+}
+
+impl IngressListenerSpec {
+    /// Returns `defaultEndpoint` if it is a port at a loopback address, or at `0.0.0.0` or `[::]` for the workload's own.
+    #[must_use]
+    pub fn endpoint(&self) -> Option<SocketAddr> {
+        let address: SocketAddr = match self.default_endpoint.strip_prefix(':') {
+            Some(port) => (Ipv4Addr::LOCALHOST, port.parse().ok()?).into(),
+            None => self.default_endpoint.parse().ok()?,
+        };
+        (address.ip().is_loopback() || address.ip().is_unspecified()).then_some(address)
+    }
+
+    /// Returns true if `defaultEndpoint` is a Unix socket.
+    #[must_use]
+    pub fn has_unix_socket(&self) -> bool {
+        self.default_endpoint.starts_with("unix://")
+    }
+
+    fn errors(&self, earlier: &[Self]) -> Vec<(String, &'static str)> {
+        let (number, endpoint, mode) = (self.port.number, self.endpoint(), self.tls.as_ref().map(|tls| tls.mode));
+        let checks = [
+            (number == 0, "port.number", "a listener needs a port from 1 to 65535"),
+            (
+                earlier.iter().any(|other| other.port.number == number),
+                "port.number",
+                "an earlier listener has this port",
+            ),
+            (
+                endpoint.is_none() && !self.default_endpoint.is_empty() && !self.has_unix_socket(),
+                "defaultEndpoint",
+                "write 127.0.0.1:PORT or [::1]:PORT, or 0.0.0.0:PORT for the address of the workload",
+            ),
+            (
+                endpoint.is_some_and(|to| to.port() == 0 || ports::SIDECAR.contains(&to.port())),
+                "defaultEndpoint",
+                "this port is reserved for the sidecar; write that of the application",
+            ),
+            (
+                mode.is_some_and(|mode| !matches!(mode, TlsMode::Simple | TlsMode::Mutual | TlsMode::OptionalMutual)),
+                "tls.mode",
+                "a sidecar terminates TLS as SIMPLE, MUTUAL or OPTIONAL_MUTUAL; write one of them, or remove tls",
+            ),
+            (mode.is_some() && !self.port.is_any(&["HTTPS", "TLS"]), "port.protocol", "with tls, write HTTPS or TLS"),
+        ];
+        let own =
+            checks.into_iter().filter(|(is_wrong, ..)| *is_wrong).map(|(_, field, reason)| (field.into(), reason));
+        let of_tls = self.tls.iter().flat_map(ServerTlsSettings::errors);
+        own.chain(of_tls.map(|(field, reason)| (format!("tls.{field}"), reason))).collect()
+    }
 }
 
 /// An item of `egress`.
@@ -70,7 +149,14 @@ impl SidecarSpec {
         if self.egress.iter().map(|listener| listener.hosts.len()).sum::<usize>() > MAX_HOSTS {
             return vec![("spec.egress".into(), format!("it has more than {MAX_HOSTS} hosts; use wildcards"))];
         }
+        if self.ingress.len() > MAX_INGRESS {
+            return vec![("spec.ingress".into(), format!("it has more than {MAX_INGRESS} listeners"))];
+        }
         let mut errors = vec![];
+        for (index, listener) in self.ingress.iter().enumerate() {
+            let own = listener.errors(self.ingress.get(..index).unwrap_or_default()).into_iter();
+            errors.extend(own.map(|(field, reason)| (format!("spec.ingress[{index}].{field}"), reason.into())));
+        }
         for (index, listener) in self.egress.iter().enumerate() {
             let field = format!("spec.egress[{index}]");
             if listener.port.is_none() && index + 1 < self.egress.len() {

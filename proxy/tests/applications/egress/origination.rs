@@ -10,7 +10,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 
 use super::{PROTOCOLS, assert_fails, entry, get, object, start, static_entry};
-use crate::support::{PORT, Sidecar, eventually, ways::Way};
+use crate::support::{PORT, Sidecar, echo::Speaks, eventually, ways::Way};
 
 const HOST: &str = "api.example.test";
 
@@ -130,6 +130,54 @@ async fn a_port_that_an_entry_adds_to_a_service_has_a_policy_of_its_own() {
     mesh.apply(&objects.concat()).await;
     assert_eq!(get(&mesh, "secure.bookinfo.svc.cluster.local").await.received().workload, "outside");
     assert_eq!(get(&mesh, "ratings.bookinfo.svc.cluster.local").await.received().workload, "ratings-v1");
+}
+
+#[tokio::test]
+async fn a_sidecar_terminates_the_tls_of_a_port_and_lets_no_client_past_it() {
+    let (mut mesh, outside) = start().await;
+    let files = Servers::start(outside).await.files;
+    let objects = |client_tls: &str, client_roots: &str| {
+        let tls = format!(
+            "mode: MUTUAL, serverCertificate: DIR/tls.crt, privateKey: DIR/tls.key, caCertificates: DIR/{client_roots}"
+        );
+        let listener = |port, rest| format!("{{port: {{{port}}}, defaultEndpoint: '0.0.0.0:{PORT}', {rest}}}");
+        let secure = listener("number: 7443, protocol: HTTPS", format!("tls: {{{tls}}}"));
+        let plain = listener("number: 7080, protocol: HTTP", String::new());
+        let policy = format!("portLevelSettings: [{{port: {{number: 7443}}, tls: {{mode: {client_tls}}}}}]");
+        let objects = [
+            object(
+                "Sidecar",
+                "s",
+                &format!("workloadSelector: {{labels: {{app: ratings}}}}, ingress: [{secure}, {plain}]"),
+            ),
+            object(
+                "Service",
+                "front",
+                "selector: {app: ratings}, ports: [{name: http, port: 7443}, {name: tcp, port: 7080}]",
+            ),
+            object("DestinationRule", "front", &format!("host: front, trafficPolicy: {{{policy}}}")),
+        ];
+        objects.concat().replace("DIR", files.path().to_str().unwrap())
+    };
+    let (secure, plain) = ("front.bookinfo.svc.cluster.local:7443", "front.bookinfo.svc.cluster.local:7080");
+    let simple = format!("SIMPLE, sni: {HOST}, caCertificates: DIR/ca.crt");
+    let mutual = simple.replace("SIMPLE", "MUTUAL, clientCertificate: DIR/tls.crt, privateKey: DIR/tls.key");
+    assert_eq!(mesh.apply(&objects(&mutual, "ca.crt")).await, []);
+    assert_eq!(get(&mesh, plain).await.received().workload, "ratings-v1");
+    for speaks in PROTOCOLS {
+        let forged = [("x-forwarded-client-cert", "URI=forged")];
+        let received = mesh.client(Way::SameCluster, speaks, secure).get("/", &forged).await.received();
+        let named = received.header("x-forwarded-client-cert");
+        assert!(named.contains(&format!("DNS={HOST},By=")) && !named.contains("forged"), "{named}");
+        assert_eq!(received.is_http2, matches!(speaks, Speaks::Grpc));
+    }
+    // The first of these meets the open connections.
+    for (client_tls, client_roots) in [(&*mutual, "other.crt"), (&*simple, "ca.crt"), ("DISABLE", "ca.crt")] {
+        mesh.apply(&objects(client_tls, client_roots)).await;
+        mesh.echo.take();
+        assert_ne!(get(&mesh, secure).await.status, 200, "{client_tls}");
+        assert!(mesh.echo.take().is_empty());
+    }
 }
 
 const TRACING: &str = "---

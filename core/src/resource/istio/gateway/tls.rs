@@ -100,7 +100,7 @@ pub enum TlsProtocol {
 
 impl ServerTlsSettings {
     /// Returns the invalid fields with the reasons.
-    pub(super) fn errors(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
+    pub(crate) fn errors(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
         let is_mutual = matches!(self.mode, TlsMode::Mutual | TlsMode::OptionalMutual);
         let has_secret = !self.credential_name.is_empty() || !self.credential_names.is_empty();
         let has_files =

@@ -1,6 +1,6 @@
 //! Compiles the TLS settings of a server, and collects the credentials that they need.
 
-use super::super::{credentials::Secrets, finding::Kind};
+use super::{credentials::Secrets, finding::Kind};
 use crate::{
     model::{
         credential::{Credential, Pem, reference},
@@ -12,11 +12,11 @@ use crate::{
     },
 };
 
-/// Compiles the servers of one Gateway.
+/// Compiles the servers of one Gateway, Ingress or Sidecar.
 pub(super) struct TlsCompiler<'a> {
     pub(super) secrets: &'a Secrets<'a>,
     pub(super) namespace: &'a str,
-    /// The service accounts of the mesh's gateways that the Gateway may select.
+    /// The service accounts of the mesh's gateways that the object may select.
     pub(super) accounts: &'a [&'a str],
     pub(super) credentials: Vec<Credential>,
     /// Findings, each with its field below `tls`.
@@ -101,7 +101,7 @@ impl TlsCompiler<'_> {
     fn secret(&mut self, field: String, name: &str, check: fn(&Pem) -> Result<(), String>) -> CredentialSource {
         let problem = match self.secrets.resolve(self.namespace, name, self.accounts) {
             Ok(credentials) if credentials.is_empty() => {
-                let remedy = format!("name the gateway's service account in its annotation {READERS_ANNOTATION}");
+                let remedy = format!("name the proxy's service account in its annotation {READERS_ANNOTATION}");
                 Some((Kind::NoSecret, format!("no proxy may read Secret {name}; {remedy}")))
             }
             Ok(credentials) => {

@@ -1,0 +1,43 @@
+//! Terminates the TLS that a Sidecar object gives a port of the workload, for clients with and without a sidecar.
+
+use std::{sync::Arc, time::Duration};
+
+use isthmus_http::Transport;
+use isthmus_runtime::tls;
+use tokio_rustls::TlsAcceptor;
+
+use super::Caller;
+use crate::{
+    servers::{ClientCertificate, Handshake},
+    tls_transport::TlsTransport,
+    worker::Worker,
+};
+
+/// Limit for the handshake, as at an ingress.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Returns true if the caller's port terminates TLS.
+pub(super) fn is_required(worker: &Worker, caller: &Caller) -> bool {
+    worker.shared.servers.table.load().inbound_tls(caller.application.borrow().address.port()).is_some()
+}
+
+/// Returns the decrypted connection. The error is a label of the metrics.
+pub(super) async fn terminate(
+    worker: &Worker,
+    caller: &mut Caller,
+    client: Box<dyn Transport>,
+) -> Result<Box<dyn Transport>, &'static str> {
+    let port = caller.application.borrow().address.port();
+    let acceptor = worker.shared.servers.table.load().inbound_tls(port).and_then(|port| port.acceptor.clone());
+    let acceptor = acceptor.ok_or("no_certificate")?;
+    let accepting = TlsAcceptor::from(Arc::clone(&acceptor.config)).accept(client);
+    let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, accepting).await.or(Err("half_open"))?.map_err(|error| {
+        tracing::debug!(client = %caller.client, port, reason = tls::explain(&error), "a TLS handshake failed");
+        "handshake"
+    })?;
+    let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+    caller.port_certificate =
+        chain.first().and_then(|leaf| ClientCertificate::parse(leaf)).map(|leaf| leaf.forwarded());
+    caller.client.port_tls.get_or_init(|| Handshake::new(&acceptor, chain));
+    Ok(Box::new(TlsTransport(stream.into(), Default::default())))
+}
