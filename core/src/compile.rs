@@ -34,6 +34,7 @@ mod global;
 mod hosts;
 mod ineffective_limits;
 mod ingress;
+mod kubernetes_ingress;
 mod local_objects;
 pub mod locality;
 mod objectives;

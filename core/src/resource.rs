@@ -7,6 +7,7 @@ pub mod config_map;
 pub mod consumer;
 pub mod duplicates;
 pub mod gateway_api;
+pub mod ingress;
 pub mod istio;
 pub mod kubernetes;
 pub mod objective;
@@ -97,6 +98,10 @@ pub enum Body {
     Namespace,
     /// `discovery.k8s.io/v1` EndpointSlice.
     EndpointSlice(slice::EndpointSlice),
+    /// `networking.k8s.io` Ingress.
+    Ingress(Box<ingress::IngressSpec>),
+    /// `networking.k8s.io` IngressClass.
+    IngressClass(ingress::IngressClassSpec),
     /// `multicluster.x-k8s.io/v1alpha1` ServiceExport.
     ServiceExport(kubernetes::ServiceExportSpec),
     /// `networking.istio.io` VirtualService.
@@ -135,6 +140,8 @@ impl Body {
             Self::Service(_) => "Service",
             Self::Namespace => "Namespace",
             Self::EndpointSlice(_) => "EndpointSlice",
+            Self::Ingress(_) => "Ingress",
+            Self::IngressClass(_) => "IngressClass",
             Self::ServiceExport(_) => "ServiceExport",
             Self::VirtualService(_) => "VirtualService",
             Self::DestinationRule(_) => "DestinationRule",

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     credentials,
     gateway_service::GatewayService,
+    ingress_classes::IngressClasses,
     kind::Kind,
     metadata::NamespacedName,
     node::Node,
@@ -62,6 +63,7 @@ pub struct Cache {
     installed: BTreeSet<Kind>,
     /// The names of Secrets and ConfigMaps that documents mention, by document name.
     credential_names: BTreeMap<String, Vec<String>>,
+    ingress_classes: IngressClasses,
 }
 
 /// The saved part of the cache. Documents are saved elsewhere, each with its last valid content.
@@ -113,13 +115,27 @@ impl Cache {
         self.installed.contains(&kind)
     }
 
-    /// All documents, by document name, without the Secrets and ConfigMaps that no other document mentions.
+    /// All documents, by document name, without the Ingresses of other controllers, and without the Secrets and
+    /// ConfigMaps that no other document mentions.
     pub fn documents(&self) -> impl Iterator<Item = (&str, &str)> {
-        let mentioned: BTreeSet<&str> = self.credential_names.values().flatten().map(String::as_str).collect();
-        let is_mentioned = move |name: &str| name.rsplit('/').next().is_some_and(|name| mentioned.contains(name));
+        let is_mentioned = self.mentioned();
         let all = self.documents.iter().flat_map(|(kind, documents)| documents.iter().map(move |entry| (kind, entry)));
-        all.filter(move |(kind, (name, _))| !kind.is_credential() || is_mentioned(name))
-            .map(|(_, (name, document))| (name.as_str(), document.as_str()))
+        all.filter(
+            move |(kind, (name, _))| if kind.is_credential() { is_mentioned(name) } else { !self.is_foreign(name) },
+        )
+        .map(|(_, (name, document))| (name.as_str(), document.as_str()))
+    }
+
+    /// Returns a test of whether any document mentions the Secret or ConfigMap with a document name.
+    fn mentioned(&self) -> impl Fn(&str) -> bool {
+        let mentioning = self.credential_names.iter().filter(|(document, _)| !self.is_foreign(document));
+        let mentioned: BTreeSet<&str> = mentioning.flat_map(|(_, names)| names).map(String::as_str).collect();
+        move |name| name.rsplit('/').next().is_some_and(|name| mentioned.contains(name))
+    }
+
+    /// Returns true for the document name of an Ingress of another controller.
+    pub(crate) fn is_foreign(&self, name: &str) -> bool {
+        self.ingress_classes.is_foreign(name)
     }
 
     /// All pods.
@@ -229,6 +245,9 @@ impl Cache {
             names if names.is_empty() => self.credential_names.remove(&name),
             names => self.credential_names.insert(name.clone(), names),
         };
+        if matches!(kind, Kind::Ingress | Kind::IngressClass) {
+            self.ingress_classes.apply(&name, &document);
+        }
         let documents = self.documents.entry(kind).or_default();
         let changed = documents.get(&name) != Some(&document);
         documents.insert(name, document);
@@ -244,6 +263,7 @@ impl Cache {
                 self.gateway_services.remove(&name);
                 self.statuses.remove(&name);
                 self.credential_names.remove(&name);
+                self.ingress_classes.remove(&name);
                 self.documents.get_mut(&kind).is_some_and(|documents| documents.remove(&name).is_some())
             }
         }

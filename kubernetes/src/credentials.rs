@@ -10,8 +10,8 @@ const SECRET_ENTRIES: [&str; 8] = ["tls.crt", "tls.key", "ca.crt", "ca.crl", "ce
 /// The entries of a ConfigMap with roots.
 const CONFIGMAP_ENTRIES: [&str; 1] = ["ca.crt"];
 /// The fields that name Secrets or ConfigMaps.
-const NAMING_FIELDS: [&str; 5] =
-    ["credentialName", "credentialNames", "caCertCredentialName", "certificateRefs", "caCertificateRefs"];
+const NAMING_FIELDS: [&str; 6] =
+    ["secretName", "credentialName", "credentialNames", "caCertCredentialName", "certificateRefs", "caCertificateRefs"];
 
 /// Reduces the fields of a Secret or ConfigMap to certificates and their keys.
 pub(crate) fn retain_certificates(kind: Kind, fields: &mut Map<String, Value>) {
@@ -28,7 +28,12 @@ pub(crate) fn mentioned_names(kind: Kind, document: &str) -> Vec<String> {
     let mut names = vec![];
     if matches!(
         kind,
-        Kind::IstioGateway | Kind::DestinationRule | Kind::Sidecar | Kind::Gateway | Kind::BackendTlsPolicy
+        Kind::IstioGateway
+            | Kind::DestinationRule
+            | Kind::Sidecar
+            | Kind::Ingress
+            | Kind::Gateway
+            | Kind::BackendTlsPolicy
     ) {
         collect_names(&serde_json::from_str(document).unwrap_or_default(), false, &mut names);
     }

@@ -69,11 +69,15 @@ pub enum Kind {
     PeerAuthentication,
     /// `security.istio.io` RequestAuthentication.
     RequestAuthentication,
+    /// `networking.k8s.io` Ingress.
+    Ingress,
+    /// `networking.k8s.io` IngressClass.
+    IngressClass,
 }
 
 impl Kind {
     /// All kinds.
-    pub const ALL: [Self; 30] = [
+    pub const ALL: [Self; 32] = [
         Self::Service,
         Self::Namespace,
         Self::Pod,
@@ -104,6 +108,8 @@ impl Kind {
         Self::AuthorizationPolicy,
         Self::PeerAuthentication,
         Self::RequestAuthentication,
+        Self::Ingress,
+        Self::IngressClass,
     ];
 
     /// Returns its API group, name and plural.
@@ -139,6 +145,8 @@ impl Kind {
             Self::AuthorizationPolicy => (SECURITY, "AuthorizationPolicy", "authorizationpolicies"),
             Self::PeerAuthentication => (SECURITY, "PeerAuthentication", "peerauthentications"),
             Self::RequestAuthentication => (SECURITY, "RequestAuthentication", "requestauthentications"),
+            Self::Ingress => ("networking.k8s.io", "Ingress", "ingresses"),
+            Self::IngressClass => ("networking.k8s.io", "IngressClass", "ingressclasses"),
         }
     }
 
@@ -163,7 +171,8 @@ impl Kind {
     /// Name of its CustomResourceDefinition; `None` for kinds that every API server has.
     #[must_use]
     pub fn crd_name(self) -> Option<String> {
-        let is_kubernetes_own = self.group().is_empty() || self == Self::EndpointSlice;
+        let is_kubernetes_own =
+            self.group().is_empty() || matches!(self, Self::EndpointSlice | Self::Ingress | Self::IngressClass);
         (!is_kubernetes_own).then(|| format!("{}.{}", self.plural(), self.group()))
     }
 
@@ -220,7 +229,7 @@ impl Kind {
     /// Returns true for kinds whose problems the mesh reports, in the status or only as Events.
     #[must_use]
     pub fn is_validated(self) -> bool {
-        self.has_status() || self.is_gateway_api() || matches!(self, Self::Service | Self::Namespace)
+        self.has_status() || self.is_gateway_api() || matches!(self, Self::Service | Self::Namespace | Self::Ingress)
     }
 
     /// The resource to request from the API server.

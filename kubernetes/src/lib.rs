@@ -24,6 +24,7 @@
 //! | [`leader`] | leader election among the replicas of control |
 //! | [`status`] | status conditions of the objects that the mesh validates |
 //! | [`gateway_api`] | the GatewayClass, the proxies of Gateways, and the statuses of the Gateway API |
+//! | `ingress_classes`, [`ingress_status`] | which Ingresses the mesh serves, and their addresses |
 //! | `credentials` | what is kept of Secrets and ConfigMaps |
 //! | [`events`] | Kubernetes Events about objects that need attention |
 //! | [`service_imports`] | ServiceImports, written by the leader |
@@ -42,6 +43,8 @@ pub mod events;
 pub mod gateway_addresses;
 pub mod gateway_api;
 pub mod gateway_service;
+mod ingress_classes;
+pub mod ingress_status;
 pub mod kind;
 pub mod kubectl;
 pub mod leader;

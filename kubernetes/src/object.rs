@@ -112,7 +112,7 @@ fn to_document(kind: Kind, key: &NamespacedName, object: DynamicObject) -> Resul
     }
     metadata.insert("labels".into(), json!(labels));
     metadata.insert("annotations".into(), json!(annotations));
-    if kind.crd_name().is_some() && !matches!(kind, Kind::ServiceExport | Kind::MeshCluster) {
+    if kind == Kind::Ingress || kind.crd_name().is_some() && !matches!(kind, Kind::ServiceExport | Kind::MeshCluster) {
         // The age decides between objects that conflict.
         metadata.insert("creationTimestamp".into(), json!(object.metadata.creation_timestamp));
     }

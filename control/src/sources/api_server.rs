@@ -17,7 +17,7 @@ use isthmus_core::name::ClusterName;
 use isthmus_kubernetes::{
     self as kubernetes, ApiServerConfig, Cache, Kind, Topology,
     cache::{ObjectEvent, SavedCache},
-    events, gateway_api,
+    events, gateway_api, ingress_status,
     leader::{self, LeaderElector, LeaderStatus},
     status::{self, StatusUpdate},
 };
@@ -97,6 +97,7 @@ pub struct Source {
     status_senders: StatusSenders,
     /// The objects of the Gateway API with their statuses.
     gateway_updates: watch::Sender<gateway_api::Updates>,
+    ingress_updates: watch::Sender<Arc<ingress_status::Updates>>,
     /// When the state is to be written to disk. `None` if it is there.
     persist_at: Option<Instant>,
 }
@@ -138,6 +139,7 @@ impl Source {
             compiled,
             status_senders,
             gateway_updates: watch::Sender::new(None),
+            ingress_updates: watch::Sender::default(),
             persist_at,
         })
     }
@@ -175,6 +177,13 @@ impl Source {
             injector,
             self.api_server.gateway_namespaces.clone(),
             gateway_updates,
+            leader_status_receiver.clone(),
+            drain.clone(),
+        ));
+        let ingress_updates = self.ingress_updates.subscribe();
+        tasks.spawn(ingress_status::run(
+            client.clone(),
+            ingress_updates,
             leader_status_receiver.clone(),
             drain.clone(),
         ));
@@ -299,6 +308,7 @@ impl Source {
         send_if_changed(status_updates, Arc::new(updates));
         let gateway_updates = super::gateway_api::updates(&self.cache, &self.last_statuses, &compiled.gateway_statuses);
         send_if_changed(&self.gateway_updates, gateway_updates);
+        send_if_changed(&self.ingress_updates, Arc::new(ingress_status::Updates::from_cache(&self.cache)));
     }
 
     async fn persist(&mut self) {

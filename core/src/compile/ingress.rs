@@ -6,7 +6,8 @@ mod proxies;
 
 use std::collections::BTreeMap;
 
-use self::{binding::Binding, proxies::ServicesByNamespace};
+use self::binding::Binding;
+pub(super) use self::proxies::ServicesByNamespace;
 use super::{
     credentials::Secrets,
     finding::Kind,
@@ -39,13 +40,16 @@ pub(super) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
         let caller = proxies::namespace(spec, located.namespace());
         let bound = bound.remove(&name).unwrap_or_default();
         let mut binding = Binding::new(sources, (&name, located.namespace()), caller, bound, &mut output.findings);
+        let ports: Vec<_> = spec.servers.iter().map(|server| server.port.number).collect();
         let ingress = Ingress {
             namespace: metadata.namespace.clone(),
             name: metadata.name.clone(),
             created_ms: metadata.created_ms.unwrap_or_default(),
             selector: spec.selector.clone(),
             servers: servers(located, spec, &secrets, &mut binding, output),
-            services: services.target_ports(sources, located, spec, &mut output.findings),
+            services: services.target_ports(sources, (located.namespace(), &spec.selector), &ports, |kind, reason| {
+                output.findings.push(located.finding(kind, "spec.selector", reason));
+            }),
             ..Ingress::default()
         };
         output.findings.extend(binding.findings(&name));

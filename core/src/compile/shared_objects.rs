@@ -7,7 +7,7 @@ use super::{
     Finding, Inputs, LocalCluster, Workload, destination_rules, filters,
     finding::Kind,
     gateway_api::{self, status::Statuses},
-    ingress,
+    ingress, kubernetes_ingress,
     local_objects::{LocalObjects, Located},
     references::{self, Services},
     route_list::Routes,
@@ -20,8 +20,9 @@ use crate::{
     name::ServiceName,
 };
 
-const COMPILERS: [fn(&SharedSources<'_>, &mut SharedOutput); 6] = [
+const COMPILERS: [fn(&SharedSources<'_>, &mut SharedOutput); 7] = [
     ingress::compile,
+    kubernetes_ingress::compile,
     gateway_api::compile,
     sidecar::compile,
     destination_rules::secrets::compile,

@@ -14,6 +14,7 @@ mod findings;
 mod gateway_api;
 mod incremental;
 mod ingress;
+mod kubernetes_ingress;
 mod locality;
 mod policies;
 mod routing;

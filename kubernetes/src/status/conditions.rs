@@ -40,7 +40,8 @@ pub struct ObjectStatus {
     pub conditions: BTreeMap<String, Condition>,
     /// Conditions of other controllers.
     pub foreign_conditions: Vec<Value>,
-    /// The `resourceVersion` and all of `status`, for the kinds of the Gateway API.
+    /// The `resourceVersion` and all of `status`, for the kinds of the Gateway API, for Ingresses, and for the Service of
+    /// the mesh's ingress.
     pub whole_status: Option<(String, Value)>,
     /// The last valid document that the status of a security policy has.
     pub last_valid: Option<String>,
@@ -142,16 +143,18 @@ impl ObjectStatus {
             listed.into_iter().flatten().cloned().partition(|item| MESH_CONDITIONS.contains(&kind_of(item).as_str()));
         let read = |item: &Value| Some((kind_of(item), Condition::deserialize(item).ok()?));
         let last_valid = object.data.get("status").and_then(|status| status.get(LAST_VALID)?.as_str());
+        let key = NamespacedName::from_metadata(&object.metadata);
+        let has_addresses = kind == Kind::Ingress || kind == Kind::Service && key.is_ingress_service();
         Some(Self {
             kind,
-            key: NamespacedName::from_metadata(&object.metadata),
+            key,
             version,
             uid: object.metadata.uid.clone().unwrap_or_default(),
             generation: object.metadata.generation.unwrap_or(0),
             conditions: mesh_conditions.iter().filter_map(read).collect(),
             foreign_conditions,
             last_valid: last_valid.filter(|_| kind.is_security()).map(String::from),
-            whole_status: kind.is_gateway_api().then(|| {
+            whole_status: (kind.is_gateway_api() || has_addresses).then(|| {
                 let status = object.data.get("status").cloned().unwrap_or_default();
                 (object.metadata.resource_version.clone().unwrap_or_default(), status)
             }),

@@ -1,4 +1,4 @@
-"""The chart's ingress serves a Gateway with the certificate of a Secret."""
+"""The chart's ingress serves a Gateway and an Ingress with the certificate of a Secret."""
 
 import json
 import tempfile
@@ -22,7 +22,7 @@ HTTPS = {
 def ingress(mesh: Mesh) -> None:
     """the ingress of the chart serves the page over HTTP and HTTPS, and its configuration dump has no key"""
     cluster = mesh.first
-    configure(cluster, "ingress.enabled=true,ingress.replicas=1,ingress.service.type=ClusterIP")
+    configure(cluster, "ingress.enabled=true,ingress.replicas=1")
     cluster.kubectl("apply", "-f", GATEWAY)
     patch = json.dumps([{"op": "add", "path": "/spec/servers/-", "value": HTTPS}])
     cluster.kubectl("-n", SHOP, "patch", "gateways.networking.istio.io/bookinfo-gateway", "--type=json", "-p", patch)
@@ -36,8 +36,20 @@ def ingress(mesh: Mesh) -> None:
     if "credential/" not in dump or "PRIVATE KEY" in dump:
         raise Failed("the configuration dump must name the credential, without its key")
     cluster.kubectl("delete", "-f", GATEWAY)
+    check_ingress_object(cluster)
     cluster.kubectl("-n", SYSTEM, "delete", "secret", "page")
     configure(cluster, "ingress.enabled=false")
+
+
+def check_ingress_object(cluster: Cluster) -> None:
+    rule = f"--rule={HOST}/details*=details:9080,tls=page"
+    cluster.kubectl("-n", SHOP, "create", "ingress", "details", "--class=istio", rule)
+    command = ["curl", "-fsSk", "-m", "5", f"https://{HOST}/details/0"]
+    eventually("the path of the Ingress", lambda: "ISBN" in cluster.exec(SHOP, "deploy/curl", "curl", *command))
+    address = cluster.get("-n", SYSTEM, "service/istio-ingressgateway")["status"]["loadBalancer"]["ingress"][0]["ip"]
+    has_address = f"--for=jsonpath={{.status.loadBalancer.ingress[0].ip}}={address}"
+    cluster.kubectl("-n", SHOP, "wait", "ingress/details", has_address)
+    cluster.kubectl("-n", SHOP, "delete", "ingress/details")
 
 
 def configure(cluster: Cluster, values: str) -> None:

@@ -3,11 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::super::{
-    finding::{Finding, Kind},
-    local_objects::Located,
-    shared_objects::SharedSources,
-};
+use super::super::{finding::Kind, shared_objects::SharedSources};
 use crate::{
     model::ingress::{EGRESS_ACCOUNT, INGRESS_ACCOUNT, SHARED_NAMESPACES, ServicePorts, own_labels},
     name::SYSTEM_NAMESPACE,
@@ -18,6 +14,8 @@ use crate::{
     },
 };
 
+const OWN_ACCOUNTS: [&str; 2] = [INGRESS_ACCOUNT, EGRESS_ACCOUNT];
+
 type Labels = BTreeMap<String, String>;
 
 /// Returns true if a pod can match both selectors.
@@ -27,8 +25,7 @@ pub(super) fn may_overlap(one: &Labels, other: &Labels) -> bool {
 
 /// Returns the service accounts of the mesh's own gateways that a Gateway may select.
 pub(super) fn own_accounts(gateway: &GatewaySpec) -> Vec<&'static str> {
-    let accounts = [INGRESS_ACCOUNT, EGRESS_ACCOUNT].into_iter();
-    accounts.filter(|account| may_overlap(&gateway.selector, &own_labels(account))).collect()
+    OWN_ACCOUNTS.into_iter().filter(|account| may_overlap(&gateway.selector, &own_labels(account))).collect()
 }
 
 /// Returns the likely namespace of the proxies.
@@ -38,27 +35,28 @@ pub(super) fn namespace<'a>(gateway: &GatewaySpec, own: &'a str) -> &'a str {
 
 /// The Services of the namespaces that were read so far.
 #[derive(Default)]
-pub(super) struct ServicesByNamespace<'a>(BTreeMap<&'a str, Vec<&'a ServiceSpec>>);
+pub(in crate::compile) struct ServicesByNamespace<'a>(BTreeMap<&'a str, Vec<&'a ServiceSpec>>);
 
 impl<'a> ServicesByNamespace<'a> {
-    /// Returns the Services that may lead ports of a Gateway to other ones.
-    pub(super) fn target_ports(
+    /// Returns the Services that may lead the ports of a Gateway in a namespace to other ones. `report` gets the faults of
+    /// its selector.
+    pub(in crate::compile) fn target_ports(
         &mut self,
         sources: &SharedSources<'a>,
-        located: &'a Located,
-        gateway: &GatewaySpec,
-        findings: &mut Vec<Finding>,
+        (namespace, selector): (&'a str, &Labels),
+        served: &[u16],
+        mut report: impl FnMut(Kind, String),
     ) -> Vec<ServicePorts> {
-        let mut report = |kind, reason| findings.push(located.finding(kind, "spec.selector", reason));
-        let (mut all, mut has_proxies) = (vec![], !own_accounts(gateway).is_empty());
-        let own = Some(located.namespace()).filter(|own| !SHARED_NAMESPACES.contains(own));
+        let mut all = vec![];
+        let mut has_proxies = OWN_ACCOUNTS.iter().any(|account| may_overlap(selector, &own_labels(account)));
+        let own = Some(namespace).filter(|own| !SHARED_NAMESPACES.contains(own));
         for namespace in SHARED_NAMESPACES.into_iter().chain(own) {
             let services = self.0.entry(namespace).or_insert_with(|| services_in(sources, namespace));
-            for service in services.iter().filter(|service| may_overlap(&service.selector, &gateway.selector)) {
-                let shares_label = service.selector.keys().any(|label| gateway.selector.contains_key(label));
+            for service in services.iter().filter(|service| may_overlap(&service.selector, selector)) {
+                let shares_label = service.selector.keys().any(|label| selector.contains_key(label));
                 has_proxies |= shares_label;
                 let mut ports = vec![];
-                for port in service.ports.iter().filter(|it| gateway.servers.iter().any(|s| s.port.number == it.port)) {
+                for port in service.ports.iter().filter(|it| served.contains(&it.port)) {
                     match &port.target_port {
                         Some(TargetPort::Number(target)) if *target != port.port => ports.push((port.port, *target)),
                         Some(TargetPort::Name(name)) if shares_label => {
