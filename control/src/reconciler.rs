@@ -288,7 +288,7 @@ impl Reconciler {
 }
 
 /// Waits until a time; forever without one.
-async fn sleep_until(at: Option<Instant>) {
+pub(crate) async fn sleep_until(at: Option<Instant>) {
     match at {
         Some(at) => tokio::time::sleep_until(at).await,
         None => std::future::pending().await,

@@ -126,6 +126,13 @@ impl Cache {
         .map(|(_, (name, document))| (name.as_str(), document.as_str()))
     }
 
+    /// The document names of the Secrets among them.
+    pub(crate) fn secret_names(&self) -> impl Iterator<Item = &str> {
+        let (is_mentioned, all) =
+            (self.mentioned(), self.documents.get(&Kind::Secret).into_iter().flat_map(BTreeMap::keys));
+        all.map(String::as_str).filter(move |name| is_mentioned(name))
+    }
+
     /// Returns a test of whether any document mentions the Secret or ConfigMap with a document name.
     fn mentioned(&self) -> impl Fn(&str) -> bool {
         let mentioning = self.credential_names.iter().filter(|(document, _)| !self.is_foreign(document));

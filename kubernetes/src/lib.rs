@@ -26,6 +26,7 @@
 //! | [`gateway_api`] | the GatewayClass, the proxies of Gateways, and the statuses of the Gateway API |
 //! | `ingress_classes`, [`ingress_status`] | which Ingresses the mesh serves, and their addresses |
 //! | `credentials` | what is kept of Secrets and ConfigMaps |
+//! | [`secret_readers`] | the service accounts whose proxies RBAC allows to have Secrets |
 //! | [`events`] | Kubernetes Events about objects that need attention |
 //! | [`service_imports`] | ServiceImports, written by the leader |
 //! | [`shared_secret`] | files that all replicas share through a Secret |
@@ -58,6 +59,7 @@ pub mod pod;
 mod reconcile;
 pub mod request_metrics;
 pub mod roots_configmap;
+pub mod secret_readers;
 pub mod service_imports;
 pub mod shared_secret;
 pub mod status;

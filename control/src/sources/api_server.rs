@@ -15,10 +15,11 @@ use std::{
 
 use isthmus_core::name::ClusterName;
 use isthmus_kubernetes::{
-    self as kubernetes, ApiServerConfig, Cache, Kind, Topology,
+    self as kubernetes, ApiServerConfig, Cache, Client, Kind, Topology,
     cache::{ObjectEvent, SavedCache},
     events, gateway_api, ingress_status,
     leader::{self, LeaderElector, LeaderStatus},
+    secret_readers::SecretReaders,
     status::{self, StatusUpdate},
 };
 use isthmus_runtime::{
@@ -37,7 +38,7 @@ use super::{conditions, last_valid::ValidatedFiles, rejected_policies::RejectedP
 use crate::{
     error::Error,
     objects::{Diagnostic, FileStatus, Objects, SourceSnapshot},
-    reconciler::{Handle, Input, compiler::Compiled},
+    reconciler::{Handle, Input, compiler::Compiled, sleep_until},
     replicas::peers::ReplicaAddresses,
 };
 
@@ -80,6 +81,9 @@ pub struct Source {
     file: Arc<StateFile>,
     reconciler: Handle,
     cache: Cache,
+    /// `None` before the start.
+    client: Option<Client>,
+    secret_readers: SecretReaders,
     validated_files: ValidatedFiles<Arc<Objects>>,
     policies: RejectedPolicies,
     loaded: bool,
@@ -129,6 +133,8 @@ impl Source {
             file,
             reconciler,
             cache,
+            client: None,
+            secret_readers: SecretReaders::default(),
             validated_files,
             policies: RejectedPolicies::default(),
             loaded,
@@ -150,12 +156,13 @@ impl Source {
     /// # Errors
     /// Fails if the client cannot be created. An unreachable API server is not an error.
     pub async fn start(
-        self,
+        mut self,
         injector: gateway_api::Injector,
         tasks: &mut JoinSet<()>,
         drain: &Drain,
     ) -> Result<(), Error> {
         let client = self.api_server.client().await?;
+        self.client = Some(client.clone());
         let object_events = kubernetes::watch::start(&client, &self.api_server, tasks, drain);
         let (leader_status, leader_status_receiver) =
             (self.status_senders.leader_status.clone(), self.status_senders.leader_status.subscribe());
@@ -203,7 +210,7 @@ impl Source {
         self.await_policies(&mut events).await;
         self.publish().await;
         loop {
-            let persist_at = self.persist_at;
+            let (persist_at, review_at) = (self.persist_at, self.secret_readers.next_due());
             tokio::select! {
                 () = drain.draining() => break,
                 first = events.recv() => match first {
@@ -211,9 +218,8 @@ impl Source {
                     None => break,
                 },
                 Ok(()) = self.compiled.changed() => self.update_conditions(&status_updates),
-                () = async { match persist_at { Some(at) => tokio::time::sleep_until(at).await, None => std::future::pending().await } } => {
-                    self.persist().await;
-                }
+                () = sleep_until(persist_at) => self.persist().await,
+                () = sleep_until(review_at) => if self.update_documents(false).await { self.publish().await },
             }
         }
         if self.persist_at.is_some() {
@@ -244,13 +250,28 @@ impl Source {
             let wait_until = (Instant::now() + DEBOUNCE).min(deadline);
             next = tokio::time::timeout_at(wait_until, events.recv()).await.ok().flatten();
         }
-        if documents {
-            let listing = self.cache.documents().map(|(file, text)| (file.to_owned(), Ok(text.to_owned())));
-            self.validated_files.update(listing.collect(), parse_object);
+        if changed {
+            self.update_documents(documents).await;
         }
         changed |= policies && documents::adopt_last_valid(&mut self.validated_files, &self.cache);
         self.loaded |= self.cache.is_complete();
         changed
+    }
+
+    /// Parses the documents if they or the readers of their Secrets have changed. Returns true if it did. The reviews come
+    /// first, so that a new replica takes no Secret away from a proxy.
+    async fn update_documents(&mut self, mut have_changed: bool) -> bool {
+        if let Some(client) = &self.client {
+            have_changed |= self.secret_readers.update(client, &self.cache).await;
+        }
+        if have_changed {
+            let listed = |(file, text): (&str, &str)| {
+                let annotated = self.secret_readers.annotate(file, text);
+                (file.to_owned(), Ok(annotated.as_deref().unwrap_or(text).into()))
+            };
+            self.validated_files.update(self.cache.documents().map(listed).collect(), parse_object);
+        }
+        have_changed
     }
 
     async fn publish(&mut self) {

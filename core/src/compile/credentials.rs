@@ -1,7 +1,8 @@
 //! Finds the Secret of a `credentialName`, and the service accounts that may read it.
 //!
 //! As in Istio, the Secret is in the namespace of the proxy. The mesh's own gateways also look where Istio's would, and
-//! beside the object that names it. Any other proxy must be listed in an annotation of the Secret.
+//! beside the object that names it. Any other proxy must be listed in an annotation of the Secret, to which control adds
+//! the service accounts that RBAC allows to list Secrets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +17,7 @@ use crate::{
 };
 
 /// The most service accounts that are read from the annotation.
-const MAX_READERS: usize = 16;
+const MAX_READERS: usize = 64;
 
 /// The content and the readers of all Secrets, by namespace and name.
 pub(super) struct Secrets<'a>(BTreeMap<(&'a str, &'a str), (&'a Pem, &'a str)>);

@@ -101,7 +101,9 @@ impl TlsCompiler<'_> {
     fn secret(&mut self, field: String, name: &str, check: fn(&Pem) -> Result<(), String>) -> CredentialSource {
         let problem = match self.secrets.resolve(self.namespace, name, self.accounts) {
             Ok(credentials) if credentials.is_empty() => {
-                let remedy = format!("name the proxy's service account in its annotation {READERS_ANNOTATION}");
+                let remedy = format!(
+                    "name the proxy's service account in its annotation {READERS_ANNOTATION}, or give it a Role that lists Secrets"
+                );
                 Some((Kind::NoSecret, format!("no proxy may read Secret {name}; {remedy}")))
             }
             Ok(credentials) => {

@@ -345,7 +345,7 @@ rules:
   - apiGroups: [authentication.k8s.io]
     resources: [tokenreviews]
     verbs: [create]
-  # Who has logged in to the dashboard, and what that user may do.
+  # Who has logged in to the dashboard, and what that user may do; whether the proxy of a pod may have Secrets.
   - apiGroups: [certificates.k8s.io]
     resources: [certificatesigningrequests]
     verbs: [get]

@@ -24,7 +24,7 @@ pub(in crate::compile) fn compile(sources: &SharedSources<'_>, output: &mut Shar
             if rule.workload_selector.is_some() && credentials.iter().all(|one| one.namespace != located.namespace()) {
                 report(format!(
                     "no sidecar of this namespace may read the Secret {name}, so their connections fail; list their \
-                     service accounts in its annotation {READERS_ANNOTATION}"
+                     service accounts in its annotation {READERS_ANNOTATION}, or give them a Role that lists Secrets"
                 ));
             }
             output.resources.extend(credentials.into_iter().map(|credential| Resource::Credential(credential.into())));
