@@ -5,7 +5,7 @@ use isthmus_core::{interception::InterceptionMode, ports};
 use serde_json::{Map, Value, json};
 
 use crate::{
-    names::{CAPTURE_CONTAINER, PROXY_CONTAINER, PROXY_UID, READY_PATH},
+    names::{CAPTURE_CONTAINER, PROXY_UID, READY_PATH},
     settings::Settings,
     values::Values,
     volume,
@@ -56,7 +56,7 @@ fn capture(settings: &Settings, values: &Values) -> Value {
 
 pub(crate) fn proxy(settings: &Settings, values: &Values, probes: &Map<String, Value>) -> Value {
     let mut container = json!({
-        "name": PROXY_CONTAINER,
+        "name": settings.container,
         "image": settings.image,
         "imagePullPolicy": values.image_pull_policy,
         "args": ["proxy", "--pod"],

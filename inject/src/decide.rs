@@ -17,16 +17,21 @@ use serde_json::Value;
 use crate::{
     gateway,
     names::{
-        INJECT, ISTIO_INJECT, ISTIO_INJECTION, ISTIO_REVISION, ISTIO_STATUS, ISTIO_TEMPLATES, MIRROR_POD,
-        SYSTEM_NAMESPACES,
+        INJECT, ISTIO_INJECT, ISTIO_INJECTION, ISTIO_PROXY_CONTAINER, ISTIO_REVISION, ISTIO_STATUS, ISTIO_TEMPLATES,
+        MIRROR_POD, SYSTEM_NAMESPACES,
     },
     pod::{Pod, name},
+    status::proxy_container,
     values::{DEFAULT_REVISION, Policy, Values},
 };
 
 /// The sidecars of other meshes, by the container names that their injectors use.
-const OTHER_MESHES: [(&str, &str); 4] =
-    [("istio-proxy", "Istio"), ("linkerd-proxy", "Linkerd"), ("consul-dataplane", "Consul"), ("kuma-sidecar", "Kuma")];
+const OTHER_MESHES: [(&str, &str); 4] = [
+    (ISTIO_PROXY_CONTAINER, "Istio"),
+    ("linkerd-proxy", "Linkerd"),
+    ("consul-dataplane", "Consul"),
+    ("kuma-sidecar", "Kuma"),
+];
 
 /// The namespace of a pod.
 #[derive(Clone, Copy, Debug)]
@@ -124,10 +129,13 @@ fn find_conflict(pod: Pod<'_>) -> Option<Refusal> {
     if pod.is_for_windows() {
         return Some(Refusal::Windows);
     }
-    if pod.annotation(ISTIO_STATUS).is_some() {
+    let own = proxy_container(pod.0);
+    if pod.annotation(ISTIO_STATUS).is_some() && own != ISTIO_PROXY_CONTAINER {
         return Some(Refusal::HasIstio);
     }
-    if let Some((container, mesh)) = OTHER_MESHES.into_iter().find(|(container, _)| has_sidecar(pod, container)) {
+    if let Some((container, mesh)) =
+        OTHER_MESHES.into_iter().find(|(container, _)| *container != own && has_sidecar(pod, container))
+    {
         return Some(Refusal::OtherMesh { mesh, container });
     }
     let template = pod.annotation(ISTIO_TEMPLATES).filter(|template| *template != "sidecar")?;

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::{
     container,
-    names::ISTIO_TEMPLATES,
+    names::{ISTIO_PROXY_CONTAINER, ISTIO_TEMPLATES},
     pod::{Pod, list_at, name, object_at},
     prometheus,
     settings::Settings,
@@ -13,8 +13,6 @@ use crate::{
     volume,
 };
 
-/// The container that becomes the proxy.
-const CONTAINER: &str = "istio-proxy";
 /// The variable that makes a proxy an ingress.
 const VARIABLE: &str = "ISTHMUS_INGRESS";
 
@@ -28,7 +26,7 @@ pub(crate) fn is_requested(pod: Pod<'_>) -> bool {
 }
 
 fn is_placeholder(container: &Value) -> bool {
-    name(container) == CONTAINER && container.get("image").and_then(Value::as_str) == Some("auto")
+    name(container) == ISTIO_PROXY_CONTAINER && container.get("image").and_then(Value::as_str) == Some("auto")
 }
 
 /// Returns the pod with its proxy. `None`: it has it already.

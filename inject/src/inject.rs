@@ -1,12 +1,14 @@
 //! Adds the sidecar to a pod, and removes it.
 
 use isthmus_core::ports;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::{
     annotation::InvalidAnnotation,
     container, gateway,
-    names::{CAPTURE_CONTAINER, INJECTED_LABEL, PROXY_CONTAINER, PROXY_UID, STATUS},
+    names::{
+        CAPTURE_CONTAINER, INJECTED_LABEL, ISTIO_PROXY_CONTAINER, ISTIO_STATUS, PROXY_CONTAINER, PROXY_UID, STATUS,
+    },
     pod::{InvalidPod, Pod, name, object_at},
     probe::{self, RewrittenProbes},
     prometheus,
@@ -95,7 +97,7 @@ pub fn inject_template(pod: &Value, workload: Option<&str>, values: &Values) -> 
     let status = Status { prometheus, ..added.status(made, rewritten.originals) };
     let is_unchanged =
         Status::from_pod(Pod(pod))?.is_some_and(|existing| existing.adds_same_as(&status)) && added.is_applied_to(pod);
-    let pod = if is_unchanged && workload_api::has_clients(Pod(pod), clients) {
+    let pod = if is_unchanged && workload_api::has_clients(Pod(pod), clients, settings.container) {
         pod.clone()
     } else {
         added.apply_to(&mut bare);
@@ -125,11 +127,11 @@ pub fn remove(pod: &Value) -> Result<Value, Error> {
 fn check_names(pod: Pod<'_>, settings: &Settings) -> Result<(), Error> {
     let name_taken = |list, item| Error::NameTaken { list, name: name(item).to_owned() };
     for container in pod.containers() {
-        if [CAPTURE_CONTAINER, PROXY_CONTAINER].contains(&name(container)) {
-            return Err(name_taken("spec.containers or spec.initContainers", container));
-        }
-        if name(container) == "istio-proxy" && container.get("image").and_then(Value::as_str) == Some("auto") {
+        if name(container) == ISTIO_PROXY_CONTAINER && container.get("image").and_then(Value::as_str) == Some("auto") {
             return Err(Error::IstioContainer);
+        }
+        if [CAPTURE_CONTAINER, PROXY_CONTAINER, settings.container].contains(&name(container)) {
+            return Err(name_taken("spec.containers or spec.initContainers", container));
         }
     }
     let added = volume::volumes(&settings.user_volumes);
@@ -175,6 +177,11 @@ fn set_status(pod: &mut Value, status: &Status) {
     if let Some(annotations) = object_at(metadata, "annotations") {
         if status.prometheus.is_some() {
             prometheus::redirect(annotations);
+        }
+        if status.has_istio_names() {
+            // Kiali knows a sidecar by this list.
+            annotations
+                .insert(ISTIO_STATUS.into(), json!({ "containers": [ISTIO_PROXY_CONTAINER] }).to_string().into());
         }
         annotations.insert(STATUS.into(), status.to_annotation().into());
     }

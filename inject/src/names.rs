@@ -36,6 +36,8 @@ pub const PREFIX: &str = "isthmus-";
 pub const CAPTURE_CONTAINER: &str = "isthmus-capture";
 /// The sidecar.
 pub const PROXY_CONTAINER: &str = "isthmus-proxy";
+/// Istio's sidecar, and this mesh's with the value `istioNames`.
+pub const ISTIO_PROXY_CONTAINER: &str = "istio-proxy";
 
 /// The user and group of the sidecar. Its own connections are not captured.
 pub const PROXY_UID: i64 = isthmus_core::interception::SIDECAR_ID as i64;

@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::{
     annotation::{Annotations, Bool, InvalidAnnotation, Key},
     image::Image,
-    names::PROXY_CONFIG,
+    names::{ISTIO_PROXY_CONTAINER, PROXY_CONFIG, PROXY_CONTAINER},
     pod::Pod,
     prometheus::Merge,
     resources::Resources,
@@ -43,6 +43,8 @@ pub struct Settings {
     pub stats_eviction_seconds: Option<u32>,
     /// The containers that get the socket of the SPIFFE Workload API.
     pub workload_api_clients: BTreeSet<String>,
+    /// The name of the sidecar's container.
+    pub container: &'static str,
     /// The further volumes of its proxy.
     pub user_volumes: UserVolumes,
 }
@@ -78,6 +80,7 @@ impl Settings {
             metrics: merges.then(|| Merge::from_pod(pod, &mut annotations)).flatten(),
             stats_eviction_seconds: annotations.read::<Seconds>(STATS_EVICTION).map(|seconds| seconds.0),
             workload_api_clients: workload_api::clients(pod, &mut annotations),
+            container: if values.proxy.istio_names == Some(true) { ISTIO_PROXY_CONTAINER } else { PROXY_CONTAINER },
             user_volumes: UserVolumes::from_annotations(&mut annotations),
         };
         annotations.report_unread();

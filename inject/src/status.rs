@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 
 use crate::{
     annotation::Annotations,
-    names::{INJECTED_LABEL, PREFIX, STATUS},
+    names::{INJECTED_LABEL, ISTIO_PROXY_CONTAINER, ISTIO_STATUS, PREFIX, PROXY_CONTAINER, STATUS},
     pod::{Pod, name},
     prometheus,
     user_volume::UserVolumes,
@@ -77,6 +77,11 @@ impl Status {
         Ok(Some(status))
     }
 
+    /// Returns true if the sidecar has the name of Istio's.
+    pub(crate) fn has_istio_names(&self) -> bool {
+        self.containers.contains(ISTIO_PROXY_CONTAINER)
+    }
+
     /// Returns the text of the annotation.
     pub(crate) fn to_annotation(&self) -> String {
         let mut status = self.clone();
@@ -105,7 +110,7 @@ impl Status {
         // Only items that injection may have added: anyone can write the annotation, and it must not remove anything else.
         let asked_for = UserVolumes::from_annotations(&mut Annotations::from_pod(Pod(pod))).volumes;
         let lists = [
-            ("/spec/initContainers", &self.containers, vec![]),
+            ("/spec/initContainers", &self.containers, vec![ISTIO_PROXY_CONTAINER]),
             ("/spec/volumes", &self.volumes, asked_for.iter().map(name).collect()),
         ];
         for (list, added, without_prefix) in lists {
@@ -126,6 +131,9 @@ impl Status {
         };
         remove("/metadata/labels", INJECTED_LABEL);
         remove("/metadata/annotations", STATUS);
+        if self.has_istio_names() {
+            remove("/metadata/annotations", ISTIO_STATUS);
+        }
         if self.fs_group {
             remove("/spec/securityContext", "fsGroup");
         }
@@ -134,6 +142,14 @@ impl Status {
             remove_empty(pod, path);
         }
     }
+}
+
+/// Returns the name that this mesh's sidecar has in a pod, if there is one. A container with the name of Istio's is this
+/// mesh's only if the status says so.
+#[must_use]
+pub fn proxy_container(pod: &Value) -> &'static str {
+    let status = Status::from_pod(Pod(pod)).ok().flatten();
+    if status.is_some_and(|status| status.has_istio_names()) { ISTIO_PROXY_CONTAINER } else { PROXY_CONTAINER }
 }
 
 /// Removes an object or a list if it is empty.

@@ -85,6 +85,9 @@ pub struct Proxy {
     /// If true, the pod's annotations for Prometheus name the sidecar, which also serves the application's metrics.
     /// `None`: true.
     pub enable_prometheus_merge: Option<bool>,
+    /// If true, the sidecar has Istio's container name and status annotation, by which monitoring finds it. `None`: false.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub istio_names: Option<bool>,
     /// The captured traffic.
     pub traffic: CaptureRules,
 }
@@ -96,6 +99,7 @@ impl Default for Proxy {
             concurrency: None,
             rewrite_probes: true,
             enable_prometheus_merge: None,
+            istio_names: None,
             traffic: CaptureRules::default(),
         }
     }

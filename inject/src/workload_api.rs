@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::{
     annotation::{Annotations, InvalidAnnotation},
-    names::PROXY_CONTAINER,
+    names::CAPTURE_CONTAINER,
     pod::{Pod, list_at, name},
 };
 
@@ -37,7 +37,7 @@ pub(crate) fn clients(pod: Pod<'_>, annotations: &mut Annotations<'_>) -> BTreeS
 /// Makes the sidecar serve the socket.
 pub(crate) fn add_server(containers: &mut [Value], volumes: &mut Vec<Value>) {
     volumes.push(json!({ "name": VOLUME, "emptyDir": { "medium": "Memory" } }));
-    for sidecar in containers.iter_mut().filter(|container| name(container) == PROXY_CONTAINER) {
+    for sidecar in containers.iter_mut().filter(|container| name(container) != CAPTURE_CONTAINER) {
         add(sidecar, "volumeMounts", json!({ "name": VOLUME, "mountPath": DIRECTORY }));
         add(sidecar, "env", json!({ "name": "ISTHMUS_WORKLOAD_API_SOCKET", "value": SOCKET }));
     }
@@ -69,8 +69,8 @@ pub(crate) fn remove_clients(pod: &mut Value) {
 }
 
 /// Returns true if these containers have the socket, and no others.
-pub(crate) fn has_clients(pod: Pod<'_>, clients: &BTreeSet<String>) -> bool {
-    pod.containers().filter(|container| name(container) != PROXY_CONTAINER).all(|container| {
+pub(crate) fn has_clients(pod: Pod<'_>, clients: &BTreeSet<String>, sidecar: &str) -> bool {
+    pod.containers().filter(|container| name(container) != sidecar).all(|container| {
         let mut mounts = container.get("volumeMounts").and_then(Value::as_array).into_iter().flatten();
         mounts.any(|mount| name(mount) == VOLUME) == clients.contains(name(container))
     })

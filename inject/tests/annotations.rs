@@ -275,3 +275,16 @@ fn the_sidecar_mounts_the_volumes_that_a_pod_asks_for_in_either_form() {
         assert!(error.to_string().contains("an object for each name"), "{error}");
     }
 }
+
+#[test]
+fn a_sidecar_with_istios_names_is_known_as_this_meshs_and_removed_whole() {
+    let (pod, mut with_names) = (pod(&[("isthmus.dev/inject", "true"), ("isthmus.dev/workloadAPI", "true")]), values());
+    with_names.proxy.istio_names = Some(true);
+    let injected = inject(&pod, &with_names).unwrap().pod;
+    assert_eq!(injected["spec"]["initContainers"][1]["name"], "istio-proxy");
+    assert_eq!(injected["metadata"]["annotations"]["sidecar.istio.io/status"], r#"{"containers":["istio-proxy"]}"#);
+    let again = inject(&injected, &with_names).unwrap();
+    assert_eq!((again.pod, again.warnings), (injected.clone(), vec![]));
+    assert_eq!(inject(&injected, &values()), inject(&pod, &values()));
+    assert_eq!(isthmus_inject::remove(&injected).unwrap(), pod);
+}

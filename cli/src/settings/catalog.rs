@@ -69,7 +69,7 @@ static INGRESS_SETTINGS: [SettingSpec; 12] = [
     spec("ingress.service.type", Values::OneOf(&["LoadBalancer", "NodePort", "ClusterIP"]), "type of its Service"),
 ];
 
-const OTHER_SETTINGS: [SettingSpec; 56] = [
+const OTHER_SETTINGS: [SettingSpec; 57] = [
     spec("cluster.region", Values::Text, "region of the cluster, if pods cannot read it from their node"),
     spec(
         "control.announceSeconds",
@@ -175,6 +175,11 @@ const OTHER_SETTINGS: [SettingSpec; 56] = [
         "whether Prometheus scrapes applications through their sidecar",
     ),
     spec(
+        "injection.proxy.istioNames",
+        SWITCH,
+        "whether proxies have Istio's container name, for monitoring that looks for it",
+    ),
+    spec(
         "injection.proxy.rewriteAppHTTPProbers",
         SWITCH,
         "whether the sidecar forwards HTTP probes to the application",
@@ -220,7 +225,7 @@ pub const REPLACEMENTS: [(&str, &str); 6] = [
 
 /// Returns all settings.
 pub fn all() -> impl Iterator<Item = &'static SettingSpec> {
-    static ALL: ([[SettingSpec; 8]; 5], [SettingSpec; 56]) = (COMPONENT_SETTINGS, OTHER_SETTINGS);
+    static ALL: ([[SettingSpec; 8]; 5], [SettingSpec; 57]) = (COMPONENT_SETTINGS, OTHER_SETTINGS);
     ALL.0.iter().flatten().chain(&ALL.1).chain(&INGRESS_SETTINGS)
 }
 

@@ -206,6 +206,8 @@ injection:
     concurrency: null
     # The annotations prometheus.io/* of pods name the sidecar, which also serves the application's metrics; null: true.
     enablePrometheusMerge: null
+    # Proxies have Istio's container name and status annotation, by which PodMonitors and Kiali find them; null: false.
+    istioNames: null
     # The kubelet's probes go through the sidecar.
     rewriteAppHTTPProbers: true
     # The captured traffic; by default all. The keys are those of the annotations traffic.sidecar.istio.io/*, such as

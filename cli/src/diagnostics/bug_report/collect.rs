@@ -10,7 +10,7 @@ use std::{
 use anyhow::{Result, anyhow};
 use isthmus_client::admin;
 use isthmus_core::name::SYSTEM_NAMESPACE;
-use isthmus_inject::names::{CAPTURE_CONTAINER, PROXY_CONTAINER};
+use isthmus_inject::{names::CAPTURE_CONTAINER, status::proxy_container};
 use isthmus_kubernetes::kubectl::{
     dynamic::DynamicClient,
     reference::{ObjectKind, Reference},
@@ -152,7 +152,7 @@ async fn pod_logs(objects: &DynamicClient, pod: &Value, role: &str, lines: u32) 
     for status in list_at(pod, "/status/initContainerStatuses").iter().chain(list_at(pod, "/status/containerStatuses"))
     {
         let name = text_at(status, "/name");
-        if role == PROXY && ![CAPTURE_CONTAINER, PROXY_CONTAINER].contains(&name) {
+        if role == PROXY && ![CAPTURE_CONTAINER, proxy_container(pod)].contains(&name) {
             continue;
         }
         let earlier = status.pointer("/lastState/terminated").map(|_| (true, "previous.log"));

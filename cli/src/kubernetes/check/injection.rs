@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_inject::{Decision, Namespace, Values, decide, names::PROXY_CONTAINER};
+use isthmus_inject::{Decision, Namespace, Values, decide, status::proxy_container};
 use serde_json::{Value, json};
 
 use super::{collect::InstalledMesh, finding::Finding};
@@ -71,7 +71,7 @@ pub fn sidecar_image(pod: &Value) -> Option<&str> {
     let containers = list_at(pod, "/spec/initContainers").iter().chain(list_at(pod, "/spec/containers"));
     containers
         .into_iter()
-        .find(|container| text_at(container, "/name") == PROXY_CONTAINER)
+        .find(|container| text_at(container, "/name") == proxy_container(pod))
         .map(|container| text_at(container, "/image"))
 }
 
@@ -152,6 +152,7 @@ fn labels(object: &Value) -> BTreeMap<String, String> {
 mod tests {
     use super::*;
     use crate::kubernetes::check::finding::Severity;
+    use isthmus_inject::names::PROXY_CONTAINER;
 
     fn namespace(name: &str, labels: Value) -> Value {
         json!({ "metadata": { "name": name, "labels": labels } })

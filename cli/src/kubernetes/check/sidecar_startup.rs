@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_inject::names::{CAPTURE_CONTAINER, PROXY_CONTAINER};
+use isthmus_inject::{names::CAPTURE_CONTAINER, status::proxy_container};
 use serde_json::Value;
 
 use super::finding::Finding;
@@ -49,7 +49,7 @@ fn namespace_finding(namespace: &str, pods: &[(&str, &str, String)]) -> Option<F
 /// Returns the container of the sidecar that does not start, and the reason.
 fn failing_container(pod: &Value) -> Option<(&'static str, String)> {
     let statuses = list_at(pod, "/status/initContainerStatuses");
-    [CAPTURE_CONTAINER, PROXY_CONTAINER].into_iter().find_map(|name| {
+    [CAPTURE_CONTAINER, proxy_container(pod)].into_iter().find_map(|name| {
         let status = statuses.iter().find(|status| text_at(status, "/name") == name)?;
         Some((name, failure_reason(status)?))
     })
@@ -72,6 +72,7 @@ fn failure_reason(status: &Value) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use isthmus_inject::names::PROXY_CONTAINER;
     use serde_json::json;
 
     use super::*;

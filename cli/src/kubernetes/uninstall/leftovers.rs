@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use isthmus_core::name::SYSTEM_NAMESPACE;
-use isthmus_inject::names::PROXY_CONTAINER;
+use isthmus_inject::status::proxy_container;
 use serde_json::Value;
 
 use crate::{
@@ -59,12 +59,13 @@ fn reason_kept(object: &Value, uninstall: &UninstallArgs) -> Option<(String, Str
 }
 
 fn has_sidecar(object: &Value) -> bool {
-    let is_sidecar = |container: &Value| text_at(container, "/name") == PROXY_CONTAINER;
+    let is_sidecar = |container: &Value| text_at(container, "/name") == proxy_container(object);
     text_at(object, "/kind") == "Pod" && list_at(object, "/spec/initContainers").iter().any(is_sidecar)
 }
 
 #[cfg(test)]
 mod tests {
+    use isthmus_inject::names::PROXY_CONTAINER;
     use serde_json::json;
 
     use super::*;

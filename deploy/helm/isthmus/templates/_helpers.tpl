@@ -130,7 +130,7 @@ topologySpreadConstraints:
 
 {{/* The common fields of all containers, without ports and volumes. (root, component, values, proxy) */}}
 {{- define "isthmus.container" -}}
-name: {{ .component }}
+name: {{ if and .proxy .root.Values.injection.proxy.istioNames }}istio-proxy{{ else }}{{ .component }}{{ end }}
 image: {{ include "isthmus.image" .root | quote }}
 imagePullPolicy: {{ .root.Values.image.pullPolicy }}
 {{- if .proxy }}

@@ -102,6 +102,7 @@ const CASES: [&[&str]; 13] = [
         "injection.proxy.concurrency=4",
         "injection.proxy.holdApplicationUntilProxyStarts=false",
         "injection.proxy.enablePrometheusMerge=false",
+        "injection.proxy.istioNames=true",
         "injection.proxy.rewriteAppHTTPProbers=false",
         "injection.proxy.traffic.excludeOutboundPorts=80",
         r#"injection.proxy.traffic={"interceptionMode": "TPROXY"}"#,

@@ -1,9 +1,10 @@
 //! Pure: defaults of sidecars, in `mesh.yaml`. There each has a line of its own: its name, then a value as JSON.
 
 use anyhow::{Context, Result, bail};
+use isthmus_inject::names::ISTIO_PROXY_CONTAINER;
 use serde_json::{Value, json};
 
-use super::{Manifest, Setting, find_mut, merge, replace_in_config, set_at};
+use super::{Manifest, Setting, array_items_mut, find_mut, merge, replace_in_config, set_at};
 
 pub(super) fn set(objects: &mut [Manifest], field: &str, setting: &Setting) -> Result<()> {
     let value = setting.value.as_str();
@@ -25,9 +26,25 @@ pub(super) fn set(objects: &mut [Manifest], field: &str, setting: &Setting) -> R
         Some((proxy, "concurrency")) => {
             edit_line(objects, proxy, |object| set_at(object, &["concurrency"], json!(value.parse::<u32>()?)))
         }
-        Some((proxy, switch)) => edit_line(objects, proxy, |object| set_at(object, &[switch], json!(value == "true"))),
+        Some((proxy, switch)) => {
+            if (switch, value) == ("istioNames", "true") {
+                rename_gateway_containers(objects)?;
+            }
+            edit_line(objects, proxy, |object| set_at(object, &[switch], json!(value == "true")))
+        }
         None => bail!("injection.{field} does not occur in the base manifests"),
     }
+}
+
+/// Gives the containers of the ingress and the egress gateway the name of Istio's, if they are installed.
+fn rename_gateway_containers(objects: &mut [Manifest]) -> Result<()> {
+    for name in ["isthmus-ingress", "isthmus-egress"] {
+        let Ok(Manifest { document, .. }) = find_mut(objects, "Deployment", name) else { continue };
+        for container in array_items_mut(document, "/spec/template/spec/containers") {
+            set_at(container, &["name"], json!(ISTIO_PROXY_CONTAINER))?;
+        }
+    }
+    Ok(())
 }
 
 /// Changes the JSON value in the line of this name.
