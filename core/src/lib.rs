@@ -9,7 +9,7 @@
 //! | [`ports`], [`duration`], [`hash`] | the well-known ports, the text format of durations, a stable hash |
 //! | [`re2`] | regular expressions with the meaning that they have in Envoy |
 //! | [`jwt`] | rules for JSON Web Tokens, and key sets |
-//! | [`changed_keys`](mod@changed_keys), [`persistent_map`] | what differs between two versions of a map; a map whose versions share the rest |
+//! | [`changed_keys`], [`changed_text`](mod@changed_keys), [`persistent_map`] | what differs between two versions of a map; a map whose versions share the rest |
 //! | [`interception`] | which traffic of a pod is captured, in Istio's notation |
 //! | [`workload_name`] | the workload behind a pod |
 //! | [`clusterset_ip`], [`service_address`] | addresses of services: for the whole mesh, and on the machine of a local mesh |
@@ -29,6 +29,7 @@
 
 pub mod analysis;
 pub mod changed_keys;
+pub mod changed_text;
 pub mod clusterset_ip;
 pub mod compile;
 pub mod duration;

@@ -102,9 +102,14 @@ async fn local_changes(mesh: &RunningMesh, count: u32) {
     apply(mesh, "many", &format!("local{count}"), 0..count, EXPORTER).await;
     println!("| one service replaced among {count} | {:.1?} of CPU |", cpu_of_replacement(mesh, EXPORTER).await);
     let all = read_lossy(&mesh.config_dir(EXPORTER).join("many.yaml"));
-    for (file, rest, place) in [("one", "", "a file of its own"), ("many", all.as_str(), "the file of all")] {
+    for (file, rest, place, adds_lines) in [
+        ("one", "", "a file of its own", false),
+        ("many", all.as_str(), "the file of all", false),
+        ("many", all.as_str(), "the file of all, so that all others move a line", true),
+    ] {
         let edit = async |number: u32| {
-            write(mesh, file, &(service(file, 8000 + number, EXPORTER) + rest));
+            let lines = "\n".repeat(if adds_lines { number as usize + 1 } else { 0 });
+            write(mesh, file, &(service(file, 8000 + number, EXPORTER) + &lines + rest));
             wait_for(mesh, file, 8000 + number, EXPORTER).await;
         };
         edit(CHANGES).await;

@@ -56,7 +56,7 @@ const POLICY_WAIT: Duration = Duration::from_secs(2);
 /// The content of the state file.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct SavedState {
-    texts: BTreeMap<String, String>,
+    texts: BTreeMap<String, Arc<str>>,
     /// The invalid security policies. `None`: the release that wrote the file did not read policies.
     #[serde(default)]
     rejected: Option<BTreeMap<String, String>>,
@@ -122,7 +122,8 @@ impl Source {
         let saved = disk::load_versioned::<SavedState>(&file, DISK_VERSION)?;
         let SavedState { texts, rejected, cache: saved_cache } = saved.unwrap_or_default();
         let (loaded, rejected) = (rejected.is_some(), rejected.unwrap_or_default());
-        let cache = Cache::from_saved(&texts.clone().into_iter().chain(rejected.clone()).collect(), saved_cache);
+        let valid = texts.iter().map(|(name, text)| (name.clone(), text.to_string()));
+        let cache = Cache::from_saved(&valid.chain(rejected.clone()).collect(), saved_cache);
         let validated_files = ValidatedFiles::from_saved(texts, parse_object).with_rejected(rejected, parse_object);
         let file = Arc::new(StateFile::new(file, "the last valid state of the cluster"));
         let (last_statuses, revision, persist_at) = (Arc::default(), 0, None);

@@ -1,6 +1,6 @@
 //! Loads objects from a directory, and reloads them whenever it changes.
 
-use std::{path::PathBuf, sync::Arc};
+use std::{path::PathBuf, sync::Arc, time::SystemTime};
 
 use isthmus_core::{compile::finding, resource::recover_policies};
 use isthmus_runtime::{disk, drain::Drain};
@@ -20,6 +20,7 @@ use crate::{
 /// The directory as a source of objects.
 pub struct Source {
     directory: PathBuf,
+    reader: directory::Reader,
     state_files: SavedTexts,
     /// True if the active texts are on disk.
     saved: bool,
@@ -47,6 +48,7 @@ impl Source {
         let unique = UniqueObjects::from_saved(&policies.active(&validated_files, recover_policies), &winners);
         Ok(Self {
             directory,
+            reader: directory::Reader::default(),
             state_files,
             saved: true,
             reconciler,
@@ -78,19 +80,20 @@ impl Source {
     }
 
     async fn reload(&mut self) -> bool {
-        let directory = self.directory.clone();
-        let result = tokio::task::spawn_blocking(move || directory::list(&directory)).await;
+        let (directory, mut reader) = (self.directory.clone(), std::mem::take(&mut self.reader));
+        let listing = tokio::task::spawn_blocking(move || (reader.list(&directory, SystemTime::now()), reader));
+        let Ok((result, reader)) = listing.await else { return false };
+        self.reader = reader;
         match result {
-            Ok(Ok(listing)) => {
+            Ok(listing) => {
                 self.loaded = true;
                 let was_unlisted = self.list_error.take().is_some();
                 self.validated_files.update_changed(listing, parse_changed_file) || was_unlisted
             }
-            Ok(Err(error)) => {
+            Err(error) => {
                 let reason = format!("the directory cannot be listed: {error}; the last valid objects stay active");
                 self.list_error.replace(reason.clone()) != Some(reason)
             }
-            Err(_cancelled) => false,
         }
     }
 
@@ -139,7 +142,7 @@ impl Source {
 fn parse_changed_file(
     file: &str,
     text: &str,
-    previous: Option<&(String, Arc<Objects>)>,
+    previous: Option<&(Arc<str>, Arc<Objects>)>,
 ) -> Result<Arc<Objects>, Vec<Diagnostic>> {
     match previous {
         Some((last_valid, objects)) => objects::parse_changed(file, text, (last_valid, objects)).map(Arc::new),

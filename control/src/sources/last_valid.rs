@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use isthmus_core::compile::finding;
+use isthmus_core::{changed_keys::is_same, compile::finding};
 
 use crate::objects::Diagnostic;
 
@@ -14,7 +14,7 @@ struct ValidatedFile<T> {
     /// The text that was read last, valid or not.
     last_read: Option<Arc<str>>,
     /// The last valid text, and its parsed content.
-    last_valid: Option<(String, T)>,
+    last_valid: Option<(Arc<str>, T)>,
     diagnostics: Vec<Diagnostic>,
 }
 
@@ -31,7 +31,7 @@ impl<T> Default for ValidatedFiles<T> {
 }
 
 /// A listing of all files: the text of each, or why it cannot be read.
-pub type Listing = BTreeMap<String, Result<String, Unreadable>>;
+pub type Listing = BTreeMap<String, Result<Arc<str>, Unreadable>>;
 
 /// A file whose text is not known, or only in part.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,10 +46,10 @@ impl<T> ValidatedFiles<T> {
     /// Creates the state from saved texts. Texts that this version cannot parse are dropped.
     #[must_use]
     pub fn from_saved(
-        texts: BTreeMap<String, String>,
+        texts: BTreeMap<String, Arc<str>>,
         parse: impl Fn(&str, &str) -> Result<T, Vec<Diagnostic>>,
     ) -> Self {
-        let file_state = |(file, text): (String, String)| {
+        let file_state = |(file, text): (String, Arc<str>)| {
             let parsed = parse(&file, &text).ok()?;
             Some((file, ValidatedFile { last_read: None, last_valid: Some((text, parsed)), diagnostics: vec![] }))
         };
@@ -76,7 +76,7 @@ impl<T> ValidatedFiles<T> {
     /// Gives a file without any valid content one from elsewhere. Returns true if it took it.
     pub fn adopt(&mut self, file: &str, text: &str, parse: impl FnOnce() -> Option<T>) -> bool {
         let Some(state) = self.files.get_mut(file).filter(|state| state.last_valid.is_none()) else { return false };
-        state.last_valid = parse().map(|parsed| (text.to_owned(), parsed));
+        state.last_valid = parse().map(|parsed| (text.into(), parsed));
         state.last_valid.is_some()
     }
 
@@ -94,7 +94,7 @@ impl<T> ValidatedFiles<T> {
     pub fn update_changed(
         &mut self,
         listing: Listing,
-        parse: impl Fn(&str, &str, Option<&(String, T)>) -> Result<T, Vec<Diagnostic>>,
+        parse: impl Fn(&str, &str, Option<&(Arc<str>, T)>) -> Result<T, Vec<Diagnostic>>,
     ) -> bool {
         let before = self.files.len();
         self.files.retain(|file, _| listing.contains_key(file));
@@ -116,7 +116,7 @@ impl<T> ValidatedFiles<T> {
 
     /// Returns the active text of each file, for the state file.
     #[must_use]
-    pub fn active_texts(&self) -> BTreeMap<String, String> {
+    pub fn active_texts(&self) -> BTreeMap<String, Arc<str>> {
         let text = |(file, file_state): (&String, &ValidatedFile<T>)| {
             Some((file.clone(), file_state.last_valid.as_ref()?.0.clone()))
         };
@@ -152,10 +152,10 @@ impl<T> ValidatedFile<T> {
     fn update(
         &mut self,
         file: &str,
-        text: String,
-        parse: impl Fn(&str, &str, Option<&(String, T)>) -> Result<T, Vec<Diagnostic>>,
+        text: Arc<str>,
+        parse: impl Fn(&str, &str, Option<&(Arc<str>, T)>) -> Result<T, Vec<Diagnostic>>,
     ) -> bool {
-        if self.last_read.as_deref() == Some(text.as_str())
+        if self.last_read.as_ref().is_some_and(|last| is_same(last, &text))
             && self.diagnostics.iter().all(|error| error.field != UNREADABLE)
         {
             return false;
@@ -165,13 +165,13 @@ impl<T> ValidatedFile<T> {
                 let changed =
                     !self.diagnostics.is_empty() || self.last_valid.as_ref().is_none_or(|(valid, _)| *valid != text);
                 self.diagnostics.clear();
-                self.last_valid = Some((text.clone(), parsed));
-                self.last_read = Some(text.into());
+                self.last_valid = Some((Arc::clone(&text), parsed));
+                self.last_read = Some(text);
                 changed
             }
             Err(errors) => {
                 self.diagnostics = errors;
-                self.last_read = Some(text.into());
+                self.last_read = Some(text);
                 true
             }
         }
@@ -203,7 +203,7 @@ mod tests {
         let policy = |share: &str| {
             let spec = format!("spec: {{constraints: {{never: [eu-west]}}, leave: {{healthyShare: {share}}}}}");
             let head = "apiVersion: isthmus.dev/v1alpha1\nkind: FailoverPolicy\nmetadata: {name: p, namespace: n}";
-            Listing::from([("p.yaml".into(), Ok(format!("{head}\n{spec}\n")))])
+            Listing::from([("p.yaml".into(), Ok(format!("{head}\n{spec}\n").into()))])
         };
         let mut files = ValidatedFiles::default();
         files.update(policy("0.7"), crate::objects::parse);
@@ -222,7 +222,7 @@ mod tests {
     }
 
     fn listing(files: &[(&str, &str)]) -> Listing {
-        files.iter().map(|(file, text)| ((*file).to_owned(), Ok((*text).to_owned()))).collect()
+        files.iter().map(|(file, text)| ((*file).to_owned(), Ok((*text).into()))).collect()
     }
 
     fn active(files: &ValidatedFiles<u32>) -> Vec<(&str, u32)> {

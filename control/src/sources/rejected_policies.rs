@@ -92,7 +92,9 @@ mod tests {
         let (directory, mut files) = (tempfile::tempdir().unwrap(), ValidatedFiles::default());
         for bytes in versions {
             std::fs::write(directory.path().join(FILE), bytes).unwrap();
-            let listing = crate::sources::directory::list(directory.path()).unwrap();
+            let listing = crate::sources::directory::Reader::default()
+                .list(directory.path(), std::time::SystemTime::now())
+                .unwrap();
             files.update(listing, |file, text| crate::objects::parse(file, text).map(Arc::new));
         }
         let describe = |object: &Arc<Object>| match &object.body {

@@ -1,9 +1,12 @@
 //! Keeps the last valid texts of a directory on disk. One state file has all of them. For a large directory a second one
-//! has the files that changed since, so that an edit of one file does not write all others.
+//! has what changed since, so that an edit writes neither the other files nor the rest of a large one.
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
-use isthmus_core::changed_keys::changed_keys;
+use isthmus_core::{
+    changed_keys::{changed_keys, is_same},
+    changed_text::common_ends,
+};
 use isthmus_runtime::disk::{self, DiskError, StateFile};
 use serde::{Deserialize, Serialize};
 
@@ -17,7 +20,7 @@ const BYTES_PER_CHANGE: usize = 16;
 /// What is saved of a directory.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct SavedState {
-    pub(super) texts: BTreeMap<String, String>,
+    pub(super) texts: BTreeMap<String, Arc<str>>,
     /// For each object that several files define, the file whose definition is in force.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) winners: BTreeMap<String, String>,
@@ -30,12 +33,12 @@ pub(super) struct SavedState {
 }
 
 impl SavedState {
-    pub(super) fn new(texts: BTreeMap<String, String>, winners: BTreeMap<String, String>) -> Self {
+    pub(super) fn new(texts: BTreeMap<String, Arc<str>>, winners: BTreeMap<String, String>) -> Self {
         Self { texts, winners, ..Self::default() }
     }
 
     fn bytes(&self) -> usize {
-        self.texts.values().map(String::len).sum()
+        self.texts.values().map(|text| text.len()).sum()
     }
 }
 
@@ -43,7 +46,36 @@ impl SavedState {
 #[derive(Serialize, Deserialize)]
 struct Changes {
     generation: u64,
-    texts: BTreeMap<String, Option<String>>,
+    texts: BTreeMap<String, Option<Arc<str>>>,
+    /// The large files that changed in one place.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    edits: BTreeMap<String, Edit>,
+}
+
+/// A text as a change of the one in the first file: how many bytes stay at its start and at its end, and what is between.
+#[derive(Serialize, Deserialize)]
+struct Edit {
+    start: usize,
+    end: usize,
+    middle: String,
+}
+
+impl Edit {
+    fn between(old: &str, new: &str) -> Option<Self> {
+        let (start, end) = common_ends(old, new);
+        Some(Self { start, end, middle: new.get(start..new.len() - end)?.into() })
+    }
+
+    fn apply(&self, old: &str) -> Option<Arc<str>> {
+        Some([old.get(..self.start)?, &self.middle, old.get(old.len().checked_sub(self.end)?..)?].concat().into())
+    }
+}
+
+impl Changes {
+    fn bytes(&self) -> usize {
+        let of_texts = self.texts.values().flatten().map(|text| text.len());
+        of_texts.chain(self.edits.values().map(|edit| edit.middle.len())).sum()
+    }
 }
 
 /// The state files.
@@ -66,6 +98,11 @@ impl SavedTexts {
         if let (Some(saved), Some(changed)) = (&mut saved, changed)
             && saved.generation == Some(generation)
         {
+            for (file, text) in &mut saved.texts {
+                if let Some(edited) = changed.edits.get(file).and_then(|edit| edit.apply(text)) {
+                    *text = edited;
+                }
+            }
             saved.texts.retain(|file, _| !changed.texts.contains_key(file));
             saved.texts.extend(changed.texts.into_iter().filter_map(|(file, text)| Some((file, text?))));
         }
@@ -86,7 +123,7 @@ impl SavedTexts {
 
     /// Brings the first file up to date, because older releases read no other.
     pub(super) async fn close(&self, state: SavedState) {
-        if self.changes_to(&state).is_some_and(|changes| !changes.texts.is_empty()) {
+        if self.changes_to(&state).is_some_and(|changes| !changes.texts.is_empty() || !changes.edits.is_empty()) {
             write(&self.all, state).await;
         }
     }
@@ -95,10 +132,16 @@ impl SavedTexts {
     fn changes_to(&self, state: &SavedState) -> Option<Changes> {
         let written =
             self.written.as_ref().filter(|old| old.winners == state.winners && old.rejected == state.rejected)?;
-        let (generation, changed) = (written.generation?, changed_keys(&written.texts, &state.texts, String::eq));
-        let bytes: usize = changed.iter().filter_map(|file| state.texts.get(*file)).map(String::len).sum();
-        let texts = changed.into_iter().map(|file| (file.clone(), state.texts.get(file).cloned()));
-        (bytes < state.bytes() / BYTES_PER_CHANGE).then(|| Changes { generation, texts: texts.collect() })
+        let mut changes = Changes { generation: written.generation?, texts: BTreeMap::new(), edits: BTreeMap::new() };
+        for file in changed_keys(&written.texts, &state.texts, is_same) {
+            let (old, new) =
+                (written.texts.get(file).filter(|old| old.len() >= MIN_SPLIT_BYTES), state.texts.get(file));
+            match old.zip(new).and_then(|(old, new)| Edit::between(old, new)) {
+                Some(edit) => drop(changes.edits.insert(file.clone(), edit)),
+                None => drop(changes.texts.insert(file.clone(), new.cloned())),
+            }
+        }
+        (changes.bytes() < state.bytes() / BYTES_PER_CHANGE).then_some(changes)
     }
 }
 
@@ -117,7 +160,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("sources.json");
         let state = |large: &str, small: &str| {
-            let texts = [("large".into(), large.repeat(MIN_SPLIT_BYTES)), (small.into(), "text".into())];
+            let texts = [("large".into(), large.repeat(MIN_SPLIT_BYTES).into()), (small.into(), "text".into())];
             SavedState::new(texts.into(), BTreeMap::new())
         };
         let first_file = || disk::load_versioned::<SavedState>(&path, DISK_VERSION).unwrap().unwrap().texts;
@@ -131,5 +174,22 @@ mod tests {
             files.close(state("y", "d")).await;
             assert!(first_file().contains_key("d"));
         }
+    }
+
+    #[tokio::test]
+    async fn an_edit_of_a_large_file_is_written_without_the_rest() {
+        let directory = tempfile::tempdir().unwrap();
+        let (path, rest) = (directory.path().join("sources.json"), "é".repeat(MIN_SPLIT_BYTES));
+        let state = |middle| {
+            SavedState::new([("large".into(), format!("{rest}{middle}{rest}").into())].into(), BTreeMap::new())
+        };
+        let mut files = SavedTexts::open(path.clone()).unwrap().0;
+        for middle in ["a", "bcd", "", "e"] {
+            assert!(files.save(state(middle)).await);
+            assert!(SavedTexts::open(path.clone()).unwrap().1.unwrap().texts == state(middle).texts);
+        }
+        assert!(std::fs::metadata(files.changes.path()).unwrap().len() < 1000);
+        files.close(state("e")).await;
+        assert!(disk::load_versioned::<SavedState>(&path, DISK_VERSION).unwrap().unwrap().texts == state("e").texts);
     }
 }

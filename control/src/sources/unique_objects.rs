@@ -9,7 +9,7 @@ use std::{
 use isthmus_core::{
     changed_keys::{changed_keys, changed_positions},
     compile::{Files, finding::Kind},
-    resource::duplicates::{Deduplicated, deduplicate, identity},
+    resource::duplicates::{Deduplicated, deduplicate, has_same_identity, identity},
 };
 
 use crate::objects::{Diagnostic, FileStatus, diagnostic_from_error};
@@ -65,6 +65,9 @@ impl UniqueObjects {
         for file in changed_keys(&previous, files, Arc::ptr_eq) {
             let [old, new] = [&previous, files].map(|files| files.get(file).cloned().unwrap_or_default());
             for (_, old, new) in changed_positions(&old, &new) {
+                if old.zip(new).is_some_and(|(old, new)| has_same_identity(old, new)) {
+                    continue;
+                }
                 if let Some((name, count @ 2..)) = old.and_then(|old| self.counts.remove_entry(&identity(old))) {
                     self.counts.insert(name, count - 1);
                 }

@@ -10,7 +10,7 @@ use super::{
     context::Context,
     draft::Draft,
     gateway_api,
-    local_objects::LocalObjects,
+    local_objects::{Changes, LocalObjects},
     references::Services,
     remote::Remotes,
     security,
@@ -60,7 +60,11 @@ impl Compilation {
     pub fn next(mut self, inputs: &Inputs<'_>) -> Self {
         let (failover, contents) = (self.compiled.failover.clone(), self.compiled.contents.clone());
         let (shared_version, delegates) = (self.objects.shared_version(), Arc::clone(self.objects.delegates()));
-        let mut outdated = self.objects.update(inputs.files);
+        let Changes { changed: mut outdated, mut moved } = self.objects.update(inputs.files);
+        let Self { objects, services, .. } = &mut self;
+        let mut follows =
+            |name: &ServiceName| services.get_mut(name).is_some_and(|it| it.follow_move(objects.of_service(name)));
+        outdated.extend(moved.extract_if(.., |name| !follows(name)));
         if !is_same(&delegates, self.objects.delegates()) {
             outdated.extend(self.index.delegating.iter().cloned());
         }
@@ -77,6 +81,8 @@ impl Compilation {
             outdated.extend(all.cloned().collect::<Vec<_>>());
         }
         self.compile_services(inputs, &context, &mut outdated);
+        // The compilers of shared objects may have findings at their lines.
+        outdated.append(&mut moved.into_iter().collect());
         let shared = shared_version != self.objects.shared_version();
         self.compile_shared_objects(inputs, &Outdated { shared, workloads: &namespaces, services: &outdated });
         let (telemetry, telemetry_findings) = telemetry::compile(inputs, &self.objects);

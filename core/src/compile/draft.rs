@@ -62,16 +62,29 @@ impl Draft {
                 Body::Service(spec) => draft.apply_service(located, spec, &mut unsupported_ports),
                 Body::ServiceExport(spec) => {
                     draft.exported = Some(regions.resolve(located, spec.consumers.as_deref(), &mut draft.findings));
-                    draft.export_locations.push(Location::new(located, "metadata.name"));
                 }
-                Body::DestinationRule(_) => draft.reference_locations.push(Location::new(located, "spec.host")),
-                Body::VirtualService(_) => draft.reference_locations.push(Location::new(located, "spec.hosts")),
                 _ => {}
             }
         }
         // Only ports of exported services are reported: every cluster has Services with UDP ports, such as its DNS.
         draft.findings.extend(unsupported_ports.into_iter().filter(|_| draft.exported.is_some()));
+        draft.locate(objects);
         Some(draft)
+    }
+
+    /// Takes note of where its objects are.
+    pub(super) fn locate(&mut self, objects: &[Located]) {
+        self.export_locations.clear();
+        self.reference_locations.clear();
+        for located in objects {
+            match &located.object.body {
+                Body::Service(_) => self.defined_at = (located.file.to_string(), located.object.line),
+                Body::ServiceExport(_) => self.export_locations.push(Location::new(located, "metadata.name")),
+                Body::DestinationRule(_) => self.reference_locations.push(Location::new(located, "spec.host")),
+                Body::VirtualService(_) => self.reference_locations.push(Location::new(located, "spec.hosts")),
+                _ => {}
+            }
+        }
     }
 
     fn apply_service(
@@ -82,7 +95,6 @@ impl Draft {
     ) {
         self.labels = labels_with_objectives(located, &mut self.findings);
         self.capacity = parse_capacity(located, &mut self.findings);
-        self.defined_at = (located.file.to_string(), located.object.line);
         self.defined = true;
         self.publish_not_ready = spec.publish_not_ready_addresses;
         self.global |= global::is_global(&located.object);

@@ -34,6 +34,13 @@ impl PartialEq for Located {
 }
 
 impl Located {
+    /// Returns true if both differ at most in their line.
+    fn has_same_content(&self, other: &Self) -> bool {
+        let Object { line: _, metadata, body, source } = &*self.object;
+        let Object { metadata: other_metadata, body: other_body, source: other_source, .. } = &*other.object;
+        (&self.file, metadata, body, source) == (&other.file, other_metadata, other_body, other_source)
+    }
+
     pub(super) fn finding(&self, kind: Kind, field: impl Into<String>, reason: String) -> Finding {
         Finding { file: self.file.to_string(), line: self.object.line, field: field.into(), kind, reason }
     }
@@ -68,6 +75,14 @@ impl Located {
 /// The security policies of a namespace, by file and position.
 pub(super) type NamespacePolicies = BTreeMap<(Arc<str>, usize), Located>;
 
+/// The services that a new version of the files concerns.
+#[derive(Default)]
+pub(super) struct Changes {
+    pub(super) changed: BTreeSet<ServiceName>,
+    /// Those whose objects are the same, but at other lines.
+    pub(super) moved: Vec<ServiceName>,
+}
+
 /// All local objects.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LocalObjects {
@@ -92,10 +107,10 @@ pub(super) struct LocalObjects {
 }
 
 impl LocalObjects {
-    /// Takes over a new version of all files. Returns the services whose objects changed.
-    pub(super) fn update(&mut self, files: &Arc<Files>) -> BTreeSet<ServiceName> {
+    /// Takes over a new version of all files.
+    pub(super) fn update(&mut self, files: &Arc<Files>) -> Changes {
         if Arc::ptr_eq(&self.files, files) {
-            return BTreeSet::new();
+            return Changes::default();
         }
         let previous = std::mem::replace(&mut self.files, Arc::clone(files));
         let (mut before, mut shared_changed) = (BTreeMap::new(), false);
@@ -116,14 +131,20 @@ impl LocalObjects {
             }
             shared_changed |= self.shared_in(&name).ne(&shared_before);
         }
-        let mut changed = BTreeSet::new();
+        let mut changes = Changes::default();
         if shared_changed {
             self.index_shared();
-            changed = self.index_entry_routes();
+            changes.changed = self.index_entry_routes();
         }
-        let has_changed = |(name, before): &(ServiceName, Vec<Located>)| self.of_service(name) != before.as_slice();
-        changed.extend(before.into_iter().filter(has_changed).map(|(name, _)| name));
-        changed
+        for (name, before) in before {
+            let now = self.of_service(&name);
+            if now.len() != before.len() || !now.iter().zip(&before).all(|(now, before)| now.has_same_content(before)) {
+                changes.changed.insert(name);
+            } else if now != before {
+                changes.moved.push(name);
+            }
+        }
+        changes
     }
 
     fn shared_in(&self, file: &Arc<str>) -> impl Iterator<Item = &Located> {

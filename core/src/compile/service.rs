@@ -11,7 +11,7 @@ use super::{
     draft::{self, Draft},
     endpoints,
     finding::Finding,
-    local_objects::LocalObjects,
+    local_objects::{LocalObjects, Located},
     locality::ServiceLocality,
     references::{self, Services},
     remote::{Exported, Remotes},
@@ -144,6 +144,17 @@ impl CompiledService {
             callers: BTreeSet::new(),
         };
         (compiled, Outputs { endpoints, unmeshed, failover, contents })
+    }
+
+    /// Follows objects that have only moved to other lines. Returns false if it has to be compiled again, because
+    /// findings or routes have their lines.
+    pub(super) fn follow_move(&mut self, objects: &[Located]) -> bool {
+        let has_routes = |routing: &Routing| routing.all().any(|(_, rules)| rules.routes.locations().next().is_some());
+        if self.findings().next().is_some() || !self.lost_hosts().is_empty() || self.routing().is_some_and(has_routes) {
+            return false;
+        }
+        self.draft.iter_mut().for_each(|draft| draft.locate(objects));
+        true
     }
 
     pub(super) fn is_defined(&self) -> bool {

@@ -29,6 +29,14 @@ pub fn identity(object: &Object) -> String {
     format!("{} {}/{}", object.body.kind(), object.metadata.namespace, object.metadata.name)
 }
 
+/// Returns true if two objects have the same [`identity`].
+#[must_use]
+pub fn has_same_identity(one: &Object, other: &Object) -> bool {
+    let [one, other] =
+        [one, other].map(|object| (object.body.kind(), &object.metadata.namespace, &object.metadata.name));
+    one == other
+}
+
 /// Keeps one definition of each object: the one in the file for which `was_in_force` holds, or else the first. So a new
 /// file does not take the traffic of a Service that runs.
 pub fn deduplicate(files: &Files, was_in_force: impl Fn(&str, &Object) -> bool) -> Deduplicated {

@@ -62,29 +62,38 @@ pub fn parse_changed_documents(
     text: &str,
     previous: (&str, &[Arc<Object>]),
 ) -> Vec<Result<Arc<Object>, Vec<ObjectError>>> {
-    let (mut known, mut earlier) = (HashMap::new(), previous.1);
-    for document in text::split(previous.0).into_iter().rev() {
+    let (first, [old, new]) = text::changed_part(previous.0, text);
+    let [old_end, new_end] = [old, new].map(|part| first + text::count_lines(part));
+    let (before, rest) = previous.1.split_at(previous.1.partition_point(|object| object.line < first));
+    // What follows the part begins with a line `---`. Without that, an object may begin in the part's last line.
+    let (mut earlier, after) = rest.split_at(rest.partition_point(|object| object.line <= old_end));
+    let mut known = HashMap::new();
+    for document in text::split_from(first, old).into_iter().rev() {
         let (before, own) = earlier.split_at(earlier.partition_point(|object| object.line < document.line));
         known.insert(document.text, (document.line, own));
         earlier = before;
     }
-    let mut results = vec![];
-    for document in text::split(text) {
+    let mut results = Vec::with_capacity(previous.1.len());
+    results.extend(before.iter().cloned().map(Ok));
+    for document in text::split_from(first, new) {
         match known.get(document.text) {
-            Some((line, objects)) if *line == document.line => results.extend(objects.iter().cloned().map(Ok)),
-            Some((line, objects)) => results.extend(objects.iter().map(|object| {
-                Ok(Arc::new(Object {
-                    line: document.line + object.line.saturating_sub(*line),
-                    ..Object::clone(object)
-                }))
-            })),
+            Some((line, objects)) => results.extend(moved(objects, *line, document.line).map(Ok)),
             None => {
                 let documents = read(file, document, DEFAULT_NAMESPACE).into_iter();
                 results.extend(documents.filter_map(|one| Some(one.validated(file).into_result()?.map(Arc::new))));
             }
         }
     }
+    results.extend(moved(after, old_end, new_end).map(Ok));
     results
+}
+
+/// Returns objects after the line `from` before them has become the line `to`.
+fn moved(objects: &[Arc<Object>], from: u64, to: u64) -> impl Iterator<Item = Arc<Object>> {
+    objects.iter().map(move |object| match from == to {
+        true => Arc::clone(object),
+        false => Arc::new(Object { line: to + object.line.saturating_sub(from), ..Object::clone(object) }),
+    })
 }
 
 /// Parses all documents of a file and checks each field by itself, as a JSON schema can, but not combinations of

@@ -215,3 +215,27 @@ proptest! {
         prop_assert!(results.len() == 1 && results[0] != Err(vec![]));
     }
 }
+
+proptest::proptest! {
+    #[test]
+    fn a_changed_file_gives_the_same_objects_as_a_new_one(
+        old in proptest::collection::vec((0..40_u8, 0..7_usize), 0..12),
+        (position, removed, added) in (0..12_usize, 0..3_usize, proptest::collection::vec((0..40_u8, 0..7_usize), 0..3)),
+        has_final_marker: bool,
+    ) {
+        let text = |documents: &[(u8, usize)]| {
+            let markers = ["---\n", "---\r\n", "# é\n---\n\n", "...\n", "--- # a\n", "---\n---\n", "--- "];
+            let document = |(name, marker): &(u8, usize)| {
+                format!("{}{{apiVersion: v1, kind: Namespace, metadata: {{name: n{name}}}}}\n", markers[*marker])
+            };
+            let text: String = documents.iter().map(document).collect();
+            if has_final_marker { text + "---\n" } else { text.trim_end().to_owned() }
+        };
+        let mut new = old.clone();
+        new.splice(position.min(old.len())..(position + removed).min(old.len()), added);
+        let (old, new) = (text(&old), text(&new));
+        let objects = |text| Vec::from_iter(parse_documents("f", text).into_iter().map(|object| object.map(Arc::new)));
+        let previous: Vec<_> = objects(&old).into_iter().map(Result::unwrap).collect();
+        proptest::prop_assert_eq!(parse_changed_documents("f", &new, (&old, &previous)), objects(&new));
+    }
+}

@@ -1,5 +1,7 @@
 //! From the bytes of a file to the text of each YAML document.
 
+use crate::changed_text::common_ends;
+
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// A file that is neither UTF-8 nor UTF-16.
@@ -66,6 +68,11 @@ pub(super) struct DocumentText<'a> {
 /// Splits a file at its `---` and `...` lines (YAML 1.2, 9.1.4), so that a syntax error concerns one document only.
 /// Documents without content are left out.
 pub(super) fn split(text: &str) -> Vec<DocumentText<'_>> {
+    split_from(1, text)
+}
+
+/// Splits a part of a file that begins with a document, at the line `first`.
+pub(super) fn split_from(first: u64, text: &str) -> Vec<DocumentText<'_>> {
     let mut documents = vec![];
     let mut add = |line, text: Option<_>| {
         let text = str::trim_start_matches(text.unwrap_or_default(), BYTE_ORDER_MARK);
@@ -73,8 +80,8 @@ pub(super) fn split(text: &str) -> Vec<DocumentText<'_>> {
             documents.push(DocumentText { line, text });
         }
     };
-    let (mut first_line, mut start, mut offset) = (1, 0, 0);
-    for (line, number) in text.split_inclusive('\n').zip(1u64..) {
+    let (mut first_line, mut start, mut offset) = (first, 0, 0);
+    for (line, number) in text.split_inclusive('\n').zip(first..) {
         let end = offset + line.len();
         if let Some(rest) = after_marker(line) {
             add(first_line, text.get(start..offset));
@@ -84,6 +91,30 @@ pub(super) fn split(text: &str) -> Vec<DocumentText<'_>> {
     }
     add(first_line, text.get(start..));
     documents
+}
+
+/// Returns the first line and both versions of the part of a file that has changed. The documents before and after it are
+/// whole, and the same in both.
+pub(super) fn changed_part<'a>(old: &'a str, new: &'a str) -> (u64, [&'a str; 2]) {
+    let (start, end) = common_ends(old, new);
+    let is_marker = |line: &str| matches!(line, "---\n" | "---\r\n");
+    let (before, after) = (new.get(..start).unwrap_or_default(), new.get(new.len() - end..).unwrap_or_default());
+    let start =
+        start - before.split_inclusive('\n').rev().take_while(|line| !is_marker(line)).map(str::len).sum::<usize>();
+    // The first line may have begun in the part that differs.
+    let lines = after.split_inclusive('\n').enumerate().take_while(|(index, line)| *index == 0 || !is_marker(line));
+    let end = end - lines.map(|(_, line)| line.len()).sum::<usize>();
+    let first = 1 + count_lines(new.get(..start).unwrap_or_default());
+    (first, [old, new].map(|text| text.get(start..text.len() - end).unwrap_or_default()))
+}
+
+/// Returns the number of line feeds.
+pub(super) fn count_lines(text: &str) -> u64 {
+    // A sum of bytes is vectorised.
+    text.as_bytes()
+        .chunks(128)
+        .map(|chunk| u64::from(chunk.iter().map(|byte| u8::from(*byte == b'\n')).sum::<u8>()))
+        .sum()
 }
 
 /// Splits a document where its first field comes again, as it does if a `---` is missing.
