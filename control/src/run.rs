@@ -4,6 +4,7 @@ mod startup;
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::future::BoxFuture;
 use isthmus_ca::Ca;
 use isthmus_core::{name::SpiffeId, ports};
 use isthmus_kubernetes::request_metrics;
@@ -48,7 +49,12 @@ const DEFAULT_LOG_FILTER: &str = "info,kube_client=off,kube_runtime=off";
 ///
 /// # Errors
 /// Fails if it cannot start: a port is in use, a state file cannot be read, or the CA cannot be opened.
-pub async fn run(config: Config, drain: Drain) -> Result<(), Error> {
+pub fn run(config: Config, drain: Drain) -> BoxFuture<'static, Result<(), Error>> {
+    // Behind a pointer, its code is compiled with this crate and not with the command line, which is optimised for size.
+    Box::pin(run_until_drained(config, drain))
+}
+
+async fn run_until_drained(config: Config, drain: Drain) -> Result<(), Error> {
     // The binary may have initialized logging already. Then its filter stays.
     let _ = logs::init("control", config.common.log.as_deref().unwrap_or(DEFAULT_LOG_FILTER), false);
     let admin = Admin::bind(&config.common, "control")?;

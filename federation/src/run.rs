@@ -2,6 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
+use futures_util::future::BoxFuture;
 use isthmus_core::ports;
 use isthmus_runtime::{
     admin::Admin,
@@ -30,7 +31,12 @@ const DRAIN_GRACE: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// Fails if a port is taken, enrolment fails, the files of its state are damaged, or Raft stops.
-pub async fn run(config: Config, drain: Drain) -> Result<(), Error> {
+pub fn run(config: Config, drain: Drain) -> BoxFuture<'static, Result<(), Error>> {
+    // Behind a pointer, its code is compiled with this crate and not with the command line, which is optimised for size.
+    Box::pin(run_until_drained(config, drain))
+}
+
+async fn run_until_drained(config: Config, drain: Drain) -> Result<(), Error> {
     let admin = Admin::bind(&config.common, "federation")?;
     let registry = metrics::registry("federation")?;
     let (started, member) = watch::channel(None);

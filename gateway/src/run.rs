@@ -8,6 +8,7 @@ use std::{
 };
 
 use axum::{Json, Router, routing::get};
+use futures_util::future::BoxFuture;
 use isthmus_core::ports;
 use isthmus_runtime::{
     admin::Admin,
@@ -234,7 +235,12 @@ async fn close_tunnels(context: &Context) {
 ///
 /// # Errors
 /// [`Error`] if another process holds its addresses, or if it gets no certificate.
-pub async fn run(config: Config, drain: Drain) -> Result<(), Error> {
+pub fn run(config: Config, drain: Drain) -> BoxFuture<'static, Result<(), Error>> {
+    // Behind a pointer, its code is compiled with this crate and not with the command line, which is optimised for size.
+    Box::pin(run_until_drained(config, drain))
+}
+
+async fn run_until_drained(config: Config, drain: Drain) -> Result<(), Error> {
     let common = &config.common;
     let admin = Admin::bind(common, "gateway")?;
     let registry = metrics::registry("gateway")?;
