@@ -168,7 +168,11 @@ impl Record {
             Socket::DownstreamRemote => &details.downstream.as_ref()?.remote,
             Socket::DownstreamLocal => &details.downstream.as_ref()?.local,
             Socket::UpstreamLocal => &details.upstream.as_ref()?.local,
-            Socket::UpstreamRemote if !self.upstream.is_empty() => &self.upstream,
+            // An endpoint outside the mesh may be a name, which has several addresses.
+            Socket::UpstreamRemote if !self.upstream.is_empty() => match &details.upstream {
+                Some(socket) if !self.mutual_tls && !socket.remote.is_empty() => &socket.remote,
+                _ => &self.upstream,
+            },
             Socket::UpstreamRemote => return Some(details.attempted.borrow().as_deref()?.to_owned().into()),
         }))
     }

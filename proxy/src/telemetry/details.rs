@@ -132,6 +132,8 @@ pub(crate) fn redirected_from(stream: &TcpStream) -> std::io::Result<SocketAddr>
 /// The connection to a server.
 pub(crate) struct Upstream {
     pub(crate) local: String,
+    /// The other end of the socket, which may be a sidecar or a gateway.
+    pub(crate) remote: String,
     /// Both gateways as `cluster/name`. Empty within a cluster.
     pub(crate) gateway_path: String,
     pub(crate) tls: Option<TlsParameters>,
@@ -140,8 +142,8 @@ pub(crate) struct Upstream {
 
 impl Upstream {
     pub(crate) fn new(server: &impl Transport, gateway_path: String) -> Rc<Self> {
-        let local = text(server.tcp().map(TcpStream::local_addr));
-        Rc::new(Self { local, gateway_path, tls: server.tls(), opened: Instant::now() })
+        let [local, remote] = [TcpStream::local_addr, TcpStream::peer_addr].map(|end| text(server.tcp().map(end)));
+        Rc::new(Self { local, remote, gateway_path, tls: server.tls(), opened: Instant::now() })
     }
 }
 
