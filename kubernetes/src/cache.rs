@@ -174,6 +174,12 @@ impl Cache {
         self.statuses.values()
     }
 
+    /// Status of a Service.
+    #[must_use]
+    pub fn service_status(&self, namespace: &str, name: &str) -> Option<&ObjectStatus> {
+        self.statuses.get(&NamespacedName::new(namespace, name).document_name(Kind::Service))
+    }
+
     /// Applies an event; returns true if anything other than a status has changed.
     pub fn apply(&mut self, event: ObjectEvent) -> bool {
         match event {

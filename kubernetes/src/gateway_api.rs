@@ -40,6 +40,8 @@ pub struct Update {
     pub object: ObjectStatus,
     /// `None` if it belongs to another controller, or no longer to this one.
     pub status: Option<Status>,
+    /// The Service that a Gateway has as its address.
+    pub service: Option<ObjectStatus>,
 }
 
 /// All objects of the API; `None` while they are unknown or its CRDs are not installed.
@@ -92,8 +94,11 @@ async fn reconcile_once(client: &Client, deployer: &mut Deployer, updates: &[Upd
 }
 
 async fn reconcile_object(client: &Client, deployer: &mut Deployer, update: &Update) -> Result<(), String> {
-    let Update { object, status } = update;
+    let Update { object, status, service } = update;
     let rollout = match status {
+        Some(Status::Gateway(gateway)) if let Some(name) = &gateway.deployment.manual => {
+            Rollout { error: deployer.remove(object, None).await.err(), ..Rollout::manual(name, service.as_ref()) }
+        }
         Some(Status::Gateway(gateway)) => deployer.deploy(object, &gateway.deployment).await,
         None if object.kind == Kind::Gateway => return deployer.remove(object, None).await,
         _ => Rollout::default(),

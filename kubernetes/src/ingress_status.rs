@@ -6,6 +6,7 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use isthmus_core::name::SYSTEM_NAMESPACE;
 use isthmus_runtime::drain::Drain;
 use kube::{Client, api::Patch};
 use serde_json::{Value, json};
@@ -30,7 +31,7 @@ impl Updates {
     /// Reads both from the cache. There are none while the ingress has no load balancer.
     #[must_use]
     pub fn from_cache(cache: &Cache) -> Self {
-        let service = cache.object_statuses().find(|it| it.kind == Kind::Service && it.key.is_ingress_service());
+        let service = cache.service_status(SYSTEM_NAMESPACE, "istio-ingressgateway");
         let addresses = service.map(addresses_of).unwrap_or_default();
         let ingresses = cache.object_statuses().filter(|it| it.kind == Kind::Ingress && !addresses.is_empty());
         let ingresses = ingresses.filter(|it| !cache.is_foreign(&it.key.document_name(it.kind))).cloned().collect();
@@ -44,11 +45,7 @@ impl Updates {
 
 /// Returns the load balancer of a Service or an Ingress, with the fields that both have.
 fn addresses_of(object: &ObjectStatus) -> Vec<Value> {
-    let listed =
-        object.whole_status.as_ref().and_then(|(_, status)| status.pointer("/loadBalancer/ingress")?.as_array());
-    let address =
-        |item: &Value| ["ip", "hostname"].into_iter().find_map(|field| Some(json!({field: item.get(field)?})));
-    listed.into_iter().flatten().filter_map(address).collect()
+    object.load_balancer().map(|(field, address)| json!({field: address})).collect()
 }
 
 /// Writes the latest updates until the drain, while this replica is the leader.

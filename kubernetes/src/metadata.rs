@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::name::{Locality, SYSTEM_NAMESPACE};
+use isthmus_core::name::Locality;
 use kube::core::ObjectMeta;
 use serde::{Deserialize, Serialize};
 
@@ -41,11 +41,6 @@ impl NamespacedName {
             namespace: metadata.namespace.clone().unwrap_or_default(),
             name: metadata.name.clone().unwrap_or_default(),
         }
-    }
-
-    /// Returns true for the name of the Service of the mesh's ingress.
-    pub(crate) fn is_ingress_service(&self) -> bool {
-        self.namespace == SYSTEM_NAMESPACE && self.name == "istio-ingressgateway"
     }
 
     /// Name of the object's document, in place of a file name: `Service/bookinfo/reviews`, `Namespace/bookinfo`.

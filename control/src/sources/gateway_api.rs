@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, path::Path, sync::Arc};
 
-use isthmus_core::compile::gateway_api::status::Statuses;
+use isthmus_core::compile::gateway_api::status::{Status, Statuses};
 use isthmus_inject::{Values, inject_template};
 use isthmus_kubernetes::{
     Cache, Kind,
@@ -30,7 +30,12 @@ pub(super) fn updates(cache: &Cache, files: &[FileStatus], statuses: &Statuses) 
             // Without a valid version it is unknown whose object it is, so it is left alone. An Event has the errors.
             status.as_mut()?.reject(&format!("{}; the last valid version stays active", join_messages(*errors)));
         }
-        Some(Update { object: object.clone(), status })
+        let manual = match &status {
+            Some(Status::Gateway(gateway)) => gateway.deployment.manual.as_ref(),
+            _ => None,
+        };
+        let service = manual.and_then(|name| cache.service_status(name.namespace(), name.name())).cloned();
+        Some(Update { object: object.clone(), status, service })
     };
     Some(Arc::new(cache.object_statuses().filter(|object| object.kind.is_gateway_api()).filter_map(update).collect()))
 }

@@ -18,6 +18,7 @@ mod listener;
 mod matches;
 mod mesh;
 mod problem;
+mod proxies;
 mod route;
 mod server;
 pub mod status;
@@ -41,7 +42,9 @@ pub(super) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
     for (located, spec) in &catalog.objects {
         match spec {
             Spec::Class(class) => gateway::report_class(located, class, &mut report),
-            Spec::Gateway(spec) => attachments.add_gateway(located, Gateway::new(located, spec, &catalog, &mut report)),
+            Spec::Gateway(spec) => {
+                attachments.add_gateway(located, Gateway::new(located, spec, (sources, &catalog), &mut report))
+            }
             _ => {}
         }
     }

@@ -234,5 +234,60 @@ fn a_listener_with_istios_terminate_mode_has_the_tls_of_the_mesh_or_is_not_serve
         ingress.servers.iter().map(|server| server.tls.clone()).collect::<Vec<_>>()
     };
     assert_eq!(served("ISTIO_MUTUAL"), [ServerTls::Mesh { clients: vec![] }]);
-    assert_eq!(served("MUTUAL"), []);
+    assert_eq!(served("MUTAL"), []);
+}
+
+#[test]
+fn a_mutual_listener_verifies_clients_by_the_roots_beside_its_certificate_or_is_not_served() {
+    let secret =
+        |name: &str, data: &str| document("v1", &format!("Secret/bookinfo/{name}"), &format!("stringData: {{{data}}}"));
+    let (pair, roots) = (format!("tls.crt: {CERTIFICATE}, tls.key: {KEY}"), format!("ca.crt: {CERTIFICATE}"));
+    let optional = |mode: &str, mut objects: Vec<String>| {
+        let tls =
+            format!("certificateRefs: [{{name: site}}], options: {{gateway.istio.io/tls-terminate-mode: {mode}}}");
+        objects.push(gateway(&format!("{{name: a, port: 443, protocol: HTTPS, tls: {{{tls}}}}}")));
+        let compiled = cluster(&objects).compile();
+        let Resource::Ingress(ingress) = &*compiled.resources["ingress/bookinfo/gateway-api/edge"] else { panic!() };
+        let ServerTls::Terminate(tls) = &ingress.servers.first()?.tls else { panic!() };
+        Some(tls.clients.as_ref().unwrap().optional)
+    };
+    assert_eq!(optional("MUTUAL", vec![secret("site", &format!("{pair}, {roots}"))]), Some(false));
+    assert_eq!(optional("OPTIONAL_MUTUAL", vec![secret("site", &pair), secret("site-cacert", &roots)]), Some(true));
+    assert_eq!(optional("MUTUAL", vec![secret("site", &pair)]), None);
+}
+
+#[test]
+fn a_gateway_with_the_name_of_a_service_as_its_address_is_served_by_the_pods_of_that() {
+    let compile = |namespace: &str, host: &str| {
+        let spec = format!(
+            "gatewayClassName: istio, addresses: [{{type: Hostname, value: {host}}}], listeners: [{{name: a, port: 443, \
+             protocol: HTTPS, tls: {{certificateRefs: [{{name: site}}]}}}}]"
+        );
+        let pair = format!("stringData: {{tls.crt: {CERTIFICATE}, tls.key: {KEY}}}");
+        let service = "spec: {selector: {app: details}, ports: [{port: 443, targetPort: 8443}]}";
+        let mut cluster = cluster(&[
+            object(&format!("Gateway/{namespace}/edge"), &spec),
+            document("v1", &format!("Secret/{namespace}/site"), &pair),
+            document("v1", "Service/bookinfo/front", service),
+        ]);
+        // As from an API server.
+        let objects = cluster.files.values_mut().flat_map(|objects| Arc::make_mut(objects).iter_mut());
+        objects.for_each(|object| Arc::make_mut(object).line = 0);
+        cluster.compile()
+    };
+    for host in ["front", "front.bookinfo.svc.cluster.local"] {
+        let compiled = compile("bookinfo", host);
+        let Resource::Ingress(ingress) = &*compiled.resources["ingress/bookinfo/gateway-api/edge"] else { panic!() };
+        let labels = [("app".into(), "details".into())].into();
+        assert!(ingress.selects("bookinfo", &labels) && !ingress.selects("isthmus-system", &labels));
+        assert_eq!(ingress.target_port(443, "bookinfo", &labels), Some(8443));
+        assert!(compiled.resources.contains_key("credential/bookinfo/details/bookinfo/edge/a/0"));
+        let Status::Gateway(status) = &compiled.gateway_statuses["Gateway/bookinfo/edge"] else { panic!() };
+        assert!(status.deployment.ports.is_empty() && status.conditions.iter().all(|condition| condition.holds));
+    }
+    for (namespace, host) in [("shop", "front.bookinfo.svc.cluster.local"), ("bookinfo", "www.example.com")] {
+        let compiled = compile(namespace, host);
+        assert_eq!(compiled.findings[0].field, "spec.addresses");
+        assert_eq!(compiled.resources.with_prefix("credential/").count(), 0);
+    }
 }

@@ -85,6 +85,7 @@ mod tests {
             annotations: map(json!({SERVICE_TYPE_ANNOTATION: "ClusterIP", "sidecar.istio.io/proxyImage": "own"})),
             ports: [80].into(),
             addresses: vec![],
+            manual: None,
         };
         let injector: Injector = Arc::new(|template, _| Ok(template.clone()));
         let [account, deployment, service] = render(&object_status(Kind::Gateway, 1, &[]), &wanted, &injector).unwrap();

@@ -1,7 +1,12 @@
 //! How far the proxies of a Gateway are: the addresses of their Service, and whether a pod is available.
 
-use isthmus_core::compile::gateway_api::status::{Condition, Deployment, PROGRAMMED};
+use isthmus_core::{
+    compile::gateway_api::status::{Condition, Deployment, PROGRAMMED},
+    name::ServiceName,
+};
 use serde_json::Value;
+
+use crate::status::ObjectStatus;
 
 /// The most addresses that a status may have.
 const MAX_ADDRESSES: usize = 16;
@@ -25,6 +30,15 @@ impl Rollout {
         let addresses = addresses.filter_map(|item| item.get("ip").or(item.get("hostname")).unwrap_or(item).as_str());
         let is_available = deployment.pointer("/status/availableReplicas").and_then(Value::as_u64) > Some(0);
         Self { addresses: addresses.take(MAX_ADDRESSES).map(str::to_owned).collect(), is_available, error }
+    }
+
+    /// Returns that of proxies that somebody else runs: the addresses of their load balancer, or else the name of their
+    /// Service.
+    pub(super) fn manual(name: &ServiceName, service: Option<&ObjectStatus>) -> Self {
+        let balanced = service.into_iter().flat_map(ObjectStatus::load_balancer).take(MAX_ADDRESSES);
+        let mut addresses: Vec<_> = balanced.map(|(_, address)| address.to_owned()).collect();
+        addresses.extend(addresses.is_empty().then(|| name.cluster_host()));
+        Self { addresses, is_available: true, error: None }
     }
 
     /// Returns the condition that says why clients cannot use the Gateway yet.

@@ -40,8 +40,8 @@ pub struct ObjectStatus {
     pub conditions: BTreeMap<String, Condition>,
     /// Conditions of other controllers.
     pub foreign_conditions: Vec<Value>,
-    /// The `resourceVersion` and all of `status`, for the kinds of the Gateway API, for Ingresses, and for the Service of
-    /// the mesh's ingress.
+    /// The `resourceVersion` and all of `status`, for the kinds of the Gateway API, for Ingresses, and for Services with
+    /// a load balancer.
     pub whole_status: Option<(String, Value)>,
     /// The last valid document that the status of a security policy has.
     pub last_valid: Option<String>,
@@ -143,11 +143,10 @@ impl ObjectStatus {
             listed.into_iter().flatten().cloned().partition(|item| MESH_CONDITIONS.contains(&kind_of(item).as_str()));
         let read = |item: &Value| Some((kind_of(item), Condition::deserialize(item).ok()?));
         let last_valid = object.data.get("status").and_then(|status| status.get(LAST_VALID)?.as_str());
-        let key = NamespacedName::from_metadata(&object.metadata);
-        let has_addresses = kind == Kind::Ingress || kind == Kind::Service && key.is_ingress_service();
+        let has_addresses = kind == Kind::Ingress || object.data.pointer("/status/loadBalancer/ingress").is_some();
         Some(Self {
             kind,
-            key,
+            key: NamespacedName::from_metadata(&object.metadata),
             version,
             uid: object.metadata.uid.clone().unwrap_or_default(),
             generation: object.metadata.generation.unwrap_or(0),
@@ -158,6 +157,16 @@ impl ObjectStatus {
                 let status = object.data.get("status").cloned().unwrap_or_default();
                 (object.metadata.resource_version.clone().unwrap_or_default(), status)
             }),
+        })
+    }
+
+    /// Returns the addresses of a Service or an Ingress at its load balancer, each with its field: `ip` or `hostname`.
+    pub(crate) fn load_balancer(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        let listed =
+            self.whole_status.as_ref().and_then(|(_, status)| status.pointer("/loadBalancer/ingress")?.as_array());
+        let listed = listed.into_iter().flatten();
+        listed.filter_map(|item| {
+            ["ip", "hostname"].into_iter().find_map(|field| Some((field, item.get(field)?.as_str()?)))
         })
     }
 

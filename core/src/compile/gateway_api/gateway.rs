@@ -6,11 +6,13 @@ use super::{
     catalog::Catalog,
     listener::{Listener, programmed},
     problem::{Problem, Report, accepted},
+    proxies::Proxies,
     status::{ACCEPTED, CLASS, CONTROLLER, Condition, Deployment, GatewayStatus, INSECURE_FRONTEND, Status},
 };
 use crate::{
-    compile::{finding::Kind, local_objects::Located},
+    compile::{finding::Kind, local_objects::Located, shared_objects::SharedSources},
     hash::fnv1a,
+    name::ServiceName,
     resource::gateway_api::gateway::{ClassSpec, FromNamespaces, GatewaySpec, Infrastructure, ValidationMode},
 };
 
@@ -25,6 +27,8 @@ pub(super) struct Gateway<'a> {
     pub(super) listeners: Vec<Listener<'a>>,
     /// Why nothing of it is served.
     rejection: Option<Problem>,
+    /// The Service that its address names, and the pods of that.
+    manual: Option<(ServiceName, Proxies)>,
 }
 
 pub(super) fn report_class(located: &Located, class: &ClassSpec, report: &mut Report) {
@@ -46,7 +50,7 @@ impl<'a> Gateway<'a> {
     pub(super) fn new(
         located: &'a Located,
         spec: &'a GatewaySpec,
-        catalog: &Catalog<'_>,
+        (sources, catalog): (&SharedSources<'_>, &Catalog<'_>),
         report: &mut Report,
     ) -> Option<Self> {
         let (name, field) = (spec.gateway_class_name.as_str(), "spec.gatewayClassName");
@@ -62,22 +66,41 @@ impl<'a> Gateway<'a> {
         };
         let listener = |(index, one)| Listener::new(located, spec, one, &format!("spec.listeners[{index}]"), catalog);
         let listeners = spec.listeners.iter().enumerate().map(listener).collect();
-        Some(Self { located, spec, listeners, rejection: of_class.or_else(|| rejection(spec)) })
+        let (manual, of_addresses) = match Proxies::manual(sources, located, spec) {
+            Some(Ok(manual)) => (Some(manual), None),
+            Some(Err(problem)) if located.is_from_api_server() => (None, Some(problem)),
+            Some(Err(_)) => (None, None),
+            None => (None, check_addresses(spec)),
+        };
+        let of_parameters = spec
+            .infrastructure
+            .parameters_ref
+            .as_ref()
+            .map(|_| parameters_problem("spec.infrastructure.parametersRef"));
+        Some(Self { located, spec, listeners, manual, rejection: of_class.or(of_addresses).or(of_parameters) })
     }
 
     pub(super) fn served_listeners(&self) -> impl Iterator<Item = &Listener<'a>> {
         self.listeners.iter().filter(|listener| self.rejection.is_none() && listener.is_served())
     }
 
-    /// Returns true if it has proxies of its own. Without Kubernetes, the cluster's ingress serves all Gateways.
-    pub(super) fn is_deployed(&self) -> bool {
-        self.located.is_from_api_server()
+    pub(super) fn proxies(&self) -> Proxies {
+        match &self.manual {
+            Some((_, proxies)) => proxies.clone(),
+            None if self.is_deployed() => Proxies::deployed(self.located.namespace(), self.deployment()),
+            None => Proxies::of_cluster(),
+        }
     }
 
-    pub(super) fn deployment(&self) -> Deployment {
+    /// Returns true if the mesh runs proxies for it alone.
+    fn is_deployed(&self) -> bool {
+        self.located.is_from_api_server() && self.manual.is_none()
+    }
+
+    fn deployment(&self) -> Deployment {
         let (metadata, Infrastructure { labels, annotations, .. }) =
             (&self.located.object.metadata, &self.spec.infrastructure);
-        let addresses = self.spec.addresses.iter().filter(|address| !address.value.is_empty());
+        let addresses = self.spec.addresses.iter().filter(|address| !address.value.is_empty() && self.manual.is_none());
         Deployment {
             name: service_name(&format!("{}-{}", metadata.name, self.spec.gateway_class_name)),
             gateway_label: if metadata.name.len() > MAX_LABEL_BYTES {
@@ -92,10 +115,11 @@ impl<'a> Gateway<'a> {
             ports: self
                 .listeners
                 .iter()
-                .filter(|_| self.rejection.is_none())
+                .filter(|_| self.rejection.is_none() && self.manual.is_none())
                 .filter_map(Listener::usable_port)
                 .collect(),
             addresses: addresses.map(|address| address.value.clone()).collect(),
+            manual: self.manual.as_ref().map(|(service, _)| service.clone()),
         }
     }
 
@@ -132,7 +156,8 @@ impl<'a> Gateway<'a> {
         let GatewaySpec { allowed_listeners, default_scope, tls, addresses, infrastructure, .. } = self.spec;
         let has_sets = allowed_listeners.namespaces.from.is_some_and(|from| from != FromNamespaces::None);
         let has_certificate = tls.backend.client_certificate_ref.is_some();
-        let shared = "without Kubernetes, the cluster's ingress serves the Gateway";
+        let shared =
+            "the mesh deploys no proxies for this Gateway; without Kubernetes, the cluster's ingress serves it";
         let fields = [
             (has_sets, "spec.allowedListeners", "ListenerSets are not read; write their listeners here"),
             (default_scope.as_deref() == Some("All"), "spec.defaultScope", "only routes that name the Gateway attach"),
@@ -141,23 +166,20 @@ impl<'a> Gateway<'a> {
                 "spec.tls.backend",
                 "backends get no certificate; a DestinationRule with MUTUAL sends one",
             ),
-            (!self.is_deployed() && !addresses.is_empty(), "spec.addresses", shared),
+            (!self.is_deployed() && self.manual.is_none() && !addresses.is_empty(), "spec.addresses", shared),
             (!self.is_deployed() && *infrastructure != Infrastructure::default(), "spec.infrastructure", shared),
         ];
         fields.iter().filter(|(is_set, ..)| *is_set).map(|(_, field, then)| Problem::unsupported(field, then)).collect()
     }
 }
 
-fn rejection(spec: &GatewaySpec) -> Option<Problem> {
+fn check_addresses(spec: &GatewaySpec) -> Option<Problem> {
     let are_ips = spec.addresses.iter().all(|address| {
         address.kind.as_deref().is_none_or(|kind| kind == "IPAddress")
             && (address.value.is_empty() || address.value.parse::<IpAddr>().is_ok())
     });
-    if !are_ips {
-        let message = "only IP addresses can be requested; without the field, the load balancer chooses one";
-        return Some(Problem::new(Kind::FullyInvalid, "UnsupportedAddress", "spec.addresses", message));
-    }
-    spec.infrastructure.parameters_ref.as_ref().map(|_| parameters_problem("spec.infrastructure.parametersRef"))
+    let message = "write IP addresses, or one Hostname of a Service; without the field, the load balancer chooses one";
+    (!are_ips).then(|| Problem::new(Kind::FullyInvalid, "UnsupportedAddress", "spec.addresses", message))
 }
 
 /// Returns the name of an object if a Service can have it (RFC 1035), and otherwise its beginning with a hash.
@@ -178,7 +200,7 @@ mod tests {
         #[test]
         fn every_gateway_gets_a_valid_service_name_of_its_own(name in "[a1][a.-]{0,90}a") {
             let own = service_name(&name);
-            prop_assert!(crate::name::ServiceName::new("n", &own).is_ok() && own.starts_with(char::is_alphabetic));
+            prop_assert!(ServiceName::new("n", &own).is_ok() && own.starts_with(char::is_alphabetic));
             prop_assert_ne!(own, service_name(&format!("{name}a")));
         }
     }

@@ -13,6 +13,7 @@ use crate::{
     resource::gateway_api::{
         GROUP, Hostname,
         gateway::{self, ClientValidation, FromNamespaces, GatewaySpec, TlsMode},
+        reference::Reference,
         route::RouteKind,
     },
     resource::secret::Pem,
@@ -73,7 +74,9 @@ impl<'a> Listener<'a> {
             listener.load_certificates(path, catalog);
             listener.check_tls_options(path);
         }
-        if let Some(validation) = all.client_validation(spec).filter(|_| !listener.uses_mesh_tls()) {
+        if listener.has_own_client_roots() {
+            listener.load_own_client_roots(path, catalog);
+        } else if let Some(validation) = all.client_validation(spec).filter(|_| !listener.uses_mesh_tls()) {
             listener.load_client_roots(validation, path, catalog);
         }
         listener.restrict_kinds(path);
@@ -86,8 +89,17 @@ impl<'a> Listener<'a> {
 
     /// Returns true if it has the proxy's own certificate, and admits only workloads of the mesh.
     pub(super) fn uses_mesh_tls(&self) -> bool {
-        let mode = self.spec.tls.as_ref().and_then(|tls| tls.options.get(TERMINATE_MODE));
-        self.terminates_tls() && mode.is_some_and(|mode| mode == "ISTIO_MUTUAL")
+        self.terminate_mode() == Some("ISTIO_MUTUAL")
+    }
+
+    /// Returns the mode of an Istio Gateway that it asks for by an option.
+    pub(super) fn terminate_mode(&self) -> Option<&str> {
+        Some(self.spec.tls.as_ref().filter(|_| self.terminates_tls())?.options.get(TERMINATE_MODE)?)
+    }
+
+    /// Returns true if that option has it verify clients by the roots that come with its certificate.
+    pub(super) fn has_own_client_roots(&self) -> bool {
+        matches!(self.terminate_mode(), Some("MUTUAL" | "OPTIONAL_MUTUAL"))
     }
 
     /// Returns its port, if a proxy can listen there.
@@ -122,10 +134,25 @@ impl<'a> Listener<'a> {
             let field = format!("{path}.tls.options[{option}]");
             if option != TERMINATE_MODE {
                 self.warnings.push(Problem::unsupported(&field, "the defaults of TLS apply"));
-            } else if !self.uses_mesh_tls() {
+            } else if !self.uses_mesh_tls() && !self.has_own_client_roots() && self.terminate_mode() != Some("SIMPLE") {
                 // Serving the listener without it would admit clients that have no certificate.
-                let message = "only ISTIO_MUTUAL is supported, so the listener is not served; use spec.tls.frontend";
+                let message = "the listener is not served; write SIMPLE, MUTUAL, OPTIONAL_MUTUAL or ISTIO_MUTUAL";
                 self.rejections.push(Problem::invalid("UnsupportedValue", &field, message));
+            }
+        }
+    }
+
+    /// As in Istio, they are in the Secret `NAME-cacert`, or else in that of the first certificate.
+    fn load_own_client_roots(&mut self, path: &str, catalog: &Catalog<'_>) {
+        let first = self.spec.tls.iter().flat_map(|tls| tls.certificate_refs.first());
+        let mut places =
+            first.flat_map(|to| [Reference { name: format!("{}-cacert", to.name), ..to.clone() }, to.clone()]);
+        let roots = |to: Reference| catalog::roots(&to, catalog.find(self.gateway, &to, path).ok()?, "", path).ok();
+        match places.find_map(roots) {
+            Some(roots) => self.client_roots = roots,
+            None => {
+                let message = "its Secret has no roots for clients, so it is not served; put them in PEM under ca.crt";
+                self.rejections.push(Problem::invalid("NoValidCACertificate", path, message));
             }
         }
     }

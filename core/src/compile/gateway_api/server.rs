@@ -2,17 +2,15 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use super::{gateway::Gateway, listener::Listener, route::by_rank, status::GATEWAY_LABEL};
+use super::{gateway::Gateway, listener::Listener, proxies::Proxies, route::by_rank};
 use crate::{
     model::{
         Resource, StreamMatch, StreamRoute,
         credential::Credential,
         ingress::{
-            Api, ClientValidation, CredentialSource, INGRESS_ACCOUNT, Ingress, Server, ServerRoutes, ServerTls,
-            Termination, VirtualHost,
+            Api, ClientValidation, CredentialSource, Ingress, Server, ServerRoutes, ServerTls, Termination, VirtualHost,
         },
     },
-    name::SYSTEM_NAMESPACE,
     resource::{
         gateway_api::{Hostname, gateway::ValidationMode},
         secret::Pem,
@@ -20,17 +18,14 @@ use crate::{
 };
 
 pub(super) fn resources(gateway: &Gateway<'_>) -> Vec<Resource> {
-    let (metadata, deployment) = (&gateway.located.object.metadata, gateway.deployment());
-    let (namespace, account, label) = match gateway.is_deployed() {
-        true => (&*metadata.namespace, &*deployment.name, (GATEWAY_LABEL, &*deployment.gateway_label)),
-        false => (SYSTEM_NAMESPACE, INGRESS_ACCOUNT, ("istio", "ingressgateway")),
-    };
+    let (metadata, Proxies { pods, accounts }) = (&gateway.located.object.metadata, gateway.proxies());
     let mut resources = vec![];
     let mut add_credential = |name: String, pem: Pem| {
         let name = format!("{}/{}/{name}", metadata.namespace, metadata.name);
-        let credential =
-            Credential { namespace: namespace.into(), service_account: account.into(), name: name.clone(), pem };
-        resources.push(Resource::Credential(credential.into()));
+        for service_account in accounts.iter().cloned() {
+            let (namespace, name, pem) = (pods.namespace.clone(), name.clone(), pem.clone());
+            resources.push(Resource::Credential(Credential { namespace, service_account, name, pem }.into()));
+        }
         CredentialSource::Feed(name)
     };
     let servers = gateway.served_listeners().map(|listener| Server {
@@ -45,10 +40,10 @@ pub(super) fn resources(gateway: &Gateway<'_>) -> Vec<Resource> {
         name: metadata.name.clone(),
         api: Api::GatewayApi,
         created_ms: metadata.created_ms.unwrap_or_default(),
-        selector: [(label.0.into(), label.1.into())].into(),
-        own_namespace_only: gateway.is_deployed(),
+        selector: pods.selector.clone(),
+        own_namespace_only: gateway.located.is_from_api_server() && pods.namespace == metadata.namespace,
         servers: servers.collect(),
-        ..Ingress::default()
+        services: Vec::from_iter((!pods.ports.is_empty()).then_some(pods)),
     };
     resources.push(Resource::Ingress(ingress.into()));
     resources
@@ -68,10 +63,12 @@ fn tls(
     let name = &listener.spec.name;
     let certificates = listener.certificates.iter().enumerate();
     let certificates = certificates.map(|(index, pem)| add(format!("{name}/{index}"), pem.clone())).collect();
-    let clients = gateway.spec.client_validation(listener.spec).map(|validation| {
+    let of_gateway = gateway.spec.client_validation(listener.spec).filter(|_| !listener.has_own_client_roots());
+    let clients = (of_gateway.is_some() || listener.has_own_client_roots()).then(|| {
         let roots = vec![add(format!("{name}/roots"), Pem { roots: listener.client_roots.clone(), ..Pem::default() })];
-        let accepts_any = validation.mode == ValidationMode::AllowInsecureFallback;
-        ClientValidation { roots, optional: accepts_any, accepts_any, ..ClientValidation::default() }
+        let accepts_any = of_gateway.is_some_and(|validation| validation.mode == ValidationMode::AllowInsecureFallback);
+        let optional = accepts_any || listener.terminate_mode() == Some("OPTIONAL_MUTUAL");
+        ClientValidation { roots, optional, accepts_any, ..ClientValidation::default() }
     });
     ServerTls::Terminate(Termination { certificates, clients, ..Termination::default() }.into())
 }

@@ -3,7 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::resource::gateway_api::{reference::ParentRef, route::RouteKind};
+use crate::{
+    name::ServiceName,
+    resource::gateway_api::{reference::ParentRef, route::RouteKind},
+};
 
 /// The `controllerName` of the mesh.
 pub const CONTROLLER: &str = "isthmus.dev/gateway-controller";
@@ -76,6 +79,8 @@ pub struct Deployment {
     pub ports: BTreeSet<u16>,
     /// The IP addresses that the Gateway asks for.
     pub addresses: Vec<String>,
+    /// The Service of proxies that somebody else runs. With one, there are no ports and no addresses.
+    pub manual: Option<ServiceName>,
 }
 
 /// A condition.
