@@ -32,6 +32,9 @@ use crate::{
     },
 };
 
+/// New HTTP/2 connections that take no request, after which a request fails. The first may have met a restart.
+const MAX_UNUSABLE: usize = 2;
+
 /// The other end of a connection, with the metadata that it sent.
 pub(crate) struct Peer {
     preface: Option<ReceivedPreface>,
@@ -158,7 +161,8 @@ impl Pools {
 
     /// Returns an HTTP/2 connection that takes another request now, and opens one if there is none.
     pub(crate) async fn http2(&self, key: PoolKey, open: impl Fn() -> Opening) -> Result<Rc<Http2Connection>, Rc<str>> {
-        loop {
+        let mut unusable = 0;
+        while unusable < MAX_UNUSABLE {
             let opening = {
                 let mut pools = self.http2.borrow_mut();
                 let pool = pools.entry(key.clone()).or_default();
@@ -179,8 +183,10 @@ impl Pools {
             {
                 pool.connections.push(Rc::clone(connection));
             }
-            opened?;
+            let opened = opened?;
+            unusable += usize::from(!opened.is_open() || opened.is_idle() && !opened.has_room());
         }
+        Err("the server takes no request on a new HTTP/2 connection; it may speak only HTTP/1.1".into())
     }
 
     /// Drops the connections that are closed, and those that idled for too long.

@@ -12,7 +12,7 @@ use tokio::{
 
 use crate::support::{
     PORT, TIMEOUT,
-    echo::{Reply, Speaks},
+    echo::{Reply, Speaks, serve_tcp},
     ways::Way,
     yaml::{TCP_PORT, YamlMesh},
 };
@@ -142,4 +142,13 @@ async fn a_workload_reaches_only_what_its_sidecar_object_and_the_entries_allow()
     assert_fails(&get(&mesh, "loop.test").await, 503, "a port of the proxy itself");
     mesh.apply("").await;
     assert_eq!(get(&mesh, &outside.to_string()).await.status, 200);
+}
+
+#[tokio::test]
+async fn a_server_that_speaks_no_http2_fails_the_request_and_is_not_dialled_without_end() {
+    let mut mesh = YamlMesh::start("").await;
+    let other_protocol = SocketAddr::new(mesh.callers[0].address, TCP_PORT);
+    serve_tcp(other_protocol, "other").await;
+    mesh.apply(&static_entry("other.test", "HTTP2", other_protocol)).await;
+    assert_fails(&get(&mesh, "other.test").await, 503, "may speak only HTTP/1.1");
 }
