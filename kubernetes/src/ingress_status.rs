@@ -9,7 +9,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use isthmus_core::name::SYSTEM_NAMESPACE;
 use isthmus_runtime::drain::Drain;
 use kube::{Client, api::Patch};
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::sync::watch;
 
 use crate::{
@@ -23,7 +23,7 @@ use crate::{
 /// The addresses, and the Ingresses that are to have them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Updates {
-    addresses: Vec<Value>,
+    addresses: Vec<(&'static str, String)>,
     ingresses: Vec<ObjectStatus>,
 }
 
@@ -32,20 +32,15 @@ impl Updates {
     #[must_use]
     pub fn from_cache(cache: &Cache) -> Self {
         let service = cache.service_status(SYSTEM_NAMESPACE, "istio-ingressgateway");
-        let addresses = service.map(addresses_of).unwrap_or_default();
+        let addresses = service.map(|service| service.load_balancer.clone()).unwrap_or_default();
         let ingresses = cache.object_statuses().filter(|it| it.kind == Kind::Ingress && !addresses.is_empty());
         let ingresses = ingresses.filter(|it| !cache.is_foreign(&it.key.document_name(it.kind))).cloned().collect();
         Self { addresses, ingresses }
     }
 
     fn outdated(&self) -> impl Iterator<Item = &ObjectStatus> {
-        self.ingresses.iter().filter(|ingress| addresses_of(ingress) != self.addresses)
+        self.ingresses.iter().filter(|ingress| ingress.load_balancer != self.addresses)
     }
-}
-
-/// Returns the load balancer of a Service or an Ingress, with the fields that both have.
-fn addresses_of(object: &ObjectStatus) -> Vec<Value> {
-    object.load_balancer().map(|(field, address)| json!({field: address})).collect()
 }
 
 /// Writes the latest updates until the drain, while this replica is the leader.
@@ -74,7 +69,8 @@ pub async fn run(
 
 /// Goes on after errors, and returns the last one. `written` has the UIDs of the objects that got these addresses.
 async fn write(client: &Client, updates: &Updates, written: &mut BTreeSet<String>) -> Result<(), String> {
-    let patch = Patch::Merge(json!({"status": {"loadBalancer": {"ingress": updates.addresses}}}));
+    let addresses: Vec<_> = updates.addresses.iter().map(|(field, address)| json!({*field: address})).collect();
+    let patch = Patch::Merge(json!({"status": {"loadBalancer": {"ingress": addresses}}}));
     let due: Vec<_> = updates.outdated().filter(|ingress| !written.contains(&ingress.uid)).collect();
     let mut result = Ok(());
     for ingress in due {
@@ -88,6 +84,8 @@ async fn write(client: &Client, updates: &Updates, written: &mut BTreeSet<String
 
 #[cfg(test)]
 mod tests {
+    use serde_json::Value;
+
     use super::*;
     use crate::{cache::ObjectEvent, object::WatchedObject};
 

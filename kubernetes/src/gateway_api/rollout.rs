@@ -35,8 +35,8 @@ impl Rollout {
     /// Returns that of proxies that somebody else runs: the addresses of their load balancer, or else the name of their
     /// Service.
     pub(super) fn manual(name: &ServiceName, service: Option<&ObjectStatus>) -> Self {
-        let balanced = service.into_iter().flat_map(ObjectStatus::load_balancer).take(MAX_ADDRESSES);
-        let mut addresses: Vec<_> = balanced.map(|(_, address)| address.to_owned()).collect();
+        let balanced = service.into_iter().flat_map(|service| &service.load_balancer).take(MAX_ADDRESSES);
+        let mut addresses: Vec<_> = balanced.map(|(_, address)| address.clone()).collect();
         addresses.extend(addresses.is_empty().then(|| name.cluster_host()));
         Self { addresses, is_available: true, error: None }
     }

@@ -40,9 +40,10 @@ pub struct ObjectStatus {
     pub conditions: BTreeMap<String, Condition>,
     /// Conditions of other controllers.
     pub foreign_conditions: Vec<Value>,
-    /// The `resourceVersion` and all of `status`, for the kinds of the Gateway API, for Ingresses, and for Services with
-    /// a load balancer.
+    /// The `resourceVersion` and all of `status`, for the kinds of the Gateway API.
     pub whole_status: Option<(String, Value)>,
+    /// The addresses of a Service or an Ingress at its load balancer, each with its field: `ip` or `hostname`.
+    pub load_balancer: Vec<(&'static str, String)>,
     /// The last valid document that the status of a security policy has.
     pub last_valid: Option<String>,
 }
@@ -143,7 +144,6 @@ impl ObjectStatus {
             listed.into_iter().flatten().cloned().partition(|item| MESH_CONDITIONS.contains(&kind_of(item).as_str()));
         let read = |item: &Value| Some((kind_of(item), Condition::deserialize(item).ok()?));
         let last_valid = object.data.get("status").and_then(|status| status.get(LAST_VALID)?.as_str());
-        let has_addresses = kind == Kind::Ingress || object.data.pointer("/status/loadBalancer/ingress").is_some();
         Some(Self {
             kind,
             key: NamespacedName::from_metadata(&object.metadata),
@@ -152,21 +152,12 @@ impl ObjectStatus {
             generation: object.metadata.generation.unwrap_or(0),
             conditions: mesh_conditions.iter().filter_map(read).collect(),
             foreign_conditions,
+            load_balancer: load_balancer(&object.data),
             last_valid: last_valid.filter(|_| kind.is_security()).map(String::from),
-            whole_status: (kind.is_gateway_api() || has_addresses).then(|| {
+            whole_status: kind.is_gateway_api().then(|| {
                 let status = object.data.get("status").cloned().unwrap_or_default();
                 (object.metadata.resource_version.clone().unwrap_or_default(), status)
             }),
-        })
-    }
-
-    /// Returns the addresses of a Service or an Ingress at its load balancer, each with its field: `ip` or `hostname`.
-    pub(crate) fn load_balancer(&self) -> impl Iterator<Item = (&'static str, &str)> {
-        let listed =
-            self.whole_status.as_ref().and_then(|(_, status)| status.pointer("/loadBalancer/ingress")?.as_array());
-        let listed = listed.into_iter().flatten();
-        listed.filter_map(|item| {
-            ["ip", "hostname"].into_iter().find_map(|field| Some((field, item.get(field)?.as_str()?)))
         })
     }
 
@@ -181,6 +172,14 @@ impl ObjectStatus {
             uid: self.uid.clone(),
         }
     }
+}
+
+fn load_balancer(object: &Value) -> Vec<(&'static str, String)> {
+    let address = |item: &Value| {
+        ["ip", "hostname"].into_iter().find_map(|field| Some((field, item.get(field)?.as_str()?.into())))
+    };
+    let listed = object.pointer("/status/loadBalancer/ingress").and_then(Value::as_array);
+    listed.into_iter().flatten().filter_map(address).collect()
 }
 
 impl StatusUpdate {
