@@ -74,7 +74,7 @@ def configure(prometheus: Prometheus, home: Cluster, port: int, work: Path) -> P
         "kubernetes_config": {"cluster_name": home.name},
         "istio_namespace": SYSTEM,
         "external_services": {
-            "istio": {"istio_api_enabled": False, "istio_sidecar_annotation": "isthmus.dev/status"},
+            "istio": {"istio_api_enabled": False},
             "prometheus": {"url": prometheus.url},
             **{name: {"enabled": False} for name in ["custom_dashboards", "grafana", "tracing"]},
         },

@@ -31,6 +31,7 @@ def start(bed: Path, binary: Path, work: Path, stack: ExitStack) -> list[Cluster
         cluster.apply(volume(cluster, work))
     isthmus, (east, west) = Isthmus(str(binary)), clusters
     values = ["federation.persistence.storageClass=-", "control.replicas=1", "gateway.replicas=1", "istioCRDs.enabled=true"]
+    values.append("injection.proxy.istioNames=true")
     options = ["--image", IMAGE, *(f"--set={value}" for value in values)]
     isthmus(east, "install", "--cluster", east.name, *options)
     isthmus(
