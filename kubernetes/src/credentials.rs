@@ -1,30 +1,49 @@
-//! Certificates and keys in Secrets and ConfigMaps. All other entries are dropped on arrival. Of the rest, only objects
+//! Certificates, keys and the parameters of Gateways in Secrets and ConfigMaps.
+//!
+//! All other entries are dropped on arrival. Of the rest, only objects
 //! whose name some configuration mentions become documents, so that no other key is compiled or written to disk.
 
+use isthmus_core::resource::config_map::{CLASS_LABEL, PATCHES, ROOTS};
 use serde_json::{Map, Value};
 
 use crate::kind::Kind;
 
 /// The entries of a Secret in the layouts of Kubernetes and Istio.
 const SECRET_ENTRIES: [&str; 8] = ["tls.crt", "tls.key", "ca.crt", "ca.crl", "cert", "key", "cacert", "crl"];
-/// The entries of a ConfigMap with roots.
-const CONFIGMAP_ENTRIES: [&str; 1] = ["ca.crt"];
 /// The fields that name Secrets or ConfigMaps.
-const NAMING_FIELDS: [&str; 6] =
-    ["secretName", "credentialName", "credentialNames", "caCertCredentialName", "certificateRefs", "caCertificateRefs"];
+const NAMING_FIELDS: [&str; 7] = [
+    "secretName",
+    "credentialName",
+    "credentialNames",
+    "caCertCredentialName",
+    "certificateRefs",
+    "caCertificateRefs",
+    "parametersRef",
+];
 
-/// Reduces the fields of a Secret or ConfigMap to certificates and their keys.
-pub(crate) fn retain_certificates(kind: Kind, fields: &mut Map<String, Value>) {
+/// Reduces the fields of a Secret or ConfigMap to what the mesh may need.
+pub(crate) fn retain_known_entries(kind: Kind, fields: &mut Map<String, Value>) {
     fields.retain(|field, _| field == "data" || field == "type");
     let Some(data) = fields.get_mut("data").and_then(Value::as_object_mut) else { return };
-    let known: &[&str] = if kind == Kind::Secret { &SECRET_ENTRIES } else { &CONFIGMAP_ENTRIES };
-    // Many Secrets have a `key` that belongs to no certificate.
-    let has_certificate = data.contains_key("cert");
-    data.retain(|entry, _| known.contains(&entry.as_str()) && (entry != "key" || has_certificate));
+    if kind == Kind::Secret {
+        // Many Secrets have a `key` that belongs to no certificate.
+        let has_certificate = data.contains_key("cert");
+        return data.retain(|entry, _| SECRET_ENTRIES.contains(&entry.as_str()) && (entry != "key" || has_certificate));
+    }
+    // The name of one other entry stays, so that a misspelled one is reported.
+    let is_known = |entry: &str| entry == ROOTS || PATCHES.contains(&entry);
+    let unknown = data.keys().find(|entry| !is_known(entry)).cloned();
+    data.retain(|entry, _| is_known(entry));
+    data.extend(unknown.map(|entry| (entry, "".into())));
 }
 
 /// Returns the names of the Secrets and ConfigMaps that a document may need, without namespaces.
 pub(crate) fn mentioned_names(kind: Kind, document: &str) -> Vec<String> {
+    if kind == Kind::ConfigMap && document.contains(CLASS_LABEL) {
+        // Its label makes it needed.
+        let object: Value = serde_json::from_str(document).unwrap_or_default();
+        return object.pointer("/metadata/name").and_then(Value::as_str).map(String::from).into_iter().collect();
+    }
     let mut names = vec![];
     if matches!(
         kind,

@@ -8,6 +8,7 @@ mod features;
 mod manifests;
 mod rollout;
 mod status;
+mod strategic_merge;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 

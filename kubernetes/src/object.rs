@@ -6,7 +6,7 @@
 
 mod manager;
 
-use isthmus_core::resource::slice;
+use isthmus_core::resource::{config_map::CLASS_LABEL, slice};
 use kube::core::DynamicObject;
 use serde_json::{Map, Value, json};
 
@@ -96,8 +96,8 @@ fn to_document(kind: Kind, key: &NamespacedName, object: DynamicObject) -> Resul
         annotations.clear();
     }
     if kind.is_credential() {
-        credentials::retain_certificates(kind, &mut fields);
-        labels.clear();
+        credentials::retain_known_entries(kind, &mut fields);
+        labels.retain(|label, _| kind == Kind::ConfigMap && label == CLASS_LABEL);
         // Tools copy whole objects into annotations.
         annotations.retain(|name, _| name.starts_with("isthmus.dev/"));
     }

@@ -17,6 +17,7 @@ mod gateway;
 mod listener;
 mod matches;
 mod mesh;
+mod parameters;
 mod problem;
 mod proxies;
 mod route;

@@ -291,3 +291,29 @@ fn a_gateway_with_the_name_of_a_service_as_its_address_is_served_by_the_pods_of_
         assert_eq!(compiled.resources.with_prefix("credential/").count(), 0);
     }
 }
+
+#[test]
+fn patches_of_the_class_come_before_those_of_a_gateway_and_invalid_ones_stop_no_traffic() {
+    let infrastructure = "infrastructure: {parametersRef: {group: '', kind: ConfigMap, name: own}}";
+    let edge =
+        object("Gateway/bookinfo/edge", &format!("gatewayClassName: istio, listeners: [{HTTP}], {infrastructure}"));
+    let map = |key, replicas| document("v1", key, &format!("data: {{deployment: 'spec: {{replicas: {replicas}}}'}}"));
+    let for_class =
+        |key| map(key, 2).replace("metadata: {", "metadata: {labels: {gateway.istio.io/defaults-for-class: istio}, ");
+    let state = |compiled: &Compiled| {
+        let Status::Gateway(status) = &compiled.gateway_statuses["Gateway/bookinfo/edge"] else { panic!() };
+        let replicas =
+            status.deployment.patches.deployment.iter().map(|patch| patch["spec"]["replicas"].as_u64().unwrap());
+        (
+            status.conditions[0].reason,
+            status.deployment.ports.len(),
+            servers(compiled).len(),
+            replicas.collect::<Vec<_>>(),
+        )
+    };
+    let mut east = cluster(&[edge, for_class("ConfigMap/isthmus-system/all"), for_class("ConfigMap/bookinfo/all")]);
+    let before = east.compile_next(Compilation::default());
+    assert_eq!(state(&before.compiled), ("InvalidParameters", 0, 1, vec![]));
+    east.add_file(&map("ConfigMap/bookinfo/own", 3));
+    assert_eq!(state(&east.compile_next(before).compiled), ("Accepted", 1, 1, vec![2, 3]));
+}

@@ -242,7 +242,7 @@ rbac:
   # The namespaces in which control may read Secrets and ConfigMaps, for the certificates that Gateways, DestinationRules and
   # BackendTLSPolicies name. They must exist. ["*"] is all, [] is none.
   secretNamespaces: ["*"]
-  # The namespaces in which control may write Deployments, Services and ServiceAccounts, for Gateways of the Gateway API.
+  # The namespaces in which control may write Deployments, Services and the other objects for Gateways of the Gateway API.
   gatewayNamespaces: ["*"]
   # Refuses a drain, evacuation, pin, drill or cancellation unless the API server confirms its user. Commands of earlier releases
   # do not log in; without this they work, and their author is recorded as unknown.

@@ -23,15 +23,15 @@ use serde_json::Value;
 use tokio::{sync::watch, task::JoinSet};
 
 use super::{
-    manifests::{self, Injector, MANAGED_LABEL},
+    manifests::{self, Injector, KINDS, MANAGED_LABEL},
     rollout::Rollout,
 };
 use crate::{shared_secret::FIELD_MANAGER, status::ObjectStatus, watch::watch_config};
 
 /// The objects of all Gateways.
 pub(super) struct Deployer {
-    /// ServiceAccounts, Deployments and Services.
-    kinds: [Managed; 3],
+    /// Those of each of [`KINDS`].
+    kinds: [Managed; KINDS.len()],
     injector: Injector,
     /// The namespaces in which it may read and write them; `None`: all.
     namespaces: Option<BTreeSet<String>>,
@@ -43,8 +43,8 @@ impl Deployer {
     /// Starts to watch the objects, until it is dropped.
     pub(super) fn start(client: Client, injector: Injector, namespaces: Option<BTreeSet<String>>) -> Self {
         let ((changed, changes), mut watches) = (watch::channel(()), JoinSet::new());
-        let kinds = [("", "ServiceAccount"), ("apps", "Deployment"), ("", "Service")].map(|(group, kind)| {
-            let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(group, "v1", kind));
+        let kinds = KINDS.map(|(group, version, kind)| {
+            let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind));
             Managed::watch(client.clone(), resource, namespaces.as_ref(), &changed, &mut watches)
         });
         Self { kinds, injector, namespaces, changes, _watches: watches }
@@ -70,7 +70,7 @@ impl Deployer {
     /// Makes the objects of a Gateway what it needs, and returns their state.
     pub(super) async fn deploy(&mut self, gateway: &ObjectStatus, wanted: &Deployment) -> Rollout {
         let error = self.apply(gateway, wanted).await.err();
-        let [_, deployments, services] = &self.kinds;
+        let [_, deployments, services, ..] = &self.kinds;
         Rollout::new(&deployments.content(gateway, &wanted.name), &services.content(gateway, &wanted.name), error)
     }
 
@@ -83,25 +83,19 @@ impl Deployer {
             return Err(format!("the mesh may not deploy proxies in {namespace}; add it to rbac.gatewayNamespaces"));
         }
         for (kind, manifest) in self.kinds.iter_mut().zip(manifests::render(gateway, wanted, &self.injector)?) {
-            let applied = kind.apply(gateway, &wanted.name, manifest).await;
-            applied.map_err(|error| format!("{} {}: {error}", kind.resource.kind, wanted.name))?;
+            let written = match manifest {
+                Some(manifest) => kind.apply(gateway, &wanted.name, manifest).await,
+                None => kind.remove(gateway, None).await,
+            };
+            written.map_err(|error| format!("{} {}: {error}", kind.resource.kind, wanted.name))?;
         }
         self.remove(gateway, Some(&wanted.name)).await
     }
 
     /// Deletes the objects that a Gateway had with an earlier class: all but those with the name `kept`.
     pub(super) async fn remove(&self, gateway: &ObjectStatus, kept: Option<&str>) -> Result<(), String> {
-        let is_outdated = |object: &DynamicObject| {
-            belongs_to(object, gateway)
-                && object.metadata.name.as_deref() != kept
-                && object.metadata.deletion_timestamp.is_none()
-        };
         for kind in &self.kinds {
-            let Some(object) = kind.store.0.iter().find_map(|store| store.find(is_outdated)) else { continue };
-            match kind.api(gateway).delete(&object.name_any(), &DeleteParams::default()).await {
-                Err(kube::Error::Api(status)) if status.code == 404 => {}
-                deleted => drop(deleted.map_err(|error| root_cause(&error))?),
-            }
+            kind.remove(gateway, kept).await?;
         }
         Ok(())
     }
@@ -184,6 +178,19 @@ impl Managed {
         let result = api.patch(name, &PatchParams::apply(FIELD_MANAGER).force(), &Patch::Apply(&manifest)).await;
         self.applied.insert(key, (manifest, result.map_err(|error| root_cause(&error))?));
         Ok(())
+    }
+
+    async fn remove(&self, gateway: &ObjectStatus, kept: Option<&str>) -> Result<(), String> {
+        let is_outdated = |object: &DynamicObject| {
+            belongs_to(object, gateway)
+                && object.metadata.name.as_deref() != kept
+                && object.metadata.deletion_timestamp.is_none()
+        };
+        let Some(object) = self.store.0.iter().find_map(|store| store.find(is_outdated)) else { return Ok(()) };
+        match self.api(gateway).delete(&object.name_any(), &DeleteParams::default()).await {
+            Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
+            deleted => deleted.map(drop).map_err(|error| root_cause(&error)),
+        }
     }
 }
 

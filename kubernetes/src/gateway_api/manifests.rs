@@ -1,10 +1,11 @@
-//! The ServiceAccount, Deployment and Service of a Gateway. The Gateway owns them, so Kubernetes deletes them with it.
+//! The objects that run the proxies of a Gateway. The Gateway owns them, so Kubernetes deletes them with it.
 
 use std::sync::Arc;
 
 use isthmus_core::compile::gateway_api::status::{Deployment, GATEWAY_LABEL};
 use serde_json::{Value, json};
 
+use super::strategic_merge::merge;
 use crate::status::ObjectStatus;
 
 /// The label of all objects that are created for Gateways.
@@ -15,41 +16,91 @@ const SERVICE_TYPE_ANNOTATION: &str = "networking.istio.io/service-type";
 /// Fills in the proxy's container in the pod template of the workload with this name.
 pub type Injector = Arc<dyn Fn(&Value, &str) -> Result<Value, String> + Send + Sync>;
 
-/// Returns the ServiceAccount, the Deployment and the Service.
-pub(super) fn render(gateway: &ObjectStatus, wanted: &Deployment, injector: &Injector) -> Result<[Value; 3], String> {
-    let mut wanted = wanted.clone();
-    wanted.labels.insert(GATEWAY_LABEL.into(), wanted.gateway_label.clone());
-    wanted.labels.insert(MANAGED_LABEL.into(), wanted.name.clone());
+/// The group, version and kind of each object, in the order in which they are written.
+pub(super) const KINDS: [(&str, &str, &str); 5] = [
+    ("", "v1", "ServiceAccount"),
+    ("apps", "v1", "Deployment"),
+    ("", "v1", "Service"),
+    ("autoscaling", "v2", "HorizontalPodAutoscaler"),
+    ("policy", "v1", "PodDisruptionBudget"),
+];
+
+/// Returns an object for each of [`KINDS`] that the Gateway needs.
+pub(super) fn render(
+    gateway: &ObjectStatus,
+    wanted: &Deployment,
+    injector: &Injector,
+) -> Result<[Option<Value>; 5], String> {
     let owner = json!({
         "apiVersion": gateway.kind.api_resource(&gateway.version).api_version, "kind": gateway.kind.as_str(),
         "name": gateway.key.name, "uid": gateway.uid, "controller": true,
     });
-    let metadata = json!({
-        "name": wanted.name, "namespace": gateway.key.namespace,
-        "labels": wanted.labels, "annotations": wanted.annotations, "ownerReferences": [owner],
-    });
+    let identity = json!({"metadata": {
+        "name": wanted.name, "namespace": gateway.key.namespace, "labels": own_labels(wanted), "ownerReferences": [owner],
+    }});
+    let object = |(group, version, kind): (&str, &str, &str), spec: Value, patches: &[Value]| {
+        let version = if group.is_empty() { version.to_owned() } else { format!("{group}/{version}") };
+        let mut object = json!({"apiVersion": version, "kind": kind, "metadata": chosen_metadata(wanted)});
+        [json!({"spec": spec})].iter().chain(patches).chain([&identity]).for_each(|patch| merge(&mut object, patch));
+        object
+    };
+    let optional = |kind, spec, patches: &[Value]| (!patches.is_empty()).then(|| object(kind, spec, patches));
+    let ([account, deployment, service, autoscaler, budget], patches) = (KINDS, &wanted.patches);
     let selector = json!({MANAGED_LABEL: wanted.name});
-    // Without `replicas`, which belongs to whoever scales it.
-    let deployment =
-        json!({"selector": {"matchLabels": selector}, "template": injector(&pod_template(&wanted), &wanted.name)?});
+    let target = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": wanted.name});
     Ok([
-        json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata}),
-        json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": deployment}),
-        json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": service_spec(&wanted, &selector)}),
+        Some(object(account, Value::Null, &patches.service_account)),
+        Some(object(
+            deployment,
+            json!({"selector": {"matchLabels": selector}}),
+            &deployment_patches(wanted, injector)?,
+        )),
+        Some(object(service, service_spec(wanted, &selector), &patches.service)),
+        optional(autoscaler, json!({"scaleTargetRef": target, "maxReplicas": 1}), &patches.autoscaler),
+        optional(budget, json!({"selector": {"matchLabels": selector}}), &patches.disruption_budget),
     ])
+}
+
+fn chosen_metadata(wanted: &Deployment) -> Value {
+    json!({"labels": wanted.labels, "annotations": wanted.annotations})
+}
+
+fn own_labels(wanted: &Deployment) -> Value {
+    json!({GATEWAY_LABEL: wanted.gateway_label, MANAGED_LABEL: wanted.name})
+}
+
+/// Returns the patches that give the Deployment its pods. Without a patch it has no `replicas`, which then belongs to
+/// whoever scales it.
+fn deployment_patches(wanted: &Deployment, injector: &Injector) -> Result<Vec<Value>, String> {
+    let mut patches = vec![json!({"spec": {"template": injector(&pod_template(wanted), &wanted.name)?}})];
+    for mut patch in wanted.patches.deployment.iter().cloned() {
+        if let Some(Value::Object(template)) = patch.pointer_mut("/spec/template") {
+            // The template has that part already, without what its pods must not have.
+            template.remove("metadata");
+        }
+        patches.push(patch);
+    }
+    if !wanted.patches.autoscaler.is_empty() {
+        patches.push(json!({"spec": {"replicas": null}}));
+    }
+    Ok(patches)
 }
 
 /// The template has no ports, so that a new listener restarts no pod.
 fn pod_template(wanted: &Deployment) -> Value {
-    let (mut labels, mut annotations) = (wanted.labels.clone(), wanted.annotations.clone());
-    for webhook in ["isthmus.dev/inject", "sidecar.istio.io/inject"] {
-        labels.insert(webhook.into(), "false".into());
+    let mut metadata = chosen_metadata(wanted);
+    let patches = wanted.patches.deployment.iter().filter_map(|patch| patch.pointer("/spec/template/metadata"));
+    let no_sidecar = json!({
+        "labels": {"isthmus.dev/inject": "false", "sidecar.istio.io/inject": "false"},
+        "annotations": {"inject.istio.io/templates": "gateway"},
+    });
+    patches.chain([&json!({"labels": own_labels(wanted)}), &no_sidecar]).for_each(|patch| merge(&mut metadata, patch));
+    if let Some(Value::Object(annotations)) = metadata.get_mut("annotations") {
+        // The permission to write a Gateway is not one to run any image, or to mount Secrets.
+        annotations.retain(|name, _| !name.ends_with("/proxyImage") && !name.contains("/userVolume"));
     }
-    // The permission to write a Gateway is not one to run any image, or to mount Secrets.
-    annotations.retain(|name, _| !name.ends_with("/proxyImage") && !name.contains("/userVolume"));
-    annotations.insert("inject.istio.io/templates".into(), "gateway".into());
     json!({
-        "metadata": {"labels": labels, "annotations": annotations},
+        "metadata": metadata,
         "spec": {
             "serviceAccountName": wanted.name,
             "automountServiceAccountToken": false,
@@ -75,6 +126,39 @@ mod tests {
     use super::*;
     use crate::{kind::Kind, status::conditions::tests::object_status};
 
+    fn objects(wanted: &Deployment) -> [Option<Value>; 5] {
+        let injector: Injector = Arc::new(|template, _| Ok(template.clone()));
+        render(&object_status(Kind::Gateway, 1, &[]), wanted, &injector).unwrap()
+    }
+
+    #[test]
+    fn patches_change_the_objects_but_not_whose_they_are() {
+        let metadata = json!({
+            "labels": {"$patch": "replace", "team": "a", "isthmus.dev/inject": "true"},
+            "annotations": {"sidecar.istio.io/proxyImage": "own"},
+        });
+        let pod = json!({"metadata": metadata, "spec": {"containers": [{"name": "istio-proxy", "resources": {"limits": {"cpu": 2}}}]}});
+        let mut wanted = Deployment { name: "edge".into(), ..Deployment::default() };
+        wanted.patches.deployment = vec![json!({"metadata": metadata, "spec": {"replicas": 4, "template": pod}})];
+        let [_, Some(deployment), ..] = objects(&wanted) else { panic!() };
+        let (labels, pod) = (&deployment["metadata"]["labels"], &deployment["spec"]["template"]);
+        assert_eq!([&labels["team"], &labels[MANAGED_LABEL]], ["a", "edge"]);
+        assert_eq!(
+            ["team", MANAGED_LABEL, "isthmus.dev/inject"].map(|it| &pod["metadata"]["labels"][it]),
+            ["a", "edge", "false"]
+        );
+        assert!(!pod.to_string().contains("proxyImage"));
+        assert_eq!(
+            pod["spec"]["containers"],
+            json!([{"name": "istio-proxy", "image": "auto", "resources": {"limits": {"cpu": 2}}}])
+        );
+        assert_eq!(deployment["spec"]["replicas"], 4);
+
+        wanted.patches.autoscaler = vec![json!({"spec": {"maxReplicas": 5}})];
+        let [_, Some(deployment), _, Some(autoscaler), None] = objects(&wanted) else { panic!() };
+        assert_eq!((deployment["spec"].get("replicas"), &autoscaler["spec"]["maxReplicas"]), (None, &json!(5)));
+    }
+
     #[test]
     fn a_gateway_chooses_labels_and_the_type_of_its_service_but_no_image() {
         let map = |pairs: Value| serde_json::from_value(pairs).unwrap();
@@ -84,11 +168,10 @@ mod tests {
             labels: map(json!({"team": "a", GATEWAY_LABEL: "other"})),
             annotations: map(json!({SERVICE_TYPE_ANNOTATION: "ClusterIP", "sidecar.istio.io/proxyImage": "own"})),
             ports: [80].into(),
-            addresses: vec![],
-            manual: None,
+            ..Deployment::default()
         };
-        let injector: Injector = Arc::new(|template, _| Ok(template.clone()));
-        let [account, deployment, service] = render(&object_status(Kind::Gateway, 1, &[]), &wanted, &injector).unwrap();
+        let [Some(account), Some(deployment), Some(service), None, None] = objects(&wanted) else { panic!() };
+        assert_eq!(account.get("spec"), None);
         let pod = &deployment["spec"]["template"]["metadata"];
         assert_eq!([&pod["labels"]["team"], &pod["labels"][GATEWAY_LABEL]], ["a", "near"]);
         assert!(!pod.to_string().contains("proxyImage"));

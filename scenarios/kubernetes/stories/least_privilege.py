@@ -83,7 +83,8 @@ def is_for_gateway_api(permission: Permission) -> bool:
     """Returns true if only clusters with the Gateway API's CRDs need it. .ci/gateway-conformance runs on such a cluster."""
     if permission.resource == "services":
         return permission.verb not in ("list", "watch")
-    return permission.group == "gateway.networking.k8s.io" or permission.resource in ("deployments", "serviceaccounts")
+    groups = ("gateway.networking.k8s.io", "autoscaling", "policy")
+    return permission.group in groups or permission.resource in ("deployments", "serviceaccounts")
 
 
 def least_privilege(mesh: Mesh) -> None:

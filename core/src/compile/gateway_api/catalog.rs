@@ -8,8 +8,10 @@ use crate::{
         finding::Kind,
         local_objects::{LocalObjects, Located},
     },
+    name::SYSTEM_NAMESPACE,
     resource::{
         Body, Object,
+        config_map::{CLASS_LABEL, ConfigMap},
         gateway_api::{
             GROUP, Spec,
             gateway::ClassSpec,
@@ -45,6 +47,8 @@ pub(super) struct Catalog<'a> {
     grants: BTreeMap<&'a str, Vec<&'a GrantSpec>>,
     /// Secrets and ConfigMaps by kind, namespace and name.
     certificates: BTreeMap<[&'a str; 3], &'a Body>,
+    /// ConfigMaps with patches for all Gateways of a class, by class, and then by namespace and name.
+    class_defaults: BTreeMap<&'a str, BTreeMap<[&'a str; 2], &'a ConfigMap>>,
 }
 
 impl<'a> Catalog<'a> {
@@ -54,6 +58,11 @@ impl<'a> Catalog<'a> {
             let (Object { metadata, body, .. }, spec) = (&*located.object, spec_of(&located.object));
             let (namespace, name) = (located.namespace(), metadata.name.as_str());
             catalog.objects.extend(spec.map(|spec| (located, spec)));
+            if let (Body::ConfigMap(map), Some(class)) = (body, metadata.labels.get(CLASS_LABEL))
+                && [SYSTEM_NAMESPACE, "istio-system"].contains(&namespace)
+            {
+                catalog.class_defaults.entry(class).or_default().insert([namespace, name], map);
+            }
             match (body, spec) {
                 (Body::Namespace, _) => _ = catalog.namespaces.insert(name, &metadata.labels),
                 (Body::Secret(_) | Body::ConfigMap(_), _) => {
@@ -72,6 +81,11 @@ impl<'a> Catalog<'a> {
         let mut labels = self.namespaces.get(namespace).copied().cloned().unwrap_or_default();
         labels.insert(NAME_LABEL.into(), namespace.into());
         labels
+    }
+
+    /// Returns the ConfigMaps for all Gateways of a class, each with `namespace/name`.
+    pub(super) fn class_defaults(&self, class: &str) -> impl Iterator<Item = (String, &'a ConfigMap)> {
+        self.class_defaults.get(class).into_iter().flatten().map(|(key, map)| (key.join("/"), *map))
     }
 
     /// Checks that an object may refer to one of `kind`. The answer does not tell whether that one exists.
@@ -122,7 +136,7 @@ pub(super) fn roots(
     }
     let pem = match found {
         Some(Body::Secret(secret)) => secret.pem.roots.as_str(),
-        Some(Body::ConfigMap(map)) => map.data.roots.as_str(),
+        Some(Body::ConfigMap(map)) => map.roots(),
         _ => "",
     };
     if check_roots(&Pem { roots: pem.into(), ..Pem::default() }).is_err() {

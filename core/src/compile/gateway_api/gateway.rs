@@ -5,15 +5,19 @@ use std::net::IpAddr;
 use super::{
     catalog::Catalog,
     listener::{Listener, programmed},
+    parameters,
     problem::{Problem, Report, accepted},
     proxies::Proxies,
-    status::{ACCEPTED, CLASS, CONTROLLER, Condition, Deployment, GatewayStatus, INSECURE_FRONTEND, Status},
+    status::{ACCEPTED, CLASS, CONTROLLER, Condition, Deployment, GatewayStatus, INSECURE_FRONTEND, Patches, Status},
 };
 use crate::{
     compile::{finding::Kind, local_objects::Located, shared_objects::SharedSources},
     hash::fnv1a,
-    name::ServiceName,
-    resource::gateway_api::gateway::{ClassSpec, FromNamespaces, GatewaySpec, Infrastructure, ValidationMode},
+    name::{SYSTEM_NAMESPACE, ServiceName},
+    resource::{
+        config_map::CLASS_LABEL,
+        gateway_api::gateway::{ClassSpec, FromNamespaces, GatewaySpec, Infrastructure, ValidationMode},
+    },
 };
 
 /// The classes that are the mesh's unless a GatewayClass gives them to another controller.
@@ -29,6 +33,8 @@ pub(super) struct Gateway<'a> {
     rejection: Option<Problem>,
     /// The Service that its address names, and the pods of that.
     manual: Option<(ServiceName, Proxies)>,
+    /// If they are invalid, the proxies stay as they are and go on serving.
+    patches: Result<Patches, Problem>,
 }
 
 pub(super) fn report_class(located: &Located, class: &ClassSpec, report: &mut Report) {
@@ -41,8 +47,8 @@ pub(super) fn report_class(located: &Located, class: &ClassSpec, report: &mut Re
 
 fn parameters_problem(field: &str) -> Problem {
     let message =
-        "a parametersRef is not supported; use the labels and annotations of the Gateway's spec.infrastructure";
-    Problem::new(Kind::FullyInvalid, "InvalidParameters", field, message)
+        format!("a class cannot have a parametersRef; give a ConfigMap in {SYSTEM_NAMESPACE} the label {CLASS_LABEL}");
+    Problem::invalid_parameters(field, &message)
 }
 
 impl<'a> Gateway<'a> {
@@ -72,12 +78,10 @@ impl<'a> Gateway<'a> {
             Some(Err(_)) => (None, None),
             None => (None, check_addresses(spec)),
         };
-        let of_parameters = spec
-            .infrastructure
-            .parameters_ref
-            .as_ref()
-            .map(|_| parameters_problem("spec.infrastructure.parametersRef"));
-        Some(Self { located, spec, listeners, manual, rejection: of_class.or(of_addresses).or(of_parameters) })
+        let rejection = of_class.or(of_addresses).or_else(|| parameters::check_reference(spec));
+        let patches =
+            if manual.is_none() { parameters::patches(located, spec, catalog) } else { Ok(Patches::default()) };
+        Some(Self { located, spec, listeners, rejection, manual, patches })
     }
 
     pub(super) fn served_listeners(&self) -> impl Iterator<Item = &Listener<'a>> {
@@ -90,6 +94,11 @@ impl<'a> Gateway<'a> {
             None if self.is_deployed() => Proxies::deployed(self.located.namespace(), self.deployment()),
             None => Proxies::of_cluster(),
         }
+    }
+
+    /// Returns why it is not accepted.
+    fn error(&self) -> Option<&Problem> {
+        self.rejection.as_ref().or(self.patches.as_ref().err())
     }
 
     /// Returns true if the mesh runs proxies for it alone.
@@ -115,18 +124,19 @@ impl<'a> Gateway<'a> {
             ports: self
                 .listeners
                 .iter()
-                .filter(|_| self.rejection.is_none() && self.manual.is_none())
+                .filter(|_| self.error().is_none() && self.manual.is_none())
                 .filter_map(Listener::usable_port)
                 .collect(),
             addresses: addresses.map(|address| address.value.clone()).collect(),
             manual: self.manual.as_ref().map(|(service, _)| service.clone()),
+            patches: self.patches.clone().unwrap_or_default(),
         }
     }
 
     pub(super) fn report(&self, report: &mut Report) {
         let warnings = self.warnings();
         let of_listeners = self.listeners.iter().flat_map(|one| [&one.rejections, &one.unresolved, &one.warnings]);
-        report.add(self.located, of_listeners.flatten().chain(&self.rejection).chain(&warnings));
+        report.add(self.located, of_listeners.flatten().chain(self.error()).chain(&warnings));
         let mut conditions = vec![self.accepted(&warnings), programmed(self.served_listeners().next().is_some())];
         let mut validations = self.spec.listeners.iter().filter_map(|listener| self.spec.client_validation(listener));
         if validations.any(|validation| validation.mode == ValidationMode::AllowInsecureFallback) {
@@ -140,8 +150,8 @@ impl<'a> Gateway<'a> {
 
     fn accepted(&self, warnings: &[Problem]) -> Condition {
         let invalid: Vec<_> = self.listeners.iter().filter(|one| !one.is_served()).map(|one| &*one.spec.name).collect();
-        if self.rejection.is_some() || invalid.is_empty() {
-            return accepted(self.rejection.as_slice(), warnings);
+        if self.error().is_some() || invalid.is_empty() {
+            return accepted(self.error().cloned().as_slice(), warnings);
         }
         let holds = self.listeners.iter().any(|listener| listener.rejections.is_empty());
         Condition::new(

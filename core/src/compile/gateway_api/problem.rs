@@ -24,6 +24,10 @@ impl Problem {
         Self::new(Kind::Invalid, reason, field, message)
     }
 
+    pub(super) fn invalid_parameters(field: &str, message: &str) -> Self {
+        Self::new(Kind::FullyInvalid, "InvalidParameters", field, message)
+    }
+
     /// Returns a warning about a field without effect.
     pub(super) fn unsupported(field: &str, consequence: &str) -> Self {
         Self::new(Kind::Unsupported, "UnsupportedValue", field, format!("it is not supported; {consequence}"))

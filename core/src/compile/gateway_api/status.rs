@@ -81,6 +81,23 @@ pub struct Deployment {
     pub addresses: Vec<String>,
     /// The Service of proxies that somebody else runs. With one, there are no ports and no addresses.
     pub manual: Option<ServiceName>,
+    /// Changes of the objects.
+    pub patches: Patches,
+}
+
+/// Strategic merge patches of the objects of a Gateway, in the order in which they apply.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Patches {
+    /// Those of the ServiceAccount.
+    pub service_account: Vec<serde_json::Value>,
+    /// Those of the Deployment.
+    pub deployment: Vec<serde_json::Value>,
+    /// Those of the Service.
+    pub service: Vec<serde_json::Value>,
+    /// Those of the HorizontalPodAutoscaler, which exists only with one.
+    pub autoscaler: Vec<serde_json::Value>,
+    /// Those of the PodDisruptionBudget, which exists only with one.
+    pub disruption_budget: Vec<serde_json::Value>,
 }
 
 /// A condition.

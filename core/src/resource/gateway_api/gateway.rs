@@ -66,7 +66,7 @@ pub struct Infrastructure {
     pub labels: BTreeMap<String, String>,
     /// Their annotations.
     pub annotations: BTreeMap<String, String>,
-    /// Not supported.
+    /// A ConfigMap with patches of them.
     pub parameters_ref: Option<Reference>,
 }
 

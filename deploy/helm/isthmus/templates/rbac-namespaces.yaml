@@ -13,6 +13,12 @@
   - apiGroups: [""]
     resources: [services, serviceaccounts]
     verbs: [get, list, watch, create, patch, delete]
+  - apiGroups: [autoscaling]
+    resources: [horizontalpodautoscalers]
+    verbs: [get, list, watch, create, patch, delete]
+  - apiGroups: [policy]
+    resources: [poddisruptionbudgets]
+    verbs: [get, list, watch, create, patch, delete]
 {{- end }}
 
 {{- /* Takes the root and "secret" or "gateway". Gives the namespaces as a JSON list, or nothing for all. */}}

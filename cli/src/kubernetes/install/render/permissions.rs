@@ -24,7 +24,8 @@ pub(super) fn set(objects: &mut Vec<Manifest>, settings: &[Setting]) -> Result<(
                 format!("secret_namespaces: {}", json!(namespaces))
             }
             "rbac.gatewayNamespaces" => {
-                limit(objects, "gateways", &["deployments", "serviceaccounts"], &namespaces)?;
+                let resources = ["deployments", "serviceaccounts", "horizontalpodautoscalers", "poddisruptionbudgets"];
+                limit(objects, "gateways", &resources, &namespaces)?;
                 format!("gateway_namespaces: {}", json!(namespaces))
             }
             "rbac.requireLogin" if setting.value == "true" => "require_login: true".to_owned(),
