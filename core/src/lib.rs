@@ -9,7 +9,7 @@
 //! | [`ports`], [`duration`], [`hash`] | the well-known ports, the text format of durations, a stable hash |
 //! | [`re2`] | regular expressions with the meaning that they have in Envoy |
 //! | [`jwt`] | rules for JSON Web Tokens, and key sets |
-//! | [`changed_keys`], [`changed_text`](mod@changed_keys), [`persistent_map`] | what differs between two versions of a map; a map whose versions share the rest |
+//! | [`changed_keys`](mod@changed_keys), [`changed_text`], [`persistent_map`] | what differs between two versions of a map or a text; a map whose versions share the rest |
 //! | [`interception`] | which traffic of a pod is captured, in Istio's notation |
 //! | [`workload_name`] | the workload behind a pod |
 //! | [`clusterset_ip`], [`service_address`] | addresses of services: for the whole mesh, and on the machine of a local mesh |
@@ -40,6 +40,7 @@ pub mod hash;
 pub mod header_name;
 mod ingress_settings;
 pub mod interception;
+mod json_size;
 pub mod jwt;
 pub mod model;
 pub mod name;

@@ -12,6 +12,7 @@ use super::{
     telemetry::mesh_config,
 };
 use crate::{
+    json_size::json_size,
     model::{Resource, filter::Filters},
     resource::Body,
 };
@@ -33,7 +34,7 @@ pub(super) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
             _ => continue,
         };
         let (filters, bytes) = namespaces.entry(namespace).or_default();
-        match compiled.map(|new| (serde_json::to_vec(&new).map_or(0, |json| json.len()), new)) {
+        match compiled.map(|new| (json_size(&new), new)) {
             Err((field, reason)) => output.findings.push(located.finding(Kind::FullyInvalid, field, reason)),
             Ok((size, _)) if *bytes + size > MAX_BYTES => {
                 let reason = format!("with it, the filters of {own} exceed {} KiB; use fewer rules", MAX_BYTES / 1024);

@@ -11,6 +11,7 @@ use super::super::{
     virtual_service,
 };
 use crate::{
+    json_size::json_size,
     model::{
         HttpMatch, HttpRoute, StreamMatch, StreamRoute,
         ingress::{SHARED_NAMESPACES, Server, ServerRoutes, ServerTls, VirtualHost},
@@ -89,7 +90,7 @@ impl<'a> Binding<'a> {
         let bind = |reference @ (located, _): Reference<'a>| {
             let routes = virtual_service::routes(located, sources.objects, gateway, findings);
             let ((http, streams), hosts) = (sources.resolve(&routes, Some(caller), findings), hosts_of(located));
-            let bytes = serde_json::to_vec(&(&hosts, &http, &streams)).map_or(0, |json| json.len());
+            let bytes = json_size(&(&hosts, &http, &streams));
             let is_visible =
                 SHARED_NAMESPACES.iter().chain([&namespace]).any(|to| is_exported(&located.object, Some(to)));
             let outcome = if is_visible { Outcome::NoHost } else { Outcome::NotExported };

@@ -11,6 +11,7 @@ use super::super::{
     shared_objects::SharedSources,
 };
 use crate::{
+    json_size::json_size,
     model::{DestinationError, HttpMatch, HttpRoute, StringMatch, WeightedDestination, ingress::VirtualHost},
     name::ServiceName,
     resource::{
@@ -45,7 +46,7 @@ impl Hosts {
         let (mut by_host, mut bytes) = (BTreeMap::<String, Vec<Owned<'_>>>::new(), 0);
         for (located, spec) in ingresses {
             let routes = Compiler { sources, located, findings }.routes(spec);
-            let size: usize = routes.iter().map(|(host, route)| 2 * host.len() + size_of_json(route)).sum();
+            let size: usize = routes.iter().map(|(host, route)| 2 * host.len() + json_size(route)).sum();
             // The other half is for the servers with TLS.
             if bytes + size > MAX_BYTES / 2 {
                 findings.push(located.finding(Kind::FullyInvalid, "spec.rules", TOO_LARGE.into()));
@@ -56,7 +57,7 @@ impl Hosts {
         }
         let in_order = |(host, routes): (String, Vec<Owned<'_>>)| {
             let routes = in_order(&host, routes, findings);
-            let size = size_of_json(&routes);
+            let size = json_size(&routes);
             (host, (routes, size))
         };
         Self { routes: by_host.into_iter().map(in_order).collect(), bytes }
@@ -88,10 +89,6 @@ impl Hosts {
     fn virtual_host(&self, host: &str) -> Option<VirtualHost> {
         Some(VirtualHost { hosts: vec![host.into()], routes: self.routes.get(host)?.0.clone() })
     }
-}
-
-fn size_of_json(value: &impl serde::Serialize) -> usize {
-    serde_json::to_vec(value).map_or(0, |json| json.len())
 }
 
 /// Sorts the routes of a host, and drops those whose path an earlier one has.

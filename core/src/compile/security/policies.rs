@@ -9,6 +9,7 @@ use crate::{
         finding::{Finding, Kind},
         local_objects::Located,
     },
+    json_size::json_size,
     model::security::{Security, Settings, Target, Targeted, authorization::AuthorizationPolicy},
     resource::{
         Body,
@@ -126,7 +127,7 @@ impl Compiler<'_> {
     fn reserve(&mut self, content: &impl Serialize, limit: usize) -> Result<(), TooLarge> {
         /// The field names around a policy and its targets.
         const OVERHEAD: usize = 24;
-        let total = self.bytes + OVERHEAD + serde_json::to_vec(content).map_or(0, |json| json.len());
+        let total = self.bytes + OVERHEAD + json_size(content);
         (total <= limit).then(|| self.bytes = total).ok_or(TooLarge)
     }
 

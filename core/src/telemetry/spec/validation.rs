@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{MetricsOverride, TagOperation, TelemetrySpec};
+use crate::json_size::json_size;
 use crate::telemetry::metrics::Metric;
 
 /// Labels that one object changes, and custom tags of a span.
@@ -15,7 +16,7 @@ impl TelemetrySpec {
     #[must_use]
     pub fn validation_errors(&self) -> Vec<(String, String)> {
         let mut errors = vec![];
-        if serde_json::to_vec(self).is_ok_and(|json| json.len() > MAX_BYTES) {
+        if json_size(self) > MAX_BYTES {
             errors.push(("spec".into(), format!("it has more than {MAX_BYTES} bytes")));
         }
         let mut labels = BTreeSet::new();
