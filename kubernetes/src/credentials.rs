@@ -1,7 +1,7 @@
 //! Certificates, keys and the parameters of Gateways in Secrets and ConfigMaps.
 //!
-//! All other entries are dropped on arrival. Of the rest, only objects
-//! whose name some configuration mentions become documents, so that no other key is compiled or written to disk.
+//! All other entries are dropped on arrival, but for the name of one in a ConfigMap. Of the rest, only objects that the
+//! configuration uses become documents, so that no other key is compiled or written to disk.
 
 use isthmus_core::resource::config_map::{CLASS_LABEL, PATCHES, ROOTS};
 use serde_json::{Map, Value};

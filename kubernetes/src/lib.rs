@@ -26,6 +26,7 @@
 //! | [`gateway_api`] | the GatewayClass, the proxies of Gateways, and the statuses of the Gateway API |
 //! | `ingress_classes`, [`ingress_status`] | which Ingresses the mesh serves, and their addresses |
 //! | `credentials` | what is kept of Secrets and ConfigMaps |
+//! | `access_review` | what RBAC allows a user |
 //! | [`secret_readers`] | the service accounts whose proxies RBAC allows to have Secrets |
 //! | [`events`] | Kubernetes Events about objects that need attention |
 //! | [`service_imports`] | ServiceImports, written by the leader |
@@ -37,6 +38,7 @@
 //! | `reconcile`, `owner_reference` | schedule of the loops that write objects, and the owner of these objects |
 //! | [`kubectl`] | what the CLI needs, like kubectl: kubeconfig contexts, objects of any kind, port forwarding |
 
+mod access_review;
 pub mod cache;
 pub mod client;
 mod credentials;

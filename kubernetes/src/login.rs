@@ -14,7 +14,7 @@ use k8s_openapi::{
     ByteString,
     api::{
         authentication::v1::{TokenReview, TokenReviewSpec},
-        authorization::v1::{ResourceAttributes, SubjectAccessReview, SubjectAccessReviewSpec},
+        authorization::v1::ResourceAttributes,
         certificates::v1::{CertificateSigningRequest, CertificateSigningRequestSpec},
     },
 };
@@ -22,6 +22,8 @@ use kube::{
     Api, Client,
     api::{DeleteParams, ObjectMeta, PostParams},
 };
+
+use crate::access_review;
 
 /// A login is accepted for this long after its creation.
 const LIFETIME: Duration = Duration::from_secs(3600);
@@ -129,16 +131,8 @@ pub async fn is_allowed(client: &Client, user: &UserInfo, verb: &str, resource: 
     let (resource, subresource) = resource.split_once('/').unwrap_or((resource, ""));
     let [group, verb, resource, subresource] =
         ["isthmus.dev", verb, resource, subresource].map(|text| Some(text.into()));
-    let resource_attributes =
-        Some(ResourceAttributes { group, verb, resource, subresource, ..ResourceAttributes::default() });
-    let UserInfo { username: user, uid, groups, extra } = user.clone();
-    let spec = SubjectAccessReviewSpec { user, uid, groups, extra, resource_attributes, non_resource_attributes: None };
-    let review = SubjectAccessReview { spec, ..SubjectAccessReview::default() };
-    Ok(Api::all(client.clone())
-        .create(&PostParams::default(), &review)
-        .await?
-        .status
-        .is_some_and(|status| status.allowed))
+    let request = ResourceAttributes { group, verb, resource, subresource, ..ResourceAttributes::default() };
+    Ok(access_review::is_allowed(client.clone(), user.clone(), request).await? == Some(true))
 }
 
 #[cfg(test)]

@@ -10,12 +10,12 @@ use std::{
 
 use futures_util::{StreamExt, stream};
 use isthmus_core::{name::SYSTEM_NAMESPACE, resource::secret::READERS_ANNOTATION};
-use k8s_openapi::api::authorization::v1::{ResourceAttributes, SubjectAccessReview, SubjectAccessReviewSpec};
-use kube::{Api, Client, api::PostParams};
+use k8s_openapi::api::{authentication::v1::UserInfo, authorization::v1::ResourceAttributes};
+use kube::Client;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::{cache::Cache, metadata::NamespacedName};
+use crate::{access_review, cache::Cache, metadata::NamespacedName};
 
 /// The time after which an answer is renewed, and so after which a changed Role takes effect.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(30);
@@ -83,7 +83,10 @@ impl SecretReaders {
         let own = self.0.range(NamespacedName::new(namespace, "")..).take_while(|(it, _)| it.namespace == namespace);
         let readers = own.filter(|(_, review)| review.is_allowed).map(|(account, _)| &*account.name);
         let readers = readers.fold(String::new(), |all, reader| format!("{all},{reader}"));
-        let mut document: Value = serde_json::from_str(document).ok().filter(|_| !readers.is_empty())?;
+        if readers.is_empty() {
+            return None;
+        }
+        let mut document: Value = serde_json::from_str(document).ok()?;
         let annotations = document.pointer_mut("/metadata/annotations")?.as_object_mut()?;
         let written = annotations.get(READERS_ANNOTATION).and_then(Value::as_str).unwrap_or_default();
         annotations.insert(READERS_ANNOTATION.into(), format!("{written}{readers}").into());
@@ -107,17 +110,13 @@ fn accounts(cache: &Cache) -> impl Iterator<Item = NamespacedName> {
 }
 
 async fn may_list_secrets(client: Client, NamespacedName { namespace, name }: NamespacedName) -> Option<bool> {
-    let user = Some(format!("system:serviceaccount:{namespace}:{name}"));
+    let username = Some(format!("system:serviceaccount:{namespace}:{name}"));
     let groups = ["system:serviceaccounts", &format!("system:serviceaccounts:{namespace}"), "system:authenticated"];
-    let groups = Some(groups.map(String::from).into());
+    let user = UserInfo { username, groups: Some(groups.map(String::from).into()), ..UserInfo::default() };
     let (namespace, verb, resource) = (Some(namespace), Some("list".into()), Some("secrets".into()));
-    let resource_attributes = Some(ResourceAttributes { namespace, verb, resource, ..ResourceAttributes::default() });
-    let spec = SubjectAccessReviewSpec { user, groups, resource_attributes, ..SubjectAccessReviewSpec::default() };
-    let review = SubjectAccessReview { spec, ..SubjectAccessReview::default() };
-    let answer = Api::all(client).create(&PostParams::default(), &review).await;
-    let answer =
-        answer.inspect_err(|error| tracing::debug!(%error, "the access of a service account cannot be reviewed"));
-    Some(answer.ok()?.status?.allowed)
+    let request = ResourceAttributes { namespace, verb, resource, ..ResourceAttributes::default() };
+    let answer = access_review::is_allowed(client, user, request).await;
+    answer.inspect_err(|error| tracing::debug!(%error, "the access of a service account cannot be reviewed")).ok()?
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use isthmus_core::{
 };
 use serde_json::Value;
 
-use crate::status::ObjectStatus;
+use crate::status::{ObjectStatus, conditions::load_balancer};
 
 /// The most addresses that a status may have.
 const MAX_ADDRESSES: usize = 16;
@@ -25,11 +25,15 @@ impl Rollout {
     /// Reads it from the two objects, which are null while they do not exist.
     pub(super) fn new(deployment: &Value, service: &Value, error: Option<String>) -> Self {
         let is_balanced = service.pointer("/spec/type").is_some_and(|kind| kind == "LoadBalancer");
-        let list = service.pointer(if is_balanced { "/status/loadBalancer/ingress" } else { "/spec/clusterIPs" });
-        let addresses = list.and_then(Value::as_array).into_iter().flatten();
-        let addresses = addresses.filter_map(|item| item.get("ip").or(item.get("hostname")).unwrap_or(item).as_str());
+        let mut addresses: Vec<_> = if is_balanced {
+            load_balancer(service).into_iter().map(|(_, address)| address).collect()
+        } else {
+            let own = service.pointer("/spec/clusterIPs").and_then(Value::as_array).into_iter().flatten();
+            own.filter_map(Value::as_str).map(str::to_owned).collect()
+        };
+        addresses.truncate(MAX_ADDRESSES);
         let is_available = deployment.pointer("/status/availableReplicas").and_then(Value::as_u64) > Some(0);
-        Self { addresses: addresses.take(MAX_ADDRESSES).map(str::to_owned).collect(), is_available, error }
+        Self { addresses, is_available, error }
     }
 
     /// Returns that of proxies that somebody else runs: the addresses of their load balancer, or else the name of their

@@ -174,7 +174,8 @@ impl ObjectStatus {
     }
 }
 
-fn load_balancer(object: &Value) -> Vec<(&'static str, String)> {
+/// Returns the addresses of a Service or an Ingress at its load balancer, each with its field.
+pub(crate) fn load_balancer(object: &Value) -> Vec<(&'static str, String)> {
     let address = |item: &Value| {
         ["ip", "hostname"].into_iter().find_map(|field| Some((field, item.get(field)?.as_str()?.into())))
     };
