@@ -1,6 +1,6 @@
 //! `cargo bench -p isthmus-scenarios --bench bounds`: what many services, exports and label sets cost in a running mesh of
 //! two clusters. It prints one row for each bound. CPU times are those of control's whole process, less what it uses
-//! while nothing changes.
+//! while nothing changes. Names of [`PARTS`] after `--` run only these.
 
 #![allow(
     clippy::unwrap_used,
@@ -21,6 +21,8 @@ use std::{
 use isthmus_localmesh::plan::bookinfo;
 use support::{RunningMesh, eventually, load::get, read_lossy, url};
 
+/// The measurements, in their order.
+const PARTS: [&str; 4] = ["labels", "ends", "edits", "exports"];
 /// The cluster that gets the objects.
 const EXPORTER: &str = "us-east";
 const IMPORTER: &str = "us-west";
@@ -38,26 +40,37 @@ fn main() {
     if std::env::args().any(|argument| argument == "--list" || argument == "--test") {
         return;
     }
+    let parts: Vec<_> = std::env::args().skip(1).filter(|argument| !argument.starts_with('-')).collect();
+    assert!(parts.iter().all(|part| PARTS.contains(&part.as_str())), "the parts are {PARTS:?}");
+    let is_chosen = |name: &str| parts.is_empty() || parts.iter().any(|part| part == name);
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let mesh = RunningMesh::start_plan(bookinfo::plan(2, 184).unwrap()).await;
-        label_sets(&mesh).await;
-        ended_exports(&mesh).await;
-        for count in [100, 5000] {
-            local_changes(&mesh, count).await;
+        if is_chosen("labels") {
+            label_sets(&mesh).await;
         }
-        apply(&mesh, "many", "none", 0..1, EXPORTER).await;
-        tokio::time::sleep(SETTLE_TIME).await;
-        let known_after = apply(&mesh, "many", "export", 0..8000, IMPORTER).await;
-        println!("| 8000 exports can be called from another cluster | after {known_after:.1?} |");
-        println!(
-            "| each change after that, in that cluster | {:.1?} of CPU |",
-            cpu_of_replacement(&mesh, IMPORTER).await
-        );
-        mesh.restart(IMPORTER, &["federation"]).await;
-        let known_after = apply(&mesh, "one", "later", 0..1, IMPORTER).await;
-        println!("| a change after a restart of its federation member | after {known_after:.1?} |");
+        if is_chosen("ends") {
+            ended_exports(&mesh).await;
+        }
+        if is_chosen("edits") {
+            local_changes(&mesh, 100).await;
+            local_changes(&mesh, 5000).await;
+        }
+        if is_chosen("exports") {
+            many_exports(&mesh).await;
+        }
         mesh.supervisor.stop().await;
     });
+}
+
+async fn many_exports(mesh: &RunningMesh) {
+    apply(mesh, "many", "none", 0..1, EXPORTER).await;
+    tokio::time::sleep(SETTLE_TIME).await;
+    let known_after = apply(mesh, "many", "export", 0..8000, IMPORTER).await;
+    println!("| 8000 exports can be called from another cluster | after {known_after:.1?} |");
+    println!("| each change after that, in that cluster | {:.1?} of CPU |", cpu_of_replacement(mesh, IMPORTER).await);
+    mesh.restart(IMPORTER, &["federation"]).await;
+    let known_after = apply(mesh, "one", "later", 0..1, IMPORTER).await;
+    println!("| a change after a restart of its federation member | after {known_after:.1?} |");
 }
 
 /// Replaces a file by services that `echo` serves, and returns the time until the last of them answers in `caller`. They
