@@ -13,8 +13,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use isthmus_core::{
     changed_keys::is_same,
-    name::{ClusterName, MeshDomain},
-    statement::{Content, Heartbeat, Version, operation::Operation},
+    name::{ClusterName, MeshDomain, ServiceName},
+    statement::{Content, Heartbeat, Version, content_index::service_of_key, operation::Operation},
 };
 use isthmus_wire::{
     federation::{PublishResponse, SignedStatement, publish_response::Outcome},
@@ -111,7 +111,8 @@ impl Publisher {
             self.republish_all();
             return true;
         };
-        let changed: Vec<_> = contents.changes_since(&previous, is_same).collect();
+        let mut changed: Vec<_> = contents.changes_since(&previous, is_same).collect();
+        changed.sort_by_cached_key(|(key, content)| send_order(key, content.is_some()));
         for (key, content) in &changed {
             match content {
                 Some(content) => self.enqueue(content),
@@ -261,7 +262,9 @@ impl Publisher {
         self.pending.clear();
         self.rejected.clear();
         self.enqueue(&Content::Epoch { keys: contents.keys().cloned().collect() });
-        contents.values().for_each(|content| self.enqueue(content));
+        let mut all: Vec<_> = contents.iter().collect();
+        all.sort_by_cached_key(|(key, _)| send_order(key, true));
+        all.into_iter().for_each(|(_, content)| self.enqueue(content));
     }
 
     fn enqueue(&mut self, content: &Content) {
@@ -292,6 +295,19 @@ impl Publisher {
         self.key.sign(&mut statement);
         statement
     }
+}
+
+/// Returns the rank of a statement among those that are sent together. The statements of a service follow each other, so
+/// that importers compile it once. Its endpoints come before its export and end after it, and new groups of endpoints come
+/// before old ones end. Otherwise an importer would see a service without endpoints, and then wait and ramp up as after a
+/// failure.
+fn send_order(key: &str, is_in_force: bool) -> (Option<ServiceName>, u8) {
+    let rank = match (key.starts_with("export/"), is_in_force) {
+        (false, true) => 0,
+        (true, _) => 1,
+        (false, false) => 2,
+    };
+    (service_of_key(key), rank)
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::*;
 use isthmus_core::{
     resource::policy::PublishedPolicy,
-    statement::{ClusterInfo, ImportRules, lww_map::LwwMap, operation::Action},
+    statement::{ClusterInfo, Consumers, Export, ImportRules, Summary, lww_map::LwwMap, operation::Action},
 };
 use isthmus_wire::signing::verify_statement;
 
@@ -75,6 +75,28 @@ fn an_epoch_starts_with_all_keys_and_then_only_changes_are_published() {
     assert!(publisher.publish(contents([cluster_info("s")])));
     assert_eq!(keys(&outbox(&publisher)), ["card", "import-rules"]);
     assert!(outbox(&publisher).iter().all(|statement| statement.number > first[2].number));
+}
+
+#[test]
+fn no_importer_sees_an_export_without_its_endpoints() {
+    let exported = |service: &str, group: &str| {
+        let service: ServiceName = service.parse().unwrap();
+        let (ports, labels, zone, identities, count) = Default::default();
+        let export = Export { service: service.clone(), ports, consumers: Consumers::All, labels, capacity: None };
+        let labels = BTreeMap::new();
+        let summary = Summary { service, zone, group: group.into(), labels, identities, count, weight: 1 };
+        [Content::Export(export), Content::Summary(summary)]
+    };
+    let mut publisher = publisher(0);
+    publisher.publish(contents([exported("n/a", "1"), exported("n/b", "1")].concat()));
+    let first = outbox(&publisher);
+    assert_eq!(keys(&first), ["epoch", "summary/n/a//1", "export/n/a", "summary/n/b//1", "export/n/b"]);
+    first.iter().for_each(|statement| assert!(!publisher.on_response(&accepted(statement))));
+    publisher.publish(contents([exported("n/b", "2"), exported("n/c", "1")].concat()));
+    assert_eq!(
+        keys(&outbox(&publisher)),
+        ["export/n/a", "summary/n/a//1", "summary/n/b//2", "summary/n/b//1", "summary/n/c//1", "export/n/c"]
+    );
 }
 
 #[test]
