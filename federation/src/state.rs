@@ -125,8 +125,9 @@ impl State {
     /// cluster. The statements of a reinstalled cluster do not count until its new join entry has been applied.
     #[must_use]
     pub fn contains(&self, statement: &SignedStatement) -> bool {
-        let known = self.statements.get(&statement.cluster).is_some_and(|statements| statements.contains(statement));
-        known && self.verify(statement).is_some()
+        self.statements.get(&statement.cluster).is_some_and(|statements| {
+            statements.contains(statement) && (statements.has_exactly(statement) || self.verify(statement).is_some())
+        })
     }
 
     /// Returns the highest version among a cluster's statements.

@@ -59,6 +59,11 @@ impl ClusterStatements {
         self.by_key.version(&statement.key).is_some_and(|known| known >= version_of(statement))
     }
 
+    /// Returns true if this very statement is the latest under its key. It was verified when it was applied.
+    pub(super) fn has_exactly(&self, statement: &SignedStatement) -> bool {
+        self.by_key.get(&statement.key).is_some_and(|latest| latest.encoded().0 == statement.encode_to_vec())
+    }
+
     /// Returns the highest version of any statement.
     pub(super) fn highest_version(&self) -> Version {
         self.by_key.highest_version()
