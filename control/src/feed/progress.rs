@@ -1,7 +1,8 @@
 //! What a client of the feed has, and the next message that it needs. A stream remembers one number for a client that has
 //! everything: the version of the snapshot. Until then it remembers a digest for each bucket of keys.
 //!
-//! One pass over the buckets brings a client up to date. Changes during the pass are the next pass.
+//! One pass over the buckets brings a client up to date. Changes during the pass are the next pass, unless their bucket
+//! was sent after them.
 
 use std::sync::Arc;
 
@@ -30,14 +31,36 @@ const UNKNOWN: u64 = 1;
 enum Known {
     /// The digest of each bucket, from its hello.
     Digests(Vec<u64>),
-    /// It has everything up to this version of the snapshot.
-    Version(u64),
+    /// It has everything up to these versions of the snapshot.
+    Versions(Versions),
+}
+
+/// The version of the snapshot that each bucket was sent from.
+struct Versions {
+    /// The version at the beginning of the pass.
+    first: u64,
+    /// Each later one, with the bucket at which the pass went on with it.
+    later: Vec<(usize, u64)>,
+}
+
+impl Versions {
+    fn of(&self, bucket: usize) -> u64 {
+        let begun = self.later.partition_point(|(from, _)| *from <= bucket);
+        begun.checked_sub(1).and_then(|last| self.later.get(last)).map_or(self.first, |(_, version)| *version)
+    }
+
+    /// Records that the buckets from one on are sent from a version.
+    fn continue_with(&mut self, bucket: usize, version: u64) {
+        if self.of(bucket) != version {
+            self.later.push((bucket, version));
+        }
+    }
 }
 
 /// A pass over the buckets that continues with the next message.
 struct Pass {
-    /// The version that the client has after it.
-    version: u64,
+    /// What the client has after it.
+    versions: Versions,
     next_bucket: usize,
 }
 
@@ -170,22 +193,23 @@ impl Progress {
     /// # Errors
     /// [`NeedsHello`].
     pub(super) fn next_part(&mut self, snapshot: &Snapshot) -> Result<Option<Part>, NeedsHello> {
-        if self.pass.is_none() && matches!(self.known, Known::Version(version) if version == snapshot.version) {
+        if self.pass.is_none() && matches!(&self.known, Known::Versions(known) if known.first == snapshot.version) {
             return Ok(None);
         }
         let first = self.pass.is_none();
-        let Pass { version, next_bucket } =
-            self.pass.take().unwrap_or(Pass { version: snapshot.version, next_bucket: 0 });
-        let mut part = Part { version, first, last: true, ..Part::default() };
+        let new_pass = Pass { versions: Versions { first: snapshot.version, later: vec![] }, next_bucket: 0 };
+        let Pass { mut versions, next_bucket } = self.pass.take().unwrap_or(new_pass);
+        let mut part = Part { version: versions.first, first, last: true, ..Part::default() };
         if first {
             self.add_own(snapshot, &mut part);
             let stale = std::mem::take(&mut self.keys).into_iter().filter(|key| !self.is_in(snapshot, key));
             part.removals.extend(stale);
         }
         if next_bucket == 0 && !self.add_scoped(snapshot, &mut part) {
-            self.pass = Some(Pass { version, next_bucket });
+            self.pass = Some(Pass { versions, next_bucket });
             return Ok(Some(Part { last: false, ..part }));
         }
+        versions.continue_with(next_bucket, snapshot.version);
         for (index, bucket) in snapshot.buckets().iter().enumerate().skip(next_bucket) {
             let difference = self.difference(index, bucket);
             if difference.is_empty() {
@@ -193,7 +217,7 @@ impl Progress {
             }
             if !part.is_empty() && part.bytes + size_of(&difference) > MAX_MESSAGE_BYTES {
                 part.last = false;
-                self.pass = Some(Pass { version, next_bucket: index });
+                self.pass = Some(Pass { versions, next_bucket: index });
                 return Ok(Some(part));
             }
             if difference.complete && !self.replaces_buckets && !self.is_initial() {
@@ -202,14 +226,14 @@ impl Progress {
             let complete = difference.complete && self.replaces_buckets;
             part.add(index, Difference { complete, ..difference });
         }
-        self.known = Known::Version(version);
+        self.known = Known::Versions(versions);
         Ok(Some(part))
     }
 
     /// Returns what the client lacks of a bucket.
     fn difference(&self, index: usize, bucket: &Bucket) -> Difference {
         let mut difference = match &self.known {
-            Known::Version(known) => bucket.changes_since(*known, self.audience),
+            Known::Versions(known) => bucket.changes_since(known.of(index), self.audience),
             Known::Digests(known) => match known.get(index).copied().unwrap_or(UNKNOWN) {
                 known if known == bucket.digest(self.audience) => Difference::default(),
                 // The client has nothing in this bucket that it could have to remove.

@@ -138,6 +138,22 @@ fn a_client_that_has_everything_gets_one_empty_message_from_a_restarted_control(
 }
 
 #[test]
+fn a_resource_that_changes_during_a_pass_is_sent_once_in_each_version() {
+    let all = |clusters| (0..2000).map(|index| endpoints(index, clusters)).collect();
+    let (mut cache, mut client) = (snapshot(all(0)), Client::new(Role::Proxy, false));
+    let mut sent = 0;
+    for clusters in 1..4 {
+        let part = client.progress.next_part(cache.snapshot()).unwrap().unwrap();
+        assert!(!part.last);
+        sent += part.upserts.len();
+        client.apply(&part);
+        cache.replace(all(clusters)).unwrap();
+    }
+    assert_eq!(client.catch_up(cache.snapshot()), 2000, "the rest, and the {sent} that were sent before");
+    assert_eq!(client.versions, expected(cache.snapshot(), Role::Proxy));
+}
+
+#[test]
 fn after_a_partial_snapshot_everything_is_sent_again() {
     let mut cache = snapshot(vec![endpoints(1, 0), endpoints(2, 0)]);
     cache.set_partial(true);

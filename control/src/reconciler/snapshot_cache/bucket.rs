@@ -64,11 +64,14 @@ impl Audience {
     /// Returns true if these clients get the resource.
     #[must_use]
     pub fn gets(self, key: &str) -> bool {
+        if self == Self::Proxies {
+            return true;
+        }
         let (kind, name) = key.split_once('/').unwrap_or((key, ""));
         // The names of hosts outside the mesh may have characters that no Service has.
-        let is_service = |name: &str| !name.contains(['.', '*', '_']);
+        let is_service = |name: &str| !name.bytes().any(|byte| matches!(byte, b'.' | b'*' | b'_'));
         match (self, kind) {
-            (Self::Proxies, _) | (_, "mesh" | "trust" | "cluster") => true,
+            (_, "mesh" | "trust" | "cluster") => true,
             (_, "service" | "endpoints") | (Self::OlderSidecars, "failover") => is_service(name),
             (Self::OlderSidecars, "caller-routing") => name.split_once('/').is_some_and(|(_, name)| is_service(name)),
             _ => false,
