@@ -48,7 +48,7 @@ pub struct AssumedState {
 #[derive(Debug)]
 pub struct TrafficSteering {
     local_cluster: ClusterName,
-    services: BTreeMap<ServiceName, ServiceSteering>,
+    services: BTreeMap<ServiceName, Box<ServiceSteering>>,
     /// The health of the remote clusters at the last decision.
     cluster_health: Vec<(ClusterName, bool, ClusterHealth, String)>,
     /// The services of the last decision, and its time.
@@ -70,7 +70,7 @@ impl TrafficSteering {
     ) -> Self {
         let restore = |(service, shares): (ServiceName, BTreeMap<ClusterName, f64>)| {
             let steering = Steering::from_saved(&shares, saved_states.remove(&service).unwrap_or_default());
-            (service, ServiceSteering { steering, ..ServiceSteering::default() })
+            (service, Box::new(ServiceSteering { steering, ..ServiceSteering::default() }))
         };
         let unsettled = shares.keys().cloned().collect();
         let services = shares.into_iter().map(restore).collect();
@@ -169,7 +169,7 @@ impl TrafficSteering {
         assumed_state: impl Fn(&ClusterName) -> AssumedState,
     ) -> Vec<TierDecision> {
         let (unknown_service, no_requests) = (ServiceSteering::default(), Window::default());
-        let state = self.services.get(service).unwrap_or(&unknown_service);
+        let state = self.services.get(service).map_or(&unknown_service, AsRef::as_ref);
         state.steering.steady_state(now, &service_failover.tier_list, &service_failover.policy, |cluster| {
             let AssumedState { failed_over, remaining } = assumed_state(cluster);
             let window = state.windows.get(cluster).unwrap_or(&no_requests);

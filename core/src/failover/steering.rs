@@ -134,7 +134,8 @@ impl ClusterState {
 /// The decisions for one service.
 #[derive(Clone, Debug, Default)]
 pub struct Steering {
-    clusters: BTreeMap<ClusterName, ClusterState>,
+    /// Boxed, because a node of the map has room for eleven, and most services are in few clusters.
+    clusters: BTreeMap<ClusterName, Box<ClusterState>>,
 }
 
 impl Steering {
@@ -142,7 +143,7 @@ impl Steering {
     #[must_use]
     pub fn from_saved(shares: &BTreeMap<ClusterName, f64>, mut saved: BTreeMap<ClusterName, SavedState>) -> Self {
         let state = |(name, share): (&ClusterName, &f64)| {
-            (name.clone(), ClusterState::new(Ramp::from_saved(*share), *share, saved.remove(name)))
+            (name.clone(), Box::new(ClusterState::new(Ramp::from_saved(*share), *share, saved.remove(name))))
         };
         Self { clusters: shares.iter().map(state).collect() }
     }
@@ -179,7 +180,7 @@ impl Steering {
                     let course = self
                         .clusters
                         .entry(member.name.clone())
-                        .or_insert_with(|| ClusterState::new(Ramp::default(), 0.0, None));
+                        .or_insert_with(|| Box::new(ClusterState::new(Ramp::default(), 0.0, None)));
                     course.decide(now, member, policy, &signals(&member.name))
                 })
                 .collect();

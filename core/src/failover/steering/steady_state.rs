@@ -21,7 +21,7 @@ impl Steering {
     /// waits, recovers or is ejected.
     #[must_use]
     pub fn is_settled(&self) -> bool {
-        self.clusters.values().all(ClusterState::is_settled)
+        self.clusters.values().all(|state| state.is_settled())
     }
 
     /// Has the effect of all decisions until `now` with the same inputs, if the last one is settled.
@@ -41,7 +41,7 @@ impl Steering {
     ) -> Vec<TierDecision> {
         let initial = ClusterState::new(Ramp::default(), 0.0, None);
         let member = |member: &TierCluster| {
-            let course = self.clusters.get(&member.name).unwrap_or(&initial);
+            let course = self.clusters.get(&member.name).map_or(&initial, AsRef::as_ref);
             let share = course.steady_share(now, member, policy, &signals(&member.name));
             let (reason, changes_when) = Default::default();
             ClusterDecision { cluster: member.clone(), share, reason, changes_when, since: Duration::ZERO }
