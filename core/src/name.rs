@@ -120,11 +120,16 @@ impl ClusterName {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct ServiceName {
-    namespace: std::sync::Arc<str>,
-    name: std::sync::Arc<str>,
+    /// Namespace and name with a NUL between them, so that it sorts by namespace first.
+    text: std::sync::Arc<str>,
+    namespace_length: usize,
 }
 
 impl ServiceName {
+    fn from_parts(namespace: &str, name: &str) -> Self {
+        Self { text: [namespace, "\0", name].concat().into(), namespace_length: namespace.len() }
+    }
+
     /// Makes a name of its two parts.
     ///
     /// # Errors
@@ -132,7 +137,7 @@ impl ServiceName {
     pub fn new(namespace: &str, name: &str) -> Result<Self, InvalidName> {
         check_label("a namespace", namespace)?;
         check_label("a service name", name)?;
-        Ok(Self { namespace: namespace.into(), name: name.into() })
+        Ok(Self::from_parts(namespace, name))
     }
     /// Makes a name of a host outside Kubernetes, by splitting it at its first dot: `*.example.com` is `example.com/*`.
     ///
@@ -142,33 +147,33 @@ impl ServiceName {
         let lower = host.trim_end_matches('.').to_ascii_lowercase();
         check_domain("a host name", lower.strip_prefix("*.").unwrap_or(&lower))?;
         let (name, domain) = lower.split_once('.').ok_or_else(|| invalid("a host name", host, "it has no domain"))?;
-        Ok(Self { namespace: domain.into(), name: name.into() })
+        Ok(Self::from_parts(domain, name))
     }
     /// Returns true if a Service can have this name. Older releases and other clusters know no other names.
     #[must_use]
     pub fn is_kubernetes(&self) -> bool {
-        &*self.name != "*" && !self.namespace.contains('.')
+        self.name() != "*" && !self.namespace().contains('.')
     }
     /// The namespace.
     #[must_use]
     pub fn namespace(&self) -> &str {
-        &self.namespace
+        self.text.get(..self.namespace_length).unwrap_or_default()
     }
     /// The name inside the namespace.
     #[must_use]
     pub fn name(&self) -> &str {
-        &self.name
+        self.text.get(self.namespace_length + 1..).unwrap_or_default()
     }
     /// Returns `<name>.<namespace>.svc.clusterset.local`, the name that reaches every exporting cluster (MCS API,
     /// KEP-1645).
     #[must_use]
     pub fn clusterset_host(&self) -> String {
-        format!("{}.{}.svc.clusterset.local", self.name, self.namespace)
+        format!("{}.{}.svc.clusterset.local", self.name(), self.namespace())
     }
     /// Returns `<name>.<namespace>.svc.cluster.local`.
     #[must_use]
     pub fn cluster_host(&self) -> String {
-        format!("{}.{}.svc.cluster.local", self.name, self.namespace)
+        format!("{}.{}.svc.cluster.local", self.name(), self.namespace())
     }
     /// Parses a host name under `svc.clusterset.local` or `svc.cluster.local`. Case and a final dot do not matter.
     #[must_use]
@@ -217,7 +222,7 @@ impl From<ServiceName> for String {
 }
 impl fmt::Display for ServiceName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.namespace, self.name)
+        write!(f, "{}/{}", self.namespace(), self.name())
     }
 }
 impl fmt::Debug for ServiceName {
@@ -273,6 +278,12 @@ mod tests {
             Some((ServiceName::new("bookinfo", "reviews").unwrap(), HostScope::ClusterSet))
         );
         assert_eq!(ServiceName::from_host("a.b.c.svc.cluster.local"), None);
+    }
+
+    #[test]
+    fn services_sort_by_namespace_first() {
+        let names = ["a/b", "a/b-c", "a/z", "a-b/a", "a.b/*", "ab/a"].map(|name| name.parse::<ServiceName>().unwrap());
+        assert!(names.is_sorted() && names.is_sorted_by_key(|name| (name.namespace(), name.name())));
     }
 
     #[test]
