@@ -26,8 +26,8 @@ use crate::{
 
 /// The version of the layout of `feed.json`.
 const LAYOUT: u32 = 1;
-/// The journal may always grow to this size, in bytes.
-const MIN_JOURNAL_BYTES: u64 = 256 << 10;
+/// The journal may always grow to this size, in bytes, so that a small configuration is not synced with each change.
+const MIN_JOURNAL_BYTES: u64 = 32 << 10;
 
 /// The content of `feed.json`. Older releases write no generation and ignore it.
 #[derive(Deserialize)]
