@@ -84,6 +84,24 @@ pub enum Resource {
 }
 
 impl Resource {
+    /// Reads a resource. Serde buffers the whole content of a tagged enum, which doubles the cost. So the kinds that every
+    /// service has are read directly if the tag comes first, as control writes it.
+    ///
+    /// # Errors
+    /// Fails if the JSON is no resource of this release.
+    pub fn from_json(json: &[u8]) -> serde_json::Result<Self> {
+        let untagged = |tag: &str| json.strip_prefix(tag.as_bytes()).map(|fields| [b"{", fields].concat());
+        if let Some(json) = untagged(r#"{"kind":"service","#) {
+            serde_json::from_slice(&json).map(Self::Service)
+        } else if let Some(json) = untagged(r#"{"kind":"endpoints","#) {
+            serde_json::from_slice(&json).map(Self::Endpoints)
+        } else if let Some(json) = untagged(r#"{"kind":"failover","#) {
+            serde_json::from_slice(&json).map(Self::Failover)
+        } else {
+            serde_json::from_slice(json)
+        }
+    }
+
     /// Returns the resource's key in the feed: `mesh`, `trust`, `cluster/<name>`, `service/<ns>/<name>`,
     /// `caller-routing/<ns of the callers>/<ns>/<name>`, `endpoints/<ns>/<name>`, `failover/<ns>/<name>`, `node/<name>`,
     /// `telemetry/<ns or *>` or `lease`.

@@ -3,7 +3,7 @@
 
 mod lz77;
 
-use std::{fmt, sync::Arc};
+use std::{cmp::Ordering, fmt, sync::Arc};
 
 use isthmus_core::model::Resource;
 
@@ -33,6 +33,11 @@ impl Body {
         str::from_utf8(self.parts().0).unwrap_or_default()
     }
 
+    /// Compares the key with another one, without a search for its end.
+    pub(in crate::feed) fn cmp_key(&self, key: &str) -> Ordering {
+        self.0.iter().take_while(|byte| **byte != END_OF_KEY).cmp(key.as_bytes())
+    }
+
     /// Returns the JSON.
     #[must_use]
     pub fn json(&self) -> Vec<u8> {
@@ -43,7 +48,7 @@ impl Body {
     /// Returns the resource. The feed has read it before it delivered it, so `None` is not expected.
     #[must_use]
     pub fn resource(&self) -> Option<Resource> {
-        serde_json::from_slice(&self.json()).ok()
+        Resource::from_json(&self.json()).ok()
     }
 
     fn parts(&self) -> (&[u8], &[u8]) {

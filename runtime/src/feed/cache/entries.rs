@@ -83,5 +83,5 @@ fn bucket_of(key: &str) -> usize {
 }
 
 fn search(bucket: &[Entry], key: &str) -> Result<usize, usize> {
-    bucket.binary_search_by(|entry| entry.body.key().cmp(key))
+    bucket.binary_search_by(|entry| entry.body.cmp_key(key))
 }

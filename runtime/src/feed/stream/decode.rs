@@ -57,7 +57,7 @@ fn others_in(complete: &[u32], sent: &[wire::Resource], known: &Entries) -> Vec<
 }
 
 fn parse(resource: &wire::Resource) -> Result<Upsert, String> {
-    let read: Resource = serde_json::from_slice(&resource.body)
+    let read = Resource::from_json(&resource.body)
         .map_err(|error| format!("it cannot be read, control may be newer than this build: {error}"))?;
     if read.key() != resource.key {
         return Err(format!("its content has the key {:?}", read.key()));
