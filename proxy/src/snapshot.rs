@@ -157,7 +157,7 @@ impl Snapshot {
 
     /// Returns the services that this workload has called lately.
     pub(crate) fn called_services(&self) -> impl Iterator<Item = Arc<ServiceState>> {
-        self.services.iter().filter_map(|entry| entry.built_state())
+        self.context.called_names().into_iter().filter_map(|name| self.entry(&name)?.built_state())
     }
 
     /// Returns all resources as control encoded them, by key.

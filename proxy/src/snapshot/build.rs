@@ -43,6 +43,8 @@ pub(super) struct Context {
     pub(super) is_own: Arc<dyn Fn(&Endpoint) -> bool + Send + Sync>,
     pub(super) workers: usize,
     pub(super) clusters: BTreeMap<ClusterName, RemoteCluster>,
+    /// The services that were called lately. All snapshots share it.
+    pub(super) called: Arc<Mutex<BTreeMap<ServiceName, Retained>>>,
 }
 
 /// The state of a service that all its snapshots share.
@@ -97,7 +99,7 @@ impl Retained {
 
 impl Context {
     pub(super) fn new(common: Common, workers: usize) -> Self {
-        let (version, labels, clusters) = Default::default();
+        let (version, labels, clusters, called) = Default::default();
         let (locality, namespace) = (common.locality.clone(), "".into());
         Self {
             version,
@@ -108,7 +110,12 @@ impl Context {
             common: Arc::new(common),
             workers,
             clusters,
+            called,
         }
+    }
+
+    pub(super) fn called_names(&self) -> Vec<ServiceName> {
+        self.called.lock().keys().cloned().collect()
     }
 
     /// Builds the state of a service.

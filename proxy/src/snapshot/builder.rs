@@ -129,7 +129,8 @@ impl Builder {
 
     /// Drops the states of services that no request has used for long. Call it once a minute.
     pub(crate) fn release_unused(&self) {
-        self.snapshot.services.iter().for_each(|entry| entry.release_if_unused());
+        let is_kept = |name: &ServiceName| self.snapshot.entry(name).is_some_and(|entry| !entry.release_if_unused());
+        self.snapshot.context.called.lock().retain(|name, _| is_kept(name));
     }
 
     /// Returns the service that a resource belongs to, with the kind of the resource. Routing for callers of other
@@ -157,9 +158,9 @@ impl Builder {
         let known =
             |name: &ServiceName| self.snapshot.entry(name).map(|entry| entry.inputs.clone()).unwrap_or_default();
         let (inputs, parsed) = changes.services.entry(name).or_insert_with_key(|name| (known(name), Parsed::default()));
-        let (input, body) = (inputs.get_mut(kind), new.as_ref().map(|(_, body)| body.clone()));
-        changes.generation |= *input != body && kind != Kind::Failover;
-        *input = body;
+        let body = new.as_ref().map(|(_, body)| body);
+        changes.generation |= inputs.get(kind) != body && kind != Kind::Failover;
+        inputs.set(kind, body.cloned());
         if let Some((resource, body)) = new.filter(|_| kind != Kind::Failover) {
             parsed.add(body, resource);
         }
@@ -234,9 +235,10 @@ impl Builder {
         self.has_new_external |= old.and_then(|old| old.summary.external.as_ref()) != entry.summary.external.as_ref();
         addresses.replace(&name, old.map(|old| &old.summary), &entry.summary);
         declared_ports.replace(old.map_or(&[], |old| &old.summary.own_ports), &entry.summary.own_ports);
-        let is_external = entry.inputs.external.is_some();
+        let is_external = entry.inputs.get(Kind::External).is_some();
         if entry.inputs == Inputs::default() {
             services.remove(name.namespace(), name.name());
+            context.called.lock().remove(&name);
         } else {
             services.insert(Arc::new(entry));
         }
@@ -269,7 +271,8 @@ impl Builder {
         Arc::make_mut(&mut self.snapshot.context).version += 1;
         let Snapshot { services, context, scope, .. } = &mut self.snapshot;
         let mut affected = vec![];
-        for entry in services.iter() {
+        let called = context.called_names();
+        for entry in called.iter().filter_map(|name| services.get(name.namespace(), name.name())) {
             match entry.built_state() {
                 Some(state) if is_affected(&state) => affected.push(Arc::clone(entry)),
                 _ => entry.keep_state(context),

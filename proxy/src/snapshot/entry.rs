@@ -11,12 +11,11 @@ use isthmus_core::{
     model::{HostDefinition, SidecarScope},
     name::ServiceName,
 };
-use parking_lot::Mutex;
 
 use super::{
     ServiceState,
     build::{Context, Retained},
-    inputs::{Inputs, Parsed, Summary},
+    inputs::{Inputs, Kind, Parsed, Summary},
 };
 use crate::telemetry::DestinationService;
 
@@ -37,8 +36,6 @@ pub(super) struct Entry {
     built: ArcSwapOption<Built>,
     /// How often the state was found unused since the last request.
     idle: AtomicU8,
-    /// What the states of all snapshots share.
-    retained: Arc<Mutex<Option<Box<Retained>>>>,
 }
 
 impl Entry {
@@ -51,17 +48,16 @@ impl Entry {
         scope: &SidecarScope,
     ) -> Self {
         let is_same = old.is_some_and(|old| {
-            old.inputs.service == inputs.service
-                && old.inputs.endpoints == inputs.endpoints
-                && old.inputs.unmeshed == inputs.unmeshed
+            [Kind::Service, Kind::Endpoints, Kind::Unmeshed]
+                .iter()
+                .all(|kind| old.inputs.get(*kind) == inputs.get(*kind))
         });
-        let summary = match old.filter(|_| is_same && inputs.service.is_some()) {
+        let summary = match old.filter(|_| is_same && inputs.get(Kind::Service).is_some()) {
             Some(old) => old.summary.clone(),
             None => inputs.summary(context, scope, parsed),
         };
-        let retained = old.map(|old| Arc::clone(&old.retained)).unwrap_or_default();
         let idle = AtomicU8::new(old.map_or(0, |old| old.idle.load(Ordering::Relaxed)));
-        let entry = Self { name: name.clone(), inputs, summary, built: ArcSwapOption::empty(), idle, retained };
+        let entry = Self { name: name.clone(), inputs, summary, built: ArcSwapOption::empty(), idle };
         if old.is_some_and(|old| old.built.load().is_some()) {
             entry.build(context);
         }
@@ -70,7 +66,7 @@ impl Entry {
 
     /// Returns true if the service itself is known, and not only its endpoints.
     pub(super) fn exists(&self) -> bool {
-        self.inputs.service.is_some() || self.summary.external.is_some()
+        self.inputs.get(Kind::Service).is_some() || self.summary.external.is_some()
     }
 
     /// Returns the state for a request.
@@ -85,7 +81,7 @@ impl Entry {
     }
 
     fn build(&self, context: &Context) -> Option<Arc<ServiceState>> {
-        let mut retained = self.retained.lock();
+        let mut called = context.called.lock();
         if let Some(built) = &*self.built.load()
             && built.context >= context.version
         {
@@ -94,7 +90,7 @@ impl Entry {
         let external = self.summary.external.as_ref();
         let is_chosen = |one: &HostDefinition| external.is_some_and(|chosen| chosen.namespace == one.namespace);
         let (service, endpoints, definition) = self.inputs.read(&context.namespace, is_chosen, Parsed::default())?;
-        let retained = retained.get_or_insert_with(|| Box::new(Retained::new(&self.name)));
+        let retained = called.entry(self.name.clone()).or_insert_with(|| Retained::new(&self.name));
         let mut state = context.service_state(service, Some(endpoints), self.inputs.failover().as_ref(), retained);
         if let Some(HostDefinition { host, namespace, .. }) = definition {
             state.destination_services.fill(Arc::new(DestinationService::service_entry(&host, &namespace)));
@@ -116,14 +112,14 @@ impl Entry {
         }
     }
 
-    /// Drops the state if no request used it since the last calls, and none uses it now.
-    pub(super) fn release_if_unused(&self) {
-        let Some(built) = self.built.load_full() else { return };
-        if self.idle.fetch_add(1, Ordering::Relaxed) < MAX_IDLE || Arc::strong_count(&built.state) > 1 {
-            return;
+    /// Drops the state if no request used it since the last calls, and none uses it now. Returns true then.
+    pub(super) fn release_if_unused(&self) -> bool {
+        let is_in_use = self.built.load().as_ref().is_some_and(|built| Arc::strong_count(&built.state) > 1);
+        if self.idle.fetch_add(1, Ordering::Relaxed) < MAX_IDLE || is_in_use {
+            return false;
         }
-        *self.retained.lock() = None;
         self.built.store(None);
         self.idle.store(0, Ordering::Relaxed);
+        true
     }
 }

@@ -18,27 +18,25 @@ use super::build::Context;
 /// The resources of a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Inputs {
-    pub(super) service: Option<Body>,
-    pub(super) endpoints: Option<Body>,
-    pub(super) unmeshed: Option<Body>,
-    /// It takes the place of the three above.
-    pub(super) external: Option<Body>,
-    pub(super) failover: Option<Body>,
-    /// The routes, subsets and policy for callers in the workload's namespace, if those of the service do not apply.
-    pub(super) caller_routing: Option<Body>,
-    /// The same for all other callers, if the service has only a part of it.
-    pub(super) general_routing: Option<Body>,
+    service: Option<Body>,
+    endpoints: Option<Body>,
+    failover: Option<Body>,
+    /// The kinds that few services have, in their order. They take no room in the others.
+    others: Box<[(Kind, Body)]>,
 }
 
 /// The kinds of a service's resources.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
     Service,
     Endpoints,
     Unmeshed,
+    /// It takes the place of the three above.
     External,
     Failover,
+    /// The routes, subsets and policy for callers in the workload's namespace, if those of the service do not apply.
     CallerRouting,
+    /// The same for all other callers, if the service has only a part of it.
     GeneralRouting,
 }
 
@@ -87,15 +85,25 @@ impl Parsed {
 }
 
 impl Inputs {
-    pub(super) fn get_mut(&mut self, kind: Kind) -> &mut Option<Body> {
+    pub(super) fn get(&self, kind: Kind) -> Option<&Body> {
         match kind {
-            Kind::Service => &mut self.service,
-            Kind::Endpoints => &mut self.endpoints,
-            Kind::Unmeshed => &mut self.unmeshed,
-            Kind::External => &mut self.external,
-            Kind::Failover => &mut self.failover,
-            Kind::CallerRouting => &mut self.caller_routing,
-            Kind::GeneralRouting => &mut self.general_routing,
+            Kind::Service => self.service.as_ref(),
+            Kind::Endpoints => self.endpoints.as_ref(),
+            Kind::Failover => self.failover.as_ref(),
+            _ => self.others.iter().find(|(other, _)| *other == kind).map(|(_, body)| body),
+        }
+    }
+
+    pub(super) fn set(&mut self, kind: Kind, body: Option<Body>) {
+        match kind {
+            Kind::Service => self.service = body,
+            Kind::Endpoints => self.endpoints = body,
+            Kind::Failover => self.failover = body,
+            _ => {
+                let kept = self.others.iter().filter(|(other, _)| *other != kind).cloned();
+                self.others = kept.chain(body.map(|body| (kind, body))).collect();
+                self.others.sort_by_key(|(kind, _)| *kind);
+            }
         }
     }
 
@@ -108,7 +116,7 @@ impl Inputs {
         mut parsed: Parsed,
     ) -> Option<(Service, Endpoints, Option<HostDefinition>)> {
         let mut parse = |body: Option<&Body>| parsed.take_or_parse(body);
-        let (mut service, mut definition) = match parse(self.service.as_ref().or(self.external.as_ref()))? {
+        let (mut service, mut definition) = match parse(self.service.as_ref().or(self.get(Kind::External)))? {
             Resource::Service(service) => (service, None),
             Resource::ExternalService(external) => {
                 let definition = external.seen_from(namespace, imports)?;
@@ -117,7 +125,7 @@ impl Inputs {
             _ => return None,
         };
         if let Some(Resource::CallerRouting(routing)) =
-            parse(self.caller_routing.as_ref().or(self.general_routing.as_ref()))
+            parse(self.get(Kind::CallerRouting).or(self.get(Kind::GeneralRouting)))
         {
             service = service.with_routing(routing.into_routing());
         }
@@ -125,7 +133,7 @@ impl Inputs {
             Some(Resource::Endpoints(endpoints)) => endpoints,
             _ => Endpoints { service: service.name.clone(), local: vec![], remote: BTreeMap::new() },
         };
-        if let Some(Resource::UnmeshedEndpoints(unmeshed)) = parse(self.unmeshed.as_ref()) {
+        if let Some(Resource::UnmeshedEndpoints(unmeshed)) = parse(self.get(Kind::Unmeshed)) {
             endpoints.local.extend(unmeshed.endpoints);
         }
         endpoints.local.extend(definition.iter_mut().flat_map(|definition| std::mem::take(&mut definition.endpoints)));
@@ -133,8 +141,8 @@ impl Inputs {
     }
 
     pub(super) fn bodies(&self) -> impl Iterator<Item = &Body> {
-        let Self { service, endpoints, unmeshed, external, failover, caller_routing, general_routing } = self;
-        [service, endpoints, unmeshed, external, failover, caller_routing, general_routing].into_iter().flatten()
+        let Self { service, endpoints, failover, others } = self;
+        [service, endpoints, failover].into_iter().flatten().chain(others.iter().map(|(_, body)| body))
     }
 
     pub(super) fn failover(&self) -> Option<Failover> {
@@ -147,9 +155,12 @@ impl Inputs {
     pub(super) fn summary(&self, context: &Context, scope: &SidecarScope, parsed: Parsed) -> Summary {
         let imports = |one: &HostDefinition, port| scope.imports(&one.namespace, &[&one.host], port);
         // Only the routes of an external host say how it is called.
-        let unrouted =
-            self.service.is_some().then(|| Self { caller_routing: None, general_routing: None, ..self.clone() });
-        let read = unrouted.as_ref().unwrap_or(self).read(&context.namespace, |one| imports(one, None), parsed);
+        let mut inputs = self.clone();
+        if self.service.is_some() {
+            inputs.set(Kind::CallerRouting, None);
+            inputs.set(Kind::GeneralRouting, None);
+        }
+        let read = inputs.read(&context.namespace, |one| imports(one, None), parsed);
         let Some((service, endpoints, definition)) = read else { return Summary::default() };
         let external = definition.map(|definition| {
             let mut host = ExternalHost::new(&service, &definition);

@@ -9,7 +9,7 @@ const BUCKETS: usize = 4096;
 
 #[derive(Clone)]
 pub(super) struct Services {
-    buckets: Vec<Arc<Vec<Arc<Entry>>>>,
+    buckets: Vec<Arc<[Arc<Entry>]>>,
 }
 
 impl Default for Services {
@@ -36,18 +36,16 @@ impl Services {
 
     /// Adds an entry, or replaces the one of the same name.
     pub(super) fn insert(&mut self, entry: Arc<Entry>) {
-        let (namespace, name) = (entry.name.namespace().to_owned(), entry.name.name().to_owned());
-        self.remove(&namespace, &name);
-        if let Some(bucket) = self.buckets.get_mut(index_of(&namespace, &name)) {
-            Arc::make_mut(bucket).push(entry);
-        }
+        let Some(bucket) = self.buckets.get_mut(index_of(entry.name.namespace(), entry.name.name())) else { return };
+        let others = bucket.iter().filter(|other| other.name != entry.name);
+        *bucket = others.chain([&entry]).cloned().collect();
     }
 
     pub(super) fn remove(&mut self, namespace: &str, name: &str) {
         if self.get(namespace, name).is_some()
             && let Some(bucket) = self.buckets.get_mut(index_of(namespace, name))
         {
-            Arc::make_mut(bucket).retain(|entry| !is(entry, namespace, name));
+            *bucket = bucket.iter().filter(|entry| !is(entry, namespace, name)).cloned().collect();
         }
     }
 
