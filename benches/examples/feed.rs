@@ -5,11 +5,11 @@
 //! while nothing changes, restarts control, and then starts a real sidecar that calls ten services. It prints resident
 //! memory in MiB, CPU time in cores, and what the sidecars received.
 
+mod support;
+
 use std::{
-    fmt::Write as _,
     net::SocketAddr,
     path::PathBuf,
-    process::Command,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -17,19 +17,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use clap::Parser;
 use isthmus_benches::{
     http::{self, Target},
     process::Process,
 };
 use isthmus_core::{name::SpiffeId, ports};
-use isthmus_localmesh::{
-    address_plan::NetworkMode,
-    config_files::{self, process_config},
-    plan::{ClusterPlan, MESH_DOMAIN, Plan, Tuning, WorkloadPlan},
-    state::StateDir,
-};
 use isthmus_runtime::{config::Common, drain::Drain, enrolment, grpc, identity::Identity, tls::AllowedPeers};
 use isthmus_wire::{
     buckets,
@@ -37,6 +31,8 @@ use isthmus_wire::{
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
+
+use self::support::Mesh;
 
 /// Time limit of each step.
 const TIMEOUT: Duration = Duration::from_secs(300);
@@ -69,7 +65,7 @@ async fn main() -> Result<()> {
     let arguments = Arguments::parse();
     let directory = tempfile::tempdir()?;
     let mesh = Mesh::prepare(directory.path().to_owned(), arguments.binary.clone(), arguments.services)?;
-    let mut control = mesh.start("control")?;
+    let mut control = mesh.start("control", |_| ())?;
     let identity = mesh.enrol().await?;
     let received = Arc::new(Received::default());
     for index in 0..arguments.sidecars {
@@ -84,10 +80,10 @@ async fn main() -> Result<()> {
     print("after that", &control, &received)?;
     drop(control);
     received.synced.store(0, Relaxed);
-    let mut control = mesh.start("control")?;
+    let mut control = mesh.start("control", |_| ())?;
     wait_synced(&received, arguments.sidecars, &mut control).await?;
     print("control restarted", &control, &received)?;
-    let sidecar = mesh.start("client.sidecar")?;
+    let sidecar = mesh.start("client.sidecar", |_| ())?;
     mesh.call(arguments.services.min(10)).await?;
     tokio::time::sleep(Duration::from_secs(arguments.seconds)).await;
     println!(
@@ -181,74 +177,7 @@ async fn stream(
     Ok(())
 }
 
-/// The files of a cluster with one workload.
-struct Mesh {
-    directory: PathBuf,
-    binary: PathBuf,
-    plan: Plan,
-    state: StateDir,
-}
-
 impl Mesh {
-    fn prepare(directory: PathBuf, binary: PathBuf, services: u64) -> Result<Self> {
-        let client = WorkloadPlan {
-            name: "client".into(),
-            index: 1,
-            namespace: "bench".into(),
-            service_account: "client".into(),
-            zone: "bench-a".into(),
-            labels: [("app".to_owned(), "client".to_owned())].into(),
-            app: None,
-        };
-        let cluster = ClusterPlan {
-            name: "bench".parse()?,
-            number: 188,
-            network_mode: NetworkMode::Loopback,
-            region: "bench".into(),
-            zones: vec!["bench-a".into()],
-            gateways: 1,
-            workloads: vec![client],
-        };
-        let tuning = Tuning { log: "warn".into(), ..Tuning::default() };
-        let plan = Plan { mesh: MESH_DOMAIN.parse()?, clusters: vec![cluster], tuning };
-        let state = StateDir::new(&directory.join("state"))?;
-        config_files::write(&plan, &state)?;
-        let mut yaml = String::new();
-        for index in 0..services {
-            write!(
-                yaml,
-                "---\napiVersion: v1\nkind: Service\nmetadata: {{name: s{index}, namespace: bench}}\nspec:\n  \
-                 selector: {{app: s{index}}}\n  ports: [{{name: http, port: 80, targetPort: 8080}}]\n"
-            )?;
-        }
-        let config = state.config_dir(&"bench".parse()?);
-        std::fs::remove_dir_all(&config)?;
-        std::fs::create_dir_all(&config)?;
-        std::fs::write(config.join("services.yaml"), yaml)?;
-        Ok(Self { directory, binary, plan, state })
-    }
-
-    fn start(&self, name: &str) -> Result<Process> {
-        let process = self.plan.processes().into_iter().find(|process| process.name == name).context("not planned")?;
-        let mut config = process_config::build(&self.plan, &self.state, &process).context("not configured")?;
-        if let Some(access_log) = config.get_mut("access_log") {
-            *access_log = serde_json::json!({ "format": "off" });
-        }
-        // JSON is YAML.
-        let path = self.directory.join(format!("{name}.yaml"));
-        std::fs::write(&path, config.to_string())?;
-        let parent = (isthmus_localmesh::parent_death::PARENT_PID_VAR, std::process::id().to_string());
-        let mut command = Command::new(&self.binary);
-        command.args([process.role.subcommand(), "--config"]).arg(&path).env(parent.0, parent.1);
-        Process::start(name, &self.directory, &mut command)
-    }
-
-    fn address_of(&self, name: &str, port: u16) -> SocketAddr {
-        let processes = self.plan.processes();
-        let address = processes.iter().find(|process| process.name == name).map(|process| process.address);
-        SocketAddr::new(address.unwrap_or([127, 0, 0, 1].into()), port)
-    }
-
     fn control(&self) -> SocketAddr {
         self.address_of("control", ports::CONTROL)
     }

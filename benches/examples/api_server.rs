@@ -1,0 +1,173 @@
+//! Measures what one change costs control with an API server as its source:
+//! `cargo run --release -p isthmus-benches --example api_server -- target/release/isthmus KUBECONFIG --services 5000`.
+//!
+//! The cluster must be one that nothing else uses, and needs no nodes. It gets the mesh's CRDs and exported Services with
+//! one pod each, which stay for the next run; so run small numbers first. `kubectl` must be installed.
+
+mod support;
+
+use std::{
+    io::Write as _,
+    path::PathBuf,
+    process::{Command, Stdio},
+    thread::sleep,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, Result, bail, ensure};
+use clap::Parser;
+use isthmus_benches::{
+    http::{self, Target},
+    process::Process,
+};
+use isthmus_core::ports;
+use serde_json::{Value, json};
+
+use self::support::Mesh;
+
+/// Changes whose CPU time is averaged.
+const CHANGES: u32 = 40;
+/// Time between two changes, so that each is compiled by itself.
+const PAUSE: Duration = Duration::from_millis(200);
+/// Time over which the CPU time without changes is measured.
+const IDLE_TIME: Duration = Duration::from_secs(10);
+/// Control has written all statuses once it uses fewer cores than this.
+const IDLE_CORES: f64 = 0.01;
+/// The most times that this is checked.
+const MAX_IDLE_CHECKS: u32 = 100;
+
+#[derive(Parser)]
+struct Arguments {
+    /// The program `isthmus`.
+    binary: PathBuf,
+    /// The kubeconfig of an administrator.
+    kubeconfig: PathBuf,
+    /// The services of the cluster.
+    #[arg(long, default_value_t = 100)]
+    services: u32,
+}
+
+fn main() -> Result<()> {
+    let arguments = Arguments::parse();
+    arguments.create_objects()?;
+    arguments.kubectl("-n isthmus-system delete secret --all", &[])?;
+    let directory = tempfile::tempdir()?;
+    let mesh = Mesh::prepare(directory.path().to_owned(), arguments.binary.clone(), 0)?;
+    // There is no federation member. With this file control knows that there are no other clusters.
+    let state = mesh.state.process_dir(&"bench".parse()?, "control");
+    let heard = json!({"version": 1, "body": {"revision": 0, "history": "", "members": [], "statements": []}});
+    std::fs::write(state.join("heard.json"), heard.to_string())?;
+    let mut control = mesh.start("control", |config| {
+        if let Some(config) = config.as_object_mut() {
+            config.remove("config_dir");
+            config.insert("federation_key".into(), json!(state.join("key.der")));
+            config.insert("kubernetes".into(), json!({"kubeconfig": arguments.kubeconfig}));
+        }
+    })?;
+    let admin = Target { address: mesh.address_of("control", ports::ADMIN), host: "localhost".into() };
+    let count = arguments.services;
+    let cpu = cpu_of_change(&mut control, &admin, |number| {
+        let patch = json!([{"op": "replace", "path": "/spec/ports/0/port", "value": 8000 + number}]);
+        arguments.kubectl(&format!("-n bench patch service s1 --type json -p {patch}"), &[])
+    })?;
+    println!("| one Service edited among {count} | {cpu:.1?} of CPU |");
+    let cpu = cpu_of_change(&mut control, &admin, |number| {
+        let status = json!({"status": {"conditions": [ready(number % 2 == 1)]}});
+        arguments.kubectl(&format!("-n bench patch pod s1 --subresource status -p {status}"), &[])
+    })?;
+    println!("| the readiness of one pod among {count} changes | {cpu:.1?} of CPU |");
+    Ok(())
+}
+
+impl Arguments {
+    fn kubectl(&self, arguments: &str, objects: &[Value]) -> Result<()> {
+        let mut command = Command::new("kubectl");
+        command.arg("--kubeconfig").arg(&self.kubeconfig).args(arguments.split(' '));
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().context("cannot run kubectl")?;
+        let mut input = child.stdin.take().context("kubectl has no input")?;
+        objects.iter().try_for_each(|object| writeln!(input, "{object}"))?;
+        drop(input);
+        ensure!(child.wait()?.success(), "kubectl {arguments} failed");
+        Ok(())
+    }
+
+    fn create_objects(&self) -> Result<()> {
+        if self.kubectl(&format!("-n bench get pod s{} --output name", self.services), &[]).is_ok() {
+            return Ok(());
+        }
+        let apply = "apply --server-side --force-conflicts --validate=false -f";
+        let crds = std::fs::canonicalize(concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/crds"))?;
+        self.kubectl(&format!("{apply} {}", crds.display()), &[])?;
+        self.kubectl("wait --for condition=established crd --all", &[])?;
+        let mut objects = ["bench", "isthmus-system"].map(|name| object("v1", "Namespace", name, json!({}))).to_vec();
+        objects.push(object("v1", "ServiceAccount", "default", json!({})));
+        objects.extend((1..=self.services).flat_map(service_objects));
+        self.kubectl(&format!("{apply} -"), &objects)?;
+        let statuses: Vec<_> = (1..=self.services).map(pod_status).collect();
+        self.kubectl(&format!("{apply} - --subresource status"), &statuses)
+    }
+}
+
+fn object(api_version: &str, kind: &str, name: &str, mut rest: Value) -> Value {
+    if let Some(fields) = rest.as_object_mut() {
+        fields.insert("apiVersion".into(), api_version.into());
+        fields.insert("kind".into(), kind.into());
+        fields.insert("metadata".into(), json!({"name": name, "namespace": "bench", "labels": {"app": name}}));
+    }
+    rest
+}
+
+fn service_objects(number: u32) -> [Value; 3] {
+    let name = format!("s{number}");
+    let service = json!({"selector": {"app": name}, "ports": [{"name": "http", "port": 80, "targetPort": 8080}]});
+    let pod = json!({"schedulerName": "none", "containers": [{"name": "app", "image": "none"}]});
+    [
+        object("v1", "Service", &name, json!({"spec": service})),
+        object("multicluster.x-k8s.io/v1alpha1", "ServiceExport", &name, json!({})),
+        object("v1", "Pod", &name, json!({"spec": pod})),
+    ]
+}
+
+fn pod_status(number: u32) -> Value {
+    let address = std::net::Ipv4Addr::from(0x0a80_0000 + number).to_string();
+    let status =
+        json!({"phase": "Running", "podIP": address, "podIPs": [{"ip": address}], "conditions": [ready(true)]});
+    object("v1", "Pod", &format!("s{number}"), json!({"status": status}))
+}
+
+fn ready(is_ready: bool) -> Value {
+    json!({"type": "Ready", "status": if is_ready { "True" } else { "False" }})
+}
+
+/// Returns the CPU time that control needs for a change, less what it uses while nothing changes.
+fn cpu_of_change(control: &mut Process, admin: &Target, change: impl Fn(u32) -> Result<()>) -> Result<Duration> {
+    let idle_cores = wait_until_idle(control)?;
+    let (compiled, began, before) = (compilations(admin)?, Instant::now(), control.cpu()?);
+    for number in 0..CHANGES {
+        change(number)?;
+        sleep(PAUSE);
+    }
+    let used = control.cpu()? - before - idle_cores * began.elapsed().as_secs_f64();
+    ensure!(compilations(admin)? - compiled >= CHANGES - 1, "control has not compiled each change");
+    Ok(Duration::from_secs_f64(used.max(0.0)) / CHANGES)
+}
+
+/// Returns the cores that control uses then.
+fn wait_until_idle(control: &mut Process) -> Result<f64> {
+    for _ in 0..MAX_IDLE_CHECKS {
+        let before = control.cpu()?;
+        sleep(IDLE_TIME);
+        control.check()?;
+        let cores = (control.cpu()? - before) / IDLE_TIME.as_secs_f64();
+        if cores < IDLE_CORES {
+            return Ok(cores);
+        }
+    }
+    bail!("control does not become idle")
+}
+
+fn compilations(admin: &Target) -> Result<u32> {
+    let metrics = http::get(admin, "/metrics")?;
+    let count = metrics.lines().find_map(|line| line.strip_prefix("isthmus_control_compile_seconds_count "));
+    Ok(count.context("control has no count of compilations")?.parse()?)
+}
