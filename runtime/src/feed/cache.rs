@@ -1,5 +1,5 @@
 //! Keeps the last valid version of each resource, in memory and on disk ([`store`]). Changes within 500 ms are written
-//! together. The heartbeat is not stored, because it is worth nothing later.
+//! together, and so are the parts of a large one. The heartbeat is not stored, because it is worth nothing later.
 
 mod entries;
 mod store;
@@ -15,6 +15,10 @@ use crate::drain::Drain;
 
 /// The delay between a change and its write.
 const WRITE_DELAY: Duration = Duration::from_millis(500);
+/// A write waits again while more resources than this change within one delay, because a large change comes in parts.
+const LARGE_CHANGE: u64 = 500;
+/// The most delays before a write.
+const MAX_DELAYS: usize = 10;
 /// The delay after a failed write.
 const RETRY_DELAY: Duration = Duration::from_secs(3);
 
@@ -27,7 +31,8 @@ pub(super) struct LastKnownGood {
 
 pub(super) struct Cache {
     last_good: Arc<Mutex<LastKnownGood>>,
-    changes: watch::Sender<()>,
+    /// Counts the resources that changed.
+    changes: watch::Sender<u64>,
     store: Option<Store>,
 }
 
@@ -46,8 +51,9 @@ impl Cache {
 
     /// Records the configuration that is in force from now on.
     pub(super) fn apply(&self, run: &str, upserts: Vec<Entry>, removals: &[String]) {
+        let count = (upserts.len() + removals.len()) as u64;
         if self.last_good.lock().apply(run, upserts, removals) {
-            self.changes.send_replace(());
+            self.changes.send_modify(|changes| *changes += count);
         }
     }
 
@@ -58,7 +64,7 @@ impl Cache {
         async move {
             let mut failing = false;
             while changed(&mut changes, failing).await {
-                let _ = drain.unless_draining(tokio::time::sleep(WRITE_DELAY)).await;
+                let _ = drain.unless_draining(wait_for_rest(&changes)).await;
                 changes.mark_unchanged();
                 let (last_good, taken) = (Arc::clone(&last_good), store.take());
                 let written = tokio::task::spawn_blocking(move || {
@@ -99,10 +105,44 @@ impl LastKnownGood {
     }
 }
 
+/// Waits for the changes that are written together with the first one.
+async fn wait_for_rest(changes: &watch::Receiver<u64>) {
+    for _ in 0..MAX_DELAYS {
+        let before = *changes.borrow();
+        tokio::time::sleep(WRITE_DELAY).await;
+        if *changes.borrow() - before <= LARGE_CHANGE {
+            return;
+        }
+    }
+}
+
 /// Waits for a change or for the next attempt after a failed write. Returns false when the cache is dropped.
-async fn changed(changes: &mut watch::Receiver<()>, failing: bool) -> bool {
+async fn changed(changes: &mut watch::Receiver<u64>, failing: bool) -> bool {
     if failing {
         return !matches!(tokio::time::timeout(RETRY_DELAY, changes.changed()).await, Ok(Err(_)));
     }
     changes.changed().await.is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::{Instant, sleep};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_write_waits_for_the_end_of_a_large_change_but_not_forever() {
+        for (per_part, parts, delays) in [(1, 100, 1), (1000, 7, 3), (1000, 100, 10)] {
+            let (sender, changes) = watch::channel(0);
+            tokio::spawn(async move {
+                for _ in 0..parts {
+                    sleep(Duration::from_millis(110)).await;
+                    sender.send_modify(|count| *count += per_part);
+                }
+            });
+            let began = Instant::now();
+            wait_for_rest(&changes).await;
+            assert_eq!(began.elapsed(), WRITE_DELAY * delays);
+        }
+    }
 }
