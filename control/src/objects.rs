@@ -1,61 +1,43 @@
 //! The objects that sources load, and the diagnostics of invalid ones.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use isthmus_core::{
     compile::{
         Files,
         finding::{self, Kind},
     },
-    resource::{Object, ObjectError, parse_changed_documents, parse_documents},
+    persistent_map::PersistentMap,
+    resource::{ObjectError, ParsedFile, parse_changed_documents},
 };
 use isthmus_kubernetes::Topology;
 use serde::{Deserialize, Serialize};
 
 /// The objects of a file.
-pub type Objects = Vec<Arc<Object>>;
+pub type Objects = ParsedFile;
 
 /// Parses all objects of a file. One invalid document makes the whole file invalid.
 ///
 /// # Errors
 /// Returns all problems of the file.
 pub fn parse(file: &str, text: &str) -> Result<Objects, Vec<Diagnostic>> {
-    collect(parse_documents(file, text).into_iter().map(|document| document.map(Arc::new)))
+    parse_changed(file, text, ("", &Objects::default()))
 }
 
 /// Parses a new version of a file. Documents that the previous valid version has too are not parsed again.
 ///
 /// # Errors
 /// Returns all problems of the file.
-pub fn parse_changed(file: &str, text: &str, previous: (&str, &[Arc<Object>])) -> Result<Objects, Vec<Diagnostic>> {
-    collect(parse_changed_documents(file, text, previous))
-}
-
-fn collect(
-    documents: impl IntoIterator<Item = Result<Arc<Object>, Vec<ObjectError>>>,
-) -> Result<Objects, Vec<Diagnostic>> {
-    let (mut objects, mut diagnostics) = (vec![], vec![]);
-    for document in documents {
-        match document {
-            Ok(object) => objects.push(object),
-            Err(errors) => diagnostics.extend(errors.into_iter().map(diagnostic_from_error)),
-        }
-    }
-    if diagnostics.is_empty() { Ok(objects) } else { Err(diagnostics) }
-}
-
-/// Returns the object that has a line of a file.
-#[must_use]
-pub fn object_at<'a>(files: &'a Files, file: &str, line: u64) -> Option<&'a Arc<Object>> {
-    let objects = files.get(file)?;
-    objects.get(objects.partition_point(|object| object.line <= line).checked_sub(1)?)
+pub fn parse_changed(file: &str, text: &str, previous: (&str, &Objects)) -> Result<Objects, Vec<Diagnostic>> {
+    let parsed = parse_changed_documents(file, text, previous);
+    parsed.map_err(|errors| errors.into_iter().map(diagnostic_from_error).collect())
 }
 
 /// Returns a finding with the line of its field.
 #[must_use]
 pub fn diagnostic_from_finding(finding: &finding::Finding, files: &Files) -> Diagnostic {
-    let finding::Finding { file, line, field, kind, reason } = finding.clone();
-    let line = object_at(files, &file, line).map_or(line, |object| object.line_of(&field));
+    let finding::Finding { file, position, line, field, kind, reason } = finding.clone();
+    let line = position.and_then(|position| files.get(&file)?.line_of(position, &field)).unwrap_or(line);
     Diagnostic { file, line, field, kind, reason }
 }
 
@@ -115,10 +97,10 @@ pub struct SourceSnapshot {
     pub revision: u64,
     /// The objects by file. Those of a file that did not change are the same allocation.
     pub objects: Arc<Files>,
-    /// The status of each file.
-    pub files: Arc<Vec<FileStatus>>,
+    /// The files with errors. All others are in force.
+    pub invalid: Arc<Vec<FileStatus>>,
     /// The current text of each file of a directory, valid or not.
-    pub texts: Arc<BTreeMap<String, Arc<str>>>,
+    pub texts: PersistentMap<String, Arc<str>>,
     /// Workloads and gateways as Kubernetes has them; `None` if the source is a directory.
     pub topology: Option<Arc<Topology>>,
 }

@@ -64,7 +64,7 @@ use crate::{
     health::{self, HealthTracker},
     metrics::Metrics,
     objects::SourceSnapshot,
-    registry::{RegisteredWorkload, Registry, pods},
+    registry::{Registry, pods},
     remote_clusters::RemoteClusters,
 };
 
@@ -265,15 +265,6 @@ impl Reconciler {
     /// Returns the workloads and gateways as Kubernetes has them; `None` without Kubernetes.
     fn topology(&self) -> Option<&Topology> {
         self.sources.as_ref()?.topology.as_deref()
-    }
-
-    /// Returns the current endpoints of the local cluster.
-    fn endpoints(&self) -> Vec<RegisteredWorkload> {
-        let registered = self.registry.endpoints(self.now_ms());
-        match self.topology() {
-            Some(topology) => pods::with_pod_state(registered, &topology.workloads),
-            None => registered,
-        }
     }
 
     /// Resets the versions of clusters that joined again with another key, because they start with lower ones.

@@ -8,8 +8,9 @@
 pub mod pods;
 mod registration;
 pub mod unregistered;
+pub mod workloads;
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use isthmus_core::{model::EndpointState, name::EndpointId};
 
@@ -24,7 +25,7 @@ pub const EXPIRE_AFTER: u64 = 24 * 3_600_000;
 
 #[derive(Clone, Debug)]
 struct Entry {
-    workload: RegisteredWorkload,
+    workload: Arc<RegisteredWorkload>,
     /// The feed stream of its sidecar, while it is connected.
     stream: Option<u64>,
     /// When the stream was disconnected, or when control started.
@@ -46,7 +47,9 @@ impl Registry {
     pub fn from_saved(saved: Vec<RegisteredWorkload>, now: u64) -> Self {
         let entries = saved
             .into_iter()
-            .map(|workload| (workload.workload.clone(), Entry { workload, stream: None, disconnected_at: now }))
+            .map(|workload| {
+                (workload.workload.clone(), Entry { workload: Arc::new(workload), stream: None, disconnected_at: now })
+            })
             .collect();
         Self { entries, changed: true, ticked_at: now }
     }
@@ -69,13 +72,13 @@ impl Registry {
                     identity: workload.identity,
                 });
             }
-            changes_endpoint = entry.workload != workload || entry.is_unknown(now);
-            self.changed |= entry.workload != workload || entry.stream.is_none();
+            changes_endpoint = *entry.workload != workload || entry.is_unknown(now);
+            self.changed |= *entry.workload != workload || entry.stream.is_none();
         } else {
             self.changed = true;
         }
         let key = workload.workload.clone();
-        self.entries.insert(key, Entry { workload, stream: Some(stream), disconnected_at: 0 });
+        self.entries.insert(key, Entry { workload: Arc::new(workload), stream: Some(stream), disconnected_at: 0 });
         Ok(changes_endpoint)
     }
 
@@ -109,19 +112,20 @@ impl Registry {
     }
 
     /// Returns all endpoints with their state at `now`. Ready ones that have been disconnected for [`UNKNOWN_AFTER`]
-    /// are unknown.
+    /// are unknown. The others are the same allocation until they register again.
     #[must_use]
-    pub fn endpoints(&self, now: u64) -> Vec<RegisteredWorkload> {
-        let with_state = |entry: &Entry| {
-            let state = if entry.is_unknown(now) { EndpointState::Unknown } else { entry.workload.state };
-            RegisteredWorkload { state, ..entry.workload.clone() }
+    pub fn endpoints(&self, now: u64) -> Vec<Arc<RegisteredWorkload>> {
+        let with_state = |entry: &Entry| match entry.is_unknown(now) {
+            true => Arc::new(RegisteredWorkload { state: EndpointState::Unknown, ..(*entry.workload).clone() }),
+            false => Arc::clone(&entry.workload),
         };
         self.entries.values().map(with_state).collect()
     }
 
     /// Returns the registrations for the state file if they changed since the last call.
     pub fn take_changed(&mut self) -> Option<Vec<RegisteredWorkload>> {
-        std::mem::take(&mut self.changed).then(|| self.entries.values().map(|entry| entry.workload.clone()).collect())
+        std::mem::take(&mut self.changed)
+            .then(|| self.entries.values().map(|entry| (*entry.workload).clone()).collect())
     }
 
     /// Returns the workloads whose sidecars have disconnected without draining.

@@ -119,7 +119,9 @@ impl Contents {
         self.errors.extend(document.errors.iter().map(message));
         if let Some(object) = &document.object {
             self.namespaces.entry(document.kind.clone()).or_default().insert(document.namespace.clone());
-            Arc::make_mut(self.files.entry(file.name.clone()).or_default()).push(Arc::new(object.clone()));
+            let mut objects = self.files.remove(&file.name).unwrap_or_default();
+            Arc::make_mut(&mut objects).push(object.line, Arc::new(object.clone()));
+            self.files.insert(file.name.clone(), objects);
             self.documents.insert((file.name.clone(), object.line), document);
         }
     }
@@ -129,7 +131,7 @@ impl Contents {
     }
 
     fn of_finding(&self, finding: &Finding) -> Option<Message> {
-        let Finding { file, line, field, kind, reason } = finding.clone();
+        let Finding { file, line, field, kind, reason, .. } = finding.clone();
         if kind == Kind::NoService && reason.split(' ').any(|word| self.imports.contains(word)) {
             return None;
         }

@@ -74,7 +74,7 @@ use crate::{
     model::{ALL_CALLERS, ClusterHealth, EndpointState, Resource, Service, caller_routing_key},
     name::{ClusterName, EndpointId, Locality, MeshDomain, ServiceName, SpiffeId, TrustDomain},
     persistent_map::PersistentMap,
-    resource::Object,
+    resource::ParsedFile,
     statement::{Content, GatewayAddresses, content_index::ContentIndex},
     telemetry::MeshConfig,
 };
@@ -166,7 +166,7 @@ pub struct RemoteInput {
 }
 
 /// The local objects by file. A file that did not change should be the same allocation.
-pub type Files = BTreeMap<String, Arc<Vec<Arc<Object>>>>;
+pub type Files = PersistentMap<String, Arc<ParsedFile>>;
 
 /// Resources for the feed, by key.
 pub type Resources = PersistentMap<Arc<str>, Arc<Resource>>;

@@ -12,6 +12,7 @@ pub mod istio;
 pub mod kubernetes;
 pub mod objective;
 mod parse;
+mod parsed_file;
 pub mod policy;
 pub mod rate_limit;
 pub mod secret;
@@ -31,6 +32,7 @@ pub use parse::{
     Document, IgnoredField, ObjectError, PodTemplate, Source, Undecodable, decode, parse_changed_documents,
     parse_documents, parse_documents_unvalidated, read_documents, recover_policies,
 };
+pub use parsed_file::ParsedFile;
 
 /// An object's `metadata`. Fields that have no effect here are ignored.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,7 +67,7 @@ fn default_namespace() -> String {
 /// An object with its line in the file.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Object {
-    /// The first line of its document, from 1.
+    /// The first line of its document when it was parsed, from 1. [`ParsedFile`] follows later edits.
     pub line: u64,
     /// Its metadata.
     pub metadata: Metadata,

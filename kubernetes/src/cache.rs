@@ -4,8 +4,12 @@
 //! saved by the previous run is used. So control can start without an API server, and switches to fresh data kind by
 //! kind.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
+use isthmus_core::persistent_map::PersistentMap;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -44,7 +48,9 @@ impl ObjectEvent {
 }
 
 /// Pods by name.
-pub type Pods = BTreeMap<NamespacedName, Pod>;
+pub type Pods = PersistentMap<NamespacedName, Arc<Pod>>;
+/// The status of objects, by document name.
+pub type Statuses = PersistentMap<String, Arc<ObjectStatus>>;
 
 /// All watched objects.
 #[derive(Clone, Debug, Default)]
@@ -56,7 +62,7 @@ pub struct Cache {
     /// Services that expose the gateways, by document name.
     gateway_services: BTreeMap<String, GatewayService>,
     /// Status of the objects that the mesh validates, by document name. Not saved.
-    statuses: BTreeMap<String, ObjectStatus>,
+    statuses: Statuses,
     /// Kinds that were listed since the start.
     listed: BTreeSet<Kind>,
     /// Those of them that the API server has.
@@ -64,12 +70,14 @@ pub struct Cache {
     /// The names of Secrets and ConfigMaps that documents mention, by document name.
     credential_names: BTreeMap<String, Vec<String>>,
     ingress_classes: IngressClasses,
+    /// The documents that changed since [`Cache::take_changed_documents`]. `None`: any may have.
+    changed: Option<BTreeSet<(Kind, String)>>,
 }
 
 /// The saved part of the cache. Documents are saved elsewhere, each with its last valid content.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct SavedCache {
-    pods: Vec<(NamespacedName, Pod)>,
+    pods: Vec<(NamespacedName, Arc<Pod>)>,
     nodes: BTreeMap<String, Node>,
     #[serde(default)]
     #[serde(rename = "exposing")]
@@ -126,7 +134,15 @@ impl Cache {
         .map(|(_, (name, document))| (name.as_str(), document.as_str()))
     }
 
-    /// The document names of the Secrets among them.
+    /// Returns the documents that changed since the last call, each with its text unless it is gone. `None`: a change decides
+    /// which others are among [`Self::documents`], so all must be read again.
+    pub fn take_changed_documents(&mut self) -> Option<Vec<(String, Option<&str>)>> {
+        let changed = self.changed.replace(BTreeSet::new())?;
+        let text = |kind, name: &str| self.documents.get(&kind)?.get(name).map(String::as_str);
+        Some(changed.into_iter().map(|(kind, name)| (name.clone(), text(kind, &name))).collect())
+    }
+
+    /// The document names of the Secrets among [`Self::documents`].
     pub(crate) fn secret_names(&self) -> impl Iterator<Item = &str> {
         let (is_mentioned, all) =
             (self.mentioned(), self.documents.get(&Kind::Secret).into_iter().flat_map(BTreeMap::keys));
@@ -151,6 +167,12 @@ impl Cache {
         &self.pods
     }
 
+    /// The pods of a namespace.
+    pub fn pods_in<'a>(&'a self, namespace: &'a str) -> impl Iterator<Item = (&'a NamespacedName, &'a Pod)> {
+        let from = self.pods.range(NamespacedName::new(namespace, "")..);
+        from.take_while(move |(name, _)| name.namespace == namespace).map(|(name, pod)| (name, &**pod))
+    }
+
     /// A node, if it is known.
     #[must_use]
     pub fn node(&self, name: &str) -> Option<&Node> {
@@ -171,13 +193,19 @@ impl Cache {
 
     /// Status of all objects that the mesh validates.
     pub fn object_statuses(&self) -> impl Iterator<Item = &ObjectStatus> {
-        self.statuses.values()
+        self.statuses.values().map(AsRef::as_ref)
+    }
+
+    /// The same by document name.
+    #[must_use]
+    pub fn statuses(&self) -> &Statuses {
+        &self.statuses
     }
 
     /// Status of a Service.
     #[must_use]
     pub fn service_status(&self, namespace: &str, name: &str) -> Option<&ObjectStatus> {
-        self.statuses.get(&NamespacedName::new(namespace, name).document_name(Kind::Service))
+        self.statuses.get(&NamespacedName::new(namespace, name).document_name(Kind::Service)).map(AsRef::as_ref)
     }
 
     /// Applies an event; returns true if anything other than a status has changed.
@@ -231,7 +259,7 @@ impl Cache {
     fn apply_object(&mut self, kind: Kind, object: WatchedObject) -> bool {
         let WatchedObject { key, content, status } = object;
         if let Some(status) = status {
-            self.statuses.insert(key.document_name(kind), status);
+            self.statuses.insert(key.document_name(kind), Arc::new(status));
         }
         match content {
             ObjectContent::Document(document) => self.apply_document(kind, key.document_name(kind), document),
@@ -244,8 +272,8 @@ impl Cache {
                 self.apply_document(kind, key.document_name(kind), document) | (before != gateway_service)
             }
             ObjectContent::Pod(Some(pod)) => {
-                let changed = self.pods.get(&key) != Some(&pod);
-                self.pods.insert(key, pod);
+                let changed = self.pods.get(&key).is_none_or(|known| **known != pod);
+                self.pods.extend(changed.then(|| (key, Arc::new(pod))));
                 changed
             }
             ObjectContent::Pod(None) => self.delete_object(kind, &key),
@@ -254,17 +282,26 @@ impl Cache {
     }
 
     fn apply_document(&mut self, kind: Kind, name: String, document: String) -> bool {
-        match credentials::mentioned_names(kind, &document) {
-            names if names.is_empty() => self.credential_names.remove(&name),
-            names => self.credential_names.insert(name.clone(), names),
-        };
+        if self.documents.get(&kind).and_then(|documents| documents.get(&name)) == Some(&document) {
+            return false;
+        }
+        self.note_change(kind, &name, credentials::mentioned_names(kind, &document));
         if matches!(kind, Kind::Ingress | Kind::IngressClass) {
             self.ingress_classes.apply(&name, &document);
         }
-        let documents = self.documents.entry(kind).or_default();
-        let changed = documents.get(&name) != Some(&document);
-        documents.insert(name, document);
-        changed
+        self.documents.entry(kind).or_default().insert(name, document);
+        true
+    }
+
+    /// Records that a document changes, and the Secrets and ConfigMaps that it mentions from now on.
+    fn note_change(&mut self, kind: Kind, name: &str, mentioned: Vec<String>) {
+        let mentions_others = self.credential_names.remove(name).unwrap_or_default() != mentioned;
+        self.credential_names.extend((!mentioned.is_empty()).then(|| (name.to_owned(), mentioned)));
+        if mentions_others || kind.is_credential() || matches!(kind, Kind::Ingress | Kind::IngressClass) {
+            self.changed = None;
+        } else if let Some(changed) = &mut self.changed {
+            changed.insert((kind, name.to_owned()));
+        }
     }
 
     fn delete_object(&mut self, kind: Kind, key: &NamespacedName) -> bool {
@@ -275,7 +312,7 @@ impl Cache {
             _ => {
                 self.gateway_services.remove(&name);
                 self.statuses.remove(&name);
-                self.credential_names.remove(&name);
+                self.note_change(kind, &name, vec![]);
                 self.ingress_classes.remove(&name);
                 self.documents.get_mut(&kind).is_some_and(|documents| documents.remove(&name).is_some())
             }

@@ -31,8 +31,8 @@ const MAX_NODES: usize = 5;
 
 /// Returns the gateways that are ready or draining; a draining one serves its tunnels until it ends. If there is none,
 /// returns all gateways: an empty list would disconnect the cluster.
-pub(crate) fn usable_gateways<'a>(cache: &'a Cache, namespace: &str) -> Vec<&'a Pod> {
-    let of_namespace = cache.pods().iter().filter(|(name, _)| name.namespace == namespace).map(|(_, pod)| pod);
+pub(crate) fn usable_gateways<'a>(cache: &'a Cache, namespace: &'a str) -> Vec<&'a Pod> {
+    let of_namespace = cache.pods_in(namespace).map(|(_, pod)| pod);
     let all: Vec<_> = of_namespace.filter(|pod| is_gateway(|name| pod.labels.get(name).cloned())).collect();
     let usable: Vec<_> = all.iter().copied().filter(|pod| pod.state != EndpointState::Unready).collect();
     if usable.is_empty() { all } else { usable }

@@ -103,9 +103,7 @@ fn accounts(cache: &Cache) -> impl Iterator<Item = NamespacedName> {
     let mut namespaces: BTreeSet<_> = cache.secret_names().filter_map(namespace_of_secret).collect();
     namespaces.remove(SYSTEM_NAMESPACE);
     namespaces.into_iter().flat_map(|namespace| {
-        let pods = cache.pods().range(NamespacedName::new(namespace, "")..);
-        let pods = pods.take_while(move |(name, _)| name.namespace == namespace);
-        pods.map(move |(_, pod)| NamespacedName::new(namespace, &pod.service_account))
+        cache.pods_in(namespace).map(move |(_, pod)| NamespacedName::new(namespace, &pod.service_account))
     })
 }
 

@@ -5,10 +5,10 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
     time::Duration,
 };
 
+use isthmus_core::persistent_map::PersistentMap;
 use isthmus_runtime::{drain::Drain, errors::root_cause};
 use kube::{
     Api, Client,
@@ -16,7 +16,7 @@ use kube::{
     core::{DynamicObject, GroupVersionKind},
 };
 use serde_json::{Value, json};
-use tokio::sync::watch;
+use tokio::{sync::watch, time::Instant};
 
 use crate::{
     leader::LeaderStatus,
@@ -47,10 +47,6 @@ pub struct ServiceImport {
 }
 
 impl ServiceImport {
-    fn key(&self) -> NamespacedName {
-        NamespacedName::new(&self.namespace, &self.name)
-    }
-
     fn to_object(&self, body: Value) -> Value {
         let mut object = json!({
             "apiVersion": "multicluster.x-k8s.io/v1alpha1", "kind": "ServiceImport",
@@ -84,64 +80,92 @@ impl ServiceImport {
     }
 }
 
+/// The ServiceImports that are to exist.
+pub type ServiceImports = PersistentMap<NamespacedName, ServiceImport>;
+
 /// Writes the ServiceImports until the drain, while this replica is the leader. While `imports` is `None`, existing
 /// objects stay as they are.
 pub async fn run(
     client: Client,
-    mut imports: watch::Receiver<Option<Arc<Vec<ServiceImport>>>>,
+    mut imports: watch::Receiver<Option<ServiceImports>>,
     mut leader_status: watch::Receiver<LeaderStatus>,
     drain: Drain,
 ) {
     let mut schedule = Schedule::new(RESYNC_INTERVAL, (Duration::from_secs(1), RESYNC_INTERVAL));
-    let mut written = BTreeMap::new();
+    let mut writer = Writer { client, is_installed: false, written: BTreeMap::new() };
+    // What the last run without an error wrote, and when the next full check is due.
+    let mut synced: Option<(ServiceImports, Instant)> = None;
     loop {
         let (desired, is_leader) = (imports.borrow_and_update().clone(), leader_status.borrow_and_update().is_leader());
-        let result = match desired {
-            Some(desired) if is_leader => reconcile_once(&client, &desired, &mut written).await,
-            _ => Ok(()),
-        };
+        let (last, mut result) = (synced.take().filter(|(_, due)| Instant::now() < *due), Ok(()));
+        if let Some(desired) = desired.filter(|_| is_leader) {
+            result = match &last {
+                Some((last, _)) => writer.write(desired.changes_since(last, ServiceImport::eq).collect()).await,
+                None => writer.check_all(&desired).await,
+            };
+            let due = last.map_or_else(|| Instant::now() + RESYNC_INTERVAL, |(_, due)| due);
+            synced = (result.is_ok() && writer.is_installed).then_some((desired, due));
+        }
         let delay = schedule
             .delay_after(result, |reason| tracing::warn!(reason, "some ServiceImports could not be written; retrying"));
+        let delay = synced.as_ref().map_or(delay, |(_, due)| due.duration_since(Instant::now()));
         if !wait_for_change(delay, &mut imports, &mut leader_status, &drain).await {
             return;
         }
     }
 }
 
-/// Writes and deletes what differs. If the CRD is not installed, there is nothing to do. An error for one object, as in
-/// a namespace that is terminating or has a quota, does not stop the others.
-async fn reconcile_once(
-    client: &Client,
-    desired: &[ServiceImport],
-    written: &mut BTreeMap<NamespacedName, ServiceImport>,
-) -> Result<(), String> {
-    let kind = ApiResource::from_gvk(&GroupVersionKind::gvk("multicluster.x-k8s.io", "v1alpha1", "ServiceImport"));
-    let managed = ListParams::default().labels(&format!("{}={}", MANAGED_BY.0, MANAGED_BY.1));
-    let existing = match Api::<DynamicObject>::all_with(client.clone(), &kind).list_metadata(&managed).await {
-        Err(kube::Error::Api(status)) if status.code == 404 => return Ok(()),
-        listed => listed.map_err(|error| root_cause(&error))?.items,
-    };
-    let existing: BTreeSet<_> = existing.iter().map(|object| NamespacedName::from_metadata(&object.metadata)).collect();
-    let desired_keys: BTreeSet<_> = desired.iter().map(ServiceImport::key).collect();
-    written.retain(|key, _| desired_keys.contains(key) && existing.contains(key));
-    let api = |namespace: &str| Api::<DynamicObject>::namespaced_with(client.clone(), namespace, &kind);
-    let mut first_error = None;
-    for key in existing.difference(&desired_keys) {
-        let deleted = api(&key.namespace).delete(&key.name, &DeleteParams::default()).await;
-        check_result(deleted.map(drop), key, &mut first_error)?;
+struct Writer {
+    client: Client,
+    /// True if the last full check found the CRD.
+    is_installed: bool,
+    written: BTreeMap<NamespacedName, ServiceImport>,
+}
+
+impl Writer {
+    /// Lists the existing objects, and writes and deletes what differs. If the CRD is not installed, there is nothing to do.
+    async fn check_all(&mut self, desired: &ServiceImports) -> Result<(), String> {
+        let managed = ListParams::default().labels(&format!("{}={}", MANAGED_BY.0, MANAGED_BY.1));
+        let api = Api::<DynamicObject>::all_with(self.client.clone(), &api_resource());
+        self.is_installed = false;
+        let existing = match api.list_metadata(&managed).await {
+            Err(kube::Error::Api(status)) if status.code == 404 => return Ok(()),
+            listed => listed.map_err(|error| root_cause(&error))?.items,
+        };
+        self.is_installed = true;
+        let existing: BTreeSet<_> = existing.iter().map(|one| NamespacedName::from_metadata(&one.metadata)).collect();
+        self.written.retain(|key, _| existing.contains(key));
+        let gone = existing.iter().filter(|key| !desired.contains_key(key)).map(|key| (key, None));
+        let changed = desired.iter().filter(|(key, import)| self.written.get(key) != Some(import));
+        let changes = gone.chain(changed.map(|(key, import)| (key, Some(import)))).collect();
+        self.write(changes).await
     }
-    let changed: Vec<_> = desired.iter().filter(|import| written.get(&import.key()) != Some(import)).collect();
-    let owner = match changed.is_empty() {
-        true => None,
-        false => owner_reference::find(client).await.map_err(|error| root_cause(&error))?,
-    };
-    for import in changed {
-        let applied = apply(&api(&import.namespace), import, owner.as_ref()).await;
-        if check_result(applied, &import.key(), &mut first_error)? {
-            written.insert(import.key(), import.clone());
+
+    /// Writes objects, and deletes those without a content. An error for one object, as in a namespace that is terminating
+    /// or has a quota, does not stop the others.
+    async fn write(&mut self, changes: Vec<(&NamespacedName, Option<&ServiceImport>)>) -> Result<(), String> {
+        let owner = match changes.iter().any(|(_, import)| import.is_some()) {
+            true => owner_reference::find(&self.client).await.map_err(|error| root_cause(&error))?,
+            false => None,
+        };
+        let mut first_error = None;
+        for (key, import) in changes {
+            let api = Api::namespaced_with(self.client.clone(), &key.namespace, &api_resource());
+            self.written.remove(key);
+            let result = match import {
+                Some(import) => apply(&api, import, owner.as_ref()).await,
+                None => api.delete(&key.name, &DeleteParams::default()).await.map(drop),
+            };
+            if check_result(result, key, &mut first_error)? {
+                self.written.extend(import.map(|import| (key.clone(), import.clone())));
+            }
         }
+        first_error.map_or(Ok(()), Err)
     }
-    first_error.map_or(Ok(()), Err)
+}
+
+fn api_resource() -> ApiResource {
+    ApiResource::from_gvk(&GroupVersionKind::gvk("multicluster.x-k8s.io", "v1alpha1", "ServiceImport"))
 }
 
 async fn apply(api: &Api<DynamicObject>, import: &ServiceImport, owner: Option<&Value>) -> Result<(), kube::Error> {
@@ -171,7 +195,7 @@ fn check_result(
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
+    use std::sync::{Arc, Mutex};
 
     use http::{Method, Request, Response, StatusCode};
     use kube::client::Body;
@@ -213,10 +237,12 @@ mod tests {
     #[tokio::test]
     async fn an_error_in_one_namespace_is_reported_and_does_not_affect_others() {
         let (client, requests) = api_server_refusing("full");
-        let (desired, mut written) = (["a", "full", "shop"].map(import), BTreeMap::new());
-        let reason = reconcile_once(&client, &desired, &mut written).await.unwrap_err();
+        let desired =
+            ["a", "full", "shop"].map(|namespace| (NamespacedName::new(namespace, "cart"), import(namespace)));
+        let mut writer = Writer { client, is_installed: false, written: BTreeMap::new() };
+        let reason = writer.check_all(&desired.into()).await.unwrap_err();
         assert!(reason.starts_with("ServiceImport full/gone: ") && reason.contains("exceeded quota"), "{reason}");
-        let keys: Vec<_> = written.keys().map(|key| key.namespace.as_str()).collect();
+        let keys: Vec<_> = writer.written.keys().map(|key| key.namespace.as_str()).collect();
         assert_eq!(keys, ["a", "shop"]);
         let requests = requests.lock().unwrap();
         let path =

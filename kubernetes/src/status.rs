@@ -7,12 +7,9 @@
 
 pub mod conditions;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use isthmus_core::persistent_map::PersistentMap;
 use isthmus_runtime::{drain::Drain, errors::root_cause};
 use k8s_openapi::jiff::Timestamp;
 use kube::{
@@ -28,9 +25,7 @@ pub use self::conditions::{
 };
 use crate::{
     events::Event,
-    kind::Kind,
     leader::LeaderStatus,
-    metadata::NamespacedName,
     reconcile::{Schedule, wait_for_change},
 };
 
@@ -39,55 +34,61 @@ pub const FIELD_MANAGER: &str = "isthmus-status";
 /// A request is abandoned after this time and tried again later.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The last written conditions of each object, with the generation that they are for.
+/// The status that each object is to have, by document name.
+pub type StatusUpdates = PersistentMap<String, Arc<StatusUpdate>>;
+
+/// Follows the updates, and knows which of them still have to be written.
 #[derive(Debug, Default)]
-struct WrittenStatuses(BTreeMap<(Kind, NamespacedName), (i64, Vec<DesiredCondition>)>);
-
-impl WrittenStatuses {
-    /// Returns the updates that still have to be written.
-    fn due<'a>(&self, updates: &'a [StatusUpdate]) -> Vec<&'a StatusUpdate> {
-        let is_written = |update: &StatusUpdate| {
-            let last = self.0.get(&object_key(update));
-            last.is_some_and(|(generation, conditions)| {
-                *generation == update.object.generation && *conditions == update.conditions
-            })
-        };
-        updates.iter().filter(|update| !update.is_current() && !is_written(update)).collect()
-    }
-
-    fn record(&mut self, update: &StatusUpdate) {
-        self.0.insert(object_key(update), (update.object.generation, update.conditions.clone()));
-    }
-
-    /// Forgets deleted objects.
-    fn retain_existing(&mut self, updates: &[StatusUpdate]) {
-        let existing: BTreeSet<_> = updates.iter().map(object_key).collect();
-        self.0.retain(|key, _| existing.contains(key));
-    }
+struct Backlog {
+    updates: StatusUpdates,
+    due: BTreeMap<String, Arc<StatusUpdate>>,
+    /// The last written conditions of each object, with the generation that they are for.
+    written: BTreeMap<String, (i64, Vec<DesiredCondition>)>,
 }
 
-fn object_key(update: &StatusUpdate) -> (Kind, NamespacedName) {
-    (update.object.kind, update.object.key.clone())
+impl Backlog {
+    /// Takes over a new version of the updates, and forgets deleted objects.
+    fn follow(&mut self, updates: StatusUpdates) {
+        for (name, update) in updates.changes_since(&self.updates, Arc::ptr_eq) {
+            self.due.remove(name);
+            let Some(update) = update else {
+                self.written.remove(name);
+                continue;
+            };
+            let is_written = self.written.get(name).is_some_and(|(generation, conditions)| {
+                *generation == update.object.generation && *conditions == update.conditions
+            });
+            if !update.is_current() && !is_written {
+                self.due.insert(name.clone(), Arc::clone(update));
+            }
+        }
+        self.updates = updates;
+    }
+
+    fn mark_written(&mut self, name: String) {
+        if let Some(update) = self.due.remove(&name) {
+            self.written.insert(name, (update.object.generation, update.conditions.clone()));
+        }
+    }
 }
 
 /// Writes the latest updates until the drain, while this replica is the leader. Rejected objects are reported to
 /// `events` too.
 pub async fn run(
     client: Client,
-    mut updates: watch::Receiver<Arc<Vec<StatusUpdate>>>,
+    mut updates: watch::Receiver<StatusUpdates>,
     mut leader_status: watch::Receiver<LeaderStatus>,
     events: mpsc::Sender<Event>,
     drain: Drain,
 ) {
-    let mut written = WrittenStatuses::default();
+    let mut backlog = Backlog::default();
     // After a success there is nothing to do until the next update.
     let mut schedule = Schedule::new(Duration::MAX, (Duration::from_millis(500), Duration::from_secs(30)));
     loop {
-        let current = updates.borrow_and_update().clone();
-        written.retain_existing(&current);
+        backlog.follow(updates.borrow_and_update().clone());
         let is_leader = leader_status.borrow_and_update().is_leader();
         let result = match is_leader {
-            true => reconcile_once(&client, &current, &mut written, &events).await,
+            true => reconcile_once(&client, &mut backlog, &events).await,
             false => Ok(()),
         };
         let delay =
@@ -99,20 +100,15 @@ pub async fn run(
 }
 
 /// Writes all updates that are due, and returns the last error.
-async fn reconcile_once(
-    client: &Client,
-    updates: &[StatusUpdate],
-    written: &mut WrittenStatuses,
-    events: &mpsc::Sender<Event>,
-) -> Result<(), String> {
+async fn reconcile_once(client: &Client, backlog: &mut Backlog, events: &mpsc::Sender<Event>) -> Result<(), String> {
     let mut result = Ok(());
-    for update in written.due(updates) {
-        match write_status(client, update).await {
+    for (name, update) in backlog.due.clone() {
+        match write_status(client, &update).await {
             Ok(()) => {
                 update.to_event().into_iter().for_each(|event| drop(events.try_send(event)));
-                written.record(update);
+                backlog.mark_written(name);
             }
-            Err(error) => result = Err(format!("{}: {error}", update.object.key.document_name(update.object.kind))),
+            Err(error) => result = Err(format!("{name}: {error}")),
         }
     }
     result
@@ -158,46 +154,55 @@ mod tests {
         conditions::tests::{object_status, status_update, written_conditions},
         *,
     };
+    use crate::kind::Kind;
 
     const POLICY: Kind = Kind::FailoverPolicy;
 
+    /// Returns true if this update of the only object has to be written, and takes it as written.
+    fn writes(backlog: &mut Backlog, update: &StatusUpdate) -> bool {
+        backlog.follow([("one".into(), Arc::new(update.clone()))].into());
+        let is_due = !backlog.due.is_empty();
+        backlog.mark_written("one".into());
+        is_due
+    }
+
     #[test]
     fn current_conditions_are_not_written_again_until_the_generation_changes() {
-        let written = WrittenStatuses::default();
         let first = status_update(object_status(POLICY, 1, &[]), true);
-        assert_eq!(written.due(std::slice::from_ref(&first)).len(), 1);
-        let again = status_update(object_status(POLICY, 1, &written_conditions(&first)), true);
-        assert!(written.due(std::slice::from_ref(&again)).is_empty(), "a new leader reads it from the object");
-        assert_eq!(written.due(&[status_update(object_status(POLICY, 2, &written_conditions(&first)), true)]).len(), 1);
+        assert!(writes(&mut Backlog::default(), &first));
+        let with_generation = |number| status_update(object_status(POLICY, number, &written_conditions(&first)), true);
+        assert!(!writes(&mut Backlog::default(), &with_generation(1)), "a new leader reads it from the object");
+        assert!(writes(&mut Backlog::default(), &with_generation(2)));
     }
 
     #[test]
     fn an_overwritten_condition_is_written_only_once() {
-        let mut written = WrittenStatuses::default();
+        let backlog = &mut Backlog::default();
         let mut foreign = written_conditions(&status_update(object_status(POLICY, 1, &[]), true));
         foreign[0]["status"] = json!("Unknown");
-        let update = status_update(object_status(POLICY, 1, &foreign), true);
-        assert_eq!(written.due(std::slice::from_ref(&update)).len(), 1);
-        written.record(&update);
-        assert!(written.due(std::slice::from_ref(&update)).is_empty());
-        assert_eq!(
-            written.due(&[status_update(object_status(POLICY, 1, &foreign), false)]).len(),
-            1,
-            "another result is written"
-        );
-        written.retain_existing(&[]);
-        assert_eq!(written.due(&[update]).len(), 1, "a recreated object");
+        let update = |accepted| status_update(object_status(POLICY, 1, &foreign), accepted);
+        assert!(writes(backlog, &update(true)) && !writes(backlog, &update(true)));
+        assert!(writes(backlog, &update(false)), "another result is written");
+        backlog.follow(StatusUpdates::default());
+        assert!(writes(backlog, &update(false)), "a recreated object");
+    }
+
+    #[test]
+    fn an_update_stays_due_until_it_is_written_or_its_object_is_gone() {
+        let mut backlog = Backlog::default();
+        let updates = StatusUpdates::from([("one".into(), status_update(object_status(POLICY, 1, &[]), true).into())]);
+        for (updates, due) in [(updates.clone(), 1), (updates, 1), (StatusUpdates::default(), 0)] {
+            backlog.follow(updates);
+            assert_eq!(backlog.due.len(), due);
+        }
     }
 
     #[test]
     fn each_change_is_handled_once_for_kinds_without_mesh_conditions() {
-        let mut written = WrittenStatuses::default();
-        let service = |accepted| status_update(object_status(Kind::Service, 0, &[]), accepted);
+        let backlog = &mut Backlog::default();
         for accepted in [true, false, true, false] {
-            let all = [service(accepted)];
-            assert_eq!(written.due(&all).len(), 1);
-            written.record(&all[0]);
-            assert!(written.due(&all).is_empty());
+            let update = status_update(object_status(Kind::Service, 0, &[]), accepted);
+            assert!(writes(backlog, &update) && !writes(backlog, &update));
         }
     }
 }

@@ -9,13 +9,14 @@ use std::{
 use isthmus_core::{
     model::EndpointState,
     name::{self, EndpointId, Locality},
+    persistent_map::PersistentMap,
     ports,
     request::priority::locality::NODE_LABEL,
     statement::GatewayAddresses,
 };
 
 use crate::{
-    cache::Cache,
+    cache::{Cache, Pods},
     gateway_addresses,
     metadata::{NamespacedName, is_mesh_component, locality_from_labels},
     pod::Pod,
@@ -40,7 +41,11 @@ pub struct Topology {
 
 /// All pods, by name.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Workloads(BTreeMap<NamespacedName, Workload>);
+pub struct Workloads {
+    by_name: PersistentMap<NamespacedName, Arc<Workload>>,
+    /// What they were derived from.
+    pods: Pods,
+}
 
 /// The fields of a pod that matter for endpoints.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,20 +68,42 @@ impl Workloads {
     /// Finds the pod that a sidecar registers from `namespace`. The id is the pod's name or `name.namespace`, since pod
     /// names are unique only within a namespace.
     #[must_use]
-    pub fn find_registered(&self, namespace: &str, id: &EndpointId) -> Option<&Workload> {
+    pub fn find_registered(&self, namespace: &str, id: &EndpointId) -> Option<&Arc<Workload>> {
         let bare = name::unqualify_pod(id.as_str(), namespace);
-        let named = |name: &str| self.0.get(&NamespacedName::new(namespace, name));
+        let named = |name: &str| self.by_name.get(&NamespacedName::new(namespace, name));
         named(id.as_str()).or_else(|| bare.and_then(named))
     }
 
     /// Iterates over all pods with their names.
     pub fn named(&self) -> impl Iterator<Item = (&NamespacedName, &Workload)> {
-        self.0.iter()
+        self.by_name.iter().map(|(name, pod)| (name, &**pod))
+    }
+
+    /// Returns the pods that differ from those of an earlier version; `None` for one that is gone.
+    pub fn changes_since<'a>(
+        &'a self,
+        old: &'a Self,
+    ) -> impl Iterator<Item = (&'a NamespacedName, Option<&'a Workload>)> {
+        self.by_name.changes_since(&old.by_name, Arc::ptr_eq).map(|(name, pod)| (name, pod.map(AsRef::as_ref)))
     }
 
     /// Iterates over all pods.
     pub fn iter(&self) -> impl Iterator<Item = &Workload> {
-        self.0.values()
+        self.by_name.values().map(AsRef::as_ref)
+    }
+
+    /// Returns the workloads of the cache, whose nodes must be where they were. Only pods that changed cost anything.
+    fn next(self: &Arc<Self>, cache: &Cache) -> Arc<Self> {
+        let mut next = Arc::clone(self);
+        for (name, pod) in cache.pods().changes_since(&self.pods, Arc::ptr_eq) {
+            let Self { by_name, pods } = Arc::make_mut(&mut next);
+            pods.clone_from(cache.pods());
+            match pod {
+                Some(pod) => by_name.insert(name.clone(), Arc::new(workload_from_pod(cache, pod))),
+                None => by_name.remove(name),
+            };
+        }
+        next
     }
 }
 
@@ -84,15 +111,22 @@ impl Topology {
     /// Derives the topology; `namespace` is the mesh's own.
     #[must_use]
     pub fn from_cache(cache: &Cache, namespace: &str) -> Self {
-        let workloads = cache.pods().iter().map(|(name, pod)| (name.clone(), workload_from_pod(cache, pod))).collect();
+        Self::default().next(cache, namespace)
+    }
+
+    /// Does the same on top of this topology. Pods that did not change stay the same allocation.
+    #[must_use]
+    pub fn next(&self, cache: &Cache, namespace: &str) -> Self {
+        let node_localities = cache.nodes().map(|(name, node)| (name.to_owned(), node.locality.clone())).collect();
+        let known = if node_localities == self.node_localities { Arc::clone(&self.workloads) } else { Arc::default() };
         let zones = cache.nodes().map(|(_, node)| node.locality.zone.clone());
         let zones: BTreeSet<_> = zones.filter(|zone| !zone.is_empty()).collect();
         Self {
-            workloads: Arc::new(Workloads(workloads)),
+            workloads: known.next(cache),
             gateways: local_gateways(cache, namespace),
             advertised_gateways: gateway_addresses::advertised(cache, namespace),
             zones: zones.into_iter().collect(),
-            node_localities: cache.nodes().map(|(name, node)| (name.to_owned(), node.locality.clone())).collect(),
+            node_localities,
             control_replicas: control_replicas(cache, namespace),
         }
     }
@@ -117,10 +151,8 @@ fn workload_from_pod(cache: &Cache, pod: &Pod) -> Workload {
 
 /// Returns all replicas that have an address, ready or not: starting and terminating ones exchange state too.
 fn control_replicas(cache: &Cache, namespace: &str) -> BTreeMap<String, IpAddr> {
-    let is_one = |(name, pod): &(&NamespacedName, &Pod)| {
-        name.namespace == namespace && is_mesh_component("control", |name| pod.labels.get(name).cloned())
-    };
-    let all = cache.pods().iter().filter(is_one);
+    let is_one = |pod: &Pod| is_mesh_component("control", |name| pod.labels.get(name).cloned());
+    let all = cache.pods_in(namespace).filter(|(_, pod)| is_one(pod));
     all.filter_map(|(name, pod)| Some((name.name.clone(), *pod.addresses.first()?))).collect()
 }
 

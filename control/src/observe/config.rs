@@ -5,6 +5,7 @@ mod document;
 use std::{collections::BTreeMap, sync::Arc};
 
 use isthmus_core::{
+    changed_keys::is_same,
     compile::finding::Kind,
     resource::{Body, Object},
 };
@@ -16,7 +17,7 @@ use isthmus_dashboard::{
 use isthmus_kubernetes::object::MANAGER_ANNOTATION;
 
 use self::document::Document;
-use crate::objects::{Diagnostic, SourceSnapshot, object_at};
+use crate::objects::{Diagnostic, SourceSnapshot};
 
 /// The number of faults of an object.
 const MAX_FAULTS: usize = 10;
@@ -39,15 +40,18 @@ impl ConfigTracker {
     pub(super) fn describe(&mut self, sources: SourceSnapshot, findings: &[Diagnostic], now_ms: u64) -> Config {
         self.track(sources, now_ms);
         let rejected =
-            self.last.files.iter().filter_map(|(_, is_active, errors)| self.rejected(*is_active, errors, findings));
+            self.last.invalid.iter().filter_map(|(_, is_active, errors)| self.rejected(*is_active, errors, findings));
         let mut by_object = BTreeMap::<_, Vec<_>>::new();
         for finding in findings {
-            let line = object_at(&self.last.objects, &finding.file, finding.line).map_or(0, |object| object.line);
-            by_object.entry((&finding.file, line)).or_default().push(finding);
+            let position = self.last.objects.get(&finding.file).and_then(|objects| objects.position_at(finding.line));
+            by_object.entry((&finding.file, position)).or_default().push(finding);
         }
-        let objects = self.last.objects.iter().flat_map(|(file, objects)| objects.iter().map(move |one| (file, one)));
+        let objects =
+            self.last.objects.iter().flat_map(|(file, objects)| objects.iter().enumerate().map(move |one| (file, one)));
         let mut accepted: Vec<_> = objects
-            .map(|(file, object)| (file, object, by_object.remove(&(file, object.line)).unwrap_or_default()))
+            .map(|(file, (position, object))| {
+                (file, object, by_object.remove(&(file, Some(position))).unwrap_or_default())
+            })
             .filter(|(_, object, findings)| !findings.is_empty() || is_mesh_object(object))
             .collect();
         accepted
@@ -58,8 +62,10 @@ impl ConfigTracker {
             let mut row = self.accepted(file, object, &findings);
             // The text of an invalid file is not that of its objects in force.
             let rejected = objects.iter().take(invalid).find(|one| one.source == *file);
-            if rejected.is_none() && !findings.is_empty() && objects.len() < MAX_EXCERPTS {
-                let line = findings.first().map_or(object.line, |finding| finding.line);
+            if rejected.is_none()
+                && objects.len() < MAX_EXCERPTS
+                && let Some(&&Diagnostic { line, .. }) = findings.first()
+            {
                 row.excerpt = self.document(file, line).and_then(|document| document.excerpt(line));
             }
             if rejected.is_none_or(|one| (&one.kind, &one.name) != (&row.kind, &row.name)) {
@@ -85,18 +91,17 @@ impl ConfigTracker {
 
     fn track(&mut self, sources: SourceSnapshot, now_ms: u64) {
         let old = std::mem::replace(&mut self.last, sources);
-        if !old.loaded || Arc::ptr_eq(&old.files, &self.last.files) {
+        if !old.loaded || Arc::ptr_eq(&old.invalid, &self.last.invalid) {
             return;
         }
-        self.accepted_ms.retain(|file, _| self.last.objects.contains_key(file));
-        for (file, objects) in self.last.objects.iter() {
-            if old.objects.get(file).is_none_or(|old| !Arc::ptr_eq(old, objects) && old != objects) {
-                self.accepted_ms.insert(file.clone(), now_ms);
-            }
+        for (file, objects) in self.last.objects.changes_since(&old.objects, is_same) {
+            match objects {
+                Some(_) => self.accepted_ms.insert(file.clone(), now_ms),
+                None => self.accepted_ms.remove(file),
+            };
         }
-        let invalid = self.last.files.iter().filter(|(_, _, errors)| !errors.is_empty()).take(MAX_OBJECTS);
-        let since = invalid.filter_map(|status @ (file, ..)| {
-            Some((file.clone(), if old.files.contains(status) { *self.rejected_ms.get(file)? } else { now_ms }))
+        let since = self.last.invalid.iter().take(MAX_OBJECTS).filter_map(|status @ (file, ..)| {
+            Some((file.clone(), if old.invalid.contains(status) { *self.rejected_ms.get(file)? } else { now_ms }))
         });
         self.rejected_ms = since.collect();
     }
@@ -178,8 +183,10 @@ mod tests {
         SourceSnapshot {
             loaded: true,
             objects: Arc::new([("a.yaml".into(), Arc::new(objects::parse("a.yaml", GOOD).unwrap()))].into()),
-            files: Arc::new(vec![("a.yaml".into(), true, objects::parse("a.yaml", text).err().unwrap_or_default())]),
-            texts: Arc::new([("a.yaml".into(), text.into())].into()),
+            invalid: Arc::new(Vec::from_iter(
+                objects::parse("a.yaml", text).err().map(|errors| ("a.yaml".into(), true, errors)),
+            )),
+            texts: [("a.yaml".into(), text.into())].into(),
             ..SourceSnapshot::default()
         }
     }

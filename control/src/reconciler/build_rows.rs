@@ -143,10 +143,11 @@ impl Reconciler {
         let row = |file: &String, active, uses_last_valid, errors| {
             (file.clone(), ConfigRow { file: file.clone(), active, uses_last_valid, errors })
         };
-        let files = self.sources.iter().flat_map(|sources| sources.files.iter());
-        let mut rows: BTreeMap<String, ConfigRow> = files
-            .map(|(file, is_active, errors)| row(file, *is_active, *is_active && is_rejected(errors), errors.clone()))
-            .collect();
+        let sources = self.sources.clone().unwrap_or_default();
+        let mut rows: BTreeMap<_, _> = sources.objects.keys().map(|file| row(file, true, false, vec![])).collect();
+        for (file, is_active, errors) in sources.invalid.iter() {
+            rows.extend([row(file, *is_active, *is_active && is_rejected(errors), errors.clone())]);
+        }
         for diagnostic in &self.compiled.diagnostics {
             let file = &diagnostic.file;
             let row = rows.entry(file.clone()).or_insert_with(|| row(file, true, false, vec![]).1);

@@ -75,7 +75,7 @@ impl Reconciler {
     }
 
     fn compile_inputs(&mut self) -> Compiled {
-        let workloads = self.endpoints();
+        let workloads = self.registry.endpoints(self.now_ms());
         let remote_clusters = self.remote_clusters.clone().unwrap_or_default();
         let sources = self.sources.clone().unwrap_or_default();
         let pins = self.failover.operations.pins(Duration::from_millis(self.now_ms()));
@@ -124,7 +124,7 @@ impl Reconciler {
             }
         }
         let in_files: usize =
-            self.sources.iter().flat_map(|sources| sources.files.iter()).map(|(_, _, errors)| errors.len()).sum();
+            self.sources.iter().flat_map(|sources| sources.invalid.iter()).map(|(_, _, errors)| errors.len()).sum();
         self.metrics.diagnostics.set(i64::try_from(in_files + compiled.diagnostics.len()).unwrap_or(i64::MAX));
     }
 

@@ -11,20 +11,18 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 pub use isthmus_core::compile::Contents;
 use isthmus_core::{
     compile::{
-        AddressIndexes, Compilation, FailoverByService, Inputs, RemoteInput, Resources, SidecarState, Workload,
-        gateway_api::status::Statuses,
+        AddressIndexes, Compilation, FailoverByService, Inputs, RemoteInput, Resources, gateway_api::status::Statuses,
     },
     model::{Resource, Service},
-    name::{ClusterName, EndpointId, ServiceName},
+    name::{ClusterName, ServiceName},
     resource::Body,
 };
-use isthmus_kubernetes::Topology;
 
 use super::LocalSettings;
 use crate::{
     health::HealthRecord,
     objects::{Diagnostic, SourceSnapshot, diagnostic_from_finding},
-    registry::{RegisteredWorkload, pods, unregistered::UnregisteredPods},
+    registry::{RegisteredWorkload, unregistered::UnregisteredPods, workloads::RegisteredWorkloads},
     remote_clusters::{Membership, RemoteClusters},
 };
 
@@ -87,7 +85,7 @@ pub struct CompileInputs<'a> {
     /// The objects in force.
     pub sources: &'a SourceSnapshot,
     /// The registered workloads.
-    pub workloads: &'a [RegisteredWorkload],
+    pub workloads: &'a [Arc<RegisteredWorkload>],
     /// What other clusters publish.
     pub remote_clusters: &'a RemoteClusters,
     /// The health of other clusters.
@@ -106,17 +104,18 @@ pub struct CompileInputs<'a> {
 #[derive(Debug, Default)]
 pub struct Compiler {
     compilation: Compilation,
-    workloads: BTreeMap<EndpointId, Arc<Workload>>,
+    registered: RegisteredWorkloads,
     unregistered: UnregisteredPods,
 }
 
 impl Compiler {
     /// Compiles new inputs.
     pub fn compile(&mut self, inputs: &CompileInputs<'_>) -> Compiled {
-        let mut workloads = self.convert_workloads(inputs.workloads, inputs.sources.topology.as_deref());
-        if let Some(topology) = &inputs.sources.topology {
+        let pods = inputs.sources.topology.as_ref().map(|topology| &topology.workloads);
+        let mut workloads = self.registered.convert(inputs.workloads, pods);
+        if let Some(pods) = pods {
             let trust_domain = inputs.settings.cluster.trust_domain(&inputs.settings.mesh);
-            self.unregistered.add_to(&mut workloads, &topology.workloads, &trust_domain);
+            self.unregistered.add_to(&mut workloads, pods, &trust_domain);
         }
         let remote_clusters = remote_inputs(inputs.remote_clusters, inputs.health_records);
         self.compilation = std::mem::take(&mut self.compilation).next(&Inputs {
@@ -147,24 +146,6 @@ impl Compiler {
             stale_after: compiled.stale_after,
         }
     }
-
-    /// Returns the workloads for the compilation. Those that did not change are the same allocation as before.
-    fn convert_workloads(
-        &mut self,
-        registered: &[RegisteredWorkload],
-        topology: Option<&Topology>,
-    ) -> Vec<Arc<Workload>> {
-        let no_ports = BTreeMap::new();
-        let convert = |registered: &RegisteredWorkload| {
-            let pod = topology.and_then(|topology| pods::find_pod(registered, &topology.workloads));
-            let ports = pod.map_or(&no_ports, |pod| &pod.ports);
-            let known = self.workloads.get(&registered.workload).filter(|known| is_converted(registered, ports, known));
-            known.cloned().unwrap_or_else(|| Arc::new(to_workload(registered, ports)))
-        };
-        let workloads: Vec<_> = registered.iter().map(convert).collect();
-        self.workloads = workloads.iter().map(|workload| (workload.id.clone(), Arc::clone(workload))).collect();
-        workloads
-    }
 }
 
 /// Returns `namespace/name` of each local FailoverPolicy.
@@ -172,34 +153,6 @@ pub fn failover_policy_names(sources: &SourceSnapshot) -> impl Iterator<Item = S
     let objects = sources.objects.values().flat_map(|objects| objects.iter());
     let policies = objects.filter(|object| matches!(object.body, Body::FailoverPolicy(_)));
     policies.map(|object| format!("{}/{}", object.metadata.namespace, object.metadata.name))
-}
-
-fn to_workload(registered: &RegisteredWorkload, ports: &BTreeMap<String, u16>) -> Workload {
-    Workload {
-        id: registered.workload.clone(),
-        identity: registered.identity.clone(),
-        labels: registered.labels.clone(),
-        address: registered.inbound,
-        locality: registered.locality.clone(),
-        state: registered.state,
-        weight: registered.weight,
-        ports: ports.clone(),
-        sidecar: if registered.is_older { SidecarState::Older } else { SidecarState::Registered },
-    }
-}
-
-/// Returns true if `workload` is what [`to_workload`] would return.
-fn is_converted(registered: &RegisteredWorkload, named_ports: &BTreeMap<String, u16>, workload: &Workload) -> bool {
-    let Workload { id, identity, labels, address, locality, state, weight, ports, sidecar } = workload;
-    registered.state == *state
-        && registered.inbound == *address
-        && registered.weight == *weight
-        && registered.workload == *id
-        && registered.identity == *identity
-        && registered.locality == *locality
-        && registered.labels == *labels
-        && registered.is_older == (*sidecar == SidecarState::Older)
-        && named_ports == ports
 }
 
 fn remote_inputs(

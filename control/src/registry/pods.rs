@@ -1,6 +1,8 @@
 //! Merges registered workloads with their pods. The sidecar decides whether there is an endpoint; labels, zone and
 //! readiness come from the pod. A workload without its pod is not an endpoint.
 
+use std::sync::Arc;
+
 use isthmus_core::model::EndpointState;
 use isthmus_inject::names::INJECTED_LABEL;
 use isthmus_kubernetes::topology::{Workload, Workloads};
@@ -10,33 +12,25 @@ use super::RegisteredWorkload;
 /// Returns the pod of a registered workload, if it exists with the same name, service account and address. A recreated
 /// pod of a StatefulSet has the old name and another address.
 #[must_use]
-pub fn find_pod<'a>(workload: &RegisteredWorkload, workloads: &'a Workloads) -> Option<&'a Workload> {
+pub fn find_pod<'a>(workload: &RegisteredWorkload, workloads: &'a Workloads) -> Option<&'a Arc<Workload>> {
     let pod = workloads.find_registered(workload.identity.namespace(), &workload.workload)?;
     let is_same =
         pod.service_account == workload.identity.service_account() && pod.addresses.contains(&workload.inbound.ip());
     is_same.then_some(pod)
 }
 
-/// Returns the workloads whose pods exist, with the state of their pods.
-#[must_use]
-pub fn with_pod_state(registered: Vec<RegisteredWorkload>, workloads: &Workloads) -> Vec<RegisteredWorkload> {
-    registered
-        .into_iter()
-        .filter_map(|workload| find_pod(&workload, workloads).map(|pod| merge_pod(workload.clone(), pod)))
-        .collect()
-}
-
 /// Returns true once the sidecars of all ready pods have registered. Before that, a control that starts without saved
 /// state would publish endpoint lists that are wrongly empty.
 #[must_use]
-pub fn have_all_ready_pods_registered(registered: &[RegisteredWorkload], workloads: &Workloads) -> bool {
+pub fn have_all_ready_pods_registered(registered: &[Arc<RegisteredWorkload>], workloads: &Workloads) -> bool {
     let is_awaited = |pod: &Workload| pod.labels.contains_key(INJECTED_LABEL) && pod.state == EndpointState::Ready;
     let registered_count =
         registered.iter().filter_map(|workload| find_pod(workload, workloads)).filter(|pod| is_awaited(pod)).count();
     registered_count >= workloads.iter().filter(|pod| is_awaited(pod)).count()
 }
 
-fn merge_pod(workload: RegisteredWorkload, pod: &Workload) -> RegisteredWorkload {
+/// Returns a workload with the state of its pod.
+pub(super) fn merge_pod(workload: RegisteredWorkload, pod: &Workload) -> RegisteredWorkload {
     let state = match (workload.state, pod.state) {
         // The sidecar knows first that its pod drains.
         (EndpointState::Draining, _) => EndpointState::Draining,
@@ -60,6 +54,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::registry::workloads::RegisteredWorkloads;
 
     fn topology(pods: &[Value]) -> Topology {
         let parse =
@@ -93,7 +88,8 @@ mod tests {
     }
 
     fn endpoint(id: &str, state: EndpointState, pods: &[Value]) -> Option<RegisteredWorkload> {
-        with_pod_state(vec![registered(id, state)], &topology(pods).workloads).pop()
+        let registered = registered(id, state);
+        find_pod(&registered, &topology(pods).workloads).map(|pod| merge_pod(registered.clone(), pod))
     }
 
     #[test]
@@ -123,10 +119,10 @@ mod tests {
             pod["metadata"]["labels"][INJECTED_LABEL] = "1.0".into();
             pod
         };
-        let all_registered = |pods: &[Value], registered: &[RegisteredWorkload]| {
+        let all_registered = |pods: &[Value], registered: &[Arc<RegisteredWorkload>]| {
             have_all_ready_pods_registered(registered, &topology(pods).workloads)
         };
-        let sidecar = [registered("reviews-1", EndpointState::Ready)];
+        let sidecar = [Arc::new(registered("reviews-1", EndpointState::Ready))];
         let ready = [with_sidecar(reviews_pod("10.0.0.1", "True"))];
         assert!(!all_registered(&ready, &[]) && all_registered(&ready, &sidecar));
         assert!(
@@ -155,6 +151,34 @@ mod tests {
         assert_eq!(all(&pod, plain).len(), 1, "a workload has registered at its address");
         pod["metadata"]["labels"][INJECTED_LABEL] = "1.0".into();
         assert_eq!(all(&pod, vec![])[0].sidecar, Unregistered);
+    }
+
+    #[test]
+    fn workloads_follow_changes_of_pods_and_registrations_and_the_others_stay_the_same_allocation() {
+        use EndpointState::{Draining, Ready, Unready};
+        let (mut cache, mut topology, mut converter) =
+            (Cache::default(), Topology::default(), RegisteredWorkloads::default());
+        let mut convert = |pods: &[(&str, &str)], registered: &[Arc<RegisteredWorkload>]| {
+            let parse = |(name, ready): &(&str, &str)| {
+                let mut pod = reviews_pod("10.0.0.1", ready);
+                pod["metadata"]["name"] = (*name).into();
+                WatchedObject::parse(Kind::Pod, serde_json::from_value(pod).unwrap()).unwrap()
+            };
+            cache.apply(ObjectEvent::Listed(Kind::Pod, pods.iter().map(parse).collect()));
+            topology = topology.next(&cache, "isthmus-system");
+            assert_eq!(topology, Topology::from_cache(&cache, "isthmus-system"));
+            converter.convert(registered, Some(&topology.workloads))
+        };
+        let states = |all: &[Arc<isthmus_core::compile::Workload>]| Vec::from_iter(all.iter().map(|one| one.state));
+        let mut sidecars = ["a", "b", "c"].map(|name| Arc::new(registered(name, Ready)));
+        let first = convert(&[("a", "True"), ("c", "True")], &sidecars);
+        let second = convert(&[("a", "False"), ("b", "True"), ("c", "True")], &sidecars);
+        assert_eq!((states(&first), states(&second)), (vec![Ready, Ready], vec![Unready, Ready, Ready]));
+        sidecars[1] = Arc::new(registered("b", Draining));
+        let third = convert(&[("a", "False"), ("b", "True"), ("c", "True")], &sidecars[1..]);
+        assert_eq!(states(&third), [Draining, Ready]);
+        assert!(Arc::ptr_eq(&first[1], &third[1]));
+        assert_eq!(convert(&[], &sidecars), []);
     }
 
     #[test]

@@ -26,25 +26,29 @@ impl UnregisteredPods {
     /// Adds all other pods to the registered workloads. Those that did not change are the same allocation as before.
     pub fn add_to(&mut self, workloads: &mut Vec<Arc<Workload>>, pods: &Arc<Pods>, trust_domain: &TrustDomain) {
         let registered: HashSet<_> = workloads.iter().map(|workload| workload.address.ip()).collect();
-        if !Arc::ptr_eq(&self.pods, pods) || registered != self.registered {
-            let others = pods.named().filter(|(_, pod)| pod.addresses.iter().all(|ip| !registered.contains(ip)));
-            let others = others.filter_map(|(name, pod)| to_workload(&name.namespace, &name.name, pod, trust_domain));
-            let keep_same = |new: Workload| {
-                let known = self.workloads.get(&new.id).filter(|known| ***known == new).cloned();
-                (new.id.clone(), known.unwrap_or_else(|| Arc::new(new)))
-            };
-            self.workloads = others.map(keep_same).collect();
-            (self.pods, self.registered) = (Arc::clone(pods), registered);
+        let concerned =
+            |pod: &Pod| pod.addresses.iter().any(|ip| registered.contains(ip) != self.registered.contains(ip));
+        let by_address = (registered != self.registered).then(|| pods.named().filter(|(_, pod)| concerned(pod)));
+        let by_address = by_address.into_iter().flatten().map(|(name, pod)| (name, Some(pod)));
+        for (name, pod) in pods.changes_since(&self.pods).chain(by_address) {
+            let pod = pod.filter(|pod| pod.addresses.iter().all(|ip| !registered.contains(ip)));
+            let Ok(id) = qualify_pod(&name.name, &name.namespace).parse::<EndpointId>() else { continue };
+            match pod.and_then(|pod| to_workload(&id, &name.namespace, pod, trust_domain)) {
+                Some(new) if self.workloads.get(&id).is_some_and(|known| **known == new) => {}
+                Some(new) => drop(self.workloads.insert(id, Arc::new(new))),
+                None => drop(self.workloads.remove(&id)),
+            }
         }
+        (self.pods, self.registered) = (Arc::clone(pods), registered);
         workloads.extend(self.workloads.values().cloned());
     }
 }
 
-fn to_workload(namespace: &str, name: &str, pod: &Pod, trust_domain: &TrustDomain) -> Option<Workload> {
+fn to_workload(id: &EndpointId, namespace: &str, pod: &Pod, trust_domain: &TrustDomain) -> Option<Workload> {
     let is_injected = pod.labels.contains_key(INJECTED_LABEL);
     let account = if pod.service_account.is_empty() { "default" } else { &pod.service_account };
     Some(Workload {
-        id: qualify_pod(name, namespace).parse().ok()?,
+        id: id.clone(),
         identity: SpiffeId::new(trust_domain.clone(), namespace, account).ok()?,
         labels: pod.labels.clone(),
         address: SocketAddr::new(*pod.addresses.first()?, 0),

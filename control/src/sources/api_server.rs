@@ -5,6 +5,7 @@
 //! nothing is published until every kind has been listed once.
 
 mod documents;
+mod statuses;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,7 +21,7 @@ use isthmus_kubernetes::{
     events, gateway_api, ingress_status,
     leader::{self, LeaderElector, LeaderStatus},
     secret_readers::SecretReaders,
-    status::{self, StatusUpdate},
+    status::{self, StatusUpdates},
 };
 use isthmus_runtime::{
     disk::{self, StateFile},
@@ -33,8 +34,8 @@ use tokio::{
     time::Instant,
 };
 
-use self::documents::parse_object;
-use super::{conditions, last_valid::ValidatedFiles, rejected_policies::RejectedPolicies};
+use self::{documents::parse_object, statuses::DesiredStatuses};
+use super::{last_valid::ValidatedFiles, rejected_policies::RejectedPolicies};
 use crate::{
     error::Error,
     objects::{Diagnostic, FileStatus, Objects, SourceSnapshot},
@@ -48,8 +49,11 @@ const DISK_VERSION: u32 = 1;
 const DEBOUNCE: Duration = Duration::from_millis(20);
 /// Longest time that a change waits for others, so that pods that stop are not delayed by pods that start.
 const MAX_DEBOUNCE: Duration = Duration::from_millis(200);
-/// Time between a change and its write to disk. In large clusters pods change all the time.
+/// Time between a change and its write to disk.
 const PERSIST_DELAY: Duration = Duration::from_secs(3);
+/// The file has all objects and pods, and in large clusters some change all the time. So for each of them a write waits this
+/// much longer, which keeps its cost a second the same. Security policies and invalid objects do not wait for it.
+const PERSIST_DELAY_BY_OBJECT: Duration = Duration::from_millis(3);
 /// How long a start waits for the current security policies before it uses the saved ones, which may allow more.
 const POLICY_WAIT: Duration = Duration::from_secs(2);
 
@@ -87,14 +91,16 @@ pub struct Source {
     validated_files: ValidatedFiles<Arc<Objects>>,
     policies: RejectedPolicies,
     loaded: bool,
-    /// The status of each file, as it was published last.
-    last_statuses: Arc<Vec<FileStatus>>,
+    /// The invalid objects and the topology, as they were published last.
+    invalid: Arc<Vec<FileStatus>>,
+    topology: Arc<Topology>,
     /// The number of that publication.
     revision: u64,
     /// True if an object or its status may have changed since the last look at the conditions.
     objects_changed: bool,
     /// The findings at that time.
     last_findings: Vec<Diagnostic>,
+    statuses: DesiredStatuses,
     /// The result of the last compilation.
     compiled: watch::Receiver<Option<Arc<Compiled>>>,
     /// Receivers of the leader status and of the replicas' addresses.
@@ -126,7 +132,7 @@ impl Source {
         let cache = Cache::from_saved(&valid.chain(rejected.clone()).collect(), saved_cache);
         let validated_files = ValidatedFiles::from_saved(texts, parse_object).with_rejected(rejected, parse_object);
         let file = Arc::new(StateFile::new(file, "the last valid state of the cluster"));
-        let (last_statuses, revision, persist_at) = (Arc::default(), 0, None);
+        let (invalid, topology, statuses, revision, persist_at) = Default::default();
         Ok(Self {
             api_server,
             cluster,
@@ -139,7 +145,9 @@ impl Source {
             validated_files,
             policies: RejectedPolicies::default(),
             loaded,
-            last_statuses,
+            invalid,
+            topology,
+            statuses,
             revision,
             objects_changed: true,
             last_findings: vec![],
@@ -170,7 +178,7 @@ impl Source {
         let election =
             LeaderElector::new(client.clone(), &self.api_server.namespace, leader::CONTROL_LEASE, &self.name);
         tasks.spawn(election.run(leader_status, drain.clone()));
-        let (status_sender, status_updates) = watch::channel(Arc::default());
+        let (status_sender, status_updates) = watch::channel(StatusUpdates::default());
         let event_sender = events::start(&client, &self.name, tasks, drain);
         tasks.spawn(status::run(
             client.clone(),
@@ -205,7 +213,7 @@ impl Source {
     async fn run(
         mut self,
         mut events: mpsc::Receiver<ObjectEvent>,
-        status_updates: watch::Sender<Arc<Vec<StatusUpdate>>>,
+        status_updates: watch::Sender<StatusUpdates>,
         drain: Drain,
     ) {
         self.await_policies(&mut events).await;
@@ -256,62 +264,78 @@ impl Source {
         }
         changed |= policies && documents::adopt_last_valid(&mut self.validated_files, &self.cache);
         self.loaded |= self.cache.is_complete();
+        if changed && policies && self.loaded {
+            self.persist_within(PERSIST_DELAY);
+        }
         changed
     }
 
     /// Parses the documents if they or the readers of their Secrets have changed. Returns true if it did. The reviews come
     /// first, so that a new replica takes no Secret away from a proxy.
-    async fn update_documents(&mut self, mut have_changed: bool) -> bool {
-        if let Some(client) = &self.client {
-            have_changed |= self.secret_readers.update(client, &self.cache).await;
+    async fn update_documents(&mut self, have_changed: bool) -> bool {
+        let has_new_readers = match &self.client {
+            Some(client) => self.secret_readers.update(client, &self.cache).await,
+            None => false,
+        };
+        if !have_changed && !has_new_readers {
+            return false;
         }
-        if have_changed {
+        let Some(changed) = self.cache.take_changed_documents().filter(|_| !has_new_readers) else {
             let listed = |(file, text): (&str, &str)| {
                 let annotated = self.secret_readers.annotate(file, text);
                 (file.to_owned(), Ok(annotated.as_deref().unwrap_or(text).into()))
             };
             self.validated_files.update(self.cache.documents().map(listed).collect(), parse_object);
+            return true;
+        };
+        for (file, text) in changed {
+            match text {
+                Some(text) => {
+                    self.validated_files.set(&file, text.into(), |file, text, _| parse_object(file, text));
+                }
+                None => self.validated_files.remove(&file),
+            }
         }
-        have_changed
+        true
     }
 
     async fn publish(&mut self) {
         if !self.loaded {
             return;
         }
-        let files: Vec<_> = self
-            .validated_files
-            .statuses()
-            .map(|(file, is_active, errors)| (file.to_owned(), is_active, errors.to_vec()))
-            .collect();
+        let invalid = self.validated_files.invalid_statuses();
         let all_errors = |files: &[FileStatus]| -> BTreeSet<Diagnostic> {
             files.iter().flat_map(|(_, _, errors)| errors).cloned().collect()
         };
-        for error in all_errors(&files).difference(&all_errors(&self.last_statuses)) {
+        for error in all_errors(&invalid).difference(&all_errors(&self.invalid)) {
             tracing::error!(%error, "an object is invalid; its last valid version stays active");
         }
-        self.last_statuses = Arc::new(files);
+        let count = u32::try_from(self.validated_files.active().len() + self.cache.pods().len()).unwrap_or(u32::MAX);
+        let may_wait = self.revision > 0 && invalid == *self.invalid;
+        self.persist_within(PERSIST_DELAY + PERSIST_DELAY_BY_OBJECT * if may_wait { count } else { 0 });
+        self.invalid = Arc::new(invalid);
         self.revision += 1;
-        let active = self.policies.active(&self.validated_files, documents::recover_policies);
-        let topology = Some(Arc::new(Topology::from_cache(&self.cache, &self.api_server.namespace)));
-        let replicas = topology.as_ref().map(|topology| topology.control_replicas.clone());
-        send_if_changed(&self.status_senders.replicas, replicas);
-        self.reconciler
-            .send(Input::Sources(SourceSnapshot {
-                loaded: true,
-                revision: self.revision,
-                objects: Arc::new(active),
-                files: self.last_statuses.clone(),
-                texts: Arc::default(),
-                topology,
-            }))
-            .await;
-        self.persist_at.get_or_insert_with(|| Instant::now() + PERSIST_DELAY);
+        self.topology = Arc::new(self.topology.next(&self.cache, &self.api_server.namespace));
+        send_if_changed(&self.status_senders.replicas, Some(self.topology.control_replicas.clone()));
+        let snapshot = SourceSnapshot {
+            loaded: true,
+            revision: self.revision,
+            objects: Arc::new(self.policies.active(&self.validated_files, documents::recover_policies)),
+            invalid: Arc::clone(&self.invalid),
+            texts: Default::default(),
+            topology: Some(Arc::clone(&self.topology)),
+        };
+        self.reconciler.send(Input::Sources(snapshot)).await;
+    }
+
+    fn persist_within(&mut self, delay: Duration) {
+        let at = Instant::now() + delay;
+        self.persist_at = Some(self.persist_at.map_or(at, |earlier| earlier.min(at)));
     }
 
     /// Publishes the conditions of all objects after the compilation of the last publication. Before that they would
     /// describe an older generation. They also wait until the remote clusters are known, because objects name these.
-    fn update_conditions(&mut self, status_updates: &watch::Sender<Arc<Vec<StatusUpdate>>>) {
+    fn update_conditions(&mut self, status_updates: &watch::Sender<StatusUpdates>) {
         let compiled = self.compiled.borrow_and_update().clone();
         let is_current = |compiled: &Arc<Compiled>| compiled.revision == self.revision && !compiled.partial;
         let Some(compiled) = compiled.filter(is_current) else { return };
@@ -320,15 +344,9 @@ impl Source {
             return;
         }
         self.last_findings.clone_from(&compiled.diagnostics);
-        let mut updates = conditions::status_updates(
-            self.cache.object_statuses(),
-            &self.last_statuses,
-            &compiled.diagnostics,
-            &self.cluster,
-        );
-        documents::share_last_valid(&self.validated_files, &mut updates);
-        send_if_changed(status_updates, Arc::new(updates));
-        let gateway_updates = super::gateway_api::updates(&self.cache, &self.last_statuses, &compiled.gateway_statuses);
+        let (statuses, findings) = (self.cache.statuses(), &compiled.diagnostics);
+        send_if_changed(status_updates, self.statuses.update(statuses, &self.validated_files, findings, &self.cluster));
+        let gateway_updates = super::gateway_api::updates(&self.cache, &self.invalid, &compiled.gateway_statuses);
         send_if_changed(&self.gateway_updates, gateway_updates);
         send_if_changed(&self.ingress_updates, Arc::new(ingress_status::Updates::from_cache(&self.cache)));
     }

@@ -1,46 +1,29 @@
 //! Computes the conditions in the status of each object, from the errors of the source and the findings of the
 //! compiler. The types and reasons are those of the Gateway API, and for exports those of MCS.
 
-use std::collections::BTreeMap;
-
 use isthmus_core::{compile::finding, name::ClusterName};
 use isthmus_kubernetes::{
     Kind,
     status::{ACCEPTED, DesiredCondition, ObjectStatus, PROGRAMMED, RESOLVED_REFS, StatusUpdate, VALID},
 };
 
-use crate::objects::{Diagnostic, FileStatus};
+use crate::objects::Diagnostic;
 
-/// Returns the status of each object that is to have one. `files` is as in [`crate::objects::SourceSnapshot`].
-/// `findings` are those of a compilation of the same files.
-pub fn status_updates<'a>(
-    statuses: impl Iterator<Item = &'a ObjectStatus>,
-    files: &[FileStatus],
-    findings: &[Diagnostic],
+/// Returns the status that an object is to have, if any. It comes with whether a version of it is active, with its errors,
+/// and with the findings of the compiler in the active version.
+pub fn status_update(
+    object: &ObjectStatus,
+    (is_active, errors): (bool, &[Diagnostic]),
+    findings: Vec<&Diagnostic>,
     local_cluster: &ClusterName,
-) -> Vec<StatusUpdate> {
-    let results: BTreeMap<&str, (bool, &[Diagnostic])> =
-        files.iter().map(|(file, is_active, errors)| (file.as_str(), (*is_active, errors.as_slice()))).collect();
-    let mut findings_by_file = BTreeMap::<&str, Vec<&Diagnostic>>::new();
-    findings.iter().for_each(|finding| findings_by_file.entry(&finding.file).or_default().push(finding));
-    let update = |object: &ObjectStatus| {
-        let file = object.key.document_name(object.kind);
-        let (is_active, errors) = results.get(file.as_str()).copied()?;
-        let object_findings = findings_by_file.get(file.as_str()).cloned().unwrap_or_default();
-        if !object.kind.has_status() && errors.is_empty() && object_findings.is_empty() {
-            return None;
-        }
-        let is_remote = object.kind == Kind::MeshCluster && object.key.name != local_cluster.as_str();
-        let result = ObjectFindings {
-            is_export: object.kind == Kind::ServiceExport,
-            is_remote,
-            is_active,
-            errors,
-            findings: object_findings,
-        };
-        Some(StatusUpdate { object: object.clone(), conditions: result.conditions(), last_valid: None })
-    };
-    statuses.filter_map(update).collect()
+) -> Option<StatusUpdate> {
+    if !object.kind.has_status() && errors.is_empty() && findings.is_empty() {
+        return None;
+    }
+    let is_remote = object.kind == Kind::MeshCluster && object.key.name != local_cluster.as_str();
+    let is_export = object.kind == Kind::ServiceExport;
+    let result = ObjectFindings { is_export, is_remote, is_active, errors, findings };
+    Some(StatusUpdate { object: object.clone(), conditions: result.conditions(), last_valid: None })
 }
 
 /// The errors and findings of one object.

@@ -98,11 +98,7 @@ impl Source {
     }
 
     async fn publish(&mut self) {
-        let mut files: Vec<_> = self
-            .validated_files
-            .statuses()
-            .map(|(file, is_active, errors)| (file.to_owned(), is_active, errors.to_vec()))
-            .collect();
+        let mut files = self.validated_files.invalid_statuses();
         let active = self.unique.update(&self.policies.active(&self.validated_files, recover_policies), &mut files);
         if let Some(reason) = self.list_error.clone() {
             let file = self.directory.display().to_string();
@@ -118,8 +114,8 @@ impl Source {
                 loaded: self.loaded,
                 revision: 0,
                 objects: Arc::new(active),
-                files: Arc::new(files),
-                texts: Arc::new(self.validated_files.current_texts()),
+                invalid: Arc::new(files),
+                texts: self.validated_files.current_texts(),
                 topology: None,
             }))
             .await;
@@ -142,7 +138,7 @@ impl Source {
 fn parse_changed_file(
     file: &str,
     text: &str,
-    previous: Option<&(Arc<str>, Arc<Objects>)>,
+    previous: Option<(&str, &Arc<Objects>)>,
 ) -> Result<Arc<Objects>, Vec<Diagnostic>> {
     match previous {
         Some((last_valid, objects)) => objects::parse_changed(file, text, (last_valid, objects)).map(Arc::new),

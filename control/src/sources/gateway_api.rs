@@ -17,12 +17,11 @@ use crate::objects::FileStatus;
 
 /// Pairs the objects with their statuses. There are none before all kinds are listed: a Gateway whose class is not
 /// known yet may belong to another controller.
-pub(super) fn updates(cache: &Cache, files: &[FileStatus], statuses: &Statuses) -> Updates {
+pub(super) fn updates(cache: &Cache, invalid: &[FileStatus], statuses: &Statuses) -> Updates {
     if !cache.is_complete() || !cache.is_installed(Kind::GatewayClass) {
         return None;
     }
-    let invalid: BTreeMap<_, _> =
-        files.iter().filter(|(_, _, errors)| !errors.is_empty()).map(|(file, _, errors)| (file, errors)).collect();
+    let invalid: BTreeMap<_, _> = invalid.iter().map(|(file, _, errors)| (file, errors)).collect();
     let update = |object: &ObjectStatus| {
         let name = object.key.document_name(object.kind);
         let mut status = statuses.get(&name).cloned();

@@ -1,13 +1,17 @@
 //! Derives the ServiceImports from a compilation: the services that this and other clusters export to this one.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc};
 
 use isthmus_core::{
-    model::{Endpoints, Resource, Service},
+    compile::Resources,
+    model::Resource,
     name::{ClusterName, ServiceName},
     statement::Protocol,
 };
-use isthmus_kubernetes::service_imports::ServiceImport;
+use isthmus_kubernetes::{
+    metadata::NamespacedName,
+    service_imports::{ServiceImport, ServiceImports},
+};
 use tokio::sync::watch;
 
 use crate::reconciler::compiler::Compiled;
@@ -17,69 +21,46 @@ use crate::reconciler::compiler::Compiled;
 pub(super) async fn follow(
     local_cluster: ClusterName,
     mut compiled: watch::Receiver<Option<Arc<Compiled>>>,
-    sender: watch::Sender<Option<Arc<Vec<ServiceImport>>>>,
+    sender: watch::Sender<Option<ServiceImports>>,
 ) {
-    let mut last: Vec<(Arc<Resource>, Vec<ClusterName>)> = vec![];
+    let (mut last, mut imports) = (Resources::default(), ServiceImports::default());
     while compiled.changed().await.is_ok() {
         let latest = compiled.borrow_and_update().clone();
         let Some(latest) = latest.filter(|latest| !latest.partial) else { continue };
-        let services = clusterset_services(&latest);
-        let is_same = |((last, exporters), (new, new_exporters)): (&(_, Vec<ClusterName>), &(_, Vec<ClusterName>))| {
-            Arc::ptr_eq(last, new) && exporters == new_exporters
-        };
-        // Most compilations change the number of endpoints alone.
-        if sender.borrow().is_some() && last.len() == services.len() && last.iter().zip(&services).all(is_same) {
-            continue;
+        for name in changed_services(&latest.resources, &last) {
+            let key = NamespacedName::new(name.namespace(), name.name());
+            match import(&name, &latest.resources, &local_cluster) {
+                Some(import) => imports.insert(key, import),
+                None => imports.remove(&key),
+            };
         }
-        let imports = service_imports(&services, &local_cluster);
-        last = services;
-        sender.send_if_modified(|previous| {
-            let differs = previous.as_deref() != Some(&imports);
-            if differs {
-                *previous = Some(Arc::new(imports));
-            }
-            differs
-        });
+        last = latest.resources.clone();
+        // Most compilations change the number of endpoints alone.
+        sender.send_if_modified(|previous| previous.replace(imports.clone()).as_ref() != Some(&imports));
     }
 }
 
-/// Returns the services that any cluster exports, each with the remote ones that do.
-fn clusterset_services(compiled: &Compiled) -> Vec<(Arc<Resource>, Vec<ClusterName>)> {
-    let endpoints: BTreeMap<&ServiceName, &Endpoints> = compiled
-        .resources
-        .values()
-        .filter_map(|resource| match resource.as_ref() {
-            Resource::Endpoints(endpoints) => Some((&endpoints.service, endpoints)),
-            _ => None,
-        })
-        .collect();
-    let with_exporters = |resource: &Arc<Resource>| match resource.as_ref() {
-        Resource::Service(service) if service.clusterset => {
-            let exporters = endpoints.get(&service.name).into_iter().flat_map(|endpoints| endpoints.remote.keys());
-            Some((Arc::clone(resource), exporters.cloned().collect()))
-        }
-        _ => None,
-    };
-    compiled.resources.values().filter_map(with_exporters).collect()
+fn changed_services(new: &Resources, old: &Resources) -> BTreeSet<ServiceName> {
+    let keys = new.changes_since(old, Arc::ptr_eq).filter_map(|(key, _)| key.split_once('/'));
+    keys.filter(|(kind, _)| matches!(*kind, "service" | "endpoints"))
+        .filter_map(|(_, name)| name.parse().ok())
+        .collect()
 }
 
-/// Returns the ServiceImports, ordered by name.
-fn service_imports(services: &[(Arc<Resource>, Vec<ClusterName>)], local_cluster: &ClusterName) -> Vec<ServiceImport> {
-    let import = |(resource, exporters): &(Arc<Resource>, Vec<ClusterName>)| match resource.as_ref() {
-        Resource::Service(service) => import(service, exporters, local_cluster),
-        _ => None,
+/// Returns the ServiceImport of a service, if any cluster exports it.
+fn import(name: &ServiceName, resources: &Resources, local_cluster: &ClusterName) -> Option<ServiceImport> {
+    let resource = |kind: &str| resources.get(format!("{kind}/{name}").as_str()).map(AsRef::as_ref);
+    let (Resource::Service(service), Resource::Endpoints(endpoints)) = (resource("service")?, resource("endpoints")?)
+    else {
+        return None;
     };
-    services.iter().filter_map(import).collect()
-}
-
-fn import(service: &Service, remote_clusters: &[ClusterName], local_cluster: &ClusterName) -> Option<ServiceImport> {
     let exporting_local_cluster = service.exported.is_some().then_some(local_cluster);
     Some(ServiceImport {
         namespace: service.name.namespace().to_owned(),
         name: service.name.name().to_owned(),
         ports: service.ports.iter().map(|port| (port.name.clone(), port.port, app_protocol(port.protocol))).collect(),
-        ip: service.clusterset_ip?.to_string(),
-        clusters: remote_clusters.iter().chain(exporting_local_cluster).map(ToString::to_string).collect(),
+        ip: service.clusterset_ip.filter(|_| service.clusterset)?.to_string(),
+        clusters: endpoints.remote.keys().chain(exporting_local_cluster).map(ToString::to_string).collect(),
     })
 }
 
@@ -95,7 +76,12 @@ fn app_protocol(protocol: Protocol) -> Option<&'static str> {
 
 #[cfg(test)]
 mod tests {
-    use isthmus_core::statement::{Consumers, Port};
+    use std::collections::BTreeMap;
+
+    use isthmus_core::{
+        model::{Endpoints, Service},
+        statement::{Consumers, Port},
+    };
 
     use super::*;
 
@@ -117,8 +103,15 @@ mod tests {
         }))
     }
 
+    /// Each service gets endpoints, unless they follow it.
     fn compiled_from(resources: Vec<Arc<Resource>>) -> Compiled {
-        let resources = resources.into_iter().map(|resource| (resource.key().into(), resource)).collect();
+        let with_endpoints = |resource: Arc<Resource>| {
+            let Resource::Service(Service { name, .. }) = &*resource else { return vec![resource] };
+            let endpoints = Endpoints { service: name.clone(), local: vec![], remote: BTreeMap::new() };
+            vec![resource, Arc::new(Resource::Endpoints(endpoints))]
+        };
+        let resources =
+            resources.into_iter().flat_map(with_endpoints).map(|resource| (resource.key().into(), resource)).collect();
         Compiled { resources, ..Compiled::default() }
     }
 
@@ -129,8 +122,9 @@ mod tests {
         let endpoints = Arc::new(Resource::Endpoints(Endpoints { service: cart, local: vec![], remote }));
         let resources = vec![service("cart", true, true), service("own", false, false), endpoints];
         let compiled = compiled_from(resources);
-        let imports = service_imports(&clusterset_services(&compiled), &"east".parse().unwrap());
-        let [cart] = imports.as_slice() else { panic!("one is offered: {imports:?}") };
+        let import = |name: &str| import(&name.parse().unwrap(), &compiled.resources, &"east".parse().unwrap());
+        let cart = import("shop/cart").unwrap();
+        assert_eq!(import("shop/own"), None);
         assert_eq!((cart.name.as_str(), cart.ip.as_str()), ("cart", "242.0.0.17"));
         assert_eq!(cart.clusters, ["east".to_owned(), "west".to_owned()].into());
         assert_eq!(cart.ports, [("grpc".to_owned(), 80, Some("kubernetes.io/h2c"))]);
@@ -145,10 +139,13 @@ mod tests {
         tokio::task::yield_now().await;
         compile.send_replace(compilation(false, vec![service("cart", true, true)]));
         let first = imports.wait_for(Option::is_some).await.unwrap().clone().unwrap();
-        assert_eq!(first.iter().map(|import| import.name.as_str()).collect::<Vec<_>>(), ["cart"]);
+        assert_eq!(first.values().map(|import| import.name.as_str()).collect::<Vec<_>>(), ["cart"]);
         compile.send_replace(compilation(true, vec![]));
+        tokio::task::yield_now().await;
+        assert_eq!(imports.borrow().as_ref(), Some(&first), "a partial compilation changes nothing");
+        compile.send_replace(compilation(false, vec![]));
         drop(compile);
         following.await.unwrap();
-        assert_eq!(imports.borrow().as_ref(), Some(&first), "a partial compilation changes nothing");
+        assert_eq!(*imports.borrow(), Some(ServiceImports::default()));
     }
 }

@@ -5,30 +5,30 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use isthmus_core::{changed_keys::is_same, compile::finding};
+use isthmus_core::{changed_keys::is_same, compile::finding, persistent_map::PersistentMap};
 
-use crate::objects::Diagnostic;
+use crate::objects::{Diagnostic, FileStatus};
 
-#[derive(Debug)]
-struct ValidatedFile<T> {
-    /// The text that was read last, valid or not.
-    last_read: Option<Arc<str>>,
-    /// The last valid text, and its parsed content.
-    last_valid: Option<(Arc<str>, T)>,
-    diagnostics: Vec<Diagnostic>,
-}
-
-/// All files of a source.
+/// All files of a source. A change costs only its own file, also for those who keep the previous content.
 #[derive(Debug)]
 pub struct ValidatedFiles<T> {
-    files: BTreeMap<String, ValidatedFile<T>>,
+    /// The text that was read last, valid or not.
+    last_read: Texts,
+    last_valid: Texts,
+    /// The parsed content of these.
+    active: PersistentMap<String, T>,
+    /// The errors of the files that have any.
+    errors: BTreeMap<String, Vec<Diagnostic>>,
 }
 
 impl<T> Default for ValidatedFiles<T> {
     fn default() -> Self {
-        Self { files: BTreeMap::new() }
+        let (last_read, last_valid, active, errors) = Default::default();
+        Self { last_read, last_valid, active, errors }
     }
 }
+
+type Texts = PersistentMap<String, Arc<str>>;
 
 /// A listing of all files: the text of each, or why it cannot be read.
 pub type Listing = BTreeMap<String, Result<Arc<str>, Unreadable>>;
@@ -42,18 +42,20 @@ pub struct Unreadable {
     pub partial_text: Option<String>,
 }
 
-impl<T> ValidatedFiles<T> {
+impl<T: Clone> ValidatedFiles<T> {
     /// Creates the state from saved texts. Texts that this version cannot parse are dropped.
     #[must_use]
     pub fn from_saved(
         texts: BTreeMap<String, Arc<str>>,
         parse: impl Fn(&str, &str) -> Result<T, Vec<Diagnostic>>,
     ) -> Self {
-        let file_state = |(file, text): (String, Arc<str>)| {
-            let parsed = parse(&file, &text).ok()?;
-            Some((file, ValidatedFile { last_read: None, last_valid: Some((text, parsed)), diagnostics: vec![] }))
-        };
-        Self { files: texts.into_iter().filter_map(file_state).collect() }
+        let mut files = Self::default();
+        for (file, text) in texts {
+            if let Ok(parsed) = parse(&file, &text) {
+                files.activate(&file, text, parsed);
+            }
+        }
+        files
     }
 
     /// Adds the saved texts that were rejected. One that parses may be the partial text of an unreadable file, so it
@@ -65,24 +67,23 @@ impl<T> ValidatedFiles<T> {
         parse: impl Fn(&str, &str) -> Result<T, Vec<Diagnostic>>,
     ) -> Self {
         for (file, text) in texts {
-            let state = self.entry(&file);
-            state.diagnostics =
-                parse(&file, &text).err().unwrap_or_else(|| vec![unreadable(&file, "it is not read yet".into())]);
-            state.last_read = Some(text.into());
+            let errors = parse(&file, &text).err();
+            let errors = errors.unwrap_or_else(|| vec![unreadable(&file, "it is not read yet".into())]);
+            self.errors.insert(file.clone(), errors);
+            self.last_read.insert(file, text.into());
         }
         self
     }
 
     /// Gives a file without any valid content one from elsewhere. Returns true if it took it.
     pub fn adopt(&mut self, file: &str, text: &str, parse: impl FnOnce() -> Option<T>) -> bool {
-        let Some(state) = self.files.get_mut(file).filter(|state| state.last_valid.is_none()) else { return false };
-        state.last_valid = parse().map(|parsed| (text.into(), parsed));
-        state.last_valid.is_some()
+        let has_none = self.status(file).is_some_and(|(is_active, _)| !is_active);
+        has_none && parse().map(|parsed| self.activate(file, text.into(), parsed)).is_some()
     }
 
-    fn entry(&mut self, file: &str) -> &mut ValidatedFile<T> {
-        let new = ValidatedFile { last_read: None, last_valid: None, diagnostics: vec![] };
-        self.files.entry(file.to_owned()).or_insert(new)
+    fn activate(&mut self, file: &str, text: Arc<str>, parsed: T) {
+        self.last_valid.insert(file.to_owned(), text);
+        self.active.insert(file.to_owned(), parsed);
     }
 
     /// Applies a complete listing. Returns true if the active content or an error changed.
@@ -94,96 +95,109 @@ impl<T> ValidatedFiles<T> {
     pub fn update_changed(
         &mut self,
         listing: Listing,
-        parse: impl Fn(&str, &str, Option<&(Arc<str>, T)>) -> Result<T, Vec<Diagnostic>>,
+        parse: impl Fn(&str, &str, Option<(&str, &T)>) -> Result<T, Vec<Diagnostic>>,
     ) -> bool {
-        let before = self.files.len();
-        self.files.retain(|file, _| listing.contains_key(file));
-        let mut changed = before != self.files.len();
+        let known = self.active.keys().chain(self.errors.keys());
+        let gone: Vec<_> = known.filter(|file| !listing.contains_key(*file)).cloned().collect();
+        gone.iter().for_each(|file| self.remove(file));
+        let mut changed = !gone.is_empty();
         for (file, content) in listing {
-            let file_state = self.entry(&file);
             changed |= match content {
-                Ok(text) => file_state.update(&file, text, &parse),
-                Err(error) => file_state.mark_unreadable(&file, error),
+                Ok(text) => self.set(&file, text, &parse),
+                Err(error) => self.mark_unreadable(&file, error),
             };
         }
         changed
     }
 
-    /// Returns the active content of each file.
-    pub fn active(&self) -> impl Iterator<Item = (&str, &T)> {
-        self.files.iter().filter_map(|(file, file_state)| Some((file.as_str(), &file_state.last_valid.as_ref()?.1)))
-    }
-
-    /// Returns the active text of each file, for the state file.
-    #[must_use]
-    pub fn active_texts(&self) -> BTreeMap<String, Arc<str>> {
-        let text = |(file, file_state): (&String, &ValidatedFile<T>)| {
-            Some((file.clone(), file_state.last_valid.as_ref()?.0.clone()))
-        };
-        self.files.iter().filter_map(text).collect()
-    }
-
-    /// Returns the text that was read last of each file.
-    pub fn current_texts(&self) -> BTreeMap<String, Arc<str>> {
-        self.files.iter().filter_map(|(file, state)| Some((file.clone(), state.last_read.clone()?))).collect()
-    }
-
-    /// Returns the text that was read last of each file with errors.
-    pub fn rejected(&self) -> impl Iterator<Item = (&str, &Arc<str>)> {
-        let invalid = self.files.iter().filter(|(_, state)| !state.diagnostics.is_empty());
-        invalid.filter_map(|(file, state)| Some((file.as_str(), state.last_read.as_ref()?)))
-    }
-
-    /// Returns the active text of a file whose current one is invalid.
-    #[must_use]
-    pub fn superseded_text(&self, file: &str) -> Option<&str> {
-        Some(&self.files.get(file).filter(|state| !state.diagnostics.is_empty())?.last_valid.as_ref()?.0)
-    }
-
-    /// Returns each file with its errors, and whether some content of it is active.
-    pub fn statuses(&self) -> impl Iterator<Item = (&str, bool, &[Diagnostic])> {
-        self.files.iter().map(|(file, file_state)| {
-            (file.as_str(), file_state.last_valid.is_some(), file_state.diagnostics.as_slice())
-        })
-    }
-}
-
-impl<T> ValidatedFile<T> {
-    fn update(
+    /// Applies the text of one file. Returns true if its active content or its errors changed.
+    pub fn set(
         &mut self,
         file: &str,
         text: Arc<str>,
-        parse: impl Fn(&str, &str, Option<&(Arc<str>, T)>) -> Result<T, Vec<Diagnostic>>,
+        parse: impl Fn(&str, &str, Option<(&str, &T)>) -> Result<T, Vec<Diagnostic>>,
     ) -> bool {
-        if self.last_read.as_ref().is_some_and(|last| is_same(last, &text))
-            && self.diagnostics.iter().all(|error| error.field != UNREADABLE)
+        if self.last_read.get(file).is_some_and(|last| is_same(last, &text))
+            && self.errors.get(file).into_iter().flatten().all(|error| error.field != UNREADABLE)
         {
             return false;
         }
-        match parse(file, &text, self.last_valid.as_ref()) {
+        self.last_read.insert(file.to_owned(), Arc::clone(&text));
+        let last_valid = self.last_valid.get(file).map(AsRef::as_ref);
+        match parse(file, &text, last_valid.zip(self.active.get(file))) {
             Ok(parsed) => {
-                let changed =
-                    !self.diagnostics.is_empty() || self.last_valid.as_ref().is_none_or(|(valid, _)| *valid != text);
-                self.diagnostics.clear();
-                self.last_valid = Some((Arc::clone(&text), parsed));
-                self.last_read = Some(text);
+                let changed = self.errors.remove(file).is_some() || last_valid != Some(&text);
+                self.activate(file, text, parsed);
                 changed
             }
             Err(errors) => {
-                self.diagnostics = errors;
-                self.last_read = Some(text);
+                self.errors.insert(file.to_owned(), errors);
                 true
             }
         }
     }
 
+    /// Forgets a file that is gone.
+    pub fn remove(&mut self, file: &str) {
+        self.last_read.remove(file);
+        self.last_valid.remove(file);
+        self.active.remove(file);
+        self.errors.remove(file);
+    }
+
     fn mark_unreadable(&mut self, file: &str, Unreadable { reason, partial_text }: Unreadable) -> bool {
         let errors = vec![unreadable(file, reason)];
-        let new_text = partial_text.filter(|text| self.last_read.as_deref() != Some(text.as_str()));
-        let changed = self.diagnostics != errors || new_text.is_some();
-        self.diagnostics = errors;
-        self.last_read = new_text.map(Arc::from).or(self.last_read.take());
+        let new_text = partial_text.filter(|text| self.last_read.get(file).is_none_or(|last| **last != **text));
+        let changed = self.errors.insert(file.to_owned(), errors.clone()) != Some(errors) || new_text.is_some();
+        self.last_read.extend(new_text.map(|text| (file.to_owned(), text.into())));
         changed
+    }
+
+    /// Returns the active content of each file.
+    #[must_use]
+    pub fn active(&self) -> &PersistentMap<String, T> {
+        &self.active
+    }
+
+    /// Returns the active text of each file, for the state file.
+    #[must_use]
+    pub fn active_texts(&self) -> BTreeMap<String, Arc<str>> {
+        self.last_valid.iter().map(|(file, text)| (file.clone(), Arc::clone(text))).collect()
+    }
+
+    /// Returns the text that was read last of each file.
+    #[must_use]
+    pub fn current_texts(&self) -> Texts {
+        self.last_read.clone()
+    }
+
+    /// Returns the text that was read last of each file with errors.
+    pub fn rejected(&self) -> impl Iterator<Item = (&str, &Arc<str>)> {
+        self.errors.keys().filter_map(|file| Some((file.as_str(), self.last_read.get(file)?)))
+    }
+
+    /// Returns the active text of a file whose current one is invalid.
+    #[must_use]
+    pub fn superseded_text(&self, file: &str) -> Option<&str> {
+        self.last_valid.get(file).filter(|_| self.errors.contains_key(file)).map(AsRef::as_ref)
+    }
+
+    /// Returns whether some content of a file is active, and its errors; `None` for an unknown file.
+    #[must_use]
+    pub fn status(&self, file: &str) -> Option<(bool, &[Diagnostic])> {
+        let (is_active, errors) = (self.active.contains_key(file), self.errors.get(file));
+        (is_active || errors.is_some()).then(|| (is_active, errors.map_or(&[][..], Vec::as_slice)))
+    }
+
+    /// Returns each file that has errors with these, and whether some content of it is active.
+    pub fn invalid(&self) -> impl Iterator<Item = (&str, bool, &[Diagnostic])> {
+        self.errors.iter().map(|(file, errors)| (file.as_str(), self.active.contains_key(file), errors.as_slice()))
+    }
+
+    /// Returns a copy of the same.
+    #[must_use]
+    pub fn invalid_statuses(&self) -> Vec<FileStatus> {
+        self.invalid().map(|(file, is_active, errors)| (file.to_owned(), is_active, errors.to_vec())).collect()
     }
 }
 
@@ -207,10 +221,10 @@ mod tests {
         };
         let mut files = ValidatedFiles::default();
         files.update(policy("0.7"), crate::objects::parse);
-        let valid = format!("{:?}", files.active().collect::<Vec<_>>());
+        let valid = format!("{:?}", files.active());
         assert!(files.update(policy("7"), crate::objects::parse));
-        assert_eq!(format!("{:?}", files.active().collect::<Vec<_>>()), valid);
-        let (_, is_active, errors) = files.statuses().next().unwrap();
+        assert_eq!(format!("{:?}", files.active()), valid);
+        let (_, is_active, errors) = files.invalid().next().unwrap();
         assert!(is_active && errors[0].field == "spec.leave.healthyShare", "{errors:?}");
     }
 
@@ -226,7 +240,7 @@ mod tests {
     }
 
     fn active(files: &ValidatedFiles<u32>) -> Vec<(&str, u32)> {
-        files.active().map(|(file, parsed)| (file, *parsed)).collect()
+        files.active().iter().map(|(file, parsed)| (file.as_str(), *parsed)).collect()
     }
 
     #[test]
@@ -236,13 +250,13 @@ mod tests {
         assert!(!files.update(listing(&[("a", "1"), ("b", "2")]), parse));
         assert!(files.update(listing(&[("a", "x"), ("b", "3")]), parse));
         assert_eq!(active(&files), [("a", 1), ("b", 3)]);
-        assert_eq!(files.statuses().filter(|(_, _, errors)| !errors.is_empty()).count(), 1);
+        assert_eq!(files.invalid().count(), 1);
         assert!(!files.update(listing(&[("a", "x"), ("b", "3")]), parse), "the error is reported once");
         assert!(
             files.update(listing(&[("a", "1"), ("b", "3")]), parse),
             "the valid content is back, and the error is gone"
         );
-        assert!(files.statuses().all(|(_, valid, errors)| valid && errors.is_empty()));
+        assert_eq!((files.invalid().count(), active(&files)), (0, vec![("a", 1), ("b", 3)]));
     }
 
     #[test]
@@ -253,7 +267,7 @@ mod tests {
         let mut restarted = ValidatedFiles::from_saved(files.active_texts(), parse);
         restarted.update(listing(&[("a", "x")]), parse);
         assert_eq!(active(&restarted), [("a", 1)]);
-        assert_eq!(restarted.statuses().next().unwrap().2.len(), 1);
+        assert_eq!(restarted.invalid().next().unwrap().2.len(), 1);
     }
 
     #[test]
@@ -274,6 +288,6 @@ mod tests {
         assert!(!files.update(unreadable, parse));
         assert_eq!(active(&files), [("a", 1)]);
         assert!(files.update(listing(&[("a", "1")]), parse));
-        assert!(files.statuses().all(|(_, _, errors)| errors.is_empty()));
+        assert_eq!(files.invalid().count(), 0);
     }
 }

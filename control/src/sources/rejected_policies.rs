@@ -29,7 +29,7 @@ impl RejectedPolicies {
             let read = || (Arc::clone(text), recover(text).into_iter().map(Arc::new).collect());
             self.0.insert(file.to_owned(), known.unwrap_or_else(read));
         }
-        let mut active: Files = files.active().map(|(file, objects)| (file.to_owned(), Arc::clone(objects))).collect();
+        let mut active = files.active().clone();
         if self.with_policies().next().is_some() {
             self.add_new_policies(&mut active);
         }
@@ -54,9 +54,10 @@ impl RejectedPolicies {
             let is_new = |policy: &&Arc<Object>| {
                 !in_force.contains(&identity(policy)) && !vanished.iter().any(|old| is_damaged_version(policy, old))
             };
-            let mut objects: Objects = last_valid.iter().chain(current.iter().filter(is_new)).cloned().collect();
+            let new = current.iter().filter(is_new).cloned();
+            let mut objects: Vec<_> = last_valid.at_current_lines().chain(new).collect();
             objects.sort_by_key(|object| object.line);
-            active.insert(file.clone(), Arc::new(objects));
+            active.insert(file.clone(), Arc::new(objects.into_iter().collect()));
         }
     }
 }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use isthmus_core::{
-    changed_keys::{changed_keys, changed_positions},
+    changed_keys::changed_positions,
     compile::{Files, finding::Kind},
     resource::duplicates::{Deduplicated, deduplicate, has_same_identity, identity},
 };
@@ -39,7 +39,7 @@ impl UniqueObjects {
     }
 
     /// Returns the files with one definition of each object, and adds the errors to their statuses.
-    pub(super) fn update(&mut self, files: &Files, statuses: &mut [FileStatus]) -> Files {
+    pub(super) fn update(&mut self, files: &Files, statuses: &mut Vec<FileStatus>) -> Files {
         if !self.has_duplicates(files) {
             self.result = Deduplicated { files: files.clone(), ..Deduplicated::default() };
             return files.clone();
@@ -51,18 +51,22 @@ impl UniqueObjects {
             all.collect::<HashMap<_, _>>()
         });
         self.result = deduplicate(files, |file, object| places.get(&identity(object)) == Some(&file));
-        for (file, _, errors) in statuses {
-            let own = self.result.errors.iter().filter(|error| error.file == *file);
-            let conflict = |error| Diagnostic { kind: Kind::Conflicted, ..diagnostic_from_error(error) };
-            errors.extend(own.take(MAX_ERRORS).cloned().map(conflict));
+        let mut by_file: BTreeMap<_, _> =
+            statuses.drain(..).map(|(file, is_active, errors)| (file, (is_active, errors))).collect();
+        for own in self.result.errors.chunk_by(|one, other| one.file == other.file) {
+            for error in own.iter().take(MAX_ERRORS) {
+                let (_, errors) = by_file.entry(error.file.clone()).or_insert((true, vec![]));
+                errors.push(Diagnostic { kind: Kind::Conflicted, ..diagnostic_from_error(error.clone()) });
+            }
         }
+        statuses.extend(by_file.into_iter().map(|(file, (is_active, errors))| (file, is_active, errors)));
         self.result.files.clone()
     }
 
     /// Returns true if any object has several definitions. It looks only at the objects that changed.
     fn has_duplicates(&mut self, files: &Files) -> bool {
         let previous = std::mem::replace(&mut self.counted, files.clone());
-        for file in changed_keys(&previous, files, Arc::ptr_eq) {
+        for (file, _) in files.changes_since(&previous, Arc::ptr_eq) {
             let [old, new] = [&previous, files].map(|files| files.get(file).cloned().unwrap_or_default());
             for (_, old, new) in changed_positions(&old, &new) {
                 if old.zip(new).is_some_and(|(old, new)| has_same_identity(old, new)) {
@@ -95,12 +99,13 @@ mod tests {
     fn a_second_file_does_not_replace_a_service_in_force_even_after_a_restart() {
         let counts = |files: Files| files.values().map(|objects| objects.len()).collect::<Vec<_>>();
         let (mut unique, both) = (UniqueObjects::default(), files(&["a", "b"]));
-        unique.update(&files(&["b"]), &mut []);
-        let mut statuses = ["a", "b"].map(|file| (file.to_owned(), true, vec![]));
+        unique.update(&files(&["b"]), &mut vec![]);
+        let mut statuses = vec![];
         assert_eq!(counts(unique.update(&both, &mut statuses)), [0, 1]);
+        assert_eq!(statuses.len(), 2);
         assert!(statuses.iter().all(|(.., errors)| errors[0].reason.contains("only b:3 counts")), "{statuses:?}");
         let mut restarted = UniqueObjects::from_saved(&both, &unique.winners());
-        assert_eq!(counts(restarted.update(&both, &mut [])), [0, 1]);
-        assert_eq!(counts(restarted.update(&files(&["a"]), &mut [])), [1]);
+        assert_eq!(counts(restarted.update(&both, &mut vec![])), [0, 1]);
+        assert_eq!(counts(restarted.update(&files(&["a"]), &mut vec![])), [1]);
     }
 }

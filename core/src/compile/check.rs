@@ -50,11 +50,11 @@ pub(super) fn policies(
 
 /// Returns the findings for VirtualServices whose hosts others route. One that has no host left has no effect at all.
 fn lost_hosts(services: &[&CompiledService]) -> Vec<Finding> {
-    let mut by_object = BTreeMap::<(&str, u64), usize>::new();
+    let mut by_object = BTreeMap::<(&str, Option<usize>), usize>::new();
     let lost = || services.iter().flat_map(|service| service.lost_hosts());
-    lost().for_each(|lost| *by_object.entry((&lost.finding.file, lost.finding.line)).or_default() += 1);
+    lost().for_each(|lost| *by_object.entry((&lost.finding.file, lost.finding.position)).or_default() += 1);
     let finding = |lost: &super::routing::LostHost| {
-        let count = by_object.get(&(lost.finding.file.as_str(), lost.finding.line)).copied().unwrap_or_default();
+        let count = by_object.get(&(lost.finding.file.as_str(), lost.finding.position)).copied().unwrap_or_default();
         let kind = if count >= lost.hosts { Kind::Conflicted } else { Kind::Invalid };
         Finding { kind, ..lost.finding.clone() }
     };
@@ -73,12 +73,13 @@ pub(super) fn missing_addresses(
     }
     let finding = |name: &ServiceName, service: &CompiledService| {
         let defined = service.draft.as_ref().filter(|draft| draft.defined);
-        let (file, line) = defined.map_or((format!("ServiceImport/{name}"), 0), |draft| draft.defined_at.clone());
+        let (file, position) =
+            defined.map_or((format!("ServiceImport/{name}"), None), |draft| draft.defined_at.clone());
         let reason = format!(
             "{name} has no address, so its name does not resolve: other services have all {count}. Remove services; the \
              address of one that is gone is free after an hour. Clients with an HTTP proxy setting reach it meanwhile"
         );
-        Finding { file, line, field: "metadata.name".into(), kind: Kind::Invalid, reason }
+        Finding { file, position, line: 0, field: "metadata.name".into(), kind: Kind::Invalid, reason }
     };
     let without = index.without_address.iter().filter_map(|name| services.get_key_value(name));
     without.take(MAX_MISSING_ADDRESSES).map(|(name, service)| finding(name, service)).collect()

@@ -81,7 +81,7 @@ impl Compilation {
             outdated.extend(all.cloned().collect::<Vec<_>>());
         }
         self.compile_services(inputs, &context, &mut outdated);
-        // The compilers of shared objects may have findings at their lines.
+        // The compilers of shared objects may have findings at their positions.
         outdated.append(&mut moved.into_iter().collect());
         let shared = shared_version != self.objects.shared_version();
         self.compile_shared_objects(inputs, &Outdated { shared, workloads: &namespaces, services: &outdated });
@@ -112,6 +112,10 @@ impl Compilation {
         findings.sort();
         // A VirtualService with several hosts reports the same errors for each.
         findings.dedup();
+        for Finding { file, position, line, .. } in &mut findings {
+            let lines = inputs.files.get(file).map(|objects| objects.lines()).unwrap_or_default();
+            *line = position.and_then(|position| lines.get(position).copied()).unwrap_or_default();
+        }
         compiled.findings = findings;
     }
 

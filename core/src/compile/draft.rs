@@ -28,8 +28,8 @@ pub(super) struct Draft {
     pub(super) targets: BTreeMap<u16, kubernetes::TargetPort>,
     /// If true, endpoints count as ready before they are.
     pub(super) publish_not_ready: bool,
-    /// File and line of its Service, for findings.
-    pub(super) defined_at: (String, u64),
+    /// File and position of its Service, for findings.
+    pub(super) defined_at: (String, Option<usize>),
     pub(super) selector: BTreeMap<String, String>,
     pub(super) addresses: Vec<IpAddr>,
     pub(super) exported: Option<Consumers>,
@@ -78,7 +78,7 @@ impl Draft {
         self.reference_locations.clear();
         for located in objects {
             match &located.object.body {
-                Body::Service(_) => self.defined_at = (located.file.to_string(), located.object.line),
+                Body::Service(_) => self.defined_at = (located.file.to_string(), Some(located.index)),
                 Body::ServiceExport(_) => self.export_locations.push(Location::new(located, "metadata.name")),
                 Body::DestinationRule(_) => self.reference_locations.push(Location::new(located, "spec.host")),
                 Body::VirtualService(_) => self.reference_locations.push(Location::new(located, "spec.hosts")),

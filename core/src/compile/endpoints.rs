@@ -89,7 +89,8 @@ pub(super) fn check_target_ports(draft: &Draft, local: &[Endpoint], findings: &m
         let Some(without) = local.iter().find(|endpoint| !endpoint.targets.contains_key(port)) else { continue };
         findings.push(Finding {
             file: draft.defined_at.0.clone(),
-            line: draft.defined_at.1,
+            position: draft.defined_at.1,
+            line: 0,
             field: format!("spec.ports[port {port}].targetPort"),
             kind: Kind::Invalid,
             reason: format!(

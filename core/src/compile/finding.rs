@@ -82,7 +82,9 @@ pub(super) fn join_names<'a>(all: impl ExactSizeIterator<Item = &'a String>) -> 
 pub struct Finding {
     /// The file.
     pub file: String,
-    /// The line at which its object begins.
+    /// The position of its object in the file; `None` if it has no local one.
+    pub position: Option<usize>,
+    /// The line at which its object begins. It is set last, so that a line that moves makes no finding outdated.
     pub line: u64,
     /// The path of the field.
     pub field: String,

@@ -22,27 +22,27 @@ use crate::{
 pub(super) struct Located {
     pub(super) file: Arc<str>,
     /// Its position in the file.
-    index: usize,
+    pub(super) index: usize,
     pub(super) object: Arc<Object>,
 }
 
 impl PartialEq for Located {
-    /// Positions do not count: an object that moved is the same, unless its line or the order changed.
     fn eq(&self, other: &Self) -> bool {
-        self.file == other.file && is_same(&self.object, &other.object)
+        (&self.file, self.index) == (&other.file, other.index) && is_same(&self.object, &other.object)
     }
 }
 
 impl Located {
-    /// Returns true if both differ at most in their line.
+    /// Returns true if both differ at most in where they are in their file.
     fn has_same_content(&self, other: &Self) -> bool {
         let Object { line: _, metadata, body, source } = &*self.object;
         let Object { metadata: other_metadata, body: other_body, source: other_source, .. } = &*other.object;
-        (&self.file, metadata, body, source) == (&other.file, other_metadata, other_body, other_source)
+        let is_equal = || (metadata, body, source) == (other_metadata, other_body, other_source);
+        self.file == other.file && (Arc::ptr_eq(&self.object, &other.object) || is_equal())
     }
 
     pub(super) fn finding(&self, kind: Kind, field: impl Into<String>, reason: String) -> Finding {
-        Finding { file: self.file.to_string(), line: self.object.line, field: field.into(), kind, reason }
+        Finding { file: self.file.to_string(), position: Some(self.index), line: 0, field: field.into(), kind, reason }
     }
 
     fn ignored_fields(&self) -> impl Iterator<Item = Finding> {
@@ -79,7 +79,7 @@ pub(super) type NamespacePolicies = BTreeMap<(Arc<str>, usize), Located>;
 #[derive(Default)]
 pub(super) struct Changes {
     pub(super) changed: BTreeSet<ServiceName>,
-    /// Those whose objects are the same, but at other lines.
+    /// Those whose objects are the same, but at other positions.
     pub(super) moved: Vec<ServiceName>,
 }
 
@@ -114,7 +114,7 @@ impl LocalObjects {
         }
         let previous = std::mem::replace(&mut self.files, Arc::clone(files));
         let (mut before, mut shared_changed) = (BTreeMap::new(), false);
-        for file in changed_keys(&previous, files, is_same) {
+        for (file, _) in files.changes_since(&previous, Arc::ptr_eq) {
             let name: Arc<str> = file.as_str().into();
             let objects = |files: &Files| files.get(file).cloned().unwrap_or_default();
             let shared_before: Vec<_> = self.shared_in(&name).cloned().collect();

@@ -21,17 +21,24 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Location {
     file: String,
-    line: u64,
+    position: usize,
     field: String,
 }
 
 impl Location {
     pub(super) fn new(located: &Located, field: impl Into<String>) -> Self {
-        Self { file: located.file.to_string(), line: located.object.line, field: field.into() }
+        Self { file: located.file.to_string(), position: located.index, field: field.into() }
     }
 
     pub(super) fn finding(&self, kind: Kind, reason: String) -> Finding {
-        Finding { file: self.file.clone(), line: self.line, field: self.field.clone(), kind, reason }
+        Finding {
+            file: self.file.clone(),
+            position: Some(self.position),
+            line: 0,
+            field: self.field.clone(),
+            kind,
+            reason,
+        }
     }
 }
 

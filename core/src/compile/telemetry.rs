@@ -119,7 +119,7 @@ fn overlaps(inputs: &Inputs<'_>, namespaces: &BTreeMap<&str, Vec<Entry<'_>>>) ->
         let entries = namespaces.get(workload.identity.namespace()).into_iter().flatten();
         let mut selecting = entries.filter(|(_, spec)| !is_general(spec) && spec.selector.selects(&workload.labels));
         let Some((first, _)) = selecting.next() else { continue };
-        pairs.extend(selecting.map(|(later, _)| ((&later.file, later.object.line), (*first, *later))));
+        pairs.extend(selecting.map(|(later, _)| ((&later.file, later.index), (*first, *later))));
     }
     let finding = |(first, later): (&Located, &Located)| {
         let reason = format!("{} comes first for workloads that both select; only it counts there", first.describe());

@@ -6,11 +6,12 @@ use std::{
     sync::Arc,
 };
 
-use super::{Object, ObjectError};
+use super::{Object, ObjectError, ParsedFile};
+use crate::persistent_map::PersistentMap;
 
-type Files = BTreeMap<String, Arc<Vec<Arc<Object>>>>;
-/// An object with the name of its file.
-type Definition<'a> = (&'a String, &'a Arc<Object>);
+type Files = PersistentMap<String, Arc<ParsedFile>>;
+/// An object with the name and content of its file, and its position there.
+type Definition<'a> = (&'a String, &'a Arc<Object>, (&'a ParsedFile, usize));
 
 /// Files in which each object is defined once.
 #[derive(Debug, Default)]
@@ -41,26 +42,30 @@ pub fn has_same_identity(one: &Object, other: &Object) -> bool {
 /// file does not take the traffic of a Service that runs.
 pub fn deduplicate(files: &Files, was_in_force: impl Fn(&str, &Object) -> bool) -> Deduplicated {
     let mut by_name = HashMap::<_, Vec<Definition<'_>>>::new();
-    for (file, object) in files.iter().flat_map(|(file, objects)| objects.iter().map(move |object| (file, object))) {
-        let key = (discriminant(&object.body), object.body.kind(), &object.metadata.namespace, &object.metadata.name);
-        by_name.entry(key).or_default().push((file, object));
+    for (file, objects) in files.iter() {
+        for (position, object) in objects.iter().enumerate() {
+            let Object { body, metadata, .. } = &**object;
+            let key = (discriminant(body), body.kind(), &metadata.namespace, &metadata.name);
+            by_name.entry(key).or_default().push((file, object, (objects, position)));
+        }
     }
     let mut result = Deduplicated { files: files.clone(), ..Deduplicated::default() };
     let mut losers = BTreeMap::<_, HashSet<_>>::new();
     for mut all in by_name.into_values().filter(|all| all.len() > 1) {
-        let winner = all.remove(all.iter().position(|(file, object)| was_in_force(file, object)).unwrap_or(0));
-        for (file, object) in &all {
-            losers.entry(*file).or_default().insert(Arc::as_ptr(object));
+        let winner = all.remove(all.iter().position(|(file, object, _)| was_in_force(file, object)).unwrap_or(0));
+        for (file, _, (_, position)) in &all {
+            losers.entry(*file).or_default().insert(*position);
         }
-        all.retain(|(_, other)| (&other.metadata, &other.body) != (&winner.1.metadata, &winner.1.body));
+        all.retain(|(_, other, _)| (&other.metadata, &other.body) != (&winner.1.metadata, &winner.1.body));
         result.errors.extend(all.first().map(|other| error(winner, *other, winner)));
         result.errors.extend(all.iter().map(|loser| error(*loser, winner, winner)));
         result.winners.insert(identity(winner.1), winner.0.clone());
     }
-    for (file, objects) in &mut result.files {
-        if let Some(lost) = losers.get(file) {
-            Arc::make_mut(objects).retain(|object| !lost.contains(&Arc::as_ptr(object)));
-        }
+    for (file, lost) in losers {
+        let mut kept = ParsedFile::default();
+        let all = files.get(file).into_iter().flat_map(|objects| objects.iter().zip(objects.lines())).enumerate();
+        all.filter(|(position, _)| !lost.contains(position)).for_each(|(_, (one, line))| kept.push(*line, one.clone()));
+        result.files.insert(file.clone(), Arc::new(kept));
     }
     result.errors.sort_by(|a, b| (&a.file, a.line, &a.reason).cmp(&(&b.file, b.line, &b.reason)));
     result
@@ -68,8 +73,9 @@ pub fn deduplicate(files: &Files, was_in_force: impl Fn(&str, &Object) -> bool) 
 
 fn error(at: Definition<'_>, other: Definition<'_>, winner: Definition<'_>) -> ObjectError {
     const FIELD: &str = "metadata.name";
-    let [here, there, used] = [at, other, winner].map(|(file, object)| format!("{file}:{}", object.line_of(FIELD)));
+    let line = |(.., (objects, position)): Definition<'_>| objects.line_of(position, FIELD).unwrap_or_default();
+    let [here, there, used] = [at, other, winner].map(|one| format!("{}:{}", one.0, line(one)));
     let reason =
         format!("{} is defined at {here} and at {there}, and only {used} counts; keep one of them", identity(at.1));
-    ObjectError { file: at.0.clone(), line: at.1.line_of(FIELD), field: FIELD.into(), reason }
+    ObjectError { file: at.0.clone(), line: line(at), field: FIELD.into(), reason }
 }

@@ -23,7 +23,7 @@ mod tests;
 mod text;
 mod yaml;
 
-use std::{collections::HashMap, sync::Arc};
+use std::{collections::HashMap, ops::Range, sync::Arc};
 
 pub use self::{
     document::{Document, ObjectError},
@@ -36,7 +36,7 @@ use self::{
     text::DocumentText,
     yaml::SyntaxError,
 };
-use super::{Body, Object};
+use super::{Body, Object, ParsedFile};
 
 /// The most faults of one sort that are reported for a document.
 const MAX_FAULTS: usize = 50;
@@ -55,45 +55,49 @@ pub fn parse_documents(file: &str, text: &str) -> Vec<Result<Object, Vec<ObjectE
 }
 
 /// Parses a new version of a file. `previous` is an earlier version without errors, with its objects: documents that it
-/// has too are not parsed again, and objects that are unchanged and at the same line stay the same allocation.
-#[must_use]
+/// has too are not parsed again, and their objects stay the same allocation.
+///
+/// # Errors
+/// Returns the errors of all documents.
 pub fn parse_changed_documents(
     file: &str,
     text: &str,
-    previous: (&str, &[Arc<Object>]),
-) -> Vec<Result<Arc<Object>, Vec<ObjectError>>> {
-    let (first, [old, new]) = text::changed_part(previous.0, text);
+    (old_text, previous): (&str, &ParsedFile),
+) -> Result<ParsedFile, Vec<ObjectError>> {
+    let (first, [old, new]) = text::changed_part(old_text, text);
     let [old_end, new_end] = [old, new].map(|part| first + text::count_lines(part));
-    let (before, rest) = previous.1.split_at(previous.1.partition_point(|object| object.line < first));
+    let count_before = |line| previous.lines().partition_point(|other| *other < line);
     // What follows the part begins with a line `---`. Without that, an object may begin in the part's last line.
-    let (mut earlier, after) = rest.split_at(rest.partition_point(|object| object.line <= old_end));
-    let mut known = HashMap::new();
+    let after = count_before(old_end + 1);
+    let (mut known, mut end) = (HashMap::new(), after);
     for document in text::split_from(first, old).into_iter().rev() {
-        let (before, own) = earlier.split_at(earlier.partition_point(|object| object.line < document.line));
-        known.insert(document.text, (document.line, own));
-        earlier = before;
+        let start = count_before(document.line);
+        known.insert(document.text, (start..end, document.line));
+        end = start;
     }
-    let mut results = Vec::with_capacity(previous.1.len());
-    results.extend(before.iter().cloned().map(Ok));
+    let (mut result, mut errors) = (ParsedFile::default(), vec![]);
+    // Takes over objects after the line `from` before them has become the line `to`.
+    let keep = |result: &mut ParsedFile, positions: Range<usize>, from: u64, to: u64| {
+        for (object, line) in previous.iter().zip(previous.lines()).take(positions.end).skip(positions.start) {
+            result.push(to + line.saturating_sub(from), Arc::clone(object));
+        }
+    };
+    keep(&mut result, 0..count_before(first), 0, 0);
     for document in text::split_from(first, new) {
-        match known.get(document.text) {
-            Some((line, objects)) => results.extend(moved(objects, *line, document.line).map(Ok)),
-            None => {
-                let documents = read(file, document, DEFAULT_NAMESPACE).into_iter();
-                results.extend(documents.filter_map(|one| Some(one.validated(file).into_result()?.map(Arc::new))));
+        if let Some((positions, line)) = known.get(document.text) {
+            keep(&mut result, positions.clone(), *line, document.line);
+            continue;
+        }
+        let documents = read(file, document, DEFAULT_NAMESPACE).into_iter();
+        for parsed in documents.filter_map(|one| one.validated(file).into_result()) {
+            match parsed {
+                Ok(object) => result.push(object.line, Arc::new(object)),
+                Err(more) => errors.extend(more),
             }
         }
     }
-    results.extend(moved(after, old_end, new_end).map(Ok));
-    results
-}
-
-/// Returns objects after the line `from` before them has become the line `to`.
-fn moved(objects: &[Arc<Object>], from: u64, to: u64) -> impl Iterator<Item = Arc<Object>> {
-    objects.iter().map(move |object| match from == to {
-        true => Arc::clone(object),
-        false => Arc::new(Object { line: to + object.line.saturating_sub(from), ..Object::clone(object) }),
-    })
+    keep(&mut result, after..previous.len(), old_end, new_end);
+    if errors.is_empty() { Ok(result) } else { Err(errors) }
 }
 
 /// Parses all documents of a file and checks each field by itself, as a JSON schema can, but not combinations of

@@ -1,7 +1,5 @@
 //! The Gateway API: routes at Gateways and Services, certificates, and statuses.
 
-use std::sync::Arc;
-
 use isthmus_core::{
     compile::{
         Compilation, Compiled,
@@ -149,8 +147,7 @@ fn a_key_goes_only_to_the_account_of_a_gateway_that_may_use_it() {
     let secret =
         document("v1", "Secret/vault/site", &format!("stringData: {{tls.crt: '{CERTIFICATE}', tls.key: '{KEY}'}}"));
     let mut east = cluster(&[gateway(listener), secret]);
-    // As from an API server.
-    Arc::make_mut(&mut Arc::make_mut(east.files.get_mut("01.yaml").unwrap())[0]).line = 0;
+    east.move_to_api_server("01.yaml");
     let credentials = |east: &Cluster| {
         Vec::from_iter(east.compile().resources.with_prefix("credential/").map(|(key, _)| key.clone()))
     };
@@ -270,9 +267,7 @@ fn a_gateway_with_the_name_of_a_service_as_its_address_is_served_by_the_pods_of_
             document("v1", &format!("Secret/{namespace}/site"), &pair),
             document("v1", "Service/bookinfo/front", service),
         ]);
-        // As from an API server.
-        let objects = cluster.files.values_mut().flat_map(|objects| Arc::make_mut(objects).iter_mut());
-        objects.for_each(|object| Arc::make_mut(object).line = 0);
+        cluster.files.clone().keys().for_each(|file| cluster.move_to_api_server(file));
         cluster.compile()
     };
     for host in ["front", "front.bookinfo.svc.cluster.local"] {

@@ -19,6 +19,8 @@ const NAMESPACES: [&str; 3] = ["bookinfo", "shop", "isthmus-system"];
 enum Edit {
     /// Replaces a file; an empty text removes it.
     File(usize, String),
+    /// Adds an object or a comment at the top of a file.
+    Prepend(usize, String),
     /// Replaces what another cluster exports.
     Remote(&'static str, Vec<String>),
     RemoteState {
@@ -93,6 +95,7 @@ fn edit() -> impl Strategy<Value = Edit> {
     let states = [EndpointState::Ready, EndpointState::Draining, EndpointState::Unknown];
     prop_oneof![
         10 => (0..8usize, text()).prop_map(|(file, text)| Edit::File(file, text)),
+        5 => (0..3usize, prop_oneof![text(), Just("# a comment".into())]).prop_map(|(file, text)| Edit::Prepend(file, text)),
         2 => (0..8usize).prop_map(|file| Edit::File(file, String::new())),
         4 => (select(&["west", "north"][..]), proptest::collection::vec(text(), 0..6))
             .prop_map(|(cluster, files)| Edit::Remote(cluster, files)),
@@ -111,6 +114,7 @@ fn edit() -> impl Strategy<Value = Edit> {
 fn apply(cluster: &mut Cluster, edit: Edit) {
     match edit {
         Edit::File(file, text) => cluster.set_file(&format!("{file}.yaml"), &text),
+        Edit::Prepend(file, text) => cluster.prepend(&format!("{file}.yaml"), &text),
         Edit::Remote(name, files) => {
             let files: Vec<_> = files.iter().map(String::as_str).collect();
             let mut other = Cluster::new(name, &files, &["a", "b"]);
@@ -185,4 +189,17 @@ fn a_change_of_one_service_leaves_all_others_as_they_are() {
     let after = cluster.compile_next(first).compiled.resources;
     let changed = after.changes_since(&before, Arc::ptr_eq).map(|(key, _)| &**key);
     assert_eq!(changed.collect::<Vec<_>>(), ["service/bookinfo/ratings"]);
+}
+
+#[test]
+fn a_finding_follows_the_line_of_its_object() {
+    let mut cluster = Cluster::new("east", &[], &["a"]);
+    cluster.set_file("all", &object("ServiceExport", "bookinfo", "missing", ""));
+    let mut compilation = cluster.compile_next(Compilation::default());
+    let first = compilation.compiled.findings[0].line;
+    for (text, added) in [("# a comment", 2), ("{apiVersion: v1, kind: Namespace, metadata: {name: a}}", 4)] {
+        cluster.prepend("all", text);
+        compilation = cluster.compile_next(compilation);
+        assert_eq!(Vec::from_iter(compilation.compiled.findings.iter().map(|finding| finding.line)), [first + added]);
+    }
 }

@@ -2,15 +2,12 @@
 
 mod invalid;
 
-use std::sync::Arc;
-
 use isthmus_core::{
     compile::{Compilation, Compiled, SidecarState, finding::Kind},
     model::{
         Resource,
         security::{Applied, MtlsMode},
     },
-    resource::Object,
 };
 
 use crate::{
@@ -165,8 +162,7 @@ fn a_gateway_stands_for_its_own_proxies_or_on_hosts_for_the_shared_ingress() {
     let label = "gateway.networking.k8s.io/gateway-name=edge";
     let proxies = ["isthmus-system istio=ingressgateway", &format!("shop {label}"), &format!("bank {label}")];
     assert_eq!(proxies.map(|proxy| names(&cluster.compile(), proxy, None)), ["class own", "", ""]);
-    let from_api_server = Object { line: 0, ..Object::clone(&cluster.files["00.yaml"][0]) };
-    cluster.files.insert("00.yaml".into(), Arc::new(vec![from_api_server.into()]));
+    cluster.move_to_api_server("00.yaml");
     let compiled = cluster.compile();
     assert_eq!(proxies.map(|proxy| names(&compiled, proxy, None)), ["", "class own", ""]);
     assert_eq!(

@@ -9,7 +9,7 @@ use isthmus_core::{
     },
     model::{ClusterHealth, EndpointState, Resource, Service},
     name::{ClusterName, Locality, ServiceName},
-    resource::parse_documents,
+    resource::{Object, parse_changed_documents},
     statement::GatewayAddresses,
 };
 
@@ -50,6 +50,7 @@ spec: {services: {names: [details]}, constraints: {never: [west]}}
 pub struct Cluster {
     pub local_cluster: LocalCluster,
     pub files: Files,
+    pub texts: BTreeMap<String, String>,
     pub workloads: Vec<Workload>,
     pub remote_clusters: BTreeMap<ClusterName, RemoteInput>,
     pub operators: Vec<ClusterName>,
@@ -78,7 +79,8 @@ impl Cluster {
         let (remote_clusters, operators, address_indexes, now_ms, pins) = Default::default();
         let mut cluster = Self {
             local_cluster,
-            files: Files::new(),
+            files: Files::default(),
+            texts: BTreeMap::new(),
             workloads,
             remote_clusters,
             operators,
@@ -96,11 +98,21 @@ impl Cluster {
 
     /// Replaces a file, or removes it if `text` is empty.
     pub fn set_file(&mut self, name: &str, text: &str) {
-        let objects = parse_documents(name, text).into_iter().map(|object| Arc::new(object.unwrap()));
+        let old_text = self.texts.insert(name.to_owned(), text.to_owned());
+        let (old_text, old) = old_text.zip(self.files.remove(name)).unwrap_or_default();
+        let objects = parse_changed_documents(name, text, (&old_text, &old)).unwrap();
+        self.files.extend((!text.is_empty()).then(|| (name.to_owned(), Arc::new(objects))));
+    }
+
+    /// Adds text at the top of a file.
+    pub fn prepend(&mut self, name: &str, text: &str) {
+        self.set_file(name, &format!("{text}\n---\n{}", self.texts.get(name).map_or("", String::as_str)));
+    }
+
+    /// Makes the objects of a file like those from an API server, which have no line.
+    pub fn move_to_api_server(&mut self, name: &str) {
+        let objects = self.files[name].iter().map(|object| Arc::new(Object { line: 0, ..Object::clone(object) }));
         self.files.insert(name.to_owned(), Arc::new(objects.collect()));
-        if text.is_empty() {
-            self.files.remove(name);
-        }
     }
 
     pub fn compile(&self) -> Compiled {

@@ -109,3 +109,20 @@ fn gateway_services_are_added_and_removed_with_their_service() {
     cache.apply(ObjectEvent::Applied(Kind::Service, Box::new(at("NodePort", ""))));
     assert!(cache.apply(ObjectEvent::Listed(Kind::Service, vec![])) && cache.gateway_services("shop").count() == 0);
 }
+
+#[test]
+fn a_change_names_its_document_unless_it_decides_about_others() {
+    let mut cache = Cache::default();
+    cache.apply(ObjectEvent::Listed(Kind::Service, vec![service("a", 1), service("b", 1), service("c", 1)]));
+    assert_eq!(cache.take_changed_documents(), None, "nothing was read yet");
+    cache.apply(ObjectEvent::Listed(Kind::Service, vec![service("a", 1), service("b", 2)]));
+    let changed = cache.take_changed_documents().unwrap();
+    let changed: Vec<_> = changed.iter().map(|(name, text)| (name.as_str(), text.is_some())).collect();
+    assert_eq!(changed, [("Service/shop/b", true), ("Service/shop/c", false)]);
+    assert_eq!(cache.take_changed_documents(), Some(vec![]));
+    let spec = json!({"spec": {"servers": [{"tls": {"credentialName": "site"}}]}});
+    cache.apply(ObjectEvent::Listed(Kind::IstioGateway, vec![parse(Kind::IstioGateway, "shop", "edge", spec)]));
+    assert_eq!(cache.take_changed_documents(), None, "a Secret is mentioned");
+    cache.apply(ObjectEvent::Listed(Kind::IstioGateway, vec![]));
+    assert_eq!(cache.take_changed_documents(), None, "it is mentioned no more");
+}

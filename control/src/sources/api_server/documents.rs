@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use isthmus_core::resource::{self, Object};
-use isthmus_kubernetes::{Cache, status::StatusUpdate};
+use isthmus_core::resource::{self, Object, Source};
+use isthmus_kubernetes::Cache;
 
 use crate::{
     objects::{self, Diagnostic, Objects},
@@ -17,25 +17,16 @@ use crate::{
 /// user wrote.
 pub(super) fn parse_object(file: &str, text: &str) -> Result<Arc<Objects>, Vec<Diagnostic>> {
     let without_line = |diagnostic: Diagnostic| Diagnostic { line: 0, ..diagnostic };
-    let mut objects = objects::parse(file, text)
+    let objects = objects::parse(file, text)
         .map_err(|diagnostics| diagnostics.into_iter().map(without_line).collect::<Vec<_>>())?;
-    for object in objects.iter_mut().map(Arc::make_mut) {
-        // A field that the API server accepts and this release does not know is one of a later Kubernetes.
-        (object.line, object.source) = Default::default();
-    }
-    Ok(Arc::new(objects))
+    // A field that the API server accepts and this release does not know is one of a later Kubernetes.
+    let without_source = |object: &Arc<Object>| Object { line: 0, source: Source::default(), ..Object::clone(object) };
+    Ok(Arc::new(objects.iter().map(without_source).map(Arc::new).collect()))
 }
 
 /// Reads an invalid object if it is a security policy.
 pub(super) fn recover_policies(text: &str) -> Vec<Object> {
     resource::recover_policies(text).into_iter().map(|object| Object { line: 0, ..object }).collect()
-}
-
-/// Puts the version in force into the status of each invalid policy.
-pub(super) fn share_last_valid(files: &ValidatedFiles<Arc<Objects>>, updates: &mut [StatusUpdate]) {
-    for StatusUpdate { object, last_valid, .. } in updates.iter_mut().filter(|one| one.object.kind.is_security()) {
-        *last_valid = files.superseded_text(&object.key.document_name(object.kind)).map(String::from);
-    }
 }
 
 /// Gives policies without a valid version the one in their status. Returns true if any got one.
@@ -44,7 +35,7 @@ pub(super) fn adopt_last_valid(files: &mut ValidatedFiles<Arc<Objects>>, cache: 
     for (status, text) in cache.object_statuses().filter_map(|status| Some((status, status.last_valid.as_ref()?))) {
         let file = status.key.document_name(status.kind);
         // Whoever may write this status must not be able to define other objects by it.
-        let is_own = |objects: &Arc<Objects>| match objects.as_slice() {
+        let is_own = |objects: &Arc<Objects>| match &objects[..] {
             [one] => file == format!("{}/{}/{}", one.body.kind(), one.metadata.namespace, one.metadata.name),
             _ => false,
         };

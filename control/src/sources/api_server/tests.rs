@@ -11,12 +11,14 @@ use tokio::task::JoinHandle;
 
 use super::*;
 
+const POLICY: &str = "FailoverPolicy/shop/near";
+
 /// A source that gets its events from the test.
 struct FakeApiServer {
     events: mpsc::Sender<ObjectEvent>,
     reconciler_inputs: mpsc::Receiver<Input>,
     compiled: watch::Sender<Option<Arc<Compiled>>>,
-    status_updates: watch::Receiver<Arc<Vec<StatusUpdate>>>,
+    status_updates: watch::Receiver<StatusUpdates>,
     trigger: DrainTrigger,
     task: JoinHandle<()>,
 }
@@ -35,7 +37,7 @@ impl FakeApiServer {
         let source =
             Source::open(ApiServerConfig::default(), process, file, handle, compiled_receiver, status_senders).unwrap();
         let ((events, event_receiver), (status_sender, status_updates)) =
-            (mpsc::channel(64), watch::channel(Arc::default()));
+            (mpsc::channel(64), watch::channel(StatusUpdates::default()));
         let (trigger, drain) = Drain::pair();
         let task = tokio::spawn(source.run(event_receiver, status_sender, drain));
         Self { events, reconciler_inputs, compiled, status_updates, trigger, task }
@@ -108,7 +110,7 @@ async fn nothing_is_published_before_every_kind_is_listed_and_a_restart_uses_the
     api_server.send_one(Kind::Service, service(json!("many"))).await;
     let after_invalid_edit = api_server.next_snapshot().await;
     assert_eq!(after_invalid_edit.objects, initial.objects, "the last valid version stays active");
-    let error = &after_invalid_edit.files[0].2[0];
+    let error = &after_invalid_edit.invalid[0].2[0];
     assert_eq!(
         error.to_string(),
         "Service/shop/reviews: spec.ports[0].port: \"port: many\" is not a whole number from 0 to 65535"
@@ -128,7 +130,7 @@ async fn a_status_written_by_control_triggers_no_recompilation() {
     let revision = api_server.list_all_kinds().await;
     api_server.compiled.send_replace(Some(Arc::new(Compiled { revision, ..Compiled::default() })));
     api_server.status_updates.wait_for(|updates| !updates.is_empty()).await.unwrap();
-    let written: Vec<_> = api_server.status_updates.borrow_and_update()[0]
+    let written: Vec<_> = api_server.status_updates.borrow_and_update()[POLICY]
         .conditions
         .iter()
         .map(|condition| json!({"type": condition.condition_type, "status": "True", "reason": condition.reason, "message": condition.message, "observedGeneration": 1}))
@@ -137,7 +139,7 @@ async fn a_status_written_by_control_triggers_no_recompilation() {
     let mut with_status = policy(1, json!({}));
     with_status["status"] = json!({"conditions": written});
     api_server.send_one(Kind::FailoverPolicy, with_status).await;
-    api_server.status_updates.wait_for(|updates| updates[0].object.conditions.len() == 3).await.unwrap();
+    api_server.status_updates.wait_for(|updates| updates[POLICY].object.conditions.len() == 3).await.unwrap();
     assert!(api_server.reconciler_inputs.try_recv().is_err(), "the reconciler gets no input, so nothing is compiled");
     api_server.stop().await;
 }
@@ -162,16 +164,19 @@ async fn conditions_wait_for_the_latest_compilation_and_for_remote_clusters() {
     api_server.compiled.send_replace(compiled(revision, vec![diagnostic("it is odd")]));
     api_server.status_updates.wait_for(|updates| !updates.is_empty()).await.unwrap();
     let updates = api_server.status_updates.borrow().clone();
-    assert_eq!((updates[0].object.generation, updates[0].conditions[0].reason), (1, "PartlyInvalid"));
+    assert_eq!(
+        (updates.values().next().unwrap().object.generation, updates.values().next().unwrap().conditions[0].reason),
+        (1, "PartlyInvalid")
+    );
     api_server.send_one(Kind::FailoverPolicy, policy(2, json!({"nonsense": 1}))).await;
     let revision = api_server.next_snapshot().await.revision;
     api_server.compiled.send_replace(compiled(revision, vec![]));
     api_server
         .status_updates
-        .wait_for(|updates| updates.iter().any(|update| update.object.generation == 2))
+        .wait_for(|updates| updates.values().any(|update| update.object.generation == 2))
         .await
         .unwrap();
-    assert_eq!(api_server.status_updates.borrow()[0].conditions[0].reason, "Invalid");
+    assert_eq!(api_server.status_updates.borrow()[POLICY].conditions[0].reason, "Invalid");
     api_server.stop().await;
 }
 
@@ -197,7 +202,7 @@ async fn a_replica_with_an_empty_disk_gets_the_last_valid_policy_from_its_status
     assert_eq!(objects, valid.objects);
     old.compiled.send_replace(Some(Arc::new(Compiled { revision, ..Compiled::default() })));
     let updates = old.status_updates.wait_for(|updates| !updates.is_empty()).await.unwrap().clone();
-    let shared = updates.iter().find_map(|update| update.last_valid.as_deref());
+    let shared = updates.values().find_map(|update| update.last_valid.as_deref());
     new.list_all_kinds().await;
     assert!(denies(&new.apply_peer(peer("shop", "STRIKT", None)).await, "shop"));
     assert_eq!(new.apply_peer(peer("shop", "STRIKT", shared)).await.objects, valid.objects);

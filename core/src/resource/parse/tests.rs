@@ -76,15 +76,23 @@ fn a_target_port_is_a_number_or_the_name_of_a_container_port() {
 fn documents_that_did_not_change_are_not_parsed_again() {
     let service = |name: &str| format!("apiVersion: v1\nkind: Service\nmetadata: {{name: {name}}}\nspec: {{}}\n");
     let old = [service("a"), service("b"), service("c")].join("---\n");
-    let objects: Vec<_> = parse_documents("f", &old).into_iter().map(|object| Arc::new(object.unwrap())).collect();
+    let objects = parse_file(&old).unwrap();
     let new = [service("a"), service("b2"), "# a comment\n---\n".to_owned() + &service("c")].join("---\n");
-    let again = parse_changed_documents("f", &new, (&old, &objects));
-    let again: Vec<_> = again.into_iter().map(Result::unwrap).collect();
-    let from_nothing: Vec<_> = parse_documents("f", &new).into_iter().map(Result::unwrap).collect();
-    assert!(again.iter().map(AsRef::as_ref).eq(&from_nothing));
-    assert!(Arc::ptr_eq(&again[0], &objects[0]));
-    let invalid = parse_changed_documents("f", "kind: 1\n", (&old, &objects));
-    assert!(matches!(invalid.as_slice(), [Err(_)]));
+    let again = parse_changed_documents("f", &new, (&old, &objects)).unwrap();
+    assert_eq!(again.at_current_lines().collect::<ParsedFile>(), parse_file(&new).unwrap());
+    assert!(Arc::ptr_eq(&again[0], &objects[0]) && Arc::ptr_eq(&again[2], &objects[2]));
+    assert_eq!(again.lines()[2], objects.lines()[2] + 2);
+    assert!(parse_changed_documents("f", "kind: 1\n", (&old, &objects)).is_err());
+}
+
+fn parse_file(text: &str) -> Result<ParsedFile, Vec<ObjectError>> {
+    parse_documents("f", text).into_iter().map(|object| object.map(Arc::new)).collect()
+}
+
+/// Parses each version of a file on top of the one before it.
+fn parse_versions(versions: &[&str]) -> ParsedFile {
+    let next = |(old, objects), new| (new, parse_changed_documents("f", new, (old, &objects)).unwrap());
+    versions.iter().copied().fold(("", ParsedFile::default()), next).1.at_current_lines().collect()
 }
 
 const ROUTE: &str =
@@ -203,10 +211,8 @@ fn file() -> impl Strategy<Value = String> {
 
 proptest! {
     #[test]
-    fn parsing_a_change_equals_parsing_from_nothing(old in file(), new in file()) {
-        let parse = |text| parse_documents("f", text).into_iter().map(|object| object.map(Arc::new));
-        let objects: Vec<_> = parse(&old).map(Result::unwrap).collect();
-        prop_assert_eq!(parse_changed_documents("f", &new, (&old, &objects)), parse(&new).collect::<Vec<_>>());
+    fn parsing_a_change_equals_parsing_from_nothing(first in file(), old in file(), new in file()) {
+        prop_assert_eq!(parse_versions(&[&first, &old, &new]), parse_file(&new).unwrap());
     }
 
     #[test]
@@ -234,8 +240,7 @@ proptest::proptest! {
         let mut new = old.clone();
         new.splice(position.min(old.len())..(position + removed).min(old.len()), added);
         let (old, new) = (text(&old), text(&new));
-        let objects = |text| Vec::from_iter(parse_documents("f", text).into_iter().map(|object| object.map(Arc::new)));
-        let previous: Vec<_> = objects(&old).into_iter().map(Result::unwrap).collect();
-        proptest::prop_assert_eq!(parse_changed_documents("f", &new, (&old, &previous)), objects(&new));
+        proptest::prop_assert_eq!(parse_versions(&[&old, &new]), parse_file(&new).unwrap());
+        proptest::prop_assert_eq!(parse_versions(&[&old, &new, &old]), parse_file(&old).unwrap());
     }
 }

@@ -1,6 +1,11 @@
 //! A policy that cannot be used denies what it selects, and no more than can be told from its text.
 
-use isthmus_core::{model::security::authorization::AuthorizationPolicy, resource::recover_policies};
+use std::sync::Arc;
+
+use isthmus_core::{
+    model::security::authorization::AuthorizationPolicy,
+    resource::{Object, recover_policies},
+};
 use proptest::prelude::*;
 
 use super::*;

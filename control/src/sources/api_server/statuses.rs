@@ -1,0 +1,61 @@
+//! Keeps the status that each object is to have, and computes it again only for objects whose inputs changed.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use isthmus_core::{compile::Files, name::ClusterName};
+use isthmus_kubernetes::{
+    cache,
+    status::{StatusUpdate, StatusUpdates},
+};
+
+use crate::{
+    objects::{Diagnostic, Objects},
+    sources::{conditions, last_valid::ValidatedFiles},
+};
+
+/// The updates, with what they were computed from.
+#[derive(Default)]
+pub(super) struct DesiredStatuses {
+    updates: StatusUpdates,
+    statuses: cache::Statuses,
+    objects: Files,
+    /// The documents that had errors or findings.
+    with_diagnostics: BTreeSet<String>,
+}
+
+impl DesiredStatuses {
+    /// Returns the updates for the current objects. `findings` are those of a compilation of `files`.
+    pub(super) fn update(
+        &mut self,
+        statuses: &cache::Statuses,
+        files: &ValidatedFiles<Arc<Objects>>,
+        findings: &[Diagnostic],
+        local_cluster: &ClusterName,
+    ) -> StatusUpdates {
+        let mut by_file = BTreeMap::<&str, Vec<&Diagnostic>>::new();
+        findings.iter().for_each(|finding| by_file.entry(&finding.file).or_default().push(finding));
+        let with_diagnostics = by_file.keys().copied().chain(files.invalid().map(|(file, ..)| file));
+        let mut due = std::mem::replace(&mut self.with_diagnostics, with_diagnostics.map(String::from).collect());
+        due.extend(self.with_diagnostics.iter().cloned());
+        due.extend(statuses.changes_since(&self.statuses, Arc::ptr_eq).map(|(name, _)| name.clone()));
+        due.extend(files.active().changes_since(&self.objects, Arc::ptr_eq).map(|(name, _)| name.clone()));
+        (self.statuses, self.objects) = (statuses.clone(), files.active().clone());
+        for name in due {
+            let update = statuses.get(&name).zip(files.status(&name)).and_then(|(object, status)| {
+                let findings = by_file.remove(name.as_str()).unwrap_or_default();
+                // A new replica of control needs the version in force of an invalid policy.
+                let last_valid = files.superseded_text(&name).filter(|_| object.kind.is_security()).map(String::from);
+                Some(StatusUpdate { last_valid, ..conditions::status_update(object, status, findings, local_cluster)? })
+            });
+            match update {
+                Some(update) if self.updates.get(&name).is_some_and(|known| **known == update) => {}
+                Some(update) => drop(self.updates.insert(name, Arc::new(update))),
+                None => drop(self.updates.remove(&name)),
+            }
+        }
+        self.updates.clone()
+    }
+}
