@@ -65,12 +65,27 @@ fn main() {
 async fn many_exports(mesh: &RunningMesh) {
     apply(mesh, "many", "none", 0..1, EXPORTER).await;
     tokio::time::sleep(SETTLE_TIME).await;
-    let known_after = apply(mesh, "many", "export", 0..8000, IMPORTER).await;
-    println!("| 8000 exports can be called from another cluster | after {known_after:.1?} |");
+    // A service is three resources. The one that the file has is not exported.
+    let expected = resource_count(mesh).await + 3 * 8000;
+    let known = async {
+        let began = Instant::now();
+        while resource_count(mesh).await < expected && began.elapsed() < LIMIT {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        began.elapsed()
+    };
+    let (called_after, known_after) = tokio::join!(apply(mesh, "many", "export", 0..8000, IMPORTER), known);
+    println!("| control of another cluster has compiled 8000 exports | after {known_after:.1?} |");
+    println!("| 8000 exports can be called from another cluster | after {called_after:.1?} |");
     println!("| each change after that, in that cluster | {:.1?} of CPU |", cpu_of_replacement(mesh, IMPORTER).await);
     mesh.restart(IMPORTER, &["federation"]).await;
     let known_after = apply(mesh, "one", "later", 0..1, IMPORTER).await;
     println!("| a change after a restart of its federation member | after {known_after:.1?} |");
+}
+
+async fn resource_count(mesh: &RunningMesh) -> u64 {
+    let metrics = mesh.metrics(IMPORTER, "control").await;
+    metrics.lines().find_map(|line| line.strip_prefix("isthmus_control_resources ")).unwrap().parse().unwrap()
 }
 
 /// Replaces a file by services that `echo` serves, and returns the time until the last of them answers in `caller`. They
