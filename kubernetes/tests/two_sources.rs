@@ -94,7 +94,12 @@ fn key(object: &Object) -> (String, String, String) {
 
 #[test]
 fn objects_from_files_and_from_the_api_server_compile_to_the_same() {
-    let (files, api) = (compile_objects(&objects_of_files()), compile_objects(&objects_of_api_server()));
+    let [files, api] = [objects_of_files(), objects_of_api_server()].map(|objects| {
+        let mut compiled = compile_objects(&objects);
+        // The API server lists objects in another order.
+        compiled.findings.iter_mut().for_each(|finding| finding.position = None);
+        compiled
+    });
     assert_eq!(files, api);
     assert_eq!(
         files.findings.len(),

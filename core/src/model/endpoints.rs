@@ -159,8 +159,9 @@ mod tests {
         let resource = Resource::Endpoints(Endpoints { service, local: vec![endpoint], remote: BTreeMap::new() });
         let json = serde_json::to_string(&resource).unwrap();
         assert_eq!(serde_json::from_str::<Resource>(&json).unwrap(), resource);
-        let with_tag_last = json.replace(r#""kind":"endpoints","#, "").replace("}}", r#"},"kind":"endpoints"}"#);
-        for json in [&json, &with_tag_last] {
+        let with_tag_later =
+            json.replace(r#""kind":"endpoints","#, "").replace(r#""remote""#, r#""kind":"endpoints","remote""#);
+        for json in [&json, &with_tag_later] {
             assert_eq!(Resource::from_json(json.as_bytes()).unwrap(), resource);
         }
         assert!(Resource::from_json(json.replace(r#""local""#, r#""newer":1,"local""#).as_bytes()).is_err());

@@ -184,6 +184,7 @@ fn ended_keys_are_forgotten_once_they_outnumber_those_in_force() {
     }
     assert!(most_signed <= MIN_ENDED + 5 && received.len() <= MIN_ENDED + 5, "{most_signed} {}", received.len());
     assert!((7..12).contains(&publisher.epoch()), "{}", publisher.epoch());
+    outbox(&publisher).iter().for_each(|statement| assert!(!publisher.on_response(&accepted(statement))));
     // A member that lost everything gets all that is in force, with versions that it accepts.
     publisher.resync(&BTreeMap::new());
     let resent = outbox(&publisher);
