@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from kube import Cluster, Failed, Json, eventually
-from mesh import SHOP, SYSTEM
+from kube import ROOT, Cluster, Failed, Json, eventually
+from mesh import SHOP
 from servers import Prometheus, free_port, get_json, go_build, running
 
 MODULE, VERSION = "github.com/kiali/kiali", "v1.82.0"
@@ -60,6 +60,7 @@ def remote_secret(cluster: Cluster) -> Iterator[None]:
 
 
 def configure(prometheus: Prometheus, home: Cluster, port: int, work: Path) -> Path:
+    """Sets only what Kiali needs outside a pod. All that concerns the mesh has its default."""
     (work / "console").mkdir(exist_ok=True)
     config = {
         "auth": {"strategy": "anonymous"},
@@ -71,10 +72,7 @@ def configure(prometheus: Prometheus, home: Cluster, port: int, work: Path) -> P
             "static_content_root_directory": str(work / "console"),
             "observability": {"metrics": {"enabled": False}},
         },
-        "kubernetes_config": {"cluster_name": home.name},
-        "istio_namespace": SYSTEM,
         "external_services": {
-            "istio": {"istio_api_enabled": False},
             "prometheus": {"url": prometheus.url},
             **{name: {"enabled": False} for name in ["custom_dashboards", "grafana", "tracing"]},
         },
@@ -99,6 +97,9 @@ def check(program: Path, prometheus: Prometheus, clusters: list[Cluster], work: 
 
     for cluster in clusters:
         define_kinds(cluster)
+        cluster.kubectl("create", "namespace", "istio-system")
+    east.kubectl("apply", "-f", ROOT / "deploy/kiali/istiod.yaml")
+    east.kubectl("-n", "istio-system", "set", "env", "deployment/istiod", f"CLUSTER_ID={east.name}")
     with remote_secret(west), running([program, "-config", configure(prometheus, east, port, work)], work / "kiali.log"):
         print("Kiali's graph:", *sorted(eventually("Kiali's graph of both clusters", edges, seconds=90)), sep="\n  ", flush=True)
 
