@@ -37,8 +37,9 @@ const MAX_STREAM_LATENCY: Duration = Duration::from_millis(500 * DEBUG_FACTOR as
 const MAX_LATENCY: Duration = Duration::from_secs(if cfg!(debug_assertions) { 5 } else { 1 });
 /// Open connections survive for this long at a draining gateway.
 const DRAIN_DEADLINE: Duration = Duration::from_secs(5);
-/// Number of open connections of each kind; enough for some to use the gateway that is restarted.
-const CONNECTIONS_PER_KIND: usize = 6;
+/// Number of open connections of each kind. Each takes either gateway, so none takes the one that is restarted once in
+/// 65,000 times.
+const CONNECTIONS_PER_KIND: usize = 16;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_request_fails_when_one_of_two_gateways_dies_or_restarts() {
