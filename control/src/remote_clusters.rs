@@ -12,7 +12,7 @@ use isthmus_core::{
 };
 use serde::{Deserialize, Serialize};
 
-pub use self::verify::{Rejected, verify, version_of};
+pub use self::verify::{Rejected, read_verified, verify, version_of};
 
 /// The join entry of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,12 +5,15 @@ mod exchange;
 
 use std::{pin::Pin, sync::Arc};
 
-use futures_util::{Stream, StreamExt};
+use futures_util::{Stream, StreamExt, stream};
 use isthmus_core::name::SpiffeId;
 use isthmus_runtime::grpc::PeerIdentity;
-use isthmus_wire::federation::{
-    JoinRequest, JoinResponse, PublishResponse, SessionFrame, SignedStatement, WatchEvent, WatchRequest,
-    member_server::Member as MemberService, publish_response::Outcome, session_frame::Body,
+use isthmus_wire::{
+    federation::{
+        JoinRequest, JoinResponse, PublishResponse, SessionFrame, SignedStatement, WatchEvent, WatchRequest,
+        member_server::Member as MemberService, publish_response::Outcome, session_frame::Body,
+    },
+    signing::MAX_BATCH,
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -96,9 +99,10 @@ impl MemberService for Service {
             return Err(Status::unavailable(Refusal::not_joined().to_string()));
         }
         let member = Arc::clone(&self.0);
-        let responses = request.into_inner().filter_map(move |statement| {
-            let response = statement.ok().map(|statement| Ok(publish_statement(&member, statement)));
-            std::future::ready(response)
+        let responses = request.into_inner().ready_chunks(MAX_BATCH).flat_map(move |statements| {
+            member.store.verify_ahead(statements.iter().flatten());
+            let responses = statements.into_iter().flatten().map(|statement| Ok(publish_statement(&member, statement)));
+            stream::iter(responses.collect::<Vec<_>>())
         });
         Ok(Response::new(Box::pin(responses)))
     }

@@ -29,6 +29,7 @@ pub use self::{
     generation::Generation,
     membership::MembershipChange,
     statements::{verified_write, version_of},
+    verified::verify_ahead,
 };
 
 /// A join token as the log stores it.
@@ -163,8 +164,10 @@ impl State {
 
     fn apply_statements(&mut self, statements: &[Blob]) -> Vec<Change> {
         let mut changes = vec![];
-        for encoded in statements {
-            let Some(statement) = statements::decode(encoded) else { continue };
+        let decoded: Vec<_> =
+            statements.iter().filter_map(|encoded| Some((encoded, statements::decode(encoded)?))).collect();
+        verify_ahead(decoded.iter().filter_map(|(_, statement)| Some((statement, self.key_of_signer(statement)?))));
+        for (encoded, statement) in decoded {
             let Some(write) = self.verify(&statement) else { continue };
             let latest = self.statements.entry(statement.cluster.clone()).or_default();
             if latest.apply(&statement, encoded, write) == Outcome::Applied {
@@ -177,10 +180,11 @@ impl State {
     /// Returns what a statement writes, if its own cluster signed it and is a member.
     #[must_use]
     pub fn verify(&self, statement: &SignedStatement) -> Option<lww_map::Write<()>> {
-        let member = self.member(&statement.cluster).filter(|member| !member.ejected)?;
-        if statement.mesh != self.mesh {
-            return None;
-        }
-        verified_write(statement, &member.federation_key)
+        verified_write(statement, self.key_of_signer(statement)?)
+    }
+
+    fn key_of_signer(&self, statement: &SignedStatement) -> Option<&[u8]> {
+        let member = self.member(&statement.cluster).filter(|member| !member.ejected && statement.mesh == self.mesh)?;
+        Some(&member.federation_key)
     }
 }

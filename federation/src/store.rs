@@ -11,14 +11,15 @@ use isthmus_core::statement::{
     Content, TrustBundle, Version,
     lww_map::{LwwMap, Outcome, Write},
 };
-use isthmus_wire::federation::{
-    FederationStatus, MemberRecord, SignedStatement, Snapshot, WatchEvent, watch_event::Event,
+use isthmus_wire::{
+    federation::{FederationStatus, MemberRecord, SignedStatement, Snapshot, WatchEvent, watch_event::Event},
+    signing::MAX_BATCH,
 };
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::sync::broadcast;
 
-use crate::state::{State, verified_write, version_of};
+use crate::state::{State, verified_write, verify_ahead, version_of};
 
 /// The bytes of events that a watcher may have missed and still continue.
 const MAX_HISTORY_BYTES: usize = 512 << 10;
@@ -53,6 +54,18 @@ struct Inner {
 }
 
 impl Inner {
+    /// Returns the federation key that must have signed a statement, if it is of a member of this mesh.
+    fn key_of_signer(&self, statement: &SignedStatement) -> Option<&[u8]> {
+        let member =
+            self.members.get(&statement.cluster).filter(|member| !member.ejected && statement.mesh == self.mesh)?;
+        Some(&member.federation_key)
+    }
+
+    /// Returns true if this very statement is in force.
+    fn has(&self, statement: &SignedStatement) -> bool {
+        self.statements.get(&statement.cluster).and_then(|latest| latest.get(&statement.key)) == Some(statement)
+    }
+
     fn statements(&self) -> Vec<SignedStatement> {
         let epochs = self.epoch_statements.values().cloned();
         let latest =
@@ -106,9 +119,14 @@ impl StatementStore {
     /// that came directly from other members stay.
     pub fn load_state(&self, state: &State) {
         state.members().for_each(|record| self.update_member(state.mesh(), record.clone()));
-        state.all_statements().for_each(|statement| {
-            self.ingest(&statement);
-        });
+        let mut rest = state.all_statements().peekable();
+        while rest.peek().is_some() {
+            let batch: Vec<_> = rest.by_ref().take(MAX_BATCH).collect();
+            self.verify_ahead(batch.iter());
+            for statement in &batch {
+                self.ingest(statement);
+            }
+        }
     }
 
     /// Applies a join entry: its member joined, changed or was ejected.
@@ -147,20 +165,25 @@ impl StatementStore {
         }
     }
 
+    /// Verifies statements that arrived together, so that [`StatementStore::ingest`] costs less for each of them.
+    pub fn verify_ahead<'a>(&self, statements: impl Iterator<Item = &'a SignedStatement>) {
+        let inner = self.inner.lock();
+        let new = statements.filter(|statement| !inner.has(statement));
+        let keyed: Vec<_> =
+            new.filter_map(|statement| Some((statement, inner.key_of_signer(statement)?.to_vec()))).collect();
+        drop(inner);
+        verify_ahead(keyed.iter().map(|(statement, key)| (*statement, key.as_slice())));
+    }
+
     /// Adds a statement after verifying the signature of its cluster. It does not matter who delivered it.
     pub fn ingest(&self, statement: &SignedStatement) -> Ingested {
         let mut inner = self.inner.lock();
-        let Some(member) = inner.members.get(&statement.cluster).filter(|member| !member.ejected) else {
-            return Ingested::Refused;
-        };
-        if statement.mesh != inner.mesh {
-            return Ingested::Refused;
-        }
+        let Some(key) = inner.key_of_signer(statement) else { return Ingested::Refused };
         // Most statements arrive twice, directly and by the log. They are verified once.
-        if inner.statements.get(&statement.cluster).and_then(|latest| latest.get(&statement.key)) == Some(statement) {
+        if inner.has(statement) {
             return Ingested::Stale;
         }
-        let Some(write) = verified_write(statement, &member.federation_key) else { return Ingested::Refused };
+        let Some(write) = verified_write(statement, key) else { return Ingested::Refused };
         if statement.key == "lease" {
             let last = inner.heartbeats.entry(statement.cluster.clone()).or_default();
             if *last >= version_of(statement) {

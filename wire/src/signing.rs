@@ -1,16 +1,22 @@
 //! Signatures with a cluster's federation key (docs/decisions.md, 9).
 //!
 //! Each field is signed with its length in front, so that no two different messages have the same signed bytes.
+//!
+//! Statements come by the thousand, so they can be verified in batches. The rules of ZIP 215 apply to them, under which a
+//! signature has the same result alone and in any batch. So the state of a member does not depend on how they arrived.
 
 use aws_lc_rs::{
     digest::{SHA256, digest},
     signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey},
 };
+use ed25519_zebra::{Signature, VerificationKeyBytes, batch};
 
 use crate::federation::{JoinRequest, LogState, MemberRecord, SignedMembershipChange, SignedStatement, SignedSummary};
 
 /// The length of a federation public key, in bytes.
 pub const PUBLIC_KEY_LENGTH: usize = 32;
+/// The most statements that are worth verifying together. A larger batch saves little more, and delays its first statement.
+pub const MAX_BATCH: usize = 256;
 
 /// The error for an invalid signature.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
@@ -85,7 +91,28 @@ impl FederationKey {
 /// # Errors
 /// Returns [`InvalidSignature`] if the signature does not match.
 pub fn verify_statement(statement: &SignedStatement, key: &[u8]) -> Result<(), InvalidSignature> {
-    verify(key, &statement_bytes(statement), &statement.signature, &statement.key, &statement.cluster)
+    let verified = batch_item(statement, key).and_then(|item| item.verify_single().ok());
+    verified.ok_or_else(|| InvalidSignature { what: statement.key.clone(), cluster: statement.cluster.clone() })
+}
+
+/// Returns true if [`verify_statement`] accepts each statement with its key. It costs a fraction of verifying them one by
+/// one, but does not say which one is invalid.
+#[must_use]
+pub fn are_all_signed(statements: &[(&SignedStatement, &[u8])]) -> bool {
+    if let [(statement, key)] = statements {
+        return verify_statement(statement, key).is_ok();
+    }
+    let mut verifier = batch::Verifier::new();
+    let queued =
+        statements.iter().all(|(statement, key)| batch_item(statement, key).map(|item| verifier.queue(item)).is_some());
+    queued && (statements.is_empty() || verifier.verify(rand::rng()).is_ok())
+}
+
+/// Returns `None` if the key or the signature has a wrong length.
+fn batch_item(statement: &SignedStatement, key: &[u8]) -> Option<batch::Item> {
+    let (key, signature) =
+        (VerificationKeyBytes::try_from(key).ok()?, Signature::from_slice(&statement.signature).ok()?);
+    Some((key, signature, &statement_bytes(statement)).into())
 }
 
 /// Returns a hash of everything on which the result of [`verify_statement`] depends.
@@ -221,6 +248,38 @@ mod tests {
             SignedStatement { content: b"{ }".to_vec(), ..statement.clone() },
         ] {
             assert!(verify_statement(&change, &key.public()).is_err());
+        }
+    }
+
+    #[test]
+    fn a_batch_is_signed_only_if_each_statement_is() {
+        let keys = [(); 2].map(|()| FederationKey::from_pkcs8(&FederationKey::generate_pkcs8().unwrap()).unwrap());
+        let signed = |(number, key): (u64, &FederationKey)| {
+            let mut statement = SignedStatement { number, ..SignedStatement::default() };
+            key.sign(&mut statement);
+            (statement, key.public())
+        };
+        let is_signed = |batch: &[(SignedStatement, Vec<u8>)]| {
+            are_all_signed(&batch.iter().map(|(statement, key)| (statement, key.as_slice())).collect::<Vec<_>>())
+        };
+        let faults: [fn(&mut SignedStatement, &mut Vec<u8>); 6] = [
+            |statement, _| statement.epoch += 1,
+            |statement, _| statement.signature[0] ^= 1,
+            |statement, _| statement.signature[40] ^= 1,
+            |statement, _| statement.signature.clear(),
+            |_, key| key[0] ^= 1,
+            |_, key| key.clear(),
+        ];
+        assert!(is_signed(&[]));
+        for size in [1, 2, 9, MAX_BATCH] {
+            let batch: Vec<_> = (0..).zip(keys.iter().cycle()).take(size).map(signed).collect();
+            assert!(is_signed(&batch));
+            for (index, fault) in faults.iter().enumerate() {
+                let mut batch = batch.clone();
+                let (statement, key) = &mut batch[index * 51 % size];
+                fault(statement, key);
+                assert!(!is_signed(&batch), "fault {index} among {size}");
+            }
         }
     }
 }

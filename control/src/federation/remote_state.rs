@@ -17,7 +17,7 @@ use isthmus_core::{
 };
 use isthmus_wire::{
     federation::{MemberRecord, SignedStatement, WatchEvent, watch_event::Event},
-    signing::verify_record,
+    signing::{MAX_BATCH, are_all_signed, verify_record},
 };
 
 use self::statements::{Applied, ClusterStatements};
@@ -25,16 +25,23 @@ pub use self::{files::StateFiles, saved::SavedState, statements::MAX_STATEMENTS}
 use crate::{
     federation::publisher::PublishedVersions,
     metrics::Metrics,
-    remote_clusters::{Membership, Rejected, RemoteClusters, verify, version_of},
+    remote_clusters::{Membership, Rejected, RemoteClusters, read_verified, verify, version_of},
 };
 
-/// The effect of an event.
+/// The effect of events.
 #[derive(Debug, Default)]
 pub struct ApplyEffect {
     /// True if [`RemoteClusters`] changed.
     pub changed: bool,
     /// Versions that were found under this cluster's name.
     pub published_versions: Vec<PublishedVersions>,
+}
+
+impl ApplyEffect {
+    fn add(&mut self, other: Self) {
+        self.changed |= other.changed;
+        self.published_versions.extend(other.published_versions);
+    }
 }
 
 /// The verified statements and join entries.
@@ -104,25 +111,27 @@ impl RemoteState {
         RemoteClusters { operators, contents: memberships.keys().filter_map(contents_of).collect(), memberships }
     }
 
-    /// Applies an event of the watch. Heartbeats and federation status are handled elsewhere.
-    pub fn apply(&mut self, event: WatchEvent, metrics: &Metrics) -> ApplyEffect {
-        if matches!(event.event, Some(Event::Snapshot(_) | Event::Member(_) | Event::Deleted(_))) {
-            self.recent = None;
-        }
-        let effect = match event.event {
-            Some(Event::Snapshot(snapshot)) => self.apply_snapshot(snapshot, metrics),
-            Some(Event::Statement(statement)) => self.apply_statement(statement, metrics),
-            Some(Event::Member(record)) => {
-                ApplyEffect { changed: self.apply_member_record(record), published_versions: vec![] }
+    /// Applies events of the watch in their order. Heartbeats and federation status are handled elsewhere.
+    pub fn apply(&mut self, events: impl IntoIterator<Item = WatchEvent>, metrics: &Metrics) -> ApplyEffect {
+        let (mut effect, mut statements) = (ApplyEffect::default(), vec![]);
+        for WatchEvent { revision, history, event } in events {
+            if matches!(event, Some(Event::Snapshot(_) | Event::Member(_) | Event::Deleted(_))) {
+                effect.add(self.apply_statements(std::mem::take(&mut statements), metrics));
+                self.recent = None;
             }
-            Some(Event::Deleted(deleted)) => ApplyEffect {
-                changed: self.remove_statement(&deleted.cluster, &deleted.key),
-                published_versions: vec![],
-            },
-            Some(Event::Heartbeat(_) | Event::Status(_)) | None => return ApplyEffect::default(),
-        };
-        self.revision = event.revision.max(if self.history == event.history { self.revision } else { 0 });
-        self.history = event.history;
+            match event {
+                Some(Event::Statement(statement)) => statements.push(statement),
+                Some(Event::Snapshot(snapshot)) => effect.add(self.apply_snapshot(snapshot, metrics)),
+                Some(Event::Member(record)) => effect.changed |= self.apply_member_record(record),
+                Some(Event::Deleted(deleted)) => {
+                    effect.changed |= self.remove_statement(&deleted.cluster, &deleted.key)
+                }
+                Some(Event::Heartbeat(_) | Event::Status(_)) | None => continue,
+            }
+            self.revision = revision.max(if self.history == history { self.revision } else { 0 });
+            self.history = history;
+        }
+        effect.add(self.apply_statements(statements, metrics));
         effect
     }
 
@@ -131,32 +140,65 @@ impl RemoteState {
     /// # Errors
     /// [`Rejected`].
     pub fn verify(&self, statement: &SignedStatement) -> Result<(ClusterName, Content), Rejected> {
-        let cluster: ClusterName = statement.cluster.parse()?;
-        let member = self.member_records.get(&cluster).filter(|record| !record.ejected);
-        let not_a_member = || Rejected::NotAMember { key: statement.key.clone(), cluster: cluster.clone() };
-        let key = &member.ok_or_else(not_a_member)?.federation_key;
+        let (cluster, key) = self.signer_of(statement)?;
         verify(&self.mesh, statement, key).map(|content| (cluster, content))
     }
 
-    fn apply_statement(&mut self, statement: SignedStatement, metrics: &Metrics) -> ApplyEffect {
-        if statement.cluster == self.local_cluster.as_str() {
-            return ApplyEffect {
-                changed: false,
-                published_versions: vec![PublishedVersions::One(version_of(&statement))],
-            };
+    /// Returns the cluster that a statement names, with its federation key.
+    fn signer_of(&self, statement: &SignedStatement) -> Result<(ClusterName, &[u8]), Rejected> {
+        let cluster: ClusterName = statement.cluster.parse()?;
+        match self.member_records.get(&cluster).filter(|record| !record.ejected) {
+            Some(record) => Ok((cluster, &record.federation_key)),
+            None => Err(Rejected::NotAMember { key: statement.key.clone(), cluster }),
         }
+    }
+
+    /// Verifies statements together. If one has an invalid signature, each is verified by itself.
+    fn verify_batch(&self, batch: &[SignedStatement]) -> Vec<Result<(ClusterName, Content), Rejected>> {
+        let keyed: Option<Vec<_>> =
+            batch.iter().map(|statement| Some((statement, self.signer_of(statement).ok()?.1))).collect();
+        if !keyed.is_some_and(|keyed| are_all_signed(&keyed)) {
+            return batch.iter().map(|statement| self.verify(statement)).collect();
+        }
+        batch.iter().map(|statement| Ok((statement.cluster.parse()?, read_verified(&self.mesh, statement)?))).collect()
+    }
+
+    fn apply_statements(&mut self, statements: Vec<SignedStatement>, metrics: &Metrics) -> ApplyEffect {
+        let (mut effect, mut new) = (ApplyEffect::default(), vec![]);
+        for statement in statements {
+            if statement.cluster == self.local_cluster.as_str() {
+                effect.published_versions.push(PublishedVersions::One(version_of(&statement)));
+            } else if self.has(&statement) {
+                // A snapshot repeats what was verified before.
+                metrics.statements_received.with_label_values(&["old"]).inc();
+            } else {
+                new.push(statement);
+            }
+        }
+        let mut rest = new.into_iter().peekable();
+        while rest.peek().is_some() {
+            let batch: Vec<_> = rest.by_ref().take(MAX_BATCH).collect();
+            for (verified, statement) in self.verify_batch(&batch).into_iter().zip(batch) {
+                effect.changed |= self.apply_statement(statement, verified, metrics);
+            }
+        }
+        effect
+    }
+
+    /// Applies a statement with the result of its verification. Returns true if it changes [`RemoteClusters`].
+    fn apply_statement(
+        &mut self,
+        statement: SignedStatement,
+        verified: Result<(ClusterName, Content), Rejected>,
+        metrics: &Metrics,
+    ) -> bool {
         let count = |outcome: &str| metrics.statements_received.with_label_values(&[outcome]).inc();
-        // A snapshot repeats what was verified before.
-        if self.has(&statement) {
-            count("old");
-            return ApplyEffect::default();
-        }
-        let (cluster, content) = match self.verify(&statement) {
+        let (cluster, content) = match verified {
             Ok(verified) => verified,
             Err(error) => {
                 tracing::warn!(%error, "rejected a statement");
                 count(if matches!(error, Rejected::Malformed { .. }) { "malformed" } else { "forged" });
-                return ApplyEffect::default();
+                return false;
             }
         };
         let (key, statement) = (statement.key.clone(), Arc::new(statement));
@@ -176,7 +218,7 @@ impl RemoteState {
                  ignored. Let it export fewer services, or restart its control if many exports came and went"
             );
         }
-        ApplyEffect { changed: applied == Applied::Changed, published_versions: vec![] }
+        applied == Applied::Changed
     }
 
     fn has(&self, statement: &SignedStatement) -> bool {

@@ -5,10 +5,14 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::StreamExt;
 use isthmus_runtime::{backoff::Backoff, drain::Drain};
-use isthmus_wire::federation::{WatchEvent, WatchRequest, member_client::MemberClient, watch_event::Event};
+use isthmus_wire::{
+    federation::{WatchEvent, WatchRequest, member_client::MemberClient, watch_event::Event},
+    signing::MAX_BATCH,
+};
 use tokio::{sync::mpsc, time::Instant};
-use tonic::{Status, Streaming, transport::Channel};
+use tonic::{Status, transport::Channel};
 
 use crate::{
     federation::{
@@ -80,17 +84,20 @@ impl WatchStream {
         let (revision, history) = self.state.watch_position();
         let request = WatchRequest { revision, history };
         let mut client = MemberClient::new(self.channel.clone()).max_decoding_message_size(MAX_EVENT_SIZE);
-        let mut events: Streaming<WatchEvent> = client.watch(request).await?.into_inner();
+        let mut events = client.watch(request).await?.into_inner().ready_chunks(MAX_BATCH);
         loop {
             let next = [deadlines.reconciler, deadlines.disk].into_iter().flatten().min();
             tokio::select! {
-                event = events.message() => match event? {
-                    Some(event) => {
+                arrived = events.next() => {
+                    let Some(arrived) = arrived else { return Ok(()) };
+                    let mut result = Ok(());
+                    let arrived: Vec<_> = arrived.into_iter().map_while(|event| event.map_err(|status| result = Err(status)).ok()).collect();
+                    if !arrived.is_empty() {
                         backoff.reset();
-                        self.handle_event(event, deadlines).await;
                     }
-                    None => return Ok(()),
-                },
+                    self.handle_events(arrived, deadlines).await;
+                    result?;
+                }
                 () = async { match next { Some(at) => tokio::time::sleep_until(at).await, None => std::future::pending().await } } => {
                     self.run_due(deadlines).await;
                 }
@@ -98,23 +105,26 @@ impl WatchStream {
         }
     }
 
-    async fn handle_event(&mut self, event: WatchEvent, deadlines: &mut Deadlines) {
-        match event.event {
-            Some(Event::Status(status)) => self.reconciler.send(Input::FederationStatus(status)).await,
-            Some(Event::Heartbeat(heartbeat)) => {
-                if self.accept(self.state.verify(&heartbeat).map(drop)) {
+    async fn handle_events(&mut self, events: Vec<WatchEvent>, deadlines: &mut Deadlines) {
+        let is_transient = |event: &WatchEvent| matches!(event.event, Some(Event::Status(_) | Event::Heartbeat(_)));
+        let (transient, changes): (Vec<_>, Vec<_>) = events.into_iter().partition(is_transient);
+        if !changes.is_empty() {
+            let effect = self.state.apply(changes, &self.metrics);
+            for version in effect.published_versions {
+                let _ = self.published_versions.send(version).await;
+            }
+            if effect.changed {
+                deadlines.reconciler.get_or_insert_with(|| Instant::now() + DEBOUNCE);
+            }
+            deadlines.disk.get_or_insert_with(|| Instant::now() + PERSIST_INTERVAL);
+        }
+        for event in transient {
+            match event.event {
+                Some(Event::Status(status)) => self.reconciler.send(Input::FederationStatus(status)).await,
+                Some(Event::Heartbeat(heartbeat)) if self.accept(self.state.verify(&heartbeat).map(drop)) => {
                     self.reconciler.send(Input::Heartbeat(heartbeat)).await;
                 }
-            }
-            _ => {
-                let effect = self.state.apply(event, &self.metrics);
-                for version in effect.published_versions {
-                    let _ = self.published_versions.send(version).await;
-                }
-                if effect.changed {
-                    deadlines.reconciler.get_or_insert_with(|| Instant::now() + DEBOUNCE);
-                }
-                deadlines.disk.get_or_insert_with(|| Instant::now() + PERSIST_INTERVAL);
+                _ => {}
             }
         }
     }

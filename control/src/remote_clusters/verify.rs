@@ -50,12 +50,20 @@ pub enum Rejected {
 /// # Errors
 /// [`Rejected`], except [`Rejected::NotAMember`].
 pub fn verify(mesh: &MeshDomain, statement: &SignedStatement, key: &[u8]) -> Result<Content, Rejected> {
+    verify_statement(statement, key)?;
+    read_verified(mesh, statement)
+}
+
+/// Returns the content of a statement whose signature is verified.
+///
+/// # Errors
+/// [`Rejected`], except [`Rejected::NotAMember`] and [`Rejected::InvalidSignature`].
+pub fn read_verified(mesh: &MeshDomain, statement: &SignedStatement) -> Result<Content, Rejected> {
     let cluster: ClusterName = statement.cluster.parse()?;
     if statement.mesh != mesh.as_str() {
         let (key, mesh) = (statement.key.clone(), statement.mesh.clone());
         return Err(Rejected::OtherMesh { key, cluster: cluster.to_string(), mesh });
     }
-    verify_statement(statement, key)?;
     let malformed =
         |reason: String| Rejected::Malformed { key: statement.key.clone(), cluster: cluster.clone(), reason };
     let content: Content = serde_json::from_slice(&statement.content).map_err(|error| malformed(error.to_string()))?;

@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
-use isthmus_wire::federation::{
-    Done, ProposeResponse, RaftResponse, SessionFrame, SignedStatement, session_frame::Body,
+use futures_util::{Stream, StreamExt, stream};
+use isthmus_wire::{
+    federation::{Done, ProposeResponse, RaftResponse, SessionFrame, SignedStatement, session_frame::Body},
+    signing::MAX_BATCH,
 };
 
 use super::Member;
@@ -18,18 +20,28 @@ fn not_leader() -> ProposeResponse {
     ProposeResponse { error: "not the leader".into(), leader: "?".into(), revision: 0 }
 }
 
+fn statement_in(frame: &SessionFrame) -> Option<&SignedStatement> {
+    match &frame.body {
+        Some(Body::Delta(statement)) => Some(statement),
+        _ => None,
+    }
+}
+
 impl Member {
     /// Handles the frames of another member until the session closes.
-    pub(crate) async fn serve_session<S>(self: &Arc<Self>, cluster: &str, session: SessionHandle, mut frames: S)
+    pub(crate) async fn serve_session<S>(self: &Arc<Self>, cluster: &str, session: SessionHandle, frames: S)
     where
-        S: futures_util::Stream<Item = Result<SessionFrame, tonic::Status>> + Unpin,
+        S: Stream<Item = Result<SessionFrame, tonic::Status>> + Unpin,
     {
-        use futures_util::StreamExt;
         tracing::info!(cluster, "session with a member opened");
         if let Some(state) = self.log_state() {
             let _ = session.sender().try_send(SessionFrame { id: 0, body: Some(Body::Log(state)) });
         }
         self.inform_other_generation(cluster, &session);
+        let mut frames = frames.ready_chunks(MAX_BATCH).flat_map(|frames| {
+            self.store.verify_ahead(frames.iter().flatten().filter_map(statement_in));
+            stream::iter(frames)
+        });
         loop {
             let frame = tokio::select! {
                 frame = frames.next() => frame,

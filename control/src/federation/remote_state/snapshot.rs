@@ -46,12 +46,12 @@ impl RemoteState {
         let mut present = BTreeSet::new();
         let mut statements = snapshot.statements;
         statements.sort_by_key(version_of);
-        for statement in statements {
+        for statement in &statements {
             let version = newest.entry(statement.cluster.clone()).or_default();
-            *version = version_of(&statement).max(*version);
+            *version = version_of(statement).max(*version);
             present.insert((statement.cluster.clone(), statement.key.clone()));
-            self.apply_statement(statement, metrics);
         }
+        self.apply_statements(statements, metrics);
         for (cluster, statements) in &mut self.statements {
             let newest = newest.get(cluster.as_str()).copied().unwrap_or_default();
             let is_removed = |signed: &&Arc<SignedStatement>| {

@@ -52,11 +52,11 @@ fn metrics() -> Metrics {
     Metrics::new(&prometheus::Registry::new()).unwrap()
 }
 
-fn event(event: Event) -> WatchEvent {
-    WatchEvent { revision: 1, history: "h".into(), event: Some(event) }
+fn event(event: Event) -> [WatchEvent; 1] {
+    [WatchEvent { revision: 1, history: "h".into(), event: Some(event) }]
 }
 
-fn snapshot(clusters: &[&Cluster], statements: Vec<SignedStatement>) -> WatchEvent {
+fn snapshot(clusters: &[&Cluster], statements: Vec<SignedStatement>) -> [WatchEvent; 1] {
     let members = clusters.iter().map(|cluster| cluster.record()).collect();
     event(Event::Snapshot(Snapshot { statements, members }))
 }
@@ -89,6 +89,25 @@ fn statements_not_signed_by_their_cluster_are_rejected() {
     assert_eq!(region(&state).as_deref(), Some("a"));
     assert!(state.apply(event(Event::Statement(west.sign(2, &cluster_info("e")))), &metrics()).changed);
     assert_eq!(region(&state).as_deref(), Some("e"));
+}
+
+#[test]
+fn among_events_that_arrive_together_each_statement_needs_the_key_of_its_time() {
+    let (east, west, reinstalled) = (Cluster::new("east"), Cluster::new("west"), Cluster::new("west"));
+    let statement =
+        |cluster: &Cluster, number, region| event(Event::Statement(cluster.sign(number, &cluster_info(region))));
+    let mut state = remote_state();
+    let forged_last = [snapshot(&[&east, &west], vec![]), statement(&west, 1, "a"), statement(&reinstalled, 2, "b")];
+    assert!(state.apply(forged_last.concat(), &metrics()).changed);
+    assert_eq!(region(&state).as_deref(), Some("a"));
+    let new_key = [
+        statement(&reinstalled, 9, "too early"),
+        event(Event::Member(reinstalled.record())),
+        statement(&reinstalled, 1, "c"),
+        statement(&reinstalled, 2, "d"),
+    ];
+    state.apply(new_key.concat(), &metrics());
+    assert_eq!(region(&state).as_deref(), Some("d"));
 }
 
 #[test]
@@ -183,8 +202,8 @@ async fn a_change_among_many_exports_is_saved_alone_and_an_ejection_with_everyth
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("heard.json");
     let (mut files, mut state) = (StateFiles::open(path.clone()).unwrap().0, remote_state());
-    let mut apply = async |revision, event| {
-        state.apply(WatchEvent { revision, ..event }, &metrics);
+    let mut apply = async |revision, [event]: [WatchEvent; 1]| {
+        state.apply([WatchEvent { revision, ..event }], &metrics);
         files.save(&mut state).await;
         files.attempted().await;
         let saved = StateFiles::open(path.clone()).unwrap().1;
