@@ -111,14 +111,8 @@ impl Publisher {
             self.republish_all();
             return true;
         };
-        let mut changed: Vec<_> = contents.changes_since(&previous, is_same).collect();
-        changed.sort_by_cached_key(|(key, content)| send_order(key, content.is_some()));
-        for (key, content) in &changed {
-            match content {
-                Some(content) => self.enqueue(content),
-                None => self.enqueue(&Content::Deleted { key: (*key).clone() }),
-            }
-        }
+        let changed: Vec<_> = contents.changes_since(&previous, is_same).map(|(key, _)| key).collect();
+        self.enqueue_keys(&contents, changed.iter().copied());
         // All that is signed is in force, or the end of something, or the list of keys.
         let ended = self.signed.len().saturating_sub(contents.len() + 1);
         if ended > contents.len().max(MIN_ENDED) {
@@ -136,7 +130,7 @@ impl Publisher {
         self.signed.retain(|key, _| contents.contains_key(key));
         self.rejected.retain(|key, _| contents.contains_key(key));
         self.enqueue(&Content::Epoch { keys: contents.keys().cloned().collect() });
-        pending.values().filter_map(|key| contents.get(key)).for_each(|content| self.enqueue(content));
+        self.enqueue_keys(contents, pending.values().filter(|key| contents.contains_key(*key)));
     }
 
     /// Returns the statements above `number` that the member has not acknowledged, in order: what a stream that has sent
@@ -209,16 +203,16 @@ impl Publisher {
             (!member_has_it && (!is_deleted || member_versions.contains_key(key)))
                 .then(|| (statement.number, key.clone()))
         };
-        let missing: Vec<_> = self.signed.iter().filter_map(if_missing).collect();
-        let has_missing = !missing.is_empty();
-        for (number, key) in missing {
-            let is_of_older_epoch = self.signed.get(&key).is_some_and(|signed| signed.epoch < self.version.epoch);
-            match self.contents.as_ref().and_then(|contents| contents.get(&key)).cloned() {
-                Some(content) if is_of_older_epoch => self.enqueue(&content),
-                _ => drop(self.pending.insert(number, key)),
-            }
+        let missing: BTreeMap<_, _> = self.signed.iter().filter_map(if_missing).collect();
+        self.pending.extend(missing.clone());
+        let is_of_older_epoch =
+            |key: &String| self.signed.get(key).is_some_and(|signed| signed.epoch < self.version.epoch);
+        if missing.values().any(is_of_older_epoch) {
+            // The member accepts no statement of an older epoch. The others are signed again too, to keep their order.
+            let contents = self.contents.clone().unwrap_or_default();
+            self.enqueue_keys(&contents, missing.values().filter(|key| *key != EPOCH_KEY));
         }
-        has_missing
+        !missing.is_empty()
     }
 
     /// Returns the reasons for the statements that the member rejected, by key.
@@ -262,9 +256,19 @@ impl Publisher {
         self.pending.clear();
         self.rejected.clear();
         self.enqueue(&Content::Epoch { keys: contents.keys().cloned().collect() });
-        let mut all: Vec<_> = contents.iter().collect();
-        all.sort_by_cached_key(|(key, _)| send_order(key, true));
-        all.into_iter().for_each(|(_, content)| self.enqueue(content));
+        self.enqueue_keys(&contents, contents.keys());
+    }
+
+    /// Signs the content of each key, or its end if it has none, in the order in which they are to be sent.
+    fn enqueue_keys<'a>(&mut self, contents: &Contents, keys: impl Iterator<Item = &'a String>) {
+        let mut all: Vec<_> = keys.map(|key| (key, contents.get(key))).collect();
+        all.sort_by_cached_key(|(key, content)| send_order(key, content.is_some()));
+        for (key, content) in all {
+            match content {
+                Some(content) => self.enqueue(content),
+                None => self.enqueue(&Content::Deleted { key: key.clone() }),
+            }
+        }
     }
 
     fn enqueue(&mut self, content: &Content) {

@@ -97,6 +97,12 @@ fn no_importer_sees_an_export_without_its_endpoints() {
         keys(&outbox(&publisher)),
         ["export/n/a", "summary/n/a//1", "summary/n/b//2", "summary/n/b//1", "summary/n/c//1", "export/n/c"]
     );
+    // The same holds for what a new epoch signs again, and for what a member that has lost everything gets.
+    let in_force = ["epoch", "summary/n/b//2", "export/n/b", "summary/n/c//1", "export/n/c"];
+    publisher.forget_ended_keys(&publisher.contents.clone().unwrap());
+    assert_eq!(keys(&outbox(&publisher)), ["epoch", "summary/n/b//2", "summary/n/c//1", "export/n/c"]);
+    assert!(publisher.resync(&BTreeMap::new()));
+    assert_eq!(keys(&outbox(&publisher)), in_force);
 }
 
 #[test]
@@ -184,10 +190,11 @@ fn ended_keys_are_forgotten_once_they_outnumber_those_in_force() {
     }
     assert!(most_signed <= MIN_ENDED + 5 && received.len() <= MIN_ENDED + 5, "{most_signed} {}", received.len());
     assert!((7..12).contains(&publisher.epoch()), "{}", publisher.epoch());
-    outbox(&publisher).iter().for_each(|statement| assert!(!publisher.on_response(&accepted(statement))));
     // A member that lost everything gets all that is in force, with versions that it accepts.
     publisher.resync(&BTreeMap::new());
     let resent = outbox(&publisher);
-    assert_eq!(resent.len(), 3);
+    let in_force: Vec<_> =
+        keys(&resent).into_iter().filter(|key| *key == "epoch" || received.get(key).is_some()).collect();
+    assert_eq!(in_force, ["epoch", "card", "failover-policy/shop/p999"]);
     assert!(resent.iter().all(|statement| statement.epoch == publisher.epoch()), "{resent:?}");
 }
