@@ -43,8 +43,8 @@ pub(super) struct Context {
     pub(super) is_own: Arc<dyn Fn(&Endpoint) -> bool + Send + Sync>,
     pub(super) workers: usize,
     pub(super) clusters: BTreeMap<ClusterName, RemoteCluster>,
-    /// The services that were called lately. All snapshots share it.
-    pub(super) called: Arc<Mutex<BTreeMap<ServiceName, Retained>>>,
+    /// The services that were called lately. All snapshots share it. Building the state of one locks that one alone.
+    pub(super) called: Arc<Mutex<BTreeMap<ServiceName, Arc<Mutex<Retained>>>>>,
 }
 
 /// The state of a service that all its snapshots share.
@@ -60,7 +60,7 @@ pub(super) struct Retained {
 }
 
 impl Retained {
-    pub(super) fn new(service: &ServiceName) -> Self {
+    fn new(service: &ServiceName) -> Self {
         let (endpoint_stats, remote_endpoints, upstream_clusters, refused, routes, policy_state) = Default::default();
         let retry_budget = Arc::new(Mutex::new(RetryBudget::new(now())));
         let destination_services = [HostScope::ClusterSet, HostScope::Cluster]
@@ -116,6 +116,12 @@ impl Context {
 
     pub(super) fn called_names(&self) -> Vec<ServiceName> {
         self.called.lock().keys().cloned().collect()
+    }
+
+    /// Returns what the snapshots share of a service, which counts as called from now on.
+    pub(super) fn retained(&self, name: &ServiceName) -> Arc<Mutex<Retained>> {
+        let mut called = self.called.lock();
+        Arc::clone(called.entry(name.clone()).or_insert_with(|| Arc::new(Mutex::new(Retained::new(name)))))
     }
 
     /// Builds the state of a service.

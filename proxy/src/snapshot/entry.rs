@@ -14,7 +14,7 @@ use isthmus_core::{
 
 use super::{
     ServiceState,
-    build::{Context, Retained},
+    build::Context,
     inputs::{Inputs, Kind, Parsed, Summary},
 };
 use crate::telemetry::DestinationService;
@@ -81,7 +81,8 @@ impl Entry {
     }
 
     fn build(&self, context: &Context) -> Option<Arc<ServiceState>> {
-        let mut called = context.called.lock();
+        let retained = context.retained(&self.name);
+        let mut retained = retained.lock();
         if let Some(built) = &*self.built.load()
             && built.context >= context.version
         {
@@ -90,8 +91,7 @@ impl Entry {
         let external = self.summary.external.as_ref();
         let is_chosen = |one: &HostDefinition| external.is_some_and(|chosen| chosen.namespace == one.namespace);
         let (service, endpoints, definition) = self.inputs.read(&context.namespace, is_chosen, Parsed::default())?;
-        let retained = called.entry(self.name.clone()).or_insert_with(|| Retained::new(&self.name));
-        let mut state = context.service_state(service, Some(endpoints), self.inputs.failover().as_ref(), retained);
+        let mut state = context.service_state(service, Some(endpoints), self.inputs.failover().as_ref(), &mut retained);
         if let Some(HostDefinition { host, namespace, .. }) = definition {
             state.destination_services.fill(Arc::new(DestinationService::service_entry(&host, &namespace)));
         }
