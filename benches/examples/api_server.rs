@@ -1,7 +1,7 @@
 //! Measures what one change costs control with an API server as its source:
 //! `cargo run --release -p isthmus-benches --example api_server -- target/release/isthmus KUBECONFIG --services 5000`.
 //!
-//! The cluster must be one that nothing else uses, and needs no nodes. It gets the mesh's CRDs and exported Services with
+//! The cluster needs no nodes. It is refused if it has a namespace of anybody else. It gets the mesh's CRDs and exported Services with
 //! one pod each, which stay for the next run; so run small numbers first. `kubectl` must be installed.
 
 mod support;
@@ -35,6 +35,8 @@ const IDLE_TIME: Duration = Duration::from_secs(10);
 const IDLE_CORES: f64 = 0.01;
 /// The most times that this is checked.
 const MAX_IDLE_CHECKS: u32 = 100;
+/// The label of the objects that this program creates.
+const OWN_LABEL: &str = "isthmus-benchmark";
 
 #[derive(Parser)]
 struct Arguments {
@@ -49,6 +51,7 @@ struct Arguments {
 
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
+    arguments.refuse_cluster_in_use()?;
     arguments.create_objects()?;
     arguments.kubectl("-n isthmus-system delete secret --all", &[])?;
     let directory = tempfile::tempdir()?;
@@ -80,15 +83,28 @@ fn main() -> Result<()> {
 }
 
 impl Arguments {
-    fn kubectl(&self, arguments: &str, objects: &[Value]) -> Result<()> {
+    fn kubectl(&self, arguments: &str, objects: &[Value]) -> Result<String> {
         let mut command = Command::new("kubectl");
         command.arg("--kubeconfig").arg(&self.kubeconfig).args(arguments.split(' '));
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().context("cannot run kubectl")?;
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().context("cannot run kubectl")?;
         let mut input = child.stdin.take().context("kubectl has no input")?;
-        objects.iter().try_for_each(|object| writeln!(input, "{object}"))?;
-        drop(input);
-        ensure!(child.wait()?.success(), "kubectl {arguments} failed");
-        Ok(())
+        // It prints while it reads, so another thread writes.
+        let output = std::thread::scope(|scope| {
+            scope.spawn(move || objects.iter().try_for_each(|object| writeln!(input, "{object}")));
+            child.wait_with_output()
+        })?;
+        ensure!(output.status.success(), "kubectl {arguments} failed");
+        Ok(String::from_utf8(output.stdout)?)
+    }
+
+    /// This program replaces CRDs and deletes the Secrets of control, which would destroy an installed mesh.
+    fn refuse_cluster_in_use(&self) -> Result<()> {
+        let names = self.kubectl(&format!("get namespace --selector !{OWN_LABEL} --output name"), &[])?;
+        let is_built_in = |name: &str| name == "namespace/default" || name.starts_with("namespace/kube-");
+        match names.lines().find(|name| !is_built_in(name)) {
+            Some(name) => bail!("the cluster is in use, because it has {name}; give this program an empty one"),
+            None => Ok(()),
+        }
     }
 
     fn create_objects(&self) -> Result<()> {
@@ -104,7 +120,7 @@ impl Arguments {
         objects.extend((1..=self.services).flat_map(service_objects));
         self.kubectl(&format!("{apply} -"), &objects)?;
         let statuses: Vec<_> = (1..=self.services).map(pod_status).collect();
-        self.kubectl(&format!("{apply} - --subresource status"), &statuses)
+        self.kubectl(&format!("{apply} - --subresource status"), &statuses).map(drop)
     }
 }
 
@@ -112,7 +128,10 @@ fn object(api_version: &str, kind: &str, name: &str, mut rest: Value) -> Value {
     if let Some(fields) = rest.as_object_mut() {
         fields.insert("apiVersion".into(), api_version.into());
         fields.insert("kind".into(), kind.into());
-        fields.insert("metadata".into(), json!({"name": name, "namespace": "bench", "labels": {"app": name}}));
+        fields.insert(
+            "metadata".into(),
+            json!({"name": name, "namespace": "bench", "labels": {"app": name, OWN_LABEL: "true"}}),
+        );
     }
     rest
 }
@@ -140,7 +159,7 @@ fn ready(is_ready: bool) -> Value {
 }
 
 /// Returns the CPU time that control needs for a change, less what it uses while nothing changes.
-fn cpu_of_change(control: &mut Process, admin: &Target, change: impl Fn(u32) -> Result<()>) -> Result<Duration> {
+fn cpu_of_change(control: &mut Process, admin: &Target, change: impl Fn(u32) -> Result<String>) -> Result<Duration> {
     let idle_cores = wait_until_idle(control)?;
     let (compiled, began, before) = (compilations(admin)?, Instant::now(), control.cpu()?);
     for number in 0..CHANGES {
