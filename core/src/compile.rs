@@ -70,11 +70,11 @@ pub use self::{
     failover::{FailoverByService, ServiceFailover},
     finding::Finding,
 };
+pub use crate::resource::Files;
 use crate::{
     model::{ALL_CALLERS, ClusterHealth, EndpointState, Resource, Service, caller_routing_key},
     name::{ClusterName, EndpointId, Locality, MeshDomain, ServiceName, SpiffeId, TrustDomain},
     persistent_map::PersistentMap,
-    resource::ParsedFile,
     statement::{Content, GatewayAddresses, content_index::ContentIndex},
     telemetry::MeshConfig,
 };
@@ -164,9 +164,6 @@ pub struct RemoteInput {
     /// True if it has been down for so long that its endpoints are removed.
     pub stale: bool,
 }
-
-/// The local objects by file. A file that did not change should be the same allocation.
-pub type Files = PersistentMap<String, Arc<ParsedFile>>;
 
 /// Resources for the feed, by key.
 pub type Resources = PersistentMap<Arc<str>, Arc<Resource>>;

@@ -147,6 +147,17 @@ impl<K: Ord + Clone, V: Clone> PersistentMap<K, V> {
     }
 }
 
+impl<K: Ord + Clone, V: PartialEq> PersistentMap<K, Arc<V>> {
+    /// Sets or removes the value of a key. An equal value keeps its allocation, so that it does not count as changed.
+    pub fn set(&mut self, key: K, value: Option<V>) {
+        match value {
+            Some(value) if self.get(&key).is_some_and(|known| **known == value) => {}
+            Some(value) => drop(self.insert(key, Arc::new(value))),
+            None => drop(self.remove(&key)),
+        }
+    }
+}
+
 impl<K, V> Default for PersistentMap<K, V> {
     fn default() -> Self {
         Self { chunks: Arc::default(), len: 0 }

@@ -32,7 +32,7 @@ pub use parse::{
     Document, IgnoredField, ObjectError, PodTemplate, Source, Undecodable, decode, parse_changed_documents,
     parse_documents, parse_documents_unvalidated, read_documents, recover_policies,
 };
-pub use parsed_file::ParsedFile;
+pub use parsed_file::{Files, ParsedFile};
 
 /// An object's `metadata`. Fields that have no effect here are ignored.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -94,16 +94,18 @@ impl Workloads {
 
     /// Returns the workloads of the cache, whose nodes must be where they were. Only pods that changed cost anything.
     fn next(self: &Arc<Self>, cache: &Cache) -> Arc<Self> {
-        let mut next = Arc::clone(self);
-        for (name, pod) in cache.pods().changes_since(&self.pods, Arc::ptr_eq) {
-            let Self { by_name, pods } = Arc::make_mut(&mut next);
-            pods.clone_from(cache.pods());
+        let mut changes = cache.pods().changes_since(&self.pods, Arc::ptr_eq).peekable();
+        if changes.peek().is_none() {
+            return Arc::clone(self);
+        }
+        let mut by_name = self.by_name.clone();
+        for (name, pod) in changes {
             match pod {
                 Some(pod) => by_name.insert(name.clone(), Arc::new(workload_from_pod(cache, pod))),
                 None => by_name.remove(name),
             };
         }
-        next
+        Arc::new(Self { by_name, pods: cache.pods().clone() })
     }
 }
 

@@ -1,7 +1,7 @@
 //! The pods for which no sidecar has registered. Those without a sidecar are endpoints that clients reach in plaintext.
 
 use std::{
-    collections::{BTreeMap, HashSet},
+    collections::HashSet,
     net::{IpAddr, SocketAddr},
     sync::Arc,
 };
@@ -9,6 +9,7 @@ use std::{
 use isthmus_core::{
     compile::{SidecarState, Workload},
     name::{EndpointId, SpiffeId, TrustDomain, qualify_pod},
+    persistent_map::PersistentMap,
 };
 use isthmus_inject::names::INJECTED_LABEL;
 use isthmus_kubernetes::topology::{Workload as Pod, Workloads as Pods};
@@ -19,7 +20,7 @@ pub struct UnregisteredPods {
     pods: Arc<Pods>,
     /// The addresses of the registered workloads.
     registered: HashSet<IpAddr>,
-    workloads: BTreeMap<EndpointId, Arc<Workload>>,
+    workloads: PersistentMap<EndpointId, Arc<Workload>>,
 }
 
 impl UnregisteredPods {
@@ -33,11 +34,8 @@ impl UnregisteredPods {
         for (name, pod) in pods.changes_since(&self.pods).chain(by_address) {
             let pod = pod.filter(|pod| pod.addresses.iter().all(|ip| !registered.contains(ip)));
             let Ok(id) = qualify_pod(&name.name, &name.namespace).parse::<EndpointId>() else { continue };
-            match pod.and_then(|pod| to_workload(&id, &name.namespace, pod, trust_domain)) {
-                Some(new) if self.workloads.get(&id).is_some_and(|known| **known == new) => {}
-                Some(new) => drop(self.workloads.insert(id, Arc::new(new))),
-                None => drop(self.workloads.remove(&id)),
-            }
+            let workload = pod.and_then(|pod| to_workload(&id, &name.namespace, pod, trust_domain));
+            self.workloads.set(id, workload);
         }
         (self.pods, self.registered) = (Arc::clone(pods), registered);
         workloads.extend(self.workloads.values().cloned());

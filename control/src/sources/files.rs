@@ -140,10 +140,9 @@ fn parse_changed_file(
     text: &str,
     previous: Option<(&str, &Arc<Objects>)>,
 ) -> Result<Arc<Objects>, Vec<Diagnostic>> {
-    match previous {
-        Some((last_valid, objects)) => objects::parse_changed(file, text, (last_valid, objects)).map(Arc::new),
-        None => parse_file(file, text),
-    }
+    let none = Arc::default();
+    let (last_valid, objects) = previous.unwrap_or(("", &none));
+    objects::parse_changed(file, text, (last_valid, objects)).map(Arc::new)
 }
 
 fn parse_file(file: &str, text: &str) -> Result<Arc<Objects>, Vec<Diagnostic>> {

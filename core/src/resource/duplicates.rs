@@ -6,10 +6,8 @@ use std::{
     sync::Arc,
 };
 
-use super::{Object, ObjectError, ParsedFile};
-use crate::persistent_map::PersistentMap;
+use super::{Files, Object, ObjectError, ParsedFile};
 
-type Files = PersistentMap<String, Arc<ParsedFile>>;
 /// An object with the name and content of its file, and its position there.
 type Definition<'a> = (&'a String, &'a Arc<Object>, (&'a ParsedFile, usize));
 

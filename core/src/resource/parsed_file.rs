@@ -4,6 +4,10 @@
 use std::{ops::Deref, sync::Arc};
 
 use super::Object;
+use crate::persistent_map::PersistentMap;
+
+/// The local objects by file. A file that did not change should be the same allocation.
+pub type Files = PersistentMap<String, Arc<ParsedFile>>;
 
 /// The objects of a file, in their order.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -50,11 +50,7 @@ impl DesiredStatuses {
                 let last_valid = files.superseded_text(&name).filter(|_| object.kind.is_security()).map(String::from);
                 Some(StatusUpdate { last_valid, ..conditions::status_update(object, status, findings, local_cluster)? })
             });
-            match update {
-                Some(update) if self.updates.get(&name).is_some_and(|known| **known == update) => {}
-                Some(update) => drop(self.updates.insert(name, Arc::new(update))),
-                None => drop(self.updates.remove(&name)),
-            }
+            self.updates.set(name, update);
         }
         self.updates.clone()
     }

@@ -82,7 +82,7 @@ fn documents_that_did_not_change_are_not_parsed_again() {
     assert_eq!(again.at_current_lines().collect::<ParsedFile>(), parse_file(&new).unwrap());
     assert!(Arc::ptr_eq(&again[0], &objects[0]) && Arc::ptr_eq(&again[2], &objects[2]));
     assert_eq!(again.lines()[2], objects.lines()[2] + 2);
-    assert!(parse_changed_documents("f", "kind: 1\n", (&old, &objects)).is_err());
+    assert_eq!(parse_changed_documents("f", "kind: 1\n", (&old, &objects)).unwrap_err().len(), 1);
 }
 
 fn parse_file(text: &str) -> Result<ParsedFile, Vec<ObjectError>> {
