@@ -47,7 +47,7 @@ pub use inspect::{AnalyzeArgs, AuthzCommand, ExplainArgs, ProxyConfigArgs, Proxy
 pub use install::{InstallArgs, InstallCommand, JoinInstallArgs, RolloutArgs, UninstallArgs};
 pub use link::{LinkCommand, LinkSetArgs};
 pub use local::{StateDirArg, UpArgs};
-pub use roles::{FederationArgs, ProxyArgs, RoleCommand};
+pub use roles::{FederationArgs, RoleCommand};
 pub use service_name::parse_service;
 pub use tap::TapArgs;
 pub use trust::{RotateArgs, TrustCommand};

@@ -63,11 +63,10 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const COMPLETION_VARIABLE: &str = "ISTHMUS_COMPLETE";
 
 fn main() -> ExitCode {
-    let result = match args::ProxyArgs::from_command_line(std::env::args_os()) {
-        Some(proxy) => roles::run(RoleCommand::Proxy(proxy)),
-        None => parse_and_dispatch(),
-    };
-    match result {
+    // Prints completions and exits if a shell requests them.
+    CompleteEnv::with_factory(args::command).var(COMPLETION_VARIABLE).complete();
+    let cli = Cli::from_arg_matches(&args::command().get_matches()).unwrap_or_else(|error| error.exit());
+    match dispatch(cli) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             // `eprintln!` would panic if standard error is closed or its disk full.
@@ -75,12 +74,6 @@ fn main() -> ExitCode {
             ExitCode::FAILURE
         }
     }
-}
-
-fn parse_and_dispatch() -> anyhow::Result<()> {
-    // Prints completions and exits if a shell requests them.
-    CompleteEnv::with_factory(args::command).var(COMPLETION_VARIABLE).complete();
-    dispatch(Cli::from_arg_matches(&args::command().get_matches()).unwrap_or_else(|error| error.exit()))
 }
 
 fn dispatch(cli: Cli) -> anyhow::Result<()> {

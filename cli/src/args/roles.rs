@@ -1,6 +1,6 @@
 //! The components of a mesh, each a command that containers and `isthmus up` run.
 
-use std::{ffi::OsString, path::PathBuf};
+use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
@@ -60,39 +60,4 @@ pub struct ProxyArgs {
     /// Read the configuration from the environment and files that injection has added to the pod.
     #[arg(long)]
     pub pod: bool,
-}
-
-impl ProxyArgs {
-    /// Recognises the two command lines with which sidecars are started. Building the definition of all commands would
-    /// make its code a part of every sidecar's resident memory. `None`: the full parser decides.
-    pub fn from_command_line(arguments: impl IntoIterator<Item = OsString>) -> Option<Self> {
-        let arguments: Vec<_> = arguments.into_iter().skip(1).collect();
-        match *arguments.iter().map(|argument| argument.to_str()).collect::<Option<Vec<_>>>()? {
-            ["proxy", "--pod"] => Some(Self { config: None, pod: true }),
-            ["proxy", "--config", file] if !file.is_empty() && !file.starts_with('-') => {
-                Some(Self { config: Some(file.into()), pod: false })
-            }
-            _ => None,
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use clap::Parser;
-
-    use super::*;
-    use crate::args::{Cli, Command};
-
-    #[test]
-    fn the_command_lines_of_sidecars_mean_the_same_to_both_parsers() {
-        let short = |line: &str| ProxyArgs::from_command_line(line.split(' ').map(OsString::from));
-        for line in ["isthmus proxy --pod", "isthmus proxy --config a.yaml"] {
-            let Command::Role(RoleCommand::Proxy(full)) = Cli::parse_from(line.split(' ')).command else { panic!() };
-            assert_eq!(format!("{:?}", short(line).unwrap()), format!("{full:?}"));
-        }
-        for line in ["isthmus proxy", "isthmus proxy --config --help", "isthmus proxy --pod -h", "isthmus app --pod"] {
-            assert!(short(line).is_none(), "{line}");
-        }
-    }
 }
