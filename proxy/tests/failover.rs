@@ -11,7 +11,10 @@
 
 mod support;
 
-use std::{net::SocketAddr, time::Instant};
+use std::{
+    net::SocketAddr,
+    time::{Duration, Instant},
+};
 
 use isthmus_core::{
     model::{EndpointState, Endpoints, FailoverTier, Resource},
@@ -24,7 +27,7 @@ use support::{
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
+    net::{TcpListener, TcpStream},
 };
 
 const URL: &str = "http://details.bookinfo.svc.clusterset.local:9080/x";
@@ -229,6 +232,36 @@ async fn a_workload_that_becomes_unready_closes_the_connections_of_remote_cluste
         if opened > initial { Ok(()) } else { Err(format!("{opened} streams")) }
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_request_does_not_wait_for_a_silent_endpoint_that_control_has_removed() {
+    let mesh = TestMesh::new(20, Some("west-1")).await;
+    let silent = endpoint(&mesh.east, "silent-1", "details", 21);
+    let listener = TcpListener::bind(silent.address).await.unwrap();
+    let mut resources = mesh.resources(Some(vec![tier(&mesh.east, 1.0, None), tier(&mesh.west, 1.0, None)]), None);
+    let without_it = resources.iter().find(|resource| matches!(resource, Resource::Endpoints(_))).cloned().unwrap();
+    for resource in &mut resources {
+        match resource {
+            Resource::Service(service) => service.policy.connect_timeout = Duration::from_secs(3600),
+            Resource::Endpoints(endpoints) => endpoints.local.push(silent.clone()),
+            _ => {}
+        }
+    }
+    let client = mesh.east.sidecar("curl", "curl", mesh.index, resources);
+    let control = &mesh.east.fake_control;
+    eventually("the client listens and is connected to control", || async {
+        TcpStream::connect(client.port(15080)).await.map_err(|error| error.to_string())?;
+        (control.streams() == 1).then_some(()).ok_or("no".to_owned())
+    })
+    .await;
+    let remove = async {
+        let (mut connection, _) = listener.accept().await.unwrap();
+        control.send_update(&without_it);
+        connection.read_to_end(&mut vec![]).await
+    };
+    let (answer, _) = tokio::join!(http::ok(client.port(15080), URL), remove);
+    assert_eq!(answer.unwrap(), "west-1");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -25,6 +25,10 @@ use crate::{
 
 type Connected = (Box<dyn Transport>, Peer);
 
+/// How often a connection that is still being opened checks whether its endpoint is gone. It is the time after which TCP
+/// sends its first packet again, so an endpoint that answers is not given up.
+const GONE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Returns the key under which the connections to an endpoint are pooled.
 pub(super) fn pool_key(target: &Target<'_>, endpoint: &Endpoint) -> PoolKey {
     let service = target.state.service.name.clone();
@@ -37,6 +41,8 @@ pub(super) fn pool_key(target: &Target<'_>, endpoint: &Endpoint) -> PoolKey {
 pub(crate) struct Connecting {
     worker: Rc<Worker>,
     endpoint: Endpoint,
+    /// False for an endpoint that is made for the address that a client called.
+    is_listed: bool,
     service: ServiceName,
     port: u16,
     /// The host that the client called.
@@ -52,6 +58,7 @@ impl Connecting {
         Self {
             worker: Rc::clone(worker),
             endpoint: endpoint.clone(),
+            is_listed: target.state.endpoints.local.iter().any(|listed| listed.address == endpoint.address),
             service: target.state.service.name.clone(),
             port: target.port,
             host: host.to_owned(),
@@ -65,8 +72,33 @@ impl Connecting {
         Self { server, ..self }
     }
 
-    /// Connects within the policy's timeout.
+    /// Connects within the policy's timeout. The address of a deleted pod does not answer at all, so this also fails once
+    /// control says that the endpoint is gone.
     pub(crate) async fn connect(&self, protocol: InnerProtocol) -> Result<Connected, String> {
+        tokio::select! {
+            biased;
+            connected = self.connect_within_timeout(protocol) => connected,
+            () = self.gone(), if self.is_listed => {
+                Err(format!("no connection to {}: it did not respond, and no longer serves {}", self.endpoint.upstream(), self.service))
+            }
+        }
+    }
+
+    /// Ends when the service no longer has the endpoint, or when the endpoint was usable and no longer is.
+    async fn gone(&self) {
+        let is_same = |now: &Endpoint| {
+            now.address == self.endpoint.address && (now.state.is_usable() || !self.endpoint.state.is_usable())
+        };
+        loop {
+            tokio::time::sleep(GONE_CHECK_INTERVAL).await;
+            let state = self.worker.shared.snapshot.load().service(&self.service);
+            if !state.is_some_and(|state| state.endpoints.local.iter().any(is_same)) {
+                return;
+            }
+        }
+    }
+
+    async fn connect_within_timeout(&self, protocol: InnerProtocol) -> Result<Connected, String> {
         let (stream, peer) = match &self.server {
             None => self.connect_to_sidecar(protocol).await?,
             Some(server) => {
