@@ -274,6 +274,21 @@ async fn a_registration_is_sent_again_to_a_restarted_control() {
 }
 
 #[tokio::test]
+async fn the_last_registration_arrives_and_the_stream_stays_open_when_nothing_reports_any_more() {
+    let mut setup = Setup::new();
+    let (mut updates, reporter) = setup.subscribe(&Drain::new());
+    let mut stream = setup.stream().await;
+    hello(&mut stream).await;
+    let registration = Registration { workload: "cart-1".into(), state: "draining".into(), ..Registration::default() };
+    reporter.register(registration.clone());
+    drop(reporter);
+    assert!(matches!(stream.receive().await, ClientRequest::Registration(received) if received == registration));
+    stream.send(1, "run", vec![wire(1, &mesh(1))], &[]).await;
+    next(&mut updates).await.ack.accept();
+    assert!(matches!(stream.receive().await, ClientRequest::Ack(_)));
+}
+
+#[tokio::test]
 async fn a_partial_update_removes_nothing_of_remote_clusters() {
     let mut setup = Setup::new();
     let (mut updates, _reporter) = setup.subscribe(&Drain::new());

@@ -195,8 +195,8 @@ impl Subscriber {
                 Some(response) => *pending = Some(self.deliver(response).await?),
                 None => return Ok(None),
             },
-            changed = self.channels.registrations.changed() => {
-                changed.map_err(|_| Status::cancelled("the subscription was dropped"))?;
+            // A draining sidecar has dropped its reporters, and still needs updates.
+            Ok(()) = self.channels.registrations.changed() => {
                 let registration = self.channels.registrations.borrow_and_update().clone();
                 if let Some(registration) = registration {
                     send(sender, Request::Registration(registration)).await?;
