@@ -66,9 +66,20 @@ impl Workloads {
 }
 
 fn difference(old: Option<&Arc<NamespaceWorkloads>>, new: Option<&Arc<NamespaceWorkloads>>) -> Changed {
-    let by_id = |workloads: Option<&Arc<NamespaceWorkloads>>| -> BTreeMap<EndpointId, Arc<Workload>> {
-        let all = workloads.into_iter().flat_map(|workloads| &workloads.all);
-        all.map(|workload| (workload.id.clone(), Arc::clone(workload))).collect()
+    let [mut old, mut new] = [old, new].map(|workloads| workloads.map_or(&[][..], |workloads| &workloads.all));
+    // The order is stable, so few workloads remain between the common beginning and the common end.
+    while let ([one, old_rest @ ..], [other, new_rest @ ..]) = (old, new)
+        && Arc::ptr_eq(one, other)
+    {
+        (old, new) = (old_rest, new_rest);
+    }
+    while let ([old_rest @ .., one], [new_rest @ .., other]) = (old, new)
+        && Arc::ptr_eq(one, other)
+    {
+        (old, new) = (old_rest, new_rest);
+    }
+    let by_id = |workloads: &[Arc<Workload>]| -> BTreeMap<EndpointId, Arc<Workload>> {
+        workloads.iter().map(|workload| (workload.id.clone(), Arc::clone(workload))).collect()
     };
     let (old, new) = (by_id(old), by_id(new));
     let changed = changed_keys(&old, &new, is_same);
