@@ -179,7 +179,14 @@ fn serve(
         drain.clone(),
     ));
     let routes = routes.add_service(feed).add_service(ca_server).add_service(replicas).add_service(history);
-    tasks.spawn(grpc::serve_watched(listener, tls, Some(identity.clone()), routes, drain.clone()));
+    tasks.spawn(grpc::serve_watched(
+        listener,
+        tls,
+        Some(identity.clone()),
+        grpc::Keepalive::Tcp,
+        routes,
+        drain.clone(),
+    ));
     Ok(())
 }
 

@@ -58,7 +58,7 @@ async fn run_until_drained(config: Config, drain: Drain) -> Result<(), Error> {
     let service = MemberServer::new(Service(Arc::clone(&member))).max_decoding_message_size(MAX_MESSAGE_SIZE);
     let routes = Routes::new(service).add_service(ExchangeServer::new(Service(Arc::clone(&member))));
     tokio::select! {
-        () = grpc::serve_watched(listener, tls, Some(identity.clone()), routes, drain.clone()) => {}
+        () = grpc::serve_watched(listener, tls, Some(identity.clone()), grpc::Keepalive::Ping, routes, drain.clone()) => {}
         // Without Raft the member serves no purpose. The process ends with the reason, and is started again.
         reason = member.raft_stopped() => return Err(Error::Raft(reason)),
     }

@@ -6,6 +6,7 @@
 //! disappeared within seconds.
 
 mod anonymous;
+mod keepalive;
 mod peer_stream;
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
@@ -21,6 +22,8 @@ use tokio::{
 use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 use tonic::transport::{Channel, Endpoint, Server};
 
+pub use self::keepalive::Keepalive;
+use self::keepalive::{PING_INTERVAL, PING_TIMEOUT};
 use crate::{
     drain::Drain,
     errors,
@@ -37,9 +40,6 @@ pub const ALPN: &[u8] = b"h2";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The longest time for a TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// A peer that disappeared is noticed after the interval and the timeout together.
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
-const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The largest header list. The messages of the mesh stay far below it.
 const MAX_HEADER_BYTES: u32 = 16 * 1024;
 /// The most streams of one connection.
@@ -81,8 +81,8 @@ pub fn watched_channel(config: Arc<ClientConfig>, identity: Option<Identity>, ad
     let address: Arc<str> = address.to_string().into();
     // HTTP/2 needs an `:authority`. It is not resolved.
     Endpoint::from_static("http://isthmus.internal")
-        .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
-        .keep_alive_timeout(KEEPALIVE_TIMEOUT)
+        .http2_keep_alive_interval(PING_INTERVAL)
+        .keep_alive_timeout(PING_TIMEOUT)
         .keep_alive_while_idle(true)
         .http2_max_header_list_size(MAX_HEADER_BYTES)
         .connect_with_connector_lazy(tower::service_fn(move |_| {
@@ -119,7 +119,7 @@ pub fn error_chain(status: &tonic::Status) -> String {
 /// Serves `routes` until everything must end. During a drain it accepts no new connections and lets calls finish. Long
 /// streams must watch the drain themselves.
 pub async fn serve(listener: TcpListener, tls: Arc<ServerConfig>, routes: tonic::service::Routes, drain: Drain) {
-    serve_watched(listener, tls, None, routes, drain).await;
+    serve_watched(listener, tls, None, Keepalive::Ping, routes, drain).await;
 }
 
 /// As [`serve`]. A connection ends when `identity` no longer trusts its peer.
@@ -127,18 +127,19 @@ pub async fn serve_watched(
     listener: TcpListener,
     tls: Arc<ServerConfig>,
     identity: Option<Identity>,
+    keepalive: Keepalive,
     routes: tonic::service::Routes,
     drain: Drain,
 ) {
     let (sender, incoming) = mpsc::channel(ACCEPT_QUEUE);
-    let accepting = accept_all(listener, TlsAcceptor::from(tls), identity, sender, &drain);
+    let accepting = accept_all(listener, TlsAcceptor::from(tls), identity, keepalive, sender, &drain);
     let draining = {
         let drain = drain.clone();
         async move { drain.draining().await }
     };
     let serving = Server::builder()
-        .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
-        .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
+        .http2_keepalive_interval(Some(keepalive.ping_interval()))
+        .http2_keepalive_timeout(Some(PING_TIMEOUT))
         .http2_max_header_list_size(MAX_HEADER_BYTES)
         .max_concurrent_streams(MAX_STREAMS)
         .add_routes(routes)
@@ -159,6 +160,7 @@ async fn accept_all(
     listener: TcpListener,
     tls: TlsAcceptor,
     identity: Option<Identity>,
+    keepalive: Keepalive,
     sender: mpsc::Sender<io::Result<PeerStream>>,
     drain: &Drain,
 ) {
@@ -168,6 +170,9 @@ async fn accept_all(
             accepted = listen::accept(&listener) => accepted,
             () = drain.draining() => return,
         };
+        if let Err(error) = keepalive.configure(&stream) {
+            tracing::debug!(%from, %error, "cannot turn TCP keepalive on");
+        }
         let (tls, sender, anonymous_slots) = (tls.clone(), sender.clone(), anonymous_slots.clone());
         let (slot, identity) = (handshakes.acquire(from.ip()), identity.clone());
         tokio::spawn(async move {

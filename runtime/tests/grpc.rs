@@ -43,7 +43,14 @@ impl CertificateAuthority for Echo {
 fn serve(listener: TcpListener, identity: &Identity, drain: &Drain) -> tokio::task::JoinHandle<()> {
     let config = tls::server_config(identity, AllowedPeers::Any, &[grpc::ALPN], ClientAuth::Optional);
     let routes = Routes::new(CertificateAuthorityServer::new(Echo));
-    tokio::spawn(grpc::serve_watched(listener, config, Some(identity.clone()), routes, drain.clone()))
+    tokio::spawn(grpc::serve_watched(
+        listener,
+        config,
+        Some(identity.clone()),
+        grpc::Keepalive::Ping,
+        routes,
+        drain.clone(),
+    ))
 }
 
 async fn call(identity: &Identity, address: SocketAddr) -> Result<String, String> {
