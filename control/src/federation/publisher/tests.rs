@@ -197,4 +197,8 @@ fn ended_keys_are_forgotten_once_they_outnumber_those_in_force() {
         keys(&resent).into_iter().filter(|key| *key == "epoch" || received.get(key).is_some()).collect();
     assert_eq!(in_force, ["epoch", "card", "failover-policy/shop/p999"]);
     assert!(resent.iter().all(|statement| statement.epoch == publisher.epoch()), "{resent:?}");
+    // Without pending ends, it gets nothing else.
+    resent.iter().for_each(|statement| assert!(!publisher.on_response(&accepted(statement))));
+    publisher.resync(&BTreeMap::new());
+    assert_eq!(outbox(&publisher).len(), 3);
 }
