@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 pub use self::{
     endpoints::{Endpoint, EndpointState, Endpoints, Group, Reach},
     external::{ExternalService, HostDefinition, UnmeshedEndpoints},
-    failover::{Failover, FailoverCluster, FailoverTier, ProxyQuotas},
+    failover::{Failover, FailoverCluster, FailoverTier, ProxyQuotas, TransitExclusion},
     policy::*,
     route::*,
     service::{ALL_CALLERS, AddedPort, CallerRouting, Routing, Service, missing_labels, port_protocol},
@@ -61,6 +61,8 @@ pub enum Resource {
     Sidecars(Sidecars),
     /// The failover decision for a service: the clusters that serve it, and their shares.
     Failover(Failover),
+    /// The clusters that must not give transit to the connections to a service. Only gateways of version 2 get it.
+    TransitExclusion(TransitExclusion),
     /// The location of a node of the local cluster, for the sidecars on it.
     Node(Node),
     /// The telemetry configuration of the mesh, or of a namespace for the sidecars in it.
@@ -118,6 +120,7 @@ impl Resource {
             Self::ExternalService(external) => format!("external/{}", external.service.name),
             Self::Sidecars(sidecars) => Sidecars::key(sidecars.namespace.as_deref()),
             Self::Failover(failover) => format!("failover/{}", failover.service),
+            Self::TransitExclusion(exclusion) => format!("transit/{}", exclusion.service),
             Self::Node(node) => format!("node/{}", node.name),
             Self::Telemetry(telemetry) => Telemetry::key(telemetry.namespace.as_deref()),
             Self::Ingress(ingress) => ingress.key(),

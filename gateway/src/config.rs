@@ -22,6 +22,28 @@ pub struct Config {
     /// Seconds from the start of a drain until streams that are still open are closed.
     #[serde(default = "drain_deadline_seconds")]
     pub drain_deadline_seconds: u32,
+    /// Seconds for which open streams outlive an outage of their link.
+    #[serde(default = "outage_timeout_seconds")]
+    pub outage_timeout_seconds: u32,
+    /// The most MiB that the gateway holds for streams whose readers are slow.
+    #[serde(default = "stream_memory_mib")]
+    pub stream_memory_mib: u32,
+    /// If true, clusters that cannot reach each other may do so through this gateway.
+    #[serde(default)]
+    pub transit: bool,
+}
+
+/// Longer than a reconvergence of routes or the failover of a VPN usually takes.
+pub const OUTAGE_TIMEOUT_SECONDS: u32 = 60;
+/// A quarter of the memory limit that the chart gives a gateway.
+pub const STREAM_MEMORY_MIB: u32 = 256;
+
+fn outage_timeout_seconds() -> u32 {
+    OUTAGE_TIMEOUT_SECONDS
+}
+
+fn stream_memory_mib() -> u32 {
+    STREAM_MEMORY_MIB
 }
 
 /// Kubernetes kills a pod 30 s after it asked it to stop, unless configured otherwise. The remaining 5 s are for

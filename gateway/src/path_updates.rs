@@ -67,7 +67,7 @@ fn changes(before: &ConnectivityMap, after: &ConnectivityMap, local_draining: Op
     let mut updates = Vec::new();
     if let Some(draining) = local_draining {
         let state = if draining { path_update::State::Draining } else { path_update::State::Up };
-        updates.push(PathUpdate { cluster: String::new(), state: state.into(), rtt_us: 0, tunnel: String::new() });
+        updates.push(PathUpdate { state: state.into(), ..PathUpdate::default() });
     }
     for (name, after) in after.iter() {
         let before = before.get(name);
@@ -88,7 +88,7 @@ fn path_update(cluster: &ClusterName, status: PathStatus) -> PathUpdate {
         State::Suspect => path_update::State::Suspect,
         State::Lost => path_update::State::Lost,
     };
-    PathUpdate { cluster: cluster.to_string(), state: state.into(), rtt_us: status.rtt_us, tunnel: String::new() }
+    PathUpdate { cluster: cluster.to_string(), state: state.into(), rtt_us: status.rtt_us, ..PathUpdate::default() }
 }
 
 /// Returns an update for each tunnel that changed, appeared or disappeared.
@@ -96,8 +96,8 @@ fn tunnel_updates(cluster: &ClusterName, before: Option<&Connectivity>, after: &
     let tunnel_update = |tunnel: &String, state: path_update::State| PathUpdate {
         cluster: cluster.to_string(),
         state: state.into(),
-        rtt_us: 0,
         tunnel: tunnel.clone(),
+        ..PathUpdate::default()
     };
     let before = before.map(|before| &before.tunnels);
     let previous_health = |tunnel: &String| before.and_then(|before| before.get(tunnel)).copied();

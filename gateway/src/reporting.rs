@@ -90,6 +90,7 @@ fn path_reports(context: &Context, reported_bytes: &mut BTreeMap<ClusterName, u6
             transport: TRANSPORT.to_owned(),
             reason: detail.reason,
             sent_bytes: newly_sent(&cluster),
+            ..PathReport::default()
         })
         .collect()
 }

@@ -64,7 +64,7 @@ pub fn issue(key: &[u8], id: &SpiffeId, not_after: SystemTime) -> GatewayCredent
 #[must_use]
 pub fn sign_header(credential: &GatewayCredential, header: Vec<u8>) -> SignedHeader {
     let mac = mac(&credential.key, &header);
-    SignedHeader { header, ticket: credential.ticket.clone(), mac }
+    SignedHeader { header, ticket: credential.ticket.clone(), mac, wire_max: *isthmus_wire::WIRE_VERSIONS.end() }
 }
 
 /// Returns the identity that signed a header, and the bytes of the header. The ticket is trusted only after its MAC was

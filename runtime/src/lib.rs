@@ -9,7 +9,7 @@
 //! | [`drain`] | the two steps in which a process stops |
 //! | [`rate_limits`] | takes tokens from the buckets that control keeps |
 //! | [`readiness`], [`metrics`], [`logs`], [`errors`] | readiness, Prometheus metrics, logs, and errors with their causes |
-//! | [`process_usage`] | memory and CPU time of a process |
+//! | [`process_usage`], [`open_files`] | memory and CPU time of a process; its limit of open files |
 //! | [`disk`] | atomic, versioned state files |
 //! | [`identity`], [`enrolment`] | the certificate of a process: getting it, renewing it |
 //! | [`trust`], [`certificate`], [`spiffe`] | roots by trust domain; the content of certificates |
@@ -41,6 +41,7 @@ pub mod identity;
 pub mod listen;
 pub mod logs;
 pub mod metrics;
+pub mod open_files;
 pub mod pending;
 pub mod process_usage;
 pub mod rate_limits;

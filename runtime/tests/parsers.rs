@@ -74,7 +74,7 @@ proptest! {
 
     #[test]
     fn random_bytes_are_no_gateway_credential_certificate_or_chain(header in proptest::collection::vec(any::<u8>(), 0..100), ticket in proptest::collection::vec(any::<u8>(), 0..100), mac in proptest::collection::vec(any::<u8>(), 0..40)) {
-        let signed = SignedHeader { header: header.clone(), ticket, mac };
+        let signed = SignedHeader { header: header.clone(), ticket, mac, ..SignedHeader::default() };
         prop_assert!(gateway_credential::verify_signed_header(&[vec![1; 32]], &signed, SystemTime::now()).is_err());
         let certificate = CertificateDer::from(header);
         prop_assert!(tls::claimed_spiffe_id(&certificate).is_err());

@@ -9,7 +9,10 @@ pub mod frame;
 pub mod signing;
 
 /// The protocol versions that this build supports. Each side sends them first on a connection (docs/decisions.md, 6).
-pub const WIRE_VERSIONS: core::ops::RangeInclusive<u32> = 1..=1;
+///
+/// A field, message or transport of a version is used only if both sides support that version. The schemas say which
+/// version added what.
+pub const WIRE_VERSIONS: core::ops::RangeInclusive<u32> = 1..=2;
 
 /// The largest content of a cluster's summary, in bytes.
 pub const MAX_SUMMARY_SIZE: usize = 256 << 10;

@@ -1,6 +1,6 @@
 //! The failover decision for a service, as control sends it to proxies.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +19,16 @@ pub struct Failover {
     pub tiers: Vec<FailoverTier>,
     /// What to do if no endpoint is healthy. `None`: clusters without a share are tried if they have ready endpoints.
     pub when_nothing_healthy: Option<WhenNothingHealthy>,
+}
+
+/// The clusters that the constraints of a service's policy rule out. Connections to the service do not pass through their
+/// gateways either.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TransitExclusion {
+    /// The service.
+    pub service: ServiceName,
+    /// The clusters, whether or not they have the service.
+    pub clusters: BTreeSet<ClusterName>,
 }
 
 /// A tier of a service.

@@ -96,6 +96,7 @@ impl ControlStream {
             cluster: context.cluster.to_string(),
             gateway: context.name.to_string(),
             zone: context.zone.to_string(),
+            ..TunnelHello::default()
         };
         self.send_message(Message::Hello(hello)).await?;
         let first = frame_reader::first(&mut self.receive, &mut self.buffer).await?;
@@ -177,9 +178,9 @@ impl Session<'_> {
         match message.message {
             Some(Message::Probe(Probe { sequence })) => {
                 self.tunnel.on_received(now);
-                self.control.send_message(Message::ProbeResponse(ProbeResponse { sequence })).await?;
+                self.control.send_message(Message::ProbeResponse(ProbeResponse { sequence, congested: false })).await?;
             }
-            Some(Message::ProbeResponse(ProbeResponse { sequence })) => {
+            Some(Message::ProbeResponse(ProbeResponse { sequence, .. })) => {
                 let previous = self.tunnel.health(now);
                 self.tunnel.on_probe_answer(sequence, now);
                 if previous != self.tunnel.health(now) {
@@ -197,7 +198,7 @@ impl Session<'_> {
                 self.context.tunnels.request_update();
             }
             // A newer peer may send messages that this build does not know.
-            Some(Message::Hello(_)) | None => {}
+            Some(_) | None => {}
         }
         Ok(())
     }

@@ -138,7 +138,16 @@ impl Cluster {
         };
         let (control, member) = ("127.0.0.1:1".to_owned(), member.to_string());
         let drain_deadline_seconds = DRAIN_DEADLINE_SECONDS;
-        let config = Config { common, control, member, segmentation_offload: true, drain_deadline_seconds };
+        let config = Config {
+            common,
+            control,
+            member,
+            segmentation_offload: true,
+            drain_deadline_seconds,
+            outage_timeout_seconds: 60,
+            stream_memory_mib: 256,
+            transit: false,
+        };
         let (trigger, drain) = Drain::pair();
         let metrics = Metrics::new(&prometheus::Registry::new()).unwrap();
         let identity = self.identity(account, others);

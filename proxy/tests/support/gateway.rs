@@ -86,7 +86,13 @@ impl Gateway {
 
     /// Sends a path update to all sidecars.
     pub fn send_update(&self, cluster: &str, tunnel: &str, state: State) {
-        let update = PathUpdate { cluster: cluster.into(), state: state.into(), rtt_us: 900, tunnel: tunnel.into() };
+        let update = PathUpdate {
+            cluster: cluster.into(),
+            state: state.into(),
+            rtt_us: 900,
+            tunnel: tunnel.into(),
+            ..PathUpdate::default()
+        };
         assert!(self.shared.updates.send(update).is_ok(), "a sidecar listens");
     }
 
@@ -195,7 +201,7 @@ async fn serve_updates(mut tcp: TcpStream, shared: &Shared) -> Option<()> {
     let mut updates = shared.updates.subscribe();
     for cluster in std::iter::once("").chain(shared.clusters()) {
         let update =
-            PathUpdate { cluster: cluster.into(), state: State::Up.into(), rtt_us: 900, tunnel: String::new() };
+            PathUpdate { cluster: cluster.into(), state: State::Up.into(), rtt_us: 900, ..PathUpdate::default() };
         tcp.write_all(&frame::encode(Kind::PathUpdate, &update).ok()?).await.ok()?;
     }
     let mut last_update = PathUpdate { state: State::Up.into(), ..PathUpdate::default() };
