@@ -14,6 +14,7 @@ use std::{
     cell::{Cell, RefCell},
     net::SocketAddr,
     rc::Rc,
+    sync::Arc,
     time::Duration,
 };
 
@@ -24,8 +25,9 @@ use isthmus_runtime::{
     tls::{self, VerifiedPeer},
 };
 use isthmus_wire::{frame::Kind, tunnel::Metadata};
+use rustls::server::Acceptor;
 use tokio::net::TcpStream;
-use tokio_rustls::{TlsAcceptor, server::TlsStream};
+use tokio_rustls::{LazyConfigAcceptor, TlsAcceptor, server::TlsStream};
 
 use self::{
     application::{Application, application_of_service},
@@ -44,8 +46,11 @@ use crate::{
     worker::Worker,
 };
 
-/// Limit for a TLS handshake.
+/// Limit for the ClientHello of a TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Limit for the rest of the handshake. In TLS 1.3 the client's connection is open before its last message arrives here,
+/// so that message has to outlive an outage of the link between two clusters, as all later bytes do.
+const CLIENT_FINISHED_TIMEOUT: Duration = Duration::from_secs(70);
 
 /// Why a connection is closed, as a label of the metrics.
 type Refusal = &'static str;
@@ -102,11 +107,19 @@ async fn handshake(
     let client = stream.peer_addr().or(Err("half_open"))?;
     let slot = slots.acquire(client.ip());
     // Until the handshake is complete, the client's sidecar can still try another endpoint.
-    let accepting = async {
+    let client_hello = async {
         configured(worker).await;
-        acceptor.accept(stream).await
+        LazyConfigAcceptor::new(Acceptor::default(), stream).await
     };
-    match slot.unless_evicted(Box::pin(tokio::time::timeout(HANDSHAKE_TIMEOUT, accepting))).await.ok_or("displaced")? {
+    let accepting = async {
+        match tokio::time::timeout(HANDSHAKE_TIMEOUT, client_hello).await? {
+            Ok(started) => {
+                tokio::time::timeout(CLIENT_FINISHED_TIMEOUT, started.into_stream(Arc::clone(acceptor.config()))).await
+            }
+            Err(error) => Ok(Err(error)),
+        }
+    };
+    match slot.unless_evicted(Box::pin(accepting)).await.ok_or("displaced")? {
         Ok(Ok(stream)) => Ok(stream),
         Ok(Err(error)) => {
             // A health check of the port connects and closes.
