@@ -21,12 +21,10 @@ use tokio::{
 };
 
 use crate::{
-    upstream::path::{GatewayPath, PathState},
+    upstream::path::{PathState, SILENCE_TIMEOUT},
     worker::Shared,
 };
 
-/// A gateway that sends nothing for this time counts as lost. Gateways send an update every 250 ms.
-const SILENCE_TIMEOUT: Duration = Duration::from_millis(750);
 /// Limit for connecting to a gateway.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -59,7 +57,7 @@ async fn follow_gateway(shared: Arc<Shared>, gateway: SocketAddr) {
     let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
     loop {
         let outcome = subscribe(&shared, gateway, &mut backoff).await;
-        shared.path_updates.set_gateway(gateway, PathState::Lost);
+        shared.path_updates.set_unreachable(gateway);
         if let Err(error) = outcome {
             tracing::debug!(%gateway, %error, "no path updates from the gateway; reconnecting");
         }
@@ -74,11 +72,20 @@ async fn subscribe(shared: &Shared, gateway: SocketAddr, backoff: &mut Backoff) 
     stream.set_nodelay(true)?;
     stream.write_all(&request).await?;
     let mut buffer = BytesMut::new();
+    shared.path_updates.begin_listing(gateway);
+    let mut own_updates = 0_u8;
     loop {
         while let Some(frame) = frame::next_frame(&mut buffer).map_err(io::Error::other)? {
             let update: PathUpdate = frame::decode(Kind::PathUpdate, frame).map_err(io::Error::other)?;
             backoff.reset();
             apply(shared, gateway, &update);
+            if update.cluster.is_empty() {
+                own_updates = own_updates.saturating_add(1);
+                // The list of paths and tunnels is complete when the gateway repeats its own state.
+                if own_updates == 2 {
+                    shared.path_updates.end_listing(gateway);
+                }
+            }
         }
         match tokio::time::timeout(SILENCE_TIMEOUT, stream.read_buf(&mut buffer)).await {
             Ok(Ok(0)) => return Err(io::ErrorKind::UnexpectedEof.into()),
@@ -86,7 +93,7 @@ async fn subscribe(shared: &Shared, gateway: SocketAddr, backoff: &mut Backoff) 
                 read?;
                 shared.path_updates.mark_alive(gateway);
             }
-            Err(_) if shared.path_updates.is_another_gateway_alive(gateway, SILENCE_TIMEOUT) => {
+            Err(_) if shared.path_updates.is_any_alive(|other| other != gateway) => {
                 return Err(io::ErrorKind::TimedOut.into());
             }
             // All gateways are silent: then this process stalled, and there is no other gateway to use.
@@ -97,18 +104,19 @@ async fn subscribe(shared: &Shared, gateway: SocketAddr, backoff: &mut Backoff) 
 
 fn apply(shared: &Shared, gateway: SocketAddr, update: &PathUpdate) {
     let state = match update.state() {
+        path_update::State::Up if update.overdue && !update.tunnel.is_empty() => PathState::Overdue,
         path_update::State::Up => PathState::Up,
+        path_update::State::Suspect => PathState::Suspect,
         path_update::State::Draining => PathState::Draining,
         _ => PathState::Lost,
     };
-    tracing::debug!(%gateway, cluster = update.cluster, tunnel = update.tunnel, state = ?update.state(), "path update");
+    tracing::debug!(%gateway, cluster = update.cluster, tunnel = update.tunnel, ?state, "path update");
     if update.cluster.is_empty() {
-        return shared.path_updates.set_gateway(gateway, state);
+        return shared.path_updates.set_gateway(gateway, state, update.wire_max);
     }
     let Ok(cluster) = update.cluster.parse() else { return };
     if update.tunnel.is_empty() {
-        let path = GatewayPath { state, rtt: Duration::from_micros(update.rtt_us) };
-        shared.path_updates.set_path(gateway, &cluster, path);
+        shared.path_updates.set_path(gateway, &cluster, state, Duration::from_micros(update.rtt_us));
     } else {
         shared.path_updates.set_tunnel(gateway, &cluster, &update.tunnel, state);
     }

@@ -31,7 +31,7 @@ use crate::{
     telemetry::{DestinationService, PeerLabels, Telemetry, details::Downstream, outputs::Outputs},
     upstream::{
         connect::Connector,
-        path::PathUpdates,
+        path::{PathState, PathUpdates},
         pool::{Pools, remote::RemotePool},
     },
 };
@@ -141,21 +141,44 @@ impl Shared {
         self.unready.subscribe()
     }
 
-    /// Returns a local gateway with a usable path to the cluster, round robin, without the excluded one.
-    pub(crate) fn gateway_to(&self, cluster: &ClusterName, exclude: Option<SocketAddr>) -> Option<SocketAddr> {
+    /// Returns one of the local gateways with the best path to the cluster, round robin, without the excluded one. Its
+    /// path is in the state `worst` or a better one.
+    pub(crate) fn gateway_to(
+        &self,
+        cluster: &ClusterName,
+        exclude: Option<SocketAddr>,
+        worst: PathState,
+    ) -> Option<SocketAddr> {
         let snapshot = self.snapshot.load();
-        let gateways = &snapshot.mesh.as_ref()?.gateways;
-        let candidates = gateways.iter().filter(|gateway| Some(**gateway) != exclude);
-        let usable: Vec<_> = candidates.filter(|gateway| self.path_updates.is_usable(**gateway, cluster)).collect();
+        let candidates = snapshot.mesh.as_ref()?.gateways.iter().filter(|gateway| Some(**gateway) != exclude);
+        let mut paths: Vec<_> =
+            candidates.map(|gateway| (*gateway, self.path_updates.state(*gateway, cluster))).collect();
+        let best = paths.iter().map(|(_, state)| *state).min().filter(|best| *best <= worst)?;
+        paths.retain(|(_, state)| *state == best);
         let next = usize::try_from(self.next_gateway.fetch_add(1, Ordering::Relaxed)).unwrap_or_default();
-        usable.get(next.checked_rem(usable.len())?).map(|gateway| **gateway)
+        paths.get(next.checked_rem(paths.len())?).map(|(gateway, _)| *gateway)
+    }
+
+    /// Returns the state of the best path to the cluster, for new streams.
+    pub(crate) fn path_state(&self, cluster: &ClusterName) -> PathState {
+        self.best_path(cluster, |_| true)
+    }
+
+    /// Returns the state of the best path to the cluster through the selected local gateways, for new streams.
+    pub(crate) fn best_path(&self, cluster: &ClusterName, is_selected: impl Fn(SocketAddr) -> bool) -> PathState {
+        let snapshot = self.snapshot.load();
+        let gateways = snapshot.mesh.iter().flat_map(|mesh| &mesh.gateways).filter(|gateway| is_selected(**gateway));
+        gateways.map(|gateway| self.path_updates.state(*gateway, cluster)).min().unwrap_or(PathState::Lost)
     }
 
     /// Returns true if a local gateway has a usable path to the cluster.
     pub(crate) fn has_path(&self, cluster: &ClusterName) -> bool {
-        let snapshot = self.snapshot.load();
-        let mut gateways = snapshot.mesh.iter().flat_map(|mesh| &mesh.gateways);
-        gateways.any(|gateway| self.path_updates.is_usable(*gateway, cluster))
+        self.path_state(cluster) < PathState::Suspect
+    }
+
+    /// Returns true if a local gateway would wait for the cluster as a last resort.
+    pub(crate) fn has_last_resort(&self, cluster: &ClusterName) -> bool {
+        self.best_path(cluster, |gateway| self.path_updates.outlives_outages(gateway)) < PathState::Lost
     }
 
     pub(crate) fn record_load(&self, cluster: &ClusterName, add: impl FnOnce(&mut LoadStats)) {

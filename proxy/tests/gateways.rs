@@ -7,6 +7,8 @@
     reason = "a test may fail loudly"
 )]
 
+#[path = "gateways/outages.rs"]
+mod outages;
 mod support;
 
 use std::net::SocketAddr;
@@ -192,6 +194,31 @@ async fn requests_move_away_from_a_gateway_that_hangs() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn requests_outlive_a_frozen_gateway_and_it_is_used_again_afterwards() {
+    let mesh = TestMesh::new(7).await;
+    mesh.move_all_to_first_gateway().await;
+    let unsafe_requests = mesh.start_requests("POST", 2).await;
+    let safe_requests = mesh.start_requests("GET", 1).await;
+    let received = mesh.gate.count();
+    mesh.second.send_update("", "", State::Up);
+    mesh.first.freeze();
+    // The safe request arrives through the second gateway, so the sidecar has noticed the silence.
+    mesh.gate.wait_for(received + 1).await;
+    mesh.first.thaw();
+    mesh.gate.set(true);
+    all_are_answered(unsafe_requests).await;
+    all_are_answered(safe_requests).await;
+    assert_eq!(mesh.gate.count(), received + 1, "only the safe request is sent twice");
+    let opened = mesh.first.requested_streams();
+    mesh.second.send_update("", "", State::Draining);
+    eventually("new streams through the first gateway", || async {
+        http::ok(mesh.explicit_proxy(), URL).await?;
+        (mesh.first.requested_streams() > opened).then_some(()).ok_or("none".to_owned())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_draining_sidecar_exits_when_no_request_is_in_flight() {
     let mesh = TestMesh::new(4).await;
     let mut idle = TcpStream::connect(mesh.explicit_proxy()).await.unwrap();
@@ -213,8 +240,8 @@ async fn a_draining_sidecar_exits_when_no_request_is_in_flight() {
 async fn requests_wait_shortly_for_a_path_to_the_only_cluster_and_then_fail() {
     let mesh = TestMesh::new(6).await;
     let lose = || {
-        mesh.first.send_update("west", "", State::Suspect);
-        mesh.second.send_update("west", "", State::Suspect);
+        mesh.first.send_update("west", "", State::Lost);
+        mesh.second.send_update("west", "", State::Lost);
     };
     lose();
     eventually("both paths are lost, and a request fails after its wait", || async {

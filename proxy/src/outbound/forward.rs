@@ -4,7 +4,8 @@
 //! | module | purpose |
 //! | --- | --- |
 //! | `target` | the service, subset and port, with their policy |
-//! | `attempts`, `retrying` | the loop over priorities and endpoints, and its retry rules |
+//! | `attempts`, `retrying` | the loop over priorities and endpoints with its hedges, and its retry rules |
+//! | `order` | the next priority, and when a silent cluster is left or waited for |
 //! | `candidates`, `affinity`, `outliers` | the endpoint of an attempt: by algorithm or hash, without ejected ones |
 //! | `connect`, `acquire` | the connection to a local endpoint, and to a remote one |
 //! | `local`, `remote` | one attempt at a local endpoint, or at a remote one through the gateways |
@@ -25,6 +26,7 @@ mod external;
 mod hop;
 mod local;
 mod open_stream;
+mod order;
 mod outcome;
 mod outliers;
 mod plain;
@@ -49,6 +51,7 @@ pub(crate) use self::{
     external::server_of,
     hop::{Hop, HopRecorder},
     open_stream::StreamOpener,
+    order::{PriorityOrder, Silence},
     outcome::Outcome,
     plain::send_plain,
     refusal::{RateLimited, format_rate, is_failed_over, no_usable_endpoint},
@@ -90,7 +93,8 @@ pub(crate) async fn forward(worker: &Rc<Worker>, target: &Target<'_>, request: R
     if !target.is_mirror {
         target.state.retry_budget.lock().deposit(now());
     }
-    let mut outcome = Attempts::new(worker, target, request.into(), hash).run(priorities, chosen).await;
+    let request = OutgoingRequest::from(request);
+    let mut outcome = Attempts::new(worker, target, priorities, &request, hash).run(chosen).await;
     if admission.is_some() {
         outcome.guard = Some(Box::new((outcome.guard.take(), admission)));
     }

@@ -86,7 +86,7 @@ async fn remove_unusable_connections(worker: Rc<Worker>) {
     }
 }
 
-/// Releases inner connections when their path changes: over a lost path at once, over a draining one after
+/// Releases inner connections when their path changes: over a suspect or lost path at once, over a draining one after
 /// [`DRAINING_PATH_GRACE`]. A released connection closes with its last request.
 async fn retire_connections(worker: Rc<Worker>) {
     let mut changes = worker.shared.path_updates.changes();
@@ -102,6 +102,9 @@ async fn retire_connections(worker: Rc<Worker>) {
             }
             Err(RecvError::Closed) => return,
         };
+        if matches!(state, PathState::Up | PathState::Overdue) {
+            continue;
+        }
         let worker = Rc::clone(&worker);
         tokio::task::spawn_local(async move {
             if state == PathState::Draining {

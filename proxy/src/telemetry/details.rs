@@ -66,6 +66,29 @@ impl Details {
         self.attempted.replace(Some(Arc::clone(upstream)));
         self.attempted_peer.take();
     }
+
+    /// Returns what is known of the last attempt, before another one begins beside it.
+    pub(crate) fn last_attempt(&self) -> SavedAttempt {
+        SavedAttempt {
+            upstream: self.attempted.borrow().clone(),
+            peer: self.attempted_peer.borrow().clone(),
+            retried: self.retried.get(),
+        }
+    }
+
+    /// Describes the request by an earlier attempt, which has outlasted the later ones.
+    pub(crate) fn restore_attempt(&self, attempt: SavedAttempt) {
+        self.attempted.replace(attempt.upstream);
+        self.attempted_peer.replace(attempt.peer);
+        self.retried.set(attempt.retried);
+    }
+}
+
+/// The part of [`Details`] that each attempt overwrites.
+pub(crate) struct SavedAttempt {
+    upstream: Option<Arc<str>>,
+    peer: Option<Arc<PeerLabels>>,
+    retried: Option<Instant>,
 }
 
 /// The workload of this sidecar.

@@ -31,6 +31,7 @@ pub(crate) struct Metrics {
     overflow: IntCounter,
     pub(crate) refused: IntCounterVec,
     pub(crate) retries: IntCounterVec,
+    pub(crate) hedges: IntCounterVec,
     pub(crate) limited: IntCounterVec,
     pub(crate) authorization: DecisionCounter,
     pub(crate) terminated: IntCounterVec,
@@ -72,6 +73,11 @@ impl Metrics {
                 &["reason"],
             )?,
             retries: counter("isthmus_proxy_retries_total", "Failed attempts, by response flag.", &["why"])?,
+            hedges: counter(
+                "isthmus_proxy_hedges_total",
+                "Requests that were sent elsewhere because their tunnel was silent, by result.",
+                &["result"],
+            )?,
         })
     }
 

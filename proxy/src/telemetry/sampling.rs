@@ -2,7 +2,7 @@
 //! the next hop.
 
 use std::{
-    cell::RefCell,
+    cell::{Cell, RefCell},
     rc::Rc,
     sync::Arc,
     time::{Duration, Instant, UNIX_EPOCH},
@@ -32,6 +32,8 @@ pub(crate) struct Trace {
     /// Its start since the Unix epoch.
     pub(super) start: Duration,
     pub(super) remote_attempts: RefCell<Vec<RemoteAttempt>>,
+    /// The index of the remote attempt that [`Self::fail_attempt`] ends.
+    selected: Cell<Option<usize>>,
     began: Instant,
     formats: Formats,
 }
@@ -74,6 +76,7 @@ impl Trace {
                 output: Arc::clone(output),
                 start,
                 remote_attempts: RefCell::default(),
+                selected: Cell::new(None),
                 began,
                 formats,
             })
@@ -95,6 +98,7 @@ impl Trace {
     ) -> Rc<RequestHead> {
         let spans @ [_, remote] = [fastrand::u64(1..), fastrand::u64(1..)];
         let (cluster, accept, start) = (cluster.to_owned(), accept.clone(), self.now());
+        self.selected.set(Some(self.remote_attempts.borrow().len()));
         self.remote_attempts.borrow_mut().push(RemoteAttempt { spans, cluster, accept, rtt, start, failure: None });
         let mut head = head.clone();
         // Without context propagation the head has no parent to replace.
@@ -104,9 +108,15 @@ impl Trace {
         Rc::new(head)
     }
 
+    /// Selects the attempt that fails next, among several that run at once. Returns the one that was selected before.
+    pub(crate) fn select_attempt(&self, index: Option<usize>) -> Option<usize> {
+        self.selected.replace(index)
+    }
+
     /// Ends the spans of the gateways, if the attempt that failed has some.
     pub(crate) fn fail_attempt(&self, reason: &str) {
-        if let Some(attempt) = self.remote_attempts.borrow_mut().last_mut() {
+        let mut attempts = self.remote_attempts.borrow_mut();
+        if let Some(attempt) = self.selected.get().and_then(|index| attempts.get_mut(index)) {
             attempt.failure.get_or_insert_with(|| (self.now(), reason.to_owned()));
         }
     }

@@ -1,6 +1,6 @@
 //! Opens inner connections: directly to a local endpoint, or through a local gateway to a remote cluster.
 
-use std::{collections::BTreeSet, io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, io, net::SocketAddr, sync::Arc, task::Poll, time::Duration};
 
 use bytes::Bytes;
 use isthmus_core::{
@@ -55,6 +55,8 @@ pub(crate) enum ConnectError {
     Unreachable { to: String, source: io::Error },
     #[error("{to} did not respond within {timeout:?}")]
     Timeout { to: String, timeout: Duration },
+    #[error("endpoint {endpoint} did not complete the TLS handshake within {timeout:?}")]
+    HandshakeTimeout { endpoint: String, timeout: Duration },
     #[error("endpoint {endpoint} has a wrong identity: {reason}")]
     WrongIdentity { endpoint: String, reason: String },
     #[error("the gateway refuses the stream: {} ({})", .0.detail, reason_name(.0))]
@@ -63,15 +65,31 @@ pub(crate) enum ConnectError {
     SharedAttempt(String),
     #[error("no local gateway has a usable path to the cluster")]
     NoGateway,
+    #[error("acknowledgements from the cluster are overdue")]
+    Overdue,
+    #[error("the path through the local gateway {0} is silent")]
+    SilentPath(SocketAddr),
 }
 
 impl ConnectError {
     /// Returns true if the local gateway failed, so that another one may work.
     pub(crate) fn is_gateway_failure(&self) -> bool {
         match self {
-            Self::Unreachable { .. } => true,
+            Self::Unreachable { .. } | Self::SilentPath(_) => true,
             Self::Refused(refuse) => matches!(refuse.reason(), Reason::Draining | Reason::NoTunnel),
             _ => false,
+        }
+    }
+
+    /// Returns true if the cause may be a path that is silent or slow for a while.
+    pub(crate) fn may_be_silence(&self) -> bool {
+        match self {
+            Self::Unreachable { source, .. } => source.kind() == io::ErrorKind::TimedOut,
+            Self::Refused(refuse) => matches!(refuse.reason(), Reason::Timeout | Reason::NoTunnel),
+            Self::HandshakeTimeout { .. } | Self::WrongIdentity { .. } => false,
+            Self::Timeout { .. } | Self::SharedAttempt(_) | Self::NoGateway | Self::Overdue | Self::SilentPath(_) => {
+                true
+            }
         }
     }
 }
@@ -108,12 +126,16 @@ pub(crate) struct TunnelTarget<'a> {
     pub(crate) inner: InnerProtocol,
     /// Limit for the answer of the gateways.
     pub(crate) answer_timeout: Duration,
+    /// The round trip time to the cluster.
+    pub(crate) rtt: Duration,
 }
 
 /// Limit for connecting to a local gateway. After it another gateway is tried.
 const GATEWAY_CONNECT_TIMEOUT: Duration = Duration::from_millis(250);
-/// Limit for the TLS handshake once the gateways have accepted the stream.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Limit for the TLS handshake once the gateways have accepted the stream, beyond [`HANDSHAKE_RTTS`].
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_millis(1250);
+/// The round trips in which a lost packet of the handshake is sent again.
+const HANDSHAKE_RTTS: u32 = 2;
 /// Limit of the cached TLS configurations: a large mesh has about as many groups of endpoints.
 const MAX_CACHED_CONFIGS: usize = 512;
 
@@ -189,29 +211,37 @@ impl Connector {
         to: TunnelTarget<'_>,
         service: &ServiceName,
     ) -> Result<(TunnelledStream, ReceivedPreface, Accept), ConnectError> {
-        let gateway = to.gateway.to_string();
-        let unreachable = |source| ConnectError::Unreachable { to: gateway.clone(), source };
+        let gateway = to.gateway;
+        let unreachable = |source| ConnectError::Unreachable { to: format!("the local gateway {gateway}"), source };
         let port = u16::try_from(to.header.port).unwrap_or_default();
         let config = self.config(to.identities, to.inner);
         let header = self.sign_header(&to.header).ok_or(ConnectError::NoGateway)?;
-        let connecting = tokio::time::timeout(GATEWAY_CONNECT_TIMEOUT, TcpStream::connect(to.gateway));
+        let connect_timeout = if to.header.last_resort { to.answer_timeout } else { GATEWAY_CONNECT_TIMEOUT };
+        let connecting = tokio::time::timeout(connect_timeout, TcpStream::connect(gateway));
         let stream = connecting.await.map_err(io::Error::from).flatten().map_err(unreachable)?;
         stream.set_nodelay(true).map_err(unreachable)?;
         let (prefaced, answer) = PrefacedStream::new(stream, header, Kind::OpenResponse, validate_answer);
         let name = server_name(service, port).map_err(unreachable)?;
         let handshake = TlsConnector::from(config).connect(name, prefaced);
         tokio::pin!(handshake);
-        // `answer_timeout` limits the answer. Once that is there, the handshake has its own limit.
-        let timed_out = |timeout| ConnectError::Timeout { to: gateway.clone(), timeout };
-        let result = match tokio::time::timeout(to.answer_timeout, &mut handshake).await {
-            Ok(result) => result,
-            Err(_) if answer.get().is_none() => return Err(timed_out(to.answer_timeout)),
-            Err(_) => {
-                tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await.map_err(|_| timed_out(HANDSHAKE_TIMEOUT))?
+        let answered = std::future::poll_fn(|context| match handshake.as_mut().poll(context) {
+            Poll::Pending if answer.get().is_some() => Poll::Ready(None),
+            polled => polled.map(Some),
+        });
+        let timed_out = |_| ConnectError::Timeout { to: "the remote gateway".into(), timeout: to.answer_timeout };
+        let ended = tokio::time::timeout(to.answer_timeout, answered).await.map_err(timed_out)?;
+        let outcome = answer.get().and_then(|bytes| OpenResponse::decode(bytes.clone()).ok()?.outcome);
+        let result = match (ended, &outcome) {
+            (Some(result), _) => result,
+            // The handshake has a limit of its own, so that a last resort does not wait long for an endpoint that hangs.
+            (None, Some(open_response::Outcome::Accept(accept))) => {
+                let timeout = HANDSHAKE_TIMEOUT + to.rtt * HANDSHAKE_RTTS;
+                let timed_out = |_| ConnectError::HandshakeTimeout { endpoint: accept.endpoint_id.clone(), timeout };
+                tokio::time::timeout(timeout, handshake).await.map_err(timed_out)?
             }
+            (None, _) => Err(io::ErrorKind::InvalidData.into()),
         };
-        let answer = answer.get().cloned();
-        match (result, answer.and_then(|bytes| OpenResponse::decode(bytes).ok()).and_then(|answer| answer.outcome)) {
+        match (result, outcome) {
             (_, Some(open_response::Outcome::Refuse(refuse))) => Err(ConnectError::Refused(refuse)),
             (Ok(stream), Some(open_response::Outcome::Accept(accept))) => {
                 let (inner_stream, metadata) = self.exchange_metadata(stream);
@@ -221,7 +251,7 @@ impl Connector {
                 Some(reason) => {
                     ConnectError::WrongIdentity { endpoint: accept.endpoint_id, reason: reason.to_string() }
                 }
-                None => unreachable(error),
+                None => ConnectError::Unreachable { to: format!("endpoint {}", accept.endpoint_id), source: error },
             }),
             (Err(error), None) => Err(unreachable(error)),
             (Ok(_), None) => Err(unreachable(io::ErrorKind::InvalidData.into())),

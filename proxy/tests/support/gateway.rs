@@ -5,7 +5,10 @@
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, AtomicU32, Ordering},
+    },
     time::Duration,
 };
 
@@ -45,6 +48,10 @@ struct Shared {
     /// Open streams by tunnel.
     open: Mutex<BTreeMap<String, usize>>,
     updates: broadcast::Sender<PathUpdate>,
+    /// The protocol version that it states.
+    version: AtomicU32,
+    /// True if answers take longer than any stream waits that is not a last resort.
+    is_slow: AtomicBool,
 }
 
 impl Drop for Gateway {
@@ -61,7 +68,15 @@ impl Gateway {
         let headers = Arc::<Mutex<Vec<Header>>>::default();
         let (tunnel, open, updates) = (Mutex::new("first".into()), Mutex::default(), broadcast::channel(64).0);
         let remote_endpoints = Mutex::new(remote_endpoints);
-        let shared = Arc::new(Shared { headers: headers.clone(), remote_endpoints, tunnel, open, updates });
+        let shared = Arc::new(Shared {
+            headers: headers.clone(),
+            remote_endpoints,
+            tunnel,
+            open,
+            updates,
+            version: AtomicU32::new(2),
+            is_slow: AtomicBool::new(false),
+        });
         let (killed, frozen, shared_by_task) = (watch::Sender::new(false), watch::Sender::new(false), shared.clone());
         let (kills, freezes) = (killed.clone(), frozen.clone());
         let task = tokio::spawn(async move {
@@ -72,12 +87,18 @@ impl Gateway {
                 tokio::spawn(async move {
                     let serving = serve(tcp, &shared_by_task);
                     tokio::pin!(serving);
+                    let serving_unless_frozen = async {
+                        while frozen.wait_for(|frozen| !*frozen).await.is_ok() {
+                            tokio::select! {
+                                _ = &mut serving => return,
+                                _ = frozen.wait_for(|frozen| *frozen) => {}
+                            }
+                        }
+                    };
                     tokio::select! {
-                        _ = &mut serving => return,
-                        _ = killed.wait_for(|killed| *killed) => return,
-                        _ = frozen.wait_for(|frozen| *frozen) => {}
+                        () = serving_unless_frozen => {}
+                        _ = killed.wait_for(|killed| *killed) => {}
                     }
-                    let _ = killed.wait_for(|killed| *killed).await;
                 });
             }
         });
@@ -94,6 +115,27 @@ impl Gateway {
             ..PathUpdate::default()
         };
         assert!(self.shared.updates.send(update).is_ok(), "a sidecar listens");
+    }
+
+    /// Tells all sidecars that an acknowledgement is overdue on a tunnel.
+    pub fn send_overdue(&self, cluster: &str, tunnel: &str) {
+        let update = PathUpdate { tunnel: tunnel.into(), overdue: true, ..up(cluster) };
+        assert!(self.shared.updates.send(update).is_ok(), "a sidecar listens");
+    }
+
+    /// Returns true once a sidecar has subscribed to path updates.
+    pub fn has_subscriber(&self) -> bool {
+        self.shared.updates.receiver_count() > 0
+    }
+
+    /// States this protocol version from now on.
+    pub fn set_version(&self, version: u32) {
+        self.shared.version.store(version, Ordering::Relaxed);
+    }
+
+    /// Answers only last resorts from now on, as if the round trip had become too long for other streams.
+    pub fn slow_down(&self) {
+        self.shared.is_slow.store(true, Ordering::Relaxed);
     }
 
     /// Uses this tunnel for new streams.
@@ -119,6 +161,11 @@ impl Gateway {
     /// Hangs: keeps all connections open and does nothing more.
     pub fn freeze(&self) {
         self.frozen.send_replace(true);
+    }
+
+    /// Goes on after [`Self::freeze`].
+    pub fn thaw(&self) {
+        self.frozen.send_replace(false);
     }
 
     /// Ends at once and closes all connections.
@@ -184,6 +231,9 @@ async fn serve(mut tcp: TcpStream, shared: &Shared) -> Option<()> {
     let signed = SignedHeader::decode(bytes).ok()?;
     let header = Header::decode(signed.header.as_slice()).ok()?;
     shared.headers.lock().unwrap().push(header.clone());
+    if shared.is_slow.load(Ordering::Relaxed) && !header.last_resort {
+        return tokio::io::copy(&mut tcp, &mut tokio::io::sink()).await.ok().map(drop);
+    }
     let (id, address) = shared.endpoint(&header)?;
     let open = Open::new(shared);
     let (endpoint_id, gateway, tunnel) = (id.into(), "far".into(), open.1.clone());
@@ -196,15 +246,24 @@ async fn serve(mut tcp: TcpStream, shared: &Shared) -> Option<()> {
     tokio::io::copy_bidirectional(&mut tcp, &mut endpoint).await.ok().map(drop)
 }
 
-/// Sends that the gateway and its paths are up, then the updates of the test.
+fn up(cluster: &str) -> PathUpdate {
+    PathUpdate { cluster: cluster.into(), state: State::Up.into(), rtt_us: 900, ..PathUpdate::default() }
+}
+
+/// Sends that the gateway, its paths and its tunnel of new streams are up, then the updates of the test.
 async fn serve_updates(mut tcp: TcpStream, shared: &Shared) -> Option<()> {
     let mut updates = shared.updates.subscribe();
-    for cluster in std::iter::once("").chain(shared.clusters()) {
-        let update =
-            PathUpdate { cluster: cluster.into(), state: State::Up.into(), rtt_us: 900, ..PathUpdate::default() };
-        tcp.write_all(&frame::encode(Kind::PathUpdate, &update).ok()?).await.ok()?;
-    }
-    let mut last_update = PathUpdate { state: State::Up.into(), ..PathUpdate::default() };
+    let encode = |update: PathUpdate| {
+        let wire_max = if update.cluster.is_empty() { shared.version.load(Ordering::Relaxed) } else { 0 };
+        frame::encode(Kind::PathUpdate, &PathUpdate { wire_max, ..update }).ok()
+    };
+    let tunnel = shared.tunnel.lock().unwrap().clone();
+    let paths = shared.clusters().into_iter();
+    let paths = paths.flat_map(|cluster| [up(cluster), PathUpdate { tunnel: tunnel.clone(), ..up(cluster) }]);
+    let listing: Vec<_> = std::iter::once(up("")).chain(paths).filter_map(encode).collect();
+    tcp.set_nodelay(true).ok()?;
+    tcp.write_all(&listing.concat()).await.ok()?;
+    let mut last_update = up("");
     loop {
         let update = match tokio::time::timeout(UPDATE_INTERVAL, updates.recv()).await {
             Ok(update) => update.ok()?,
@@ -213,6 +272,6 @@ async fn serve_updates(mut tcp: TcpStream, shared: &Shared) -> Option<()> {
         if update.cluster.is_empty() {
             last_update = update.clone();
         }
-        tcp.write_all(&frame::encode(Kind::PathUpdate, &update).ok()?).await.ok()?;
+        tcp.write_all(&encode(update)?).await.ok()?;
     }
 }

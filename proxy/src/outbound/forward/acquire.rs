@@ -5,7 +5,10 @@ use std::{rc::Rc, time::Duration};
 use isthmus_core::{name::ClusterName, request::balance::Choice};
 use isthmus_http::{RequestHead, http2};
 
-use super::{Candidates, StreamOpener, TriedUpstreams};
+use super::{
+    Candidates, PriorityOrder, StreamOpener, TriedUpstreams,
+    order::{Turn, last_resort_timeout},
+};
 use crate::{
     clock::now,
     upstream::{
@@ -24,12 +27,21 @@ pub(super) async fn connection(
     candidates: &Candidates<'_>,
     cluster: &ClusterName,
     tried: &TriedUpstreams,
+    order: &PriorityOrder<'_>,
     head: &RequestHead,
 ) -> Result<Option<Rc<RemoteConnection>>, ConnectError> {
     let Candidates { target, priority, .. } = *candidates;
     let (has_path, ignores_ejections) = (&|| worker.shared.has_path(cluster), target.is_below_min_health());
-    let acquiring =
-        Acquiring { worker, candidates, cluster, tried, has_path, ignores_ejections, choice: candidates.choice() };
+    let acquiring = Acquiring {
+        worker,
+        candidates,
+        cluster,
+        tried,
+        order,
+        has_path,
+        ignores_ejections,
+        choice: candidates.choice(),
+    };
     let excludes_ejected = target.policy.outlier_detection.rules.is_some() && !ignores_ejections;
     let is_allowed = |connection: &Rc<RemoteConnection>| !excludes_ejected || !connection.endpoint_stats.is_ejected();
     let mut connection = acquiring.best_connection(head).await?;
@@ -44,6 +56,7 @@ struct Acquiring<'a> {
     candidates: &'a Candidates<'a>,
     cluster: &'a ClusterName,
     tried: &'a TriedUpstreams,
+    order: &'a PriorityOrder<'a>,
     has_path: &'a dyn Fn() -> bool,
     ignores_ejections: bool,
     choice: Choice,
@@ -51,6 +64,9 @@ struct Acquiring<'a> {
 
 impl Acquiring<'_> {
     async fn best_connection(&self, head: &RequestHead) -> Result<Rc<RemoteConnection>, ConnectError> {
+        if self.order.turn == Turn::Resend {
+            return self.single_use(head).await;
+        }
         let (target, shared) = (self.candidates.target, self.key(Protocol::Http2));
         if !target.is_multiplexed(head) {
             let may_share = || target.http2_upgrade() != Some(false) && http2::can_carry(head);
@@ -96,22 +112,33 @@ impl Acquiring<'_> {
     }
 
     async fn connection_by_hash(&self, key: &RemotePoolKey) -> Result<Rc<RemoteConnection>, ConnectError> {
-        let (pool, until) = (&self.worker.remote_pool, now() + MAX_SEARCH_WAIT);
+        let pool = &self.worker.remote_pool;
+        let began = now();
         let hash = self.candidates.hash.unwrap_or_else(|| fastrand::u64(..));
         loop {
-            let may_wait = now() < until;
+            let waited = now().saturating_sub(began);
+            let may_wait = waited < MAX_SEARCH_WAIT;
             let selection = pool.select_by_hash(key, hash, may_wait, &self.context(false));
             selection.open_avoiding.into_iter().for_each(|avoid| self.open_in_background(key, avoid));
             match selection.connection {
                 Some(connection) => return Ok(connection),
-                None if may_wait => pool.wait_for_opening(key).await.map_err(ConnectError::SharedAttempt)?,
-                None => return Err(ConnectError::Timeout { to: self.cluster.to_string(), timeout: MAX_SEARCH_WAIT }),
+                None if may_wait || self.may_wait_as_last_resort(waited) => {
+                    pool.wait_for_opening(key).await.map_err(ConnectError::SharedAttempt)?;
+                }
+                None => return Err(ConnectError::Timeout { to: self.cluster.to_string(), timeout: waited }),
             }
         }
     }
 
+    fn may_wait_as_last_resort(&self, waited: Duration) -> bool {
+        waited < last_resort_timeout(self.candidates.target)
+            && self.order.is_last_resort(self.cluster)
+            && self.worker.shared.has_last_resort(self.cluster)
+    }
+
     fn opener(&self, key: &RemotePoolKey, avoid: Vec<String>) -> StreamOpener {
         StreamOpener::new(self.candidates.target, self.candidates.priority, key, avoid)
+            .with_last_resort(self.order.is_last_resort(self.cluster))
     }
 
     fn open_in_background(&self, key: &RemotePoolKey, avoid: Vec<String>) {

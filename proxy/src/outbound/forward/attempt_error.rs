@@ -5,6 +5,7 @@ use std::{rc::Rc, time::Duration};
 use isthmus_core::request::{response_flag::ResponseFlag, retry::Ending};
 use isthmus_http::{Delivery, Reset, Response, SendError};
 
+use super::order::Silence;
 use crate::upstream::{circuit_breaker::Overflow, pool::Peer};
 
 /// Why a request for a service with usable endpoints was sent to none.
@@ -22,6 +23,8 @@ pub(crate) struct AttemptError {
     pub(crate) is_sent: bool,
     /// True if the path to the cluster was lost, and not only this connection.
     pub(crate) path_lost: bool,
+    /// Set if no stream could be opened, and the reason may be a silent path.
+    pub(crate) silence: Option<Silence>,
     /// True if a limit of this proxy refused the attempt.
     pub(crate) is_overflow: bool,
     /// The reason of an upstream that reset the stream.
@@ -30,7 +33,7 @@ pub(crate) struct AttemptError {
 
 impl AttemptError {
     fn sent(flag: ResponseFlag, detail: String) -> Self {
-        Self { flag, detail, is_sent: true, path_lost: false, is_overflow: false, reset: None }
+        Self { flag, detail, is_sent: true, path_lost: false, silence: None, is_overflow: false, reset: None }
     }
 
     pub(super) fn unsent(flag: ResponseFlag, detail: String) -> Self {
@@ -50,6 +53,11 @@ impl AttemptError {
     /// Returns true if the client caused the error, which says nothing about the endpoint either.
     pub(super) fn is_client_gone(&self) -> bool {
         self.flag == ResponseFlag::DownstreamConnectionTermination
+    }
+
+    /// Returns true if the request left for another priority before anything had failed.
+    pub(super) fn is_diverted(&self) -> bool {
+        self.silence == Some(Silence::Overdue)
     }
 
     pub(super) fn no_endpoint() -> Self {

@@ -7,13 +7,14 @@ use isthmus_http::{http1, http2};
 use isthmus_runtime::tls;
 use isthmus_wire::tunnel::{Accept, Header};
 
-use super::Target;
+use super::{Target, order::last_resort_timeout};
 use crate::{
     telemetry::metadata,
     upstream::{
         connect::{ConnectError, InnerProtocol, TunnelTarget, TunnelledStream},
         endpoint_stats::RemoteEndpoints,
         lifetime,
+        path::PathState,
         pool::{
             Peer,
             remote::{Carrier, Protocol, RemoteConnection, RemotePoolKey},
@@ -35,6 +36,8 @@ pub(crate) struct StreamOpener {
     header: Header,
     identities: BTreeSet<SpiffeId>,
     remote_endpoints: Arc<RemoteEndpoints>,
+    is_last_resort: bool,
+    last_resort_timeout: Duration,
 }
 
 impl StreamOpener {
@@ -53,7 +56,19 @@ impl StreamOpener {
             ..Header::default()
         };
         let remote_endpoints = Arc::clone(&target.state.remote_endpoints);
-        Self { key: key.clone(), header, identities: priority.identities.clone(), remote_endpoints }
+        Self {
+            key: key.clone(),
+            header,
+            identities: priority.identities.clone(),
+            remote_endpoints,
+            is_last_resort: false,
+            last_resort_timeout: last_resort_timeout(target),
+        }
+    }
+
+    /// Lets the stream use a silent path and wait long for its answer, if there is no other cluster to go to.
+    pub(crate) fn with_last_resort(self, is_last_resort: bool) -> Self {
+        Self { is_last_resort, ..self }
     }
 
     /// Lets the remote gateway pick the endpoint by a hash.
@@ -113,15 +128,33 @@ impl StreamOpener {
         worker: &Rc<Worker>,
         protocol: InnerProtocol,
     ) -> Result<AcceptedStream, ConnectError> {
-        let gateway_to = |exclude| worker.shared.gateway_to(&self.key.cluster, exclude);
+        let shared = &worker.shared;
+        let worst = if self.is_last_resort { PathState::Suspect } else { PathState::Overdue };
+        let gateway_to = |exclude| shared.gateway_to(&self.key.cluster, exclude, worst);
+        let can_wait_at = |gateway| self.is_last_resort && shared.path_updates.outlives_outages(gateway);
         let first = gateway_to(None).ok_or(ConnectError::NoGateway)?;
-        match self.open_via(worker, first, protocol).await {
-            Err(error) if error.is_gateway_failure() => match gateway_to(Some(first)) {
-                Some(second) => self.open_via(worker, second, protocol).await,
-                None => Err(error),
-            },
+        // A gateway may be frozen before its subscription shows it. So only the last usable one is waited for.
+        let waits_at_second = can_wait_at(first) && self.is_up_besides(worker, first);
+        match self.open_via(worker, first, protocol, can_wait_at(first) && !waits_at_second).await {
+            Err(error) if error.is_gateway_failure() || waits_at_second && error.may_be_silence() => {
+                match gateway_to(Some(first)) {
+                    Some(second) => self.open_via(worker, second, protocol, can_wait_at(second)).await,
+                    None => Err(error),
+                }
+            }
             opened => opened,
         }
+    }
+
+    /// Returns true if the path through another local gateway is up.
+    fn is_up_besides(&self, worker: &Worker, gateway: SocketAddr) -> bool {
+        worker.shared.best_path(&self.key.cluster, |other| other != gateway) == PathState::Up
+    }
+
+    /// Completes when the path through this gateway is silent or gone, while that through another one is up.
+    async fn better_gateway_appears(&self, worker: &Worker, gateway: SocketAddr) {
+        let is_silent = || worker.shared.best_path(&self.key.cluster, |own| own == gateway) >= PathState::Suspect;
+        worker.shared.path_updates.wait_until(|| is_silent() && self.is_up_besides(worker, gateway)).await;
     }
 
     async fn open_via(
@@ -129,15 +162,28 @@ impl StreamOpener {
         worker: &Rc<Worker>,
         gateway: SocketAddr,
         inner: InnerProtocol,
+        is_last_resort: bool,
     ) -> Result<AcceptedStream, ConnectError> {
         let shared = &worker.shared;
         let rtt = shared.path_updates.rtt(gateway, &self.key.cluster);
-        let answer_timeout = MIN_ANSWER_TIMEOUT.max(rtt * 3);
+        let min_timeout = if is_last_resort { self.last_resort_timeout } else { MIN_ANSWER_TIMEOUT };
+        let answer_timeout = min_timeout.max(rtt * 3);
         let mut header = self.header.clone();
         header.avoid.extend(self.remote_endpoints.ejected_ids(&self.key.cluster));
         header.deadline_ms = u32::try_from(answer_timeout.as_millis()).unwrap_or(u32::MAX);
-        let target = TunnelTarget { gateway, header, identities: &self.identities, inner, answer_timeout };
-        let connected = shared.connector.connect_via_gateway(target, &self.key.service).await;
+        header.last_resort = is_last_resort;
+        let target = TunnelTarget { gateway, header, identities: &self.identities, inner, answer_timeout, rtt };
+        let mut connected = tokio::select! {
+            biased;
+            connected = shared.connector.connect_via_gateway(target, &self.key.service) => connected,
+            () = self.better_gateway_appears(worker, gateway), if is_last_resort => Err(ConnectError::SilentPath(gateway)),
+        };
+        // No answer passes a local gateway that is frozen, and its path updates tell whether it is.
+        if let Err(ConnectError::Timeout { to, .. }) = &mut connected
+            && !shared.path_updates.is_any_alive(|own| own == gateway)
+        {
+            *to = format!("the local gateway {gateway}");
+        }
         if let Err(ConnectError::WrongIdentity { endpoint, reason }) = &connected {
             self.eject_wrong_identity(endpoint, reason);
         }

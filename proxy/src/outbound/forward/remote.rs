@@ -1,7 +1,7 @@
 //! One attempt at an endpoint of a remote cluster, over an inner connection through the gateways.
 
 use std::{
-    pin::pin,
+    pin::{Pin, pin},
     rc::Rc,
     sync::Arc,
     time::{Duration, Instant},
@@ -12,13 +12,17 @@ use isthmus_http::{RequestHead, Version};
 use isthmus_wire::tunnel::{Accept, Reason};
 
 use super::{
-    Candidates, Hop, Outcome, OutgoingRequest, Target, TriedUpstreams, acquire,
+    Candidates, Hop, Outcome, OutgoingRequest, PriorityOrder, Silence, Target, TriedUpstreams, acquire,
     attempt_error::{AttemptError, AttemptResult},
     external::speaks_http2,
 };
 use crate::{
     response::NOT_OFFERED,
-    upstream::{connect::ConnectError, pool::remote::RemoteConnection},
+    upstream::{
+        connect::ConnectError,
+        path::PathState,
+        pool::remote::{RemoteConnection, RequestGuard},
+    },
     worker::Worker,
 };
 
@@ -39,106 +43,163 @@ pub(super) fn original_protocol(
     if head.version == Version::Http2 && is_understood { &[] } else { &[(ORIGINAL_PROTOCOL, b"http/1.1")] }
 }
 
-/// Makes one attempt and counts it for the load report. A safe request gives up as soon as its path is lost.
-pub(super) async fn attempt(
-    worker: &Rc<Worker>,
-    candidates: &Candidates<'_>,
-    cluster: &ClusterName,
-    tried: &mut TriedUpstreams,
-    request: &OutgoingRequest,
-    is_safe: bool,
-) -> Result<Outcome, AttemptError> {
-    let result = attempt_via_tunnel(worker, candidates, cluster, tried, request, is_safe).await;
-    worker.shared.record_load(cluster, |stats| match &result {
-        _ if candidates.target.is_mirror => {}
-        Ok(_) => stats.succeeded += 1,
-        Err(error) if error.is_client_gone() || error.is_without_endpoint() || error.is_overflow => {}
-        Err(error) if error.flag == ResponseFlag::UpstreamRequestTimeout => stats.unanswered += 1,
-        Err(_) => stats.failed += 1,
-    });
-    result
+/// An attempt that has its connection.
+pub(super) struct RemoteAttempt<'a> {
+    pub(super) worker: &'a Worker,
+    pub(super) target: &'a Target<'a>,
+    pub(super) cluster: &'a ClusterName,
+    connection: Rc<RemoteConnection>,
+    guard: RequestGuard,
+    /// When it got the connection, if the request is traced.
+    connected_at: Option<Instant>,
 }
 
-async fn attempt_via_tunnel(
-    worker: &Rc<Worker>,
-    candidates: &Candidates<'_>,
-    cluster: &ClusterName,
-    tried: &mut TriedUpstreams,
-    request: &OutgoingRequest,
-    is_safe: bool,
-) -> Result<Outcome, AttemptError> {
-    let (target, head, began) = (candidates.target, &request.head, Instant::now());
-    let connection =
-        match target.pending(head, pin!(acquire::connection(worker, candidates, cluster, tried, head))).await? {
-            Ok(connection) => connection.ok_or_else(AttemptError::no_endpoint)?,
-            Err(error) => {
-                let text = error.to_string();
-                target.hops.record(|| {
-                    Hop::new("gateway", cluster.to_string(), "").with_duration_since(began).with_error(&text)
-                });
-                return Err(AttemptError::unsent(connect_flag(&error), format!("{cluster}: {text}")));
+impl<'a> RemoteAttempt<'a> {
+    /// Finds a connection, unless the path is silent and `order` has an alternative.
+    pub(super) async fn connect(
+        worker: &'a Rc<Worker>,
+        candidates: &Candidates<'a>,
+        cluster: &'a ClusterName,
+        tried: &mut TriedUpstreams,
+        order: &PriorityOrder<'_>,
+        head: &RequestHead,
+    ) -> Result<Self, AttemptError> {
+        let target = candidates.target;
+        let began = Instant::now();
+        let acquired = {
+            let acquiring = pin!(acquire::connection(worker, candidates, cluster, tried, order, head));
+            tokio::select! {
+                biased;
+                acquired = target.pending(head, acquiring) => acquired?,
+                reason = order.wait_to_leave(cluster) => Err(reason),
             }
         };
-    target.hops.record(|| gateway_hop(cluster, &connection).with_duration_since(began));
-    tried.remote.push(Arc::clone(&connection.endpoint_stats));
-    let guard = connection.start_request();
-    let sent_at = target.hops.is_enabled().then(Instant::now);
-    let result = send(worker, target, cluster, &connection, request, is_safe).await;
-    let is_path_lost = result.as_ref().is_err_and(|error| error.path_lost);
-    if is_path_lost {
-        tried.lost_gateways.push(connection.accept.gateway.clone());
-        worker.remote_pool.refresh();
+        let error = match acquired {
+            Ok(None) => return Err(AttemptError::no_endpoint()),
+            Ok(Some(connection)) => {
+                let leaves = connection.is_silent().then(|| order.reason_to_leave(cluster, connection.path.state()));
+                let Some(reason) = leaves.flatten() else {
+                    target.hops.record(|| gateway_hop(cluster, &connection).with_duration_since(began));
+                    tried.remote.push(Arc::clone(&connection.endpoint_stats));
+                    let guard = connection.start_request();
+                    let connected_at = target.hops.is_enabled().then(Instant::now);
+                    return Ok(Self { worker, target, cluster, connection, guard, connected_at });
+                };
+                reason
+            }
+            Err(error) => error,
+        };
+        let hop = || Hop::new("gateway", cluster.to_string(), "").with_duration_since(began).with_error(&error);
+        target.hops.record(hop);
+        let silence = Silence::of(&error, began.elapsed(), target);
+        let error =
+            AttemptError { silence, ..AttemptError::unsent(connect_flag(&error), format!("{cluster}: {error}")) };
+        record_load(worker, target, cluster, Some(&error));
+        Err(error)
     }
-    target.hops.record(|| {
-        let hop = endpoint_hop(&connection).with_duration_since(sent_at.unwrap_or(began));
-        hop.with_result(result.as_ref().err().map(|error| error.detail.as_str()))
-    });
-    if !is_path_lost {
-        target.observe_attempt(&connection.endpoint_stats, Some(cluster), &result);
+
+    /// Sends the request and waits for the response, whatever the state of the path.
+    pub(super) async fn send(&self, request: &OutgoingRequest) -> AttemptResult {
+        let Self { worker, target, cluster, connection, .. } = self;
+        target.count_attempt(&connection.endpoint_stats.upstream);
+        target.set_peer(&connection.peer);
+        let traced = target.trace().map(|trace| {
+            let rtt = worker.shared.path_updates.rtt(connection.gateway, cluster);
+            trace.start_remote_attempt(&request.head, cluster.as_str(), &connection.accept, rtt)
+        });
+        let head = traced.as_ref().unwrap_or(&request.head);
+        let sending =
+            connection.send(head, original_protocol(worker, target, head), request.body.attempt(), &request.exchange);
+        match target.within_per_try_timeout(sending).await? {
+            Ok(response) => Ok((response, Rc::clone(&connection.peer))),
+            Err(error) => Err(self.classify_broken(error.into()).await),
+        }
     }
-    let (response, peer) = result?;
-    if response.headers.contains(NOT_OFFERED) {
-        // The service has changed since the connection was opened. The next one leads to an endpoint of today.
-        worker.remote_pool.release_endpoint(&target.state.service.name, &connection.endpoint_stats);
+
+    pub(super) fn path_state(&self) -> PathState {
+        self.connection.path.state()
     }
-    Ok(Outcome::success(response, peer, Arc::clone(&connection.endpoint_stats.upstream), Box::new(guard)))
+
+    /// Completes when the path of the connection is in this state or a worse one.
+    pub(super) async fn path_becomes(&self, state: PathState) {
+        self.worker.shared.path_updates.wait_until(|| self.path_state() >= state).await;
+    }
+
+    /// Waits for the response until the tunnel is closed.
+    pub(super) async fn unless_lost(&self, sending: Pin<&mut dyn Future<Output = AttemptResult>>) -> AttemptResult {
+        tokio::select! {
+            biased;
+            result = sending => result,
+            () = self.path_becomes(PathState::Lost) => Err(self.path_lost_error()),
+        }
+    }
+
+    /// Counts the result for the endpoint and for the load report.
+    pub(super) fn finish(self, result: AttemptResult, tried: &mut TriedUpstreams) -> Result<Outcome, AttemptError> {
+        let error = result.as_ref().err();
+        self.record_hop(error.map(|error| error.detail.as_str()));
+        let is_path_lost = error.is_some_and(|error| error.path_lost);
+        // A timeout on a silent tunnel says nothing about the endpoint.
+        let is_excused = is_path_lost || error.is_some() && self.path_state() >= PathState::Overdue;
+        let Self { worker, target, cluster, connection, guard, .. } = self;
+        record_load(worker, target, cluster, error);
+        if is_path_lost {
+            tried.lost_gateways.push(connection.accept.gateway.clone());
+            worker.remote_pool.refresh();
+        }
+        if !is_excused {
+            target.observe_attempt(&connection.endpoint_stats, Some(cluster), &result);
+        }
+        let (response, peer) = result?;
+        if response.headers.contains(NOT_OFFERED) {
+            // The service has changed since the connection was opened. The next one leads to an endpoint of today.
+            worker.remote_pool.release_endpoint(&target.state.service.name, &connection.endpoint_stats);
+        }
+        Ok(Outcome::success(response, peer, Arc::clone(&connection.endpoint_stats.upstream), Box::new(guard)))
+    }
+
+    fn record_hop(&self, error: Option<&str>) {
+        if let Some(connected_at) = self.connected_at {
+            let hop = || endpoint_hop(&self.connection).with_duration_since(connected_at).with_result(error);
+            self.target.hops.record(hop);
+        }
+    }
+
+    /// Tells a connection that broke with its path from one that broke alone. If a gateway died, the path update arrives
+    /// with the error or within [`PATH_UPDATE_DELAY`].
+    async fn classify_broken(&self, error: AttemptError) -> AttemptError {
+        if !error.is_sent || error.flag != ResponseFlag::UpstreamConnectionTermination {
+            return error;
+        }
+        match tokio::time::timeout(PATH_UPDATE_DELAY, self.path_becomes(PathState::Suspect)).await {
+            Ok(()) => self.path_lost_error(),
+            Err(_) => error,
+        }
+    }
+
+    fn path_lost_error(&self) -> AttemptError {
+        let Accept { local_gateway, gateway, .. } = &self.connection.accept;
+        let cluster = self.cluster;
+        AttemptError::path_lost(format!(
+            "the path to {cluster} through {local_gateway} and {gateway} was lost before the response"
+        ))
+    }
 }
 
-/// Sends a request and waits for the response. A safe request stops waiting when its path is lost.
-async fn send(
-    worker: &Worker,
-    target: &Target<'_>,
-    cluster: &ClusterName,
-    connection: &Rc<RemoteConnection>,
-    request: &OutgoingRequest,
-    is_safe: bool,
-) -> AttemptResult {
-    let mut path = connection.path.clone();
-    target.count_attempt(&connection.endpoint_stats.upstream);
-    target.set_peer(&connection.peer);
-    let traced = target.trace().map(|trace| {
-        let rtt = worker.shared.path_updates.rtt(connection.gateway, cluster);
-        trace.start_remote_attempt(&request.head, cluster.as_str(), &connection.accept, rtt)
+/// Counts an attempt for the load report.
+fn record_load(worker: &Worker, target: &Target<'_>, cluster: &ClusterName, error: Option<&AttemptError>) {
+    worker.shared.record_load(cluster, |stats| match error {
+        _ if target.is_mirror => {}
+        None => stats.succeeded += 1,
+        Some(error) if error.is_client_gone() || error.is_diverted() => {}
+        Some(error) if error.flag == ResponseFlag::UpstreamRequestTimeout => stats.unanswered += 1,
+        Some(_) => stats.failed += 1,
     });
-    let head = traced.as_ref().unwrap_or(&request.head);
-    let sending =
-        connection.send(head, original_protocol(worker, target, head), request.body.attempt(), &request.exchange);
-    let result = tokio::select! {
-        sent = target.within_per_try_timeout(sending) => match sent {
-            Ok(sent) => sent.map(|response| (response, Rc::clone(&connection.peer))).map_err(AttemptError::from),
-            Err(error) => Err(error),
-        },
-        () = path.lost(), if is_safe => Err(path_lost_error(cluster, connection)),
-    };
-    match result {
-        Err(error) if error.is_sent && !error.path_lost => Err(classify_broken(error, cluster, connection).await),
-        result => result,
-    }
 }
 
 fn connect_flag(error: &ConnectError) -> ResponseFlag {
     match error {
-        ConnectError::Timeout { .. } => ResponseFlag::UpstreamRequestTimeout,
+        ConnectError::Timeout { .. } | ConnectError::HandshakeTimeout { .. } => ResponseFlag::UpstreamRequestTimeout,
         ConnectError::Refused(refuse) if refuse.reason() == Reason::Overloaded => ResponseFlag::UpstreamOverflow,
         _ => ResponseFlag::UpstreamConnectionFailure,
     }
@@ -160,24 +221,4 @@ fn endpoint_hop(connection: &RemoteConnection) -> Hop {
     let accept = &connection.accept;
     Hop::new("endpoint", accept.endpoint_id.clone(), format!("in {}", accept.zone))
         .with_identity(connection.peer.labels().principal())
-}
-
-/// Tells a connection that broke with its path from one that broke alone. If a gateway died, the path update arrives
-/// with the error or within [`PATH_UPDATE_DELAY`].
-async fn classify_broken(error: AttemptError, cluster: &ClusterName, connection: &RemoteConnection) -> AttemptError {
-    if error.flag != ResponseFlag::UpstreamConnectionTermination {
-        return error;
-    }
-    let mut path = connection.path.clone();
-    match tokio::time::timeout(PATH_UPDATE_DELAY, path.lost()).await {
-        Ok(()) => path_lost_error(cluster, connection),
-        Err(_) => error,
-    }
-}
-
-fn path_lost_error(cluster: &ClusterName, connection: &RemoteConnection) -> AttemptError {
-    let Accept { local_gateway, gateway, .. } = &connection.accept;
-    AttemptError::path_lost(format!(
-        "the path to {cluster} through {local_gateway} and {gateway} was lost before the response"
-    ))
 }

@@ -51,7 +51,7 @@ impl Retrying {
         let retry = retry::decide(retries, ending, is_safe)?;
         // A client that has closed its half may have left.
         let can_send = request.body.is_whole() && (ending == Ending::Undelivered || !request.exchange.is_half_closed());
-        if !can_send || self.attempts >= MAX_FREE_ATTEMPTS.saturating_add(retries.attempts) {
+        if !can_send || !self.has_attempts_left(retries) {
             return None;
         }
         self.last = Some(ending);
@@ -84,6 +84,15 @@ impl Retrying {
         };
         self.back_off(target.retries);
         is_granted
+    }
+
+    /// Returns true if a safe request may be sent elsewhere too, while an attempt goes on.
+    pub(super) fn may_hedge(&self, target: &Target<'_>, request: &OutgoingRequest) -> bool {
+        !request.exchange.is_half_closed() && self.has_attempts_left(target.retries)
+    }
+
+    fn has_attempts_left(&self, retries: &Retries) -> bool {
+        self.attempts < MAX_FREE_ATTEMPTS.saturating_add(retries.attempts)
     }
 
     fn admit(&mut self, target: &Target<'_>) -> bool {

@@ -14,19 +14,11 @@ const PATH_WAIT: Duration = Duration::from_secs(1);
 /// Returns true once a cluster that should serve the request can be reached again. Returns false if no path was
 /// missing, or if none recovers within [`PATH_WAIT`].
 pub(super) async fn path_recovers(worker: &Rc<Worker>, priorities: &PriorityList) -> bool {
-    let mut recoveries = worker.shared.path_updates.recoveries();
     if !is_path_missing(worker, priorities) {
         return false;
     }
-    let waiting = tokio::time::timeout(PATH_WAIT, async {
-        while is_path_missing(worker, priorities) {
-            if recoveries.changed().await.is_err() {
-                return false;
-            }
-        }
-        true
-    });
-    waiting.await.unwrap_or(false)
+    let recovery = worker.shared.path_updates.wait_until(|| !is_path_missing(worker, priorities));
+    tokio::time::timeout(PATH_WAIT, recovery).await.is_ok()
 }
 
 /// Returns true if endpoints that should get requests exist only in remote clusters, and none of these can be reached.

@@ -1,6 +1,6 @@
 //! Opens a TCP stream to a service by priority and endpoint, as requests are forwarded.
 
-use std::{rc::Rc, sync::Arc};
+use std::{rc::Rc, sync::Arc, time::Instant};
 
 use isthmus_core::{
     name::ClusterName,
@@ -10,15 +10,15 @@ use isthmus_http::{Rewind, Transport};
 
 use crate::{
     outbound::forward::{
-        ALL_EJECTED, Affinity, Candidates, Connecting, RateLimited, StreamOpener, Target, TriedUpstreams,
-        choose_priority, no_usable_endpoint, server_of,
+        ALL_EJECTED, Affinity, Candidates, Connecting, PriorityOrder, RateLimited, Silence, StreamOpener, Target,
+        TriedUpstreams, choose_priority, no_usable_endpoint, server_of,
     },
     response::Guard,
     snapshot::Priorities,
     upstream::{
         circuit_breaker::CircuitBreaker,
         cluster::Call,
-        connect::InnerProtocol,
+        connect::{ConnectError, InnerProtocol},
         lifetime::expiring,
         pool::{Peer, remote::Protocol},
     },
@@ -62,22 +62,39 @@ async fn try_priorities(
 ) -> Result<OpenedStream, (ResponseFlag, String)> {
     let (mut last_error, mut rate_limited) = (None, RateLimited::default());
     let (list, mut call) = (&priorities.list, Call::connection(worker.number));
-    for index in std::iter::once(chosen).chain(list.fallbacks(chosen)) {
+    let mut order = PriorityOrder::new(&worker.shared, list, chosen, hash);
+    while let Some(index) = order.advance() {
         let is_blocked = last_error.is_none() && rate_limited.blocks_fallback(list, chosen, index);
         let Some((priority, upstream)) = priorities.get(index).filter(|_| !is_blocked) else { continue };
         // A connection counts as one request, which ends when the connection is open.
         let started = upstream.start_attempt(worker.number, target.deadline);
         let Ok(attempt) = started.map_err(|limit| rate_limited.add(target, &upstream.cluster, limit)) else { continue };
         let candidates = Candidates { target, priority, balancer: priorities.balancers.get(index), hash };
+        let mut silence = None;
         let opened = match &priority.scope {
-            Scope::Remote(cluster) => Some(open_remote(worker, &candidates, cluster, host).await),
+            Scope::Remote(cluster) => {
+                let began = Instant::now();
+                let opened = tokio::select! {
+                    biased;
+                    reason = order.wait_to_leave(cluster) => Err(reason),
+                    opened = open_remote(worker, &candidates, cluster, &order, host) => opened,
+                };
+                silence = opened.as_ref().err().and_then(|error| Silence::of(error, began.elapsed(), target));
+                Some(opened.map_err(|error| format!("{cluster}: {error}")))
+            }
             _ => open_local(worker, &candidates, host).await,
         };
         let Some(opened) = opened else {
             attempt.discard();
             continue;
         };
-        attempt.finish(opened.is_err());
+        if matches!(silence, Some(Silence::Overdue | Silence::Brief)) {
+            order.postpone(index);
+        }
+        match silence {
+            Some(Silence::Overdue) => attempt.discard(),
+            _ => attempt.finish(opened.is_err()),
+        }
         call.cluster = Some(upstream);
         call.set_failed(opened.is_err());
         match opened {
@@ -138,17 +155,21 @@ async fn open_remote(
     worker: &Rc<Worker>,
     candidates: &Candidates<'_>,
     cluster: &ClusterName,
+    order: &PriorityOrder<'_>,
     host: &str,
-) -> Result<OpenedStream, String> {
+) -> Result<OpenedStream, ConnectError> {
     let Candidates { target, priority, hash, .. } = *candidates;
     let key = target.pool_key(priority, cluster, Protocol::Http1);
     let opener = StreamOpener::new(target, priority, &key, vec![]).with_affinity(hash);
+    let opener = opener.with_last_resort(order.is_last_resort(cluster));
+    let began = Instant::now();
     let opened = match opener.open(worker, InnerProtocol::Tcp).await {
+        Err(error) if Silence::of(&error, began.elapsed(), target) == Some(Silence::Lasting) => Err(error),
         // Nothing was sent yet. If there are several gateways, the second attempt uses another one.
         Err(_) => opener.open(worker, InnerProtocol::Tcp).await,
         opened => opened,
     };
-    let (stream, peer, accept, _) = opened.map_err(|error| format!("{cluster}: {error}"))?;
+    let (stream, peer, accept, _) = opened?;
     let stream = expiring(Box::new(worker.shared.connector.name_host(stream, host)), key.settings.as_deref());
     Ok(OpenedStream { stream: Rewind::new(stream), peer, upstream: accept.endpoint_id.into(), guard: None })
 }

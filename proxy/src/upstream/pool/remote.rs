@@ -8,7 +8,8 @@
 //! connections. If there is no room for a connection to a new endpoint, one to another endpoint makes room.
 //!
 //! A connection over a draining gateway, local or remote, takes requests only until a replacement is open. So no
-//! request waits for a handover.
+//! request waits for a handover. A connection over an overdue tunnel is used only if no other is free. One over a
+//! suspect tunnel leaves the pool, and stays open for the requests that it has.
 
 mod affinity;
 mod connection;
@@ -25,7 +26,7 @@ use tokio::sync::Notify;
 
 use self::affinity::{HashSelection, Search};
 pub(crate) use self::{
-    connection::{Carrier, RemoteConnection},
+    connection::{Carrier, RemoteConnection, RequestGuard},
     selection::{Selection, SelectionContext},
 };
 use crate::{
@@ -163,14 +164,14 @@ impl RemotePool {
     pub(crate) fn apply(&self, change: &PathChange) {
         self.for_each(|key, connection| {
             if change.affects(connection.gateway, &key.cluster, &connection.accept.tunnel) {
-                connection.degrade(change.state);
+                connection.apply(change.state);
             }
         });
     }
 
     /// Reads the state of all paths anew, after missed changes or when a request noticed a loss first.
     pub(crate) fn refresh(&self) {
-        self.for_each(|_, connection| connection.degrade(connection.path.state()));
+        self.for_each(|_, connection| connection.apply(connection.path.state()));
     }
 
     /// Releases the connections whose path is in this state or a worse one. Each closes with its last request.

@@ -39,9 +39,10 @@ pub(crate) struct RemoteConnection {
     pub(super) active_requests: Cell<u32>,
     settings: Option<Arc<ConnectionPool>>,
     expires_at: Duration,
-    /// The worst state that the path has had. A connection whose path was lost is not used again, even if the path
-    /// recovers.
+    /// The worst state that the path has had, overdue acknowledgements aside. A connection whose path became suspect
+    /// gets no further request, even if the path recovers.
     pub(super) path_state: Cell<PathState>,
+    is_silent: Cell<bool>,
 }
 
 /// Counts an open request of a connection and of its endpoint until it is dropped.
@@ -66,7 +67,10 @@ impl RemoteConnection {
         settings: Option<Arc<ConnectionPool>>,
     ) -> Rc<Self> {
         let expires_at = now() + MAX_LIFETIME.mul_f64(0.8 + 0.2 * fastrand::f64());
-        let (active_requests, path_state) = (Cell::new(0), Cell::new(path.state()));
+        let state = path.state();
+        // The stream has just been answered, so the update that ends a silence is probably on its way.
+        let is_silent = matches!(state, PathState::Overdue | PathState::Suspect);
+        let path_state = if is_silent { PathState::Up } else { state };
         Rc::new(Self {
             carrier,
             accept,
@@ -74,10 +78,11 @@ impl RemoteConnection {
             path,
             peer: Rc::new(peer),
             endpoint_stats,
-            active_requests,
+            active_requests: Cell::new(0),
             settings,
             expires_at,
-            path_state,
+            path_state: Cell::new(path_state),
+            is_silent: Cell::new(is_silent),
         })
     }
 
@@ -131,11 +136,20 @@ impl RemoteConnection {
             Carrier::Http2(connection) => connection.is_open(),
         };
         let is_spent = self.peer.usage.is_spent(self.settings.as_deref(), self.active_requests.get() == 0);
-        is_open && !is_spent && self.path_state.get() != PathState::Lost
+        is_open && !is_spent && self.path_state.get() < PathState::Suspect
     }
 
-    pub(super) fn degrade(&self, state: PathState) {
-        self.path_state.set(self.path_state.get().max(state));
+    /// Applies a new state of its gateway, path or tunnel.
+    pub(super) fn apply(&self, state: PathState) {
+        if state != PathState::Overdue {
+            self.path_state.set(self.path_state.get().max(state));
+        }
+        self.is_silent.set(self.path.state() >= PathState::Overdue);
+    }
+
+    /// Returns true if its path was overdue or worse at the last change. It takes no lock, unlike [`PathWatch::state`].
+    pub(crate) fn is_silent(&self) -> bool {
+        self.is_silent.get()
     }
 
     pub(super) fn is_path_up(&self) -> bool {

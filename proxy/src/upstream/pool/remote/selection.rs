@@ -45,6 +45,11 @@ impl SelectionContext<'_> {
         !self.lost_gateways.contains(&connection.accept.gateway)
     }
 
+    /// Returns true if the path of the connection is unaffected, and is not silent either.
+    fn is_responsive(&self, connection: &RemoteConnection) -> bool {
+        self.is_unaffected(connection) && !connection.is_silent()
+    }
+
     /// Returns true if the endpoint is not ejected and has not failed the request.
     pub(super) fn is_suitable(&self, stats: &Arc<EndpointStats>) -> bool {
         (self.ignores_ejections || !stats.is_ejected()) && !self.tried.iter().any(|known| Arc::ptr_eq(known, stats))
@@ -126,7 +131,7 @@ impl ConnectionSet {
     /// Returns the endpoint that the algorithm picks among those with a connection.
     fn preferred_endpoint(&self, context: &SelectionContext<'_>) -> Option<Arc<EndpointStats>> {
         let mut covered =
-            distinct_endpoints(self.connections.iter().filter(|connection| context.is_unaffected(connection)));
+            distinct_endpoints(self.connections.iter().filter(|connection| context.is_responsive(connection)));
         if covered.is_empty() {
             covered = distinct_endpoints(&self.connections);
         }
@@ -158,7 +163,7 @@ impl ConnectionSet {
             Protocol::Http1 => connection.leads_to(preferred) || context.is_suitable(&connection.endpoint_stats),
         };
         let order = |connection: &&Rc<RemoteConnection>| {
-            let is_affected = !context.is_unaffected(connection);
+            let is_affected = !context.is_responsive(connection);
             (is_affected, !connection.leads_to(preferred), !connection.is_free(), connection.active_requests.get())
         };
         self.connections.iter().filter(is_usable).min_by_key(order).cloned()

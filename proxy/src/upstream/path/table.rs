@@ -1,0 +1,180 @@
+//! What one local gateway has reported of itself, its paths and their tunnels, and what follows for streams.
+
+use std::{
+    collections::HashMap,
+    time::{Duration, Instant},
+};
+
+use isthmus_core::name::ClusterName;
+use tokio::sync::watch;
+
+/// The first protocol version whose gateways keep a silent tunnel open.
+const OUTLIVES_OUTAGES_SINCE: u32 = 2;
+
+/// The state of a gateway, a path or a tunnel. Of several, the worst counts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum PathState {
+    /// Usable. This is also the state before the first update.
+    #[default]
+    Up,
+    /// Open requests may finish, and no new ones are sent.
+    Draining,
+    /// An acknowledgement is late. Often a packet was lost, and nothing more.
+    Overdue,
+    /// It is silent, and may recover with all its streams.
+    Suspect,
+    /// It takes no new streams. The streams of a lost tunnel are closed.
+    Lost,
+}
+
+/// Watches what one inner connection depends on: a local gateway, its path to the cluster, and a tunnel of that path.
+pub(crate) struct PathWatch {
+    gateway: watch::Receiver<PathState>,
+    path: watch::Receiver<PathState>,
+    tunnel: watch::Receiver<PathState>,
+}
+
+impl PathWatch {
+    /// Returns the worst of the three states.
+    pub(crate) fn state(&self) -> PathState {
+        // The tunnels of a lost path may still recover.
+        let path = (*self.path.borrow()).min(PathState::Suspect);
+        let gateway = *self.gateway.borrow();
+        path.max(gateway).max(*self.tunnel.borrow())
+    }
+}
+
+/// The subscription in which a gateway last named something.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Reported {
+    /// Only the answer to a stream has named it.
+    #[default]
+    Never,
+    Earlier,
+    Current,
+}
+
+#[derive(Default)]
+struct Status {
+    state: watch::Sender<PathState>,
+    reported: Reported,
+}
+
+impl Status {
+    fn state(&self) -> PathState {
+        *self.state.borrow()
+    }
+
+    /// Returns the state if it is news.
+    fn set(&mut self, state: PathState) -> Option<PathState> {
+        let is_first = std::mem::replace(&mut self.reported, Reported::Current) == Reported::Never;
+        (self.state.send_replace(state) != state || is_first).then_some(state)
+    }
+
+    fn mark_earlier(&mut self) {
+        if self.reported == Reported::Current {
+            self.reported = Reported::Earlier;
+        }
+    }
+}
+
+#[derive(Default)]
+struct PathEntry {
+    status: Status,
+    rtt: Duration,
+    /// By the id that the gateway gave them.
+    tunnels: HashMap<String, Status>,
+}
+
+impl PathEntry {
+    /// A path that is up counts as overdue if all tunnels that could take a new stream are.
+    fn state(&self) -> PathState {
+        let has_tunnel =
+            |state| self.tunnels.values().any(|tunnel| tunnel.reported != Reported::Never && tunnel.state() == state);
+        match self.status.state() {
+            PathState::Up if has_tunnel(PathState::Overdue) && !has_tunnel(PathState::Up) => PathState::Overdue,
+            state => state,
+        }
+    }
+}
+
+/// One local gateway. Its setters return the new state if it is news.
+#[derive(Default)]
+pub(super) struct GatewayEntry {
+    status: Status,
+    /// The highest protocol version that it has stated.
+    version: u32,
+    pub(super) last_heard: Option<Instant>,
+    paths: HashMap<ClusterName, PathEntry>,
+}
+
+impl GatewayEntry {
+    pub(super) fn watch(&mut self, cluster: &ClusterName, tunnel: &str) -> PathWatch {
+        let path = self.paths.entry(cluster.clone()).or_default();
+        PathWatch {
+            gateway: self.status.state.subscribe(),
+            path: path.status.state.subscribe(),
+            tunnel: path.tunnels.entry(tunnel.to_owned()).or_default().state.subscribe(),
+        }
+    }
+
+    pub(super) fn state_for_new_streams(&self, cluster: &ClusterName) -> PathState {
+        let path = self.paths.get(cluster).map_or(PathState::Up, PathEntry::state);
+        let gateway = self.status.state();
+        if [path, gateway].contains(&PathState::Draining) { PathState::Lost } else { path.max(gateway) }
+    }
+
+    pub(super) fn outlives_outages(&self) -> bool {
+        self.version >= OUTLIVES_OUTAGES_SINCE
+    }
+
+    pub(super) fn rtt(&self, cluster: &ClusterName) -> Duration {
+        self.paths.get(cluster).map_or(Duration::ZERO, |path| path.rtt)
+    }
+
+    /// Sets the state of the gateway itself, and its version if the gateway has stated one.
+    pub(super) fn set(&mut self, state: PathState, version: Option<u32>) -> Option<PathState> {
+        self.version = version.unwrap_or(self.version);
+        self.status.set(self.interpret(state))
+    }
+
+    pub(super) fn set_path(&mut self, cluster: &ClusterName, state: PathState, rtt: Duration) -> Option<PathState> {
+        let state = self.interpret(state);
+        let path = self.paths.entry(cluster.clone()).or_default();
+        path.rtt = rtt;
+        path.status.set(state)
+    }
+
+    pub(super) fn set_tunnel(&mut self, cluster: &ClusterName, tunnel: &str, state: PathState) -> Option<PathState> {
+        let state = self.interpret(state);
+        let tunnels = &mut self.paths.entry(cluster.clone()).or_default().tunnels;
+        let change = tunnels.entry(tunnel.to_owned()).or_default().set(state);
+        // The id of a lost tunnel may never be used again, so it is forgotten once no connection depends on it.
+        let is_open = |tunnel: &Status| tunnel.reported != Reported::Never && tunnel.state() != PathState::Lost;
+        tunnels.retain(|_, tunnel| tunnel.state.receiver_count() > 0 || is_open(tunnel));
+        change
+    }
+
+    /// A gateway of version 1 closes a silent tunnel after 3 s, so nothing waits for it to recover.
+    fn interpret(&self, state: PathState) -> PathState {
+        if state == PathState::Suspect && !self.outlives_outages() { PathState::Lost } else { state }
+    }
+
+    pub(super) fn begin_listing(&mut self) {
+        for path in self.paths.values_mut() {
+            path.status.mark_earlier();
+            path.tunnels.values_mut().for_each(Status::mark_earlier);
+        }
+    }
+
+    /// Returns the paths, and the tunnels with their ids, that only an earlier subscription has named.
+    pub(super) fn unlisted(&self) -> Vec<(ClusterName, Option<String>)> {
+        let mut unlisted = vec![];
+        for (cluster, path) in &self.paths {
+            let tunnels = path.tunnels.iter().map(|(id, tunnel)| (Some(id), tunnel));
+            let earlier = tunnels.chain([(None, &path.status)]).filter(|(_, one)| one.reported == Reported::Earlier);
+            unlisted.extend(earlier.map(|(id, _)| (cluster.clone(), id.cloned())));
+        }
+        unlisted
+    }
+}
