@@ -5,6 +5,8 @@ use std::time::Duration;
 use isthmus_runtime::config::Common;
 use serde::{Deserialize, Serialize};
 
+use crate::error::Error;
+
 /// The configuration file of a gateway.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -55,6 +57,33 @@ fn drain_deadline_seconds() -> u32 {
 }
 
 impl Config {
+    /// Checks the ranges of the settings.
+    ///
+    /// # Errors
+    /// [`Error::Setting`] for the first one that is out of its range.
+    pub fn check(&self) -> Result<(), Error> {
+        let settings = [
+            ("outage_timeout_seconds", self.outage_timeout_seconds, 3..=3_600),
+            ("stream_memory_mib", self.stream_memory_mib, 16..=65_536),
+        ];
+        match settings.into_iter().find(|(_, value, range)| !range.contains(value)) {
+            Some((name, value, range)) => Err(Error::Setting { name, value, range }),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns `outage_timeout_seconds` as a duration.
+    #[must_use]
+    pub fn outage_timeout(&self) -> Duration {
+        Duration::from_secs(self.outage_timeout_seconds.into())
+    }
+
+    /// Returns `stream_memory_mib` in bytes.
+    #[must_use]
+    pub fn stream_memory(&self) -> usize {
+        (self.stream_memory_mib as usize).saturating_mul(1024 * 1024)
+    }
+
     /// Returns `drain_deadline_seconds` as a duration.
     #[must_use]
     pub fn drain_deadline(&self) -> Duration {

@@ -7,7 +7,10 @@
 use std::{
     any::Any,
     collections::VecDeque,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    },
     time::{Duration, Instant},
 };
 
@@ -25,14 +28,49 @@ const MAX_SENT_SAMPLES: usize = 4096;
 /// The smallest round trip is taken from the current window of this length and the one before it.
 const RTT_WINDOW: Duration = Duration::from_secs(10);
 
-/// Creates a [`BoundedController`] for each connection.
+/// What the controller of a connection and its tunnel tell each other.
 #[derive(Debug, Default)]
-pub struct BoundedBbr;
+pub struct Signals {
+    delivered: AtomicU64,
+    is_limited: AtomicBool,
+    allows_probe: AtomicBool,
+}
+
+impl Signals {
+    /// Returns the bytes that the peer has acknowledged.
+    #[must_use]
+    pub fn delivered(&self) -> u64 {
+        self.delivered.load(Relaxed)
+    }
+
+    /// Returns true if data waited for the window when the last acknowledgement arrived.
+    #[must_use]
+    pub fn is_limited(&self) -> bool {
+        self.is_limited.load(Relaxed)
+    }
+
+    /// Lets the next batch of packets pass a full window. During an outage QUIC doubles the time between its own probes
+    /// without a limit, so it would notice the end of a long outage as late as the outage was long.
+    pub fn allow_probe(&self) {
+        self.allows_probe.store(true, Relaxed);
+    }
+}
+
+/// Creates the [`BoundedController`] of one connection, and a new one whenever its peer moves.
+#[derive(Debug)]
+pub struct BoundedBbr {
+    /// Shared with the tunnel.
+    pub signals: Arc<Signals>,
+}
 
 impl ControllerFactory for BoundedBbr {
     fn build(self: Arc<Self>, now: Instant, current_mtu: u16) -> Box<dyn Controller> {
         let bbr = Arc::new(BbrConfig::default()).build(now, current_mtu);
-        Box::new(BoundedController { inner: bbr, limit: WindowLimit::new(now, current_mtu) })
+        Box::new(BoundedController {
+            inner: bbr,
+            limit: WindowLimit::new(now, current_mtu),
+            signals: Arc::clone(&self.signals),
+        })
     }
 }
 
@@ -40,6 +78,7 @@ impl ControllerFactory for BoundedBbr {
 pub struct BoundedController {
     inner: Box<dyn Controller>,
     limit: WindowLimit,
+    signals: Arc<Signals>,
 }
 
 /// Computes the limit of the window from acknowledgements.
@@ -134,11 +173,14 @@ impl WindowLimit {
 
 impl Controller for BoundedController {
     fn on_sent(&mut self, now: Instant, bytes: u64, last_packet_number: u64) {
+        self.signals.allows_probe.store(false, Relaxed);
         self.limit.sent(now);
         self.inner.on_sent(now, bytes, last_packet_number);
     }
 
     fn on_ack(&mut self, now: Instant, sent: Instant, bytes: u64, app_limited: bool, rtt: &RttEstimator) {
+        self.signals.delivered.fetch_add(bytes, Relaxed);
+        self.signals.is_limited.store(!app_limited, Relaxed);
         self.limit.on_ack(now, sent, bytes);
         self.inner.on_ack(now, sent, bytes, app_limited, rtt);
     }
@@ -157,6 +199,9 @@ impl Controller for BoundedController {
     }
 
     fn window(&self) -> u64 {
+        if self.signals.allows_probe.load(Relaxed) {
+            return u64::MAX;
+        }
         self.inner.window().min(self.limit.window())
     }
 
@@ -167,7 +212,7 @@ impl Controller for BoundedController {
     }
 
     fn clone_box(&self) -> Box<dyn Controller> {
-        Box::new(Self { inner: self.inner.clone_box(), limit: self.limit.clone() })
+        Box::new(Self { inner: self.inner.clone_box(), limit: self.limit.clone(), signals: Arc::clone(&self.signals) })
     }
 
     fn initial_window(&self) -> u64 {

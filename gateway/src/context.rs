@@ -5,14 +5,19 @@ use std::sync::Arc;
 use bytes::Bytes;
 use isthmus_core::name::ClusterName;
 use isthmus_runtime::{drain::Drain, feed::RefusalLog, identity::Identity, slots::Slots};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::{
+    io::DuplexStream,
+    sync::{Semaphore, mpsc},
+};
 
 use crate::{
     connection_counts::ConnectionCounts,
     drain_gate::DrainGate,
+    flow::budget::Budget,
     metrics::Metrics,
     snapshot::SnapshotStore,
-    tunnel::{Tunnel, quic::Transport},
+    transport::quic::{Listener, Quic},
+    tunnel::Tunnel,
     tunnels::Tunnels,
 };
 
@@ -25,6 +30,10 @@ pub struct Context {
     pub cluster: ClusterName,
     /// The zone of this gateway.
     pub zone: Arc<str>,
+    /// A random number other than 0 that tells this process from an earlier one with the same name.
+    pub process: u64,
+    /// The address of the local federation member.
+    pub member: Arc<str>,
     /// The certificate of this gateway, and the roots that it trusts.
     pub identity: Identity,
     /// The configuration in force.
@@ -40,15 +49,28 @@ pub struct Context {
     /// Refuses new streams late in a drain.
     pub drain_gate: Arc<DrainGate>,
     /// Creates QUIC endpoints and configurations.
-    pub transport: Transport,
+    pub quic: Quic,
     /// The QUIC endpoint that accepts tunnels.
-    pub endpoint: quinn::Endpoint,
+    pub listener: Listener,
+    /// The memory for slow readers.
+    pub budget: Arc<Budget>,
+    /// Tunnels that arrive in transit, for the part that accepts tunnels.
+    pub relayed_tunnels: mpsc::Sender<RelayedTunnel>,
     /// Heartbeats that arrived on tunnels, for control.
     pub heartbeats: mpsc::Sender<Bytes>,
     /// Refused tunnels and streams, for control.
     pub refusals: RefusalLog,
     /// Limits on connections and streams.
     pub limits: Limits,
+}
+
+/// A stream on which a gateway of a third cluster passes on a tunnel.
+#[derive(Debug)]
+pub struct RelayedTunnel {
+    /// The bytes of the stream.
+    pub socket: DuplexStream,
+    /// The tunnel to the third cluster.
+    pub carrier: Arc<Tunnel>,
 }
 
 impl Context {
@@ -64,6 +86,9 @@ impl Context {
         if tunnel.closed_by_drain() {
             let labels = [direction, tunnel.info.cluster.as_str()];
             self.metrics.closed_at_drain.with_label_values(&labels).inc();
+        }
+        if error.kind() == std::io::ErrorKind::OutOfMemory {
+            self.metrics.evicted_streams.inc();
         }
         tracing::debug!(tunnel = tunnel.info.id, %error, "a stream broke");
     }
@@ -81,24 +106,39 @@ pub struct Limits {
     pub edge_pending: Slots,
     /// All connections on 15443/tcp.
     pub edge: Arc<Semaphore>,
-    /// QUIC handshakes in progress.
+    /// Handshakes in progress over QUIC and in transit.
     pub handshakes: Slots,
     /// Streams that peers opened, on all tunnels together.
     pub streams: Arc<Semaphore>,
+    /// Streams with which peers measure their links.
+    pub measurements: Arc<Semaphore>,
+    /// Tests of a link that an operator started here.
+    pub link_tests: Arc<Semaphore>,
 }
 
-impl Default for Limits {
-    /// More than the usual limit of file descriptors of a process, and less than would fill its memory. Half of the
-    /// edge connections are left to federation members that have been connected for a while.
-    fn default() -> Self {
+/// The most streams in each direction. More would fill the memory of a gateway.
+const MAX_STREAMS: usize = 32_768;
+/// The most connections of other clusters' members, and handshakes over TCP.
+const MAX_EDGE_CONNECTIONS: usize = 1_024;
+
+impl Limits {
+    /// Returns limits that stay within `open_files`, so that a full gateway refuses a stream with its reason and can still
+    /// dial a tunnel. A quarter of the files is left for everything but streams.
+    #[must_use]
+    pub fn within(open_files: usize) -> Self {
         let semaphore = |count| Arc::new(Semaphore::new(count));
+        let streams = MAX_STREAMS.min(open_files / 8 * 3);
+        let edge = MAX_EDGE_CONNECTIONS.min(open_files / 16);
         Self {
-            local_pending: Slots::new(1_024),
-            local: semaphore(32_768),
-            edge_pending: Slots::new(512),
-            edge: semaphore(1_024),
+            local_pending: Slots::new(edge),
+            local: semaphore(streams),
+            // Half of the edge connections are left to federation members that have been connected for a while.
+            edge_pending: Slots::new(edge / 2),
+            edge: semaphore(edge),
             handshakes: Slots::new(256),
-            streams: semaphore(32_768),
+            streams: semaphore(streams),
+            measurements: semaphore(16),
+            link_tests: semaphore(1),
         }
     }
 }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::transport::Transport;
+
 /// The most characters of a reason. Part of it may come from an untrusted peer.
 const MAX_LENGTH: usize = 400;
 
@@ -24,6 +26,12 @@ impl DialFailure {
     pub fn refusal(reason: &str) -> Self {
         Self { reason: one_line(reason), refused: true }
     }
+
+    /// Returns the reason as one line.
+    #[must_use]
+    pub fn reason(&self) -> &str {
+        &self.reason
+    }
 }
 
 fn one_line(text: &str) -> String {
@@ -36,31 +44,38 @@ fn one_line(text: &str) -> String {
     line
 }
 
-/// The last failure of each gateway of a cluster.
+/// The last failure of each way to a cluster: of each address with each transport.
 #[derive(Debug, Default)]
-pub struct DialFailures(BTreeMap<String, DialFailure>);
+pub struct DialFailures(BTreeMap<(Transport, String), DialFailure>);
 
 impl DialFailures {
-    /// Replaces the last failure of a gateway.
-    pub fn add(&mut self, gateway: &str, failure: DialFailure) {
-        self.0.insert(gateway.to_owned(), failure);
+    /// Replaces the last failure of a way; `None` once it has a tunnel or is no longer dialled.
+    pub fn set(&mut self, transport: Transport, gateway: &str, failure: Option<DialFailure>) {
+        let way = (transport, gateway.to_owned());
+        match failure {
+            Some(failure) => drop(self.0.insert(way, failure)),
+            None => drop(self.0.remove(&way)),
+        }
     }
 
-    /// Forgets all gateways but these.
-    pub fn retain(&mut self, gateways: &[String]) {
-        self.0.retain(|gateway, _| gateways.contains(gateway));
-    }
-
-    /// Forgets all failures, once there is a tunnel.
-    pub fn clear(&mut self) {
-        self.0.clear();
-    }
-
-    /// Returns one reason for all gateways: a refusal if there is one. It stays the same as long as the failures do.
+    /// Returns one reason for a transport: a refusal if there is one.
     #[must_use]
-    pub fn summary(&self) -> Option<&str> {
-        let first = self.0.values().find(|failure| failure.refused).or_else(|| self.0.values().next());
-        first.map(|failure| failure.reason.as_str())
+    pub fn of(&self, transport: Transport) -> Option<&DialFailure> {
+        let failures = self.0.iter().filter(|((failed, _), _)| *failed == transport);
+        failures.map(|(_, failure)| failure).min_by_key(|failure| !failure.refused)
+    }
+
+    /// Returns a refusal if there is one, and else a reason for each transport. It stays the same as long as the failures
+    /// do.
+    #[must_use]
+    pub fn summary(&self) -> Option<String> {
+        let failures: Vec<_> = Transport::ALL.into_iter().filter_map(|transport| self.of(transport)).collect();
+        if let Some(refusal) = failures.iter().find(|failure| failure.refused) {
+            return Some(refusal.reason.clone());
+        }
+        let mut reasons: Vec<_> = failures.into_iter().map(DialFailure::reason).collect();
+        reasons.dedup();
+        (!reasons.is_empty()).then(|| reasons.join("; "))
     }
 }
 
@@ -69,19 +84,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_is_shown_before_a_missing_answer_and_only_for_current_gateways() {
-        let (first, second) = ("127.2.3.1:15443", "127.2.3.2:15443");
+    fn a_refusal_is_shown_before_missing_answers_and_only_while_its_way_fails() {
         let mut failures = DialFailures::default();
         assert_eq!(failures.summary(), None);
-        failures.add(first, DialFailure::no_answer("127.2.3.1:15443 does not answer"));
-        failures.add(second, DialFailure::refusal("is a clock wrong?"));
-        assert_eq!(failures.summary(), Some("is a clock wrong?"));
-        failures.retain(&[first.into()]);
-        assert_eq!(failures.summary(), Some("127.2.3.1:15443 does not answer"));
-        failures.add(first, DialFailure::no_answer("the tunnel ended"));
-        assert_eq!(failures.summary(), Some("the tunnel ended"), "the last one with it");
-        failures.clear();
-        assert_eq!(failures.summary(), None);
+        failures.set(Transport::Tcp, "a", Some(DialFailure::no_answer("a does not answer over TCP")));
+        failures.set(Transport::Quic, "a", Some(DialFailure::no_answer("a does not answer over UDP")));
+        failures.set(Transport::Quic, "b", Some(DialFailure::refusal("is a clock wrong?")));
+        assert_eq!(failures.summary().unwrap(), "is a clock wrong?");
+        failures.set(Transport::Quic, "b", None);
+        assert_eq!(failures.summary().unwrap(), "a does not answer over UDP; a does not answer over TCP");
+        failures.set(Transport::Quic, "a", Some(DialFailure::no_answer("the tunnel ended")));
+        failures.set(Transport::Tcp, "a", None);
+        assert_eq!(failures.summary().unwrap(), "the tunnel ended");
     }
 
     #[test]

@@ -7,11 +7,11 @@
 use std::time::{Duration, Instant, SystemTime};
 
 use bytes::{Bytes, BytesMut};
-use isthmus_core::name::{ClusterName, SpiffeId};
+use isthmus_core::name::{ClusterName, ServiceName, SpiffeId};
 use isthmus_runtime::{gateway_credential, listen, slots::Slot};
 use isthmus_wire::{
     frame::{self, Kind},
-    tunnel::{Header, OpenResponse, Reason, Refuse, SignedHeader, open_response},
+    tunnel::{Header, OpenResponse, Purpose, Reason, Refuse, SignedHeader, open_response},
 };
 use prost::Message;
 use tokio::{
@@ -22,9 +22,10 @@ use tokio::{
 use crate::{
     context::Context,
     frame_reader,
-    open_stream::{self, OpenedStream},
+    open_stream::{self, Destination, OpenedStream},
     path_updates, pipe,
     refusal::{reason_name, refuse},
+    transport::tcp::prepare_local,
 };
 
 /// The time that a refused client has to read the reason.
@@ -41,7 +42,7 @@ pub async fn accept_all(context: Context, listener: TcpListener) {
 
 async fn serve(context: &Context, mut tcp: TcpStream, slot: Slot) {
     let count_rejected = |reason| context.metrics.rejected_connections.with_label_values(&[reason]).inc();
-    let _ = tcp.set_nodelay(true);
+    let _ = prepare_local(&tcp);
     let mut buffer = BytesMut::with_capacity(4096);
     let first = slot.unless_evicted(frame_reader::first(&mut tcp, &mut buffer)).await;
     let (kind, bytes) = match first {
@@ -67,13 +68,18 @@ async fn serve(context: &Context, mut tcp: TcpStream, slot: Slot) {
         return send_refusal(tcp, refuse(Reason::Overloaded, "the local gateway is at its connection limit")).await;
     };
     match kind {
-        Kind::Subscribe => path_updates::serve(context, tcp).await,
+        Kind::Subscribe => path_updates::serve(context, tcp, signed.version).await,
         _ => serve_stream(context, tcp, signed, buffer).await,
     }
 }
 
-/// The verified identity of the sender, and the bytes of the header.
-type VerifiedHeader = (SpiffeId, Vec<u8>);
+/// A header whose sender has proved its identity.
+struct VerifiedHeader {
+    source: SpiffeId,
+    bytes: Vec<u8>,
+    /// The highest protocol version of the sender.
+    version: u32,
+}
 
 fn verify(context: &Context, kind: Kind, bytes: Bytes) -> Result<VerifiedHeader, Refuse> {
     let forbidden = |detail: String| refuse(Reason::Forbidden, &detail);
@@ -88,57 +94,67 @@ fn verify(context: &Context, kind: Kind, bytes: Bytes) -> Result<VerifiedHeader,
     if (kind == Kind::Subscribe) != header.is_empty() {
         return Err(forbidden("a stream needs a header, and a subscription must have none".into()));
     }
-    Ok((id, header))
+    Ok(VerifiedHeader { source: id, bytes: header, version: signed.wire_max.max(1) })
 }
 
 async fn serve_stream(context: &Context, tcp: TcpStream, signed: VerifiedHeader, first: BytesMut) {
     let began = Instant::now();
-    let (cluster, outcome) = match destination(context, signed) {
-        Ok((cluster, header)) => {
-            let opened = open_stream::open(context, &cluster, header, &first).await;
-            (cluster.to_string(), opened)
+    let count =
+        |cluster: &str, outcome: &str| context.metrics.streams.with_label_values(&["out", cluster, outcome]).inc();
+    let destination = match destination(context, signed) {
+        Ok(destination) => destination,
+        Err(refused) => {
+            count("", reason_name(refused.reason()));
+            return send_refusal(tcp, refused).await;
         }
-        Err(refused) => (String::new(), Err(refused)),
     };
-    let count = |outcome: &str| context.metrics.streams.with_label_values(&["out", &cluster, outcome]).inc();
-    match outcome {
+    let cluster = destination.cluster.as_str();
+    let opened = open_stream::open(context, &destination, &first).await;
+    drop(first);
+    match opened {
         Ok(opened) => {
-            count("accepted");
-            context.metrics.answer_seconds.with_label_values(&[&cluster]).observe(began.elapsed().as_secs_f64());
-            let open = context.metrics.open_streams.with_label_values(&["out", &cluster]);
+            count(cluster, "accepted");
+            context.metrics.answer_seconds.with_label_values(&[cluster]).observe(began.elapsed().as_secs_f64());
+            let open = context.metrics.open_streams.with_label_values(&["out", cluster]);
             open.inc();
-            forward(context, tcp, opened).await;
+            forward(context, tcp, opened, &destination.service).await;
             open.dec();
         }
         Err(refused) => {
-            count(reason_name(refused.reason()));
+            count(cluster, reason_name(refused.reason()));
             send_refusal(tcp, refused).await;
         }
     }
 }
 
 /// Reads the destination from the header and sets the verified source. The cluster is one of the snapshot.
-fn destination(context: &Context, (source, bytes): VerifiedHeader) -> Result<(ClusterName, Header), Refuse> {
+fn destination(context: &Context, signed: VerifiedHeader) -> Result<Destination, Refuse> {
     let forbidden = |detail: String| refuse(Reason::Forbidden, &detail);
-    let mut header = Header::decode(bytes.as_slice()).map_err(|error| forbidden(error.to_string()))?;
+    let mut header = Header::decode(signed.bytes.as_slice()).map_err(|error| forbidden(error.to_string()))?;
     if !context.drain_gate.admit() {
         return Err(refuse(Reason::Draining, "the local gateway is draining"));
+    }
+    if header.purpose != i32::from(Purpose::Service) {
+        return Err(forbidden("a sidecar can open streams to services only".into()));
     }
     let cluster: ClusterName = header.cluster.parse().map_err(|error| forbidden(format!("cluster: {error}")))?;
     if !context.snapshots.current().clusters.contains_key(&cluster) {
         return Err(refuse(Reason::NoTunnel, &format!("this gateway knows no cluster {cluster}")));
     }
-    header.source_identity = source.to_string();
+    let service = ServiceName::new(&header.namespace, &header.service).map_err(|error| forbidden(error.to_string()))?;
+    header.source_identity = signed.source.to_string();
     header.source_cluster = context.cluster.to_string();
-    Ok((cluster, header))
+    Ok(Destination { cluster, service, header })
 }
 
-async fn forward(context: &Context, mut tcp: TcpStream, opened: OpenedStream) {
-    let OpenedStream { tunnel, send, receive, prefix, guard: _stream } = opened;
-    if tcp.write_all(&prefix).await.is_err() {
-        return pipe::reset(tcp, send, receive);
-    }
-    if let Err(error) = pipe::run(tcp, send, receive, &tunnel.bytes, std::future::pending()).await {
+async fn forward(context: &Context, tcp: TcpStream, opened: OpenedStream, service: &ServiceName) {
+    let tunnel = opened.stream.tunnel.clone();
+    let forbidden = async {
+        let Some(via) = tunnel.info.via() else { return std::future::pending().await };
+        context.snapshots.transit_forbidden(service, via).await;
+        std::io::Error::other(format!("the constraints of the policy for {service} now rule out transit through {via}"))
+    };
+    if let Err(error) = pipe::run(tcp, opened.stream, opened.answer, forbidden).await {
         context.record_broken_stream("out", &tunnel, &error);
     }
 }

@@ -5,6 +5,16 @@ use isthmus_runtime::{admin::AdminError, disk::DiskError, enrolment::EnrolError}
 /// The reason for which a gateway does not start, or stops.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
+    /// A setting is out of its range.
+    #[error("{name} is {value}, and must be between {} and {}", range.start(), range.end())]
+    Setting {
+        /// The key in the configuration file.
+        name: &'static str,
+        /// Its value.
+        value: u32,
+        /// The values that are allowed.
+        range: std::ops::RangeInclusive<u32>,
+    },
     /// Another process holds the admin port.
     #[error(transparent)]
     Admin(#[from] AdminError),

@@ -4,30 +4,25 @@
 //! A remote gateway can speak for its own cluster only. The source that it names must be in the trust domain that its
 //! certificate proved.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use bytes::BytesMut;
 use isthmus_core::{
     model::Endpoint,
     name::{EndpointId, ServiceName, SpiffeId},
 };
-use isthmus_wire::{
-    frame::{self, Kind},
-    tunnel::{Accept, Header, OpenResponse, Reason, Refuse, open_response},
-};
-use quinn::{RecvStream, SendStream};
-use tokio::{io::AsyncWriteExt, net::TcpStream, time::Instant};
+use isthmus_wire::tunnel::{Accept, Header, Purpose, Reason, Refuse};
+use tokio::{net::TcpStream, time::Instant};
 
 use crate::{
     balance::{self, Requirements},
     connection_counts::Guard,
     context::Context,
-    frame_reader, pipe,
+    measurement, pipe,
     refusal::{reason_name, refuse},
+    stream::Stream,
+    transit,
+    transport::{stream::Halves, tcp},
     tunnel::Tunnel,
 };
 
@@ -38,85 +33,69 @@ const MAX_ENDPOINTS_TRIED: usize = 4;
 
 /// Serves every stream that the peer opens on a tunnel, until the tunnel is closed.
 pub async fn serve_all(context: &Context, tunnel: &Arc<Tunnel>) {
-    while let Ok(stream) = tunnel.connection.accept_bi().await {
-        tokio::spawn(serve(context.clone(), tunnel.clone(), stream));
+    while let Some(halves) = tunnel.connection.accept().await {
+        tokio::spawn(serve(context.clone(), tunnel.clone(), halves));
     }
 }
 
 /// Serves one stream from its header to its end.
-async fn serve(context: Context, tunnel: Arc<Tunnel>, (mut send, mut receive): (SendStream, RecvStream)) {
-    let cluster = tunnel.info.cluster.clone();
-    let count = |outcome: &str| context.metrics.streams.with_label_values(&["in", cluster.as_str(), outcome]).inc();
-    // The stream counts from here on, because a draining gateway waits for open streams.
-    let _stream = tunnel.count_accepted();
-    let mut buffer = BytesMut::new();
-    let first = frame_reader::first(&mut receive, &mut buffer).await.map_err(|error| error.to_string());
-    let header = first.and_then(|frame| frame::decode(Kind::Header, frame).map_err(|error| error.to_string()));
-    let header: Header = match header {
-        Ok(header) => header,
-        Err(reason) => {
-            tracing::debug!(tunnel = tunnel.info.id, reason, "stream refused: it does not start with a header");
-            count("malformed");
-            let _ = send.reset(pipe::RESET_CODE);
-            let _ = receive.stop(pipe::RESET_CODE);
-            return;
+async fn serve(context: Context, tunnel: Arc<Tunnel>, halves: Halves) {
+    let (stream, header) = match Stream::read_header(&tunnel, halves).await {
+        Ok(opened) => opened,
+        Err(error) => {
+            tracing::debug!(tunnel = tunnel.info.id, %error, "stream refused: it does not start with a header");
+            return count(&context, &tunnel, "malformed");
         }
     };
-    let chosen = match context.limits.streams.clone().try_acquire_owned() {
-        Ok(permit) => connect(&context, &tunnel, &header).await.map(|chosen| (chosen, permit)),
-        Err(_) => Err(refuse(Reason::Overloaded, "this gateway is at its stream limit")),
+    let Ok(_permit) = context.limits.streams.try_acquire() else {
+        return turn_away(&context, stream, refuse(Reason::Overloaded, "this gateway is at its stream limit")).await;
     };
-    let (ConnectedEndpoint { service, tcp, accept, guard }, _permit) = match chosen {
-        Ok(chosen) => chosen,
-        Err(refused) => {
-            count(reason_name(refused.reason()));
-            if matches!(refused.reason(), Reason::Forbidden | Reason::NotExported) {
-                context.refusals.record(format_args!("a gateway of {cluster}"), &refused.detail);
-            }
-            send_answer(&mut send, open_response::Outcome::Refuse(refused)).await;
-            let (_, _) = (send.finish(), receive.stop(pipe::RESET_CODE));
-            return;
+    // The other purposes are rare, and a stream to a service should not carry their state.
+    match Purpose::try_from(header.purpose) {
+        Ok(Purpose::Service) => serve_service(&context, stream, &header).await,
+        Ok(Purpose::Transit) => Box::pin(transit::pass_on(&context, stream, &header)).await,
+        Ok(Purpose::Tunnel) => Box::pin(transit::terminate(&context, stream)).await,
+        Ok(purpose @ (Purpose::Echo | Purpose::Source | Purpose::Sink)) => {
+            Box::pin(measurement::serve(stream, purpose, &context.limits.measurements)).await;
         }
-    };
-    count("accepted");
-    send_answer(&mut send, open_response::Outcome::Accept(accept)).await;
-    let open = context.metrics.open_streams.with_label_values(&["in", cluster.as_str()]);
-    open.inc();
-    forward(&context, &tunnel, &service, tcp, (send, receive), buffer).await;
-    open.dec();
-    drop(guard);
+        Err(_) => turn_away(&context, stream, refuse(Reason::Forbidden, "the purpose of the stream is unknown")).await,
+    }
 }
 
-async fn forward(
-    context: &Context,
-    tunnel: &Tunnel,
-    service: &ServiceName,
-    mut tcp: TcpStream,
-    (send, receive): (SendStream, RecvStream),
-    first: BytesMut,
-) {
-    tunnel.bytes.received.fetch_add(first.len() as u64, Ordering::Relaxed);
-    if tcp.write_all(&first).await.is_err() {
-        return pipe::reset(tcp, send, receive);
+fn count(context: &Context, tunnel: &Tunnel, outcome: &str) {
+    context.metrics.streams.with_label_values(&["in", tunnel.info.cluster.as_str(), outcome]).inc();
+}
+
+async fn turn_away(context: &Context, stream: Stream, refused: Refuse) {
+    count(context, &stream.tunnel, reason_name(refused.reason()));
+    if matches!(refused.reason(), Reason::Forbidden | Reason::NotExported) {
+        context.refusals.record(format_args!("a gateway of {}", stream.tunnel.info.cluster), &refused.detail);
     }
+    stream.refuse(refused).await;
+}
+
+async fn serve_service(context: &Context, mut stream: Stream, header: &Header) {
+    let tunnel = Arc::clone(&stream.tunnel);
+    let cluster = &tunnel.info.cluster;
+    let ConnectedEndpoint { service, tcp, accept, guard } = match connect(context, &tunnel, header).await {
+        Ok(connected) => connected,
+        Err(refused) => return turn_away(context, stream, refused).await,
+    };
+    count(context, &tunnel, "accepted");
+    stream.accept(accept).await;
     let withdrawn = async {
-        let cluster = &tunnel.info.cluster;
-        context.snapshots.export_withdrawn(service, cluster).await;
+        context.snapshots.export_withdrawn(&service, cluster).await;
         let reason = format!("{} no longer exports {service} to {cluster}", context.cluster);
         context.refusals.record(format_args!("a gateway of {cluster}"), &reason);
         std::io::Error::other(reason)
     };
-    // `pipe::run` counts the bytes by the direction on the tunnel, which is the same here as for local sidecars.
-    if let Err(error) = pipe::run(tcp, send, receive, &tunnel.bytes, withdrawn).await {
-        context.record_broken_stream("in", tunnel, &error);
+    let open = context.metrics.open_streams.with_label_values(&["in", cluster.as_str()]);
+    open.inc();
+    if let Err(error) = pipe::run(tcp, stream, BytesMut::new(), withdrawn).await {
+        context.record_broken_stream("in", &tunnel, &error);
     }
-}
-
-async fn send_answer(send: &mut SendStream, answer: open_response::Outcome) {
-    if let Ok(frame) = frame::encode(Kind::OpenResponse, &OpenResponse { outcome: Some(answer) }) {
-        // If the stream is gone, its reader knows already.
-        let _ = send.write_chunk(frame).await;
-    }
+    open.dec();
+    drop(guard);
 }
 
 /// An endpoint that accepted the connection.
@@ -216,7 +195,7 @@ fn next_endpoint(
 
 async fn dial(endpoint: &Endpoint, timeout: Duration) -> std::io::Result<TcpStream> {
     let dialled = tokio::time::timeout(timeout, TcpStream::connect(endpoint.address)).await;
-    let tcp = dialled.map_err(|_| std::io::Error::from(std::io::ErrorKind::TimedOut))??;
-    tcp.set_nodelay(true)?;
-    Ok(tcp)
+    let socket = dialled.map_err(|_| std::io::Error::from(std::io::ErrorKind::TimedOut))??;
+    tcp::prepare_local(&socket)?;
+    Ok(socket)
 }

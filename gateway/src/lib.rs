@@ -9,21 +9,27 @@
 //!
 //! | module | contents |
 //! | --- | --- |
-//! | [`mod@run`], [`config`], [`error`], [`metrics`] | the process |
+//! | [`mod@run`], [`config`], [`error`], [`metrics`], [`admin`] | the process |
+//! | [`drain_gate`], [`shutdown`] | its drain |
 //! | [`threads`] | the threads that carry streams |
 //! | [`context`], [`snapshot`] | what all parts share; the configuration in force |
 //! | [`egress`], [`open_stream`], [`path_updates`] | connections of local sidecars (15444/tcp) |
-//! | [`ingress`], [`connection_counts`] | streams of remote gateways |
-//! | [`edge`] | 15443/tcp: federation members of other clusters |
+//! | [`ingress`], [`connection_counts`], [`transit`] | streams of remote gateways |
+//! | [`edge`], [`member`] | 15443/tcp; federation members of other clusters |
+//! | [`transport`] | QUIC, and HTTP/2 over TLS |
 //! | [`peering`] | tunnels: dialling, accepting, control stream |
 //! | [`tunnel`], [`tunnels`] | one tunnel; all tunnels and the paths that they form |
-//! | [`drain_gate`] | when a draining gateway refuses new streams |
-//! | [`reporting`] | reports to control |
-//! | [`path`], [`probes`], [`balance`], [`alpn`], [`congestion`], [`dial_failure`] | decisions without I/O |
-//! | [`frame_reader`], [`pipe`], [`refusal`] | frames, bytes and refusals on streams |
+//! | [`stream`], [`pipe`], [`flow`] | a stream's header and answer, its bytes, and its credit |
+//! | [`measurement`], [`comparison`], [`link_test`] | measuring a tunnel, for the choice of a transport and for operators |
+//! | [`reporting`] | probes, heartbeats, and reports to control |
+//! | [`path`], [`probes`], [`selection`], [`throttling`], [`balance`], [`alpn`], [`congestion`] | decisions without I/O |
+//! | [`findings`], [`dial_failure`] | what is wrong with a path, for people |
+//! | [`frame_reader`], [`refusal`] | frames and refusals on streams |
 
+pub mod admin;
 pub mod alpn;
 pub mod balance;
+pub mod comparison;
 pub mod config;
 pub mod congestion;
 pub mod connection_counts;
@@ -33,8 +39,13 @@ pub mod drain_gate;
 pub mod edge;
 pub mod egress;
 pub mod error;
+pub mod findings;
+pub mod flow;
 pub mod frame_reader;
 pub mod ingress;
+pub mod link_test;
+pub mod measurement;
+pub mod member;
 pub mod metrics;
 pub mod open_stream;
 pub mod path;
@@ -45,8 +56,14 @@ pub mod probes;
 pub mod refusal;
 pub mod reporting;
 pub mod run;
+pub mod selection;
+pub mod shutdown;
 pub mod snapshot;
+pub mod stream;
 pub mod threads;
+pub mod throttling;
+pub mod transit;
+pub mod transport;
 pub mod tunnel;
 pub mod tunnels;
 

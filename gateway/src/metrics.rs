@@ -1,7 +1,11 @@
 //! The metrics of a gateway. Label values are states, outcomes and names of known clusters, never text from a peer, so
 //! their number is bounded.
 
-use prometheus::{GaugeVec, HistogramOpts, HistogramVec, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry};
+use prometheus::{
+    GaugeVec, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
+};
+
+use crate::tunnel::Tunnel;
 
 /// Handles of all `isthmus_gateway_*` metrics.
 #[derive(Clone, Debug)]
@@ -34,6 +38,20 @@ pub struct Metrics {
     pub incoming_tunnels: IntCounterVec,
     /// Sidecars that are subscribed to path updates.
     pub subscribers: IntGauge,
+    /// The time since which a transport carries new streams, in Unix seconds, by cluster, transport and reason.
+    pub transport_since: IntGaugeVec,
+    /// 1 for each finding about a path, by cluster and kind.
+    pub path_findings: IntGaugeVec,
+    /// Tunnels that this gateway gives transit to, by source and destination cluster.
+    pub transit_tunnels: IntGaugeVec,
+    /// Streams whose local reader has stopped, by cluster.
+    pub stalled_streams: IntGaugeVec,
+    /// Bytes of the memory for slow readers, `used` and `limit`.
+    pub stream_memory: IntGaugeVec,
+    /// Streams that were reset because that memory was used up.
+    pub evicted_streams: IntCounter,
+    /// The buffers that the kernel has granted to UDP sockets, `receive` and `send`.
+    pub socket_buffer: IntGaugeVec,
 }
 
 impl Metrics {
@@ -75,13 +93,29 @@ impl Metrics {
             )?,
             incoming_tunnels: counters("incoming_tunnels_total", "Tunnels that peers dialled", &["outcome"])?,
             subscribers,
+            transport_since: gauges(
+                "path_transport_since_seconds",
+                "The Unix time since which a transport carries new streams, and the reason",
+                &["cluster", "transport", "reason"],
+            )?,
+            path_findings: gauges("path_findings", "1 for each finding about a path", &["cluster", "kind"])?,
+            transit_tunnels: gauges("transit_tunnels", "Tunnels between other clusters", &["source", "destination"])?,
+            stalled_streams: gauges("streams_stalled", "Streams whose local reader has stopped", &["cluster"])?,
+            stream_memory: gauges("stream_memory_bytes", "The memory for slow readers", &["kind"])?,
+            evicted_streams: IntCounter::new(
+                "isthmus_gateway_streams_evicted_total",
+                "Streams reset because the memory for slow readers was used up",
+            )?,
+            socket_buffer: gauges("socket_buffer_bytes", "The buffers of UDP sockets", &["kind"])?,
         };
         let counters =
             [&metrics.streams, &metrics.closed_at_drain, &metrics.bytes, &metrics.dials, &metrics.edge_connections];
         for counter in counters.into_iter().chain([&metrics.rejected_connections, &metrics.incoming_tunnels]) {
             registry.register(Box::new(counter.clone()))?;
         }
-        for gauge in [&metrics.open_streams, &metrics.tunnels, &metrics.path_state] {
+        let of_paths = [&metrics.tunnels, &metrics.path_state, &metrics.transport_since, &metrics.path_findings];
+        let of_streams = [&metrics.open_streams, &metrics.stalled_streams, &metrics.transit_tunnels];
+        for gauge in of_paths.into_iter().chain(of_streams).chain([&metrics.stream_memory, &metrics.socket_buffer]) {
             registry.register(Box::new(gauge.clone()))?;
         }
         for gauge in [&metrics.path_rtt, &metrics.path_loss] {
@@ -89,8 +123,22 @@ impl Metrics {
         }
         registry.register(Box::new(metrics.answer_seconds.clone()))?;
         registry.register(Box::new(metrics.subscribers.clone()))?;
+        registry.register(Box::new(metrics.evicted_streams.clone()))?;
         Ok(metrics)
     }
+
+    /// Adds the bytes that a tunnel has carried since the last call.
+    pub fn record_bytes(&self, tunnel: &Tunnel) {
+        let bytes = tunnel.traffic.take_unrecorded();
+        for (way, bytes) in [("sent", bytes.sent), ("received", bytes.received)] {
+            self.bytes.with_label_values(&[tunnel.info.direction(), tunnel.info.cluster.as_str(), way]).inc_by(bytes);
+        }
+    }
+}
+
+/// Returns a count as the value of a gauge.
+pub fn gauge_value(count: impl TryInto<i64>) -> i64 {
+    count.try_into().unwrap_or(i64::MAX)
 }
 
 fn gauges(name: &str, help: &str, labels: &[&str]) -> Result<IntGaugeVec, prometheus::Error> {

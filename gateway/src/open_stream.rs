@@ -1,49 +1,62 @@
 //! Opens a stream to a remote cluster: selects the tunnel, waits for the answer, and tries another tunnel if that can
 //! help.
 //!
-//! If nothing at all arrives on a tunnel, it is given up after half of the time that is left, because its gateway may
+//! If no answer at all arrives on a tunnel, it is given up after half of the time that is left, because its gateway may
 //! be gone. If its gateway drains, or if the tunnel breaks, the next one is tried at once. Only a header and a
 //! ClientHello are sent again, never a part of a request.
+//!
+//! A client that has no other cluster to go to gains nothing from a quick refusal. Its stream waits until the client's
+//! own deadline, unless the path is lost.
 
 use std::{
-    sync::{Arc, atomic::Ordering},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use bytes::BytesMut;
-use isthmus_core::name::{ClusterName, SpiffeId};
+use isthmus_core::name::{ClusterName, ServiceName, SpiffeId};
 use isthmus_wire::{
     frame::{self, Kind},
     tunnel::{Accept, Header, OpenResponse, Reason, Refuse, open_response},
 };
-use quinn::{RecvStream, SendStream};
 
 use crate::{
     context::Context,
-    frame_reader, pipe,
+    path::{State, TunnelHealth},
     refusal::refuse,
-    tunnel::{StreamGuard, Tunnel},
+    stream::Stream,
+    tunnel::Tunnel,
+    tunnels::Pick,
 };
 
 /// The shortest time that an answer is waited for.
 const MIN_ANSWER_TIMEOUT: Duration = Duration::from_millis(250);
 /// An answer is waited for at least this many round trips.
 const ANSWER_TIMEOUT_RTTS: u32 = 3;
-/// The most tunnels that are tried for one stream.
+/// The longest time that a client without another cluster may wait.
+const MAX_ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
+/// The most tunnels that are given up for a short silence, plus the last one.
 const MAX_TUNNELS_TRIED: usize = 3;
+/// The most tunnels that are tried for a client without another cluster.
+const MAX_TUNNELS_AS_LAST_RESORT: usize = 8;
+
+/// What a client asks for.
+#[derive(Debug)]
+pub struct Destination {
+    /// The remote cluster.
+    pub cluster: ClusterName,
+    /// The service.
+    pub service: ServiceName,
+    /// The header, with the verified source.
+    pub header: Header,
+}
 
 /// A stream that the remote gateway accepted.
 pub struct OpenedStream {
-    /// The tunnel that carries the stream.
-    pub tunnel: Arc<Tunnel>,
-    /// The sending half.
-    pub send: SendStream,
-    /// The receiving half.
-    pub receive: RecvStream,
-    /// The first bytes for the client: the answer, and what arrived behind it.
-    pub prefix: BytesMut,
-    /// Counts the stream as open.
-    pub guard: StreamGuard,
+    /// The stream.
+    pub stream: Stream,
+    /// The answer for the client.
+    pub answer: BytesMut,
 }
 
 /// The reason for which an attempt on one tunnel failed.
@@ -68,148 +81,130 @@ impl From<Refuse> for OpenError {
 ///
 /// # Errors
 /// The refusal that the client gets.
-pub async fn open(
-    context: &Context,
-    cluster: &ClusterName,
-    header: Header,
-    first: &[u8],
-) -> Result<OpenedStream, Refuse> {
-    let (began, mut tried, mut last) = (Instant::now(), Vec::new(), None);
-    while tried.len() < MAX_TUNNELS_TRIED
-        && let Some((tunnel, has_alternative)) = context.tunnels.pick(cluster, &tried, Instant::now())
+pub async fn open(context: &Context, destination: &Destination, first: &[u8]) -> Result<OpenedStream, Refuse> {
+    let mut opening = Opening { context, destination, first, began: Instant::now(), tried: Vec::new() };
+    let is_last_resort = destination.header.last_resort;
+    let max_tunnels = if is_last_resort { MAX_TUNNELS_AS_LAST_RESORT } else { MAX_TUNNELS_TRIED };
+    let mut last_refusal = None;
+    while opening.tried.len() < max_tunnels
+        && let Some(pick) = opening.pick(is_last_resort)
     {
-        tried.push(tunnel.clone());
-        let timeout = MIN_ANSWER_TIMEOUT.max(tunnel.rtt() * ANSWER_TIMEOUT_RTTS).saturating_sub(began.elapsed());
-        let attempt = Attempt { context, tunnel, timeout, has_alternative };
-        match attempt.run(&header, first).await {
+        opening.tried.push(Arc::clone(&pick.tunnel));
+        match opening.attempt(&pick).await {
             Ok(opened) => return Ok(opened),
             Err(OpenError::Final(refused)) => return Err(refused),
-            Err(OpenError::Retryable(refused)) => last = Some(refused),
+            Err(OpenError::Retryable(refused)) => last_refusal = Some(refused),
         }
     }
-    Err(last.unwrap_or_else(|| no_tunnel(context, cluster)))
+    Err(last_refusal.unwrap_or_else(|| opening.no_tunnel()))
 }
 
-fn no_tunnel(context: &Context, cluster: &ClusterName) -> Refuse {
-    let known = context.tunnels.connectivity().borrow().contains_key(cluster);
-    let state = if known { "none is usable" } else { "none is up yet" };
-    refuse(Reason::NoTunnel, &format!("no tunnel to {cluster}: {state}"))
-}
-
-/// An attempt on one tunnel.
-struct Attempt<'a> {
+struct Opening<'a> {
     context: &'a Context,
-    tunnel: Arc<Tunnel>,
-    timeout: Duration,
-    has_alternative: bool,
+    destination: &'a Destination,
+    first: &'a [u8],
+    began: Instant,
+    tried: Vec<Arc<Tunnel>>,
 }
 
-impl Attempt<'_> {
-    async fn run(self, header: &Header, first: &[u8]) -> Result<OpenedStream, OpenError> {
-        let guard = self.tunnel.count_opened();
-        // The remote gateway must not try endpoints for longer than this gateway waits.
-        let timeout_ms = u32::try_from(self.timeout.as_millis()).unwrap_or(u32::MAX);
-        let deadline_ms = if header.deadline_ms == 0 { timeout_ms } else { header.deadline_ms.min(timeout_ms) };
-        let header = Header { deadline_ms, ..header.clone() };
-        let AnsweredStream { send, receive, answer, trailing } = self.await_answer(&header, first).await?;
-        match answer.outcome {
-            Some(open_response::Outcome::Accept(accept)) => {
-                let front = self.client_prefix(accept, first.len(), &trailing)?;
-                Ok(OpenedStream { tunnel: self.tunnel, send, receive, prefix: front, guard })
+impl Opening<'_> {
+    fn pick(&self, accepts_suspect: bool) -> Option<Pick> {
+        let Destination { cluster, service, .. } = self.destination;
+        let is_allowed = |tunnel: &Tunnel| {
+            tunnel.info.via().is_none_or(|via| self.context.snapshots.current().allows_transit(service, via))
+        };
+        self.context.tunnels.pick(cluster, &self.tried, is_allowed, accepts_suspect)
+    }
+
+    fn no_tunnel(&self) -> Refuse {
+        let Destination { cluster, service, .. } = self.destination;
+        let forbidden = self.context.tunnels.pick(cluster, &[], |_| true, false);
+        let state = if let Some(via) = forbidden.as_ref().and_then(|pick| pick.tunnel.info.via()) {
+            format!("only {via} gives transit, and the constraints of the policy for {service} rule it out")
+        } else if self.context.tunnels.connectivity().borrow().contains_key(cluster) {
+            "none is usable".to_owned()
+        } else {
+            "none is up yet".to_owned()
+        };
+        refuse(Reason::NoTunnel, &format!("no tunnel to {cluster}: {state}"))
+    }
+
+    async fn attempt(&self, pick: &Pick) -> Result<OpenedStream, OpenError> {
+        let tunnel = &pick.tunnel;
+        let header = &self.destination.header;
+        let usual = MIN_ANSWER_TIMEOUT.max(tunnel.rtt() * ANSWER_TIMEOUT_RTTS);
+        let clients = Duration::from_millis(header.deadline_ms.into());
+        let limit = if header.last_resort { clients.min(MAX_ANSWER_TIMEOUT).max(usual) } else { usual };
+        let left = limit.saturating_sub(self.began.elapsed());
+        // The remote gateway must not try endpoints for longer than anybody waits. To it, 0 means no limit.
+        let deadline = if clients.is_zero() { left } else { clients.min(left) };
+        let deadline_ms = u32::try_from(deadline.as_millis()).unwrap_or(u32::MAX).max(1);
+        let onward = Header { deadline_ms, last_resort: false, ..header.clone() };
+        let before = tunnel.answers();
+        let is_silent = || tunnel.answers() == before;
+        let too_late = |waited: Duration| {
+            if is_silent() {
+                tunnel.mark_suspect();
             }
-            Some(open_response::Outcome::Refuse(refused)) => {
-                if refused.reason() == Reason::Draining {
-                    self.tunnel.mark_refusing();
-                    self.context.tunnels.request_update();
-                }
-                Err(refused.into())
+            let Destination { cluster, .. } = self.destination;
+            let waited = waited.as_millis();
+            refuse(
+                Reason::Timeout,
+                &format!("{cluster} did not answer within {waited} ms on tunnel {}", tunnel.info.id),
+            )
+        };
+        let may_leave_early = pick.has_alternative && self.tried.len() < MAX_TUNNELS_TRIED;
+        let silence = async {
+            tokio::time::sleep(usual.saturating_sub(self.began.elapsed()) / 2).await;
+            if !is_silent() {
+                std::future::pending::<()>().await;
             }
-            None => Err(refuse(Reason::Forbidden, "the remote gateway's answer is empty").into()),
+        };
+        let answer = tokio::select! {
+            biased;
+            answer = Stream::open(tunnel, onward, self.first) => answer,
+            () = tokio::time::sleep(left) => return Err(OpenError::Final(too_late(limit))),
+            () = silence, if may_leave_early => return Err(OpenError::Retryable(too_late(self.began.elapsed()))),
+            () = self.is_hopeless(tunnel), if header.last_resort => {
+                return Err(OpenError::Retryable(too_late(self.began.elapsed())));
+            }
+        };
+        let broken = |error| refuse(Reason::NoTunnel, &format!("{} broke: {error}", tunnel.info.id));
+        let (stream, accept) = answer.map_err(broken)?.inspect_err(|refused| {
+            if refused.reason() == Reason::Draining {
+                tunnel.mark_refusing();
+                self.context.tunnels.request_update();
+            }
+        })?;
+        Ok(OpenedStream { stream, answer: self.answer_for_client(tunnel, accept)? })
+    }
+
+    /// Ends when the path is lost, or when `tunnel` is suspect and another one is not.
+    async fn is_hopeless(&self, tunnel: &Tunnel) {
+        let mut connectivity = self.context.tunnels.connectivity();
+        loop {
+            let current = connectivity.borrow_and_update().clone();
+            let Some(cluster) = current.get(&self.destination.cluster) else { return };
+            let is_suspect = cluster.tunnels.get(&tunnel.info.id) == Some(&TunnelHealth::Suspect);
+            if cluster.path.state == State::Lost || (is_suspect && self.pick(false).is_some()) {
+                return;
+            }
+            // The sender lives as long as the context.
+            let _ = connectivity.changed().await;
         }
     }
 
-    /// Waits for the answer within the timeout. A tunnel on which nothing at all arrives gets half of it, if there is
-    /// another tunnel.
-    async fn await_answer(&self, header: &Header, first: &[u8]) -> Result<AnsweredStream, OpenError> {
-        let timeout_refusal =
-            || refuse(Reason::Timeout, &format!("{} did not answer within {:?}", self.tunnel.info.id, self.timeout));
-        let (half, before) = (self.timeout / 2, self.tunnel.packets_received());
-        let is_silent = || self.tunnel.packets_received() == before;
-        let request = request_stream(&self.tunnel, header, first);
-        tokio::pin!(request);
-        if let Ok(answered) = tokio::time::timeout(half, &mut request).await {
-            return Ok(answered?);
-        }
-        if is_silent() && self.has_alternative {
-            self.tunnel.mark_suspect();
-            return Err(OpenError::Retryable(timeout_refusal()));
-        }
-        match tokio::time::timeout(self.timeout - half, request).await {
-            Ok(answered) => Ok(answered?),
-            Err(_) => {
-                if is_silent() {
-                    self.tunnel.mark_suspect();
-                }
-                Err(OpenError::Final(timeout_refusal()))
-            }
-        }
-    }
-
-    /// Builds the first bytes for the client: the answer, completed with what this gateway knows of the path, and what
-    /// arrived behind it.
-    fn client_prefix(&self, mut accept: Accept, sent_bytes: usize, trailing: &[u8]) -> Result<BytesMut, Refuse> {
-        let tunnel = &self.tunnel;
+    /// Completes the answer with what this gateway knows of the path, and encodes it.
+    fn answer_for_client(&self, tunnel: &Tunnel, mut accept: Accept) -> Result<BytesMut, Refuse> {
         accept.tunnel.clone_from(&tunnel.info.id);
-        accept.rtt_us = u64::try_from(tunnel.rtt().as_micros()).unwrap_or(u64::MAX);
+        accept.rtt_us = tunnel.rtt_us();
         accept.local_gateway = self.context.name.to_string();
         let remote = SpiffeId::system(&tunnel.info.trust_domain, "gateway");
         accept.gateway_identity = remote.map_or_else(|_| String::new(), |identity| identity.to_string());
         let answer = OpenResponse { outcome: Some(open_response::Outcome::Accept(accept)) };
-        let mut front = BytesMut::with_capacity(256 + trailing.len());
-        tunnel.bytes.sent.fetch_add(sent_bytes as u64, Ordering::Relaxed);
-        tunnel.bytes.received.fetch_add(trailing.len() as u64, Ordering::Relaxed);
-        frame::encode_into(Kind::OpenResponse, &answer, &mut front)
+        let mut frame = BytesMut::new();
+        frame::encode_into(Kind::OpenResponse, &answer, &mut frame)
             .map_err(|error| refuse(Reason::Forbidden, &error.to_string()))?;
-        front.extend_from_slice(trailing);
-        Ok(front)
-    }
-}
-
-/// A stream whose answer arrived.
-struct AnsweredStream {
-    send: SendStream,
-    receive: RecvStream,
-    answer: OpenResponse,
-    trailing: BytesMut,
-}
-
-/// Sends the header and the first inner bytes in one write, and reads the answer. If this is cancelled, the stream is
-/// reset.
-async fn request_stream(tunnel: &Tunnel, header: &Header, first: &[u8]) -> Result<AnsweredStream, Refuse> {
-    let broken = |error: String| refuse(Reason::NoTunnel, &format!("{} broke: {error}", tunnel.info.id));
-    let mut bytes = BytesMut::with_capacity(first.len() + 512);
-    frame::encode_into(Kind::Header, header, &mut bytes)
-        .map_err(|error| refuse(Reason::Forbidden, &error.to_string()))?;
-    bytes.extend_from_slice(first);
-    let (send, mut receive) = tunnel.connection.open_bi().await.map_err(|error| broken(error.to_string()))?;
-    let mut send = ResetOnDrop(Some(send));
-    if let Some(send) = send.0.as_mut() {
-        send.write_chunk(bytes.freeze()).await.map_err(|error| broken(error.to_string()))?;
-    }
-    let mut trailing = BytesMut::new();
-    let frame = frame_reader::next(&mut receive, &mut trailing).await.map_err(|error| broken(error.to_string()))?;
-    let answer = frame::decode(Kind::OpenResponse, frame).map_err(|error| broken(error.to_string()))?;
-    let send = send.0.take().ok_or_else(|| broken("it has no sending half".into()))?;
-    Ok(AnsweredStream { send, receive, answer, trailing })
-}
-
-/// Resets the stream when it is dropped. quinn would finish it instead, and the peer would take it for complete.
-struct ResetOnDrop(Option<SendStream>);
-
-impl Drop for ResetOnDrop {
-    fn drop(&mut self) {
-        if let Some(send) = &mut self.0 {
-            let _ = send.reset(pipe::RESET_CODE);
-        }
+        Ok(frame)
     }
 }

@@ -40,10 +40,20 @@ impl State {
 pub enum TunnelHealth {
     /// The peer answers in time.
     Up,
+    /// An answer is overdue. The tunnel still counts as up, but sidecars send safe requests elsewhere too.
+    Overdue,
     /// The peer drains.
     Draining,
-    /// An answer is overdue.
+    /// An answer is long overdue.
     Suspect,
+}
+
+impl TunnelHealth {
+    /// Returns true if the tunnel takes new streams.
+    #[must_use]
+    pub fn is_usable(self) -> bool {
+        self <= Self::Overdue
+    }
 }
 
 /// The path to one cluster.
@@ -65,7 +75,7 @@ impl Path {
     pub fn update(&mut self, tunnels: impl IntoIterator<Item = TunnelHealth>, now: Instant) -> bool {
         let health: Vec<_> = tunnels.into_iter().collect();
         let waited = now.saturating_duration_since(self.since) >= LOST_AFTER;
-        let state = if health.contains(&TunnelHealth::Up) {
+        let state = if health.iter().any(|health| health.is_usable()) {
             State::Up
         } else if health.contains(&TunnelHealth::Draining) {
             State::Draining

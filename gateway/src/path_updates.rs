@@ -1,11 +1,12 @@
 //! Sends path updates to local sidecars: all of them on subscription, and then each change. The sidecar decides what to
 //! do, because it knows which requests are safe.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use bytes::BytesMut;
 use isthmus_core::name::ClusterName;
 use isthmus_wire::{
+    WIRE_VERSIONS,
     frame::{self, FrameError, Kind},
     tunnel::{PathUpdate, path_update},
 };
@@ -24,16 +25,16 @@ use crate::{
 /// The longest time between two messages. A sidecar that misses three assumes that the gateway is gone.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Sends updates until either side closes the connection.
-pub async fn serve(context: &Context, mut tcp: TcpStream) {
+/// Sends updates until either side closes the connection. `version` is the highest protocol version of the sidecar.
+pub async fn serve(context: &Context, mut tcp: TcpStream, version: u32) {
     context.metrics.subscribers.inc();
-    if let Err(error) = send_updates(context, &mut tcp).await {
+    if let Err(error) = send_updates(context, &mut tcp, version).await {
         tracing::debug!(%error, "subscription to path updates ended");
     }
     context.metrics.subscribers.dec();
 }
 
-async fn send_updates(context: &Context, tcp: &mut TcpStream) -> std::io::Result<()> {
+async fn send_updates(context: &Context, tcp: &mut TcpStream, version: u32) -> std::io::Result<()> {
     let mut connectivity = context.tunnels.connectivity();
     let (mut sent, mut sent_draining) = (ConnectivityMap::default(), None);
     let mut sink = [0; 64];
@@ -44,7 +45,10 @@ async fn send_updates(context: &Context, tcp: &mut TcpStream) -> std::io::Result
         let mut out = BytesMut::new();
         let draining = context.drain.is_draining();
         let local_draining = (sent_draining != Some(draining)).then_some(draining);
-        let updates = changes(&sent, &now, local_draining);
+        let mut updates = changes(&sent, &now, local_draining);
+        if version < 2 {
+            updates.iter_mut().for_each(reduce_to_version_1);
+        }
         updates.iter().try_for_each(|update| encode(update, &mut out)).map_err(std::io::Error::other)?;
         tcp.write_all(&out).await?;
         (sent, sent_draining) = (now, Some(draining));
@@ -58,6 +62,11 @@ async fn send_updates(context: &Context, tcp: &mut TcpStream) -> std::io::Result
     }
 }
 
+fn reduce_to_version_1(update: &mut PathUpdate) {
+    update.overdue = false;
+    update.wire_max = 0;
+}
+
 fn encode(update: &PathUpdate, out: &mut BytesMut) -> Result<(), FrameError> {
     frame::encode_into(Kind::PathUpdate, update, out)
 }
@@ -67,7 +76,7 @@ fn changes(before: &ConnectivityMap, after: &ConnectivityMap, local_draining: Op
     let mut updates = Vec::new();
     if let Some(draining) = local_draining {
         let state = if draining { path_update::State::Draining } else { path_update::State::Up };
-        updates.push(PathUpdate { state: state.into(), ..PathUpdate::default() });
+        updates.push(PathUpdate { state: state.into(), wire_max: *WIRE_VERSIONS.end(), ..PathUpdate::default() });
     }
     for (name, after) in after.iter() {
         let before = before.get(name);
@@ -76,8 +85,11 @@ fn changes(before: &ConnectivityMap, after: &ConnectivityMap, local_draining: Op
         }
         updates.extend(tunnel_updates(name, before, after));
     }
-    let removed = before.keys().filter(|name| !after.contains_key(*name));
-    updates.extend(removed.map(|name| path_update(name, PathStatus { state: State::Lost, rtt_us: 0 })));
+    let gone = Connectivity { path: PathStatus { state: State::Lost, rtt_us: 0 }, tunnels: BTreeMap::new() };
+    for (name, removed) in before.iter().filter(|(name, _)| !after.contains_key(*name)) {
+        updates.push(path_update(name, gone.path));
+        updates.extend(tunnel_updates(name, Some(removed), &gone));
+    }
     updates
 }
 
@@ -104,6 +116,7 @@ fn tunnel_updates(cluster: &ClusterName, before: Option<&Connectivity>, after: &
     let changed = after.tunnels.iter().filter(|(tunnel, health)| previous_health(tunnel) != Some(**health));
     let changed = changed.map(|(tunnel, health)| match health {
         TunnelHealth::Up => tunnel_update(tunnel, path_update::State::Up),
+        TunnelHealth::Overdue => PathUpdate { overdue: true, ..tunnel_update(tunnel, path_update::State::Up) },
         TunnelHealth::Draining => tunnel_update(tunnel, path_update::State::Draining),
         TunnelHealth::Suspect => tunnel_update(tunnel, path_update::State::Suspect),
     });

@@ -1,115 +1,84 @@
-//! Copies bytes in both directions between a TCP connection and a stream of a tunnel, unread.
+//! Copies bytes in both directions between a local connection and a stream of a tunnel, unread.
 //!
 //! The end of one direction is passed on as the end of that direction only. If either side breaks, both are reset, so
 //! that neither takes a truncated stream for a complete one.
 
-use std::{
-    io,
-    sync::atomic::{AtomicU64, Ordering},
-};
+mod receive;
+mod send;
 
-use bytes::{Bytes, BytesMut};
-use quinn::{RecvStream, SendStream, VarInt};
+use std::{io, time::Duration};
+
+use bytes::BytesMut;
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::{
-        TcpStream,
-        tcp::{ReadHalf, WriteHalf},
-    },
+    io::{AsyncWrite, AsyncWriteExt, DuplexStream},
+    net::TcpStream,
 };
 
-/// The QUIC error code of a stream whose other side broke.
-pub const RESET_CODE: VarInt = VarInt::from_u32(1);
-/// The bytes that are read at once. A quiet stream reads little at a time, because there may be thousands of them.
-const READ_SIZE: std::ops::RangeInclusive<usize> = 4 * 1024..=64 * 1024;
-/// The most chunks that are read from a stream at once. A chunk is the payload of one packet.
-const MAX_CHUNKS: usize = 32;
+use self::send::Source;
+use crate::stream::Stream;
 
-/// Bytes that a tunnel carried.
-#[derive(Debug, Default)]
-pub struct ByteCounts {
-    /// Bytes from TCP into the tunnel.
-    pub sent: AtomicU64,
-    /// Bytes from the tunnel to TCP.
-    pub received: AtomicU64,
-}
+/// The bytes that wait in each direction between a stream and a user of it in this process.
+const SOCKET_BUFFER: usize = 64 * 1024;
 
-/// Copies until both directions have ended, or until `abort` gives a reason to reset them.
+/// Writes `prefix` to `tcp`, and then copies until both directions have ended, or until `abort` gives a reason to reset
+/// them.
 ///
 /// # Errors
 /// The error of the side that broke first. Both sides have been reset then.
 pub async fn run(
-    mut tcp: TcpStream,
-    mut send: SendStream,
-    mut receive: RecvStream,
-    bytes: &ByteCounts,
+    tcp: TcpStream,
+    stream: Stream,
+    prefix: BytesMut,
     abort: impl Future<Output = io::Error>,
 ) -> io::Result<()> {
-    let (mut from, mut to) = tcp.split();
-    let copy = async {
-        tokio::try_join!(tcp_to_tunnel(&mut from, &mut send, bytes), tunnel_to_tcp(&mut receive, &mut to, bytes))
-    };
-    let outcome = tokio::select! {
+    let mut local = ResetOnDrop { tcp, is_complete: false };
+    let (from, to) = local.tcp.split();
+    tokio::select! {
         biased;
-        reason = abort => Err(reason),
-        outcome = copy => outcome,
-    };
-    if let Err(error) = outcome {
-        reset(tcp, send, receive);
-        return Err(error);
+        reason = abort => return Err(reason),
+        copied = copy(from, to, stream, prefix) => copied?,
     }
+    local.is_complete = true;
     Ok(())
 }
 
-/// Resets both sides.
-pub fn reset(tcp: TcpStream, mut send: SendStream, mut receive: RecvStream) {
-    // Either may be closed already. Then there is nothing to reset.
-    let _ = send.reset(RESET_CODE);
-    let _ = receive.stop(RESET_CODE);
-    let _ = socket2::SockRef::from(&tcp).set_linger(Some(std::time::Duration::ZERO));
+/// Returns a socket for using a stream in this process. A stream that breaks ends there like one that is complete, so
+/// what runs on it must notice truncation itself, as TLS does.
+#[must_use]
+pub fn into_socket(stream: Stream) -> DuplexStream {
+    let (socket, local) = tokio::io::duplex(SOCKET_BUFFER);
+    let (from, to) = tokio::io::split(local);
+    tokio::spawn(copy(from, to, stream, BytesMut::new()));
+    socket
 }
 
-async fn tcp_to_tunnel(from: &mut ReadHalf<'_>, send: &mut SendStream, bytes: &ByteCounts) -> io::Result<()> {
-    let (mut buffer, mut capacity) = (BytesMut::new(), *READ_SIZE.start());
-    let stopped = send.stopped();
-    tokio::pin!(stopped);
-    loop {
-        buffer.reserve(capacity);
-        let read = tokio::select! {
-            biased;
-            read = from.read_buf(&mut buffer) => read?,
-            stopped = &mut stopped => {
-                let reason = format!("the peer stopped reading: {stopped:?}");
-                return Err(io::Error::new(io::ErrorKind::ConnectionReset, reason));
-            }
-        };
-        if read == 0 {
-            send.finish().map_err(io::Error::other)?;
-            // Waits until the peer has received everything, because a draining gateway closes its tunnels once no
-            // stream is open.
-            return stopped.await.map(drop).map_err(io::Error::other);
-        }
-        bytes.sent.fetch_add(read as u64, Ordering::Relaxed);
-        capacity = if read >= capacity { capacity * 2 } else { capacity.min(read * 2) }
-            .clamp(*READ_SIZE.start(), *READ_SIZE.end());
-        send.write_chunk(buffer.split().freeze()).await?;
-    }
+async fn copy(
+    from: impl Source,
+    mut to: impl AsyncWrite + Unpin,
+    mut stream: Stream,
+    mut prefix: BytesMut,
+) -> io::Result<()> {
+    let unread = std::mem::take(&mut stream.unread);
+    prefix.extend_from_slice(&unread);
+    to.write_all(&prefix).await?;
+    stream.grants.on_consumed(&stream.tunnel, unread.len());
+    drop((prefix, unread));
+    let sending = send::run(from, &mut stream.halves.send, stream.credit.as_ref(), &stream.tunnel);
+    let receiving = receive::run(&mut stream.halves.receive, to, &mut stream.grants, &stream.tunnel);
+    tokio::try_join!(sending, receiving).map(drop)
 }
 
-async fn tunnel_to_tcp(receive: &mut RecvStream, to: &mut WriteHalf<'_>, bytes: &ByteCounts) -> io::Result<()> {
-    let mut chunks: [Bytes; MAX_CHUNKS] = std::array::from_fn(|_| Bytes::new());
-    while let Some(count) = receive.read_chunks(&mut chunks).await? {
-        let mut slices: Vec<_> = chunks.iter().take(count).map(|chunk| io::IoSlice::new(chunk)).collect();
-        let mut remaining = slices.as_mut_slice();
-        while !remaining.is_empty() {
-            let written = to.write_vectored(remaining).await?;
-            if written == 0 {
-                return Err(io::ErrorKind::WriteZero.into());
-            }
-            bytes.received.fetch_add(written as u64, Ordering::Relaxed);
-            io::IoSlice::advance_slices(&mut remaining, written);
+/// Resets a connection that is dropped before both directions have ended, also if its task is.
+struct ResetOnDrop {
+    tcp: TcpStream,
+    is_complete: bool,
+}
+
+impl Drop for ResetOnDrop {
+    fn drop(&mut self) {
+        if !self.is_complete {
+            // The connection may be closed already. Then there is nothing to reset.
+            let _ = socket2::SockRef::from(&self.tcp).set_linger(Some(Duration::ZERO));
         }
-        chunks.iter_mut().take(count).for_each(|chunk| *chunk = Bytes::new());
     }
-    to.shutdown().await
 }

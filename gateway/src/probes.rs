@@ -1,6 +1,7 @@
-//! Detects from probes and packet counts that the peer of a tunnel stopped answering. Time is an argument.
+//! Decides when a tunnel is probed, and detects from probes and acknowledgements that its peer stopped answering. Time
+//! is an argument.
 //!
-//! A tunnel is suspect if an answer is due and nothing arrived for max(400 ms, 4 round trips).
+//! An answer is overdue after 1.25 round trips and 75 ms. The tunnel is suspect after max(400 ms, 4 round trips).
 
 use std::{
     collections::VecDeque,
@@ -11,12 +12,35 @@ use std::{
 const SUSPECT_AFTER: Duration = Duration::from_millis(400);
 /// A tunnel is not suspect before this many round trips without an answer.
 const SUSPECT_AFTER_RTTS: u32 = 4;
-/// The most unanswered probes that are remembered. The idle timeout of a tunnel comes sooner.
+/// A peer may delay an acknowledgement by 25 ms, and both gateways have to be scheduled.
+const OVERDUE_MARGIN: Duration = Duration::from_millis(75);
+/// The time between two probes of a tunnel in use.
+const REGULAR_INTERVAL: Duration = Duration::from_millis(250);
+/// The time between two probes of an idle tunnel. A NAT forgets a UDP flow after 30 s or more.
+pub const IDLE_INTERVAL: Duration = Duration::from_secs(10);
+/// The silence after which a tunnel is probed at [`Pace::Eager`].
+const EAGER_INTERVAL: Duration = Duration::from_millis(50);
+/// A probe that takes longer has waited for the end of an outage, and says nothing about the round trip.
+const MAX_RTT: Duration = Duration::from_secs(3);
+/// A round trip that differs from the median by half of it and this much may be the new one.
+const RTT_JUMP: Duration = Duration::from_millis(20);
+/// The most unanswered probes that are remembered.
 const MAX_OUTSTANDING: usize = 64;
 
 /// The number of round trips whose median is used. One probe that is delayed, as by the handshake before it, changes
 /// nothing.
-const RTT_SAMPLES: usize = 8;
+const RTT_SAMPLES: usize = 5;
+
+/// How often a tunnel is probed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Pace {
+    /// Rarely, because nothing depends on it.
+    Idle,
+    /// Four times a second.
+    Regular,
+    /// Also after each short silence, because requests wait on it, or may have to move to it.
+    Eager,
+}
 
 /// The probes of one tunnel and their answers.
 #[derive(Debug)]
@@ -24,6 +48,7 @@ pub struct ProbeTracker {
     last_received: Instant,
     outstanding: VecDeque<OutstandingProbe>,
     last_sequence: u64,
+    last_probe: Option<Instant>,
     rtt_samples: VecDeque<Duration>,
     packets: PacketStats,
 }
@@ -75,14 +100,26 @@ impl ProbeTracker {
             last_received: now,
             outstanding: VecDeque::new(),
             last_sequence: 0,
+            last_probe: None,
             rtt_samples: VecDeque::with_capacity(RTT_SAMPLES),
             packets: PacketStats::default(),
         }
     }
 
+    /// Returns true if a probe should be sent at `now`.
+    #[must_use]
+    pub fn is_probe_due(&self, pace: Pace, now: Instant) -> bool {
+        let Some(last_probe) = self.last_probe else { return true };
+        let interval = if pace == Pace::Idle { IDLE_INTERVAL } else { REGULAR_INTERVAL };
+        let is_silent = now.saturating_duration_since(self.last_received) >= EAGER_INTERVAL;
+        let is_wanted_early = pace == Pace::Eager && is_silent && self.waiting_since().is_none();
+        is_wanted_early || now.saturating_duration_since(last_probe) >= interval
+    }
+
     /// Records that a probe is sent at `now`, and returns its sequence number.
     pub fn next_probe(&mut self, now: Instant) -> u64 {
         self.last_sequence += 1;
+        self.last_probe = Some(now);
         if self.outstanding.len() < MAX_OUTSTANDING {
             self.outstanding.push_back(OutstandingProbe {
                 sequence: self.last_sequence,
@@ -101,7 +138,7 @@ impl ProbeTracker {
         while self.outstanding.front().is_some_and(|due| due.sequence <= sequence) {
             self.outstanding.pop_front();
         }
-        let trip = sent.map(|sent| now.saturating_duration_since(sent))?;
+        let trip = sent.map(|sent| now.saturating_duration_since(sent)).filter(|trip| *trip <= MAX_RTT)?;
         if self.rtt_samples.len() == RTT_SAMPLES {
             self.rtt_samples.pop_front();
         }
@@ -117,26 +154,34 @@ impl ProbeTracker {
         trips.get(trips.len().saturating_sub(1) / 2).copied()
     }
 
-    /// Records that something arrived.
-    pub fn on_received(&mut self, now: Instant) {
+    /// Returns true if the last round trip is far from the median, so that more probes should settle it.
+    #[must_use]
+    pub fn is_rtt_unsettled(&self) -> bool {
+        let last_and_median = self.rtt_samples.back().zip(self.median_rtt());
+        last_and_median.is_some_and(|(last, median)| last.abs_diff(median) > median / 2 + RTT_JUMP)
+    }
+
+    fn on_received(&mut self, now: Instant) {
         self.last_received = self.last_received.max(now);
     }
 
-    /// Returns the time at which something arrived last.
+    /// Returns the time at which the peer answered last.
     #[must_use]
     pub fn last_received_at(&self) -> Instant {
         self.last_received
     }
 
-    /// Records the packets that need an acknowledgement and those that arrived, both counted from the start, as of
+    /// Records the frames that need an acknowledgement and the answers that arrived, both counted from the start, as of
     /// `now`.
     pub fn on_packet_stats(&mut self, ack_eliciting: u64, received: u64, now: Instant) {
         if received != self.packets.received {
             self.packets.unanswered = None;
+            self.on_received(now);
         } else if ack_eliciting != self.packets.ack_eliciting {
             self.packets.unanswered.get_or_insert(Waiting::new(now));
         }
-        (self.packets.ack_eliciting, self.packets.received) = (ack_eliciting, received);
+        self.packets.ack_eliciting = ack_eliciting;
+        self.packets.received = received;
     }
 
     /// Discounts the time from `from` to `now`, for which this process was stalled, and once leaves half of the timeout
@@ -155,16 +200,32 @@ impl ProbeTracker {
         }
     }
 
-    /// Returns true if an answer is overdue.
+    /// Returns since when an answer is due and none has arrived.
+    #[must_use]
+    pub fn waiting_since(&self) -> Option<Instant> {
+        let for_probe = self.outstanding.front().map(|due| self.last_received.max(due.waiting.since));
+        let for_acknowledgement = self.packets.unanswered.map(|waiting| waiting.since);
+        for_probe.into_iter().chain(for_acknowledgement).min()
+    }
+
+    /// Returns true if an answer should have arrived by `now`.
+    #[must_use]
+    pub fn is_overdue(&self, now: Instant, rtt: Duration) -> bool {
+        self.has_waited(rtt + rtt / 4 + OVERDUE_MARGIN, now)
+    }
+
+    /// Returns true if an answer is so late that the tunnel should get no new streams.
     #[must_use]
     pub fn is_suspect(&self, now: Instant, rtt: Duration) -> bool {
-        let overdue = |since: Instant| now.saturating_duration_since(since) >= answer_timeout(rtt);
-        self.outstanding.front().is_some_and(|due| overdue(self.last_received.max(due.waiting.since)))
-            || self.packets.unanswered.is_some_and(|open| overdue(open.since))
+        self.has_waited(answer_timeout(rtt), now)
+    }
+
+    fn has_waited(&self, limit: Duration, now: Instant) -> bool {
+        self.waiting_since().is_some_and(|since| now.saturating_duration_since(since) >= limit)
     }
 }
 
-/// Returns the time after which a missing answer is overdue.
+/// Returns the time after which a missing answer makes a tunnel suspect.
 fn answer_timeout(rtt: Duration) -> Duration {
     SUSPECT_AFTER.max(rtt * SUSPECT_AFTER_RTTS)
 }
@@ -238,6 +299,38 @@ mod tests {
             pulse.discount_stall(from, from + 300 * MS, MS);
         }
         assert!(pulse.is_suspect(start + 2_800 * MS, MS), "though each of them was excused");
+    }
+
+    #[test]
+    fn an_idle_tunnel_is_rarely_probed_and_one_with_waiting_requests_after_each_silence() {
+        let start = Instant::now();
+        let mut probes = ProbeTracker::new(start);
+        let first = probes.next_probe(start);
+        assert!(!probes.is_probe_due(Pace::Eager, start + 100 * MS), "an answer is awaited already");
+        assert!(!probes.is_overdue(start + 124 * MS, 40 * MS) && probes.is_overdue(start + 125 * MS, 40 * MS));
+        probes.on_answer(first, start + 130 * MS);
+        let due =
+            |at: u32| [Pace::Idle, Pace::Regular, Pace::Eager].map(|pace| probes.is_probe_due(pace, start + at * MS));
+        assert_eq!([due(179), due(180)], [[false; 3], [false, false, true]]);
+        assert_eq!([due(250), due(10_000)], [[false, true, true], [true; 3]]);
+    }
+
+    #[test]
+    fn a_jump_of_the_round_trip_is_adopted_after_three_probes_and_an_outage_never() {
+        let mut now = Instant::now();
+        let mut probes = ProbeTracker::new(now);
+        let mut measure = |trips: &[u32]| {
+            for trip in trips {
+                let probe = probes.next_probe(now);
+                now += *trip * MS;
+                probes.on_answer(probe, now);
+            }
+            (probes.median_rtt().unwrap().as_millis(), probes.is_rtt_unsettled())
+        };
+        assert_eq!(measure(&[30; 5]), (30, false));
+        assert_eq!(measure(&[20_000; 5]), (30, false));
+        assert_eq!(measure(&[600; 2]), (30, true));
+        assert_eq!(measure(&[600]), (600, false));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 
 use std::{
     collections::BTreeMap,
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
 use bytes::Bytes;
@@ -14,33 +14,38 @@ use isthmus_runtime::{
 };
 use tokio::{sync::mpsc, time::MissedTickBehavior};
 
-use crate::{context::Context, path::State, tunnel::TRANSPORT};
+use crate::{
+    context::Context, metrics::gauge_value, path::State, probes::Pace, transport::Transport, tunnels::PathDetails,
+};
 
 /// How often the paths are updated, besides each time a tunnel changes. A silent tunnel is noticed late by twice this
 /// time at most.
 const UPDATE_INTERVAL: Duration = Duration::from_millis(25);
+/// The same while no tunnel has traffic or trouble.
+const IDLE_UPDATE_INTERVAL: Duration = Duration::from_millis(250);
 /// An update that is later than this shows that this process itself was stalled. Peers are not blamed for the silence
 /// of that time.
-const STALL_THRESHOLD: Duration = Duration::from_millis(200);
+const STALL_THRESHOLD: Duration = Duration::from_millis(175);
 /// How often the paths are reported, besides each change.
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Updates the paths until it is dropped.
+/// Updates the paths, and sends probes and heartbeats, until it is dropped.
 pub async fn update_paths(context: Context) {
-    let mut interval = tokio::time::interval(UPDATE_INTERVAL);
-    interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut before = Instant::now();
+    let mut heartbeat = context.snapshots.heartbeat();
+    let mut pace = Pace::Regular;
     loop {
+        let is_idle = pace == Pace::Idle;
+        let due = Instant::now() + if is_idle { IDLE_UPDATE_INTERVAL } else { UPDATE_INTERVAL };
         tokio::select! {
-            _ = interval.tick() => {}
-            () = context.tunnels.update_requested() => {}
+            () = tokio::time::sleep_until(due.into()) => {}
+            () = context.tunnels.alarm().wait(is_idle) => {}
+            Ok(()) = heartbeat.changed() => context.tunnels.send_heartbeat(&heartbeat.borrow_and_update()),
         }
         let now = Instant::now();
-        if now.saturating_duration_since(before) > STALL_THRESHOLD {
-            context.tunnels.discount_stall(before, now);
+        if now.saturating_duration_since(due) > STALL_THRESHOLD {
+            context.tunnels.discount_stall(due - UPDATE_INTERVAL, now);
         }
-        before = now;
-        context.tunnels.update_paths(now);
+        pace = context.tunnels.update_paths(now);
     }
 }
 
@@ -50,9 +55,16 @@ pub async fn report(context: Context, mut heartbeats: mpsc::Receiver<Bytes>, sen
     interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut connectivity = context.tunnels.connectivity();
     let mut reported_bytes = BTreeMap::new();
+    let mut transports = BTreeMap::new();
     loop {
         tokio::select! {
-            _ = interval.tick() => update_metrics(&context),
+            _ = interval.tick() => {
+                let paths = context.tunnels.path_details(Instant::now());
+                log_transports(&paths, &mut transports);
+                update_path_metrics(&context, &paths);
+                update_stream_metrics(&context);
+                context.budget.next_period();
+            }
             Ok(()) = connectivity.changed() => drop(connectivity.borrow_and_update()),
             Some(heartbeat) = heartbeats.recv() => {
                 let mut batch = vec![heartbeat.to_vec()];
@@ -85,34 +97,73 @@ fn path_reports(context: &Context, reported_bytes: &mut BTreeMap<ClusterName, u6
             state: detail.status.state.as_str().to_owned(),
             rtt_us: detail.status.rtt_us,
             loss_ppm: detail.loss_ppm,
-            idle_ms: detail.silent_ms,
+            idle_ms: milliseconds(detail.silent_for),
             tunnels: detail.tunnels,
-            transport: TRANSPORT.to_owned(),
+            transport: detail.transport.as_str().to_owned(),
             reason: detail.reason,
             sent_bytes: newly_sent(&cluster),
-            ..PathReport::default()
+            transport_age_ms: milliseconds(detail.transport_age),
+            transport_reason: detail.transport_reason,
+            via: detail.via.map_or_else(String::new, |via| via.to_string()),
+            findings: detail.findings,
         })
         .collect()
 }
 
-/// Updates the loss of each tunnel and the metrics.
-fn update_metrics(context: &Context) {
-    for tunnel in context.tunnels.all() {
-        tunnel.record_stats(&context.metrics);
+fn milliseconds(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Logs the paths whose transport is not the one in `logged`.
+fn log_transports(paths: &BTreeMap<ClusterName, PathDetails>, logged: &mut BTreeMap<ClusterName, Transport>) {
+    logged.retain(|cluster, _| paths.contains_key(cluster));
+    for (cluster, path) in paths {
+        if logged.insert(cluster.clone(), path.transport).unwrap_or_default() != path.transport {
+            let transport = path.transport.as_str();
+            tracing::info!(%cluster, transport, reason = path.transport_reason, "new streams use another transport");
+        }
     }
-    context.metrics.tunnels.reset();
-    context.metrics.path_state.reset();
-    context.metrics.path_rtt.reset();
-    context.metrics.path_loss.reset();
-    for (cluster, detail) in context.tunnels.path_details(Instant::now()) {
-        context.metrics.tunnels.with_label_values(&[cluster.as_str()]).set(i64::from(detail.tunnels));
+}
+
+fn update_path_metrics(context: &Context, paths: &BTreeMap<ClusterName, PathDetails>) {
+    let metrics = &context.metrics;
+    metrics.tunnels.reset();
+    metrics.path_state.reset();
+    metrics.path_rtt.reset();
+    metrics.path_loss.reset();
+    metrics.transport_since.reset();
+    metrics.path_findings.reset();
+    for (cluster, detail) in paths {
+        let cluster = cluster.as_str();
+        metrics.tunnels.with_label_values(&[cluster]).set(i64::from(detail.tunnels));
         if detail.tunnels > 0 {
-            context.metrics.path_rtt.with_label_values(&[cluster.as_str()]).set(detail.status.rtt_us as f64 / 1e6);
-            context.metrics.path_loss.with_label_values(&[cluster.as_str()]).set(f64::from(detail.loss_ppm) / 1e6);
+            metrics.path_rtt.with_label_values(&[cluster]).set(detail.status.rtt_us as f64 / 1e6);
+            metrics.path_loss.with_label_values(&[cluster]).set(f64::from(detail.loss_ppm) / 1e6);
         }
         for state in [State::Up, State::Draining, State::Suspect, State::Lost] {
-            let gauge = context.metrics.path_state.with_label_values(&[cluster.as_str(), state.as_str()]);
-            gauge.set(i64::from(state == detail.status.state));
+            metrics
+                .path_state
+                .with_label_values(&[cluster, state.as_str()])
+                .set(i64::from(state == detail.status.state));
+        }
+        let since = to_unix_ms(SystemTime::now()).saturating_sub(milliseconds(detail.transport_age)) / 1000;
+        let labels = [cluster, detail.transport.as_str(), detail.transport_cause];
+        metrics.transport_since.with_label_values(&labels).set(gauge_value(since));
+        for finding in &detail.findings {
+            metrics.path_findings.with_label_values(&[cluster, &finding.kind]).set(1);
         }
     }
+}
+
+fn update_stream_metrics(context: &Context) {
+    let metrics = &context.metrics;
+    metrics.stalled_streams.reset();
+    for tunnel in context.tunnels.all() {
+        metrics.record_bytes(&tunnel);
+        let stalled = metrics.stalled_streams.with_label_values(&[tunnel.info.cluster.as_str()]);
+        stalled.add(gauge_value(tunnel.stalled_streams()));
+    }
+    let pressure = context.budget.pressure();
+    metrics.stream_memory.with_label_values(&["used"]).set(gauge_value(pressure.used));
+    metrics.stream_memory.with_label_values(&["limit"]).set(gauge_value(pressure.budget));
 }

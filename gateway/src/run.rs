@@ -1,13 +1,11 @@
 //! Runs a gateway: opens its sockets, starts its tasks, and ends them when it drains.
 
 use std::{
-    collections::BTreeMap,
     net::SocketAddr,
     sync::{Arc, OnceLock},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
-use axum::{Json, Router, routing::get};
 use futures_util::future::BoxFuture;
 use isthmus_core::ports;
 use isthmus_runtime::{
@@ -16,32 +14,37 @@ use isthmus_runtime::{
     enrolment,
     feed::{self, Report},
     identity::Identity,
-    listen, metrics,
+    listen, metrics, open_files,
     readiness::{Condition, Readiness},
 };
 use tokio::{net::TcpListener, sync::mpsc, task::JoinSet};
 
 use crate::{
+    admin, comparison,
     config::Config,
     connection_counts::ConnectionCounts,
-    context::{Context, Limits},
+    context::{Context, Limits, RelayedTunnel},
     edge, egress,
     error::Error,
-    metrics::Metrics,
+    flow::budget::Budget,
+    metrics::{Metrics, gauge_value},
     peering::{accept, dial},
-    reporting,
+    reporting, shutdown,
     snapshot::SnapshotStore,
     threads::Threads,
-    tunnel::{close_code, quic::Transport},
+    transport::{
+        quic::{BufferSizes, Quic, SOCKET_BUFFER},
+        tcp,
+    },
     tunnels::Tunnels,
 };
 
 /// The most heartbeats that wait to be reported.
 const HEARTBEAT_QUEUE: usize = 64;
-/// How often a draining gateway checks for open streams.
+/// The most tunnels in transit that wait to be accepted.
+const RELAYED_QUEUE: usize = 256;
+/// How often a new gateway checks for its tunnels.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// The longest time that peers get to learn that this gateway closed its tunnels.
-const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The longest time until a new gateway reports itself ready without tunnels to all clusters. A failed dial is repeated
 /// after a second at most.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -50,7 +53,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 pub struct Ports {
     /// Tunnels, UDP.
     pub tunnel: u16,
-    /// Federation members of other clusters, TCP.
+    /// Tunnels and federation members of other clusters, TCP.
     pub edge: u16,
     /// Local sidecars, TCP.
     pub local: u16,
@@ -66,12 +69,12 @@ pub struct Gateway {
     pub context: Context,
     /// The address for tunnels, UDP.
     pub tunnel: SocketAddr,
-    /// The address for federation members of other clusters, TCP.
+    /// The address for tunnels and federation members of other clusters, TCP.
     pub edge: SocketAddr,
     /// The address for local sidecars, TCP.
     pub local: SocketAddr,
     listeners: (TcpListener, TcpListener),
-    member: String,
+    relayed_tunnels: mpsc::Receiver<RelayedTunnel>,
     heartbeats: mpsc::Receiver<bytes::Bytes>,
     threads: Threads,
 }
@@ -91,53 +94,63 @@ impl Gateway {
     ) -> Result<Self, Error> {
         let common = &config.common;
         let at = |port| SocketAddr::new(common.address, port);
-        let transport = Transport::new(identity.clone(), config.segmentation_offload);
+        let quic = Quic::new(identity.clone(), config.segmentation_offload, config.outage_timeout());
         // A socket belongs to the runtime in which it is opened.
-        let (endpoint, edge_listener) = {
+        let (listener, edge_listener) = {
             let _inbound = threads.inbound.enter();
-            (transport.endpoint(at(ports.tunnel), &common.state_dir)?, listen::tcp(at(ports.edge))?)
+            (quic.listen(at(ports.tunnel), &common.state_dir)?, listen::tcp(at(ports.edge))?)
         };
+        tcp::prepare_listener(&edge_listener)?;
+        report_buffers(listener.buffers, &metrics);
         let local_listener = {
             let _outbound = threads.outbound.enter();
             listen::tcp(at(ports.local))?
         };
         let (heartbeat_sender, heartbeats) = mpsc::channel(HEARTBEAT_QUEUE);
+        let (relayed_sender, relayed_tunnels) = mpsc::channel(RELAYED_QUEUE);
         Ok(Self {
-            tunnel: endpoint.local_addr()?,
+            tunnel: listener.endpoint.local_addr()?,
             edge: edge_listener.local_addr()?,
             local: local_listener.local_addr()?,
             listeners: (edge_listener, local_listener),
-            member: config.member.clone(),
+            relayed_tunnels,
             heartbeats,
             threads,
             context: Context {
                 name: common.name.as_str().into(),
                 cluster: common.cluster.clone(),
                 zone: common.locality.zone.as_str().into(),
+                process: fastrand::u64(1..),
+                member: config.member.as_str().into(),
                 identity,
                 snapshots: SnapshotStore::default(),
-                tunnels: Tunnels::default(),
+                tunnels: Tunnels::new(config.outage_timeout(), config.transit),
                 connection_counts: ConnectionCounts::default(),
                 metrics,
                 drain,
                 drain_gate: Arc::default(),
-                transport,
-                endpoint,
+                quic,
+                listener,
+                budget: Arc::new(Budget::new(config.stream_memory())),
+                relayed_tunnels: relayed_sender,
                 heartbeats: heartbeat_sender,
                 refusals: feed::RefusalLog::default(),
-                limits: Limits::default(),
+                limits: Limits::within(open_files::limit()),
             },
         })
     }
 
     /// Serves until the drain is over. `report` passes a report to control.
     pub async fn serve(self, report: impl Fn(Report)) {
-        let Self { context, listeners: (edge_listener, local_listener), member, heartbeats, threads, .. } = self;
+        let Self { context, listeners: (edge_listener, local_listener), relayed_tunnels, heartbeats, threads, .. } =
+            self;
         let mut tasks = JoinSet::new();
-        tasks.spawn_on(accept::accept_all(context.clone()), &threads.inbound);
-        tasks.spawn_on(edge::accept_all(context.clone(), edge_listener, member), &threads.inbound);
+        tasks.spawn_on(accept::accept_quic(context.clone()), &threads.inbound);
+        tasks.spawn_on(accept::accept_relayed(context.clone(), relayed_tunnels), &threads.inbound);
+        tasks.spawn_on(edge::accept_all(context.clone(), edge_listener), &threads.inbound);
         tasks.spawn_on(egress::accept_all(context.clone(), local_listener), &threads.outbound);
         tasks.spawn_on(reporting::update_paths(context.clone()), &threads.outbound);
+        tasks.spawn_on(comparison::watch_links(context.clone()), &threads.outbound);
         let dialling = dial::maintain_all(context.clone());
         tasks.spawn_on(
             async move {
@@ -149,28 +162,26 @@ impl Gateway {
         tokio::select! {
             _ = tasks.join_next() => {}
             () = reporting::report(context.clone(), heartbeats, report) => {}
-            () = drained(&context) => {}
+            () = shutdown::drained(&context) => {}
         }
         tasks.shutdown().await;
-        count_open_streams(&context);
-        close_tunnels(&context).await;
+        shutdown::count_open_streams(&context);
+        shutdown::close_tunnels(&context).await;
         drop(threads);
     }
 }
 
-/// Ends when the gateway has drained and no stream is open, or when everything must end. Sidecars and peers learn of
-/// the drain at its start; the gateway refuses new streams only after that.
-async fn drained(context: &Context) {
-    context.drain.draining().await;
-    let streams_closed = async {
-        context.drain_gate.shut().await;
-        while context.tunnels.all().iter().any(|tunnel| tunnel.streams() > 0) {
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-    };
-    tokio::select! {
-        () = streams_closed => {}
-        () = context.drain.closed() => {}
+/// Exports the sizes of the UDP buffers, and warns if the kernel has capped them.
+fn report_buffers(buffers: BufferSizes, metrics: &Metrics) {
+    metrics.socket_buffer.with_label_values(&["receive"]).set(gauge_value(buffers.receive));
+    metrics.socket_buffer.with_label_values(&["send"]).set(gauge_value(buffers.send));
+    if buffers.receive.min(buffers.send) < SOCKET_BUFFER {
+        tracing::warn!(
+            receive = buffers.receive,
+            send = buffers.send,
+            wanted = SOCKET_BUFFER,
+            "the kernel caps the buffers of UDP sockets, so bursts lose packets; raise net.core.rmem_max and net.core.wmem_max on the node"
+        );
     }
 }
 
@@ -189,48 +200,6 @@ async fn wait_for_tunnels(tunnels: Tunnels, readiness: Condition) {
     readiness.set_ready();
 }
 
-/// Counts and logs the streams that the end of the drain closes. A gateway cannot look inside them: a slow request, a
-/// WebSocket and a TCP connection are one stream each.
-fn count_open_streams(context: &Context) {
-    let mut open_streams = BTreeMap::<(&str, String), usize>::new();
-    for tunnel in context.tunnels.all() {
-        for (direction, streams) in [("out", tunnel.opened()), ("in", tunnel.accepted_streams())] {
-            *open_streams.entry((direction, tunnel.info.cluster.to_string())).or_default() += streams;
-        }
-    }
-    open_streams.retain(|_, streams| *streams > 0);
-    for ((direction, cluster), streams) in &open_streams {
-        let closed = context.metrics.closed_at_drain.with_label_values(&[*direction, cluster.as_str()]);
-        closed.inc_by(u64::try_from(*streams).unwrap_or(u64::MAX));
-    }
-    let total = |wanted: &str| {
-        open_streams.iter().filter(|((direction, _), _)| *direction == wanted).map(|(_, count)| count).sum()
-    };
-    let (outbound, inbound): (usize, usize) = (total("out"), total("in"));
-    if outbound + inbound > 0 {
-        tracing::warn!(
-            streams = outbound + inbound,
-            out = outbound,
-            r#in = inbound,
-            "drain deadline reached; open streams are closed"
-        );
-    }
-}
-
-/// Closes all tunnels and waits until the peers had time to learn it.
-async fn close_tunnels(context: &Context) {
-    let tunnels = context.tunnels.all();
-    tunnels.iter().for_each(|tunnel| tunnel.close(close_code::DRAINED, "the gateway stops"));
-    context.endpoint.close(close_code::DRAINED, b"the gateway stops");
-    let connections_closed = async {
-        for tunnel in &tunnels {
-            tunnel.endpoint.wait_idle().await;
-        }
-        context.endpoint.wait_idle().await;
-    };
-    let _ = tokio::time::timeout(CLOSE_TIMEOUT, connections_closed).await;
-}
-
 /// Runs a gateway until it has drained.
 ///
 /// # Errors
@@ -241,19 +210,15 @@ pub fn run(config: Config, drain: Drain) -> BoxFuture<'static, Result<(), Error>
 }
 
 async fn run_until_drained(config: Config, drain: Drain) -> Result<(), Error> {
+    config.check()?;
     let common = &config.common;
     let admin = Admin::bind(common, "gateway")?;
     let registry = metrics::registry("gateway")?;
     let (metrics, readiness) = (Metrics::new(&registry)?, Readiness::new());
     let (identity_ready, feed_ready) = (readiness.require("identity"), readiness.require("feed"));
     let tunnels_ready = readiness.require("tunnels");
-    let tunnels = Arc::new(OnceLock::<Tunnels>::new());
-    let tunnels_for_rows = tunnels.clone();
-    let rows = get(move || {
-        let rows = tunnels_for_rows.get().map(|tunnels| tunnels.rows(Instant::now())).unwrap_or_default();
-        std::future::ready(Json(rows))
-    });
-    let admin = admin.router(Router::new().route("/tunnels", rows));
+    let context = Arc::new(OnceLock::new());
+    let admin = admin.router(admin::routes(&context));
     let certificates = admin.certificates();
     let admin_task = tokio::spawn(admin.serve(registry, readiness, drain.clone()));
 
@@ -262,7 +227,7 @@ async fn run_until_drained(config: Config, drain: Drain) -> Result<(), Error> {
     identity_ready.set_ready();
     let threads = Threads::start().map_err(Error::Threads)?;
     let gateway = Gateway::bind(&config, PORTS, identity.clone(), metrics, drain.clone(), threads)?;
-    let _ = tunnels.set(gateway.context.tunnels.clone());
+    let _ = context.set(gateway.context.clone());
     let hello = feed::Hello { role: feed::Role::Gateway, name: common.name.clone(), node: String::new() };
     let cache = common.state_dir.join("feed");
     let (mut updates, reporter) = feed::subscribe(&identity, &config.control, hello, cache, drain.clone());

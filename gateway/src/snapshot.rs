@@ -1,7 +1,11 @@
 //! The configuration of a gateway: the resources of the feed that it needs, as one immutable snapshot that readers get
 //! without waiting.
 
-use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use arc_swap::ArcSwap;
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -24,6 +28,8 @@ pub struct Snapshot {
     pub services: PersistentMap<ServiceName, Arc<Service>>,
     /// The endpoints of each service.
     pub endpoints: PersistentMap<ServiceName, Arc<Endpoints>>,
+    /// The clusters that must not give transit to connections to a service.
+    pub transit_exclusions: PersistentMap<ServiceName, Arc<BTreeSet<ClusterName>>>,
 }
 
 impl Snapshot {
@@ -39,6 +45,12 @@ impl Snapshot {
         self.consumers(service).is_some_and(|consumers| consumers.include(to))
     }
 
+    /// Returns true if the constraints of a service let its connections pass through the cluster `via`.
+    #[must_use]
+    pub fn allows_transit(&self, service: &ServiceName, via: &ClusterName) -> bool {
+        self.transit_exclusions.get(service).is_none_or(|excluded| !excluded.contains(via))
+    }
+
     fn consumers(&self, service: &ServiceName) -> Option<&Consumers> {
         self.services.get(service)?.exported.as_ref()
     }
@@ -52,16 +64,16 @@ pub struct SnapshotStore(Arc<Inner>);
 struct Inner {
     current: ArcSwap<Snapshot>,
     changes: watch::Sender<u64>,
-    /// Every open stream waits for this, so it is left alone when only endpoints change.
-    export_changes: watch::Sender<()>,
+    /// Exports or exclusions from transit changed. Open streams wait for this, so it is left alone when only endpoints do.
+    permission_changes: watch::Sender<()>,
     heartbeat: watch::Sender<Bytes>,
 }
 
 impl Default for SnapshotStore {
     fn default() -> Self {
         let (current, changes) = (ArcSwap::from_pointee(Snapshot::default()), watch::Sender::new(0));
-        let (export_changes, heartbeat) = Default::default();
-        Self(Arc::new(Inner { current, changes, export_changes, heartbeat }))
+        let (permission_changes, heartbeat) = Default::default();
+        Self(Arc::new(Inner { current, changes, permission_changes, heartbeat }))
     }
 }
 
@@ -80,8 +92,14 @@ impl SnapshotStore {
 
     /// Ends when a service is not exported to a cluster.
     pub async fn export_withdrawn(&self, service: &ServiceName, from: &ClusterName) {
-        let mut changes = self.0.export_changes.subscribe();
+        let mut changes = self.0.permission_changes.subscribe();
         while self.current().exports(service, from) && changes.changed().await.is_ok() {}
+    }
+
+    /// Ends when connections to a service must not pass through the cluster `via`.
+    pub async fn transit_forbidden(&self, service: &ServiceName, via: &ClusterName) {
+        let mut changes = self.0.permission_changes.subscribe();
+        while self.current().allows_transit(service, via) && changes.changed().await.is_ok() {}
     }
 
     /// Returns a receiver of the local cluster's heartbeat, as `SignedStatement` bytes. It is empty until the first one
@@ -113,6 +131,9 @@ impl SnapshotStore {
                     drop(next.to_mut().services.insert(service.name.clone(), Arc::new(service)))
                 }
                 Resource::Endpoints(all) => drop(next.to_mut().endpoints.insert(all.service.clone(), Arc::new(all))),
+                Resource::TransitExclusion(exclusion) => {
+                    drop(next.to_mut().transit_exclusions.insert(exclusion.service, Arc::new(exclusion.clusters)))
+                }
                 Resource::Heartbeat { ref statement } => {
                     match STANDARD.decode(statement) {
                         Ok(bytes) => drop(self.0.heartbeat.send_replace(bytes.into())),
@@ -137,8 +158,9 @@ impl SnapshotStore {
         self.0.current.store(Arc::clone(new));
         self.0.changes.send_modify(|count| *count += 1);
         let mut changed = new.services.changes_since(&old.services, Arc::ptr_eq);
-        if changed.any(|(name, _)| old.consumers(name) != new.consumers(name)) {
-            self.0.export_changes.send_replace(());
+        let mut exclusions = new.transit_exclusions.changes_since(&old.transit_exclusions, Arc::ptr_eq);
+        if changed.any(|(name, _)| old.consumers(name) != new.consumers(name)) || exclusions.next().is_some() {
+            self.0.permission_changes.send_replace(());
         }
     }
 }
@@ -149,6 +171,7 @@ fn remove(snapshot: &mut Snapshot, key: &str) -> bool {
         "cluster" => name.parse().is_ok_and(|name: ClusterName| snapshot.clusters.remove(&name).is_some()),
         "service" => name.parse().is_ok_and(|name: ServiceName| snapshot.services.remove(&name).is_some()),
         "endpoints" => name.parse().is_ok_and(|name: ServiceName| snapshot.endpoints.remove(&name).is_some()),
+        "transit" => name.parse().is_ok_and(|name: ServiceName| snapshot.transit_exclusions.remove(&name).is_some()),
         _ => false,
     }
 }

@@ -1,56 +1,44 @@
-//! A tunnel: one QUIC connection between two gateways, with a control stream and then one stream for each inner
-//! connection.
-//!
-//! Only this module, [`crate::peering`] and the streams themselves know that the transport is QUIC. Everything else
-//! asks a tunnel for its [`Tunnel::health`] and [`Tunnel::rtt`]. The fallback to TLS over TCP (docs/decisions.md, 18)
-//! would become a second kind of connection here, and be accepted by [`crate::edge`].
-//!
-//! Each gateway dials [`TUNNELS_PER_GATEWAY`] tunnels to each gateway of each remote cluster, and opens its streams on
-//! those. It accepts streams on every tunnel, because a cluster that cannot be dialled is reached over the tunnels that
-//! it dialled itself.
+//! A tunnel: one connection between two gateways, with a control stream and then one stream for each inner connection.
+//! Both gateways open streams on it, whichever of them dialled it.
 
-pub mod quic;
-pub mod row;
+pub mod outbox;
+pub mod traffic;
 
 use std::{
+    collections::BTreeSet,
     sync::{
         Arc,
-        atomic::{AtomicU64, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
     time::{Duration, Instant},
 };
 
 use isthmus_core::name::{ClusterName, TrustDomain};
 use parking_lot::Mutex;
-use quinn::VarInt;
 use tokio::sync::watch;
 
-pub use self::row::{Row, TRANSPORT};
-
+use self::{
+    outbox::Outbox,
+    traffic::{Alarm, Traffic},
+};
 use crate::{
-    drain_gate::HANDOVER_TIMEOUT, metrics::Metrics, path::TunnelHealth, pipe::ByteCounts, probes::ProbeTracker,
+    drain_gate::HANDOVER_TIMEOUT,
+    flow::{budget::Budget, credits::Credits},
+    probes::ProbeTracker,
+    transport::{
+        Transport,
+        connection::{CloseCode, Connection},
+    },
 };
 
-/// The tunnels that are dialled to each gateway. With a single connection, one lost packet would delay everything.
-pub const TUNNELS_PER_GATEWAY: usize = 2;
-/// The QUIC error codes with which tunnels are closed.
-pub mod close_code {
-    use quinn::VarInt;
-    /// The gateway stops.
-    pub const DRAINED: VarInt = VarInt::from_u32(0);
-    /// The cluster of the peer is not in the mesh, or not any more.
-    pub const UNKNOWN_CLUSTER: VarInt = VarInt::from_u32(1);
-    /// The peer violated the protocol.
-    pub const PROTOCOL: VarInt = VarInt::from_u32(2);
-}
-/// The weight of the newest measurement in the smoothed packet loss.
-const LOSS_WEIGHT: f64 = 0.3;
+/// No stream is without an answer.
+const NOT_SUSPECTED: u64 = u64::MAX;
 
 /// The identity and direction of a tunnel.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct TunnelInfo {
-    /// `<cluster>/<gateway address>/<index>`; a tunnel that replaces a draining one has a new index. If the peer
-    /// dialled it, `<cluster>/<peer address>/in` with its first address.
+    /// `<cluster>/<gateway address>/<index>`, with `/tcp` after the address for TCP, and `via-<cluster>` in its place in
+    /// transit. If the peer dialled the tunnel, it has the peer's first address and ends with `/in`.
     pub id: String,
     /// The remote cluster.
     pub cluster: ClusterName,
@@ -58,6 +46,10 @@ pub struct TunnelInfo {
     pub trust_domain: TrustDomain,
     /// True if this gateway dialled the tunnel, false if the peer did.
     pub dialled: bool,
+    /// What carries it.
+    pub transport: Transport,
+    /// In transit, the tunnel to the third cluster on whose stream it runs.
+    pub carrier: Option<Arc<Tunnel>>,
 }
 
 impl TunnelInfo {
@@ -66,9 +58,35 @@ impl TunnelInfo {
     pub fn direction(&self) -> &'static str {
         if self.dialled { "out" } else { "in" }
     }
+
+    /// Returns the cluster that gives transit.
+    #[must_use]
+    pub fn via(&self) -> Option<&ClusterName> {
+        self.carrier.as_ref().map(|carrier| &carrier.info.cluster)
+    }
 }
 
-/// The progress of a drain: of the peer, or because the peer's address was removed.
+/// The remote gateway, as its hello describes it.
+#[derive(Clone, Debug)]
+pub struct Peer {
+    /// Its name.
+    pub name: String,
+    /// The highest protocol version that both gateways speak.
+    pub version: u32,
+    /// The number that it drew at its start. Gateways of version 1 have none.
+    pub process: Option<u64>,
+}
+
+impl Peer {
+    /// Returns true if the peer speaks version 1 only: it has no credits, no other transport than QUIC, and closes a
+    /// tunnel after 3 s of silence.
+    #[must_use]
+    pub fn is_version_1(&self) -> bool {
+        self.version < 2
+    }
+}
+
+/// The progress of a drain: of the peer, or of this tunnel alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum DrainState {
     /// The tunnel is in normal use.
@@ -84,36 +102,40 @@ enum DrainState {
 pub struct Tunnel {
     /// Its identity and direction.
     pub info: TunnelInfo,
-    /// The name of the remote gateway, as its hello has it.
-    pub peer: String,
-    /// The QUIC connection.
-    pub connection: quinn::Connection,
+    /// The remote gateway.
+    pub peer: Peer,
+    /// The connection.
+    pub connection: Connection,
     /// The bytes of its streams.
-    pub bytes: ByteCounts,
-    /// Open streams that this gateway opened, and those that the peer opened.
+    pub traffic: Traffic,
+    /// The credit that the peer has granted to its streams.
+    pub credits: Credits,
+    /// The memory that its streams share with all others.
+    pub budget: Arc<Budget>,
+    /// What its control stream has to send.
+    pub outbox: Outbox,
+    /// The clusters to which the peer offers transit.
+    pub transit_offer: Mutex<BTreeSet<ClusterName>>,
+    /// Its probes and their answers.
+    pub(crate) probes: Mutex<ProbeTracker>,
+    /// True if this gateway has more to send than the tunnel carries.
+    pub(crate) is_congested: AtomicBool,
+    /// True if the peer has more to send than the tunnel carries.
+    pub(crate) is_peer_congested: AtomicBool,
+    /// True while the tunnel has been silent for so long that another one should be dialled.
+    pub(crate) needs_replacement: watch::Sender<bool>,
+    /// When this gateway gave up the tunnel. It is closed after its last stream.
+    retired_at: Mutex<Option<Instant>>,
+    rtt_us: AtomicU64,
     opened: AtomicUsize,
     accepted: AtomicUsize,
-    /// The QUIC endpoint of the connection. A dialled tunnel has one of its own.
-    pub endpoint: quinn::Endpoint,
+    stalled: AtomicUsize,
     drain_state: watch::Sender<DrainState>,
-    /// The number of packets received when a stream got no answer, or [`NOT_SUSPECTED`].
-    packets_when_suspected: AtomicU64,
-    probes: Mutex<ProbeTracker>,
-    loss: Mutex<PacketLoss>,
-    recorded_bytes: Mutex<(u64, u64)>,
+    /// The number of answers when a stream got none, or [`NOT_SUSPECTED`].
+    answers_when_suspected: AtomicU64,
 }
 
-#[derive(Debug, Default)]
-struct PacketLoss {
-    sent: u64,
-    lost: u64,
-    ratio: f64,
-}
-
-/// No stream is without an answer.
-const NOT_SUSPECTED: u64 = u64::MAX;
-
-/// Counts a stream as open on its tunnel until it is dropped.
+/// Counts a stream on its tunnel until it is dropped.
 #[derive(Debug)]
 pub struct StreamGuard {
     tunnel: Arc<Tunnel>,
@@ -121,105 +143,82 @@ pub struct StreamGuard {
 }
 
 impl Tunnel {
-    /// Creates a tunnel that came up at `now`.
+    /// Creates a tunnel whose hellos were exchanged at `now`.
     #[must_use]
     pub fn new(
         info: TunnelInfo,
-        peer: String,
-        (endpoint, connection): (quinn::Endpoint, quinn::Connection),
+        peer: Peer,
+        connection: Connection,
+        budget: Arc<Budget>,
+        alarm: Arc<Alarm>,
         now: Instant,
     ) -> Self {
         Self {
+            credits: Credits::new(info.dialled),
+            rtt_us: AtomicU64::new(0),
             info,
             peer,
             connection,
-            bytes: ByteCounts::default(),
+            traffic: Traffic::new(alarm),
+            budget,
+            outbox: Outbox::default(),
+            transit_offer: Mutex::default(),
+            probes: Mutex::new(ProbeTracker::new(now)),
+            is_congested: AtomicBool::new(false),
+            is_peer_congested: AtomicBool::new(false),
+            needs_replacement: watch::Sender::new(false),
+            retired_at: Mutex::default(),
             opened: AtomicUsize::new(0),
             accepted: AtomicUsize::new(0),
-            endpoint,
+            stalled: AtomicUsize::new(0),
             drain_state: watch::Sender::new(DrainState::Active),
-            packets_when_suspected: AtomicU64::new(NOT_SUSPECTED),
-            probes: Mutex::new(ProbeTracker::new(now)),
-            loss: Mutex::new(PacketLoss::default()),
-            recorded_bytes: Mutex::default(),
+            answers_when_suspected: AtomicU64::new(NOT_SUSPECTED),
         }
-    }
-
-    /// Reads the packet counts of the transport, as of `now`.
-    pub fn read_packet_stats(&self, now: Instant) {
-        let stats = self.connection.stats();
-        let frames = stats.frame_tx;
-        // The frames that a peer must acknowledge (RFC 9000, 13.2.1) and that an established tunnel sends.
-        let ack_eliciting = [frames.stream, frames.ping, frames.reset_stream, frames.stop_sending];
-        let flow_control = [frames.max_data, frames.max_stream_data, frames.max_streams_bidi];
-        let expecting_ack = ack_eliciting.into_iter().chain(flow_control).sum();
-        self.probes.lock().on_packet_stats(expecting_ack, stats.udp_rx.datagrams, now);
-    }
-
-    /// Records that a probe is sent at `now`, and returns its sequence number.
-    pub fn next_probe(&self, now: Instant) -> u64 {
-        self.probes.lock().next_probe(now)
     }
 
     /// Records the answer to a probe.
     pub fn on_probe_answer(&self, sequence: u64, now: Instant) {
-        self.probes.lock().on_answer(sequence, now);
-    }
-
-    /// Records that something arrived on the control stream.
-    pub fn on_received(&self, now: Instant) {
-        self.probes.lock().on_received(now);
-    }
-
-    /// Discounts the time from `from` to `now`, for which this process was stalled.
-    pub fn discount_stall(&self, from: Instant, now: Instant) {
-        let rtt = self.rtt();
-        self.probes.lock().discount_stall(from, now, rtt);
-    }
-
-    /// Returns the number of packets received so far.
-    #[must_use]
-    pub fn packets_received(&self) -> u64 {
-        self.connection.stats().udp_rx.datagrams
-    }
-
-    /// Marks the tunnel suspect, because a stream got no answer and nothing else arrived either. Other tunnels are
-    /// preferred until something arrives.
-    pub fn mark_suspect(&self) {
-        self.packets_when_suspected.store(self.packets_received(), Ordering::Relaxed);
-    }
-
-    /// Returns true if nothing has arrived since [`Tunnel::mark_suspect`].
-    #[must_use]
-    pub fn is_marked_suspect(&self) -> bool {
-        let then = self.packets_when_suspected.load(Ordering::Relaxed);
-        then != NOT_SUSPECTED && then == self.packets_received()
-    }
-
-    /// Returns the health of the tunnel at `now`.
-    #[must_use]
-    pub fn health(&self, now: Instant) -> TunnelHealth {
-        let rtt = self.rtt();
-        if self.probes.lock().is_suspect(now, rtt) {
-            TunnelHealth::Suspect
-        } else if self.is_draining() {
-            TunnelHealth::Draining
-        } else {
-            TunnelHealth::Up
+        let mut probes = self.probes.lock();
+        probes.on_answer(sequence, now);
+        if let Some(rtt) = probes.median_rtt() {
+            self.set_rtt(rtt);
         }
     }
 
-    /// Returns the median round trip of the last probes, or QUIC's estimate before the first answer.
-    #[must_use]
-    pub fn rtt(&self) -> Duration {
-        let probed = self.probes.lock().median_rtt();
-        probed.unwrap_or_else(|| self.connection.rtt())
+    /// Sets the round trip.
+    pub fn set_rtt(&self, rtt: Duration) {
+        self.rtt_us.store(micros(rtt), Ordering::Relaxed);
     }
 
-    /// Returns the time at which something arrived last on the control stream.
+    /// Returns the median round trip of the last probes, or that of the handshake before the first answer.
     #[must_use]
-    pub fn last_received(&self) -> Instant {
-        self.probes.lock().last_received_at()
+    pub fn rtt(&self) -> Duration {
+        Duration::from_micros(self.rtt_us())
+    }
+
+    /// Returns [`Tunnel::rtt`] in microseconds.
+    #[must_use]
+    pub fn rtt_us(&self) -> u64 {
+        self.rtt_us.load(Ordering::Relaxed)
+    }
+
+    /// Returns a number that grows with every sign that the peer gets what is sent.
+    #[must_use]
+    pub fn answers(&self) -> u64 {
+        self.connection.stats().answers
+    }
+
+    /// Marks the tunnel suspect, because a stream got no answer and nothing else did either. Other tunnels are preferred
+    /// until an answer arrives.
+    pub fn mark_suspect(&self) {
+        self.answers_when_suspected.store(self.answers(), Ordering::Relaxed);
+    }
+
+    /// Returns true if no answer has arrived since [`Tunnel::mark_suspect`].
+    #[must_use]
+    pub fn is_marked_suspect(&self) -> bool {
+        let then = self.answers_when_suspected.load(Ordering::Relaxed);
+        then != NOT_SUSPECTED && then == self.answers()
     }
 
     /// Returns the number of open streams.
@@ -240,6 +239,12 @@ impl Tunnel {
         self.accepted.load(Ordering::Relaxed)
     }
 
+    /// Returns the number of streams whose local reader has taken nothing for a while.
+    #[must_use]
+    pub fn stalled_streams(&self) -> usize {
+        self.stalled.load(Ordering::Relaxed)
+    }
+
     /// Counts a stream that this gateway opens, until the guard is dropped.
     pub fn count_opened(self: &Arc<Self>) -> StreamGuard {
         StreamGuard::new(self, |tunnel| &tunnel.opened)
@@ -250,7 +255,12 @@ impl Tunnel {
         StreamGuard::new(self, |tunnel| &tunnel.accepted)
     }
 
-    /// Returns true once the peer drains or its address was removed.
+    /// Counts a stream as stalled, until the guard is dropped.
+    pub fn count_stalled(self: &Arc<Self>) -> StreamGuard {
+        StreamGuard::new(self, |tunnel| &tunnel.stalled)
+    }
+
+    /// Returns true once the peer drains or the tunnel is retired.
     #[must_use]
     pub fn is_draining(&self) -> bool {
         *self.drain_state.borrow() != DrainState::Active
@@ -272,6 +282,18 @@ impl Tunnel {
         self.drain_state.send_replace(DrainState::Refusing);
     }
 
+    /// Drains the tunnel, and lets it be closed once no stream is open.
+    pub fn retire(&self, now: Instant) {
+        self.retired_at.lock().get_or_insert(now);
+        self.mark_draining(now);
+    }
+
+    /// Returns when the tunnel was retired.
+    #[must_use]
+    pub fn retired_at(&self) -> Option<Instant> {
+        *self.retired_at.lock()
+    }
+
     /// Returns true if the draining peer still accepts streams when there is no other tunnel.
     #[must_use]
     pub fn accepts_handover(&self, now: Instant) -> bool {
@@ -287,46 +309,12 @@ impl Tunnel {
     /// Returns true if the peer closed the tunnel at the end of its drain.
     #[must_use]
     pub fn closed_by_drain(&self) -> bool {
-        use quinn::ConnectionError::ApplicationClosed;
-        matches!(self.connection.close_reason(), Some(ApplicationClosed(why)) if why.error_code == close_code::DRAINED)
-    }
-
-    /// Closes the tunnel. If it is closed already, the first reason stays.
-    pub fn close(&self, code: VarInt, reason: &str) {
-        if self.connection.close_reason().is_none() {
-            self.connection.close(code, reason.as_bytes());
+        match self.connection.quic_error() {
+            Some(quinn::ConnectionError::ApplicationClosed(close)) => close.error_code == CloseCode::Drained.into(),
+            Some(_) => false,
+            // TCP closes without a reason.
+            None => self.is_draining() && self.connection.is_closed_by_peer(),
         }
-    }
-
-    /// Updates the smoothed packet loss and the metrics with what was sent, lost and carried since the last call.
-    pub fn record_stats(&self, metrics: &Metrics) {
-        self.record_bytes(metrics);
-        let path = self.connection.stats().path;
-        let mut loss = self.loss.lock();
-        let (sent, lost) = (path.sent_packets.saturating_sub(loss.sent), path.lost_packets.saturating_sub(loss.lost));
-        (loss.sent, loss.lost) = (path.sent_packets, path.lost_packets);
-        if sent > 0 {
-            let ratio = (lost as f64 / sent as f64).min(1.0);
-            loss.ratio += LOSS_WEIGHT * (ratio - loss.ratio);
-        }
-    }
-
-    /// Adds the bytes carried since the last call to the metrics.
-    pub fn record_bytes(&self, metrics: &Metrics) {
-        let direction = self.info.direction();
-        let mut recorded = self.recorded_bytes.lock();
-        let now = (self.bytes.sent.load(Ordering::Relaxed), self.bytes.received.load(Ordering::Relaxed));
-        let growth = [("sent", now.0.saturating_sub(recorded.0)), ("received", now.1.saturating_sub(recorded.1))];
-        *recorded = now;
-        for (kind, bytes) in growth {
-            metrics.bytes.with_label_values(&[direction, self.info.cluster.as_str(), kind]).inc_by(bytes);
-        }
-    }
-
-    /// Returns the smoothed packet loss in parts per million.
-    #[must_use]
-    pub fn loss_ppm(&self) -> u32 {
-        (self.loss.lock().ratio * 1e6) as u32
     }
 }
 
@@ -341,4 +329,10 @@ impl Drop for StreamGuard {
     fn drop(&mut self) {
         (self.counter)(&self.tunnel).fetch_sub(1, Ordering::Relaxed);
     }
+}
+
+/// Returns a duration in microseconds, as messages and reports have it.
+#[must_use]
+pub fn micros(duration: Duration) -> u64 {
+    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }

@@ -1,64 +1,56 @@
 //! All tunnels of this gateway, and the state of the path to each remote cluster.
 //!
-//! New streams use tunnels that this gateway dialled. If there is none, because the cluster names no gateway or none
-//! could ever be reached, they use the tunnels that the cluster dialled.
+//! New streams use the best transport that works ([`crate::selection`]). Of its tunnels they use those that this gateway
+//! dialled, or else those that the cluster dialled. All other tunnels stand by, and carry the streams of the peer.
 
 mod cluster;
+mod monitor;
+mod row;
+mod transit;
+mod views;
 
-use std::{collections::BTreeMap, sync::Arc, time::Instant};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
+use bytes::Bytes;
 use isthmus_core::{model::RemoteCluster, name::ClusterName};
+use isthmus_wire::tunnel::TransitOffer;
 use parking_lot::Mutex;
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 
 use self::cluster::ClusterTunnels;
+pub use self::{
+    row::Row,
+    transit::{MAX_OFFERED, TransitRoute},
+    views::{Connectivity, ConnectivityMap, PathDetails, PathStatus},
+};
 use crate::{
     dial_failure::DialFailure,
     path::{State, TunnelHealth},
-    tunnel::{Row, Tunnel},
+    probes::Pace,
+    throttling::{Load, Rates},
+    transport::Transport,
+    tunnel::{Tunnel, traffic::Alarm},
 };
 
 /// Sidecars are not told of a new round trip that differs by less than this fraction of the old one (1/4).
 const RTT_CHANGE_DIVISOR: u64 = 4;
 /// Sidecars are not told of a new round trip that differs by less than this many microseconds.
 const MIN_RTT_CHANGE_US: u64 = 500;
+/// Routes in transit whose round trips differ by less than this share the streams.
+const TRANSIT_RTT_STEP_US: u64 = 20_000;
 
-/// The state of the path to a cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PathStatus {
-    /// The state.
-    pub state: State,
-    /// The smallest round trip of its tunnels in microseconds; 0 if it has none.
-    pub rtt_us: u64,
+/// A tunnel for a new stream.
+#[derive(Debug)]
+pub struct Pick {
+    /// The tunnel.
+    pub tunnel: Arc<Tunnel>,
+    /// True if another tunnel could be tried afterwards.
+    pub has_alternative: bool,
 }
-
-/// The path to a cluster in detail, for reports to control.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PathDetails {
-    /// State and round trip.
-    pub status: PathStatus,
-    /// The mean packet loss of its tunnels.
-    pub loss_ppm: u32,
-    /// Milliseconds since something arrived on a tunnel that carries streams, closed ones included; 0 if nothing ever
-    /// did.
-    pub silent_ms: u64,
-    /// The number of tunnels that are up.
-    pub tunnels: u32,
-    /// The reason for which the path is not up; empty if it is, or if no reason is known.
-    pub reason: String,
-}
-
-/// The state of a cluster that sidecars get.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Connectivity {
-    /// The state of the path.
-    pub path: PathStatus,
-    /// The health of each tunnel that carries streams, by its id. Connections over a tunnel are affected with it.
-    pub tunnels: BTreeMap<String, TunnelHealth>,
-}
-
-/// The state of all clusters.
-pub type ConnectivityMap = Arc<BTreeMap<ClusterName, Connectivity>>;
 
 /// All tunnels. Clones share them.
 #[derive(Clone, Debug)]
@@ -68,23 +60,30 @@ pub struct Tunnels(Arc<Inner>);
 struct Inner {
     clusters: Mutex<BTreeMap<ClusterName, ClusterTunnels>>,
     connectivity: watch::Sender<ConnectivityMap>,
-    /// The number of tunnels that each cluster ever dialled.
-    accepted: watch::Sender<BTreeMap<ClusterName, u64>>,
-    update_requested: Notify,
-}
-
-impl Default for Tunnels {
-    fn default() -> Self {
-        Self(Arc::new(Inner {
-            clusters: Mutex::default(),
-            connectivity: watch::Sender::new(ConnectivityMap::default()),
-            accepted: watch::Sender::default(),
-            update_requested: Notify::new(),
-        }))
-    }
+    /// The number of tunnels that each cluster ever had.
+    established: watch::Sender<BTreeMap<ClusterName, u64>>,
+    transit_routes: watch::Sender<BTreeSet<TransitRoute>>,
+    /// The last offer. `None` if this gateway gives no transit.
+    transit_offer: Option<Mutex<TransitOffer>>,
+    outage_timeout: Duration,
+    alarm: Arc<Alarm>,
 }
 
 impl Tunnels {
+    /// Creates an empty set. Tunnels with open streams outlive a silence of `outage_timeout`.
+    #[must_use]
+    pub fn new(outage_timeout: Duration, offers_transit: bool) -> Self {
+        Self(Arc::new(Inner {
+            clusters: Mutex::default(),
+            connectivity: watch::Sender::default(),
+            established: watch::Sender::default(),
+            transit_routes: watch::Sender::default(),
+            transit_offer: offers_transit.then(Mutex::default),
+            outage_timeout,
+            alarm: Arc::default(),
+        }))
+    }
+
     /// Sets the remote clusters. The paths of all others are forgotten, and the caller closes their tunnels. A path has
     /// no state before its cluster names an address or a tunnel is up, because a cluster that could not be dialled yet
     /// has not failed.
@@ -92,42 +91,52 @@ impl Tunnels {
         let mut peers = self.0.clusters.lock();
         let mut before = std::mem::take(&mut *peers);
         for cluster in clusters {
-            let mut peer = before.remove(&cluster.name).unwrap_or_default();
-            peer.configure(!cluster.gateways.udp.is_empty(), now);
-            peer.failures.retain(&cluster.gateways.udp);
+            let mut peer = before.remove(&cluster.name).unwrap_or_else(|| ClusterTunnels::new(now));
+            peer.configure(&cluster.gateways, now);
             peers.insert(cluster.name.clone(), peer);
         }
-        let removed = before.into_iter().filter(|(_, peer)| !peer.tunnels.is_empty());
-        peers.extend(
-            removed.map(|(name, peer)| (name, ClusterTunnels { tunnels: peer.tunnels, ..ClusterTunnels::default() })),
-        );
+        for (name, removed) in before.into_iter().filter(|(_, peer)| !peer.tunnels.is_empty()) {
+            peers.entry(name).or_insert_with(|| ClusterTunnels::new(now)).tunnels = removed.tunnels;
+        }
         drop(peers);
         self.update_paths(now);
     }
 
-    /// Adds a tunnel that this gateway dialled.
-    pub fn add_dialled(&self, tunnel: Arc<Tunnel>) {
-        let (cluster, now) = (tunnel.info.cluster.clone(), Instant::now());
-        self.0.clusters.lock().entry(cluster).or_default().add(tunnel, now);
-        self.update_paths(now);
-    }
-
-    /// Adds a tunnel that a peer dialled, and makes its id unique.
-    pub fn add_accepted(&self, tunnel: Tunnel) -> Arc<Tunnel> {
-        let (cluster, now) = (tunnel.info.cluster.clone(), Instant::now());
-        let tunnel = self.0.clusters.lock().entry(cluster.clone()).or_default().add_accepted(tunnel, now);
-        self.0.accepted.send_modify(|accepted| *accepted.entry(cluster).or_default() += 1);
+    /// Adds a tunnel under the first of `ids` that no other one has.
+    pub fn add(&self, tunnel: Tunnel, ids: impl Iterator<Item = String>) -> Arc<Tunnel> {
+        let now = Instant::now();
+        let cluster = tunnel.info.cluster.clone();
+        let mut peers = self.0.clusters.lock();
+        let tunnel = peers.entry(cluster.clone()).or_insert_with(|| ClusterTunnels::new(now)).add(tunnel, ids, now);
+        if let Some(offer) = &self.0.transit_offer {
+            offer_transit(&tunnel, &offer.lock());
+        }
+        drop(peers);
+        self.0.established.send_modify(|established| *established.entry(cluster).or_default() += 1);
         self.update_paths(now);
         tunnel
     }
 
-    /// Ends when a gateway of the cluster dials a tunnel after this call, which shows that the cluster can be reached
-    /// again.
-    pub async fn dialled_by(&self, cluster: &ClusterName) {
-        let mut accepted = self.0.accepted.subscribe();
-        let before = accepted.borrow().get(cluster).copied();
+    /// Removes a tunnel that ended.
+    pub fn remove(&self, tunnel: &Arc<Tunnel>) {
+        let now = Instant::now();
+        let mut peers = self.0.clusters.lock();
+        if let Some(peer) = peers.get_mut(&tunnel.info.cluster) {
+            peer.remove(tunnel, now);
+        }
+        peers.retain(|_, peer| peer.configured || !peer.tunnels.is_empty());
+        drop(peers);
+        self.update_paths(now);
+        // Probes may have to be sent sooner now.
+        self.request_update();
+    }
+
+    /// Ends when a tunnel with the cluster comes up after this call, which shows that the cluster can be reached.
+    pub async fn established(&self, cluster: &ClusterName) {
+        let mut established = self.0.established.subscribe();
+        let before = established.borrow().get(cluster).copied();
         // The sender lives as long as `self`.
-        let _ = accepted.wait_for(|accepted| accepted.get(cluster).copied() != before).await;
+        let _ = established.wait_for(|established| established.get(cluster).copied() != before).await;
     }
 
     /// Returns true if there are tunnels in both directions with every cluster that names gateways, and one tunnel with
@@ -136,83 +145,155 @@ impl Tunnels {
     pub fn are_complete(&self) -> bool {
         let peers = self.0.clusters.lock();
         peers.values().filter(|peer| peer.configured).all(|peer| {
-            let has = |dialled: bool| peer.tunnels.iter().any(|tunnel| tunnel.info.dialled == dialled);
-            has(false) && (has(true) || !peer.has_addresses)
+            let has = |dialled: bool| peer.tunnels.iter().any(|monitor| monitor.tunnel.info.dialled == dialled);
+            has(false) && (has(true) || peer.addresses.is_empty())
         })
     }
 
-    /// Returns true if new streams may use this tunnel, so that it needs probes.
+    /// Returns true if the cluster has tunnels, and their gateways all speak version 1 only.
     #[must_use]
-    pub fn carries_streams(&self, tunnel: &Tunnel) -> bool {
-        self.0.clusters.lock().get(&tunnel.info.cluster).is_some_and(|peer| peer.carries_streams(tunnel))
+    pub fn is_version_1(&self, cluster: &ClusterName) -> bool {
+        self.with(cluster, |peer| {
+            !peer.tunnels.is_empty() && peer.tunnels.iter().all(|monitor| monitor.tunnel.peer.is_version_1())
+        })
+        .unwrap_or(false)
     }
 
-    /// Removes a tunnel that ended.
-    pub fn remove(&self, tunnel: &Arc<Tunnel>) {
-        let mut peers = self.0.clusters.lock();
-        if let Some(peer) = peers.get_mut(&tunnel.info.cluster) {
-            peer.tunnels.retain(|other| !Arc::ptr_eq(other, tunnel));
-        }
-        peers.retain(|_, peer| peer.configured || !peer.tunnels.is_empty());
-        drop(peers);
-        self.update_paths(Instant::now());
+    /// Records why a way to a cluster has no tunnel, or that it has one. This is for reports only and changes no path.
+    pub fn set_failure(&self, cluster: &ClusterName, transport: Transport, way: &str, failure: Option<DialFailure>) {
+        self.with(cluster, |peer| peer.failures.set(transport, way, failure));
     }
 
-    /// Records why there is no tunnel to a gateway. This is for reports only and changes no path.
-    pub fn record_failure(&self, cluster: &ClusterName, gateway: &str, failure: DialFailure) {
-        if let Some(peer) = self.0.clusters.lock().get_mut(cluster) {
-            peer.failures.add(gateway, failure);
-        }
+    /// Records that all tunnels of the process at the other end of `tunnel` drain. Their own announcements follow, but
+    /// meanwhile streams would move to them.
+    pub fn mark_process_draining(&self, tunnel: &Tunnel, now: Instant) {
+        self.with(&tunnel.info.cluster, |peer| {
+            let same_process = peer.tunnels.iter().filter(|other| other.tunnel.peer.process == tunnel.peer.process);
+            same_process.for_each(|other| other.tunnel.mark_draining(now));
+        });
+    }
+
+    /// Sends the heartbeat of the local cluster to each remote one, at the next update at which it has a tunnel.
+    pub fn send_heartbeat(&self, statement: &Bytes) {
+        self.0.clusters.lock().values_mut().for_each(|peer| peer.heartbeat = Some(statement.clone()));
     }
 
     /// Requests an update of the paths, after something changed on a tunnel.
     pub fn request_update(&self) {
-        self.0.update_requested.notify_one();
+        self.0.alarm.ring();
     }
 
-    /// Ends after [`Tunnels::request_update`] was called.
-    pub async fn update_requested(&self) {
-        self.0.update_requested.notified().await;
-    }
-
-    /// Selects the tunnel for a new stream, leaving out those in `tried`. Preferred are tunnels that do not drain, are
-    /// not suspect and lead to a gateway that was not tried, then those with the fewest streams; ties are broken at
-    /// random. Also returns true if there is another usable tunnel.
+    /// Returns what wakes the task that updates the paths.
     #[must_use]
-    pub fn pick(&self, cluster: &ClusterName, tried: &[Arc<Tunnel>], now: Instant) -> Option<(Arc<Tunnel>, bool)> {
+    pub fn alarm(&self) -> &Arc<Alarm> {
+        &self.0.alarm
+    }
+
+    /// Selects the tunnel for a new stream among those that `is_allowed` accepts and that are not in `tried`. Preferred
+    /// are tunnels that answer and do not drain, and lead to a gateway that was not tried, then those with the fewest
+    /// streams; ties are broken at random. A suspect tunnel is selected only if `accepts_suspect` is true and the path is
+    /// not lost.
+    #[must_use]
+    pub fn pick(
+        &self,
+        cluster: &ClusterName,
+        tried: &[Arc<Tunnel>],
+        is_allowed: impl Fn(&Tunnel) -> bool,
+        accepts_suspect: bool,
+    ) -> Option<Pick> {
         let peers = self.0.clusters.lock();
-        let is_untried = |tunnel: &&Arc<Tunnel>| !tried.iter().any(|other| Arc::ptr_eq(other, tunnel));
-        let usable: Vec<_> = peers.get(cluster)?.usable(now).filter(is_untried).collect();
-        let key = |tunnel: &&&Arc<Tunnel>| {
-            let same = tried.iter().any(|other| other.peer == tunnel.peer);
-            (tunnel.is_draining(), tunnel.is_marked_suspect(), same, tunnel.streams(), fastrand::u32(..))
+        let peer = peers.get(cluster)?;
+        let accepts_suspect = accepts_suspect && peer.state() != Some(State::Lost);
+        let is_candidate = |tunnel: &Arc<Tunnel>, health: TunnelHealth| {
+            let is_fit = health.is_usable() || (accepts_suspect && health == TunnelHealth::Suspect);
+            is_fit && is_allowed(tunnel) && !tried.iter().any(|other| Arc::ptr_eq(other, tunnel))
         };
-        let best = usable.iter().min_by_key(key)?;
-        Some((Arc::clone(best), usable.len() > 1))
+        let candidates = peer.carrier_health(Instant::now()).map(|(monitor, health)| (&monitor.tunnel, health));
+        let candidates: Vec<_> = candidates.filter(|(tunnel, health)| is_candidate(tunnel, *health)).collect();
+        let (best, _) = candidates.iter().min_by_key(|(tunnel, health)| {
+            let was_tried = tried.iter().any(|other| other.peer.name == tunnel.peer.name);
+            let detour = tunnel.info.via().map(|_| tunnel.rtt_us() / TRANSIT_RTT_STEP_US);
+            let fitness = (tunnel.is_draining(), *health, tunnel.is_marked_suspect());
+            (fitness, was_tried, detour, tunnel.streams(), fastrand::u32(..))
+        })?;
+        Some(Pick { tunnel: Arc::clone(best), has_alternative: candidates.len() > 1 })
+    }
+
+    /// Returns a usable tunnel of a transport, or of the one in use.
+    #[must_use]
+    pub fn usable(&self, cluster: &ClusterName, transport: Option<Transport>) -> Option<Arc<Tunnel>> {
+        self.with(cluster, |peer| {
+            let usable = peer.usable(transport.unwrap_or(peer.selection.transport()));
+            let best = usable.min_by_key(|monitor| (monitor.tunnel.peer.is_version_1(), monitor.health));
+            best.map(|monitor| Arc::clone(&monitor.tunnel))
+        })?
+    }
+
+    /// Returns a tunnel on which a stream in transit can be passed on to `cluster`.
+    #[must_use]
+    pub fn for_passing_on(&self, cluster: &ClusterName) -> Option<Arc<Tunnel>> {
+        self.with(cluster, |peer| transit::direct_tunnels(peer).next().cloned())?
+    }
+
+    /// Returns the tunnel on which a route in transit begins.
+    #[must_use]
+    pub fn carrier(&self, route: &TransitRoute) -> Option<Arc<Tunnel>> {
+        self.with(&route.via, |via| transit::carrier(via, &route.cluster).cloned())?
+    }
+
+    /// Returns a receiver of the routes in transit that should have a tunnel.
+    #[must_use]
+    pub fn transit_routes(&self) -> watch::Receiver<BTreeSet<TransitRoute>> {
+        self.0.transit_routes.subscribe()
+    }
+
+    /// Returns true if this gateway gives transit.
+    #[must_use]
+    pub fn offers_transit(&self) -> bool {
+        self.0.transit_offer.is_some()
+    }
+
+    /// Returns the load on QUIC to a cluster if it shows signs of a limit, and TCP could take over.
+    #[must_use]
+    pub fn strained_load(&self, cluster: &ClusterName) -> Option<Load> {
+        self.with(cluster, |peer| peer.strained_load())?
+    }
+
+    /// Records the measurement that shows QUIC to a cluster to be throttled, or that it is not.
+    pub fn set_throttled(&self, cluster: &ClusterName, rates: Option<Rates>) {
+        self.with(cluster, |peer| peer.throttled = rates);
+        self.request_update();
+    }
+
+    fn with<T>(&self, cluster: &ClusterName, action: impl FnOnce(&mut ClusterTunnels) -> T) -> Option<T> {
+        self.0.clusters.lock().get_mut(cluster).map(action)
     }
 
     /// Discounts the time from `from` to `now`, for which this process was stalled, so that peers are not taken for
     /// silent.
     pub fn discount_stall(&self, from: Instant, now: Instant) {
         for peer in self.0.clusters.lock().values_mut() {
-            peer.tunnels.iter().for_each(|tunnel| tunnel.discount_stall(from, now));
+            peer.tunnels.iter_mut().for_each(|monitor| monitor.discount_stall(from, now));
             if let Some(path) = &mut peer.path {
                 path.discount_stall(from, now);
             }
         }
     }
 
-    /// Updates the state of every path as of `now`, and notifies subscribers of changes.
-    pub fn update_paths(&self, now: Instant) {
+    /// Probes the tunnels, updates the state of every path as of `now`, and notifies subscribers of changes. Returns the
+    /// fastest pace at which a tunnel is probed.
+    pub fn update_paths(&self, now: Instant) -> Pace {
         let mut peers = self.0.clusters.lock();
         let mut connectivity = BTreeMap::new();
+        let mut pace = Pace::Idle;
         for (name, peer) in peers.iter_mut() {
-            peer.update(now);
+            pace = pace.max(peer.update(self.0.outage_timeout, now));
+            peer.record_history(now);
             if let Some(current) = peer.connectivity(now) {
                 connectivity.insert(name.clone(), current);
             }
         }
-        // Sent while the lock is held, so that an older state never replaces a newer one.
+        // All of this is sent while the lock is held, so that an older state never replaces a newer one.
         self.0.connectivity.send_if_modified(|current| {
             let changed = has_changed(current, &connectivity);
             if changed {
@@ -220,6 +301,16 @@ impl Tunnels {
             }
             changed
         });
+        let routes = transit::routes(&peers);
+        self.0.transit_routes.send_if_modified(|current| std::mem::replace(current, routes) != *current);
+        if let Some(last_offer) = &self.0.transit_offer {
+            let offer = transit::offer(&peers);
+            if std::mem::replace(&mut *last_offer.lock(), offer.clone()) != offer {
+                let monitors = peers.values().flat_map(|peer| &peer.tunnels);
+                monitors.for_each(|monitor| offer_transit(&monitor.tunnel, &offer));
+            }
+        }
+        pace
     }
 
     /// Returns a receiver of the state of all clusters that wakes at each change.
@@ -232,19 +323,30 @@ impl Tunnels {
     #[must_use]
     pub fn path_details(&self, now: Instant) -> BTreeMap<ClusterName, PathDetails> {
         let peers = self.0.clusters.lock();
-        peers.iter().filter_map(|(name, peer)| Some((name.clone(), peer.path_details(now)?))).collect()
+        peers.iter().filter_map(|(name, peer)| Some((name.clone(), peer.path_details(name, now)?))).collect()
     }
 
     /// Returns all tunnels, by cluster, dialled ones first.
     #[must_use]
     pub fn all(&self) -> Vec<Arc<Tunnel>> {
-        self.0.clusters.lock().values().flat_map(|peer| peer.tunnels.clone()).collect()
+        let peers = self.0.clusters.lock();
+        peers.values().flat_map(|peer| &peer.tunnels).map(|monitor| Arc::clone(&monitor.tunnel)).collect()
     }
 
     /// Returns the rows of `GET /tunnels`.
     #[must_use]
     pub fn rows(&self, now: Instant) -> Vec<Row> {
-        self.all().iter().map(|tunnel| tunnel.row(now)).collect()
+        let mut rows = Vec::new();
+        for peer in self.0.clusters.lock().values() {
+            rows.extend(peer.tunnels.iter().map(|monitor| monitor.row(peer.carries_streams(&monitor.tunnel), now)));
+        }
+        rows
+    }
+}
+
+fn offer_transit(tunnel: &Tunnel, offer: &TransitOffer) {
+    if !tunnel.peer.is_version_1() && tunnel.info.transport != Transport::Transit {
+        tunnel.outbox.send_transit_offer(offer.clone());
     }
 }
 
@@ -260,8 +362,6 @@ fn has_changed(before: &BTreeMap<ClusterName, Connectivity>, now: &BTreeMap<Clus
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use isthmus_core::{model::ClusterHealth, statement::GatewayAddresses};
 
     use super::*;
@@ -280,7 +380,9 @@ mod tests {
 
     #[test]
     fn a_path_is_reported_only_once_the_cluster_has_gateways_and_lost_when_none_answers() {
-        let (tunnels, start, later) = (Tunnels::default(), Instant::now(), Duration::from_secs(60));
+        let later = Duration::from_secs(60);
+        let tunnels = Tunnels::new(later, false);
+        let start = Instant::now();
         tunnels.set_clusters([&west(&[])], start);
         tunnels.update_paths(start + later);
         assert!(tunnels.path_details(start + later).is_empty(), "nothing is reported to control");
@@ -296,10 +398,13 @@ mod tests {
         assert_eq!(state(&tunnels), Some(State::Lost));
         let reason =
             |tunnels: &Tunnels| tunnels.path_details(dialled).values().map(|detail| detail.reason.clone()).next();
-        tunnels.record_failure(&west(&[]).name, "127.2.3.1:15443", DialFailure::no_answer("no answer"));
+        tunnels.set_failure(
+            &west(&[]).name,
+            Transport::Quic,
+            "127.2.3.1:15443",
+            Some(DialFailure::no_answer("no answer")),
+        );
         assert_eq!((state(&tunnels), reason(&tunnels)), (Some(State::Lost), Some("no answer".into())));
-        tunnels.set_clusters([&west(&["127.2.3.2:15443"])], dialled);
-        assert_eq!(reason(&tunnels), Some(String::new()), "failures of removed gateways are forgotten");
         tunnels.set_clusters([&west(&[])], dialled);
         assert_eq!(state(&tunnels), Some(State::Lost), "a determined state stays");
         tunnels.set_clusters([], dialled);

@@ -4,20 +4,16 @@
 
 mod support;
 
-use std::net::SocketAddr;
-
 use bytes::BytesMut;
 use isthmus_core::statement::Consumers;
-use isthmus_gateway::{frame_reader, refusal::reason_name, tunnel::quic::Transport};
+use isthmus_gateway::{frame_reader, refusal::reason_name, transport::quic::Quic};
 use isthmus_wire::{
     frame::{self, Kind},
     tunnel::{Header, OpenResponse, Probe, TunnelHello, TunnelMessage, open_response, tunnel_message::Message},
 };
 use quinn::{Connection, RecvStream, SendStream};
-use support::{Cluster, LIMIT, Running, call, echo, header, reviews};
+use support::{Cluster, LIMIT, NO_MEMBER, Running, call, echo, header, reviews};
 use tokio::time::timeout;
-
-const NO_MEMBER: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 1);
 
 /// A mesh of east, west and north. The test itself is the gateway of north.
 struct Mesh {
@@ -25,7 +21,6 @@ struct Mesh {
     north: Cluster,
     east_gateway: Running,
     west_gateway: Running,
-    state: tempfile::TempDir,
 }
 
 impl Mesh {
@@ -37,7 +32,7 @@ impl Mesh {
         west_gateway.apply([east.remote_cluster_at(&[east_gateway.tunnel]), north.remote_cluster_at(&[NO_MEMBER])]);
         east_gateway.apply([west.remote_cluster_at(&[west_gateway.tunnel])]);
         east_gateway.wait_for_tunnels(2).await;
-        Self { east, north, east_gateway, west_gateway, state: tempfile::tempdir().unwrap() }
+        Self { east, north, east_gateway, west_gateway }
     }
 
     /// Dials a tunnel from north to west. Returns it with its control stream, after the hellos.
@@ -48,9 +43,9 @@ impl Mesh {
         let domain = self.west_gateway.context.identity.spiffe().trust_domain().clone();
         west.roots(&domain).iter().for_each(|root| roots.add(&domain, root.clone()));
         identity.set_trust(roots);
-        let transport = Transport::new(identity, true);
-        let endpoint = transport.endpoint("127.0.0.1:0".parse().unwrap(), self.state.path()).unwrap();
-        let config = transport.client_config(self.west_gateway.context.identity.spiffe()).unwrap();
+        let transport = Quic::new(identity, true, LIMIT);
+        let endpoint = transport.client_endpoint("127.0.0.1".parse().unwrap()).unwrap();
+        let config = transport.client_config(self.west_gateway.context.identity.spiffe(), Default::default()).unwrap();
         let connecting = endpoint.connect_with(config, self.west_gateway.tunnel, "gateway.isthmus.internal").unwrap();
         let connection = timeout(LIMIT, connecting).await.unwrap().unwrap();
         let mut control = connection.open_bi().await.unwrap();

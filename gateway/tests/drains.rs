@@ -6,7 +6,6 @@ mod support;
 use std::{
     cell::{Cell, RefCell},
     collections::BTreeSet,
-    net::SocketAddr,
     time::Duration,
 };
 
@@ -14,16 +13,14 @@ use isthmus_core::statement::Consumers;
 use isthmus_gateway::drain_gate::QUIET_PERIOD;
 use isthmus_wire::tunnel::{PathUpdate, path_update::State};
 use support::{
-    Call, Cluster, LIMIT, Running, cable::Cable, call, call_once, call_until, echo, header, reviews, route_of,
-    subscribe, wait_for_update,
+    Call, Cluster, LIMIT, NO_MEMBER, Running, cable::Cable, call, call_once, call_until, echo, header, reviews,
+    route_of, subscribe, wait_for_update,
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     sync::mpsc,
     time::Instant,
 };
-
-const NO_MEMBER: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 1);
 
 /// The third tunnel that is tried has a quarter of the 250 ms for an answer. This delay uses up half of that.
 const LATE: Duration = Duration::from_millis(30);
@@ -153,6 +150,9 @@ async fn a_silent_gateway_fails_no_stream_and_its_tunnel_becomes_suspect_while_t
     mesh.expect_second_gateway().await;
     let is_suspect = |update: &PathUpdate| update.tunnel == tunnel && update.state() == State::Suspect;
     wait_for_update(&mut mesh.updates, "the tunnel is suspect", is_suspect).await;
+    // Without a stream, nothing waits for the tunnel to recover.
+    socket2::SockRef::from(&open.tcp).set_linger(Some(Duration::ZERO)).unwrap();
+    drop(open);
     wait_for_update(&mut mesh.updates, "the tunnel is lost", |update| {
         update.tunnel == tunnel && update.state() == State::Lost
     })

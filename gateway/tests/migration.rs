@@ -3,16 +3,15 @@
 
 mod support;
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 
 use isthmus_core::statement::Consumers;
-use support::{Call, Cluster, LIMIT, Running, cable::Cable, call_until, header, reviews, route_of};
+use support::{Call, Cluster, LIMIT, NO_MEMBER, Running, cable::Cable, call_until, header, reviews, route_of};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     net::TcpListener,
 };
 
-const NO_MEMBER: SocketAddr = SocketAddr::new(IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 1);
 /// More than the window of a new path, so that data also needs acknowledgements.
 const PART: usize = 1_000_000;
 

@@ -3,18 +3,13 @@
 
 mod support;
 
-use std::{cell::Cell, net::SocketAddr};
-
 use isthmus_core::statement::Consumers;
-use isthmus_gateway::tunnel::quic::IDLE_TIMEOUT;
 use isthmus_wire::tunnel::{PathUpdate, path_update::State};
 use support::{
-    Cluster, LIMIT, Running, cable::Cable, call, call_until, echo, header, reviews, route_of, subscribe,
+    Cluster, LIMIT, NO_MEMBER, Running, cable::Cable, call, call_until, echo, header, reviews, route_of, subscribe,
     wait_for_update, wait_until_complete,
 };
-use tokio::{io::AsyncWriteExt, sync::mpsc, time::Instant};
-
-const NO_MEMBER: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 1);
+use tokio::{io::AsyncWriteExt, sync::mpsc};
 
 /// A mesh in which west dials east over a cable, and publishes no gateway address.
 struct Mesh {
@@ -50,18 +45,9 @@ impl Mesh {
 
     /// Waits until the path to west has this state.
     async fn wait_for_state(&mut self, state: State) {
-        self.wait_for_any_state(&[state]).await;
-    }
-
-    /// Waits until the path to west has one of these states, and returns it.
-    async fn wait_for_any_state(&mut self, states: &[State]) -> State {
-        let state = Cell::new(State::Unspecified);
-        let matches = |update: &PathUpdate| {
-            state.set(update.state());
-            update.cluster == "west" && update.tunnel.is_empty() && states.contains(&update.state())
-        };
-        wait_for_update(&mut self.updates, &format!("any of {states:?}"), matches).await;
-        state.get()
+        let matches =
+            |update: &PathUpdate| update.cluster == "west" && update.tunnel.is_empty() && update.state() == state;
+        wait_for_update(&mut self.updates, state.as_str_name(), matches).await;
     }
 }
 
@@ -87,25 +73,14 @@ async fn a_service_that_is_not_exported_is_refused_on_dialled_tunnels_too() {
 }
 
 #[tokio::test]
-async fn a_broken_path_is_suspect_before_its_idle_timeout_and_then_lost_until_it_works_again() {
+async fn a_broken_path_is_suspect_and_then_lost_until_it_works_again() {
     let mut mesh = Mesh::new().await;
     mesh.wait_for_state(State::Up).await;
-    // If this machine stalls for that long, the tunnel times out without being suspect. Then the cable is pulled again.
-    for pulls in 1.. {
-        let pulled = Instant::now();
-        mesh.cable.pull(true);
-        let state = mesh.wait_for_any_state(&[State::Suspect, State::Lost]).await;
-        let took = pulled.elapsed();
-        if state == State::Suspect {
-            mesh.wait_for_state(State::Lost).await;
-            if took < IDLE_TIMEOUT {
-                break;
-            }
-        }
-        assert!(pulls < 5, "{state:?} after {took:?}");
-        mesh.cable.pull(false);
-        mesh.wait_for_state(State::Up).await;
-    }
+    mesh.cable.pull(true);
+    // A link without traffic is probed rarely. This call is what finds it broken.
+    support::call_once(&mesh.east, mesh.east_gateway.local, &header("west"), b"").await;
+    mesh.wait_for_state(State::Suspect).await;
+    mesh.wait_for_state(State::Lost).await;
     assert_eq!(call(&mesh.east, mesh.east_gateway.local, &header("west"), b"").await.outcome(), "no_tunnel");
     mesh.cable.pull(false);
     mesh.wait_for_state(State::Up).await;

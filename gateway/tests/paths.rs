@@ -3,64 +3,39 @@
 
 mod support;
 
-use std::{
-    net::SocketAddr,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{sync::Arc, time::Duration};
 
 use isthmus_core::{model::Resource, statement::Consumers};
-use isthmus_gateway::{run::Ports, tunnel::quic::IDLE_TIMEOUT};
 use isthmus_wire::tunnel::{PathUpdate, path_update::State};
-use support::{Cluster, LIMIT, cable::Cable, call, call_once, call_until, echo, header, reviews, subscribe};
-use tempfile::TempDir;
+use support::{
+    Cluster, KillableGateway, LIMIT, NO_MEMBER, cable::Cable, call, call_once, call_until, echo, header, reviews,
+    subscribe,
+};
 use tokio::sync::mpsc;
 
-const NO_MEMBER: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 1);
-
+/// Waits until the path to west has this state.
 async fn wait_for_state(updates: &mut mpsc::UnboundedReceiver<PathUpdate>, state: State) {
-    wait_for_any_state(updates, &[state]).await;
-}
-
-/// Waits until the path to west has one of these states. Returns it and the time.
-async fn wait_for_any_state(updates: &mut mpsc::UnboundedReceiver<PathUpdate>, states: &[State]) -> (State, Instant) {
-    let reached = async {
-        while let Some(update) = updates.recv().await {
-            if update.cluster == "west" && update.tunnel.is_empty() && states.contains(&update.state()) {
-                return (update.state(), Instant::now());
-            }
-        }
-        panic!("the gateway closed");
-    };
-    tokio::time::timeout(LIMIT, reached).await.unwrap_or_else(|_| panic!("the path has none of {states:?}"))
+    let matches = |update: &PathUpdate| update.cluster == "west" && update.tunnel.is_empty() && update.state() == state;
+    support::wait_for_update(updates, state.as_str_name(), matches).await;
 }
 
 #[tokio::test]
-async fn a_broken_path_is_suspect_before_its_idle_timeout_and_then_lost_until_it_works_again() {
+async fn a_broken_path_is_suspect_and_then_lost_until_it_works_again() {
     let (east, west) = (Cluster::new("east"), Cluster::new("west"));
     let mut east_gateway = east.gateway("gateway", NO_MEMBER, &[&west]);
     let west_gateway = west.gateway("gateway", NO_MEMBER, &[&east]);
     let cable = Cable::new(west_gateway.tunnel).await;
     west_gateway.apply(reviews(Consumers::All, &[("reviews-1", echo().await)]));
-    west_gateway.apply([east.remote_cluster_at(&[east_gateway.tunnel])]);
+    west_gateway.apply([east.remote_cluster_at(&[])]);
     east_gateway.apply([west.remote_cluster_at(&[cable.address])]);
     east_gateway.wait_for_tunnels(2).await;
     let mut updates = subscribe(&east, east_gateway.local).await;
     wait_for_state(&mut updates, State::Up).await;
 
-    // This takes about 0.6 s, and longer on a loaded machine. If the machine stalls until the tunnel times out, the path is
-    // lost without being suspect. Then the cable is pulled again.
-    for pulls in 1.. {
-        let pulled = Instant::now();
-        cable.pull(true);
-        let (state, at) = wait_for_any_state(&mut updates, &[State::Suspect, State::Lost]).await;
-        if state == State::Suspect && at - pulled < IDLE_TIMEOUT {
-            break;
-        }
-        assert!(pulls < 5, "{state:?} after {:?}", at - pulled);
-        cable.pull(false);
-        wait_for_state(&mut updates, State::Up).await;
-    }
+    cable.pull(true);
+    // A link without traffic is probed rarely. This call is what finds it broken.
+    call_once(&east, east_gateway.local, &header("west"), b"").await;
+    wait_for_state(&mut updates, State::Suspect).await;
     assert_eq!(call(&east, east_gateway.local, &header("west"), b"").await.outcome(), "no_tunnel");
     east_gateway.wait_for_path("suspect", 0).await;
     wait_for_state(&mut updates, State::Lost).await;
@@ -150,35 +125,6 @@ async fn a_heartbeat_reaches_remote_control_and_an_ejected_cluster_loses_its_tun
     west_gateway.wait_for_path("lost", 0).await;
 }
 
-/// A gateway on a runtime of its own. Killing it sends nothing to its peers.
-struct KillableGateway {
-    runtime: tokio::runtime::Runtime,
-    running: support::Running,
-}
-
-impl KillableGateway {
-    async fn start(cluster: &Cluster, dir: &Arc<TempDir>, tunnel: u16, others: &[&Cluster]) -> Self {
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-        let ports = Ports { tunnel, edge: 0, local: 0 };
-        let until = Instant::now() + LIMIT;
-        loop {
-            let guard = runtime.enter();
-            let started = cluster.gateway_at(ports, dir.clone(), "gateway", NO_MEMBER, others);
-            drop(guard);
-            match started {
-                Ok(running) => return Self { runtime, running },
-                Err(error) => assert!(Instant::now() < until, "{error}"),
-            }
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    }
-
-    fn kill(self) {
-        drop(self.running);
-        self.runtime.shutdown_background();
-    }
-}
-
 #[tokio::test]
 async fn peers_detect_a_restarted_gateway_at_once_by_its_stateless_resets() {
     let (east, west) = (Cluster::new("east"), Cluster::new("west"));
@@ -189,14 +135,15 @@ async fn peers_detect_a_restarted_gateway_at_once_by_its_stateless_resets() {
     first.running.apply([east.remote_cluster_at(&[east_gateway.tunnel])]);
     east_gateway.apply([west.remote_cluster_at(&[first.running.tunnel])]);
     east_gateway.wait_for_tunnels(2).await;
-    let old: Vec<_> = east_gateway.context.tunnels.all().iter().map(|tunnel| tunnel.connection.clone()).collect();
+    let old = east_gateway.context.tunnels.all();
     first.kill();
     let second = KillableGateway::start(&west, &dir, port, &[&east]).await;
     second.running.apply([east.remote_cluster_at(&[east_gateway.tunnel])]);
-    let restarted_at = Instant::now();
-    for connection in old.iter().take(2) {
-        let reason = tokio::time::timeout(LIMIT, connection.closed()).await.unwrap();
-        assert!(matches!(reason, quinn::ConnectionError::Reset), "{reason} after {:?}", restarted_at.elapsed());
+    for tunnel in old.iter().take(2) {
+        // An idle tunnel sends nothing that could be reset.
+        tunnel.outbox.send_probe(0);
+        tokio::time::timeout(LIMIT, tunnel.connection.closed()).await.unwrap();
+        assert_eq!(tunnel.connection.quic_error(), Some(quinn::ConnectionError::Reset));
     }
     east_gateway.wait_for_tunnels(2).await;
     second.kill();

@@ -5,17 +5,14 @@ mod support;
 
 use std::{
     io::Write,
-    net::SocketAddr,
     sync::{Arc, Mutex},
     time::Duration,
 };
 
 use isthmus_runtime::tls;
 use rustls_pki_types::UnixTime;
-use support::{Cluster, LIMIT, call, header};
+use support::{Cluster, LIMIT, NO_MEMBER, call, header};
 use tracing_subscriber::fmt::MakeWriter;
-
-const NO_MEMBER: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 1);
 
 /// The log lines of this thread.
 #[derive(Clone, Default)]

@@ -7,10 +7,8 @@ use std::net::SocketAddr;
 
 use isthmus_core::statement::Consumers;
 use isthmus_wire::tunnel::{Header, open_response};
-use support::{Cluster, Running, call, call_until, echo, header, reviews};
+use support::{Cluster, NO_MEMBER, Running, call, call_until, echo, header, reviews};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-
-const NO_MEMBER: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 1);
 
 /// Returns east and west with tunnels between them, and `reviews` in west at `endpoints`.
 async fn mesh(consumers: Consumers, endpoints: &[(&str, SocketAddr)]) -> (Cluster, Cluster, Running, Running) {

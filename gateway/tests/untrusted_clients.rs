@@ -13,13 +13,11 @@ use isthmus_runtime::{
 use isthmus_wire::frame::{self, Kind};
 use isthmus_wire::tunnel::Probe;
 use prost::Message;
-use support::{Cluster, LIMIT, call, echo, header, reviews, signed};
+use support::{Cluster, LIMIT, NO_MEMBER, call, echo, header, reviews, signed};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream, UdpSocket},
 };
-
-const NO_MEMBER: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 1);
 
 /// Sends bytes and returns the response until the gateway closes or resets the connection.
 async fn send(to: SocketAddr, bytes: &[u8]) -> Vec<u8> {
@@ -43,8 +41,9 @@ async fn garbage_on_any_port_is_rejected_and_the_gateway_keeps_serving() {
     let wrong_kind = frame::encode(Kind::Control, &Probe { sequence: 1 }).unwrap();
     let forged = {
         let mut bytes = signed(&east, Kind::SignedHeader, header("west").encode_to_vec());
-        let last = bytes.len() - 1;
-        bytes[last] ^= 1;
+        // The two bytes of the version follow the MAC.
+        let end_of_mac = bytes.len() - 3;
+        bytes[end_of_mac] ^= 1;
         bytes
     };
     let malformed = signed(&east, Kind::SignedHeader, vec![0xff; 40]);

@@ -1,34 +1,36 @@
-//! The control stream of a tunnel: an exchange of hellos, then probes and their answers, heartbeats, and the
-//! announcement of a drain.
+//! The control stream of a tunnel: an exchange of hellos, then probes and their answers, credits, heartbeats, offers of
+//! transit, and the announcement of a drain.
 
 use std::{
-    sync::Arc,
+    convert::Infallible,
+    io,
+    sync::atomic::Ordering,
     time::{Duration, Instant},
 };
 
-use bytes::{Bytes, BytesMut};
-use isthmus_runtime::{
-    drain::Drain,
-    tls::{PeerRefused, VerifiedPeer},
-};
+use bytes::BytesMut;
+use isthmus_runtime::tls::{PeerRefused, VerifiedPeer};
 use isthmus_wire::{
     WIRE_VERSIONS,
     frame::{self, FrameError, Kind},
-    tunnel::{Goaway, Probe, ProbeResponse, TunnelHello, TunnelMessage, tunnel_message::Message},
+    tunnel::{Goaway, ProbeResponse, TunnelHello, TunnelMessage, tunnel_message::Message},
 };
-use quinn::{RecvStream, SendStream};
-use tokio::time::{Interval, MissedTickBehavior};
 
 use crate::{
     context::Context,
     frame_reader::{self, ReadError},
-    tunnel::{Tunnel, close_code, quic::peer_chain},
+    transport::{
+        connection::CloseCode,
+        stream::{Halves, ReceiveHalf, SendHalf},
+    },
+    tunnel::{Peer, Tunnel},
+    tunnels::MAX_OFFERED,
 };
 
-/// The time between two probes.
-const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 /// The shortest time between two heartbeats of a peer that are forwarded to control.
 const MIN_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
+/// The time that a refused peer has to read the reason.
+const REFUSAL_READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The reason for which a control stream ended.
 #[derive(Debug, thiserror::Error)]
@@ -38,16 +40,16 @@ pub enum ControlError {
     Read(#[from] ReadError),
     /// A message could not be sent.
     #[error("the control stream broke: {0}")]
-    Write(#[from] quinn::WriteError),
-    /// The connection was closed.
-    #[error("{0}")]
-    Connection(#[from] quinn::ConnectionError),
+    Write(#[from] io::Error),
     /// The peer's trust domain was removed, or its certificate revoked.
     #[error("{0}")]
     Distrusted(Box<PeerRefused>),
     /// The first message was not a hello.
     #[error("the peer did not begin with a hello")]
     NoHello,
+    /// The peer refused the tunnel, for this reason.
+    #[error("{0}")]
+    Refused(String),
     /// The peer and this build have no protocol version in common.
     #[error("the peer supports protocol versions {min} to {max}, this build {ours:?}", ours = WIRE_VERSIONS)]
     Version {
@@ -64,151 +66,164 @@ impl From<FrameError> for ControlError {
     }
 }
 
-/// Both halves of a control stream, and what was read ahead.
+/// What a peer says of itself in its hello.
 #[derive(Debug)]
+pub struct Hello {
+    /// The name of its cluster.
+    pub cluster: String,
+    /// The gateway.
+    pub peer: Peer,
+}
+
+/// Both halves of a control stream, and what was read ahead.
 pub struct ControlStream {
-    send: SendStream,
-    receive: RecvStream,
+    halves: Halves,
     buffer: BytesMut,
 }
 
 impl ControlStream {
-    /// Uses a QUIC stream as control stream. Its frames are sent before those of other streams.
+    /// Uses a stream as control stream. Its frames are sent before those of other streams.
     #[must_use]
-    pub fn new((send, receive): (SendStream, RecvStream)) -> Self {
-        let _ = send.set_priority(1);
-        Self { send, receive, buffer: BytesMut::new() }
-    }
-
-    async fn send_message(&mut self, message: Message) -> Result<(), ControlError> {
-        let frame = frame::encode(Kind::Control, &TunnelMessage { message: Some(message) })?;
-        Ok(self.send.write_chunk(frame).await?)
+    pub fn new(halves: Halves) -> Self {
+        halves.send.prioritize();
+        Self { halves, buffer: BytesMut::new() }
     }
 
     /// Exchanges hellos and returns the peer's.
     ///
     /// # Errors
     /// [`ControlError`] if no hello arrives in time, or if there is no common version.
-    pub async fn exchange_hello(&mut self, context: &Context) -> Result<TunnelHello, ControlError> {
+    pub async fn exchange_hello(&mut self, context: &Context) -> Result<Hello, ControlError> {
         let hello = TunnelHello {
             wire_min: *WIRE_VERSIONS.start(),
             wire_max: *WIRE_VERSIONS.end(),
             cluster: context.cluster.to_string(),
             gateway: context.name.to_string(),
             zone: context.zone.to_string(),
-            ..TunnelHello::default()
+            process: context.process,
         };
-        self.send_message(Message::Hello(hello)).await?;
-        let first = frame_reader::first(&mut self.receive, &mut self.buffer).await?;
-        let TunnelMessage { message: Some(Message::Hello(peer)) } = frame::decode(Kind::Control, first)? else {
-            return Err(ControlError::NoHello);
+        send(&mut self.halves.send, [Message::Hello(hello)]).await?;
+        let first = frame_reader::first(&mut self.halves.receive, &mut self.buffer).await?;
+        let hello = match frame::decode::<TunnelMessage>(Kind::Control, first)?.message {
+            Some(Message::Hello(hello)) => hello,
+            Some(Message::Goaway(goaway)) => return Err(ControlError::Refused(goaway.reason)),
+            _ => return Err(ControlError::NoHello),
         };
-        if peer.wire_max < *WIRE_VERSIONS.start() || peer.wire_min > *WIRE_VERSIONS.end() {
-            return Err(ControlError::Version { min: peer.wire_min, max: peer.wire_max });
+        if hello.wire_max < *WIRE_VERSIONS.start() || hello.wire_min > *WIRE_VERSIONS.end() {
+            return Err(ControlError::Version { min: hello.wire_min, max: hello.wire_max });
         }
-        Ok(peer)
+        let version = hello.wire_max.min(*WIRE_VERSIONS.end());
+        let process = (hello.process != 0).then_some(hello.process);
+        Ok(Hello { cluster: hello.cluster, peer: Peer { name: hello.gateway, version, process } })
+    }
+
+    /// Sends a reason in place of the hello, and waits until the peer has closed the stream.
+    pub async fn refuse(mut self, reason: &str) {
+        let goaway = Message::Goaway(Goaway { reason: reason.to_owned(), process_stops: false });
+        if send(&mut self.halves.send, [goaway]).await.is_ok() {
+            let _ = tokio::time::timeout(REFUSAL_READ_TIMEOUT, self.halves.send.stopped()).await;
+        }
     }
 
     /// Serves the control stream until the tunnel is closed or its peer is no longer trusted. Returns the reason.
-    pub async fn run(self, context: &Context, tunnel: &Arc<Tunnel>) -> ControlError {
-        let mut probes = tokio::time::interval(PROBE_INTERVAL);
-        probes.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut session = Session { control: self, context, tunnel, probes, last_forwarded: None };
-        let peer = VerifiedPeer::new(&context.identity, &peer_chain(&tunnel.connection));
+    pub async fn run(&mut self, context: &Context, tunnel: &Tunnel) -> ControlError {
+        let peer = VerifiedPeer::new(&context.identity, tunnel.connection.peer_chain());
+        // Reading does not wait for writing. Else two gateways whose links are full would withhold each other's credits.
         tokio::select! {
-            ended = session.run() => ended.unwrap_or_else(|error| error),
+            Err(error) = read_all(&mut self.halves.receive, &mut self.buffer, context, tunnel) => error,
+            Err(error) = write_all(&mut self.halves.send, context, tunnel) => error,
             reason = peer.distrusted() => {
-                tunnel.close(close_code::UNKNOWN_CLUSTER, &reason.to_string());
+                tunnel.connection.close(CloseCode::UnknownCluster, &reason.to_string());
                 ControlError::Distrusted(Box::new(reason))
             }
         }
     }
 }
 
-/// Ends when the peer must open no new streams on this tunnel, and returns the reason.
-async fn draining(drain: &Drain, tunnel: &Tunnel) -> String {
-    tokio::select! {
-        () = drain.draining() => drain.reason().unwrap_or_default(),
-        () = tunnel.draining() => "the address of the tunnel was removed".into(),
+async fn send(to: &mut SendHalf, messages: impl IntoIterator<Item = Message>) -> Result<(), ControlError> {
+    let mut frames = BytesMut::new();
+    for message in messages {
+        frame::encode_into(Kind::Control, &TunnelMessage { message: Some(message) }, &mut frames)?;
     }
+    Ok(to.write(frames.freeze()).await?)
 }
 
-struct Session<'a> {
-    control: ControlStream,
-    context: &'a Context,
-    tunnel: &'a Arc<Tunnel>,
-    probes: Interval,
-    last_forwarded: Option<Instant>,
-}
-
-impl Session<'_> {
-    async fn run(&mut self) -> Result<ControlError, ControlError> {
-        let (mut heartbeat, mut goaway_sent) = (self.context.snapshots.heartbeat(), false);
-        heartbeat.mark_changed();
-        let drain = self.context.drain.clone();
-        let connection = self.tunnel.connection.clone();
-        loop {
-            let channel = &mut self.control;
-            tokio::select! {
-                frame = frame_reader::next(&mut channel.receive, &mut channel.buffer) => {
-                    let message: TunnelMessage = frame::decode(Kind::Control, frame?)?;
-                    self.handle(message).await?;
-                }
-                _ = self.probes.tick(), if self.context.tunnels.carries_streams(self.tunnel) => {
-                    let sequence = self.tunnel.next_probe(Instant::now());
-                    channel.send_message(Message::Probe(Probe { sequence })).await?;
-                }
-                Ok(()) = heartbeat.changed() => {
-                    let statement = heartbeat.borrow_and_update().to_vec();
-                    if !statement.is_empty() {
-                        channel.send_message(Message::Heartbeat(statement)).await?;
-                    }
-                }
-                reason = draining(&drain, self.tunnel), if !goaway_sent => {
-                    goaway_sent = true;
-                    channel.send_message(Message::Goaway(Goaway { reason })).await?;
-                }
-                error = connection.closed() => return Ok(error.into()),
+async fn write_all(to: &mut SendHalf, context: &Context, tunnel: &Tunnel) -> Result<Infallible, ControlError> {
+    let goaway = draining(context, tunnel);
+    tokio::pin!(goaway);
+    let mut is_goaway_sent = false;
+    loop {
+        tokio::select! {
+            messages = tunnel.outbox.take() => send(to, messages).await?,
+            goaway = &mut goaway, if !is_goaway_sent => {
+                is_goaway_sent = true;
+                send(to, [Message::Goaway(goaway)]).await?;
             }
         }
     }
+}
 
-    async fn handle(&mut self, message: TunnelMessage) -> Result<(), ControlError> {
+/// Ends when the peer must open no new streams on this tunnel, and returns the announcement.
+async fn draining(context: &Context, tunnel: &Tunnel) -> Goaway {
+    tokio::select! {
+        biased;
+        () = context.drain.draining() => {
+            Goaway { reason: context.drain.reason().unwrap_or_default(), process_stops: !tunnel.peer.is_version_1() }
+        }
+        () = tunnel.draining() => Goaway { reason: "the tunnel is no longer needed".into(), process_stops: false },
+    }
+}
+
+async fn read_all(
+    from: &mut ReceiveHalf,
+    buffer: &mut BytesMut,
+    context: &Context,
+    tunnel: &Tunnel,
+) -> Result<Infallible, ControlError> {
+    let mut last_heartbeat: Option<Instant> = None;
+    loop {
+        let message: TunnelMessage = frame::decode(Kind::Control, frame_reader::next(from, buffer).await?)?;
         let now = Instant::now();
         match message.message {
-            Some(Message::Probe(Probe { sequence })) => {
-                self.tunnel.on_received(now);
-                self.control.send_message(Message::ProbeResponse(ProbeResponse { sequence, congested: false })).await?;
+            Some(Message::Probe(probe)) => {
+                let congested = !tunnel.peer.is_version_1() && tunnel.is_congested.load(Ordering::Relaxed);
+                tunnel.outbox.send_probe_response(ProbeResponse { sequence: probe.sequence, congested });
             }
-            Some(Message::ProbeResponse(ProbeResponse { sequence, .. })) => {
-                let previous = self.tunnel.health(now);
-                self.tunnel.on_probe_answer(sequence, now);
-                if previous != self.tunnel.health(now) {
-                    self.context.tunnels.request_update();
+            Some(Message::ProbeResponse(response)) => {
+                tunnel.on_probe_answer(response.sequence, now);
+                tunnel.is_peer_congested.store(response.congested, Ordering::Relaxed);
+            }
+            Some(Message::Credit(credit)) => tunnel.credits.apply(&credit),
+            Some(Message::Heartbeat(statement)) => {
+                if last_heartbeat.is_none_or(|at| now.saturating_duration_since(at) >= MIN_HEARTBEAT_INTERVAL) {
+                    last_heartbeat = Some(now);
+                    // Control verifies it. If the queue is full, it is dropped, because the next one follows in a second.
+                    let _ = context.heartbeats.try_send(statement.into());
                 }
             }
-            Some(Message::Heartbeat(statement)) => self.forward_heartbeat(statement.into(), now),
-            Some(Message::Goaway(Goaway { reason })) => {
-                tracing::info!(
-                    tunnel = self.tunnel.info.id,
-                    reason,
-                    "the peer drains this tunnel: it opens and accepts no new streams"
-                );
-                self.tunnel.mark_draining(now);
-                self.context.tunnels.request_update();
+            Some(Message::TransitOffer(offer)) => {
+                let clusters = offer.clusters.iter().take(MAX_OFFERED).filter_map(|name| name.parse().ok());
+                *tunnel.transit_offer.lock() = clusters.collect();
             }
+            Some(Message::Goaway(goaway)) => on_goaway(context, tunnel, &goaway, now),
             // A newer peer may send messages that this build does not know.
-            Some(_) | None => {}
+            Some(Message::Hello(_)) | None => {}
         }
-        Ok(())
     }
+}
 
-    /// Passes a heartbeat to control, which verifies it. If the queue is full, it is dropped, because the next one
-    /// follows within a second.
-    fn forward_heartbeat(&mut self, statement: Bytes, now: Instant) {
-        if self.last_forwarded.is_none_or(|at| now.saturating_duration_since(at) >= MIN_HEARTBEAT_INTERVAL) {
-            self.last_forwarded = Some(now);
-            let _ = self.context.heartbeats.try_send(statement);
-        }
+fn on_goaway(context: &Context, tunnel: &Tunnel, goaway: &Goaway, now: Instant) {
+    if !tunnel.is_draining() {
+        let reason = &goaway.reason;
+        tracing::info!(
+            tunnel = tunnel.info.id,
+            reason,
+            "the peer drains this tunnel: it opens and accepts no new streams"
+        );
     }
+    tunnel.mark_draining(now);
+    if goaway.process_stops {
+        context.tunnels.mark_process_draining(tunnel, now);
+    }
+    context.tunnels.request_update();
 }

@@ -1,98 +1,67 @@
-//! Keeps tunnels to all gateways of all remote clusters, as the snapshot names them.
+//! Keeps tunnels to all gateways of all remote clusters, with every transport that they publish an address for, and in
+//! transit to clusters that have no direct tunnel.
+//!
+//! Tunnels over TCP are dialled together with those over QUIC and stand by, so that streams can move to them at once.
 
+mod connect;
 mod error;
+mod target;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
-    net::SocketAddr,
+    collections::BTreeMap,
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use isthmus_core::name::{ClusterName, SpiffeId, TrustDomain};
 use isthmus_runtime::backoff::Backoff;
 use tokio::{
-    sync::{oneshot, watch},
-    task::JoinSet,
+    sync::watch,
+    task::{JoinHandle, JoinSet},
 };
 
-use self::error::DialError;
-use super::control_stream::ControlStream;
+use self::{error::DialError, target::Target};
+use super::session::{Established, Session};
 use crate::{
     context::Context,
     dial_failure::DialFailure,
-    ingress,
-    tunnel::{TUNNELS_PER_GATEWAY, Tunnel, TunnelInfo, close_code},
+    transport::{Transport, connection::CloseCode},
+    tunnel::{Tunnel, TunnelInfo},
 };
 
 /// The shortest and the longest delay before a tunnel is dialled again.
 const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
-/// The longest time for handshake and hello.
-const DIAL_LIMIT: Duration = Duration::from_secs(2);
-/// How often a tunnel whose address was removed is checked for open streams.
-const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The most gateways of one cluster that are dialled.
-const MAX_GATEWAYS: usize = 16;
-/// QUIC requires a server name. The verifier ignores it and checks the SPIFFE identity.
-const SERVER_NAME: &str = "gateway.isthmus.internal";
 
-/// The destination of a tunnel.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Target {
-    cluster: ClusterName,
-    trust_domain: TrustDomain,
-    /// `host:port`.
-    gateway: String,
-    index: usize,
-}
-
-impl Target {
-    /// Returns a target with another index, for the tunnel that replaces a draining one.
-    fn replacement(&self) -> Self {
-        Self { index: self.index + TUNNELS_PER_GATEWAY, ..self.clone() }
-    }
-}
-
-/// Dials every gateway of the snapshot until the drain begins. If an address is removed, its tunnels drain first, so
-/// that removing a load balancer or a node fails no request.
+/// Dials every target until the drain begins. If a target is removed, its tunnels drain first, so that removing a load
+/// balancer or a node fails no request.
 pub async fn maintain_all(context: Context) {
     let mut changes = context.snapshots.changes();
+    let mut routes = context.tunnels.transit_routes();
     let mut tasks = JoinSet::new();
     let mut senders: BTreeMap<Target, watch::Sender<bool>> = BTreeMap::new();
     loop {
         let snapshot = context.snapshots.current();
         context.tunnels.set_clusters(snapshot.clusters.values().map(AsRef::as_ref), Instant::now());
-        let wanted: BTreeSet<_> = snapshot.clusters.values().flat_map(|cluster| targets(cluster)).collect();
-        for (target, is_current) in &senders {
-            is_current
-                .send_if_modified(|is_current| std::mem::replace(is_current, wanted.contains(target)) != *is_current);
+        let wanted = target::wanted(&snapshot, &routes.borrow_and_update());
+        for (target, is_wanted) in &senders {
+            is_wanted.send_if_modified(|is_wanted| std::mem::replace(is_wanted, wanted.contains(target)) != *is_wanted);
         }
         for target in wanted {
             senders.entry(target.clone()).or_insert_with(|| {
-                let (is_current, receiver) = watch::channel(true);
+                let (is_wanted, receiver) = watch::channel(true);
                 tasks.spawn(maintain(context.clone(), target, receiver));
-                is_current
+                is_wanted
             });
         }
         close_ejected(&context);
         tokio::select! {
             Ok(()) = changes.changed() => {}
-            // If the address was added again in the meantime, it is dialled again.
+            Ok(()) = routes.changed() => {}
+            // If the target was added again in the meantime, it is dialled again.
             Some(Ok(ended)) = tasks.join_next() => drop(senders.remove(&ended)),
-            () = context.drain.draining() => return tasks.detach_all(),
+            // Open tunnels have tasks of their own, and live until the drain is over.
+            () = context.drain.draining() => return,
         }
     }
-}
-
-fn targets(cluster: &isthmus_core::model::RemoteCluster) -> impl Iterator<Item = Target> + '_ {
-    cluster.gateways.udp.iter().take(MAX_GATEWAYS).flat_map(move |gateway| {
-        (0..TUNNELS_PER_GATEWAY).map(move |index| Target {
-            cluster: cluster.name.clone(),
-            trust_domain: cluster.trust_domain.clone(),
-            gateway: gateway.clone(),
-            index,
-        })
-    })
 }
 
 /// Closes the tunnels of clusters that left the mesh. An ejection ends open connections too.
@@ -102,193 +71,142 @@ fn close_ejected(context: &Context) {
         let TunnelInfo { cluster, trust_domain, .. } = &tunnel.info;
         let known = snapshot.clusters.get(cluster).is_some_and(|known| known.trust_domain == *trust_domain);
         if !known {
-            tunnel.close(close_code::UNKNOWN_CLUSTER, "this cluster is not in the mesh any more");
+            tunnel.connection.close(CloseCode::UnknownCluster, "this cluster is not in the mesh any more");
         }
     }
 }
 
-/// Keeps one tunnel to a target and dials a new one whenever it ends or its gateway drains. Returns the target once its
-/// address is removed and its last tunnel is closed.
-async fn maintain(context: Context, target: Target, mut is_current: watch::Receiver<bool>) -> Target {
-    let mut current_target = target.clone();
-    // The tunnels to one name start with different addresses.
-    let mut attempt = target.index;
-    let mut backoff = Backoff::new(RETRY_DELAYS.0, RETRY_DELAYS.1);
-    let (mut last_logged, mut active) = (LastLogged::default(), JoinSet::new());
-    while !context.drain.is_draining() && *is_current.borrow_and_update() {
-        let dialled = dial(&context, &current_target, attempt).await;
-        attempt = attempt.wrapping_add(1);
-        let reason = match dialled {
-            Ok((tunnel, channel)) => {
-                record_outcome(&context, &target, "up");
-                backoff.reset();
-                last_logged = LastLogged::default();
-                let (end_sender, end) = oneshot::channel();
-                let up = ActiveTunnel { context: context.clone(), tunnel: tunnel.clone() };
-                active.spawn(serve(up, channel, is_current.clone(), end_sender));
-                tokio::select! {
-                    reason = end => record_loss(&context, &target, reason.unwrap_or_default()),
-                    () = tunnel.draining() => {
-                        current_target = current_target.replacement();
-                        while active.try_join_next().is_some() {}
-                        continue;
-                    }
-                }
-            }
-            Err(error) => record_failure(&context, &target, &error, &mut last_logged),
-        };
-        while active.try_join_next().is_some() {}
-        if last_logged.is_new(&reason) {
-            tracing::info!(cluster = %target.cluster, gateway = target.gateway, reason, "no tunnel to the gateway; reconnecting");
-        }
-        tokio::select! {
-            () = tokio::time::sleep(backoff.next()) => {}
-            () = context.tunnels.dialled_by(&target.cluster) => {}
-            Ok(()) = is_current.changed() => {}
-        }
+/// Keeps one tunnel to a target. Returns the target once it is removed.
+async fn maintain(context: Context, target: Target, mut is_wanted: watch::Receiver<bool>) -> Target {
+    let mut dialler = Dialler { context: &context, target: &target, current: None, last_logged: String::new() };
+    tokio::select! {
+        () = dialler.run() => {}
+        _ = is_wanted.wait_for(|is_wanted| !is_wanted) => {}
     }
-    // Open tunnels live until the drain is over, or until the removed address has no open stream.
-    while active.join_next().await.is_some() {}
+    if let Some(Current { tunnel, .. }) = dialler.current.take() {
+        tracing::info!(tunnel = tunnel.info.id, "the tunnel is no longer needed, and drains");
+        tunnel.retire(Instant::now());
+        context.tunnels.request_update();
+    }
+    dialler.set_failure(None);
     target
 }
 
-/// Records that an established tunnel ended, and returns the reason.
-fn record_loss(context: &Context, target: &Target, reason: String) -> String {
-    let text = format!("the tunnel to {} ended: {reason}", target.gateway);
-    context.tunnels.record_failure(&target.cluster, &target.gateway, DialFailure::no_answer(&text));
-    reason
+/// The newest tunnel to a target.
+struct Current {
+    tunnel: Arc<Tunnel>,
+    /// Gives the reason for which the tunnel ended.
+    session: JoinHandle<String>,
 }
 
-/// Records that a tunnel could not be dialled, and returns the reason.
-fn record_failure(context: &Context, target: &Target, error: &DialError, last_logged: &mut LastLogged) -> String {
-    record_outcome(context, target, "failed");
-    context.tunnels.record_failure(&target.cluster, &target.gateway, error.failure(&target.gateway));
-    let reason = error.to_string();
-    if error.is_refusal() && last_logged.is_new(&reason) {
-        tracing::warn!(cluster = %target.cluster, gateway = target.gateway, reason, "connection to the gateway refused");
-    }
-    reason
+struct Dialler<'a> {
+    context: &'a Context,
+    target: &'a Target,
+    current: Option<Current>,
+    /// The last logged reason, without digits, because a reason may contain a time that keeps growing.
+    last_logged: String,
 }
 
-/// The last logged reason of a target. Digits are ignored, because a reason may contain a time that keeps growing.
-#[derive(Default)]
-struct LastLogged(String);
-
-impl LastLogged {
-    fn is_new(&mut self, reason: &str) -> bool {
-        let without_digits: String = reason.chars().filter(|char| !char.is_ascii_digit()).collect();
-        let is_new = without_digits != self.0;
-        self.0 = without_digits;
-        is_new
-    }
-}
-
-fn record_outcome(context: &Context, target: &Target, outcome: &str) {
-    context.metrics.dials.with_label_values(&[target.cluster.as_str(), outcome]).inc();
-}
-
-/// Serves a tunnel until it ends, and sends the reason.
-async fn serve(
-    active: ActiveTunnel,
-    channel: ControlStream,
-    mut is_current: watch::Receiver<bool>,
-    end_sender: oneshot::Sender<String>,
-) {
-    let ActiveTunnel { context, tunnel } = &active;
-    tracing::info!(tunnel = tunnel.info.id, gateway = tunnel.peer, "tunnel up");
-    context.tunnels.add_dialled(tunnel.clone());
-    let reason = tokio::select! {
-        // The control stream knows best why the tunnel ended.
-        biased;
-        reason = channel.run(context, tunnel) => reason.to_string(),
-        () = ingress::serve_all(context, tunnel) => "the connection was closed".into(),
-        () = drained_after_removal(context, tunnel, &mut is_current) => "its address was removed".into(),
-    };
-    // If the connection was closed, its reason is more precise.
-    let reason = tunnel.connection.close_reason().map_or(reason, |closed| closed.to_string());
-    // The path is updated before the reason is reported.
-    drop(active);
-    // If a replacement is in use already, nothing waits for the reason.
-    let _ = end_sender.send(reason);
-}
-
-/// Ends when a tunnel whose address was removed has no open stream.
-async fn drained_after_removal(context: &Context, tunnel: &Tunnel, is_current: &mut watch::Receiver<bool>) {
-    if is_current.wait_for(|is_current| !is_current).await.is_err() {
-        // The sender is gone because this process drains. The drain decides when tunnels end.
-        return std::future::pending().await;
-    }
-    tracing::info!(tunnel = tunnel.info.id, "gateway address removed; the tunnel drains");
-    tunnel.mark_draining(Instant::now());
-    context.tunnels.request_update();
-    // Streams that were just assigned, and those that the peer opens before it learns of the drain, are counted within
-    // two round trips.
-    let first = IDLE_POLL_INTERVAL.max(tunnel.rtt() * 2);
-    let mut polls = tokio::time::interval_at(tokio::time::Instant::now() + first, IDLE_POLL_INTERVAL);
-    loop {
-        polls.tick().await;
-        if tunnel.streams() == 0 {
-            return;
+impl Dialler<'_> {
+    /// Dials a new tunnel whenever the current one ends, drains, or stays silent.
+    async fn run(&mut self) {
+        let Self { context, target, .. } = *self;
+        let mut backoff = Backoff::new(RETRY_DELAYS.0, RETRY_DELAYS.1);
+        // The tunnels to one name start with different addresses.
+        for attempt in target.index.. {
+            // A gateway of version 1 would refuse TCP. After its upgrade it dials new tunnels.
+            while target.way.transport() == Transport::Tcp && context.tunnels.is_version_1(&target.cluster) {
+                self.set_failure(None);
+                let _ = tokio::time::timeout(RETRY_DELAYS.1, context.tunnels.established(&target.cluster)).await;
+            }
+            match connect::dial(context, target, attempt).await {
+                Ok(established) => {
+                    backoff.reset();
+                    self.start(established);
+                }
+                Err(error) => self.on_failure(&error),
+            }
+            if self.wait_until_needed().await {
+                tokio::select! {
+                    () = tokio::time::sleep(backoff.next()) => {}
+                    () = context.tunnels.established(&target.cluster) => {}
+                }
+                // A silent tunnel may have recovered meanwhile.
+                self.wait_until_needed().await;
+            }
         }
     }
-}
 
-/// A tunnel in use. Dropping it closes the tunnel and removes it from the paths.
-struct ActiveTunnel {
-    context: Context,
-    tunnel: Arc<Tunnel>,
-}
-
-impl Drop for ActiveTunnel {
-    fn drop(&mut self) {
-        self.tunnel.close(close_code::PROTOCOL, "the control stream ended");
-        self.tunnel.record_bytes(&self.context.metrics);
-        self.context.tunnels.remove(&self.tunnel);
+    fn start(&mut self, established: Established) {
+        self.count("up");
+        self.set_failure(None);
+        self.last_logged.clear();
+        let session = Session::start(self.context, established, self.target.ids());
+        let tunnel = Arc::clone(session.tunnel());
+        tracing::info!(tunnel = tunnel.info.id, gateway = tunnel.peer.name, "tunnel up");
+        if let Some(silent) = self.current.replace(Current { tunnel, session: tokio::spawn(session.run()) }) {
+            // Its streams still wait for it to recover.
+            silent.tunnel.retire(Instant::now());
+        }
     }
-}
 
-async fn dial(context: &Context, target: &Target, attempt: usize) -> Result<(Arc<Tunnel>, ControlStream), DialError> {
-    let result = tokio::time::timeout(DIAL_LIMIT, connect(context, target, attempt)).await;
-    result.unwrap_or(Err(DialError::Timeout))
-}
-
-async fn connect(
-    context: &Context,
-    target: &Target,
-    attempt: usize,
-) -> Result<(Arc<Tunnel>, ControlStream), DialError> {
-    let address = resolve(&target.gateway, attempt).await?;
-    let setup_error = |error: String| DialError::Setup(error);
-    let peer = SpiffeId::system(&target.trust_domain, "gateway").map_err(|error| setup_error(error.to_string()))?;
-    let config = context.transport.client_config(peer).map_err(|error| setup_error(error.to_string()))?;
-    let local_address = context.endpoint.local_addr().map_err(|error| setup_error(error.to_string()))?;
-    let endpoint =
-        context.transport.client_endpoint(local_address.ip()).map_err(|error| setup_error(error.to_string()))?;
-    let connecting = endpoint.connect_with(config, address, SERVER_NAME);
-    let connection = connecting.map_err(|error| setup_error(error.to_string()))?.await?;
-    let mut channel = ControlStream::new(connection.open_bi().await?);
-    // If the connection was closed, its reason explains the missing hello.
-    let end = |error| connection.close_reason().map_or(DialError::Hello(error), DialError::Handshake);
-    let hello = channel.exchange_hello(context).await.map_err(end)?;
-    if hello.cluster != target.cluster.as_str() {
-        connection.close(close_code::PROTOCOL, b"another cluster was dialled");
-        return Err(DialError::OtherCluster(hello.cluster));
+    /// Waits until a new tunnel is needed. Returns true if a failure is the reason, so that dialling should pause.
+    async fn wait_until_needed(&mut self) -> bool {
+        let Some(Current { tunnel, session }) = &mut self.current else { return true };
+        let mut needs_replacement = tunnel.needs_replacement.subscribe();
+        let reason = tokio::select! {
+            biased;
+            reason = session => Some(reason.unwrap_or_else(|error| error.to_string())),
+            () = tunnel.draining() => None,
+            _ = needs_replacement.wait_for(|needs| *needs) => return true,
+        };
+        match reason {
+            Some(reason) => {
+                let text = format!("the tunnel to {} ended: {reason}", self.target.way);
+                self.set_failure(Some(DialFailure::no_answer(&text)));
+                self.log_retry(&reason);
+                self.current = None;
+                true
+            }
+            None => {
+                self.current = None;
+                false
+            }
+        }
     }
-    let info = TunnelInfo {
-        id: format!("{}/{}/{}", target.cluster, target.gateway, target.index),
-        cluster: target.cluster.clone(),
-        trust_domain: target.trust_domain.clone(),
-        dialled: true,
-    };
-    Ok((Arc::new(Tunnel::new(info, hello.gateway, (endpoint, connection), Instant::now())), channel))
-}
 
-/// Resolves the name anew for each attempt, because the addresses of a load balancer change, and takes a different
-/// address each time.
-async fn resolve(gateway: &str, attempt: usize) -> Result<SocketAddr, DialError> {
-    let address_error = |reason: String| DialError::Address(gateway.to_owned(), reason);
-    let addresses = tokio::net::lookup_host(gateway).await.map_err(|error| address_error(error.to_string()))?;
-    let all: BTreeSet<_> = addresses.collect();
-    let index = attempt.checked_rem(all.len()).unwrap_or_default();
-    all.into_iter().nth(index).ok_or_else(|| address_error("the name does not resolve".into()))
+    fn on_failure(&mut self, error: &DialError) {
+        self.count("failed");
+        self.set_failure(Some(error.failure(&self.target.way)));
+        let reason = error.to_string();
+        if error.is_refusal() && self.is_new(&reason) {
+            let Target { cluster, way, .. } = self.target;
+            let transport = way.transport().as_str();
+            tracing::warn!(%cluster, gateway = %way, transport, reason, "connection to the gateway refused");
+        }
+        self.log_retry(&reason);
+    }
+
+    fn log_retry(&mut self, reason: &str) {
+        if self.is_new(reason) {
+            let Target { cluster, way, .. } = self.target;
+            let transport = way.transport().as_str();
+            tracing::info!(%cluster, gateway = %way, transport, reason, "no tunnel to the gateway; reconnecting");
+        }
+    }
+
+    /// Returns true if a reason is not the one that was logged last.
+    fn is_new(&mut self, reason: &str) -> bool {
+        let without_digits: String = reason.chars().filter(|char| !char.is_ascii_digit()).collect();
+        std::mem::replace(&mut self.last_logged, without_digits) != self.last_logged
+    }
+
+    fn set_failure(&self, failure: Option<DialFailure>) {
+        let Target { cluster, way, .. } = self.target;
+        self.context.tunnels.set_failure(cluster, way.transport(), &way.to_string(), failure);
+    }
+
+    fn count(&self, outcome: &str) {
+        self.context.metrics.dials.with_label_values(&[self.target.cluster.as_str(), outcome]).inc();
+    }
 }

@@ -1,169 +1,254 @@
-//! The tunnels of one remote cluster, and the path that they form.
+//! The tunnels of one remote cluster: which of them carry new streams, and the path that they form.
 
-use std::{sync::Arc, time::Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
-use super::{Connectivity, PathDetails, PathStatus};
+use bytes::Bytes;
+use isthmus_core::statement::GatewayAddresses;
+
+use super::monitor::Monitor;
 use crate::{
     dial_failure::DialFailures,
+    findings::History,
     path::{Path, State, TunnelHealth},
+    probes::Pace,
+    selection::{Availability, Selection},
+    throttling::Rates,
+    transport::Transport,
     tunnel::Tunnel,
 };
 
-/// The reason for a path that is down while its tunnels have not ended yet.
-const NO_ANSWER: &str = "no answer arrives on its tunnels";
+/// Transit is dialled after this time without a direct tunnel. It is then up before control moves the traffic away.
+const TRANSIT_AFTER: Duration = Duration::from_millis(500);
+/// Tunnels in transit are kept until a direct transport has been in use for this time.
+const TRANSIT_KEPT_FOR: Duration = Duration::from_secs(10);
+/// Answers that were on their way when a process ended are seen up to this time later.
+const LAST_ANSWERS: Duration = Duration::from_millis(500);
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct ClusterTunnels {
     /// True if the snapshot contains the cluster.
     pub(super) configured: bool,
-    /// True if the cluster names addresses of gateways.
-    pub(super) has_addresses: bool,
-    /// True once a tunnel was dialled to one of these addresses. From then on, streams use only dialled tunnels.
-    pub(super) dialled_once: bool,
+    /// The addresses that the cluster publishes.
+    pub(super) addresses: GatewayAddresses,
     /// `None` until the cluster has addresses or a tunnel.
     pub(super) path: Option<Path>,
-    /// The last time at which something arrived on a tunnel that carries streams.
-    pub(super) last_received: Option<Instant>,
-    pub(super) tunnels: Vec<Arc<Tunnel>>,
-    /// Why no tunnel can be dialled, until there is one.
+    /// Dialled ones come first.
+    pub(super) tunnels: Vec<Monitor>,
+    pub(super) selection: Selection,
+    /// True if new streams use the tunnels that this gateway dialled, and false if they use those of the peer.
+    pub(super) uses_dialled: bool,
+    /// True while tunnels in transit should be dialled.
+    pub(super) wants_transit: bool,
+    /// The last time at which an answer arrived on a tunnel that carries streams.
+    pub(super) answered_at: Option<Instant>,
     pub(super) failures: DialFailures,
+    pub(super) history: History,
+    /// The measurement that showed QUIC to be throttled.
+    pub(super) throttled: Option<Rates>,
+    /// The heartbeat of the local cluster, until a tunnel has taken it.
+    pub(super) heartbeat: Option<Bytes>,
+    no_direct_since: Option<Instant>,
 }
 
 impl ClusterTunnels {
-    pub(super) fn configure(&mut self, has_addresses: bool, now: Instant) {
-        (self.configured, self.has_addresses) = (true, has_addresses);
-        self.dialled_once &= has_addresses;
-        if has_addresses || !self.tunnels.is_empty() {
+    pub(super) fn new(now: Instant) -> Self {
+        Self {
+            configured: false,
+            addresses: GatewayAddresses::default(),
+            path: None,
+            tunnels: Vec::new(),
+            selection: Selection::new(now),
+            uses_dialled: true,
+            wants_transit: false,
+            answered_at: None,
+            failures: DialFailures::default(),
+            history: History::default(),
+            throttled: None,
+            heartbeat: None,
+            no_direct_since: None,
+        }
+    }
+
+    pub(super) fn configure(&mut self, addresses: &GatewayAddresses, now: Instant) {
+        self.configured = true;
+        self.addresses.clone_from(addresses);
+        if !addresses.is_empty() || !self.tunnels.is_empty() {
             self.path.get_or_insert_with(|| Path::new(now));
         }
     }
 
-    pub(super) fn add(&mut self, tunnel: Arc<Tunnel>, now: Instant) {
-        self.dialled_once |= self.has_addresses && tunnel.info.dialled;
-        let position = self.tunnels.partition_point(|other| other.info.dialled >= tunnel.info.dialled);
-        self.tunnels.insert(position, tunnel);
+    /// Adds a tunnel under the first of `ids` that is free.
+    pub(super) fn add(
+        &mut self,
+        mut tunnel: Tunnel,
+        mut ids: impl Iterator<Item = String>,
+        now: Instant,
+    ) -> Arc<Tunnel> {
+        if let Some(id) = ids.find(|id| self.tunnels.iter().all(|other| other.tunnel.info.id != *id)) {
+            tunnel.info.id = id;
+        }
+        // A gateway that comes back under its name has restarted.
+        let peer = &tunnel.peer;
+        self.mark_hung_up(|other| other.peer.name == peer.name && other.peer.process != peer.process, now);
+        let tunnel = Arc::new(tunnel);
+        let position = self.tunnels.partition_point(|other| other.tunnel.info.dialled >= tunnel.info.dialled);
+        self.tunnels.insert(position, Monitor::new(Arc::clone(&tunnel), now));
         if self.configured {
             self.path.get_or_insert_with(|| Path::new(now));
         }
-    }
-
-    /// Adds a tunnel that the peer dialled. The peer keeps its tunnels when a NAT gives it another address, so an older
-    /// tunnel may have the id that belongs to the address of this one.
-    pub(super) fn add_accepted(&mut self, mut tunnel: Tunnel, now: Instant) -> Arc<Tunnel> {
-        tunnel.info.id = unused_id(&tunnel.info.id, |id| self.tunnels.iter().any(|other| other.info.id == id));
-        let tunnel = Arc::new(tunnel);
-        self.add(tunnel.clone(), now);
         tunnel
     }
 
-    pub(super) fn carries_streams(&self, tunnel: &Tunnel) -> bool {
-        tunnel.info.dialled || !self.dialled_once
+    pub(super) fn remove(&mut self, tunnel: &Arc<Tunnel>, now: Instant) {
+        self.tunnels.retain(|other| !Arc::ptr_eq(&other.tunnel, tunnel));
+        // The kernel closes the TCP connections of a process that ends, whereas its QUIC connections only fall silent, as
+        // in an outage. Their streams should not wait for the outage timeout then.
+        if tunnel.info.transport == Transport::Tcp && tunnel.connection.is_closed_by_peer() {
+            self.mark_hung_up(|other| other.peer.process == tunnel.peer.process, now);
+        }
     }
 
-    /// Returns the tunnels that carry new streams.
-    fn stream_tunnels(&self) -> impl Iterator<Item = &Arc<Tunnel>> {
-        self.tunnels.iter().filter(|tunnel| self.carries_streams(tunnel))
+    fn mark_hung_up(&mut self, has_ended: impl Fn(&Tunnel) -> bool, now: Instant) {
+        for monitor in self.tunnels.iter_mut().filter(|monitor| has_ended(&monitor.tunnel)) {
+            monitor.hung_up_at.get_or_insert(now);
+        }
     }
 
-    /// Returns the same tunnels with their health. A draining tunnel counts as up until another one is up, so that
-    /// connections do not leave it before they have somewhere to go.
-    fn health(&self, now: Instant) -> Vec<(&Arc<Tunnel>, TunnelHealth)> {
-        let has_other = self.stream_tunnels().any(|tunnel| tunnel.health(now) == TunnelHealth::Up);
-        let effective_health = |tunnel: &Tunnel| match tunnel.health(now) {
-            TunnelHealth::Draining if !has_other && tunnel.accepts_handover(now) => TunnelHealth::Up,
-            health => health,
-        };
-        self.stream_tunnels().map(|tunnel| (tunnel, effective_health(tunnel))).collect()
-    }
-
-    /// Returns the tunnels that accept new streams.
-    pub(super) fn usable(&self, now: Instant) -> impl Iterator<Item = &Arc<Tunnel>> {
-        self.health(now).into_iter().filter(|(_, health)| *health == TunnelHealth::Up).map(|(tunnel, _)| tunnel)
-    }
-
-    pub(super) fn update(&mut self, now: Instant) {
-        self.tunnels.iter().for_each(|tunnel| tunnel.read_packet_stats(now));
-        self.last_received = self.last_received_before(now);
-        let health: Vec<_> = self.health(now).into_iter().map(|(_, health)| health).collect();
-        if let Some(path) = &mut self.path {
-            path.update(health, now);
-            if path.state() == State::Up {
-                self.failures.clear();
+    /// Forgets the signs of an end for each process that has answered since.
+    fn clear_hang_ups(&mut self) {
+        for index in 0..self.tunnels.len() {
+            let Some(monitor) = self.tunnels.get(index) else { break };
+            let Some(hung_up_at) = monitor.hung_up_at else { continue };
+            let mut same_process =
+                self.tunnels.iter().filter(|other| other.tunnel.peer.process == monitor.tunnel.peer.process);
+            let is_alive = same_process.any(|other| other.answered_at > hung_up_at + LAST_ANSWERS);
+            if let Some(monitor) = self.tunnels.get_mut(index).filter(|_| is_alive) {
+                monitor.hung_up_at = None;
             }
         }
     }
 
-    /// Returns `None` while nothing is known. If the cluster names no address and never dialled this gateway, its path
-    /// is lost.
-    pub(super) fn connectivity(&self, now: Instant) -> Option<Connectivity> {
-        let state = match &self.path {
-            Some(path) => path.is_determined().then(|| path.state())?,
-            None => self.configured.then_some(State::Lost)?,
-        };
-        let tunnels = self.health(now).into_iter().chain(self.retired(now));
-        let tunnels = tunnels.map(|(tunnel, health)| (tunnel.info.id.clone(), health)).collect();
-        Some(Connectivity { path: PathStatus { state, rtt_us: self.rtt_us() }, tunnels })
+    pub(super) fn carries_streams(&self, tunnel: &Tunnel) -> bool {
+        let transport = tunnel.info.transport;
+        // Each side dials transit through the clusters that it can, and a service may rule out some of them.
+        transport == self.selection.transport()
+            && (tunnel.info.dialled == self.uses_dialled || transport == Transport::Transit)
     }
 
-    /// Returns tunnels that carried streams while there were no dialled ones. They get no new streams, and the open
-    /// ones end there.
-    fn retired(&self, now: Instant) -> impl Iterator<Item = (&Arc<Tunnel>, TunnelHealth)> {
-        let retired = self.tunnels.iter().filter(|tunnel| !self.carries_streams(tunnel) && tunnel.opened() > 0);
-        retired.map(move |tunnel| (tunnel, tunnel.health(now).max(TunnelHealth::Draining)))
+    /// Returns the tunnels that carry new streams.
+    pub(super) fn carriers(&self) -> impl Iterator<Item = &Monitor> + Clone {
+        self.tunnels.iter().filter(|monitor| self.carries_streams(&monitor.tunnel))
     }
 
-    /// Returns the last time at which something arrived on a tunnel that carries streams, as known at `now`.
-    fn last_received_before(&self, now: Instant) -> Option<Instant> {
-        self.stream_tunnels().map(|tunnel| tunnel.last_received()).chain(self.last_received).max().map(|at| at.min(now))
-    }
-
-    fn rtt_us(&self) -> u64 {
-        let best = self.stream_tunnels().map(|tunnel| tunnel.rtt().as_micros()).min().unwrap_or(0);
-        u64::try_from(best).unwrap_or(u64::MAX)
-    }
-
-    pub(super) fn path_details(&self, now: Instant) -> Option<PathDetails> {
-        let state = self.path.as_ref().filter(|path| path.is_determined())?.state();
-        let health = self.health(now);
-        let count = u64::try_from(health.len()).unwrap_or(1).max(1);
-        let loss = health.iter().map(|(tunnel, _)| u64::from(tunnel.loss_ppm())).sum::<u64>() / count;
-        let silent_ms = self.last_received_before(now).map_or(0, |at| now.saturating_duration_since(at).as_millis());
-        let up = health.iter().filter(|(_, health)| *health != TunnelHealth::Suspect).count();
-        Some(PathDetails {
-            status: PathStatus { state, rtt_us: self.rtt_us() },
-            loss_ppm: u32::try_from(loss).unwrap_or(u32::MAX),
-            silent_ms: u64::try_from(silent_ms).unwrap_or(u64::MAX),
-            tunnels: u32::try_from(up).unwrap_or(u32::MAX),
-            reason: self.failure_reason(state),
+    /// Returns the same tunnels with their health. A draining tunnel counts as up until another one is up, so that
+    /// connections do not leave it before they have somewhere to go.
+    pub(super) fn carrier_health(&self, now: Instant) -> impl Iterator<Item = (&Monitor, TunnelHealth)> {
+        let has_other = self.carriers().any(|monitor| monitor.health.is_usable());
+        self.carriers().map(move |monitor| match monitor.health {
+            TunnelHealth::Draining if !has_other && monitor.tunnel.accepts_handover(now) => (monitor, TunnelHealth::Up),
+            health => (monitor, health),
         })
     }
 
-    fn failure_reason(&self, state: State) -> String {
-        match (state, self.failures.summary()) {
-            (State::Up, _) => String::new(),
-            (_, Some(told)) => told.to_owned(),
-            (State::Suspect | State::Lost, None) if !self.tunnels.is_empty() => NO_ANSWER.into(),
-            (_, None) => String::new(),
+    /// Returns the tunnels of a transport that take new streams, whether or not it is in use.
+    pub(super) fn usable(&self, transport: Transport) -> impl Iterator<Item = &Monitor> {
+        self.tunnels
+            .iter()
+            .filter(move |monitor| monitor.tunnel.info.transport == transport && monitor.health.is_usable())
+    }
+
+    /// Returns the tunnels that take new streams and lead to the cluster without transit.
+    pub(super) fn usable_direct(&self) -> impl Iterator<Item = &Monitor> {
+        self.usable(Transport::Quic).chain(self.usable(Transport::Tcp))
+    }
+
+    /// Observes all tunnels and decides anew. Returns the fastest pace at which one is probed.
+    pub(super) fn update(&mut self, outage_timeout: Duration, now: Instant) -> Pace {
+        self.tunnels.iter_mut().for_each(|monitor| monitor.observe(now));
+        self.clear_hang_ups();
+        self.select(now);
+        self.answered_at = self.carriers().map(|monitor| monitor.answered_at).chain(self.answered_at).max();
+        let mut health: Vec<_> = self.carrier_health(now).map(|(_, health)| health).collect();
+        if health.is_empty() && !self.tunnels.is_empty() {
+            // The other tunnels are not usable, but may become so.
+            health.push(TunnelHealth::Suspect);
+        }
+        if let Some(path) = &mut self.path {
+            path.update(health, now);
+        }
+        self.decide_on_transit(now);
+        self.tunnels.iter().for_each(|monitor| monitor.expire(outage_timeout, now));
+        self.send_heartbeat(now);
+        self.probe(now)
+    }
+
+    fn select(&mut self, now: Instant) {
+        // If the tunnels in use are silent, the whole link may be. Another tunnel takes over only if it has answered
+        // something that was sent after the silence began.
+        let is_silent = self.carriers().all(|monitor| monitor.health == TunnelHealth::Suspect);
+        let silent_since = self.carriers().filter_map(|monitor| monitor.waiting_since).min().filter(|_| is_silent);
+        let works = |monitor: &Monitor| {
+            monitor.health.is_usable() && silent_since.is_none_or(|at| monitor.answered_at > at + monitor.tunnel.rtt())
+        };
+        let of = |transport| self.tunnels.iter().filter(move |monitor| monitor.tunnel.info.transport == transport);
+        let availability = |transport| {
+            if of(transport).any(works) {
+                Availability::Usable
+            } else if of(transport).any(|monitor| !monitor.tunnel.is_draining()) {
+                Availability::Silent
+            } else {
+                Availability::Absent
+            }
+        };
+        self.selection.is_quic_throttled = self.throttled.is_some();
+        self.selection.update(availability, now);
+        // A stream and the tunnels that its own side dialled are on the same thread, and those come first.
+        if let Some(first) = of(self.selection.transport()).find(|monitor| works(monitor)) {
+            self.uses_dialled = first.tunnel.info.dialled;
         }
     }
-}
 
-/// Returns `id` (`<cluster>/<peer address>/in`), or `<cluster>/<peer address>/<number>/in` if it is in use.
-fn unused_id(id: &str, is_used: impl Fn(&str) -> bool) -> String {
-    let address = id.strip_suffix("/in").unwrap_or(id);
-    let numbered = (2u64..).map(|number| format!("{address}/{number}/in"));
-    std::iter::once(id.to_owned()).chain(numbered).find(|id| !is_used(id)).unwrap_or_default()
-}
+    fn decide_on_transit(&mut self, now: Instant) {
+        let has_direct = self.usable_direct().next().is_some();
+        self.no_direct_since = (!has_direct).then(|| self.no_direct_since.unwrap_or(now));
+        if self.no_direct_since.is_some_and(|since| now.saturating_duration_since(since) >= TRANSIT_AFTER) {
+            self.wants_transit = self.configured;
+        } else if has_direct && self.selection.transport() != Transport::Transit {
+            self.wants_transit &= now.saturating_duration_since(self.selection.since()) < TRANSIT_KEPT_FOR;
+        }
+    }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+    /// Sends the heartbeat on one tunnel. With its probe it is what finds the failure of an idle link.
+    fn send_heartbeat(&mut self, now: Instant) {
+        let Some(heartbeat) = &self.heartbeat else { return };
+        let answering = self.carriers().filter(|monitor| monitor.health != TunnelHealth::Suspect);
+        if let Some(monitor) = answering.min_by_key(|monitor| monitor.health) {
+            monitor.tunnel.outbox.send_heartbeat(heartbeat.clone());
+            monitor.probe(now);
+            self.heartbeat = None;
+        }
+    }
 
-    #[test]
-    fn a_tunnel_from_the_former_address_of_another_one_has_an_id_of_its_own() {
-        let used = ["west/192.0.2.1:4000/in", "west/192.0.2.1:4000/2/in"];
-        let id = |id: &str| unused_id(id, |id| used.contains(&id));
-        assert_eq!(id("west/192.0.2.1:4000/in"), "west/192.0.2.1:4000/3/in");
-        assert_eq!(id("west/192.0.2.1:4001/in"), "west/192.0.2.1:4001/in");
+    fn probe(&self, now: Instant) -> Pace {
+        let alert = self.tunnels.iter().map(Monitor::alert_pace).max().unwrap_or(Pace::Idle);
+        // The next stream may take any carrier, so all of them are watched while one is in use.
+        let in_use =
+            self.carriers().map(|monitor| monitor.own_pace(now).min(Pace::Regular)).max().unwrap_or(Pace::Idle);
+        let mut fastest = Pace::Idle;
+        for monitor in &self.tunnels {
+            let shared = if self.carries_streams(&monitor.tunnel) { alert.max(in_use) } else { alert };
+            let pace = monitor.own_pace(now).max(shared);
+            monitor.probe_if_due(pace, now);
+            fastest = fastest.max(pace);
+        }
+        fastest
+    }
+
+    /// Returns the state of the path, if it says something about the cluster.
+    pub(super) fn state(&self) -> Option<State> {
+        self.path.as_ref().filter(|path| path.is_determined()).map(Path::state)
     }
 }

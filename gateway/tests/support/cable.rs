@@ -1,4 +1,4 @@
-//! A UDP path between gateways that a test can pull, and whose NAT can change its mappings.
+//! Paths between gateways that a test can pull: one for UDP, whose NAT can change its mappings, and one for TCP.
 
 use std::{
     collections::HashMap,
@@ -10,7 +10,12 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use tokio::{net::UdpSocket, task::JoinSet};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::{TcpListener, TcpStream, UdpSocket, tcp},
+    sync::watch,
+    task::JoinSet,
+};
 
 /// A cable between gateways. It forwards datagrams between its address and `to`, unless it is pulled. Like a NAT, it
 /// sends those of each client from a port of its own.
@@ -94,6 +99,56 @@ async fn forward_back(back: Arc<UdpSocket>, front: Arc<UdpSocket>, client: Socke
     while let Ok(length) = back.recv(&mut packet).await {
         if !pulled.load(Ordering::Relaxed) {
             let _ = front.send_to(&packet[..length], client).await;
+        }
+    }
+}
+
+/// A cable for TCP. While it is pulled, bytes and new connections wait, as they do in an outage.
+pub struct TcpCable {
+    pub address: SocketAddr,
+    pulled: watch::Sender<bool>,
+}
+
+impl TcpCable {
+    pub async fn new(to: SocketAddr) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let (pulled, state) = watch::channel(false);
+        tokio::spawn(async move {
+            while let Ok((mut client, _)) = listener.accept().await {
+                let state = state.clone();
+                tokio::spawn(async move {
+                    let Ok(mut server) = TcpStream::connect(to).await else { return };
+                    client.set_nodelay(true).unwrap();
+                    server.set_nodelay(true).unwrap();
+                    let (from_client, to_client) = client.split();
+                    let (from_server, to_server) = server.split();
+                    tokio::select! {
+                        () = copy_unless_pulled(from_client, to_server, state.clone()) => {}
+                        () = copy_unless_pulled(from_server, to_client, state) => {}
+                    }
+                });
+            }
+        });
+        Self { address, pulled }
+    }
+
+    pub fn pull(&self, pulled: bool) {
+        self.pulled.send_replace(pulled);
+    }
+}
+
+async fn copy_unless_pulled(
+    mut from: tcp::ReadHalf<'_>,
+    mut to: tcp::WriteHalf<'_>,
+    mut pulled: watch::Receiver<bool>,
+) {
+    let mut bytes = vec![0; 65_536];
+    loop {
+        let read = from.read(&mut bytes).await.unwrap_or(0);
+        if pulled.wait_for(|pulled| !pulled).await.is_err() || read == 0 || to.write_all(&bytes[..read]).await.is_err()
+        {
+            return;
         }
     }
 }

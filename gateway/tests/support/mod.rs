@@ -15,7 +15,7 @@ use isthmus_core::{
 };
 use isthmus_gateway::{
     Config,
-    config::DRAIN_DEADLINE_SECONDS,
+    config::{DRAIN_DEADLINE_SECONDS, OUTAGE_TIMEOUT_SECONDS, STREAM_MEMORY_MIB},
     context::Context,
     frame_reader,
     metrics::Metrics,
@@ -44,6 +44,9 @@ use tokio::{
 /// The time after which a test fails. A busy machine needs less.
 pub const LIMIT: Duration = Duration::from_secs(60);
 
+/// An address at which nothing listens.
+pub const NO_MEMBER: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 1);
+
 pub fn mesh() -> MeshDomain {
     "mesh.test".parse().unwrap()
 }
@@ -58,6 +61,8 @@ pub struct Cluster {
     pub ca: Ca,
     /// If true, gateways carry streams on threads of their own, as in production. If not, they use the test's runtime.
     pub own_threads: bool,
+    /// Changes the configuration of its gateways.
+    pub configure: fn(&mut Config),
     dir: TempDir,
 }
 
@@ -65,7 +70,7 @@ impl Cluster {
     pub fn new(name: &str) -> Self {
         let (dir, name) = (tempfile::tempdir().unwrap(), name.parse().unwrap());
         let ca = Ca::open_or_create(dir.path(), &mesh(), &name, Settings::default()).unwrap();
-        Self { name, ca, own_threads: false, dir }
+        Self { name, ca, own_threads: false, configure: |_| (), dir }
     }
 
     /// Issues an identity that trusts the roots of `others`.
@@ -78,13 +83,18 @@ impl Cluster {
         Identity::new(self.ca.issue_local(&id).unwrap(), roots)
     }
 
-    /// Returns the resource that describes this cluster to the gateways of others.
+    /// Returns the resource that describes this cluster to the gateways of others, with UDP addresses only.
     pub fn remote_cluster_at(&self, gateways: &[SocketAddr]) -> Resource {
+        self.remote_cluster_with(gateways, &[])
+    }
+
+    pub fn remote_cluster_with(&self, udp: &[SocketAddr], tcp: &[SocketAddr]) -> Resource {
+        let texts = |addresses: &[SocketAddr]| addresses.iter().map(ToString::to_string).collect();
         Resource::Cluster(RemoteCluster {
             name: self.name.clone(),
             region: "r".into(),
             trust_domain: self.ca.trust_domain().clone(),
-            gateways: GatewayAddresses::udp_and_tcp(gateways.iter().map(ToString::to_string).collect()),
+            gateways: GatewayAddresses { udp: texts(udp), tcp: texts(tcp) },
             share: 1.0,
             health: ClusterHealth::Healthy,
             rtt_us: 0,
@@ -138,16 +148,17 @@ impl Cluster {
         };
         let (control, member) = ("127.0.0.1:1".to_owned(), member.to_string());
         let drain_deadline_seconds = DRAIN_DEADLINE_SECONDS;
-        let config = Config {
+        let mut config = Config {
             common,
             control,
             member,
             segmentation_offload: true,
             drain_deadline_seconds,
-            outage_timeout_seconds: 60,
-            stream_memory_mib: 256,
+            outage_timeout_seconds: OUTAGE_TIMEOUT_SECONDS,
+            stream_memory_mib: STREAM_MEMORY_MIB,
             transit: false,
         };
+        (self.configure)(&mut config);
         let (trigger, drain) = Drain::pair();
         let metrics = Metrics::new(&prometheus::Registry::new()).unwrap();
         let identity = self.identity(account, others);
@@ -202,7 +213,7 @@ impl Running {
         self.wait_for_report(reason, |path| path.state == "lost" && path.reason.contains(reason)).await;
     }
 
-    async fn wait_for_report(&mut self, description: &str, matches: impl Fn(&PathReport) -> bool) -> PathReport {
+    pub async fn wait_for_report(&mut self, description: &str, matches: impl Fn(&PathReport) -> bool) -> PathReport {
         let mut last = vec![];
         let reported = async {
             while let Some(report) = self.reports.recv().await {
@@ -395,4 +406,33 @@ pub async fn subscribe(cluster: &Cluster, gateway: SocketAddr) -> mpsc::Unbounde
         }
     });
     receiver
+}
+
+/// A gateway on a runtime of its own. Killing it sends nothing to its peers, but closes its TCP connections.
+pub struct KillableGateway {
+    runtime: tokio::runtime::Runtime,
+    pub running: Running,
+}
+
+impl KillableGateway {
+    pub async fn start(cluster: &Cluster, dir: &Arc<TempDir>, tunnel: u16, others: &[&Cluster]) -> Self {
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+        let ports = Ports { tunnel, edge: 0, local: 0 };
+        let until = tokio::time::Instant::now() + LIMIT;
+        loop {
+            let guard = runtime.enter();
+            let started = cluster.gateway_at(ports, dir.clone(), "gateway", NO_MEMBER, others);
+            drop(guard);
+            match started {
+                Ok(running) => return Self { runtime, running },
+                Err(error) => assert!(tokio::time::Instant::now() < until, "{error}"),
+            }
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    }
+
+    pub fn kill(self) {
+        drop(self.running);
+        self.runtime.shutdown_background();
+    }
 }

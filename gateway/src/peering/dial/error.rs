@@ -1,9 +1,12 @@
 //! The reasons for which a tunnel could not be dialled.
 
+use std::io;
+
 use isthmus_runtime::tls;
 use quinn::ConnectionError::{self, ApplicationClosed, ConnectionClosed, TimedOut, TransportError};
+use tokio::time::error::Elapsed;
 
-use super::DIAL_LIMIT;
+use super::target::Way;
 use crate::{dial_failure::DialFailure, peering::control_stream::ControlError};
 
 /// The reason for which there is no tunnel.
@@ -14,35 +17,56 @@ pub(super) enum DialError {
     #[error("cannot dial: {0}")]
     Setup(String),
     #[error("handshake failed: {0}")]
-    Handshake(#[from] ConnectionError),
+    Quic(#[from] ConnectionError),
+    #[error("cannot connect over TCP: {0}")]
+    Tcp(io::Error),
+    #[error("handshake failed: {}", tls::explain(.0))]
+    Tls(io::Error),
+    #[error("no transit: {0}")]
+    Transit(String),
     #[error("no hello: {0}")]
     Hello(ControlError),
     #[error("the peer belongs to cluster {0:?}")]
     OtherCluster(String),
-    #[error("no handshake within {DIAL_LIMIT:?}")]
-    Timeout,
+    #[error("no answer in time")]
+    Timeout(#[from] Elapsed),
 }
 
 impl DialError {
+    pub(super) fn setup(error: impl ToString) -> Self {
+        Self::Setup(error.to_string())
+    }
+
     /// Returns true if the peer answered and one side refused the other. That needs a human.
     pub(super) fn is_refusal(&self) -> bool {
-        matches!(self, Self::Handshake(TransportError(_) | ConnectionClosed(_)) | Self::OtherCluster(_))
+        match self {
+            Self::Quic(TransportError(_) | ConnectionClosed(_)) | Self::OtherCluster(_) => true,
+            Self::Tls(error) => tls::refusal(error).is_some(),
+            _ => false,
+        }
     }
 
     /// Returns the same reason for reports about the path, with the address of the gateway.
-    pub(super) fn failure(&self, gateway: &str) -> DialFailure {
+    pub(super) fn failure(&self, gateway: &Way) -> DialFailure {
         let text = |reason: &[u8]| tls::explain_text(&String::from_utf8_lossy(reason)).to_owned();
         let text = match self {
-            Self::Timeout | Self::Handshake(TimedOut) => format!("{gateway} does not answer"),
-            Self::Handshake(TransportError(local_error)) if !local_error.reason.is_empty() => {
+            Self::Timeout(_) | Self::Quic(TimedOut) => {
+                format!("{gateway} does not answer over {}", gateway.transport().protocol())
+            }
+            Self::Tcp(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
+                format!("{gateway} refuses TCP connections")
+            }
+            Self::Quic(TransportError(local_error)) if !local_error.reason.is_empty() => {
                 text(local_error.reason.as_bytes())
             }
-            Self::Handshake(ConnectionClosed(peer_error)) if !peer_error.reason.is_empty() => {
+            Self::Tls(error) if self.is_refusal() => tls::explain(error),
+            Self::Quic(ConnectionClosed(peer_error)) if !peer_error.reason.is_empty() => {
                 format!("{gateway} refused this cluster's gateway: {}", text(&peer_error.reason))
             }
-            Self::Handshake(ApplicationClosed(peer_error)) if !peer_error.reason.is_empty() => {
+            Self::Quic(ApplicationClosed(peer_error)) if !peer_error.reason.is_empty() => {
                 format!("{gateway} closed the tunnel: {}", text(&peer_error.reason))
             }
+            Self::Hello(ControlError::Refused(reason)) => format!("{gateway} closed the tunnel: {reason}"),
             Self::Address(..) => self.to_string(),
             other => format!("{gateway}: {other}"),
         };
@@ -66,23 +90,25 @@ mod tests {
     fn a_rejected_certificate_shows_the_same_reason_on_both_sides() {
         let code = TransportErrorCode::crypto(46);
         let local_error = TransportError { code, frame: None, reason: SHOWN.into() };
-        assert_eq!(DialError::Handshake(local_error.into()).failure(AT), DialFailure::refusal(OWN));
+        assert_eq!(DialError::Quic(local_error.into()).failure(&Way::Quic(AT.into())), DialFailure::refusal(OWN));
         let peer_error = ConnectionClose { error_code: code, frame_type: None, reason: SHOWN.into() };
         let expected = format!("{AT} refused this cluster's gateway: {OWN}");
-        assert_eq!(DialError::Handshake(ConnectionClosed(peer_error)).failure(AT), DialFailure::refusal(&expected));
+        assert_eq!(
+            DialError::Quic(ConnectionClosed(peer_error)).failure(&Way::Quic(AT.into())),
+            DialFailure::refusal(&expected)
+        );
     }
 
     #[test]
     fn other_failures_name_the_gateway() {
-        let no_answer = DialFailure::no_answer("127.2.3.1:15443 does not answer");
-        assert_eq!(
-            [DialError::Timeout.failure(AT), DialError::Handshake(TimedOut).failure(AT)],
-            [no_answer.clone(), no_answer]
-        );
+        let no_answer = DialFailure::no_answer("127.2.3.1:15443 does not answer over UDP");
+        assert_eq!(DialError::Quic(TimedOut).failure(&Way::Quic(AT.into())), no_answer);
+        let refused = DialError::Tcp(io::ErrorKind::ConnectionRefused.into()).failure(&Way::Tcp(AT.into()));
+        assert_eq!(refused, DialFailure::no_answer("127.2.3.1:15443 refuses TCP connections"));
         let address = DialError::Address("gw.example:15443".into(), "no such name".into());
         let expected = DialFailure::no_answer("gw.example:15443 has no address: no such name");
-        assert_eq!(address.failure("gw.example:15443"), expected);
-        let other = DialError::OtherCluster("north".into()).failure(AT);
+        assert_eq!(address.failure(&Way::Quic("gw.example:15443".into())), expected);
+        let other = DialError::OtherCluster("north".into()).failure(&Way::Quic(AT.into()));
         assert_eq!(other, DialFailure::refusal("127.2.3.1:15443: the peer belongs to cluster \"north\""));
     }
 }

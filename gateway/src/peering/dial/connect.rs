@@ -1,0 +1,147 @@
+//! Dials one tunnel, up to the exchange of hellos.
+
+use std::{
+    collections::BTreeSet,
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use isthmus_core::name::{ClusterName, SpiffeId};
+use isthmus_wire::tunnel::{Header, Purpose};
+use rustls_pki_types::ServerName;
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    time::timeout,
+};
+use tokio_rustls::TlsConnector;
+
+use super::{
+    error::DialError,
+    target::{Target, Way},
+};
+use crate::{
+    congestion::Signals,
+    context::Context,
+    peering::{
+        control_stream::{ControlError, ControlStream},
+        session::Established,
+    },
+    pipe,
+    stream::Stream,
+    transport::{
+        connection::{CloseCode, Connection},
+        counted::Counted,
+        tcp,
+        tls::{self, HTTP2_ALPN, SERVER_NAME},
+    },
+    tunnel::{Tunnel, TunnelInfo},
+    tunnels::TransitRoute,
+};
+
+/// The longest time until the first answer of an address. A new attempt then finds the end of an outage sooner than the
+/// retransmissions of this one would.
+const FIRST_ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// The longest time for everything, which takes up to four round trips.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// A connection whose handshake is done.
+struct Connected {
+    connection: Connection,
+    handshake_time: Duration,
+    carrier: Option<Arc<Tunnel>>,
+}
+
+/// Dials a target. `attempt` selects one of the addresses of a name.
+pub(super) async fn dial(context: &Context, target: &Target, attempt: usize) -> Result<Established, DialError> {
+    timeout(DIAL_TIMEOUT, connect_and_greet(context, target, attempt)).await?
+}
+
+async fn connect_and_greet(context: &Context, target: &Target, attempt: usize) -> Result<Established, DialError> {
+    let peer = SpiffeId::system(&target.trust_domain, "gateway").map_err(DialError::setup)?;
+    let Connected { connection, handshake_time, carrier } = match &target.way {
+        Way::Quic(address) => over_quic(context, peer, resolve(address, attempt).await?).await?,
+        Way::Tcp(address) => over_tcp(context, peer, resolve(address, attempt).await?).await?,
+        Way::Transit(via) => in_transit(context, peer, &target.cluster, via).await?,
+    };
+    // If the connection was closed, its reason explains the missing hello.
+    let explain = |error: ControlError| connection.quic_error().map_or(DialError::Hello(error), DialError::Quic);
+    let halves = connection.open().await.map_err(|error| explain(error.into()))?;
+    let mut control = ControlStream::new(halves);
+    let hello = control.exchange_hello(context).await.map_err(explain)?;
+    if hello.cluster != target.cluster.as_str() {
+        connection.close(CloseCode::Protocol, "another cluster was dialled");
+        return Err(DialError::OtherCluster(hello.cluster));
+    }
+    let info = TunnelInfo {
+        id: String::new(),
+        cluster: target.cluster.clone(),
+        trust_domain: target.trust_domain.clone(),
+        dialled: true,
+        transport: target.way.transport(),
+        carrier,
+    };
+    Ok(Established { info, peer: hello.peer, connection, control, handshake_time })
+}
+
+async fn over_quic(context: &Context, peer: SpiffeId, address: SocketAddr) -> Result<Connected, DialError> {
+    let began = Instant::now();
+    let signals = Arc::<Signals>::default();
+    let config = context.quic.client_config(peer, Arc::clone(&signals)).map_err(DialError::setup)?;
+    let endpoint = context.quic.client_endpoint(local_address(context)?).map_err(DialError::setup)?;
+    let connecting = endpoint.connect_with(config, address, SERVER_NAME).map_err(DialError::setup)?;
+    // The handshake of QUIC takes one round trip.
+    let connection = timeout(FIRST_ANSWER_TIMEOUT, connecting).await??;
+    let connection = Connection::over_quic(connection, endpoint, signals);
+    Ok(Connected { connection, handshake_time: began.elapsed(), carrier: None })
+}
+
+async fn over_tcp(context: &Context, peer: SpiffeId, address: SocketAddr) -> Result<Connected, DialError> {
+    let connecting = tcp::connect(local_address(context)?, address);
+    let socket = timeout(FIRST_ANSWER_TIMEOUT, connecting).await?.map_err(DialError::Tcp)?;
+    over_tls(context, peer, socket, address).await
+}
+
+/// Makes the TLS handshake with the gateway of `cluster` itself, so that the cluster between can neither read nor forge
+/// anything.
+async fn in_transit(
+    context: &Context,
+    peer: SpiffeId,
+    cluster: &ClusterName,
+    via: &ClusterName,
+) -> Result<Connected, DialError> {
+    let route = TransitRoute { cluster: cluster.clone(), via: via.clone() };
+    let carrier = context.tunnels.carrier(&route).ok_or_else(|| DialError::Transit(format!("{via} offers none")))?;
+    let header = Header { cluster: cluster.to_string(), purpose: Purpose::Transit.into(), ..Header::default() };
+    let answer = Stream::open(&carrier, header, &[]).await.map_err(|error| DialError::Transit(error.to_string()))?;
+    let (stream, _) = answer.map_err(|refused| DialError::Transit(refused.detail))?;
+    let connected = over_tls(context, peer, pipe::into_socket(stream), carrier.connection.remote_address()).await?;
+    Ok(Connected { carrier: Some(carrier), ..connected })
+}
+
+async fn over_tls<T>(context: &Context, peer: SpiffeId, socket: T, address: SocketAddr) -> Result<Connected, DialError>
+where
+    T: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+{
+    let began = Instant::now();
+    let connector = TlsConnector::from(tls::client_config(&context.identity, peer, HTTP2_ALPN));
+    let name = ServerName::try_from(SERVER_NAME).map_err(DialError::setup)?;
+    let session = connector.connect(name, Counted::new(socket)).await.map_err(DialError::Tls)?;
+    let handshake_time = began.elapsed();
+    let connection = Connection::over_tls(session.into(), address).await.map_err(DialError::Tls)?;
+    Ok(Connected { connection, handshake_time, carrier: None })
+}
+
+fn local_address(context: &Context) -> Result<IpAddr, DialError> {
+    Ok(context.listener.endpoint.local_addr().map_err(DialError::setup)?.ip())
+}
+
+/// Resolves the name anew for each attempt, because the addresses of a load balancer change, and takes a different
+/// address each time.
+async fn resolve(gateway: &str, attempt: usize) -> Result<SocketAddr, DialError> {
+    let address_error = |reason: String| DialError::Address(gateway.to_owned(), reason);
+    let addresses = tokio::net::lookup_host(gateway).await.map_err(|error| address_error(error.to_string()))?;
+    let all: BTreeSet<_> = addresses.collect();
+    let index = attempt.checked_rem(all.len()).unwrap_or_default();
+    all.into_iter().nth(index).ok_or_else(|| address_error("the name does not resolve".into()))
+}

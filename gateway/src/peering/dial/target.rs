@@ -1,0 +1,90 @@
+//! The tunnels that a gateway dials.
+
+use std::{collections::BTreeSet, fmt};
+
+use isthmus_core::{
+    model::RemoteCluster,
+    name::{ClusterName, TrustDomain},
+};
+
+use crate::{snapshot::Snapshot, transport::Transport, tunnels::TransitRoute};
+
+/// The tunnels that are dialled to each address with each transport. With a single one, everything would depend on one
+/// flow through the network, and a load balancer could not spread them.
+const TUNNELS_PER_ADDRESS: usize = 2;
+/// The most addresses of one cluster that are dialled with each transport.
+const MAX_ADDRESSES: usize = 16;
+
+/// A way to a gateway.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Way {
+    /// QUIC to `host:port`.
+    Quic(String),
+    /// TCP to `host:port`.
+    Tcp(String),
+    /// Through a gateway of this cluster.
+    Transit(ClusterName),
+}
+
+impl Way {
+    pub(super) fn transport(&self) -> Transport {
+        match self {
+            Self::Quic(_) => Transport::Quic,
+            Self::Tcp(_) => Transport::Tcp,
+            Self::Transit(_) => Transport::Transit,
+        }
+    }
+}
+
+impl fmt::Display for Way {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Quic(address) | Self::Tcp(address) => f.write_str(address),
+            Self::Transit(via) => write!(f, "the gateway behind {via}"),
+        }
+    }
+}
+
+/// The destination of one tunnel, and of those that replace it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Target {
+    pub(super) cluster: ClusterName,
+    pub(super) trust_domain: TrustDomain,
+    pub(super) way: Way,
+    pub(super) index: usize,
+}
+
+impl Target {
+    /// Returns the ids that its tunnels can have. A later one is for a tunnel that replaces one that is still open.
+    pub(super) fn ids(&self) -> impl Iterator<Item = String> {
+        let way = match &self.way {
+            Way::Quic(address) => address.clone(),
+            Way::Tcp(address) => format!("{address}/tcp"),
+            Way::Transit(via) => format!("via-{via}"),
+        };
+        (self.index..).step_by(TUNNELS_PER_ADDRESS).map(move |index| format!("{}/{way}/{index}", self.cluster))
+    }
+}
+
+/// Returns all targets: the addresses of the snapshot, and the routes in transit.
+pub(super) fn wanted(snapshot: &Snapshot, routes: &BTreeSet<TransitRoute>) -> BTreeSet<Target> {
+    let target = |cluster: &RemoteCluster, way, index| Target {
+        cluster: cluster.name.clone(),
+        trust_domain: cluster.trust_domain.clone(),
+        way,
+        index,
+    };
+    let mut targets = BTreeSet::new();
+    for cluster in snapshot.clusters.values() {
+        let over_quic = cluster.gateways.udp.iter().take(MAX_ADDRESSES).cloned().map(Way::Quic);
+        let over_tcp = cluster.gateways.tcp.iter().take(MAX_ADDRESSES).cloned().map(Way::Tcp);
+        for way in over_quic.chain(over_tcp) {
+            targets.extend((0..TUNNELS_PER_ADDRESS).map(|index| target(cluster, way.clone(), index)));
+        }
+    }
+    for route in routes {
+        let cluster = snapshot.clusters.get(&route.cluster);
+        targets.extend(cluster.map(|cluster| target(cluster, Way::Transit(route.via.clone()), 0)));
+    }
+    targets
+}

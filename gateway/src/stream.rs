@@ -1,0 +1,173 @@
+//! A stream of a tunnel, from its header to the answer. [`crate::pipe`] carries its bytes afterwards.
+
+use std::{io, sync::Arc, time::Instant};
+
+use bytes::BytesMut;
+use isthmus_wire::{
+    frame::{self, FrameError, Kind},
+    tunnel::{Accept, Credit, Header, OpenResponse, Refuse, open_response::Outcome},
+};
+
+use crate::{
+    flow::{
+        budget::Activity,
+        credits::SendCredit,
+        window::{MAX_WINDOW, Window},
+    },
+    frame_reader::{self, ReadError},
+    transport::{Transport, stream::Halves},
+    tunnel::{StreamGuard, Tunnel},
+};
+
+/// The reason for which a stream has no header or no answer.
+#[derive(Debug, thiserror::Error)]
+pub enum StreamError {
+    /// The frame did not arrive.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    /// The frame is not valid.
+    #[error(transparent)]
+    Frame(#[from] FrameError),
+    /// The stream could not be opened or written.
+    #[error(transparent)]
+    Write(#[from] io::Error),
+    /// The header has an id that the peer may not use.
+    #[error("the stream id {0} is in use or not the peer's")]
+    Id(u64),
+    /// The answer neither accepts nor refuses.
+    #[error("the remote gateway's answer is empty")]
+    EmptyAnswer,
+}
+
+/// A stream. Dropping it before both directions have ended resets it.
+pub struct Stream {
+    /// The tunnel that carries it.
+    pub tunnel: Arc<Tunnel>,
+    pub(crate) halves: Halves,
+    /// `None` with a peer of version 1, for which the transport's own flow control has to do.
+    pub(crate) credit: Option<SendCredit>,
+    pub(crate) grants: Grants,
+    /// What arrived behind the header or the answer.
+    pub(crate) unread: BytesMut,
+    _open: StreamGuard,
+}
+
+/// Grants the peer credit for the bytes that the local reader takes.
+pub(crate) struct Grants {
+    /// The id of the stream, if it has credits.
+    stream_id: Option<u64>,
+    window: Window,
+    activity: Activity,
+}
+
+impl Stream {
+    fn new(tunnel: &Arc<Tunnel>, halves: Halves, credit: Option<SendCredit>, open: StreamGuard) -> Self {
+        let mut activity = Activity::default();
+        tunnel.budget.count_active(&mut activity);
+        let window = Window::new(&tunnel.budget.pressure(), Instant::now());
+        let grants = Grants { stream_id: credit.as_ref().map(SendCredit::id), window, activity };
+        Self { tunnel: Arc::clone(tunnel), halves, credit, grants, unread: BytesMut::new(), _open: open }
+    }
+
+    /// Opens a stream, sends the header and `first` in one write, and reads the answer.
+    ///
+    /// # Errors
+    /// [`StreamError`] if no valid answer arrives. A refusal is an answer.
+    pub async fn open(
+        tunnel: &Arc<Tunnel>,
+        mut header: Header,
+        first: &[u8],
+    ) -> Result<Result<(Self, Accept), Refuse>, StreamError> {
+        let open = tunnel.count_opened();
+        let credit = (!tunnel.peer.is_version_1()).then(|| tunnel.credits.open());
+        let mut stream = Self::new(tunnel, tunnel.connection.open().await?, credit, open);
+        header.stream_id = stream.grants.stream_id.unwrap_or_default();
+        header.window = stream.grants.first_window();
+        let mut bytes = BytesMut::with_capacity(first.len() + 512);
+        frame::encode_into(Kind::Header, &header, &mut bytes)?;
+        bytes.extend_from_slice(first);
+        tunnel.traffic.add_sent(first.len());
+        stream.halves.send.write(bytes.freeze()).await?;
+        let frame = frame_reader::next(&mut stream.halves.receive, &mut stream.unread).await?;
+        let answer: OpenResponse = frame::decode(Kind::OpenResponse, frame)?;
+        match answer.outcome.ok_or(StreamError::EmptyAnswer)? {
+            Outcome::Accept(mut accept) => {
+                let window = std::mem::take(&mut accept.window);
+                if let Some(credit) = &stream.credit {
+                    credit.spend(first.len());
+                    credit.grant(window);
+                }
+                Ok(Ok((stream, accept)))
+            }
+            Outcome::Refuse(refused) => Ok(Err(refused)),
+        }
+    }
+
+    /// Reads the header of a stream that the peer opened.
+    ///
+    /// # Errors
+    /// [`StreamError`]. The stream is reset then.
+    pub async fn read_header(tunnel: &Arc<Tunnel>, mut halves: Halves) -> Result<(Self, Header), StreamError> {
+        // The stream counts from here on, because a draining gateway waits for open streams.
+        let open = tunnel.count_accepted();
+        let mut unread = BytesMut::new();
+        let frame = frame_reader::first(&mut halves.receive, &mut unread).await?;
+        let header: Header = frame::decode(Kind::Header, frame)?;
+        let mut credit = None;
+        if !tunnel.peer.is_version_1() {
+            let accepted = tunnel.credits.accept(header.stream_id).ok_or(StreamError::Id(header.stream_id))?;
+            credit.insert(accepted).grant(header.window);
+        }
+        Ok((Self { unread, ..Self::new(tunnel, halves, credit, open) }, header))
+    }
+
+    /// Accepts a stream that the peer opened.
+    pub async fn accept(&mut self, accept: Accept) {
+        self.answer(Outcome::Accept(Accept { window: self.grants.first_window(), ..accept })).await;
+    }
+
+    /// Refuses a stream that the peer opened.
+    pub async fn refuse(mut self, refused: Refuse) {
+        self.answer(Outcome::Refuse(refused)).await;
+        let _ = self.halves.send.finish();
+    }
+
+    async fn answer(&mut self, outcome: Outcome) {
+        if let Ok(frame) = frame::encode(Kind::OpenResponse, &OpenResponse { outcome: Some(outcome) }) {
+            // If the stream is gone, its reader knows already.
+            let _ = self.halves.send.write(frame).await;
+        }
+    }
+}
+
+impl Grants {
+    /// Returns true if the peer sends only what it has credit for, so that everything it sends can be read at once.
+    pub(crate) fn limit_the_peer(&self) -> bool {
+        self.stream_id.is_some()
+    }
+
+    fn first_window(&self) -> u32 {
+        if self.limit_the_peer() { to_wire(self.window.outstanding()) } else { 0 }
+    }
+
+    /// Records that the local reader took `bytes`.
+    pub(crate) fn on_consumed(&mut self, tunnel: &Tunnel, bytes: usize) {
+        tunnel.traffic.add_received(bytes);
+        let Some(stream_id) = self.stream_id else { return };
+        tunnel.budget.count_active(&mut self.activity);
+        if let Some(credit) = self.window.on_consumed(bytes, &tunnel.budget.pressure(), tunnel.rtt(), Instant::now()) {
+            tunnel.outbox.send_credit(Credit { stream_id, bytes: to_wire(credit), end_received: false });
+        }
+    }
+
+    /// Records that the end of the stream arrived.
+    pub(crate) fn on_end(&self, tunnel: &Tunnel) {
+        if let Some(stream_id) = self.stream_id.filter(|_| tunnel.info.transport != Transport::Quic) {
+            tunnel.outbox.send_credit(Credit { stream_id, bytes: 0, end_received: true });
+        }
+    }
+}
+
+fn to_wire(credit: usize) -> u32 {
+    u32::try_from(credit).unwrap_or(MAX_WINDOW as u32)
+}

@@ -1,0 +1,133 @@
+//! Decides when QUIC and TCP to a cluster are compared, and whether QUIC is throttled. Time is an argument.
+//!
+//! A throttled link and a full one look the same from inside QUIC. So when QUIC is at its limit, both transports are
+//! measured. A measurement costs bandwidth, so the time until the next one doubles while the result stays the same.
+
+use std::time::{Duration, Instant};
+
+/// QUIC is measured once it has been at its limit for this time.
+const STRAINED_FOR: Duration = Duration::from_secs(3);
+/// From this rate on, the processor may be the limit, and the link is left alone.
+const FAST_ENOUGH: f64 = 200e6;
+/// QUIC is throttled if TCP carries this many times as much.
+const THROTTLED_RATIO: f64 = 4.0;
+/// QUIC stays throttled as long as TCP carries this many times as much.
+const STILL_THROTTLED_RATIO: f64 = 2.0;
+/// The shortest and the longest time between two measurements with the same result.
+const INTERVAL: std::ops::RangeInclusive<Duration> = Duration::from_secs(30)..=Duration::from_secs(1_800);
+/// The shortest time between two measurements if the load contradicts the last one.
+const MIN_INTERVAL: Duration = Duration::from_secs(10);
+
+/// A direction of a link, as this gateway sees it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Direction {
+    /// To the peer.
+    Upload,
+    /// From the peer.
+    Download,
+}
+
+/// What QUIC carries while it is at its limit.
+#[derive(Clone, Copy, Debug)]
+pub struct Load {
+    /// The direction that is at its limit.
+    pub direction: Direction,
+    /// Its rate.
+    pub bits_per_second: f64,
+}
+
+/// What each transport carried in a measurement, in bits a second.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Rates {
+    /// Over QUIC.
+    pub quic: f64,
+    /// Over TCP.
+    pub tcp: f64,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Comparison {
+    at: Instant,
+    direction: Direction,
+    /// `None` if the measurement failed.
+    rates: Option<Rates>,
+}
+
+/// The search for throttling on the link to one cluster.
+#[derive(Debug, Default)]
+pub struct Detector {
+    strained_since: Option<Instant>,
+    last: Option<Comparison>,
+    throttled: Option<Rates>,
+    repeats: u32,
+}
+
+impl Detector {
+    /// Records the load on QUIC, if it is at its limit. Returns the direction to measure, if a measurement is due.
+    pub fn observe(&mut self, load: Option<Load>, now: Instant) -> Option<Direction> {
+        let load = load.filter(|load| load.bits_per_second < FAST_ENOUGH);
+        self.strained_since = load.map(|_| self.strained_since.unwrap_or(now));
+        let age = self.last.map_or(Duration::MAX, |last| now.saturating_duration_since(last.at));
+        let interval = INTERVAL.start().saturating_mul(2u32.saturating_pow(self.repeats)).min(*INTERVAL.end());
+        if self.throttled.is_some() {
+            return self.last.filter(|_| age >= interval).map(|last| last.direction);
+        }
+        let load = load?;
+        let is_lasting = self.strained_since.is_some_and(|since| now.saturating_duration_since(since) >= STRAINED_FOR);
+        let has_collapsed = |rates: Rates| load.bits_per_second * THROTTLED_RATIO < rates.quic;
+        let is_news = |last: Comparison| last.direction != load.direction || last.rates.is_none_or(has_collapsed);
+        let is_due = age >= interval || (age >= MIN_INTERVAL && self.last.is_some_and(is_news));
+        (is_lasting && is_due).then_some(load.direction)
+    }
+
+    /// Records a measurement, or that it failed. Returns the rates if QUIC is throttled.
+    pub fn record(&mut self, direction: Direction, rates: Option<Rates>, now: Instant) -> Option<Rates> {
+        let was_throttled = self.throttled.is_some();
+        if let Some(rates) = rates {
+            let ratio = if was_throttled { STILL_THROTTLED_RATIO } else { THROTTLED_RATIO };
+            let is_throttled = rates.quic < FAST_ENOUGH && rates.tcp > rates.quic * ratio;
+            self.throttled = is_throttled.then_some(rates);
+            let is_same = self.last.is_some() && is_throttled == was_throttled;
+            self.repeats = if is_same { self.repeats.saturating_add(1) } else { 0 };
+        }
+        self.last = Some(Comparison { at: now, direction, rates });
+        self.throttled
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Runs a link whose QUIC is always at its limit. Returns the seconds at which it was measured, and the last result.
+    fn run(seconds: u64, rates_at: impl Fn(u64) -> Rates) -> (Vec<u64>, bool) {
+        let start = Instant::now();
+        let mut detector = Detector::default();
+        let mut measured = Vec::new();
+        for second in 0..seconds {
+            let now = start + Duration::from_secs(second);
+            let load = Load { direction: Direction::Download, bits_per_second: rates_at(second).quic };
+            if let Some(direction) = detector.observe(Some(load).filter(|_| detector.throttled.is_none()), now) {
+                detector.record(direction, Some(rates_at(second)), now);
+                measured.push(second);
+            }
+        }
+        (measured, detector.throttled.is_some())
+    }
+
+    const FULL: Rates = Rates { quic: 95e6, tcp: 60e6 };
+    const THROTTLED: Rates = Rates { quic: 2e6, tcp: 90e6 };
+
+    #[test]
+    fn a_full_link_is_measured_ever_more_rarely_and_a_fast_one_never() {
+        assert_eq!(run(300, |_| FULL), (vec![3, 33, 93, 213], false));
+        assert_eq!(run(300, |_| Rates { quic: 1e9, tcp: 9e9 }), (vec![], false));
+    }
+
+    #[test]
+    fn throttling_is_found_as_soon_as_it_begins_and_left_when_it_ends() {
+        let rates_at = |second| if (120..200).contains(&second) { THROTTLED } else { FULL };
+        assert_eq!(run(199, rates_at), (vec![3, 33, 93, 120, 150], true));
+        assert_eq!(run(220, rates_at), (vec![3, 33, 93, 120, 150, 210], false));
+    }
+}

@@ -1,0 +1,184 @@
+//! QUIC endpoints, and the settings of their connections.
+
+use std::{
+    net::{IpAddr, SocketAddr, UdpSocket},
+    path::Path,
+    sync::Arc,
+    time::Duration,
+};
+
+use aws_lc_rs::{hkdf, hmac};
+use isthmus_core::name::SpiffeId;
+use isthmus_runtime::{disk, identity::Identity, listen, tls::ClientAuth};
+use quinn::{
+    ClientConfig, Endpoint, EndpointConfig, IdleTimeout, ServerConfig, TransportConfig,
+    crypto::rustls::{QuicClientConfig, QuicServerConfig},
+};
+use quinn_proto::HashedConnectionIdGenerator;
+
+use super::{
+    MAX_STREAMS, STREAM_WINDOW, TUNNEL_WINDOW,
+    tls::{self, MEMBER_ALPN, QUIC_ALPN},
+};
+use crate::{
+    congestion::{BoundedBbr, Signals},
+    error::Error,
+};
+
+/// The gateway itself closes silent tunnels. QUIC's idle timeout is longer by this time, and ends other connections.
+const IDLE_MARGIN: Duration = Duration::from_secs(30);
+/// The most bytes that a client may have in flight before it is known as a gateway: one part of the federation's log.
+const ANONYMOUS_WINDOW: u32 = 256 * 1024;
+/// The round trip that is assumed before the first measurement. A lost first packet is sent again after about 0.3 s
+/// instead of 1 s.
+const INITIAL_RTT: Duration = Duration::from_millis(100);
+/// The bytes that the kernel is asked to buffer for a socket. A burst that does not fit is lost.
+pub const SOCKET_BUFFER: usize = 4 * 1024 * 1024;
+/// The length of the secret in the state directory, in bytes.
+const SECRET_LENGTH: usize = 64;
+
+/// The sizes of a socket's buffers that the kernel has granted, in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BufferSizes {
+    /// Capped by `net.core.rmem_max`.
+    pub receive: usize,
+    /// Capped by `net.core.wmem_max`.
+    pub send: usize,
+}
+
+/// The endpoint that accepts QUIC connections.
+#[derive(Clone, Debug)]
+pub struct Listener {
+    /// The endpoint.
+    pub endpoint: Endpoint,
+    /// The buffers of its socket. The sockets of dialled tunnels get the same.
+    pub buffers: BufferSizes,
+    config: ServerConfig,
+}
+
+/// Creates QUIC endpoints and configurations.
+#[derive(Clone, Debug)]
+pub struct Quic {
+    identity: Identity,
+    offload: bool,
+    idle_timeout: Duration,
+}
+
+impl Quic {
+    /// Uses the certificate and roots of `identity`. If `offload` is true, the kernel gets packets in batches (GSO);
+    /// some network cards and tunnels below damage such packets. Connections outlive a silence of `outage_timeout`.
+    #[must_use]
+    pub fn new(identity: Identity, offload: bool, outage_timeout: Duration) -> Self {
+        Self { identity, offload, idle_timeout: outage_timeout + IDLE_MARGIN }
+    }
+
+    /// Opens the endpoint on `address`, which accepts tunnels and federation members.
+    ///
+    /// # Errors
+    /// [`Error`] if the address is in use or the secret cannot be stored.
+    pub fn listen(&self, address: SocketAddr, state_dir: &Path) -> Result<Listener, Error> {
+        let secret = load_or_create_secret(state_dir)?;
+        let reset_key = Arc::new(hmac::Key::new(hmac::HMAC_SHA256, &secret));
+        let socket = listen::udp_std(address, false)?;
+        let buffers = set_buffer_sizes(&socket)?;
+        let mut endpoint_config = EndpointConfig::new(reset_key);
+        // A restarted gateway recognises connection ids that it issued before, and answers them with a reset. It
+        // ignores all others.
+        let cid_key = secret.iter().take(8).fold(0u64, |key, byte| key << 8 | u64::from(*byte));
+        endpoint_config.cid_generator(move || Box::new(HashedConnectionIdGenerator::from_key(cid_key)));
+        let config = self.server_config(&secret)?;
+        let endpoint = Endpoint::new(endpoint_config, Some(config.clone()), socket, runtime()?)?;
+        Ok(Listener { endpoint, buffers, config })
+    }
+
+    /// Opens an endpoint on a free port of `address`, for one dialled tunnel. Load balancers distribute connections by
+    /// port, so two tunnels may reach two gateways, and a tunnel that is dialled again may reach another one.
+    ///
+    /// # Errors
+    /// If there is no free port.
+    pub fn client_endpoint(&self, address: IpAddr) -> Result<Endpoint, Error> {
+        let socket = listen::udp_std(SocketAddr::new(address, 0), false)?;
+        set_buffer_sizes(&socket)?;
+        Ok(Endpoint::new(EndpointConfig::default(), None, socket, runtime()?)?)
+    }
+
+    fn server_config(&self, secret: &[u8]) -> Result<ServerConfig, Error> {
+        // Members show no certificate here, because they prove themselves to the local member. A client without one gets
+        // no tunnel.
+        let tls = tls::server_config(&self.identity, &[QUIC_ALPN, MEMBER_ALPN], ClientAuth::Optional);
+        let crypto = QuicServerConfig::try_from(tls).map_err(|error| Error::Tunnels(error.to_string()))?;
+        let token_key = Arc::new(hkdf::Salt::new(hkdf::HKDF_SHA256, b"isthmus-retry").extract(secret));
+        let mut config = ServerConfig::new(Arc::new(crypto), token_key);
+        // A NAT, or a node in front of the peer, may give it another port or address at any time. Its packets prove who
+        // sent them, and QUIC confirms the new address before it sends much there.
+        config.migration(true);
+        Ok(config)
+    }
+
+    /// Returns the configuration for one connection that `listener` accepts. The client may be anyone, so it gets one
+    /// stream and a small window at first.
+    #[must_use]
+    pub fn accept_config(&self, listener: &Listener, signals: Arc<Signals>) -> Arc<ServerConfig> {
+        let mut transport = self.transport_config(signals);
+        transport.max_concurrent_bidi_streams(1u32.into()).receive_window(ANONYMOUS_WINDOW.into());
+        let mut config = listener.config.clone();
+        config.transport_config(Arc::new(transport));
+        Arc::new(config)
+    }
+
+    /// Returns the configuration for one connection to a gateway that must have the identity `peer`.
+    ///
+    /// # Errors
+    /// [`Error::Tunnels`].
+    pub fn client_config(&self, peer: SpiffeId, signals: Arc<Signals>) -> Result<ClientConfig, Error> {
+        let tls = tls::client_config(&self.identity, peer, QUIC_ALPN);
+        let crypto = QuicClientConfig::try_from(tls).map_err(|error| Error::Tunnels(error.to_string()))?;
+        let mut config = ClientConfig::new(Arc::new(crypto));
+        config.transport_config(Arc::new(self.transport_config(signals)));
+        Ok(config)
+    }
+
+    /// There are no keep-alive packets, because probes do their work.
+    fn transport_config(&self, signals: Arc<Signals>) -> TransportConfig {
+        let mut transport = TransportConfig::default();
+        transport
+            .max_idle_timeout(IdleTimeout::try_from(self.idle_timeout).ok())
+            .max_concurrent_bidi_streams(MAX_STREAMS.into())
+            .max_concurrent_uni_streams(0u32.into())
+            .stream_receive_window(STREAM_WINDOW.into())
+            .receive_window(TUNNEL_WINDOW.into())
+            .send_window(u64::from(TUNNEL_WINDOW))
+            .datagram_receive_buffer_size(None)
+            .initial_rtt(INITIAL_RTT)
+            .enable_segmentation_offload(self.offload)
+            .congestion_controller_factory(Arc::new(BoundedBbr { signals }));
+        transport
+    }
+}
+
+fn runtime() -> Result<Arc<dyn quinn::Runtime>, Error> {
+    quinn::default_runtime().ok_or_else(|| Error::Tunnels("there is no async runtime".into()))
+}
+
+/// Asks for [`SOCKET_BUFFER`] and returns what the kernel has granted, because it reduces the sizes without an error.
+fn set_buffer_sizes(socket: &UdpSocket) -> std::io::Result<BufferSizes> {
+    let socket = socket2::SockRef::from(socket);
+    socket.set_recv_buffer_size(SOCKET_BUFFER)?;
+    socket.set_send_buffer_size(SOCKET_BUFFER)?;
+    // Linux reports twice the size, half of which is for its own bookkeeping (socket(7)).
+    Ok(BufferSizes { receive: socket.recv_buffer_size()? / 2, send: socket.send_buffer_size()? / 2 })
+}
+
+/// Returns the secret from which stateless resets are derived. It is stored, so that the peers of a restarted gateway
+/// learn of the restart at once.
+fn load_or_create_secret(state_dir: &Path) -> Result<Vec<u8>, Error> {
+    let path = state_dir.join("tunnel.secret");
+    disk::make_dir(state_dir)?;
+    if let Some(secret) = disk::read(&path)?.filter(|secret| secret.len() == SECRET_LENGTH) {
+        return Ok(secret);
+    }
+    let mut secret = vec![0; SECRET_LENGTH];
+    aws_lc_rs::rand::fill(&mut secret).map_err(|_| Error::Tunnels("the system has no randomness".into()))?;
+    disk::write_atomic(&path, &secret)?;
+    Ok(secret)
+}

@@ -1,0 +1,65 @@
+//! The options of TCP sockets: those between clusters, and those to the sidecars of this one.
+
+use std::{
+    io,
+    net::{IpAddr, SocketAddr},
+};
+
+use socket2::SockRef;
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+
+/// The largest segment between clusters. It fits the smallest MTU of IPv6, because Linux by default never notices a
+/// path that drops larger packets without an ICMP message.
+const MAX_SEGMENT_SIZE: u32 = 1200;
+/// The most bytes that wait unsent in the kernel. More would only delay probes and small requests behind bulk data, and
+/// be held for readers that have stopped.
+const MAX_UNSENT: u32 = 64 * 1024;
+/// The receive buffer of a connection inside the cluster; the kernel doubles it. By default the kernel grows it to 6 MB,
+/// which a stream whose reader has stopped would fill.
+const LOCAL_RECEIVE_BUFFER: usize = 128 * 1024;
+
+/// Prepares the listener for other clusters. Its connections inherit the segment size.
+///
+/// # Errors
+/// If the kernel refuses the option.
+pub fn prepare_listener(listener: &TcpListener) -> io::Result<()> {
+    SockRef::from(listener).set_tcp_mss(MAX_SEGMENT_SIZE)
+}
+
+/// Connects from the address `from` to a gateway of another cluster.
+///
+/// # Errors
+/// If the connection is refused, or there is no route.
+pub async fn connect(from: IpAddr, to: SocketAddr) -> io::Result<TcpStream> {
+    let socket = if to.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+    SockRef::from(&socket).set_tcp_mss(MAX_SEGMENT_SIZE)?;
+    if !from.is_unspecified() && from.is_ipv4() == to.is_ipv4() {
+        socket.bind(SocketAddr::new(from, 0))?;
+    }
+    let tcp = socket.connect(to).await?;
+    prepare_between_clusters(&tcp)?;
+    Ok(tcp)
+}
+
+/// Prepares a connection with another cluster.
+///
+/// # Errors
+/// If the connection is closed already.
+pub fn prepare_between_clusters(tcp: &TcpStream) -> io::Result<()> {
+    let socket = SockRef::from(tcp);
+    // BBR keeps its rate on a lossy link. Not every kernel has it or lets a pod choose it; its default serves then.
+    let _ = socket.set_tcp_congestion(b"bbr");
+    socket.set_tcp_notsent_lowat(MAX_UNSENT)?;
+    tcp.set_nodelay(true)
+}
+
+/// Prepares a connection with a sidecar of this cluster.
+///
+/// # Errors
+/// If the connection is closed already.
+pub fn prepare_local(tcp: &TcpStream) -> io::Result<()> {
+    let socket = SockRef::from(tcp);
+    socket.set_tcp_notsent_lowat(MAX_UNSENT)?;
+    socket.set_recv_buffer_size(LOCAL_RECEIVE_BUFFER)?;
+    tcp.set_nodelay(true)
+}

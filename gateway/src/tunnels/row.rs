@@ -1,0 +1,88 @@
+//! A tunnel as `GET /tunnels` on the admin port shows it.
+
+use std::time::Instant;
+
+use serde::Serialize;
+
+use super::monitor::{Monitor, loss_ppm};
+use crate::{path::TunnelHealth, transport::Transport};
+
+impl Monitor {
+    /// Returns the row of this tunnel.
+    pub(super) fn row(&self, carries_new_streams: bool, now: Instant) -> Row {
+        let tunnel = &self.tunnel;
+        let bytes = tunnel.traffic.total();
+        Row {
+            tunnel: tunnel.info.id.clone(),
+            cluster: tunnel.info.cluster.to_string(),
+            direction: tunnel.info.direction(),
+            gateway: tunnel.peer.name.clone(),
+            address: tunnel.connection.remote_address().to_string(),
+            state: match self.health {
+                TunnelHealth::Up | TunnelHealth::Overdue => "up",
+                TunnelHealth::Draining => "draining",
+                TunnelHealth::Suspect => "suspect",
+            },
+            transport: tunnel.info.transport.as_str(),
+            via: tunnel.info.via().map(ToString::to_string),
+            version: tunnel.peer.version,
+            carries_new_streams,
+            congestion: if tunnel.info.transport == Transport::Quic { "bbr, bounded" } else { "of the carrier" },
+            rtt_us: tunnel.rtt_us(),
+            loss_ppm: loss_ppm(std::iter::once(self)),
+            silent_ms: u64::try_from(now.saturating_duration_since(self.answered_at).as_millis()).unwrap_or(u64::MAX),
+            streams: tunnel.streams(),
+            stalled_streams: tunnel.stalled_streams(),
+            bytes_sent: bytes.sent,
+            bytes_received: bytes.received,
+            window_bytes: self.stats.window,
+            mtu: self.stats.mtu,
+        }
+    }
+}
+
+/// One row of `GET /tunnels`.
+#[derive(Clone, Debug, Serialize)]
+pub struct Row {
+    /// The id of the tunnel.
+    pub tunnel: String,
+    /// The remote cluster.
+    pub cluster: String,
+    /// `out` if this gateway dialled the tunnel, `in` if the peer did.
+    pub direction: &'static str,
+    /// The name of the remote gateway.
+    pub gateway: String,
+    /// The address of the remote gateway, or of the one that gives transit.
+    pub address: String,
+    /// `up`, `draining` or `suspect`.
+    pub state: &'static str,
+    /// `quic`, `tcp` or `transit`.
+    pub transport: &'static str,
+    /// The cluster that gives transit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub via: Option<String>,
+    /// The protocol version that both gateways speak.
+    pub version: u32,
+    /// True if this gateway opens its new streams here. The other tunnels stand by.
+    pub carries_new_streams: bool,
+    /// The congestion control algorithm.
+    pub congestion: &'static str,
+    /// The median round trip in microseconds.
+    pub rtt_us: u64,
+    /// The smoothed packet loss in parts per million; 0 unless the transport is QUIC.
+    pub loss_ppm: u32,
+    /// Milliseconds since the peer answered last.
+    pub silent_ms: u64,
+    /// Open streams.
+    pub streams: usize,
+    /// Streams whose local reader has stopped.
+    pub stalled_streams: usize,
+    /// Bytes of streams that were sent.
+    pub bytes_sent: u64,
+    /// Bytes of streams that were received.
+    pub bytes_received: u64,
+    /// The congestion window in bytes; 0 unless the transport is QUIC.
+    pub window_bytes: u64,
+    /// The largest packet in bytes; 0 unless the transport is QUIC.
+    pub mtu: u16,
+}

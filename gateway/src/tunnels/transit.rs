@@ -1,0 +1,57 @@
+//! Which transit this gateway offers, and which it should dial.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use isthmus_core::name::ClusterName;
+use isthmus_wire::tunnel::TransitOffer;
+
+use super::cluster::ClusterTunnels;
+use crate::tunnel::Tunnel;
+
+/// The most clusters in an offer. So many names of the greatest length fit into a frame.
+pub const MAX_OFFERED: usize = 240;
+/// The most clusters through which one cluster is dialled. There are several, because a service may rule out some.
+const MAX_ROUTES: usize = 8;
+
+type Clusters = BTreeMap<ClusterName, ClusterTunnels>;
+
+/// A way to a cluster through another one.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TransitRoute {
+    /// The destination.
+    pub cluster: ClusterName,
+    /// The cluster that gives transit.
+    pub via: ClusterName,
+}
+
+/// Returns the clusters to which this gateway can pass on a stream. Transit never leads through a second cluster.
+pub(super) fn offer(clusters: &Clusters) -> TransitOffer {
+    let reachable = clusters.iter().filter(|(_, peer)| peer.configured && direct_tunnels(peer).next().is_some());
+    TransitOffer { clusters: reachable.take(MAX_OFFERED).map(|(name, _)| name.to_string()).collect() }
+}
+
+/// Returns the routes to all clusters that want transit.
+pub(super) fn routes(clusters: &Clusters) -> BTreeSet<TransitRoute> {
+    let mut routes = BTreeSet::new();
+    for cluster in clusters.iter().filter(|(_, peer)| peer.wants_transit).map(|(name, _)| name) {
+        let offering = clusters.iter().filter(|(via, peer)| *via != cluster && carrier(peer, cluster).is_some());
+        let found = offering.map(|(via, _)| TransitRoute { cluster: cluster.clone(), via: via.clone() });
+        routes.extend(found.take(MAX_ROUTES));
+    }
+    routes
+}
+
+/// Returns the best tunnel to `via` whose gateway offers transit to the cluster `to`.
+pub(super) fn carrier<'a>(via: &'a ClusterTunnels, to: &ClusterName) -> Option<&'a Arc<Tunnel>> {
+    direct_tunnels(via).find(|tunnel| tunnel.transit_offer.lock().contains(to))
+}
+
+/// Returns the direct tunnels whose gateways know transit, those that carry new streams first.
+pub(super) fn direct_tunnels(peer: &ClusterTunnels) -> impl Iterator<Item = &Arc<Tunnel>> {
+    let carriers = peer.usable_direct().filter(|monitor| peer.carries_streams(&monitor.tunnel));
+    let tunnels = carriers.chain(peer.usable_direct()).map(|monitor| &monitor.tunnel);
+    tunnels.filter(|tunnel| !tunnel.peer.is_version_1())
+}
