@@ -105,8 +105,8 @@ impl Resource {
     }
 
     /// Returns the resource's key in the feed: `mesh`, `trust`, `cluster/<name>`, `service/<ns>/<name>`,
-    /// `caller-routing/<ns of the callers>/<ns>/<name>`, `endpoints/<ns>/<name>`, `failover/<ns>/<name>`, `node/<name>`,
-    /// `telemetry/<ns or *>` or `lease`.
+    /// `caller-routing/<ns of the callers>/<ns>/<name>`, `endpoints/<ns>/<name>`, `failover/<ns>/<name>`,
+    /// `transit/<ns>/<name>`, `node/<name>`, `telemetry/<ns or *>` or `lease`.
     #[must_use]
     pub fn key(&self) -> String {
         match self {

@@ -24,6 +24,9 @@ use crate::{
 /// The approximate maximum of resources in one message, in bytes. Each stream keeps a buffer of about this size.
 const MAX_MESSAGE_BYTES: usize = 32 << 10;
 
+/// The first wire version whose gateways know transit.
+const TRANSIT_VERSION: u32 = 2;
+
 /// The digest that stands for unknown content. No bucket of control has it, so the client gets every bucket whole.
 const UNKNOWN: u64 = 1;
 
@@ -137,7 +140,8 @@ impl Progress {
                 (Audience::Proxies, Scoped::new(identity, hello.role() == WireRole::Ingress, known))
             }
             Role::Proxy => (Audience::OlderSidecars, Scoped::default()),
-            Role::Gateway => (Audience::Gateways, Scoped::default()),
+            Role::Gateway if hello.wire_max >= TRANSIT_VERSION => (Audience::Gateways, Scoped::default()),
+            Role::Gateway => (Audience::OlderGateways, Scoped::default()),
         };
         let namespace = identity.namespace();
         let Hello { versions, run, node, digests, replaces_buckets, reads_telemetry, .. } = hello;
@@ -277,8 +281,9 @@ impl Progress {
     /// Returns true if the snapshot has a resource for this client.
     fn is_in(&self, snapshot: &Snapshot, key: &str) -> bool {
         let is_relevant = self.audience.gets(key) || self.own.iter().any(|(own, _)| own == key);
+        let is_gateway = matches!(self.audience, Audience::Gateways | Audience::OlderGateways);
         // Heartbeats come by a channel of their own.
-        is_relevant && snapshot.get(key).is_some() || key == "lease" && self.audience == Audience::Gateways
+        is_relevant && snapshot.get(key).is_some() || key == "lease" && is_gateway
     }
 }
 

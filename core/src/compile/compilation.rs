@@ -75,7 +75,7 @@ impl Compilation {
         let namespaces = self.update_workloads(inputs, &mut outdated);
         outdated.extend(changed_keys(&self.pins, inputs.pins, Vec::eq).into_iter().cloned());
         self.pins.clone_from(inputs.pins);
-        let context = Context::new(inputs, &self.objects, self.context.as_ref());
+        let context = Context::new(inputs, &self.objects, self.remotes.regions(), self.context.as_ref());
         if !self.context.as_ref().is_some_and(|previous| previous.is_same(&context)) {
             let all = self.services.keys().chain(self.objects.services()).chain(self.remotes.services());
             outdated.extend(all.cloned().collect::<Vec<_>>());
@@ -215,7 +215,11 @@ impl Compilation {
     }
 
     fn replace_service(&mut self, name: ServiceName, mut service: CompiledService, outputs: Outputs) {
-        let Outputs { endpoints, unmeshed, failover, contents } = outputs;
+        let Outputs { endpoints, unmeshed, failover, transit_exclusion, contents } = outputs;
+        match transit_exclusion.filter(|_| !service.is_external()) {
+            Some(exclusion) => self.put_resource(Resource::TransitExclusion(exclusion)),
+            None => self.remove_resources(&["transit"], &name),
+        }
         if unmeshed.is_empty() {
             self.remove_resource(&format!("unmeshed/{name}"));
         } else {
@@ -247,7 +251,7 @@ impl Compilation {
         self.index.remove(name, &service);
         self.compiled.failover.remove(name);
         service.content_keys.iter().for_each(|key| self.remove_content(key));
-        self.remove_resources(&["service", "endpoints", "unmeshed", "external"], name);
+        self.remove_resources(&["service", "endpoints", "unmeshed", "external", "transit"], name);
         service.callers.iter().for_each(|namespace| self.remove_resource(&caller_routing_key(namespace, name)));
     }
 

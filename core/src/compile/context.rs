@@ -28,12 +28,19 @@ pub(super) struct Context {
     zones: Vec<String>,
     /// All clusters of the mesh. `None` while no remote cluster is known, because control has just started.
     pub(super) members: Option<BTreeSet<ClusterName>>,
+    /// The region of each remote cluster. Constraints on transit concern a cluster even if it does not have the service.
+    pub(super) remote_regions: BTreeMap<ClusterName, Option<String>>,
     pub(super) policies: Arc<Policies>,
     wildcards: Arc<Vec<Located>>,
 }
 
 impl Context {
-    pub(super) fn new(inputs: &Inputs<'_>, objects: &LocalObjects, previous: Option<&Self>) -> Self {
+    pub(super) fn new(
+        inputs: &Inputs<'_>,
+        objects: &LocalObjects,
+        remote_regions: BTreeMap<ClusterName, Option<String>>,
+        previous: Option<&Self>,
+    ) -> Self {
         let local_cluster = inputs.local_cluster.cluster.clone();
         let members = inputs.remote_clusters.keys().chain([&local_cluster]).cloned().collect();
         Self {
@@ -46,6 +53,7 @@ impl Context {
             policies: Policies::new(inputs, objects, previous.map(|previous| &previous.policies)),
             wildcards: Arc::clone(objects.wildcards()),
             local_cluster,
+            remote_regions,
         }
     }
 
@@ -57,6 +65,7 @@ impl Context {
             && self.regions == other.regions
             && self.zones == other.zones
             && self.members == other.members
+            && self.remote_regions == other.remote_regions
             && is_same(&self.wildcards, &other.wildcards)
             && Arc::ptr_eq(&self.policies, &other.policies)
     }

@@ -1,4 +1,4 @@
-//! Finds the failover policy of each service, and its tiers of clusters.
+//! Finds the failover policy of each service, its tiers of clusters, and the clusters that must not give it transit.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,13 +20,13 @@ use crate::{
         precedence::{self, Candidate},
         tiers::{self, Exporter, TierList, properties},
     },
-    model::{Endpoints, Group},
+    model::{Endpoints, Group, TransitExclusion},
     name::{ClusterName, SYSTEM_NAMESPACE, ServiceName},
     persistent_map::PersistentMap,
     resource::{
         Body, Object,
         objective::Objective,
-        policy::{BurnRate, FailoverPolicy, PublishedPolicy},
+        policy::{BurnRate, Constraints, FailoverPolicy, PublishedPolicy},
     },
     statement::Content,
 };
@@ -165,6 +165,24 @@ impl Policies {
         });
         let policies = bound.iter().map(ToString::to_string).collect();
         ServiceFailover { tier_list: Arc::new(tier_list), policies, policy, local_limit, objectives, locality: None }
+    }
+
+    /// Returns the remote clusters that the constraints of a service's policy rule out. `None` if it has no constraints.
+    pub(super) fn transit_exclusion(
+        &self,
+        service: &ServiceName,
+        policy: &FailoverPolicy,
+        remote_regions: &BTreeMap<ClusterName, Option<String>>,
+    ) -> Option<TransitExclusion> {
+        if policy.constraints == Constraints::default() {
+            return None;
+        }
+        let local_region = tiers::region_of(&self.sources.properties);
+        let excluded = remote_regions.iter().filter(|(cluster, region)| {
+            tiers::exclusion_reason(&policy.constraints, local_region, cluster, region.as_deref()).is_some()
+        });
+        let clusters = excluded.map(|(cluster, _)| cluster.clone()).collect();
+        Some(TransitExclusion { service: service.clone(), clusters })
     }
 
     fn local_exporter(&self, defined: Option<&Draft>, endpoints: &Endpoints) -> Option<Exporter> {

@@ -114,6 +114,12 @@ impl Remotes {
         self.0.iter().filter_map(accepted).collect()
     }
 
+    /// Returns the region of each cluster; `None` if it has published none.
+    pub(super) fn regions(&self) -> BTreeMap<ClusterName, Option<String>> {
+        let region = |remote: &Remote| tiers::region_of(&remote.properties).map(str::to_owned);
+        self.0.iter().map(|(name, remote)| (name.clone(), region(remote))).collect()
+    }
+
     /// Returns the names of all services that any cluster publishes.
     pub(super) fn services(&self) -> impl Iterator<Item = &ServiceName> {
         self.0.values().flat_map(|remote| remote.contents.services().keys())

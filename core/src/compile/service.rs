@@ -24,7 +24,7 @@ use super::{
 use crate::{
     model::{
         self, ALL_CALLERS, CallerRouting, Endpoint, Endpoints, ExternalService, HostDefinition, Resource, Service,
-        TrafficPolicy,
+        TrafficPolicy, TransitExclusion,
     },
     name::ServiceName,
     resource::Body,
@@ -100,6 +100,7 @@ pub(super) struct Outputs {
     pub(super) endpoints: Endpoints,
     pub(super) unmeshed: Vec<Endpoint>,
     pub(super) failover: ServiceFailover,
+    pub(super) transit_exclusion: Option<TransitExclusion>,
     pub(super) contents: Vec<Content>,
 }
 
@@ -121,6 +122,7 @@ impl CompiledService {
             policy.and_then(|policy| ServiceLocality::new(policy, inputs.local_cluster, &endpoints, &exports));
         let failover =
             context.policies.resolve(name, draft.as_ref(), &endpoints, &exports, pins).with_locality(locality);
+        let transit_exclusion = context.policies.transit_exclusion(name, &failover.policy, &context.remote_regions);
         let endpoint_labels = endpoint_labels(draft.as_ref(), &endpoints);
         let unmeshed = endpoints.local.extract_if(.., |endpoint| !endpoint.has_sidecar()).collect();
         let is_imported = !exports.is_empty();
@@ -143,7 +145,7 @@ impl CompiledService {
             route_findings: vec![],
             callers: BTreeSet::new(),
         };
-        (compiled, Outputs { endpoints, unmeshed, failover, contents })
+        (compiled, Outputs { endpoints, unmeshed, failover, transit_exclusion, contents })
     }
 
     /// Follows objects that have only moved to other lines. Returns false if it has to be compiled again, because

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use crate::{
     name::ClusterName,
     resource::{
-        policy::{FailoverPolicy, TierSpec},
+        policy::{Constraints, FailoverPolicy, TierSpec},
         selector::{CLUSTER_PROPERTY, REGION_PROPERTY, SAME_AS_IMPORTER},
     },
 };
@@ -53,6 +53,12 @@ pub fn properties(
         all.insert(REGION_PROPERTY.into(), region.into());
     }
     Arc::new(all)
+}
+
+/// Returns the region among a cluster's [`properties`].
+#[must_use]
+pub fn region_of(properties: &BTreeMap<String, String>) -> Option<&str> {
+    properties.get(REGION_PROPERTY).map(String::as_str)
 }
 
 /// A tier of clusters.
@@ -109,8 +115,10 @@ pub struct Inputs<'a> {
 pub fn build(inputs: &Inputs<'_>) -> TierList {
     let mut tier_list = TierList::default();
     let mut remaining: Vec<&Exporter> = vec![];
+    let importer_region = region_of(inputs.properties);
     for exporter in inputs.exporters {
-        match exclusion_reason(inputs, exporter) {
+        let region = region_of(&exporter.properties);
+        match exclusion_reason(&inputs.policy.constraints, importer_region, &exporter.name, region) {
             Some(reason) => {
                 tier_list.excluded.insert(exporter.name.clone(), reason);
             }
@@ -151,24 +159,29 @@ fn tier_name(spec: &TierSpec, index: usize) -> String {
     }
 }
 
-fn exclusion_reason(inputs: &Inputs<'_>, exporter: &Exporter) -> Option<String> {
-    let constraints = &inputs.policy.constraints;
-    if constraints.never.contains(&exporter.name) {
+/// Returns why the constraints rule out a cluster in `region`, both as a destination and for transit. `None`: they allow
+/// it.
+#[must_use]
+pub fn exclusion_reason(
+    constraints: &Constraints,
+    importer_region: Option<&str>,
+    cluster: &ClusterName,
+    region: Option<&str>,
+) -> Option<String> {
+    if constraints.never.contains(cluster) {
         return Some("the policy excludes it".into());
     }
-    let outside = !constraints.regions.is_empty() && !in_regions(inputs, exporter, &constraints.regions);
+    let outside = !constraints.regions.is_empty() && !in_regions(&constraints.regions, importer_region, region);
     outside.then(|| {
-        let region = exporter.properties.get(REGION_PROPERTY).map_or("unknown", String::as_str);
+        let region = region.unwrap_or("unknown");
         format!("its region ({region}) is not one that the policy allows ({})", constraints.regions.join(", "))
     })
 }
 
-fn in_regions(inputs: &Inputs<'_>, exporter: &Exporter, regions: &[String]) -> bool {
-    let importer_region = inputs.properties.get(REGION_PROPERTY);
-    let region = exporter.properties.get(REGION_PROPERTY);
+fn in_regions(regions: &[String], importer_region: Option<&str>, region: Option<&str>) -> bool {
     region.is_some()
         && regions.iter().any(|allowed| {
-            if allowed == SAME_AS_IMPORTER { region == importer_region } else { region == Some(allowed) }
+            if allowed == SAME_AS_IMPORTER { region == importer_region } else { region == Some(allowed.as_str()) }
         })
 }
 
@@ -180,7 +193,8 @@ fn tier_selects(inputs: &Inputs<'_>, spec: &TierSpec, exporter: &Exporter) -> bo
         SAME_AS_IMPORTER => exporter.name == *inputs.importer,
         name => exporter.name.as_str() == name,
     };
-    spec.clusters.iter().any(is_named) || in_regions(inputs, exporter, &spec.regions)
+    spec.clusters.iter().any(is_named)
+        || in_regions(&spec.regions, region_of(inputs.properties), region_of(&exporter.properties))
 }
 
 fn tier_cluster(inputs: &Inputs<'_>, exporter: &Exporter, weights: &BTreeMap<ClusterName, u32>) -> TierCluster {
@@ -232,7 +246,6 @@ pub fn rtt_step(rtt_us: u64) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::resource::policy::Constraints;
 
     fn exporter(name: &str, region: &str, rtt_us: u64) -> Exporter {
         let name: ClusterName = name.parse().unwrap();

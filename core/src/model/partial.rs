@@ -25,6 +25,8 @@ pub fn merge_partial<'a>(
     for key in removals {
         match known(&key) {
             Some(Resource::TrustBundles(_) | Resource::Cluster(_)) => {}
+            // Its policy may be that of an operator, which this control plane does not know yet.
+            Some(Resource::TransitExclusion(_)) => {}
             Some(Resource::Service(Service { name: service, .. }) | Resource::Failover(Failover { service, .. }))
                 if imported(service) => {}
             Some(Resource::Endpoints(Endpoints { service, remote, .. })) if !remote.is_empty() => {
@@ -60,6 +62,10 @@ fn merge(new: Resource, old: &Resource) -> Resource {
             let members = |failover: &Failover| failover.tiers.iter().map(|tier| tier.clusters.len()).sum::<usize>();
             Resource::Failover(if members(old) > members(&new) { old.clone() } else { new })
         }
+        (Resource::TransitExclusion(mut new), Resource::TransitExclusion(old)) => {
+            new.clusters.extend(old.clusters.iter().cloned());
+            Resource::TransitExclusion(new)
+        }
         (new, _) => new,
     }
 }
@@ -69,7 +75,9 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::model::{ClusterHealth, Endpoint, EndpointState, FailoverCluster, FailoverTier, Group, RemoteCluster};
+    use crate::model::{
+        ClusterHealth, Endpoint, EndpointState, FailoverCluster, FailoverTier, Group, RemoteCluster, TransitExclusion,
+    };
 
     fn service() -> ServiceName {
         ServiceName::new("shop", "cart").unwrap()
@@ -149,6 +157,17 @@ mod tests {
         let (upserts, removals) =
             merged(&had, vec![], &["cluster/west", "endpoints/shop/cart", "failover/shop/cart", "node/n1"]);
         assert_eq!((upserts, removals), (vec![endpoints(&[], &["west"])], vec!["node/n1".to_owned()]));
+    }
+
+    #[test]
+    fn a_partial_update_allows_no_transit_that_was_ruled_out() {
+        let exclusion = |clusters: &[&str]| {
+            let clusters = clusters.iter().map(|name| name.parse().unwrap()).collect();
+            Resource::TransitExclusion(TransitExclusion { service: service(), clusters })
+        };
+        let had = [exclusion(&["west"])];
+        assert_eq!(merged(&had, vec![exclusion(&[])], &[]), (had.to_vec(), vec![]));
+        assert_eq!(merged(&had, vec![], &["transit/shop/cart"]), (vec![], vec![]));
     }
 
     #[test]

@@ -56,7 +56,7 @@ fn object(kind: &str, namespace: &str, name: &str, spec: &str) -> String {
 
 /// Returns objects of all kinds for few services, so that they concern each other.
 fn text() -> impl Strategy<Value = String> {
-    let places = (select(&NAMESPACES[..]), select(&SERVICES[..]), select(&SERVICES[..]), 0..24u8);
+    let places = (select(&NAMESPACES[..]), select(&SERVICES[..]), select(&SERVICES[..]), 0..25u8);
     places.prop_map(|(namespace, name, other, variant)| {
         let of = |kind: &str, name: &str, spec: String| object(kind, namespace, name, &spec);
         let labels = "labels: {isthmus.dev/global: 'true'}";
@@ -82,6 +82,7 @@ fn text() -> impl Strategy<Value = String> {
             20 => of("IstioOperator", name, format!("spec: {{meshConfig: {{rootNamespace: {namespace}, trustDomain: {other}}}}}")),
             21 => object("ServiceEntry", "shop", "api", &format!("spec: {{hosts: [{name}.example.com], ports: [{{number: 80, name: http}}]}}")),
             22 => of("HTTPRoute", name, format!("spec: {{parentRefs: [{{group: networking.istio.io, kind: ServiceEntry, name: api, namespace: shop}}], rules: [{{backendRefs: [{{name: {other}, port: 80}}]}}]}}")),
+            23 => object("FailoverPolicy", namespace, other, "spec: {constraints: {regions: ['@SameAsImporter@'], never: [north]}}"),
             _ => format!(
                 "{{apiVersion: discovery.k8s.io/v1, kind: EndpointSlice, metadata: {{name: {name}, namespace: {namespace}, \
                  labels: {{kubernetes.io/service-name: {name}}}}}, addressType: IPv4, \

@@ -22,4 +22,5 @@ mod security;
 mod services;
 mod support;
 mod telemetry;
+mod transit;
 mod virtual_service;

@@ -1,7 +1,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use isthmus_core::{
-    model::{Endpoints, Failover, Node, Resource, credential::Credential, ingress::Ingress},
+    model::{Endpoints, Failover, Node, Resource, TransitExclusion, credential::Credential, ingress::Ingress},
     name::{Locality, ServiceName},
 };
 use proptest::prelude::*;
@@ -221,6 +221,51 @@ fn older_sidecars_and_gateways_get_only_what_they_can_read() {
         assert!(Audience::Proxies.gets(key) && !Audience::OlderSidecars.gets(key) && !Audience::Gateways.gets(key));
     }
     assert!(Audience::OlderSidecars.gets("caller-routing/shop/shop/cart"));
+}
+
+fn transit_exclusion(index: u16) -> Arc<Resource> {
+    let clusters = ["west".parse().unwrap()].into();
+    Arc::new(Resource::TransitExclusion(TransitExclusion { service: service(index), clusters }))
+}
+
+#[test]
+fn only_gateways_of_version_2_get_exclusions_of_transit_and_all_digests_agree() {
+    let resources = || vec![endpoints(1, 1), transit_exclusion(1)];
+    for (role, wire_max, reads_traffic_kinds, gets_it) in [
+        (Role::Gateway, 2, true, true),
+        (Role::Gateway, 1, true, false),
+        (Role::Proxy, 2, true, false),
+        (Role::Proxy, 1, false, false),
+    ] {
+        let mut client = Client::new(role, false);
+        let connect = |client: &mut Client| {
+            let hello = Hello { wire_max, reads_traffic_kinds, ..hello(false, buckets::CONTENT_RUN, &client.versions) };
+            client.progress = Progress::new(role, &identity("shop", "cart"), hello);
+        };
+        connect(&mut client);
+        client.catch_up(snapshot(resources()).snapshot());
+        assert_eq!(client.versions.contains_key("transit/shop/s1"), gets_it, "{role:?} of version {wire_max}");
+        let mut restarted = snapshot(resources());
+        connect(&mut client);
+        assert_eq!(client.catch_up(restarted.snapshot()), 0, "{role:?} of version {wire_max} has everything");
+        restarted.replace(vec![endpoints(1, 1)]).unwrap();
+        let part = client.progress.next_part(restarted.snapshot()).unwrap().unwrap();
+        assert_eq!(part.removals.len(), usize::from(gets_it));
+    }
+}
+
+#[test]
+fn a_gateway_gets_an_exclusion_of_transit_in_the_message_that_has_its_service() {
+    let cache = snapshot((0..1000).flat_map(|index| [endpoints(index, 1), transit_exclusion(index)]).collect());
+    let hello = Hello { wire_max: 2, ..hello(false, "", &BTreeMap::new()) };
+    let mut progress = Progress::new(Role::Gateway, &identity("isthmus-system", "gateway"), hello);
+    let mut messages = 0;
+    while let Some(part) = progress.next_part(cache.snapshot()).unwrap() {
+        let names = |kind| Vec::from_iter(part.upserts.iter().filter_map(|resource| resource.key.strip_prefix(kind)));
+        assert_eq!(names("endpoints/"), names("transit/"));
+        messages += 1;
+    }
+    assert!(messages > 1);
 }
 
 proptest! {

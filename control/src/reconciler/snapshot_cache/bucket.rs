@@ -50,20 +50,25 @@ impl Difference {
 /// Clients that get the same resources of each bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Audience {
-    /// Sidecars and ingresses, which get all.
+    /// Sidecars and ingresses, which get all but the exclusions of transit.
     Proxies,
     /// Sidecars of releases that know only services of the mesh, and would reject the rest.
     OlderSidecars,
     /// Gateways between clusters. They need neither the failover nor the routes of services.
     Gateways,
+    /// Gateways of wire version 1. They use no transit, and would reject its exclusions.
+    OlderGateways,
 }
 
 impl Audience {
-    const ALL: [Self; 3] = [Self::Proxies, Self::OlderSidecars, Self::Gateways];
+    const ALL: [Self; 4] = [Self::Proxies, Self::OlderSidecars, Self::Gateways, Self::OlderGateways];
 
     /// Returns true if these clients get the resource.
     #[must_use]
     pub fn gets(self, key: &str) -> bool {
+        if key.starts_with("transit/") {
+            return self == Self::Gateways;
+        }
         if self == Self::Proxies {
             return true;
         }
