@@ -84,13 +84,14 @@ fn list_shows_link_settings_and_invalid_changes_are_rejected() {
     let mesh = TestMesh::new(0);
     start_network(&mesh);
     mesh.run_ok(&["link", "set", "east", "west", "--one-way", "--loss", "0.5", "--udp", "blocked"]);
+    mesh.run_ok(&["link", "set", "east", "west", "--one-way", "--tcp", "blocked", "--icmp", "open"]);
     let list = mesh.run_ok(&["link", "list"]);
     let row = |from: &str, to: &str| {
         let words = |line: &str| line.split_whitespace().map(ToOwned::to_owned).collect::<Vec<_>>();
         let mut rows = list.lines().map(words).filter(|row| row.len() > 2 && row[0] == from && row[1] == to);
         rows.next().unwrap_or_else(|| panic!("no row from {from} to {to}:\n{list}")).join(" ")
     };
-    assert!(row("east", "west").starts_with("east west 5 ms, 0.5 % lost, UDP blocked 0"), "{list}");
+    assert!(row("east", "west").starts_with("east west 5 ms, 0.5 % lost, UDP blocked, TCP blocked 0"), "{list}");
     assert!(row("west", "east").starts_with("west east 5 ms 0"), "{list}");
     assert!(list.ends_with("to repeat the random losses and delays: isthmus up --emulate-wan --seed 7\n"), "{list}");
     let error = mesh.run_err(&["link", "cut", "east", "mars"]);

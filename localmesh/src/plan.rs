@@ -49,6 +49,12 @@ pub struct Tuning {
     pub leaf_ttl_seconds: Option<u64>,
     /// How long streams may continue at a draining gateway, in seconds; `None` uses the gateway's default.
     pub gateway_drain_seconds: Option<u32>,
+    /// How long open streams outlive an outage of their link, in seconds; `None` uses the gateway's default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub outage_timeout_seconds: Option<u32>,
+    /// The clusters whose gateways offer transit.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub transit: Vec<ClusterName>,
     /// Time without use after which sidecars forget a label set; `None` uses their default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stats_eviction: Option<Duration>,
@@ -66,6 +72,8 @@ impl Default for Tuning {
             election_ms: (600, 1200),
             leaf_ttl_seconds: None,
             gateway_drain_seconds: None,
+            outage_timeout_seconds: None,
+            transit: vec![],
             stats_eviction: None,
             wan_seed: None,
             log: DEFAULT_LOG_FILTER.into(),
@@ -235,6 +243,22 @@ impl Plan {
             cluster.workloads.extend(is_wanted.then_some(ingress));
         }
         self
+    }
+
+    /// Returns the plan in which the gateways of these clusters offer transit.
+    ///
+    /// # Errors
+    /// Fails if a cluster does not exist or has no gateway.
+    pub fn with_transit(mut self, clusters: &[ClusterName]) -> anyhow::Result<Self> {
+        for name in clusters {
+            let cluster = self.find_cluster(name.as_str())?;
+            anyhow::ensure!(
+                !cluster.is_witness(),
+                "{name} has no gateway and cannot offer transit; name another cluster"
+            );
+        }
+        self.tuning.transit = clusters.to_vec();
+        Ok(self)
     }
 
     /// Returns true if its clusters run in network namespaces, with an emulated network between them.

@@ -98,6 +98,12 @@ pub struct LinkConditions {
     /// Allow UDP, block it, or limit it to a bandwidth: open, blocked, or a rate such as 100kbit.
     #[arg(long, value_parser = parse_udp)]
     udp: Option<UdpPolicy>,
+    /// Allow TCP or block it.
+    #[arg(long, value_parser = ["open", "blocked"])]
+    tcp: Option<String>,
+    /// Allow ICMP or block it; without ICMP, packets larger than --mtu are dropped silently.
+    #[arg(long, value_parser = ["open", "blocked"])]
+    icmp: Option<String>,
 }
 
 impl From<LinkConditions> for LinkChange {
@@ -113,6 +119,8 @@ impl From<LinkConditions> for LinkChange {
             mtu: conditions.mtu,
             cut: None,
             udp: conditions.udp,
+            tcp_blocked: conditions.tcp.map(|state| state == "blocked"),
+            icmp_blocked: conditions.icmp.map(|state| state == "blocked"),
         }
     }
 }

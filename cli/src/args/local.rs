@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 use clap::Args;
+use isthmus_core::name::ClusterName;
 use isthmus_localmesh::state::StateDir;
 
 use super::GLOBAL_OPTIONS;
@@ -69,6 +70,12 @@ pub struct UpArgs {
     /// Start no ingress in the clusters.
     #[arg(long)]
     pub no_ingress: bool,
+    /// The clusters through whose gateways two others may reach each other, separated by commas.
+    #[arg(long, value_name = "CLUSTER", value_delimiter = ',')]
+    pub transit: Vec<ClusterName>,
+    /// The time for which open connections outlive an outage of their link, 3 to 3600 [default: 60].
+    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(3..=3600))]
+    pub outage_timeout: Option<u32>,
     /// Emulate a network with realistic round-trip times between the clusters (needs root).
     ///
     /// Each cluster gets a network namespace. `isthmus link` changes the network while the mesh runs.

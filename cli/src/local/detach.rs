@@ -69,6 +69,8 @@ fn spawn(state: &StateDir, up: &UpArgs, log: &Path) -> Result<Child> {
         .args(up.witness.then_some("--witness"))
         .args(up.emulate_wan.then_some("--emulate-wan"))
         .args(up.seed.map(|seed| format!("--seed={seed}")))
+        .args(up.transit.iter().map(|cluster| format!("--transit={cluster}")))
+        .args(up.outage_timeout.map(|seconds| format!("--outage-timeout={seconds}")))
         .stdin(Stdio::null())
         .stdout(log.try_clone()?)
         .stderr(log)

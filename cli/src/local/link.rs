@@ -66,7 +66,7 @@ fn describe_scope(scope: &LinkSelector) -> String {
 
 async fn list(state: &StateDir, output: OutputArgs) -> Result<()> {
     let rows = command_socket::send_command(state, &MeshCommand::Links).await?;
-    let columns: [table::Column; 13] = [
+    let columns: [table::Column; 14] = [
         ("FROM", |row| table::field(row, "from")),
         ("TO", |row| table::field(row, "to")),
         ("NETWORK", format_settings),
@@ -76,6 +76,7 @@ async fn list(state: &StateDir, output: OutputArgs) -> Result<()> {
         ("QUEUE FULL", |row| format_count(row, "queue_full")),
         ("CUT", |row| format_count(row, "cut")),
         ("UDP/MTU", |row| format!("{}/{}", format_count(row, "udp"), format_count(row, "too_large"))),
+        ("TCP/ICMP", |row| format_count(row, "blocked")),
         ("OVERRUN", |row| format_count(row, "overrun")),
         ("CLOSED", |row| format_count(row, "closed")),
         ("FOREIGN", |row| format_count(row, "foreign")),

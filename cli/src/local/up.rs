@@ -33,8 +33,11 @@ pub async fn run(state: &StateDir, up: &UpArgs) -> Result<()> {
     let plan = bookinfo::plan(up.clusters, up.first_number)?.with_ingress(!up.no_ingress);
     let plan = bookinfo::with_gateways(plan, up.gateways);
     let plan = if up.witness { bookinfo::with_witness(plan)? } else { plan };
-    let mut plan = if up.emulate_wan { bookinfo::with_namespaces(plan) } else { plan };
+    let plan = if up.emulate_wan { bookinfo::with_namespaces(plan) } else { plan };
+    let mut plan = plan.with_transit(&up.transit)?;
     plan.tuning.wan_seed = up.seed;
+    plan.tuning.outage_timeout_seconds =
+        up.outage_timeout.filter(|seconds| *seconds != isthmus_gateway::config::OUTAGE_TIMEOUT_SECONDS);
     if up.detach && !up.background {
         return detach(state, up).await;
     }

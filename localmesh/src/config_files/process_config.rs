@@ -111,6 +111,16 @@ impl ConfigBuilder<'_> {
         if let (Some(seconds), Some(config)) = (self.plan.tuning.gateway_drain_seconds, config.as_object_mut()) {
             config.insert("drain_deadline_seconds".into(), seconds.into());
         }
+        // Gateways of older releases refuse these keys, so a mesh that does not use them has none.
+        if let Some(config) = config.as_object_mut() {
+            let tuning = &self.plan.tuning;
+            if let Some(seconds) = tuning.outage_timeout_seconds {
+                config.insert("outage_timeout_seconds".into(), seconds.into());
+            }
+            if tuning.transit.contains(&self.cluster.name) {
+                config.insert("transit".into(), true.into());
+            }
+        }
         config
     }
 
@@ -144,5 +154,37 @@ impl ConfigBuilder<'_> {
             "address": process.address,
             "proxy": SocketAddr::new(process.address, ports::EXPLICIT_PROXY),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plan::bookinfo;
+
+    fn gateway_configs(plan: &Plan) -> Vec<Value> {
+        let state = StateDir::new("/mesh".as_ref()).unwrap();
+        let gateways = plan.processes().into_iter().filter(|process| process.role == Role::Gateway);
+        gateways.map(|process| build(plan, &state, &process).unwrap()).collect()
+    }
+
+    #[test]
+    fn only_a_mesh_that_uses_transit_or_an_outage_timeout_has_their_keys() {
+        let plan = bookinfo::plan(2, 1).unwrap();
+        let files = json!([gateway_configs(&plan), plan]).to_string();
+        assert!(!files.contains("transit") && !files.contains("outage"), "{files}");
+        let mut plan = plan.with_transit(&["us-west".parse().unwrap()]).unwrap();
+        plan.tuning.outage_timeout_seconds = Some(5);
+        let configs = gateway_configs(&plan);
+        assert_eq!([configs[0].get("transit"), configs[1].get("transit")], [None, Some(&json!(true))]);
+        assert!(configs.iter().all(|config| config["outage_timeout_seconds"] == 5));
+    }
+
+    #[test]
+    fn transit_needs_a_cluster_with_a_gateway() {
+        let plan = bookinfo::with_witness(bookinfo::plan(2, 1).unwrap()).unwrap();
+        let error = |name: &str| plan.clone().with_transit(&[name.parse().unwrap()]).unwrap_err().to_string();
+        assert!(error("mars").contains("its clusters are us-east, us-west"));
+        assert!(error("witness").contains("has no gateway"));
     }
 }

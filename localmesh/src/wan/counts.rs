@@ -25,6 +25,10 @@ pub struct PacketCounts {
     /// Dropped because UDP was blocked or throttled.
     #[serde(rename = "udp")]
     pub udp_blocked: u64,
+    /// Dropped because TCP or ICMP was blocked.
+    #[serde(default)]
+    #[serde(rename = "blocked")]
+    pub protocol_blocked: u64,
     /// Dropped because they exceeded the MTU.
     pub too_large: u64,
     /// Dropped because the router had too many packets in flight on all links together.
@@ -52,7 +56,8 @@ impl PacketCounts {
             DropReason::QueueFull => &mut self.queue_full,
             DropReason::Cut => &mut self.cut,
             DropReason::UdpBlocked => &mut self.udp_blocked,
-            DropReason::TooLarge => &mut self.too_large,
+            DropReason::ProtocolBlocked => &mut self.protocol_blocked,
+            DropReason::TooLarge | DropReason::SilentlyTooLarge => &mut self.too_large,
             DropReason::Overrun => &mut self.overrun,
             DropReason::ClosedPort => &mut self.closed_port,
             DropReason::SpoofedSource => &mut self.spoofed_source,

@@ -1,7 +1,8 @@
 //! One direction of a link: a pure state machine with a seed. It returns when a packet arrives, or why it is dropped.
 //!
 //! Time is an argument, so tests run in virtual time; the same seed and packets always give the same outcomes. The
-//! checks run in this order: cut, UDP policy, MTU, queue, random loss (a lost packet has used the rate already), delay.
+//! checks run in this order: cut, blocked protocols, MTU, queue, random loss (a lost packet has used the rate already),
+//! delay.
 
 use std::time::Duration;
 
@@ -53,8 +54,12 @@ pub enum DropReason {
     Cut,
     /// UDP is blocked, or exceeds its rate.
     UdpBlocked,
-    /// It exceeds the MTU.
+    /// TCP or ICMP is blocked.
+    ProtocolBlocked,
+    /// It exceeds the MTU, and its sender is told.
     TooLarge,
+    /// It exceeds the MTU, and its sender is not told.
+    SilentlyTooLarge,
     /// The queue is full.
     QueueFull,
     /// It was lost at random.
@@ -111,8 +116,14 @@ impl Link {
         if packet.protocol == Protocol::Udp && !self.allows_udp(now, packet.bytes) {
             return PacketOutcome::Dropped(DropReason::UdpBlocked);
         }
+        if packet.protocol == Protocol::Tcp && settings.tcp_blocked
+            || packet.protocol == Protocol::Icmp && settings.icmp_blocked
+        {
+            return PacketOutcome::Dropped(DropReason::ProtocolBlocked);
+        }
         if packet.bytes > settings.max_packet_bytes() {
-            return PacketOutcome::Dropped(DropReason::TooLarge);
+            let reason = if settings.icmp_blocked { DropReason::SilentlyTooLarge } else { DropReason::TooLarge };
+            return PacketOutcome::Dropped(reason);
         }
         let bytes = u64::from(packet.bytes);
         let Some(left) = self.rate_limiter.enqueue(now, bytes, settings.rate, settings.queue_bytes()) else {

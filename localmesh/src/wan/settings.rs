@@ -41,6 +41,12 @@ pub struct LinkSettings {
     pub cut: bool,
     /// How UDP is treated.
     pub udp: UdpPolicy,
+    /// Drops all TCP packets. It is left out unless set, like the next field, because older commands refuse it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub tcp_blocked: bool,
+    /// Drops ICMP, and sends no error for a packet that exceeds the MTU.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub icmp_blocked: bool,
 }
 
 /// How UDP is treated; tunnels fall back to TCP because middleboxes block or throttle UDP.
@@ -71,6 +77,11 @@ pub struct LinkChange {
     pub mtu: Option<u16>,
     pub cut: Option<bool>,
     pub udp: Option<UdpPolicy>,
+    // The mesh of an older release refuses the following fields, even without a value.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tcp_blocked: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub icmp_blocked: Option<bool>,
 }
 
 impl LinkChange {
@@ -104,6 +115,8 @@ impl LinkSettings {
             mtu: change.mtu.unwrap_or(self.mtu),
             cut: change.cut.unwrap_or(self.cut),
             udp: change.udp.unwrap_or(self.udp),
+            tcp_blocked: change.tcp_blocked.unwrap_or(self.tcp_blocked),
+            icmp_blocked: change.icmp_blocked.unwrap_or(self.icmp_blocked),
         };
         settings.validate()?;
         Ok(settings)
@@ -186,6 +199,8 @@ impl fmt::Display for LinkSettings {
             UdpPolicy::Blocked => add(true, "UDP blocked".into()),
             UdpPolicy::Throttled(rate) => add(true, format!("UDP at most {}", format_rate(rate))),
         }
+        add(self.tcp_blocked, "TCP blocked".into());
+        add(self.icmp_blocked, "ICMP blocked".into());
         add(self.cut, "CUT".into());
         f.write_str(&parts.join(", "))
     }
@@ -257,9 +272,11 @@ mod tests {
             mtu: 1280,
             cut: true,
             udp: UdpPolicy::Throttled(500_000),
+            tcp_blocked: true,
+            icmp_blocked: true,
         };
         let expected = "12.5 ms, ± 2 ms, 2 % lost, in bursts of 3, 10 Mbit/s, queue 64 kB, 0.5 % overtaken, MTU 1280, \
-                    UDP at most 500 kbit/s, CUT";
+                    UDP at most 500 kbit/s, TCP blocked, ICMP blocked, CUT";
         assert_eq!(link.to_string(), expected);
     }
 }

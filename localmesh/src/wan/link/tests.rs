@@ -145,6 +145,20 @@ fn a_shorter_delay_applies_at_once() {
     assert_eq!(link.send(Duration::ZERO, tcp(100)), PacketOutcome::ArrivesAt(Duration::from_millis(1)));
 }
 
+#[test]
+fn blocked_tcp_leaves_udp_alone_and_blocked_icmp_hides_the_mtu() {
+    let send = |settings, packet| Link::new(1, settings).send(Duration::ZERO, packet);
+    let arrives = PacketOutcome::ArrivesAt(Duration::ZERO);
+    let without_tcp = LinkSettings { tcp_blocked: true, ..LinkSettings::default() };
+    assert_eq!(send(without_tcp, tcp(100)), PacketOutcome::Dropped(DropReason::ProtocolBlocked));
+    assert_eq!(send(without_tcp, udp(100)), arrives);
+    let black_hole = LinkSettings { mtu: 1280, icmp_blocked: true, ..LinkSettings::default() };
+    assert_eq!(send(black_hole, tcp(1280)), arrives);
+    assert_eq!(send(black_hole, tcp(1281)), PacketOutcome::Dropped(DropReason::SilentlyTooLarge));
+    let icmp = Packet { bytes: 56, protocol: Protocol::Icmp };
+    assert_eq!(send(black_hole, icmp), PacketOutcome::Dropped(DropReason::ProtocolBlocked));
+}
+
 prop_compose! {
     fn settings()(
         delay_us in 0..500_000_u64, jitter_us in 0..200_000_u64, loss in 0.0..=1.0, burst in prop_oneof![Just(0.0), 1.0..50.0],
@@ -152,7 +166,7 @@ prop_compose! {
         mtu in prop_oneof![Just(0), 68..1500_u16], cut in proptest::bool::weighted(0.1),
         udp in prop_oneof![Just(UdpPolicy::Open), Just(UdpPolicy::Blocked), (8_000..100_000_000_u64).prop_map(UdpPolicy::Throttled)],
     ) -> LinkSettings {
-        LinkSettings { delay_us, jitter_us, loss, burst, rate, queue, reorder, mtu, cut, udp }
+        LinkSettings { delay_us, jitter_us, loss, burst, rate, queue, reorder, mtu, cut, udp, ..LinkSettings::default() }
     }
 }
 
