@@ -7,11 +7,13 @@
 //! | [`status`] | `isthmus status` on Kubernetes |
 //! | [`check`] | `isthmus check` |
 //! | [`inject`] | `isthmus inject` |
+//! | [`cloud`] | pure: the cloud of a cluster, and the exposure that its load balancers support |
 //! | [`ownership`] | pure: whether the mesh created an object |
 //! | [`rollout`] | pure: why a workload is not ready |
 //! | [`json`] | reads fields of objects |
 
 pub mod check;
+mod cloud;
 pub mod inject;
 pub mod install;
 pub mod json;

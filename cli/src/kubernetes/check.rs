@@ -11,7 +11,8 @@
 //! | [`collect`] | queries the API server, and the mesh through it |
 //! | [`prerequisites`] | the Kubernetes cluster: version, permissions, nodes, storage |
 //! | [`clock`] | clocks that differ |
-//! | [`components`] | the mesh's own workloads, their release, the gateways' addresses |
+//! | [`components`] | the mesh's own workloads and their release |
+//! | [`exposure`] | the gateways' load balancers and advertised addresses |
 //! | [`trust`] | root certificates, and whether all namespaces and webhooks have them |
 //! | [`certificates`] | certificates that were not renewed, and the authority that signs |
 //! | [`injection`] | the injection webhook, and sidecars that are missing or outdated |
@@ -23,6 +24,7 @@ mod certificates;
 mod clock;
 mod collect;
 mod components;
+mod exposure;
 mod finding;
 mod injection;
 mod mesh_status;
@@ -64,6 +66,7 @@ pub async fn run(target: &MeshTarget, output: OutputArgs) -> Result<()> {
         ),
         Some(installed) => {
             findings.extend(components::findings(installed));
+            findings.extend(exposure::findings(&installed.exposure, facts.prerequisites.cloud()));
             findings.extend(trust::findings(installed, clock::now()));
             findings.extend(certificates::findings(&installed.certificates, clock::now()));
             findings.extend(injection::findings(installed));

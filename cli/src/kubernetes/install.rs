@@ -19,10 +19,13 @@ pub mod render;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use isthmus_kubernetes::kubectl::reference::ObjectKind;
 
 use crate::{
     args::{InstallArgs, JoinInstallArgs, MemberSelector, RolloutArgs},
+    kubernetes::cloud::{Cloud, EXPOSURE},
     output::stdout,
+    settings::{Setting, merge},
     target::MeshTarget,
 };
 use cluster::KubernetesCluster;
@@ -36,8 +39,13 @@ const ADDRESS_TIMEOUT: Duration = Duration::from_secs(120);
 pub async fn install(target: &MeshTarget, install: InstallArgs) -> Result<()> {
     let cluster = KubernetesCluster::connect(target).await?;
     let InstallArgs { cluster: name, mesh, rollout } = install;
-    let release = Release::new(name.as_str(), mesh.as_str(), rollout.image.clone(), &rollout.set);
-    release.check_replaces(&cluster.installed().await?)?;
+    let mut release = Release::new(name.as_str(), mesh.as_str(), rollout.image.clone(), &rollout.set);
+    let installed = cluster.installed().await?;
+    release.check_replaces(&installed)?;
+    // An installation with the default exposure keeps it, because another one would change the gateways' addresses.
+    if !matches!(&installed, Installation::Managed(old) if !has_exposure(&old.settings)) {
+        choose_exposure(&cluster, &mut release, &rollout).await;
+    }
     roll_out(&cluster, &release, &rollout).await?;
     if !rollout.dry_run && rollout.output.is_table() {
         let name = &release.cluster;
@@ -104,7 +112,8 @@ pub async fn install_before_join(
         ),
         Installation::NotInstalled => {
             let rollout = install.into_rollout();
-            let release = Release::new(name, mesh, rollout.image.clone(), &rollout.set);
+            let mut release = Release::new(name, mesh, rollout.image.clone(), &rollout.set);
+            choose_exposure(&cluster, &mut release, &rollout).await;
             roll_out(&cluster, &release, &rollout).await?;
             wait_for_address(target).await
         }
@@ -118,6 +127,32 @@ pub async fn install_before_join(
              installation with `isthmus upgrade` or `helm upgrade`"
         ),
         _ => Ok(()),
+    }
+}
+
+fn has_exposure(settings: &[Setting]) -> bool {
+    settings.iter().any(|setting| setting.name() == EXPOSURE)
+}
+
+/// Sets the exposure that works on the cluster's cloud, or only names it if the user has configured the load balancer.
+async fn choose_exposure(cluster: &KubernetesCluster, release: &mut Release, rollout: &RolloutArgs) {
+    if has_exposure(&release.settings) {
+        return;
+    }
+    let progress = Progress::new(rollout.output, rollout.dry_run);
+    let nodes = match cluster.objects.list(&ObjectKind::new("v1", "Node"), None, "").await {
+        Ok(nodes) => nodes,
+        // An installation needs no permission to list nodes.
+        Err(error) => return progress.step("note", format_args!("{EXPOSURE} keeps its default: {error}")),
+    };
+    let Some(cloud) = Cloud::of(&nodes) else { return };
+    match cloud.default_setting(&release.settings) {
+        Some(setting) => {
+            let reason = cloud.limitation();
+            progress.step("chosen", format_args!("{EXPOSURE}={}, because {reason}", setting.value));
+            release.settings = merge(&release.settings, &[setting]);
+        }
+        None => progress.step("note", format_args!("{}; if yours does not, {}", cloud.limitation(), cloud.remedy())),
     }
 }
 

@@ -69,7 +69,7 @@ static INGRESS_SETTINGS: [SettingSpec; 12] = [
     spec("ingress.service.type", Values::OneOf(&["LoadBalancer", "NodePort", "ClusterIP"]), "type of its Service"),
 ];
 
-const OTHER_SETTINGS: [SettingSpec; 57] = [
+const OTHER_SETTINGS: [SettingSpec; 60] = [
     spec("cluster.region", Values::Text, "region of the cluster, if pods cannot read it from their node"),
     spec(
         "control.announceSeconds",
@@ -116,10 +116,22 @@ const OTHER_SETTINGS: [SettingSpec; 57] = [
     ),
     spec(
         "gateway.exposure",
-        Values::OneOf(&["LoadBalancer", "LoadBalancerPerProtocol", "NodePort", "HostPort", "DialOut"]),
+        Values::OneOf(&[
+            "LoadBalancer",
+            "LoadBalancerPerProtocol",
+            "LoadBalancerTcp",
+            "NodePort",
+            "HostPort",
+            "DialOut",
+        ]),
         "how other clusters reach the gateways",
     ),
     spec("gateway.hostPort", Values::Integer(1, 65_535), "port on the nodes, for HostPort"),
+    spec(
+        "gateway.outageTimeoutSeconds",
+        Values::Integer(3, 3600),
+        "seconds for which open connections outlive an outage",
+    ),
     spec("gateway.replicas", Values::Integer(1, 1000), "number of gateways"),
     spec("gateway.segmentationOffload", SWITCH, "whether UDP packets are sent to the kernel in batches (GSO)"),
     spec("gateway.service.annotations", Values::Texts, "annotations of the Service, for the cloud provider"),
@@ -140,6 +152,8 @@ const OTHER_SETTINGS: [SettingSpec; 57] = [
     spec("gateway.service.tcp.loadBalancerIP", Values::Text, "of the Service for TCP alone"),
     spec("gateway.service.udp.annotations", Values::Texts, "of the Service for UDP alone"),
     spec("gateway.service.udp.loadBalancerIP", Values::Text, "of the Service for UDP alone"),
+    spec("gateway.streamMemoryMiB", Values::Integer(16, 65_536), "MiB that a gateway holds for slow readers"),
+    spec("gateway.transit", SWITCH, "whether other clusters may reach each other through the gateways"),
     spec("image.pullPolicy", Values::OneOf(&["Always", "IfNotPresent", "Never"]), "pull policy of the image"),
     spec(
         "image.pullSecrets",
@@ -225,7 +239,7 @@ pub const REPLACEMENTS: [(&str, &str); 6] = [
 
 /// Returns all settings.
 pub fn all() -> impl Iterator<Item = &'static SettingSpec> {
-    static ALL: ([[SettingSpec; 8]; 5], [SettingSpec; 57]) = (COMPONENT_SETTINGS, OTHER_SETTINGS);
+    static ALL: ([[SettingSpec; 8]; 5], [SettingSpec; 60]) = (COMPONENT_SETTINGS, OTHER_SETTINGS);
     ALL.0.iter().flatten().chain(&ALL.1).chain(&INGRESS_SETTINGS)
 }
 

@@ -86,15 +86,17 @@ gateway:
   # How other clusters reach the gateways at 15443:
   #   LoadBalancer             one Service for UDP and TCP
   #   LoadBalancerPerProtocol  two Services, for clouds that do not support both protocols on one
+  #   LoadBalancerTcp          one Service for TCP, for load balancers without UDP
   #   NodePort                 a port on every node
   #   HostPort                 a port on the nodes with gateways; the restricted Pod Security Standard forbids it
   #   DialOut                  none: the gateways connect to the other clusters, which send requests through the same tunnels
+  # The default does not work on EKS, nor on GKE by default; docs/install-kubernetes.md has values for them.
   exposure: LoadBalancer
   # Advertised addresses, instead of those that control finds. For example if a proxy stands in front of the gateways, or if
   # Kubernetes does not know the public addresses of the nodes. transports lists the protocols that work.
   #   - {host: gateway.us-east.example.com, port: 15443, transports: [udp, tcp]}
   addresses: []
-  # The Services for LoadBalancer, LoadBalancerPerProtocol and NodePort.
+  # The Services for LoadBalancer, LoadBalancerPerProtocol, LoadBalancerTcp and NodePort.
   service:
     # Settings for the cloud's load balancer controller.
     annotations: {}
@@ -116,6 +118,14 @@ gateway:
   segmentationOffload: true
   # Seconds from the start of a drain until open streams are closed. The pod ends 5 s later.
   drainDeadlineSeconds: 25
+  # Lets clusters that cannot reach each other do so through these gateways. This cluster pays for that traffic, and cannot
+  # read it.
+  transit: false
+  # Seconds for which open connections outlive an outage of their link, from 3 to 3600.
+  outageTimeoutSeconds: 60
+  # The most MiB that a gateway holds for streams whose readers are slow, from 16 to 65536. Keep it at about a quarter of
+  # resources.limits.memory.
+  streamMemoryMiB: 256
   resources:
     requests: {cpu: 200m, memory: 128Mi}
     limits: {memory: 1Gi}

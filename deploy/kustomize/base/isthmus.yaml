@@ -177,6 +177,8 @@ data:
     control: isthmus-control.isthmus-system.svc:15012
     member: isthmus-federation.isthmus-system.svc:15050
     segmentation_offload: true
+    # The keys transit (false), outage_timeout_seconds (60) and stream_memory_mib (256) are left out while they have these
+    # defaults, because gateways of older releases refuse them.
     drain_deadline_seconds: 25
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -686,7 +688,7 @@ spec:
         # These pods get no sidecar, neither of Isthmus nor of Istio.
         sidecar.istio.io/inject: "false"
       annotations:
-        isthmus.dev/configuration: "69dd8352462986cf"
+        isthmus.dev/configuration: "d6034aae0d5f0035"
         prometheus.io/scrape: "true"
         prometheus.io/port: "15020"
         prometheus.io/path: /metrics

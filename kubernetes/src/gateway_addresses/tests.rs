@@ -70,6 +70,14 @@ fn with_one_load_balancer_per_protocol_each_advertises_its_own_address() {
     assert_eq!((both.udp, both.tcp), (vec!["u.example:15443".into()], vec!["t.example:15443".into()]));
 }
 
+#[test]
+fn a_load_balancer_with_only_tcp_advertises_only_tcp() {
+    let spec = json!({"type": "LoadBalancer", "ports": ports(&[("TCP", 15443, 30001)])});
+    let addresses = advertised_for(&[service("isthmus-gateway", spec, json!([{"hostname": "lb.example"}]))]);
+    assert!(addresses.udp.is_empty() && !addresses.is_empty());
+    assert_eq!(addresses.describe(), ["lb.example:15443/tcp"]);
+}
+
 fn node_port_service(policy: &str) -> (Kind, Value) {
     let ports = ports(&[("UDP", 15443, 30001), ("TCP", 15443, 30002)]);
     service("isthmus-gateway", json!({"type": "NodePort", "externalTrafficPolicy": policy, "ports": ports}), json!([]))

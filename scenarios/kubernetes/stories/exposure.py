@@ -22,6 +22,11 @@ def load_balancer_per_protocol(cluster: Cluster, transport: str) -> list[str]:
     return ingress(cluster, f"isthmus-gateway-{transport}")
 
 
+def load_balancer_tcp(cluster: Cluster, transport: str) -> list[str]:
+    """One Service, without UDP."""
+    return ingress(cluster, "isthmus-gateway") if transport == "tcp" else []
+
+
 def ingress(cluster: Cluster, name: str) -> list[str]:
     status = cluster.get("-n", SYSTEM, "service", name)["status"]
     return [f"{one['ip']}:15443" for one in status["loadBalancer"]["ingress"]]
@@ -59,12 +64,13 @@ def nodes(cluster: Cluster) -> dict[str, str]:
 ROUNDS: list[list[tuple[str, Addresses]]] = [
     [("LoadBalancerPerProtocol", load_balancer_per_protocol), ("HostPort", host_ports), ("NodePort", node_ports)],
     [(DEFAULT, load_balancer), ("DialOut", no_address), (DEFAULT, load_balancer)],
+    [("LoadBalancerTcp", load_balancer_tcp)] * 3,
     [(DEFAULT, load_balancer)] * 3,
 ]
 
 
 def exposure(mesh: Mesh) -> None:
-    """load balancers for each protocol, host ports, node ports, dialling out only: clusters reach each other both ways"""
+    """load balancers for each protocol or only TCP, host and node ports, dialling out only: clusters reach each other"""
     if not mesh.options.exposure:
         print("   skipped: needs --exposure, and nodes that pods of other clusters reach", flush=True)
         return
@@ -115,10 +121,13 @@ def expose(mesh: Mesh, cluster: Cluster, form: str) -> None:
 def check_reached(mesh: Mesh, caller: Cluster, cluster: Cluster, addresses: Addresses, service: str) -> None:
     """The caller knows the gateways' addresses, its tunnels go there, and its calls are answered."""
 
+    # A cluster without any address dials the caller, which has UDP in those rounds.
+    transport = "tcp" if addresses(cluster, "tcp") and not addresses(cluster, "udp") else "udp"
+
     def is_seen() -> bool:
         [row] = [one for one in mesh.isthmus.rows(caller, "clusters") if one["name"] == cluster.name]
         seen = row["standing"], row["transport"], sorted(row["gateways"])
-        wanted = "alive", "quic", displayed(cluster, addresses)
+        wanted = "alive", "quic" if transport == "udp" else "tcp", displayed(cluster, addresses)
         if seen != wanted:
             raise Failed(f"{caller.name} sees {cluster.name} as {seen}, not {wanted}")
         return True
@@ -126,7 +135,7 @@ def check_reached(mesh: Mesh, caller: Cluster, cluster: Cluster, addresses: Addr
     def is_traced() -> bool:
         hops = mesh.isthmus.rows(caller, "trace", f"curl@{caller.name}", f"{service}.{SHOP}:9080/{service}/0")
         details = [hop["detail"] for hop in hops if hop["hop"] == "gateway"]
-        tunnels = [f"{cluster.name}/{address}/" for address in addresses(cluster, "udp")] or ["/in,"]
+        tunnels = [f"{cluster.name}/{address}/" for address in addresses(cluster, transport)] or ["/in,"]
         if not any(tunnel in detail for detail in details for tunnel in tunnels):
             raise Failed(f"the path from {caller.name} is {details or hops}")
         return bool(hops[-1]["ok"])

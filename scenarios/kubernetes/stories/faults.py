@@ -39,6 +39,10 @@ class RemoteService:
         rows = self.mesh.isthmus.rows(self.mesh.first, "clusters")
         return str({row["name"]: row["standing"] for row in rows}[self.serving])
 
+    def transport(self) -> str:
+        rows = self.mesh.isthmus.rows(self.mesh.first, "clusters")
+        return str({row["name"]: row["transport"] for row in rows}[self.serving])
+
     def fault(self, *arguments: str) -> None:
         run([self.mesh.fault, self.serving, *arguments])
 
@@ -96,7 +100,7 @@ def nodes(mesh: Mesh) -> None:
 
 
 def links(mesh: Mesh) -> None:
-    """a link loses packets: traffic stays; then it blocks UDP: the cluster is cut off, and traffic moves"""
+    """a link loses packets: traffic stays; then it blocks UDP: TCP carries the link, and traffic stays"""
     if not can_break(mesh):
         return
     with remote_service(mesh) as remote:
@@ -104,8 +108,10 @@ def links(mesh: Mesh) -> None:
         remote.stays("alive", "behind a link that loses 2 % of its packets")
         remote.fault("loss", "0")
         remote.fault("udp", "off")
-        remote.fails_over("cutOff")
+        eventually("TCP carries the link", lambda: remote.transport() == "tcp")
+        remote.stays("alive", "without UDP")
         remote.fault("udp", "on")
+        eventually("QUIC carries the link again", lambda: remote.transport() == "quic")
 
 
 def control_unreachable(mesh: Mesh) -> None:

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use anyhow::{Context, Result};
 use futures_util::future::join_all;
 use isthmus_client::admin;
+use isthmus_core::name::SYSTEM_NAMESPACE;
 use isthmus_kubernetes::{
     kubectl::{
         dynamic::{DynamicClient, ObjectError},
@@ -17,6 +18,7 @@ use serde_json::{Value, json};
 use super::{
     certificates::{Certificates, MAX_SIDECARS, PodCertificates},
     clock::{self, Clocks},
+    exposure::{self, Exposure},
     finding::Finding,
     injection::{self, InjectionTest},
     mesh_status::MeshStatus,
@@ -58,8 +60,8 @@ pub struct InstalledMesh {
     pub config_map: Value,
     /// The mesh's workloads with their pods and volume claims.
     pub system: SystemObjects,
-    /// The Services of all namespaces.
-    pub services: Vec<Value>,
+    /// How other clusters reach the gateways.
+    pub exposure: Exposure,
     /// The ConfigMaps `isthmus-roots` of all namespaces.
     pub roots: Vec<Value>,
     /// The namespaces.
@@ -239,7 +241,7 @@ async fn collect_installed(
             .filter(|map| text_at(map, "/metadata/name") == roots_configmap::CONFIGMAP_NAME)
             .collect(),
         pods,
-        services: prerequisites.services.clone().unwrap_or_default(),
+        exposure: collect_exposure(collector, prerequisites, &status).await,
         status,
         config_map,
         system,
@@ -247,6 +249,22 @@ async fn collect_installed(
         webhooks,
         injection_test,
     }
+}
+
+/// Collects the gateways' load balancers with their Events, and tries the advertised TCP addresses.
+async fn collect_exposure(
+    collector: &mut Collector<'_>,
+    prerequisites: &Prerequisites,
+    status: &MeshStatus,
+) -> Exposure {
+    let services = prerequisites.services.iter().flatten();
+    let load_balancers: Vec<_> = services.filter(|service| exposure::is_load_balancer(service)).cloned().collect();
+    let mut events = vec![];
+    if !load_balancers.is_empty() {
+        events = collector.list("v1", "Event", Some(SYSTEM_NAMESPACE), "").await.unwrap_or_default();
+    }
+    let addresses = status.clusters.iter().flat_map(exposure::advertised_tcp);
+    Exposure { load_balancers, events, attempts: join_all(addresses.map(exposure::attempt)).await }
 }
 
 /// Collects the certificates of the mesh's own pods, and of some pods with a sidecar.

@@ -1,6 +1,4 @@
-//! Pure: checks the mesh's own workloads, their release, and the addresses of the gateways.
-
-use serde_json::Value;
+//! Pure: checks the mesh's own workloads and their release.
 
 use super::{collect::InstalledMesh, finding::Finding};
 use crate::kubernetes::{
@@ -15,7 +13,6 @@ const WORKLOADS: [&str; 3] = ["isthmus-control", "isthmus-federation", "isthmus-
 pub fn findings(installed: &InstalledMesh) -> Vec<Finding> {
     let mut all: Vec<_> = WORKLOADS.iter().map(|name| workload_finding(name, &installed.system)).collect();
     all.extend(version_findings(installed));
-    all.extend(gateway_address_findings(&installed.services));
     all
 }
 
@@ -59,30 +56,6 @@ fn version_findings(installed: &InstalledMesh) -> Vec<Finding> {
     findings
 }
 
-/// Checks that the load balancers of the gateways have addresses, which other clusters connect to.
-fn gateway_address_findings(services: &[Value]) -> Vec<Finding> {
-    let is_gateway_load_balancer = |service: &&Value| {
-        text_at(service, "/metadata/namespace") == "isthmus-system"
-            && text_at(service, "/metadata/labels/app.kubernetes.io~1component") == "gateway"
-            && text_at(service, "/spec/type") == "LoadBalancer"
-    };
-    let finding = |service: &Value| {
-        let subject = kind_and_name(service);
-        let ingress = list_at(service, "/status/loadBalancer/ingress");
-        let addresses: Vec<_> =
-            ingress.iter().map(|address| [text_at(address, "/ip"), text_at(address, "/hostname")].concat()).collect();
-        if addresses.is_empty() {
-            let message = "it has no load balancer address, so other clusters cannot connect to the gateways";
-            return Finding::error(subject, message).remedy(
-                "see `kubectl -n isthmus-system describe service`; if the cluster has no load balancer, set \
-                 gateway.exposure to NodePort or DialOut",
-            );
-        }
-        Finding::ok(subject, format!("other clusters connect to {}", addresses.join(", ")))
-    };
-    services.iter().filter(is_gateway_load_balancer).map(finding).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -119,17 +92,5 @@ mod tests {
         assert_eq!(severities(VERSION, "i:1"), [Severity::Ok]);
         assert_eq!(severities(VERSION, "i:0"), [Severity::Warning]);
         assert_eq!(severities("0.0.1", "i:1"), [Severity::Warning]);
-    }
-
-    #[test]
-    fn a_gateway_without_an_address_is_an_error() {
-        let service = |ingress: Value| {
-            json!({
-                "kind": "Service", "metadata": { "name": "isthmus-gateway", "namespace": "isthmus-system", "labels": { "app.kubernetes.io/component": "gateway" } },
-                "spec": { "type": "LoadBalancer" }, "status": { "loadBalancer": { "ingress": ingress } },
-            })
-        };
-        assert_eq!(gateway_address_findings(&[service(json!([]))])[0].severity, Severity::Error);
-        assert!(gateway_address_findings(&[service(json!([{ "ip": "10.0.0.1" }]))])[0].message.ends_with("10.0.0.1"));
     }
 }

@@ -105,13 +105,17 @@ fn remote_cluster_finding(row: &Value) -> Option<Finding> {
     let (health, reason) = (text_at(row, "/standing"), text_at(row, "/why"));
     let rtt = format_micros(row.get("rtt_us").and_then(Value::as_u64).unwrap_or(0));
     let path = format!("{health}, over {}, round trip {rtt}", field(row, "transport"));
+    let addresses = list_at(row, "/gateways");
+    let is_tcp = |address: &Value| text_at(address, "").ends_with("/tcp");
+    let offers_only_tcp = !addresses.is_empty() && addresses.iter().all(is_tcp);
     Some(match health {
+        "alive" if offers_only_tcp => Finding::ok(subject, path),
         "alive" if text_at(row, "/transport") == "tcp" => Finding::note(subject, format!("{path}: {reason}"))
             .remedy("allow UDP on port 15443 between the clusters, so that tunnels use QUIC"),
         "alive" => Finding::ok(subject, path),
         "returning" => Finding::note(subject, format!("{path}: {reason}")),
         "dead" | "cutOff" | "unknown" => Finding::error(subject, format!("{path}: {reason}")).remedy(format!(
-            "check that it is up, and that its gateways ({}) can be reached from here, UDP and TCP",
+            "check that it is up, and that its gateways ({}) can be reached from here, by UDP or TCP",
             field(row, "gateways")
         )),
         _ => Finding::warning(subject, format!("{path}: {reason}")).remedy("run `isthmus check` in that cluster"),
@@ -260,6 +264,9 @@ mod tests {
             Finding::ok("Cluster west", "alive, over quic, round trip 1.2 ms")
         );
         assert_eq!(remote_cluster_finding(&row("alive", "tcp")).unwrap().severity, Severity::Note);
+        let mut only_tcp = row("alive", "tcp");
+        only_tcp["gateways"] = json!(["a:15443/tcp"]);
+        assert_eq!(remote_cluster_finding(&only_tcp).unwrap().severity, Severity::Ok);
         assert_eq!(remote_cluster_finding(&row("blind", "quic")).unwrap().severity, Severity::Warning);
         let dead = remote_cluster_finding(&row("dead", "")).unwrap();
         assert!(dead.severity == Severity::Error && dead.remedy.unwrap().contains("a:15443"));

@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::finding::Finding;
 use crate::kubernetes::{
+    cloud::Cloud,
     install::cluster::has_condition,
     json::{list_at, text_at},
 };
@@ -44,6 +45,13 @@ pub struct Prerequisites {
     pub crds: Option<Vec<Value>>,
 }
 
+impl Prerequisites {
+    /// Returns the cloud of the nodes, if it needs another exposure of the gateways than the default.
+    pub fn cloud(&self) -> Option<Cloud> {
+        Cloud::of(self.nodes.as_deref()?)
+    }
+}
+
 /// Checks the Kubernetes cluster. Storage and load balancer are checked only before the installation: afterwards the
 /// state of the mesh's own objects shows more.
 pub fn findings(prerequisites: &Prerequisites) -> Vec<Finding> {
@@ -55,7 +63,10 @@ pub fn findings(prerequisites: &Prerequisites) -> Vec<Finding> {
     if !prerequisites.is_installed {
         let volumes = prerequisites.volumes.as_deref().unwrap_or_default();
         findings.extend(prerequisites.storage_classes.iter().map(|classes| storage_finding(classes, volumes)));
-        findings.extend(prerequisites.services.iter().map(|services| load_balancer_finding(services)));
+        match prerequisites.cloud() {
+            Some(cloud) => findings.push(cloud_finding(cloud)),
+            None => findings.extend(prerequisites.services.iter().map(|services| load_balancer_finding(services))),
+        }
     }
     findings.extend(prerequisites.webhooks.iter().flatten().filter_map(istio_finding));
     findings.extend(prerequisites.crds.iter().flat_map(|crds| crd_findings(crds)));
@@ -154,6 +165,11 @@ fn storage_finding(classes: &[Value], volumes: &[Value]) -> Finding {
     let message = format!("no default StorageClass ({classes}), so the federation member would not start");
     Finding::warning(SUBJECT, message)
         .remedy("set federation.persistence.storageClass, or mark a StorageClass as the default")
+}
+
+fn cloud_finding(cloud: Cloud) -> Finding {
+    let message = format!("{}, so `isthmus install` chooses {}", cloud.limitation(), cloud.exposure());
+    Finding::note("Load balancer", message).remedy(format!("with Helm, {}", cloud.remedy()))
 }
 
 /// Checks for a load balancer. The API shows one only by the addresses that it has assigned.
@@ -268,6 +284,14 @@ mod tests {
         let service = |ingress: Value| json!({ "spec": { "type": "LoadBalancer" }, "status": { "loadBalancer": { "ingress": ingress } } });
         assert_eq!(load_balancer_finding(&[service(json!([{ "ip": "a" }]))]).severity, Severity::Ok);
         assert!(load_balancer_finding(&[service(json!([]))]).message.starts_with("none of 1 Services"));
+    }
+
+    #[test]
+    fn the_exposure_for_the_cloud_is_named_before_the_installation() {
+        let nodes = Some(vec![json!({ "spec": { "providerID": "gce://project/zone/node" } })]);
+        let found = findings(&Prerequisites { nodes, ..Prerequisites::default() });
+        let finding = found.iter().find(|finding| finding.subject == "Load balancer").unwrap();
+        assert!(finding.remedy.as_ref().unwrap().contains("gateway.exposure=LoadBalancerPerProtocol"));
     }
 
     #[test]

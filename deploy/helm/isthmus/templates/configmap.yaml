@@ -52,6 +52,17 @@ gateway.yaml: |
   control: isthmus-control.isthmus-system.svc:15012
   member: isthmus-federation.isthmus-system.svc:15050
   segmentation_offload: {{ .Values.gateway.segmentationOffload }}
+  # The keys transit (false), outage_timeout_seconds (60) and stream_memory_mib (256) are left out while they have these
+  # defaults, because gateways of older releases refuse them.
+  {{- if .Values.gateway.transit }}
+  transit: true
+  {{- end }}
+  {{- if ne (int (.Values.gateway.outageTimeoutSeconds | default 60)) 60 }}
+  outage_timeout_seconds: {{ int .Values.gateway.outageTimeoutSeconds }}
+  {{- end }}
+  {{- if ne (int (.Values.gateway.streamMemoryMiB | default 256)) 256 }}
+  stream_memory_mib: {{ int .Values.gateway.streamMemoryMiB }}
+  {{- end }}
   drain_deadline_seconds: {{ int .Values.gateway.drainDeadlineSeconds }}
 {{- end -}}
 {{- include "isthmus.check" . -}}

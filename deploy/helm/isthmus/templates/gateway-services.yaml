@@ -49,6 +49,8 @@ spec:
 {{- $both := list "UDP" "TCP" }}
 {{- if eq $exposure "LoadBalancer" }}
 {{- include "isthmus.gatewayService" (dict "root" . "name" "isthmus-gateway" "type" "LoadBalancer" "protocols" $both "own" dict) }}
+{{- else if eq $exposure "LoadBalancerTcp" }}
+{{- include "isthmus.gatewayService" (dict "root" . "name" "isthmus-gateway" "type" "LoadBalancer" "protocols" (list "TCP") "own" dict) }}
 {{- else if eq $exposure "NodePort" }}
 {{- include "isthmus.gatewayService" (dict "root" . "name" "isthmus-gateway" "type" "NodePort" "protocols" $both "own" dict) }}
 {{- else if eq $exposure "LoadBalancerPerProtocol" }}

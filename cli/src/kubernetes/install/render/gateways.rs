@@ -1,7 +1,10 @@
-//! Pure: settings of the gateways: how other clusters reach them, their replicas and their drain time.
+//! Pure: settings of the gateways: how other clusters reach them, their replicas, their drain time and their links.
+
+use std::fmt::Display;
 
 use anyhow::{Context, Result, bail};
 use isthmus_core::name::SYSTEM_NAMESPACE;
+use isthmus_gateway::config::{OUTAGE_TIMEOUT_SECONDS, STREAM_MEMORY_MIB};
 use serde_json::{Value, json};
 
 use super::{
@@ -25,6 +28,11 @@ pub(super) fn set(objects: &mut Vec<Manifest>, field: &str, setting: &Setting) -
             for_each_port(objects, has_host_port, |port| set_at(port, &["hostPort"], json!(value.parse::<u16>()?)))
         }
         "segmentationOffload" => set_number(objects, "segmentation_offload: true", value),
+        "transit" => add_unless_default(objects, "transit", value.parse()?, false),
+        "outageTimeoutSeconds" => {
+            add_unless_default(objects, "outage_timeout_seconds", value.parse()?, OUTAGE_TIMEOUT_SECONDS)
+        }
+        "streamMemoryMiB" => add_unless_default(objects, "stream_memory_mib", value.parse()?, STREAM_MEMORY_MIB),
         "drainDeadlineSeconds" => {
             set_number(objects, "drain_deadline_seconds: 25", value)?;
             let gateway = &mut find_mut(objects, "Deployment", NAME)?.document;
@@ -36,6 +44,21 @@ pub(super) fn set(objects: &mut Vec<Manifest>, field: &str, setting: &Setting) -
             None => bail!("gateway.{field} does not occur in the base manifests"),
         },
     }
+}
+
+/// Adds a key to the configuration of the gateways, unless it has its default. During an upgrade, a gateway of an older
+/// release may start with the new ConfigMap, and refuses keys that it does not know.
+fn add_unless_default<T: Display + PartialEq + Copy>(
+    objects: &mut [Manifest],
+    key: &str,
+    value: T,
+    default: T,
+) -> Result<()> {
+    const NEXT_KEY: &str = "drain_deadline_seconds: ";
+    if value == default {
+        return Ok(());
+    }
+    replace_in_config(objects, NEXT_KEY, &format!("{key}: {value}\n{NEXT_KEY}"))
 }
 
 /// Changes the Services of the gateways: all, or that of one protocol (`tcp.annotations`). Settings are applied in the
@@ -85,6 +108,7 @@ fn set_exposure(objects: &mut Vec<Manifest>, exposure: &str) -> Result<()> {
         "LoadBalancerPerProtocol" => {
             vec![service_for_protocol(&service, "UDP")?, service_for_protocol(&service, "TCP")?]
         }
+        "LoadBalancerTcp" => vec![with_only(service, "TCP")?],
         kind => {
             let mut service = service;
             set_at(&mut service.document, &["spec", "type"], json!(kind))?;
@@ -148,12 +172,17 @@ fn set_addresses(objects: &mut [Manifest], value: &str) -> Result<()> {
 
 /// Returns a Service for one protocol only, for clouds that do not support both on one.
 fn service_for_protocol(service: &Manifest, protocol: &str) -> Result<Manifest> {
-    let mut service = service.clone();
+    let mut service = with_only(service.clone(), protocol)?;
     let name = format!("{NAME}-{}", protocol.to_lowercase());
     set_at(&mut service.document, &["metadata", "name"], json!(name))?;
+    service.reference.name = name;
+    Ok(service)
+}
+
+/// Returns a Service without the ports of other protocols.
+fn with_only(mut service: Manifest, protocol: &str) -> Result<Manifest> {
     let ports = service.document.pointer_mut("/spec/ports").and_then(Value::as_array_mut);
     let ports = ports.context("the Service of the gateways in the base manifests has no ports")?;
     ports.retain(|port| port.get("protocol").and_then(Value::as_str) == Some(protocol));
-    service.reference.name = name;
     Ok(service)
 }

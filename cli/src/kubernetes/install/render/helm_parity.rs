@@ -9,7 +9,7 @@ use super::*;
 use crate::settings;
 
 /// Settings that are tested together. Each setting is in at least one case.
-const CASES: [&[&str]; 13] = [
+const CASES: [&[&str]; 14] = [
     &[],
     &[
         "cluster.region=r1",
@@ -71,6 +71,9 @@ const CASES: [&[&str]; 13] = [
         "gateway.resources.limits.memory=2Gi",
         "gateway.segmentationOffload=false",
         "gateway.drainDeadlineSeconds=100",
+        "gateway.transit=true",
+        "gateway.outageTimeoutSeconds=10",
+        "gateway.streamMemoryMiB=512",
         "gateway.service.annotations.a=b",
         "gateway.service.externalTrafficPolicy=Local",
         "gateway.service.loadBalancerClass=example.com/lb",
@@ -87,6 +90,14 @@ const CASES: [&[&str]; 13] = [
         "gateway.service.tcp.loadBalancerIP=192.0.2.8",
         "gateway.service.udp.annotations.c=f",
         "gateway.service.udp.loadBalancerIP=192.0.2.9",
+    ],
+    &[
+        "gateway.exposure=LoadBalancerTcp",
+        "gateway.service.annotations.a=b",
+        "gateway.service.tcp.annotations.a=e",
+        "gateway.transit=false",
+        "gateway.outageTimeoutSeconds=60",
+        "gateway.streamMemoryMiB=256",
     ],
     &["gateway.exposure=NodePort", "gateway.service.nodePort=31443", "gateway.service.loadBalancerClass=a.example/b"],
     &["gateway.exposure=HostPort", "gateway.hostPort=443", "gateway.addresses=gw.example:443,[2001:db8::1]:15443"],

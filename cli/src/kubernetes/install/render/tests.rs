@@ -118,8 +118,24 @@ fn exposure_decides_the_gateway_services() {
         })
         .collect();
     assert_eq!(protocols, [("isthmus-gateway-udp", 1, Some("UDP")), ("isthmus-gateway-tcp", 1, Some("TCP"))]);
+    let [(name, spec)] = &services("LoadBalancerTcp")[..] else { panic!("not one Service") };
+    assert_eq!((name.as_str(), &spec["type"]), ("isthmus-gateway", &json!("LoadBalancer")));
+    assert_eq!(Vec::from_iter(spec["ports"].as_array().unwrap().iter().map(|port| &port["protocol"])), ["TCP"]);
     assert_eq!(services("DialOut"), vec![]);
     assert_eq!(services("HostPort"), vec![]);
+}
+
+#[test]
+fn settings_of_links_are_in_the_configuration_only_if_they_differ_from_the_default() {
+    let file = |settings: &[&str]| config_file(&render(settings), "gateway.yaml");
+    assert_eq!(
+        file(&["gateway.transit=false", "gateway.outageTimeoutSeconds=60", "gateway.streamMemoryMiB=256"]),
+        file(&[])
+    );
+    let changed = file(&["gateway.transit=true", "gateway.outageTimeoutSeconds=3", "gateway.streamMemoryMiB=16"]);
+    for line in ["transit: true", "outage_timeout_seconds: 3", "stream_memory_mib: 16", "drain_deadline_seconds: 25"] {
+        assert!(changed.lines().any(|other| other == line), "no {line} in {changed}");
+    }
 }
 
 #[test]
