@@ -18,14 +18,17 @@ mod support;
 
 mod clock;
 mod cluster_failure;
+mod echo_connection;
 mod federation;
 mod health;
 mod health_recorder;
+mod long_connections;
 mod measurement;
 mod network;
 mod operations;
 mod scenario;
 mod test_mesh;
+mod transport;
 
 use scenario::{Environment, Scenario, scenarios};
 

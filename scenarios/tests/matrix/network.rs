@@ -12,7 +12,7 @@ use crate::{
 
 /// The nearest cluster: 30 ms from us-west; the other one is 140 ms away.
 pub const NEAREST: &str = "us-east";
-const FALLBACK: &str = "eu-west";
+pub const FALLBACK: &str = "eu-west";
 
 /// Maximum total time in which requests are disturbed.
 const MAX_DISTURBANCE: Duration = Duration::from_millis(if cfg!(debug_assertions) { 8_000 } else { 600 });

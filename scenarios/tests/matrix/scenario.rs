@@ -4,7 +4,9 @@ use std::{future::Future, panic::AssertUnwindSafe, pin::Pin, time::Duration};
 
 use futures_util::FutureExt;
 
-use crate::{clock, cluster_failure, federation, health, network, operations, test_mesh::TestMesh};
+use crate::{
+    clock, cluster_failure, federation, health, long_connections, network, operations, test_mesh::TestMesh, transport,
+};
 
 /// Where a scenario runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -13,6 +15,8 @@ pub enum Environment {
     Processes,
     /// Clusters in network namespaces, with the emulated network.
     Network,
+    /// The same, and eu-west offers transit.
+    Transit,
 }
 
 /// Results of a scenario.
@@ -116,6 +120,20 @@ pub fn scenarios() -> Vec<Scenario> {
         ),
         scenario!(Network, false, "one direction only is cut", network::cut_one_way),
         scenario!(Network, false, "a link flaps every 3 s", network::link_flaps),
+        scenario!(Network, true, "UDP dies under load, and returns", transport::udp_dies),
+        scenario!(Network, false, "UDP is dead from the start", transport::udp_dead_from_start),
+        scenario!(Network, false, "TCP is blocked", transport::tcp_blocked),
+        scenario!(Network, false, "an outage of 20 s under open connections", long_connections::outage),
+        scenario!(Network, false, "the gateway of a cluster is frozen for 5 s", long_connections::frozen_gateway),
+        scenario!(
+            Network,
+            false,
+            "the round trip to the only cluster jumps to 600 ms",
+            long_connections::round_trip_jumps
+        ),
+        scenario!(Network, false, "32 clients stop reading", long_connections::stalled_readers),
+        scenario!(Transit, false, "a link is cut, and a third cluster gives transit", transport::transit),
+        scenario!(Transit, false, "a link is cut, and a constraint forbids transit", transport::transit_forbidden),
     ]
 }
 
@@ -129,7 +147,7 @@ pub async fn run(scenarios: impl Iterator<Item = Scenario>) {
     assert!(!selected.is_empty(), "no scenario of this test has any of {filters:?} in its name");
     selected.sort_by_key(|scenario| scenario.environment);
     let mut failed = vec![];
-    for environment in [Environment::Processes, Environment::Network] {
+    for environment in [Environment::Processes, Environment::Network, Environment::Transit] {
         let selected: Vec<_> = selected.iter().filter(|scenario| scenario.environment == environment).collect();
         if selected.is_empty() {
             continue;

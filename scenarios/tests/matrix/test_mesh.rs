@@ -67,6 +67,11 @@ impl TestMesh {
                 RunningMesh::start_plan(with_voting_witness(plan)).await
             }
             Environment::Network => RunningMesh::start_wan_demo(190).await,
+            Environment::Transit => {
+                let plan = bookinfo::with_namespaces(bookinfo::plan(3, 193).expect("the demo's plan"));
+                let transit = network::FALLBACK.parse().expect("a valid name");
+                RunningMesh::start_plan(plan.with_transit(&[transit]).expect("the cluster exists")).await
+            }
         };
         Self { mesh, environment, had_ejection: AtomicBool::new(false) }
     }
@@ -83,7 +88,8 @@ impl TestMesh {
 
     /// Removes all faults, operations and policies, and waits until all clusters are healthy.
     pub async fn reset(&self) {
-        if self.environment == Environment::Network {
+        let has_network = self.environment != Environment::Processes;
+        if has_network {
             self.mesh.heal();
         }
         for cluster in [NEAREST, FALLBACK, CLIENT_CLUSTER] {
@@ -97,14 +103,54 @@ impl TestMesh {
             }
             self.remove_policy(cluster).await;
         }
+        if has_network {
+            self.return_to_quic().await;
+        }
         for (from, to) in CLUSTER_PAIRS {
             self.mesh.wait_for_health(from, to, "alive", TIMEOUT).await;
         }
         if self.had_ejection.swap(false, Ordering::Relaxed) {
             self.restart_controls().await;
         }
-        let first = if self.environment == Environment::Network { network::NEAREST } else { NEAREST };
+        let first = if has_network { network::NEAREST } else { NEAREST };
         self.wait_until_served_by(first, 1.0).await;
+    }
+
+    /// Restarts the gateways if a link uses another transport than QUIC. They would return to it by themselves, but later
+    /// with each scenario.
+    async fn return_to_quic(&self) {
+        for (from, to) in CLUSTER_PAIRS {
+            let status = self.mesh.cluster_status(from, to).await.unwrap_or_default();
+            if status["transport"] == "tcp" || status["transport"] == "transit" {
+                self.restart_gateways().await;
+                break;
+            }
+        }
+        for (from, to) in CLUSTER_PAIRS {
+            self.wait_for_transport(from, to, "quic").await;
+        }
+    }
+
+    /// Kills all gateways and starts them again, so that none knows anything about its links.
+    pub async fn restart_gateways(&self) {
+        for cluster in [NEAREST, FALLBACK, CLIENT_CLUSTER] {
+            self.mesh.kill(cluster, &["gateway"]).await;
+        }
+        self.start_all();
+        for cluster in [NEAREST, FALLBACK, CLIENT_CLUSTER] {
+            self.mesh.wait_ready(cluster, "gateway").await;
+        }
+        self.record_ejection(true);
+    }
+
+    /// Waits until this transport carries new streams from one cluster to another.
+    pub async fn wait_for_transport(&self, from: &str, to: &str, transport: &str) {
+        eventually(&format!("{from} reaches {to} by {transport}"), TIMEOUT, || async {
+            let status = self.mesh.cluster_status(from, to).await?;
+            ensure!(status["transport"] == transport && status["paths"][0]["state"] == "up", "{status}");
+            Ok(())
+        })
+        .await;
     }
 
     /// Records whether a cluster was ejected during a scenario.

@@ -113,7 +113,12 @@ impl RunningMesh {
 
     /// Cuts the network between two clusters, in both directions.
     pub fn cut(&self, one: &str, other: &str) {
-        self.links().change(&selector(one, Some(other), false), &LinkChange::cut()).expect("the clusters exist");
+        self.change_links_between(one, other, LinkChange::cut());
+    }
+
+    /// Changes the link between two clusters, in both directions.
+    pub fn change_links_between(&self, one: &str, other: &str, change: LinkChange) {
+        self.links().change(&selector(one, Some(other), false), &change).expect("the settings are valid");
     }
 
     /// Resets all links to their initial settings.
