@@ -111,6 +111,7 @@ pub fn scenarios() -> Vec<Scenario> {
             "a cluster is drained, and dies in the middle of it",
             operations::drained_cluster_dies
         ),
+        scenario!(Network, true, "UDP dies under load, and returns", transport::udp_dies),
         scenario!(Network, true, "it falls silent: packets lost both ways", network::all_packets_lost),
         scenario!(
             Network,
@@ -120,7 +121,6 @@ pub fn scenarios() -> Vec<Scenario> {
         ),
         scenario!(Network, false, "one direction only is cut", network::cut_one_way),
         scenario!(Network, false, "a link flaps every 3 s", network::link_flaps),
-        scenario!(Network, true, "UDP dies under load, and returns", transport::udp_dies),
         scenario!(Network, false, "UDP is dead from the start", transport::udp_dead_from_start),
         scenario!(Network, false, "TCP is blocked", transport::tcp_blocked),
         scenario!(Network, false, "an outage of 20 s under open connections", long_connections::outage),

@@ -116,15 +116,16 @@ impl TestMesh {
         self.wait_until_served_by(first, 1.0).await;
     }
 
-    /// Restarts the gateways if a link uses another transport than QUIC. They would return to it by themselves, but later
-    /// with each scenario.
+    /// Restarts the gateways if a link has failed. They would return to QUIC by themselves, but each failure within minutes
+    /// doubles the time until they do.
     async fn return_to_quic(&self) {
+        let mut has_failed = self.had_ejection.load(Ordering::Relaxed);
         for (from, to) in CLUSTER_PAIRS {
             let status = self.mesh.cluster_status(from, to).await.unwrap_or_default();
-            if status["transport"] == "tcp" || status["transport"] == "transit" {
-                self.restart_gateways().await;
-                break;
-            }
+            has_failed |= status["transport"] == "tcp" || status["transport"] == "transit";
+        }
+        if has_failed {
+            self.restart_gateways().await;
         }
         for (from, to) in CLUSTER_PAIRS {
             self.wait_for_transport(from, to, "quic").await;
