@@ -10,7 +10,7 @@ use isthmus_runtime::{
     config::load_yaml,
     disk,
     drain::{Drain, GRACE_PERIOD},
-    logs,
+    logs, open_files,
 };
 use serde::de::DeserializeOwned;
 use tokio::runtime::{Builder, Runtime};
@@ -32,20 +32,20 @@ pub fn run(role: RoleCommand) -> Result<()> {
     match role {
         RoleCommand::Control(file) => {
             let config = load_config::<isthmus_control::Config>(&file.config)?;
-            init_logs("control", config.common.log.as_deref())?;
+            prepare_process("control", config.common.log.as_deref())?;
             run_until_drained(single_threaded_runtime()?, async |drain| Ok(isthmus_control::run(config, drain).await?))
         }
         RoleCommand::Federation(args) => {
             let file = args.config.context("the option --config is missing")?;
             let config = load_config::<isthmus_federation::Config>(&file)?;
-            init_logs("federation", config.common.log.as_deref())?;
+            prepare_process("federation", config.common.log.as_deref())?;
             run_until_drained(single_threaded_runtime()?, async |drain| {
                 Ok(isthmus_federation::run(config, drain).await?)
             })
         }
         RoleCommand::Gateway(file) => {
             let config = load_config::<isthmus_gateway::Config>(&file.config)?;
-            init_logs("gateway", config.common.log.as_deref())?;
+            prepare_process("gateway", config.common.log.as_deref())?;
             let runtime = Builder::new_multi_thread().worker_threads(GATEWAY_WORKERS).enable_all().build()?;
             let deadline = config.drain_deadline();
             run_with_drain_deadline(runtime, deadline, async |drain| Ok(isthmus_gateway::run(config, drain).await?))
@@ -55,7 +55,7 @@ pub fn run(role: RoleCommand) -> Result<()> {
                 Some(file) => load_config::<isthmus_proxy::Config>(file)?,
                 None => proxy_config_from_pod()?,
             };
-            init_logs("proxy", config.common.log.as_deref())?;
+            prepare_process("proxy", config.common.log.as_deref())?;
             Ok(isthmus_proxy::run(config)?)
         }
         RoleCommand::App(args) => {
@@ -63,7 +63,7 @@ pub fn run(role: RoleCommand) -> Result<()> {
                 Some(file) => load_config::<isthmus_demo::AppConfig>(file)?,
                 None => app_config_from_pod()?,
             };
-            init_logs("app", None)?;
+            prepare_process("app", None)?;
             run_until_drained(single_threaded_runtime()?, async |drain| {
                 Ok(isthmus_demo::run(config, drain.draining()).await?)
             })
@@ -102,8 +102,12 @@ fn load_config<T: DeserializeOwned>(file: &Path) -> Result<T> {
     load_yaml(file).with_context(|| format!("cannot use the configuration {}", file.display()))
 }
 
-fn init_logs(role: &str, filter: Option<&str>) -> Result<()> {
-    logs::init(role, filter.unwrap_or("info"), false).map_err(|reason| anyhow!(reason))
+/// Starts the logs, and raises the limit of open files.
+fn prepare_process(role: &str, filter: Option<&str>) -> Result<()> {
+    logs::init(role, filter.unwrap_or("info"), false).map_err(|reason| anyhow!(reason))?;
+    let limit = open_files::raise_limit();
+    tracing::info!(limit, "the limit of open files is set");
+    Ok(())
 }
 
 /// Returns a runtime for components that mostly wait.

@@ -51,6 +51,8 @@ pub async fn run(state: &StateDir, up: &UpArgs) -> Result<()> {
 
 async fn foreground(state: &StateDir, plan: Plan, up: &UpArgs) -> Result<()> {
     let mut stop = ShutdownSignal::listen()?;
+    let open_files = isthmus_runtime::open_files::raise_limit();
+    stdout::write_line(format_args!("  each process may open {open_files} files"));
     let (mesh, start_mode) = Mesh::spawn(plan, state.clone(), isthmus_binary()?)?;
     if start_mode == StartMode::Resumed {
         stdout::write_line(format_args!(

@@ -3,8 +3,7 @@
 use std::{collections::BTreeMap, io, net::SocketAddr, rc::Rc, time::Duration};
 
 use isthmus_core::{ports, request::ingress::Address};
-use isthmus_runtime::{drain::Drain, listen, slots::Slots};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use isthmus_runtime::{drain::Drain, listen, open_files, slots::Slots};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{net::TcpListener, task::JoinHandle};
 
@@ -42,12 +41,9 @@ pub(super) async fn follow(worker: &Rc<Worker>, drain: &Drain) {
     }
 }
 
-/// Raises the limit of open files, and leaves half of them for connections to services.
+/// Leaves half of the open files for connections to services.
 fn connection_limit(workers: usize) -> usize {
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
-    let files = getrlimit(Resource::Nofile).current.and_then(|files| usize::try_from(files).ok());
-    MAX_CONNECTIONS.min(files.unwrap_or(usize::MAX) / 2 / workers.max(1))
+    MAX_CONNECTIONS.min(open_files::limit() / 2 / workers.max(1))
 }
 
 fn bind(config: &Config, (address, port): Address) -> io::Result<Vec<TcpListener>> {
