@@ -3,6 +3,9 @@
 mod body;
 mod client;
 mod convert;
+mod flow;
+mod inbox;
+mod meter;
 mod server;
 
 pub use client::{Connection, Options, Settings};

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by a panic")]
 
+#[path = "http2/stalls.rs"]
+mod stalls;
 mod support;
 
 use std::future::poll_fn;

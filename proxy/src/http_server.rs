@@ -12,8 +12,8 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time that a client's connection may idle. Clients reuse connections as long as servers usually allow: load balancers
 /// keep them for ten minutes, and Envoy's default is an hour too. Sidecars close theirs long before.
 pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(3600);
-/// Open requests of an HTTP/2 connection.
-const MAX_STREAMS: u32 = 1000;
+/// Open requests of an HTTP/2 connection. A client with thousands of stalled streams can still make further calls.
+const MAX_STREAMS: u32 = 4000;
 
 const SETTINGS: Settings =
     Settings { idle_timeout: IDLE_TIMEOUT, head_timeout: HEAD_TIMEOUT, max_streams: MAX_STREAMS };

@@ -1,47 +1,48 @@
 //! Bodies as streams of HTTP/2, with their flow control.
 
-use std::task::{Context, Poll, ready};
+use std::{
+    cell::RefCell,
+    rc::Rc,
+    task::{Context, Poll, ready},
+};
 
 use bytes::Bytes;
 use h2::{Reason, RecvStream, SendStream};
 
+use super::{flow::Flow, inbox::Inbox};
 use crate::{
-    Body, BodyError, Headers,
+    Body, Headers,
     body::{Frame, Length, Polled, Stream},
     headers::CLIENT_CERTIFICATE,
 };
 
 /// A body that a peer sends.
 pub(super) struct Received {
-    stream: RecvStream,
+    inbox: Rc<RefCell<Inbox>>,
     has_data_ended: bool,
 }
 
 impl Received {
     /// Returns the body of a message whose `content-length` is in `headers`.
-    pub(super) fn body(stream: RecvStream, headers: &Headers) -> Body {
+    pub(super) fn body(stream: RecvStream, headers: &Headers, flow: &Flow) -> Body {
         if stream.is_end_stream() {
             return Body::empty();
         }
         let length = headers.text_of("content-length").parse().map_or(Length::Unknown, Length::Exact);
-        Body::from_stream(length, Box::new(Self { stream, has_data_ended: false }))
+        Body::from_stream(length, Box::new(Self { inbox: flow.add(stream), has_data_ended: false }))
     }
 }
 
 impl Stream for Received {
     fn poll_frame(&mut self, context: &mut Context<'_>) -> Polled {
+        let mut inbox = self.inbox.borrow_mut();
         if !self.has_data_ended {
-            match ready!(self.stream.poll_data(context)) {
-                Some(Ok(data)) => {
-                    // What was read makes room for more as soon as the next hop takes it.
-                    let _ = self.stream.flow_control().release_capacity(data.len());
-                    return Poll::Ready(Some(Ok(Frame::Data(data))));
-                }
-                Some(Err(error)) => return Poll::Ready(Some(Err(error.into()))),
+            match ready!(inbox.poll_data(context))? {
+                Some(data) => return Poll::Ready(Some(Ok(Frame::Data(data)))),
                 None => self.has_data_ended = true,
             }
         }
-        let trailers = ready!(self.stream.poll_trailers(context));
+        let trailers = ready!(inbox.poll_trailers(context));
         let trailers = trailers.map(|trailers| {
             trailers.map(|map| {
                 let mut trailers = Headers::from_map(&map);
@@ -49,11 +50,11 @@ impl Stream for Received {
                 Frame::Trailers(trailers)
             })
         });
-        Poll::Ready(trailers.map_err(BodyError::from).transpose())
+        Poll::Ready(trailers.transpose())
     }
 
     fn is_ended(&self) -> bool {
-        self.stream.is_end_stream()
+        self.inbox.borrow().is_ended()
     }
 }
 

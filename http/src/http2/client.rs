@@ -19,7 +19,8 @@ use tokio::task::JoinHandle;
 use super::{
     body::{Received, SendFailure, Sender},
     convert,
-    server::DATA_FRAME_BUDGET,
+    flow::{CONNECTION_WINDOW, DATA_FRAME_BUDGET, Flow, SEND_BUFFER},
+    meter::Metered,
 };
 use crate::{
     Body, Delivery, Exchange, Headers, RequestHead, Reset, Response, SendError, Transport,
@@ -30,8 +31,6 @@ use crate::{
 
 /// Bytes that a server may send of one body before the client takes them.
 const STREAM_WINDOW: u32 = 2 << 20;
-/// The same for all bodies of a connection.
-const CONNECTION_WINDOW: u32 = 5 << 20;
 /// Cancelled requests whose late responses are still recognised.
 const MAX_CANCELLED: usize = 1000;
 /// Limit for a server to tell its limits. Requests go on without them.
@@ -58,6 +57,7 @@ pub struct Options {
 /// A connection to a server. It carries many requests at a time.
 pub struct Connection<P> {
     sender: SendRequest<Bytes>,
+    flow: Rc<Flow>,
     active: Rc<Cell<usize>>,
     max_streams: usize,
     /// Who answers.
@@ -86,21 +86,19 @@ impl<P> Connection<P> {
         let mut builder = h2::client::Builder::new();
         builder.enable_push(false).max_header_list_size(MAX_HEADER_LIST).max_concurrent_reset_streams(MAX_CANCELLED);
         builder.initial_window_size(STREAM_WINDOW).initial_connection_window_size(CONNECTION_WINDOW);
-        builder.data_frame_budget(DATA_FRAME_BUDGET);
+        builder.data_frame_budget(DATA_FRAME_BUDGET).max_send_buffer_size(SEND_BUFFER);
+        let flow = Flow::new(STREAM_WINDOW);
+        let transport = Metered::of_client(transport, Rc::clone(&flow.readings));
         let (sender, mut connection) = builder.handshake(transport).await.map_err(|error| error.to_string())?;
         let mut pings = connection.ping_pong();
-        let driver = tokio::task::spawn_local(async move {
-            if let Err(error) = connection.await {
-                tracing::debug!(%error, "an HTTP/2 connection ended with an error");
-            }
-        });
+        let driver = tokio::task::spawn_local(drive(connection, Rc::clone(&flow)));
         if let (Settings::Unknown, Some(pings)) = (settings, &mut pings) {
             let _ = tokio::time::timeout(SETTINGS_TIMEOUT, settings_arrive(pings)).await;
         }
         if let Some((pings, times)) = pings.zip(options.pings) {
             tokio::task::spawn_local(keep_alive(driver, pings, times));
         }
-        Ok(Self { sender, active: Rc::default(), max_streams: options.max_streams.unwrap_or(usize::MAX), peer })
+        Ok(Self { sender, flow, active: Rc::default(), max_streams: options.max_streams.unwrap_or(usize::MAX), peer })
     }
 
     /// Returns true if it takes new requests: it is open, and the server has announced no end.
@@ -109,10 +107,17 @@ impl<P> Connection<P> {
         !matches!(self.sender.clone().poll_ready(&mut Context::from_waker(Waker::noop())), Poll::Ready(Err(_)))
     }
 
-    /// Returns true if the server allows another request now. Beyond its limit, requests would wait.
+    /// Returns true if the server takes the body of another request. If it has stopped reading some, they may fill its
+    /// window for the connection.
+    #[must_use]
+    pub fn has_credit(&self) -> bool {
+        self.flow.readings.has_credit()
+    }
+
+    /// Returns true if the server allows another request now, and takes its body. Otherwise the request would wait.
     #[must_use]
     pub fn has_room(&self) -> bool {
-        self.active.get() < self.sender.current_max_send_streams().min(self.max_streams)
+        self.active.get() < self.sender.current_max_send_streams().min(self.max_streams) && self.has_credit()
     }
 
     /// Returns true if no request is open.
@@ -151,9 +156,21 @@ impl<P> Connection<P> {
             })
         });
         let response = convert::response(&received);
-        let body = Received::body(received.into_body(), &response.headers);
+        let body = Received::body(received.into_body(), &response.headers, &self.flow);
         let body = body.map_stream(|stream| Box::new(ResponseBody { stream, upload: remaining, _active: active }));
         Ok(Response { body, ..response })
+    }
+}
+
+/// Reads and writes the frames of a connection until it ends.
+async fn drive(mut connection: h2::client::Connection<Metered<Box<dyn Transport>>>, flow: Rc<Flow>) {
+    let ended = std::future::poll_fn(|context| {
+        let polled = Pin::new(&mut connection).poll(context);
+        flow.update(context, |window| connection.set_initial_window_size(window));
+        polled
+    });
+    if let Err(error) = ended.await {
+        tracing::debug!(%error, "an HTTP/2 connection ended with an error");
     }
 }
 

@@ -7,22 +7,20 @@ use std::{
 };
 
 use bytes::Bytes;
-use h2::{Reason, RecvStream, server::SendResponse};
-use http::{Method, Request as MapRequest};
+use h2::{Reason, server::SendResponse};
+use http::Method;
 use tokio::sync::Notify;
 
 use super::{
     body::{Received, Sender},
     convert,
+    flow::{CONNECTION_WINDOW, DATA_FRAME_BUDGET, Flow, SEND_BUFFER},
+    meter::Metered,
 };
 use crate::{Exchange, Request, Reset, Response, Rewind, Service, Settings, Transport, limits::MAX_HEADER_LIST};
 
 /// Bytes that a client may send of one body before the next hop takes them.
 const STREAM_WINDOW: u32 = 1 << 20;
-/// The same for all bodies of a connection.
-const CONNECTION_WINDOW: u32 = 4 << 20;
-/// Memory for small frames that wait for the next hop, at 256 bytes each.
-pub(super) const DATA_FRAME_BUDGET: usize = 32 << 20;
 
 /// Serves the requests of a connection, each in a task of its own.
 pub(crate) async fn serve<S: Service + Clone + 'static>(
@@ -37,15 +35,22 @@ pub(crate) async fn serve<S: Service + Clone + 'static>(
     // A client may cancel all its requests at once. The default of 20 would end the others with them.
     builder.max_pending_accept_reset_streams(settings.max_streams as usize);
     // Streams of many small messages, as gRPC has them, wait in as many frames. The default ends the connection at 8,000.
-    builder.data_frame_budget(DATA_FRAME_BUDGET);
+    builder.data_frame_budget(DATA_FRAME_BUDGET).max_send_buffer_size(SEND_BUFFER);
+    let flow = Flow::new(STREAM_WINDOW);
+    let transport = Metered::of_server(transport, Rc::clone(&flow.readings));
     let mut connection = match builder.handshake::<_, Bytes>(transport).await {
         Ok(connection) => connection,
         Err(error) => return tracing::debug!(%error, "an HTTP/2 connection ended with its first frames"),
     };
     let (mut is_shutting_down, last) = (false, Rc::new(Notify::new()));
     loop {
+        let accepting = std::future::poll_fn(|context| {
+            let polled = connection.poll_accept(context);
+            flow.update(context, |window| connection.set_initial_window_size(window));
+            polled
+        });
         let accepted = tokio::select! {
-            accepted = connection.accept() => accepted,
+            accepted = accepting => accepted,
             () = async { tokio::select! { () = &mut shutdown => {}, () = last.notified() => {} } }, if !is_shutting_down => {
                 is_shutting_down = true;
                 connection.graceful_shutdown();
@@ -54,7 +59,10 @@ pub(crate) async fn serve<S: Service + Clone + 'static>(
         };
         match accepted {
             Some(Ok((request, respond))) => {
-                drop(tokio::task::spawn_local(handle(service.clone(), request, respond, Rc::clone(&last))))
+                let head = convert::request_head(&request);
+                let body = Received::body(request.into_body(), &head.headers, &flow);
+                let request = Request { head: Rc::new(head), body, exchange: Exchange::default() };
+                tokio::task::spawn_local(handle(service.clone(), request, respond, Rc::clone(&last)));
             }
             Some(Err(error)) => return tracing::debug!(%error, "an HTTP/2 connection ended with an error"),
             None => return,
@@ -63,16 +71,10 @@ pub(crate) async fn serve<S: Service + Clone + 'static>(
 }
 
 /// Answers one request.
-async fn handle<S: Service>(
-    service: S,
-    request: MapRequest<RecvStream>,
-    mut respond: SendResponse<Bytes>,
-    last: Rc<Notify>,
-) {
-    let head = convert::request_head(&request);
-    let (method, exchange) = (head.method.clone(), Exchange::default());
-    let body = Received::body(request.into_body(), &head.headers);
-    let mut call = pin!(service.call(Request { head: Rc::new(head), body, exchange: exchange.clone() }));
+async fn handle<S: Service>(service: S, request: Request, mut respond: SendResponse<Bytes>, last: Rc<Notify>) {
+    let method = request.head.method.clone();
+    let exchange = request.exchange.clone();
+    let mut call = pin!(service.call(request));
     let response = std::future::poll_fn(|context| {
         let polled = call.as_mut().poll(context);
         while let Poll::Ready(interim) = exchange.poll_interim(context) {

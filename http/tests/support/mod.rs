@@ -14,16 +14,19 @@ use isthmus_http::{Body, Refusal, Request, Response, Service, Settings, StatusCo
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
+    sync::OnceCell,
 };
 
 const SETTINGS: Settings =
-    Settings { idle_timeout: Duration::from_secs(60), head_timeout: Duration::from_secs(60), max_streams: 100 };
+    Settings { idle_timeout: Duration::from_secs(60), head_timeout: Duration::from_secs(60), max_streams: 4000 };
 
 /// Forwards requests to the application, by the version that the client speaks.
 #[derive(Clone)]
 pub struct Forward {
     application: SocketAddr,
     pool: Rc<http1::Pool<()>>,
+    /// The connection of all requests for the host `shared`. Other HTTP/2 requests have one each.
+    shared: Rc<OnceCell<http2::Connection<()>>>,
 }
 
 impl Service for Forward {
@@ -32,8 +35,13 @@ impl Service for Forward {
         async move {
             let Request { head, body, exchange } = request;
             let sent = if head.version == isthmus_http::Version::Http2 {
-                let stream = TcpStream::connect(this.application).await.unwrap();
-                let connection = http2::Connection::new(Box::new(stream), (), http2::Settings::Unknown).await.unwrap();
+                let connect = async || {
+                    let stream = TcpStream::connect(this.application).await.unwrap();
+                    stream.set_nodelay(true).unwrap();
+                    http2::Connection::new(Box::new(stream), (), http2::Settings::Unknown).await.unwrap()
+                };
+                let cell = if head.headers.text_of("host") == "shared" { this.shared } else { Rc::default() };
+                let connection = cell.get_or_init(connect).await;
                 connection.send(&head, &[], body, &exchange).await
             } else {
                 let connection = match this.pool.take(Duration::from_secs(60), false) {
@@ -65,16 +73,17 @@ pub async fn with_proxy<T: Future<Output = ()>>(test: impl FnOnce(TcpListener, S
     let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = proxy.local_addr().unwrap();
     local.spawn_local(async move {
-        let service = Forward { application, pool: Rc::default() };
+        let service = Forward { application, pool: Rc::default(), shared: Rc::default() };
         loop {
             let (client, _) = proxy.accept().await.unwrap();
+            client.set_nodelay(true).unwrap();
             let service = service.clone();
             tokio::task::spawn_local(async move {
                 serve(Box::new(client), service, &SETTINGS, std::future::pending()).await;
             });
         }
     });
-    let limited = tokio::time::timeout(Duration::from_secs(20), test(listener, address));
+    let limited = tokio::time::timeout(Duration::from_secs(120), test(listener, address));
     local.run_until(limited).await.expect("the test hangs");
 }
 

@@ -133,7 +133,8 @@ impl RemoteConnection {
                 pool.remove_unusable(MAX_IDLE);
                 !pool.is_empty()
             }
-            Carrier::Http2(connection) => connection.is_open(),
+            // Without credit it would hold up new requests, so it leaves its place in the pool to another one.
+            Carrier::Http2(connection) => connection.is_open() && connection.has_credit(),
         };
         let is_spent = self.peer.usage.is_spent(self.settings.as_deref(), self.active_requests.get() == 0);
         is_open && !is_spent && self.path_state.get() < PathState::Suspect

@@ -1,0 +1,89 @@
+//! Flow control of a connection, so that no stream depends on another one being read.
+//!
+//! The window of the connection is larger than all that its streams can hold, so only the windows of the streams stop a
+//! sender. Those are large, for long round trips. While the thread holds much unread data, they shrink on the connections
+//! that hold it (RFC 9113, 6.9.2), and a further stalled stream costs little.
+
+use std::{
+    cell::{Cell, RefCell},
+    rc::Rc,
+    task::Context,
+};
+
+use h2::RecvStream;
+
+use super::{
+    inbox::{self, Inbox, Inboxes, MAX_UNREAD},
+    meter::Readings,
+};
+
+/// The window of a connection. Unread data never fills half of it, so a proxy that sends always has credit.
+pub(super) const CONNECTION_WINDOW: u32 = 1 << 30;
+/// Memory for small frames until they are collected, at 256 bytes each. A batch has at most 26,000.
+pub(super) const DATA_FRAME_BUDGET: usize = 32 << 20;
+/// Bytes of a stream that may wait for a peer that has given credit but does not read its socket.
+pub(super) const SEND_BUFFER: usize = 128 << 10;
+/// The window of a stream on a connection that holds unread data while memory is short.
+const SMALL_WINDOW: u32 = 64 << 10;
+/// Unread bytes of a thread from which memory counts as short.
+const THREAD_THRESHOLD: usize = 32 << 20;
+/// Unread bytes of a connection from which it counts as one that holds them.
+const CONNECTION_THRESHOLD: usize = 512 << 10;
+
+/// The streams of one connection.
+pub(super) struct Flow {
+    pub(super) readings: Rc<Readings>,
+    inboxes: RefCell<Inboxes>,
+    unread: Rc<Cell<usize>>,
+    /// The usual window of a stream.
+    large_window: u32,
+    is_shrunk: Cell<bool>,
+}
+
+impl Flow {
+    pub(super) fn new(large_window: u32) -> Rc<Self> {
+        Rc::new(Self {
+            readings: Rc::default(),
+            inboxes: RefCell::default(),
+            unread: Rc::default(),
+            large_window,
+            is_shrunk: Cell::new(false),
+        })
+    }
+
+    /// Adds a stream of the connection.
+    pub(super) fn add(&self, stream: RecvStream) -> Rc<RefCell<Inbox>> {
+        let inbox = Rc::new(RefCell::new(Inbox::new(stream, Rc::clone(&self.unread))));
+        self.inboxes.borrow_mut().add(&inbox);
+        inbox
+    }
+
+    /// Accounts for what has arrived, and changes the window of the streams by `set_window` if it should change. Call it
+    /// after each poll of the connection.
+    pub(super) fn update(&self, context: &Context<'_>, set_window: impl FnOnce(u32) -> Result<(), h2::Error>) {
+        if self.readings.take_batch() {
+            self.inboxes.borrow_mut().open().for_each(|inbox| Inbox::collect(&inbox));
+            inbox::shed_above(MAX_UNREAD);
+            context.waker().wake_by_ref();
+        }
+        if self.readings.take_acknowledgement() {
+            // `h2` announces released bytes only once they are a good part of the window. After the window has shrunk, a
+            // stream whose reader has taken everything would wait for them forever.
+            self.inboxes.borrow_mut().open().for_each(|inbox| inbox.borrow_mut().release(0));
+        }
+        let shrinks = should_be_small(self.is_shrunk.get(), self.unread.get(), inbox::unread_on_thread());
+        let window = if shrinks { SMALL_WINDOW } else { self.large_window };
+        // `h2` refuses until the peer has acknowledged the last settings. That leads to another poll.
+        if shrinks != self.is_shrunk.get() && set_window(window).is_ok() {
+            self.is_shrunk.set(shrinks);
+            context.waker().wake_by_ref();
+        }
+    }
+}
+
+/// Returns true if the streams of a connection should have the small window. They keep it down to half of the thresholds, so
+/// that it does not change with each batch.
+fn should_be_small(is_small: bool, unread_on_connection: usize, unread_on_thread: usize) -> bool {
+    let divisor = if is_small { 2 } else { 1 };
+    unread_on_connection >= CONNECTION_THRESHOLD / divisor && unread_on_thread >= THREAD_THRESHOLD / divisor
+}
