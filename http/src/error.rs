@@ -45,7 +45,7 @@ impl SendError {
 #[error("{detail}")]
 pub struct BodyError {
     detail: String,
-    /// The reason that an HTTP/2 peer gave.
+    /// The reason with which its HTTP/2 stream was reset.
     pub(crate) reason: Option<Reason>,
 }
 
@@ -54,10 +54,18 @@ impl BodyError {
     pub fn new(detail: impl ToString) -> Self {
         Self { detail: detail.to_string(), reason: None }
     }
+
+    /// Returns true if its HTTP/2 stream was reset with a reason, which the next hop gets too. Otherwise something broke,
+    /// such as its connection.
+    #[must_use]
+    pub fn is_reset(&self) -> bool {
+        self.reason.is_some()
+    }
 }
 
 impl From<h2::Error> for BodyError {
     fn from(error: h2::Error) -> Self {
-        Self { detail: error.to_string(), reason: error.reason() }
+        // The reason for the end of a connection, often `NO_ERROR`, says nothing about a stream that it cuts off.
+        Self { detail: error.to_string(), reason: error.reason().filter(|_| error.is_reset()) }
     }
 }

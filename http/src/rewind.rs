@@ -14,13 +14,15 @@ use crate::Transport;
 /// A stream that begins with bytes that were read from it before.
 pub struct Rewind<S> {
     buffer: BytesMut,
+    /// The error that [`Self::fill`] has met. A socket reports a reset only once, and after that an orderly end.
+    failure: Option<io::ErrorKind>,
     stream: S,
 }
 
 impl<S> Rewind<S> {
     /// Returns the stream from its beginning.
     pub fn new(stream: S) -> Self {
-        Self { buffer: BytesMut::new(), stream }
+        Self { buffer: BytesMut::new(), failure: None, stream }
     }
 
     /// Returns the bytes that were looked at, and the stream behind them.
@@ -40,14 +42,20 @@ impl<S: AsyncRead + Unpin> Rewind<S> {
     /// # Errors
     /// Fails if the stream does.
     pub async fn fill(&mut self) -> io::Result<usize> {
-        self.stream.read_buf(&mut self.buffer).await
+        if let Some(failure) = self.failure {
+            return Err(failure.into());
+        }
+        self.stream.read_buf(&mut self.buffer).await.inspect_err(|error| self.failure = Some(error.kind()))
     }
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for Rewind<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         if self.buffer.is_empty() {
-            return Pin::new(&mut self.stream).poll_read(cx, buf);
+            return match self.failure {
+                Some(failure) => Poll::Ready(Err(failure.into())),
+                None => Pin::new(&mut self.stream).poll_read(cx, buf),
+            };
         }
         let length = self.buffer.len().min(buf.remaining());
         buf.put_slice(self.buffer.get(..length).unwrap_or_default());
@@ -81,6 +89,10 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Rewind<S> {
 impl<S: Transport> Transport for Rewind<S> {
     fn reset(&self) {
         self.stream.reset();
+    }
+
+    fn set_reset_on_close(&self, is_on: bool) {
+        self.stream.set_reset_on_close(is_on);
     }
 
     fn take_error(&self) -> Option<io::Error> {

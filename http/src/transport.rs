@@ -1,6 +1,6 @@
 //! What carries a connection, such as TCP or TLS.
 
-use std::{io, mem::MaybeUninit};
+use std::{io, mem::MaybeUninit, time::Duration};
 
 use socket2::SockRef;
 use tokio::{
@@ -12,6 +12,11 @@ use tokio::{
 pub trait Transport: AsyncRead + AsyncWrite + Unpin {
     /// Makes the connection end with a reset, so that the peer does not take what it has for complete.
     fn reset(&self);
+
+    /// Sets whether the peer sees a break if the connection is closed, also by the death of this process. Turn it on while
+    /// only the end of the connection can tell the peer that the data is complete, and off once that end is sent: a reset
+    /// discards what the peer has not received yet.
+    fn set_reset_on_close(&self, is_on: bool);
 
     /// Returns an error that the peer caused and that no read or write has returned. After the peer has closed its
     /// connection, such an error says that it did not read what arrived later.
@@ -45,6 +50,10 @@ impl<T: Transport + ?Sized> Transport for Box<T> {
         (**self).reset();
     }
 
+    fn set_reset_on_close(&self, is_on: bool) {
+        (**self).set_reset_on_close(is_on);
+    }
+
     fn take_error(&self) -> Option<io::Error> {
         (**self).take_error()
     }
@@ -67,6 +76,10 @@ impl Transport for TcpStream {
         let _ = self.set_zero_linger();
     }
 
+    fn set_reset_on_close(&self, is_on: bool) {
+        let _ = SockRef::from(self).set_linger(is_on.then_some(Duration::ZERO));
+    }
+
     fn take_error(&self) -> Option<io::Error> {
         TcpStream::take_error(self).ok().flatten()
     }
@@ -82,6 +95,8 @@ impl Transport for TcpStream {
 
 impl Transport for DuplexStream {
     fn reset(&self) {}
+
+    fn set_reset_on_close(&self, _: bool) {}
 
     fn take_error(&self) -> Option<io::Error> {
         None

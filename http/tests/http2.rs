@@ -1,6 +1,6 @@
 //! What an application and its client see of each other through a proxy, over HTTP/2.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by a panic")]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test fails by a panic")]
 
 #[path = "http2/stalls.rs"]
 mod stalls;

@@ -1,6 +1,7 @@
 //! Bodies on their way through the sidecar: counted for the record, and kept so that a request can be sent again.
 
 pub(crate) mod deadline;
+pub(crate) mod grpc;
 mod messages;
 pub(crate) mod replay;
 pub(crate) mod tee;
@@ -25,6 +26,8 @@ pub(crate) struct BodyStats {
     pub(crate) bytes: u64,
     /// True if the body ended without an error.
     pub(crate) is_complete: bool,
+    /// True if its source failed, and not by a reset with a reason.
+    pub(crate) is_broken: bool,
     /// `grpc-status` from the trailers.
     pub(crate) grpc_status: Option<GrpcStatus>,
     pub(crate) trailers: Option<Box<Headers>>,
@@ -35,20 +38,22 @@ pub(crate) struct Watched<F: FnOnce(BodyStats)> {
     stream: Box<dyn Stream>,
     bytes: u64,
     trailers: Option<Box<Headers>>,
+    is_broken: bool,
     /// Called once.
     on_end: Option<F>,
 }
 
 impl<F: FnOnce(BodyStats)> Watched<F> {
     pub(crate) fn new(stream: Box<dyn Stream>, on_end: F) -> Self {
-        Self { stream, bytes: 0, trailers: None, on_end: Some(on_end) }
+        Self { stream, bytes: 0, trailers: None, is_broken: false, on_end: Some(on_end) }
     }
 
     fn finish(&mut self, is_complete: bool) {
         if let Some(on_end) = self.on_end.take() {
             let with_status = self.trailers.as_ref().filter(|trailers| trailers.contains("grpc-status"));
             let grpc_status = with_status.map(|trailers| GrpcStatus::parse(trailers.text_of("grpc-status")));
-            on_end(BodyStats { bytes: self.bytes, is_complete, grpc_status, trailers: self.trailers.take() });
+            let trailers = self.trailers.take();
+            on_end(BodyStats { bytes: self.bytes, is_complete, is_broken: self.is_broken, grpc_status, trailers });
         }
     }
 }
@@ -66,7 +71,10 @@ impl<F: FnOnce(BodyStats)> Stream for Watched<F> {
                     self.finish(true);
                 }
             }
-            Poll::Ready(Some(Err(_))) => self.finish(false),
+            Poll::Ready(Some(Err(error))) => {
+                self.is_broken = !error.is_reset();
+                self.finish(false);
+            }
             Poll::Ready(None) => self.finish(true),
             Poll::Pending => {}
         }

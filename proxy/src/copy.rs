@@ -1,24 +1,51 @@
 //! Copies bytes between a client and a server, and records the connection.
+//!
+//! A side gets an orderly end only if the other side has sent one. After any other end it gets a reset, also if the copy is
+//! dropped or the process is killed: an orderly end would tell a program such as `nc > backup` that it has everything.
 
 use std::{
+    cell::{Cell, RefCell},
+    future::poll_fn,
     io,
-    pin::Pin,
-    task::{Context, Poll},
+    pin::{Pin, pin},
+    time::Duration,
 };
 
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use futures_util::future::{Either, select};
+use isthmus_http::Transport;
+use tokio::io::ReadBuf;
 
 use crate::{telemetry::Record, upstream::pool::Peer, worker::Worker};
 
-/// Copies both ways until both sides have closed, and returns true, or until one fails. After each read and write,
-/// `on_progress` gets its bytes: from the client, and to it.
-pub(crate) async fn copy_counted<A, B>(client: &mut A, server: &mut B, mut on_progress: impl FnMut(u64, u64)) -> bool
-where
-    A: AsyncRead + AsyncWrite + Unpin,
-    B: AsyncRead + AsyncWrite + Unpin,
-{
-    let mut client = CountingStream { stream: client, on_progress: &mut on_progress };
-    tokio::io::copy_bidirectional(&mut client, server).await.is_ok()
+/// Bytes of one read.
+const BUFFER: usize = 8 * 1024;
+/// Time in which the last bytes of a side that takes no more are still passed on. They often say why it has closed.
+const LAST_BYTES_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Copies both ways until both sides have closed, and returns true, or until one fails. As bytes pass, `on_progress`
+/// gets their number: from the client, and to it.
+pub(crate) async fn copy_counted(
+    client: &mut impl Transport,
+    server: &mut impl Transport,
+    on_progress: impl FnMut(u64, u64),
+) -> bool {
+    let on_progress = RefCell::new(on_progress);
+    let client = Side::new(client);
+    let server = Side::new(server);
+    let upload = pin!(pass(&client, &server, |bytes| on_progress.borrow_mut()(bytes, 0)));
+    let download = pin!(pass(&server, &client, |bytes| on_progress.borrow_mut()(0, bytes)));
+    let (first, other) = match select(upload, download).await {
+        Either::Left((first, other)) => (first, Either::Left(other)),
+        Either::Right((first, other)) => (first, Either::Right(other)),
+    };
+    match first {
+        Ok(()) => other.await.is_ok(),
+        Err(Failure::Read) => false,
+        Err(Failure::Write) => {
+            let _ = tokio::time::timeout(LAST_BYTES_TIMEOUT, other).await;
+            false
+        }
+    }
 }
 
 /// Copies both ways and records that the connection was opened. That happens once the peer has sent its metadata, or at
@@ -33,8 +60,8 @@ pub(crate) async fn copy_and_record<A, B>(
     server: &mut B,
 ) -> bool
 where
-    A: AsyncRead + AsyncWrite + Unpin,
-    B: AsyncRead + AsyncWrite + Unpin,
+    A: Transport,
+    B: Transport,
 {
     let open_once = |record: &mut Record, is_due: bool| {
         if is_due && record.opened.is_none() {
@@ -51,33 +78,110 @@ where
     is_complete
 }
 
-/// Tells of the bytes of a stream as they pass.
-struct CountingStream<'a, S> {
-    stream: &'a mut S,
-    on_progress: &'a mut dyn FnMut(u64, u64),
+/// Why one direction has ended early.
+enum Failure {
+    Read,
+    Write,
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for CountingStream<'_, S> {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let before = buf.filled().len();
-        let polled = Pin::new(&mut *self.stream).poll_read(cx, buf);
-        (self.on_progress)((buf.filled().len() - before) as u64, 0);
-        polled
-    }
-}
-
-impl<S: AsyncWrite + Unpin> AsyncWrite for CountingStream<'_, S> {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        let polled = Pin::new(&mut *self.stream).poll_write(cx, buf);
-        if let Poll::Ready(Ok(written)) = &polled {
-            (self.on_progress)(0, *written as u64);
+/// Copies one direction, and then its orderly end.
+async fn pass(from: &Side<'_>, to: &Side<'_>, on_progress: impl Fn(u64)) -> Result<(), Failure> {
+    let mut buffer = vec![0; BUFFER];
+    loop {
+        // The first flush sends the metadata of a sidecar.
+        to.flush().await?;
+        let mut bytes = from.read(&mut buffer).await?;
+        if bytes.is_empty() {
+            return to.shut_down().await;
         }
-        polled
+        while !bytes.is_empty() {
+            let written = to.write(bytes).await?;
+            on_progress(written as u64);
+            bytes = bytes.get(written..).unwrap_or_default();
+        }
     }
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut *self.stream).poll_flush(cx)
+}
+
+/// The client or the server, which one direction reads while the other one writes.
+struct Side<'a> {
+    transport: RefCell<&'a mut dyn Transport>,
+    /// True if a write has met a break. A socket reports a reset only once, so a read then finds an orderly end.
+    is_broken: Cell<bool>,
+}
+
+impl<'a> Side<'a> {
+    fn new(transport: &'a mut dyn Transport) -> Self {
+        transport.set_reset_on_close(true);
+        Self { transport: RefCell::new(transport), is_broken: Cell::new(false) }
     }
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut *self.stream).poll_shutdown(cx)
+
+    /// Returns the next bytes, or none at the orderly end.
+    async fn read<'b>(&self, buffer: &'b mut [u8]) -> Result<&'b [u8], Failure> {
+        let mut read = ReadBuf::new(buffer);
+        let reading = poll_fn(|context| Pin::new(&mut **self.transport.borrow_mut()).poll_read(context, &mut read));
+        reading.await.or(Err(Failure::Read))?;
+        match read.filled().len() {
+            0 if self.is_broken.get() => Err(Failure::Read),
+            length => buffer.get(..length).ok_or(Failure::Read),
+        }
+    }
+
+    async fn write(&self, bytes: &[u8]) -> Result<usize, Failure> {
+        match poll_fn(|context| Pin::new(&mut **self.transport.borrow_mut()).poll_write(context, bytes)).await {
+            Ok(0) => Err(self.fail(&io::ErrorKind::WriteZero.into())),
+            written => written.map_err(|error| self.fail(&error)),
+        }
+    }
+
+    async fn flush(&self) -> Result<(), Failure> {
+        let flushing = poll_fn(|context| Pin::new(&mut **self.transport.borrow_mut()).poll_flush(context));
+        flushing.await.map_err(|error| self.fail(&error))
+    }
+
+    /// Sends the orderly end. The bytes before it must arrive even if the connection is closed at once.
+    async fn shut_down(&self) -> Result<(), Failure> {
+        let ending = poll_fn(|context| Pin::new(&mut **self.transport.borrow_mut()).poll_shutdown(context));
+        ending.await.map_err(|error| self.fail(&error))?;
+        self.transport.borrow().set_reset_on_close(false);
+        Ok(())
+    }
+
+    fn fail(&self, error: &io::Error) -> Failure {
+        // A broken pipe follows an orderly end of the peer, so what it has sent is complete.
+        self.is_broken.set(error.kind() != io::ErrorKind::BrokenPipe);
+        Failure::Write
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::{
+        io::{AsyncReadExt, AsyncWriteExt, Interest},
+        net::{TcpListener, TcpStream},
+    };
+
+    use super::*;
+
+    async fn pair() -> (TcpStream, TcpStream) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let near = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        (near, listener.accept().await.unwrap().0)
+    }
+
+    #[tokio::test]
+    async fn a_reset_that_a_write_meets_first_is_passed_on_behind_the_last_bytes() {
+        let (mut client, mut to_client) = pair().await;
+        let (mut server, mut to_server) = pair().await;
+        client.write_all(b"question").await.unwrap();
+        server.write_all(b"go away").await.unwrap();
+        server.reset();
+        drop(server);
+        to_client.readable().await.unwrap();
+        to_server.ready(Interest::ERROR).await.unwrap();
+        assert!(!copy_counted(&mut to_client, &mut to_server, |_, _| {}).await);
+        drop(to_client);
+        let mut received = vec![];
+        assert_eq!(client.read_to_end(&mut received).await.unwrap_err().kind(), io::ErrorKind::ConnectionReset);
+        assert_eq!(received, b"go away");
     }
 }

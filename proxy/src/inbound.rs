@@ -31,7 +31,7 @@ use tokio_rustls::{LazyConfigAcceptor, TlsAcceptor, server::TlsStream};
 
 use self::{
     application::{Application, application_of_service},
-    bytes::serve_bytes,
+    bytes::{confirm, serve_bytes},
     caller::Caller,
     http::proxy_http,
 };
@@ -86,7 +86,8 @@ pub(crate) async fn serve_plaintext(worker: Rc<Worker>, stream: TcpStream, to: S
 }
 
 /// Serves a client of a port that terminates TLS.
-async fn serve_tls(worker: Rc<Worker>, mut caller: Caller, stream: Box<dyn Transport>) {
+async fn serve_tls(worker: Rc<Worker>, mut caller: Caller, mut stream: Box<dyn Transport>) {
+    confirm(&mut stream).await;
     match port_tls::terminate(&worker, &mut caller, stream).await {
         Ok(stream) => serve_bytes(worker, caller, stream, Duration::ZERO).await,
         Err(reason) => worker.telemetry.borrow().metrics.refused.with_label_values(&["inbound", reason]).inc(),
@@ -156,6 +157,8 @@ fn identify(
     };
     let connector = &worker.shared.connector;
     let (stream, preface) = PrefacedStream::new(stream, connector.metadata(), Kind::Metadata, |_| Ok(()));
+    // On a TCP connection, the metadata tells the client's sidecar that the connection stands.
+    let stream = if is_http { stream } else { stream.until_flushed() };
     let downstream = Downstream::new(&worker.shared.outputs.workload, &stream, &client.server_name);
     let certificate = Some(format!("By={};URI={id}", connector.identity().spiffe()));
     let namespace = id.namespace().to_owned();

@@ -22,7 +22,7 @@ use tokio_rustls::TlsAcceptor;
 use self::{http::Connection, session::Session};
 use crate::{
     detect,
-    outbound::stream::{self, ServiceConnection},
+    outbound::stream::{self, OpenWhen, ServiceConnection},
     security::{self, Arrival, Client},
     telemetry::details::Downstream,
     tls_transport::TlsTransport,
@@ -83,12 +83,13 @@ async fn proxy_tcp(
     (arrival, downstream): (Arrival, Rc<Downstream>),
     client: &mut impl Transport,
 ) {
+    client.set_reset_on_close(true);
     let mut record = stream::new_record(worker, None, port, Rc::clone(&downstream));
     record.details.decisions = Some(Rc::default());
     let Some(permit) = security::admit_tcp(worker, arrival, &record).await else {
         return worker.telemetry.borrow_mut().record_denied(record);
     };
-    let mut connection = ServiceConnection::by_routes(worker, routes, None, port, downstream).await;
+    let mut connection = ServiceConnection::by_routes(worker, routes, None, port, downstream, OpenWhen::Accepted).await;
     connection.record.details.decisions = record.details.decisions;
     connection.proxy_until(worker, client, permit.terminated()).await;
 }
@@ -119,11 +120,7 @@ async fn accept(worker: &Worker, address: Address, client: TcpStream) -> Result<
         "handshake"
     })?;
     let session = Session::new(&server.tls, acceptor, stream.get_ref().1.peer_certificates().unwrap_or_default());
-    Ok(Accepted {
-        stream: Box::new(TlsTransport(stream.into(), Default::default())),
-        session: Some(session),
-        ..accepted
-    })
+    Ok(Accepted { stream: Box::new(TlsTransport::of_client(stream)), session: Some(session), ..accepted })
 }
 
 /// Takes the header from the connection, and returns the client that it names.

@@ -31,7 +31,10 @@ use crate::{
     error::Error,
     http_server::{drain_announced, serve_http},
     inbound,
-    outbound::{self, ClientEntry, StaticUpstream, stream},
+    outbound::{
+        self, ClientEntry, StaticUpstream,
+        stream::{self, ServiceConnection},
+    },
     security,
     snapshot::ServiceState,
     telemetry::details::Downstream,
@@ -166,9 +169,10 @@ where
             Ok((Detected::Http, client)) => serve_outbound_http(worker, entry(), client).await,
             Ok((Detected::Opaque, client)) => stream::proxy_to_service(worker, state, scope, port, client).await,
             Ok((Detected::Silent, client)) => {
-                let entry = entry();
-                if let Some(client) = silent::proxy(&worker, &state, scope, port, client).await {
-                    serve_outbound_http(worker, entry, client).await;
+                let connection =
+                    ServiceConnection::open(&worker, (&state, scope), port, worker.downstream(&client)).await;
+                if let Some(client) = silent::proxy(&worker, connection, client).await {
+                    serve_outbound_http(worker, entry(), client).await;
                 }
             }
             Err(error) => tracing::debug!(%error, "a client disconnected before its protocol was detected"),

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use isthmus_http::{Body, RequestHead, Response, StatusCode};
 
-use crate::{response::percent_encode, telemetry::head::is_grpc};
+use crate::{body::grpc::percent_encode, telemetry::head::is_grpc};
 
 /// Bytes of a body that a gRPC client gets as its message. Clients accept 8 KiB of headers.
 const MAX_GRPC_MESSAGE: usize = 2048;

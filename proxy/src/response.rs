@@ -13,7 +13,10 @@ use isthmus_http::{Body, Refusal, Response, StatusCode, body::Length};
 use isthmus_wire::tunnel::Metadata;
 
 use crate::{
-    body::{BodyStats, Progress, Watched, count_if_unknown},
+    body::{
+        BodyStats, Progress, Watched, count_if_unknown,
+        grpc::{self, percent_encode},
+    },
     clock::now,
     telemetry::{
         GrpcStatus, PeerLabels, Record, Reporter,
@@ -144,7 +147,14 @@ pub(crate) fn record_at_end(
         return response;
     }
     let worker = Rc::clone(worker);
-    let on_end = move |stats: BodyStats| {
+    let deadline = record.details.deadline.get();
+    let has_status =
+        record.protocol == "grpc" && response.body.length() == Length::Unknown && is_grpc(&response.headers);
+    let is_last_hop = record.reporter == Reporter::Source;
+    let on_end = move |mut stats: BodyStats| {
+        if has_status && stats.is_broken {
+            stats.grpc_status = Some(GrpcStatus::parse(grpc::status_of_break(deadline)));
+        }
         record.sent = stats.bytes;
         record_request_body(&mut record, received.as_deref(), began);
         record.duration = began.elapsed();
@@ -155,7 +165,7 @@ pub(crate) fn record_at_end(
             record.grpc_status = status;
         }
         record.details.trailers = stats.trailers;
-        if !stats.is_complete && record.details.deadline.get().is_some_and(|deadline| deadline <= now()) {
+        if !stats.is_complete && deadline.is_some_and(|deadline| deadline <= now()) {
             record.flag = Some(ResponseFlag::UpstreamRequestTimeout);
         } else if !stats.is_complete {
             record_cancellation(&mut record);
@@ -164,6 +174,7 @@ pub(crate) fn record_at_end(
         drop(guard);
     };
     let body = response.body.map_stream(|stream| Box::new(Watched::new(stream, on_end)));
+    let body = if has_status { grpc::end_with_status(body, deadline, is_last_hop) } else { body };
     Response { body, ..response }
 }
 
@@ -192,7 +203,7 @@ pub(crate) fn refuse_request(worker: &Worker, record: Record, refusal: &Refusal)
 }
 
 /// Returns an error as plain text.
-fn text_error(flag: ResponseFlag, text: String) -> Response {
+pub(crate) fn text_error(flag: ResponseFlag, text: String) -> Response {
     let status = StatusCode::from_u16(flag.status()).unwrap_or(StatusCode::BAD_GATEWAY);
     let mut response = Response { body: Body::from_bytes((text + "\n").into()), ..Response::new(status) };
     response.headers.append("content-type", b"text/plain; charset=utf-8");
@@ -243,18 +254,6 @@ fn percent_decode(text: &[u8]) -> String {
         }
     }
     String::from_utf8_lossy(&bytes).into_owned()
-}
-
-/// Encodes a gRPC message (gRPC over HTTP/2, "Percent-Encoded").
-pub(crate) fn percent_encode(text: &str) -> String {
-    let mut encoded = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        match byte {
-            b' '..=b'~' if byte != b'%' => encoded.push(char::from(byte)),
-            _ => encoded.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    encoded
 }
 
 /// Returns the labels of a destination that did not respond: the local cluster, and nothing else.

@@ -78,6 +78,12 @@ pub(crate) async fn admit_tcp(worker: &Rc<Worker>, arrival: Arrival, record: &Re
     Some(Permit::new(worker, arrival, Subject::Tcp, passed, decisions))
 }
 
+/// Returns true if the rules would deny a TCP connection, whatever an authorizer says. Nothing is recorded.
+pub(crate) fn would_deny_tcp(worker: &Worker, arrival: &Arrival) -> bool {
+    let checked = arrival.check_peer(worker);
+    checked.is_ok_and(|policies| !policies.engine.decide(&arrival.attributes(&policies)).verdict.is_allowed())
+}
+
 /// Returns true if a TCP connection would be admitted without asking an authorizer. Nothing is recorded.
 pub(crate) fn would_admit_tcp(worker: &Worker, arrival: &Arrival) -> bool {
     arrival.check_peer(worker).is_ok_and(|policies| {

@@ -12,24 +12,52 @@ use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
 };
-use tokio_rustls::TlsStream;
+use tokio_rustls::{TlsStream, client, server};
 
 use crate::telemetry::tls;
 
-/// The connection, and the trust in a server that has an identity of the mesh.
-pub(crate) struct TlsTransport<S>(pub(crate) TlsStream<S>, pub(crate) TrustWatch);
+/// A TLS connection over another transport.
+pub(crate) struct TlsTransport<S> {
+    stream: TlsStream<S>,
+    /// The trust in a server that has an identity of the mesh.
+    trust: TrustWatch,
+    /// True if the peer may end its data by closing TCP, without `close_notify`. Many programs do, and Envoy accepts it.
+    /// Taken for a break, it would cost them their last bytes.
+    may_omit_close_notify: bool,
+}
+
+impl<S: Transport> TlsTransport<S> {
+    pub(crate) fn of_client(stream: server::TlsStream<S>) -> Self {
+        Self::new(stream.into(), TrustWatch::default(), true)
+    }
+
+    /// Returns a connection to a server. A response that ends with its connection is complete only with `close_notify`
+    /// (RFC 9112, 9.8).
+    pub(crate) fn to_server(stream: client::TlsStream<S>, trust: TrustWatch, is_http: bool) -> Self {
+        Self::new(stream.into(), trust, !is_http)
+    }
+
+    fn new(stream: TlsStream<S>, trust: TrustWatch, may_omit_close_notify: bool) -> Self {
+        // Inside the TLS of two sidecars, the same error says that their connection broke.
+        let may_omit_close_notify = may_omit_close_notify && stream.get_ref().0.tls().is_none();
+        Self { stream, trust, may_omit_close_notify }
+    }
+}
 
 impl<S: Transport> AsyncRead for TlsTransport<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        self.1.check(cx)?;
-        Pin::new(&mut self.0).poll_read(cx, buf)
+        self.trust.check(cx)?;
+        Pin::new(&mut self.stream).poll_read(cx, buf).map(|read| match read {
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof && self.may_omit_close_notify => Ok(()),
+            read => read,
+        })
     }
 }
 
 impl<S: Transport> AsyncWrite for TlsTransport<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        self.1.check(cx)?;
-        Pin::new(&mut self.0).poll_write(cx, buf)
+        self.trust.check(cx)?;
+        Pin::new(&mut self.stream).poll_write(cx, buf)
     }
 
     fn poll_write_vectored(
@@ -37,41 +65,45 @@ impl<S: Transport> AsyncWrite for TlsTransport<S> {
         cx: &mut Context<'_>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.1.check(cx)?;
-        Pin::new(&mut self.0).poll_write_vectored(cx, bufs)
+        self.trust.check(cx)?;
+        Pin::new(&mut self.stream).poll_write_vectored(cx, bufs)
     }
 
     fn is_write_vectored(&self) -> bool {
-        self.0.is_write_vectored()
+        self.stream.is_write_vectored()
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_flush(cx)
+        Pin::new(&mut self.stream).poll_flush(cx)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_shutdown(cx)
+        Pin::new(&mut self.stream).poll_shutdown(cx)
     }
 }
 
 impl<S: Transport> Transport for TlsTransport<S> {
     fn reset(&self) {
-        self.0.get_ref().0.reset();
+        self.stream.get_ref().0.reset();
+    }
+
+    fn set_reset_on_close(&self, is_on: bool) {
+        self.stream.get_ref().0.set_reset_on_close(is_on);
     }
 
     fn take_error(&self) -> Option<io::Error> {
-        self.0.get_ref().0.take_error()
+        self.stream.get_ref().0.take_error()
     }
 
     fn is_closed_by_peer(&self) -> bool {
-        self.0.get_ref().0.is_closed_by_peer()
+        self.stream.get_ref().0.is_closed_by_peer()
     }
 
     fn tls(&self) -> Option<TlsParameters> {
-        tls::parameters(self.0.get_ref().1)
+        tls::parameters(self.stream.get_ref().1)
     }
 
     fn tcp(&self) -> Option<&TcpStream> {
-        self.0.get_ref().0.tcp()
+        self.stream.get_ref().0.tcp()
     }
 }

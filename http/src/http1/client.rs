@@ -188,6 +188,9 @@ impl<P: 'static> Connection<P> {
         };
         let is_uploaded = matches!(upload_result, Some(Ok(())));
         let is_switched = Response::switches(received.status, &head.method);
+        if is_switched {
+            self.buffered.borrow_mut().begin_until_close();
+        }
         let remaining = match (is_switched, is_uploaded, upload_result) {
             (true, ..) => Some(Upload { writer: BodyWriter::new(Framing::UntilClose), body: upload.body }),
             (_, false, None) => Some(upload),
@@ -378,7 +381,9 @@ impl<P> Drop for ResponseBody<P> {
     fn drop(&mut self) {
         // Nobody reads the rest, so the server must not go on.
         if let Some(connection) = &self.connection {
-            connection.buffered.borrow_mut().close();
+            let mut buffered = connection.buffered.borrow_mut();
+            // The server of a body that ends with the connection would take a close for its delivery.
+            if buffered.body.is_until_close() { buffered.reset() } else { buffered.close() }
         }
     }
 }

@@ -44,6 +44,13 @@ pub(super) struct Buffered {
     large: Bytes,
     /// True once the peer has closed its half.
     is_eof: bool,
+    /// The error that has broken the connection. A socket reports a reset only once, and after that an orderly end.
+    failure: Option<io::ErrorKind>,
+    /// True while a close would be a reset.
+    resets_on_close: bool,
+    /// The tasks that last waited to read and to write. Another task may close the connection meanwhile.
+    reader: Waker,
+    writer: Waker,
     /// The body of the message that is being read.
     pub(super) body: Decoder,
     switch: Switch,
@@ -51,9 +58,19 @@ pub(super) struct Buffered {
 
 impl Buffered {
     pub(super) fn new(transport: Box<dyn Transport>) -> Self {
-        let (input, output, large) = Default::default();
-        let (body, switch) = (Decoder::length(0), Switch::None);
-        Self { transport: Some(transport), input, output, large, is_eof: false, body, switch }
+        Self {
+            transport: Some(transport),
+            input: BytesMut::new(),
+            output: BytesMut::new(),
+            large: Bytes::new(),
+            is_eof: false,
+            failure: None,
+            resets_on_close: false,
+            reader: Waker::noop().clone(),
+            writer: Waker::noop().clone(),
+            body: Decoder::length(0),
+            switch: Switch::None,
+        }
     }
 
     fn transport(&mut self) -> io::Result<Pin<&mut dyn Transport>> {
@@ -72,13 +89,28 @@ impl Buffered {
     /// Closes the connection.
     pub(super) fn close(&mut self) {
         self.transport = None;
+        self.reader.wake_by_ref();
+        self.writer.wake_by_ref();
+    }
+
+    /// Begins to write bytes that end with the connection. Until [`Self::poll_shutdown`], any close is a reset.
+    pub(super) fn begin_until_close(&mut self) {
+        self.set_reset_on_close(true);
+    }
+
+    fn set_reset_on_close(&mut self, is_on: bool) {
+        if let Some(transport) = self.transport.as_ref().filter(|_| self.resets_on_close != is_on) {
+            transport.set_reset_on_close(is_on);
+            self.resets_on_close = is_on;
+        }
     }
 
     /// Closes the connection so that the peer does not take what it has for complete.
     pub(super) fn reset(&mut self) {
-        if let Some(transport) = self.transport.take() {
+        if let Some(transport) = &self.transport {
             transport.reset();
         }
+        self.close();
     }
 
     pub(super) fn is_closed_by_peer(&self) -> bool {
@@ -97,7 +129,14 @@ impl Buffered {
         READ_BUFFER.with(|buffer| {
             let mut buffer = buffer.borrow_mut();
             let mut read = ReadBuf::new(&mut buffer);
-            ready!(AsyncRead::poll_read(self.transport()?, context, &mut read))?;
+            let Poll::Ready(result) = AsyncRead::poll_read(self.transport()?, context, &mut read) else {
+                self.reader.clone_from(context.waker());
+                return Poll::Pending;
+            };
+            result.inspect_err(|error| self.failure = Some(error.kind()))?;
+            if let Some(failure) = self.failure.filter(|_| read.filled().is_empty()) {
+                return Poll::Ready(Err(failure.into()));
+            }
             self.input.extend_from_slice(read.filled());
             self.is_eof = read.filled().is_empty();
             Poll::Ready(Ok(read.filled().len()))
@@ -174,6 +213,17 @@ impl Buffered {
 
     /// Writes all that waits.
     pub(super) fn poll_flush(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let polled = self.poll_write(context);
+        match &polled {
+            Poll::Pending => self.writer.clone_from(context.waker()),
+            // A broken pipe follows an orderly end of the peer, so what it has sent is complete.
+            Poll::Ready(Err(error)) if error.kind() != io::ErrorKind::BrokenPipe => self.failure = Some(error.kind()),
+            Poll::Ready(_) => {}
+        }
+        polled
+    }
+
+    fn poll_write(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.output.is_empty() || !self.large.is_empty() {
             let transport = self.transport.as_mut().ok_or(io::ErrorKind::NotConnected)?;
             let transport = Pin::new(&mut **transport);
@@ -201,6 +251,8 @@ impl Buffered {
     /// Writes all that waits, and closes this half.
     pub(super) fn poll_shutdown(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         ready!(self.poll_flush(context))?;
-        AsyncWrite::poll_shutdown(self.transport()?, context)
+        ready!(AsyncWrite::poll_shutdown(self.transport()?, context))?;
+        self.set_reset_on_close(false);
+        Poll::Ready(Ok(()))
     }
 }

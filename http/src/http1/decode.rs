@@ -49,6 +49,11 @@ impl Decoder {
         Self(State::UntilClose)
     }
 
+    /// Returns true if the body goes on until its connection ends.
+    pub(super) fn is_until_close(&self) -> bool {
+        matches!(self.0, State::UntilClose)
+    }
+
     /// Returns true once the whole body was read.
     pub(super) fn is_complete(&self) -> bool {
         matches!(self.0, State::Complete)

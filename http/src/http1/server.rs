@@ -27,6 +27,8 @@ const MAX_PIPELINED: usize = 64 * 1024;
 /// Time in which what a client still sends is read and dropped before its connection is closed. A close with unread bytes
 /// is a reset, which could reach the client before the response does.
 const LINGER: Duration = Duration::from_secs(5);
+/// The same after a switch of protocols, where the client must soon learn that its bytes reach nobody.
+const SWITCHED_LINGER: Duration = Duration::from_secs(1);
 
 /// Serves the requests of a connection one by one.
 pub(crate) async fn serve<S: Service>(
@@ -55,7 +57,7 @@ pub(crate) async fn serve<S: Service>(
                 if !is_http || server.respond(response, method, false, &Exchange::default()).await.is_some() {
                     server.connection.borrow_mut().body = Decoder::until_close();
                     if server.shut_down().await {
-                        server.linger().await;
+                        server.linger(LINGER).await;
                     }
                 }
                 break;
@@ -71,6 +73,13 @@ struct Server<'a, F> {
     timer: Pin<&'a mut Sleep>,
     shutdown: Pin<&'a mut F>,
     is_shutting_down: bool,
+}
+
+impl<F> Drop for Server<'_, F> {
+    fn drop(&mut self) {
+        // An upload in another task would keep the connection open, and its client would not learn of the end.
+        self.connection.borrow_mut().close();
+    }
 }
 
 impl<F: Future<Output = ()>> Server<'_, F> {
@@ -151,7 +160,7 @@ impl<F: Future<Output = ()>> Server<'_, F> {
         }
         std::future::poll_fn(|context| reader.borrow_mut().poll_released(context)).await;
         if !self.connection.borrow().body.is_complete() {
-            self.linger().await;
+            self.linger(if is_switched { SWITCHED_LINGER } else { LINGER }).await;
         }
         persists && self.connection.borrow().body.is_complete()
     }
@@ -197,6 +206,9 @@ impl<F: Future<Output = ()>> Server<'_, F> {
     ) -> Option<bool> {
         let framing =
             write_response(self.connection.borrow_mut().output(), &response, (method, version), &mut persists);
+        if framing == Framing::UntilClose {
+            self.connection.borrow_mut().begin_until_close();
+        }
         let mut writer = BodyWriter::new(framing);
         let written = std::future::poll_fn(|context| {
             loop {
@@ -232,13 +244,13 @@ impl<F: Future<Output = ()>> Server<'_, F> {
     }
 
     /// Reads and drops what the client still sends of its request.
-    async fn linger(&mut self) {
+    async fn linger(&mut self, limit: Duration) {
         let reading = std::future::poll_fn(|context| {
             let mut connection = self.connection.borrow_mut();
             while let Some(Ok(_)) = ready!(connection.poll_body(context)) {}
             Poll::Ready(())
         });
-        let _ = tokio::time::timeout(LINGER, reading).await;
+        let _ = tokio::time::timeout(limit, reading).await;
     }
 }
 

@@ -34,7 +34,7 @@ impl Messages {
 
 /// The place in the current message.
 #[derive(Clone, Copy, Default)]
-struct Framing {
+pub(super) struct Framing {
     /// Bytes of the prefix that were read.
     prefix: u8,
     /// The length as far as it was read. After the prefix, the bytes that are left.
@@ -59,6 +59,23 @@ impl Framing {
             }
         }
         count
+    }
+
+    /// Reads these bytes, and returns how many of them reach up to the end of the last message that ends in them.
+    pub(super) fn read_whole(&mut self, data: &[u8]) -> usize {
+        let mut position = 0;
+        let mut whole = 0;
+        while position < data.len() {
+            let missing = if self.prefix < PREFIX { usize::from(PREFIX - self.prefix) } else { self.length as usize };
+            let end = data.len().min(position.saturating_add(missing));
+            self.read(data.get(position..end).unwrap_or_default());
+            position = end;
+            if self.length == 0 && matches!(self.prefix, 0 | PREFIX) {
+                *self = Self::default();
+                whole = position;
+            }
+        }
+        whole
     }
 }
 

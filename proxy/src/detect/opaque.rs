@@ -6,6 +6,7 @@ use std::{
     task::{Context, Poll, ready},
 };
 
+use isthmus_http::Transport;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::RequestLine;
@@ -45,6 +46,24 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Opaque<S> {
     }
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
+
+impl<S: Transport> Transport for Opaque<S> {
+    fn reset(&self) {
+        self.stream.reset();
+    }
+
+    fn set_reset_on_close(&self, is_on: bool) {
+        self.stream.set_reset_on_close(is_on);
+    }
+
+    fn take_error(&self) -> Option<io::Error> {
+        self.stream.take_error()
+    }
+
+    fn is_closed_by_peer(&self) -> bool {
+        self.stream.is_closed_by_peer()
     }
 }
 

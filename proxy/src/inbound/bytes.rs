@@ -11,10 +11,7 @@ use std::{
 
 use isthmus_core::{request::response_flag::ResponseFlag, statement::Protocol};
 use isthmus_http::{Rewind, Transport};
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    net::TcpStream,
-};
+use tokio::{io::AsyncWriteExt, net::TcpStream};
 
 use super::{Application, Caller, proxy_http};
 use crate::{
@@ -30,22 +27,32 @@ const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Serves a client by the protocol of the application's port. If that is not declared, it may send its first bytes within
 /// `patience` before the application is connected. A client without mTLS gets a reset if the application refuses it.
-pub(super) async fn serve_bytes<S>(worker: Rc<Worker>, caller: Caller, client: S, patience: Duration)
+pub(super) async fn serve_bytes<S>(worker: Rc<Worker>, caller: Caller, mut client: S, patience: Duration)
 where
     S: Transport + 'static,
 {
     let Some(application) = caller.application(&worker) else { return };
     match application.protocol {
-        Protocol::Http | Protocol::Http2 | Protocol::Grpc => proxy_http(worker, caller, client).await,
+        Protocol::Http | Protocol::Http2 | Protocol::Grpc => {
+            confirm(&mut client).await;
+            proxy_http(worker, caller, client).await;
+        }
         Protocol::Tcp | Protocol::Tls => {
-            let mut client = client;
             let ending = proxy_tcp(&worker, (&caller, &application), None, &mut client).await;
             close(&caller, &client, ending);
         }
         Protocol::Detect => {
             let is_open = security::would_admit_tcp(&worker, &caller.arrival(&application));
+            if !is_open {
+                confirm(&mut client).await;
+            }
             match detect_within(client, if is_open { patience } else { FIRST_BYTES_TIMEOUT }).await {
                 Ok((Detected::Http, client)) => proxy_http(worker, caller, client).await,
+                // A sidecar closes the connection unused if its client turns out to speak HTTP. That is no denied call.
+                Ok((Detected::Opaque, client))
+                    if client.buffer().is_empty()
+                        && caller.has_sidecar()
+                        && security::would_deny_tcp(&worker, &caller.arrival(&application)) => {}
                 Ok((detected, client)) => {
                     serve_undeclared(worker, caller, application, client, is_open && detected == Detected::Silent)
                         .await;
@@ -54,6 +61,13 @@ where
             }
         }
     }
+}
+
+/// Tells the sidecar of a client that its connection stands, by the metadata that a flush sends. That happens once the
+/// application is connected, or before if the client must speak first.
+pub(super) async fn confirm(client: &mut impl Transport) {
+    // The next read reports a failure too.
+    let _ = client.flush().await;
 }
 
 /// Serves a client that has sent no request yet. If the protocol is undecided, whoever speaks first decides.
@@ -68,16 +82,22 @@ async fn serve_undeclared<S>(
 {
     let mut server = if is_undecided { Some(Server::connect(&application).await) } else { None };
     if let Some(Server { stream: Ok(stream), .. }) = &mut server {
+        stream.set_reset_on_close(true);
+        client.set_reset_on_close(true);
+        confirm(&mut client).await;
         let is_http = tokio::select! {
             _ = stream.fill() => is_http_server(stream.buffer()),
             detected = detect(&mut client) => matches!(detected, Ok(Detected::Http)),
         };
         if is_http {
+            stream.set_reset_on_close(false);
+            client.set_reset_on_close(false);
             drop(server);
             return proxy_http(worker, caller, client).await;
         }
     }
-    let ending = proxy_tcp(&worker, (&caller, &application), server, &mut Opaque::new(&mut client)).await;
+    let mut client = Opaque::new(client);
+    let ending = proxy_tcp(&worker, (&caller, &application), server, &mut client).await;
     close(&caller, &client, ending);
 }
 
@@ -117,7 +137,7 @@ async fn proxy_tcp<S>(
     client: &mut S,
 ) -> Ending
 where
-    S: AsyncRead + AsyncWrite + Unpin,
+    S: Transport,
 {
     // The export may have been withdrawn while the client was silent.
     if caller.client.lacks_export(&worker.shared.snapshot.load()) {
@@ -154,7 +174,7 @@ async fn copy(
     (caller, application): (&Caller, &Application),
     permit: &Permit,
     record: &mut Record,
-    client: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    client: &mut impl Transport,
     mut server: Rewind<TcpStream>,
 ) -> Ending {
     record.details.upstream = Some(Upstream::new(&server, String::new()));

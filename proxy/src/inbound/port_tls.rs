@@ -39,5 +39,5 @@ pub(super) async fn terminate(
     caller.port_certificate =
         chain.first().and_then(|leaf| ClientCertificate::parse(leaf)).map(|leaf| leaf.forwarded());
     caller.client.port_tls.get_or_init(|| Handshake::new(&acceptor, chain));
-    Ok(Box::new(TlsTransport(stream.into(), Default::default())))
+    Ok(Box::new(TlsTransport::of_client(stream)))
 }

@@ -4,6 +4,7 @@
 use std::task::{Context, Poll};
 
 use isthmus_http::{
+    BodyError,
     body::{Frame, Polled, Stream},
     headers::{CLIENT_CERTIFICATE, is_spelling},
 };
@@ -13,7 +14,7 @@ use crate::detect::RequestLine;
 /// The start of the HTTP/2 preface. The fields of its requests are compressed.
 const HTTP2: &[u8] = b"PRI * HTTP/2";
 
-/// Ends a tunnel that carries HTTP as soon as a request names a client itself.
+/// Breaks a tunnel that carries HTTP as soon as a request names a client itself.
 pub(super) struct Tunnel {
     stream: Box<dyn Stream>,
     first_line: RequestLine,
@@ -56,8 +57,9 @@ fn names_client(line: &[u8]) -> bool {
 
 impl Stream for Tunnel {
     fn poll_frame(&mut self, context: &mut Context<'_>) -> Polled {
+        let refusal = || Poll::Ready(Some(Err(BodyError::new("a request in the tunnel names its client by itself"))));
         if self.is_refused {
-            return Poll::Ready(None);
+            return refusal();
         }
         let polled = self.stream.poll_frame(context);
         if let Poll::Ready(Some(Ok(Frame::Data(data)))) = &polled
@@ -65,13 +67,13 @@ impl Stream for Tunnel {
         {
             tracing::debug!("a tunnel is closed: a request in it names its client by itself");
             self.is_refused = true;
-            return Poll::Ready(None);
+            return refusal();
         }
         polled
     }
 
     fn is_ended(&self) -> bool {
-        self.is_refused || self.stream.is_ended()
+        !self.is_refused && self.stream.is_ended()
     }
 }
 

@@ -1,28 +1,28 @@
-//! CONNECT at the explicit proxy: the bytes that follow are treated like a connection to the address of the service.
+//! CONNECT at the explicit proxy: the bytes that follow are treated like a connection to the address of the service. The
+//! response is 200 only once that connection stands, unless those bytes decide where it leads.
+
+mod tunnel;
 
 use std::{
     io,
-    pin::Pin,
     rc::Rc,
     sync::Arc,
-    task::{Context, Poll},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
-use bytes::Bytes;
-use isthmus_core::{name::HostScope, request::response_flag::ResponseFlag};
-use isthmus_http::{
-    Body, BodyError, Request, Response, StatusCode,
-    body::{Frame, Length, Polled, Stream},
-};
-use tokio::io::{AsyncRead, AsyncWriteExt, DuplexStream, ReadBuf, ReadHalf};
+use isthmus_core::{model::port_protocol, name::HostScope, request::response_flag::ResponseFlag, statement::Protocol};
+use isthmus_http::{Body, Request, Response, Rewind};
 use tokio::net::TcpStream;
 
-use super::serve_client;
+use self::tunnel::Tunnel;
+use super::{serve_client, serve_outbound_http, silent};
 use crate::{
     copy::copy_counted,
-    outbound::{block_connect, is_mesh_host, refuse_connect, split_authority},
-    response::unknown_peer,
+    outbound::{
+        ClientEntry, block_connect, is_mesh_host, refuse_connect, split_authority,
+        stream::{ServiceConnection, awaits_server_name},
+    },
+    response::{text_error, unknown_peer},
     snapshot::ServiceState,
     telemetry::{
         Record, Reporter,
@@ -32,10 +32,10 @@ use crate::{
     worker::Worker,
 };
 
-/// Bytes that may wait between the client and the connection it asked for.
-const BUFFER: usize = 64 * 1024;
+/// Limit for connecting to a destination outside the mesh.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Serves a CONNECT request. A destination outside the mesh is connected before the response.
+/// Serves a CONNECT request.
 pub(super) async fn serve(worker: Rc<Worker>, downstream: Rc<Downstream>, request: Request) -> Response {
     let target = String::from_utf8_lossy(request.head.target.as_bytes()).into_owned();
     let refuse = |flag, detail: &str| refuse_connect(&worker, (&request.head, &downstream), flag, detail);
@@ -53,36 +53,24 @@ pub(super) async fn serve(worker: Rc<Worker>, downstream: Rc<Downstream>, reques
             return block_connect(&worker, &request, downstream, &reason);
         }
     }
-    let (client, tunnel) = tokio::io::duplex(BUFFER);
     if let Some((state, scope)) = service {
         // The host of a ServiceEntry may be a wildcard, which only this name completes.
         let downstream = if is_mesh_host(host) { downstream } else { downstream.with_server_name(host) };
-        tokio::task::spawn_local(downstream.carry(serve_service(worker, state, scope, port, tunnel)));
-    } else {
-        let server = match dial::connect_to_host(host, port).await {
-            Ok(server) => server,
-            Err(error) => return refuse(ResponseFlag::UpstreamConnectionFailure, &error.to_string()),
-        };
-        tokio::task::spawn_local(downstream.carry(serve_external(worker, target, tunnel, server)));
+        let called = CalledService { worker, state, scope, port };
+        return Box::pin(called.connect(&target, downstream, request.body)).await;
     }
-    let (from_tunnel, mut to_tunnel) = tokio::io::split(client);
-    let mut upload = request.body;
-    tokio::task::spawn_local(async move {
-        while let Some(Ok(Frame::Data(data))) = std::future::poll_fn(|context| upload.poll_frame(context)).await {
-            if to_tunnel.write_all(&data).await.is_err() {
-                return;
-            }
-        }
-        let _ = to_tunnel.shutdown().await;
-    });
-    Response {
-        body: Body::from_stream(Length::Unknown, Box::new(Tunnel(from_tunnel))),
-        ..Response::new(StatusCode::OK)
-    }
+    let connected = tokio::time::timeout(CONNECT_TIMEOUT, dial::connect_to_host(host, port)).await;
+    let server = match connected.map_err(io::Error::from).flatten() {
+        Ok(server) => server,
+        Err(error) => return refuse(ResponseFlag::UpstreamConnectionFailure, &error.to_string()),
+    };
+    let (tunnel, response) = Tunnel::open(request.body);
+    tokio::task::spawn_local(downstream.carry(serve_external(worker, target, tunnel, server)));
+    response
 }
 
 /// Copies bytes between a client and a host outside the mesh, and records the connection.
-async fn serve_external(worker: Rc<Worker>, authority: String, mut tunnel: DuplexStream, mut server: TcpStream) {
+async fn serve_external(worker: Rc<Worker>, authority: String, mut tunnel: Tunnel, mut server: TcpStream) {
     let (began, peers) = (Instant::now(), [Arc::clone(&worker.shared.workload_labels), unknown_peer(&worker)]);
     let mut record = Record::new(Reporter::Source, peers, worker.external_host(&authority), authority.into());
     record.mutual_tls = false;
@@ -96,29 +84,67 @@ async fn serve_external(worker: Rc<Worker>, authority: String, mut tunnel: Duple
     worker.telemetry.borrow_mut().record_closed(&record);
 }
 
-async fn serve_service(
+/// The port of a service that a client has asked for.
+struct CalledService {
     worker: Rc<Worker>,
     state: Arc<ServiceState>,
     scope: HostScope,
     port: u16,
-    tunnel: DuplexStream,
-) {
-    let _in_flight = worker.shared.in_flight.enter();
-    serve_client(worker, state, scope, port, tunnel).await;
 }
 
-/// What the client reads, as the body of the response.
-struct Tunnel(ReadHalf<DuplexStream>);
+impl CalledService {
+    /// Opens the connection, and returns the response: 200 with the tunnel, or the reason why there is none.
+    async fn connect(self, target: &str, downstream: Rc<Downstream>, upload: Body) -> Response {
+        let mut connection = self.open(&downstream).await;
+        let has_routes_for_requests = !self.state.service.routes.is_empty() && self.protocol() == Protocol::Detect;
+        if let Some(failed) = connection.take_if(|connection| connection.failure().is_some())
+            && let Some((flag, detail)) = failed.failure()
+            // If the client turns out to speak HTTP, its requests may be routed to another service.
+            && !has_routes_for_requests
+        {
+            let response = text_error(flag, format!("{target}: {detail} ({})", flag.as_str()));
+            failed.record_failure(&self.worker);
+            return response;
+        }
+        let (tunnel, response) = Tunnel::open(upload);
+        tokio::task::spawn_local(downstream.carry(self.serve(connection, tunnel)));
+        response
+    }
 
-impl Stream for Tunnel {
-    fn poll_frame(&mut self, context: &mut Context<'_>) -> Polled {
-        let mut chunk = [0; 16 * 1024];
-        let mut buffer = ReadBuf::new(&mut chunk);
-        let read: Poll<io::Result<()>> = Pin::new(&mut self.0).poll_read(context, &mut buffer);
-        read.map(|read| match read {
-            Err(error) => Some(Err(BodyError::new(error))),
-            Ok(()) if buffer.filled().is_empty() => None,
-            Ok(()) => Some(Ok(Frame::Data(Bytes::copy_from_slice(buffer.filled())))),
-        })
+    fn protocol(&self) -> Protocol {
+        port_protocol(&self.state.service, self.port).unwrap_or_default()
+    }
+
+    /// Opens a connection to the service. `None`: what the client sends decides where it goes.
+    async fn open(&self, client: &Rc<Downstream>) -> Option<ServiceConnection> {
+        let Self { worker, state, scope, port } = self;
+        let is_routed_later = match self.protocol() {
+            Protocol::Http | Protocol::Http2 | Protocol::Grpc => !state.service.routes.is_empty(),
+            Protocol::Tcp | Protocol::Tls | Protocol::Detect => awaits_server_name(worker, state, *port, client),
+        };
+        if is_routed_later {
+            return None;
+        }
+        Some(ServiceConnection::open_confirmed(worker, (state, *scope), *port, Rc::clone(client)).await)
+    }
+
+    async fn serve(self, connection: Option<ServiceConnection>, mut tunnel: Tunnel) {
+        let protocol = self.protocol();
+        let Self { worker, state, scope, port } = self;
+        let _in_flight = worker.shared.in_flight.enter();
+        let Some(connection) = connection else { return serve_client(worker, state, scope, port, tunnel).await };
+        let http_client = match protocol {
+            Protocol::Tcp | Protocol::Tls => return connection.proxy(&worker, &mut tunnel).await,
+            Protocol::Detect => silent::proxy(&worker, connection, Rewind::new(tunnel)).await,
+            // The connection has shown that the service can be reached. Each request is balanced by itself.
+            Protocol::Http | Protocol::Http2 | Protocol::Grpc => {
+                connection.close_unused().await;
+                Some(Rewind::new(tunnel))
+            }
+        };
+        if let Some(client) = http_client {
+            let entry = ClientEntry::Service(state.service.name.clone(), port, scope);
+            serve_outbound_http(worker, Rc::new(entry), client).await;
+        }
     }
 }

@@ -58,9 +58,7 @@ pub(super) async fn serve(worker: Rc<Worker>, client: TcpStream, to: SocketAddr)
         (Some(state), _) => {
             let connection =
                 ServiceConnection::open(&worker, (&state, HostScope::Cluster), to.port(), downstream).await;
-            if !connection.proxy(&worker, &mut client).await {
-                client.reset();
-            }
+            connection.proxy(&worker, &mut client).await;
         }
         (None, Some(reason)) => {
             let mut record = new_record(&worker, DestinationService::black_hole(), to, downstream);
@@ -113,8 +111,6 @@ pub(super) async fn pass_through(worker: &Worker, mut client: impl Transport, to
             let _ = SockRef::from(&server).set_tcp_keepalive(&keepalive);
             if !copy_counted(&mut client, &mut server, |received, sent| record.add_bytes(received, sent)).await {
                 record.flag = Some(ResponseFlag::UpstreamConnectionTermination);
-                client.reset();
-                server.reset();
             }
         }
         _ => {

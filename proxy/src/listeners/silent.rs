@@ -2,27 +2,23 @@
 //! HTTP clients may open connections before they need them. The connection to the service is opened, and whoever speaks first
 //! decides.
 
-use std::{rc::Rc, sync::Arc, time::Duration};
+use std::{rc::Rc, time::Duration};
 
-use isthmus_core::name::HostScope;
 use isthmus_http::{Rewind, Transport};
 
 use crate::{
     detect::{Detected, detect, is_http_server},
     outbound::stream::ServiceConnection,
-    snapshot::ServiceState,
     worker::Worker,
 };
 
 /// Proxies a silent client as TCP. Returns the client if it speaks HTTP before the server says anything.
 pub(super) async fn proxy<S: Transport>(
     worker: &Rc<Worker>,
-    state: &Arc<ServiceState>,
-    scope: HostScope,
-    port: u16,
+    mut connection: ServiceConnection,
     mut client: Rewind<S>,
 ) -> Option<Rewind<S>> {
-    let mut connection = ServiceConnection::open(worker, (state, scope), port, worker.downstream(&client)).await;
+    client.set_reset_on_close(true);
     let is_http = match connection.stream() {
         Some(server) => tokio::select! {
             // Some servers of HTTP/2 send their settings before they have heard of the client.
@@ -33,6 +29,8 @@ pub(super) async fn proxy<S: Transport>(
         None => matches!(tokio::time::timeout(Duration::ZERO, detect(&mut client)).await, Ok(Ok(Detected::Http))),
     };
     if is_http {
+        client.set_reset_on_close(false);
+        connection.close_unused().await;
         return Some(client);
     }
     connection.proxy(worker, &mut client).await;

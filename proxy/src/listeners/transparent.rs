@@ -93,9 +93,7 @@ async fn serve_outbound(worker: Rc<Worker>, client: TcpStream) {
         Destination::Workload(state, endpoint, port) => {
             let target = EndpointTarget { state: &state, endpoint, port };
             let mut client = client;
-            if !stream::proxy_to_endpoint(&worker, &target, &mut client).await {
-                client.reset();
-            }
+            stream::proxy_to_endpoint(&worker, &target, &mut client).await;
         }
         Destination::Unassigned => refuse(&worker, &client, "outbound", "unknown_address"),
         Destination::Passthrough => {

@@ -17,7 +17,7 @@ use isthmus_http::{
 use super::{
     destination::{Called, Destination},
     forward::{HopRecorder, Target, forward},
-    stream::open::open,
+    stream::open::{OpenWhen, Opening, open},
 };
 use crate::{
     snapshot::{self, service_destination},
@@ -54,7 +54,8 @@ impl Download<'_> {
         let target = Target { refuses_local_addresses: true, ..destination.target(&hops) };
         let originated = target.policy.tls.as_ref().map(|tls| tls.mode);
         if self.url.has_tls && !matches!(originated, Some(ClientTlsMode::Simple | ClientTlsMode::Mutual)) {
-            let opened = open(self.worker, &target, &self.url.host).await.map_err(|(_, detail)| detail)?;
+            let opening = Opening { host: &self.url.host, when: OpenWhen::Accepted };
+            let opened = open(self.worker, &target, opening).await.map_err(|(_, detail)| detail)?;
             return self.exchange(Box::new(opened.stream)).await;
         }
         let outcome = forward(self.worker, &target, self.request()).await;

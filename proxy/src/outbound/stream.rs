@@ -14,8 +14,10 @@ use isthmus_core::{
     statement::Protocol,
 };
 use isthmus_http::{Rewind, Transport};
+use tokio::io::AsyncWriteExt;
 
-use self::open::{OpenedStream, open, open_direct};
+pub(crate) use self::open::OpenWhen;
+use self::open::{OpenedStream, Opening, open, open_direct};
 use super::{
     destination::{Called, Destination},
     forward::{HopRecorder, Target},
@@ -41,7 +43,17 @@ pub(crate) struct ServiceConnection {
 impl ServiceConnection {
     /// Opens a connection for a client that called a service. If no route matches, it goes to that service.
     pub(crate) async fn open(worker: &Rc<Worker>, called: Called<'_>, port: u16, client: Rc<Downstream>) -> Self {
-        Self::by_routes(worker, &called.0.service.stream_routes, Some(called), port, client).await
+        Self::by_routes(worker, &called.0.service.stream_routes, Some(called), port, client, OpenWhen::Accepted).await
+    }
+
+    /// As [`Self::open`], but waits until the connection stands, for a client that is told whether it does.
+    pub(crate) async fn open_confirmed(
+        worker: &Rc<Worker>,
+        called: Called<'_>,
+        port: u16,
+        client: Rc<Downstream>,
+    ) -> Self {
+        Self::by_routes(worker, &called.0.service.stream_routes, Some(called), port, client, OpenWhen::Confirmed).await
     }
 
     /// Opens a connection by these routes. At an ingress no service was called.
@@ -51,6 +63,7 @@ impl ServiceConnection {
         called: Option<Called<'_>>,
         port: u16,
         client: Rc<Downstream>,
+        when: OpenWhen,
     ) -> Self {
         let (began, mut record) = (Instant::now(), new_record(worker, called, port, Rc::clone(&client)));
         let route = find_stream(routes, &describe(worker, port, &client));
@@ -64,7 +77,7 @@ impl ServiceConnection {
                 destination.describe(&mut record);
                 let hops = HopRecorder::default();
                 let target = Target { details: Some(&record.details), ..destination.target(&hops) };
-                open(worker, &target, &record.destination_service.host).await
+                open(worker, &target, Opening { host: &record.destination_service.host, when }).await
             }
             Err(unroutable) => Err(unroutable),
         };
@@ -75,47 +88,70 @@ impl ServiceConnection {
         self.opened.as_mut().ok().map(|opened| &mut opened.stream)
     }
 
-    /// Copies bytes between the client and the service, and records the connection. Returns true if it was open.
-    pub(crate) async fn proxy(self, worker: &Rc<Worker>, client: &mut impl Transport) -> bool {
-        self.proxy_until(worker, client, std::future::pending::<()>()).await
+    /// Returns why there is no connection.
+    pub(crate) fn failure(&self) -> Option<(ResponseFlag, &str)> {
+        self.opened.as_ref().err().map(|(flag, detail)| (*flag, detail.as_str()))
+    }
+
+    /// Ends a connection that has carried nothing and is not needed, without a record. Its server sees no break.
+    pub(crate) async fn close_unused(mut self) {
+        if let Some(stream) = self.stream() {
+            let _ = stream.shutdown().await;
+        }
+    }
+
+    /// Records a connection that could not be opened.
+    pub(crate) fn record_failure(mut self, worker: &Worker) {
+        if let Err((flag, detail)) = self.opened {
+            let service = &self.record.destination_service.host;
+            tracing::info!(%service, detail, flag = flag.as_str(), "a TCP connection is refused");
+            self.record.flag = Some(flag);
+            self.record.details.failure = Some(detail.into());
+        }
+        record_end(worker, self.record, self.began);
+    }
+
+    /// Copies bytes between the client and the service, and records the connection. If there is none, the client
+    /// gets a reset.
+    pub(crate) async fn proxy(self, worker: &Rc<Worker>, client: &mut impl Transport) {
+        self.proxy_until(worker, client, std::future::pending::<()>()).await;
     }
 
     /// As [`Self::proxy`], but resets both sides when `end` completes.
-    pub(crate) async fn proxy_until(self, worker: &Rc<Worker>, client: &mut impl Transport, end: impl Future) -> bool {
-        let Self { opened, began, mut record } = self;
-        let is_open = opened.is_ok();
-        match opened {
-            Err((flag, detail)) => {
-                tracing::info!(service = %record.destination_service.host, detail, flag = flag.as_str(), "a TCP connection is refused");
-                (record.flag, record.details.failure) = (Some(flag), Some(detail.into()));
+    pub(crate) async fn proxy_until(self, worker: &Rc<Worker>, client: &mut impl Transport, end: impl Future) {
+        let Self { opened: Ok(opened), began, mut record } = self else {
+            client.reset();
+            return self.record_failure(worker);
+        };
+        let OpenedStream { mut stream, peer, upstream, guard } = opened;
+        record.upstream = upstream;
+        record.details.upstream.clone_from(&peer.upstream);
+        let set_labels = |record: &mut Record| record.destination = peer.labels();
+        tokio::select! {
+            biased;
+            _ = end => {
+                client.reset();
+                stream.reset();
             }
-            Ok(OpenedStream { mut stream, peer, upstream, guard }) => {
-                (record.upstream, record.details.upstream) = (upstream, peer.upstream.clone());
-                let set_labels = |record: &mut Record| record.destination = peer.labels();
-                tokio::select! {
-                    biased;
-                    _ = end => {
-                        client.reset();
-                        stream.reset();
-                    }
-                    is_complete = copy_and_record(worker, &mut record, &peer, set_labels, client, &mut stream) => {
-                        record.flag = (!is_complete).then_some(ResponseFlag::UpstreamConnectionTermination);
-                    }
-                }
-                drop(guard);
+            is_complete = copy_and_record(worker, &mut record, &peer, set_labels, client, &mut stream) => {
+                record.flag = (!is_complete).then_some(ResponseFlag::UpstreamConnectionTermination);
             }
         }
-        if record.opened.is_none() {
-            worker.telemetry.borrow_mut().record_opened(&mut record);
-        }
-        record.duration = began.elapsed();
-        worker.telemetry.borrow_mut().record_closed(&record);
-        is_open
+        drop(guard);
+        record_end(worker, record, began);
     }
 }
 
-/// Proxies a TCP connection to a service. The server of a port that is declared as TCP may speak first, so no
-/// ClientHello is awaited there.
+fn record_end(worker: &Worker, mut record: Record, began: Instant) {
+    let mut telemetry = worker.telemetry.borrow_mut();
+    if record.opened.is_none() {
+        telemetry.record_opened(&mut record);
+    }
+    record.duration = began.elapsed();
+    telemetry.record_closed(&record);
+}
+
+/// Proxies a TCP connection to a service.
 pub(crate) async fn proxy_to_service<S>(
     worker: Rc<Worker>,
     state: Arc<ServiceState>,
@@ -126,13 +162,20 @@ pub(crate) async fn proxy_to_service<S>(
     S: Transport,
 {
     let (mut downstream, mut client) = (worker.downstream(&client), Rewind::new(client));
-    if port_protocol(&state.service, port) != Some(Protocol::Tcp)
-        && needs_server_name(&state.service.stream_routes, &describe(&worker, port, &downstream))
+    client.set_reset_on_close(true);
+    if awaits_server_name(&worker, &state, port, &downstream)
         && let Some(server_name) = detect::server_name(&mut client).await
     {
         downstream = Downstream::new(&worker.shared.outputs.workload, &client, &server_name);
     }
     ServiceConnection::open(&worker, (&state, scope), port, downstream).await.proxy(&worker, &mut client).await;
+}
+
+/// Returns true if the route of a connection depends on its ClientHello. The server of a port that is declared as TCP may
+/// speak first, so none is awaited there.
+pub(crate) fn awaits_server_name(worker: &Worker, state: &ServiceState, port: u16, client: &Downstream) -> bool {
+    port_protocol(&state.service, port) != Some(Protocol::Tcp)
+        && needs_server_name(&state.service.stream_routes, &describe(worker, port, client))
 }
 
 /// Returns what routes see of a connection.
@@ -151,15 +194,15 @@ pub(crate) struct EndpointTarget<'a> {
     pub(crate) port: u16,
 }
 
-/// Proxies a TCP connection to one endpoint. Returns true if the endpoint accepted it.
-pub(crate) async fn proxy_to_endpoint<S>(worker: &Rc<Worker>, target: &EndpointTarget<'_>, client: &mut S) -> bool
+/// Proxies a TCP connection to one endpoint.
+pub(crate) async fn proxy_to_endpoint<S>(worker: &Rc<Worker>, target: &EndpointTarget<'_>, client: &mut S)
 where
     S: Transport,
 {
     let (began, state) = (Instant::now(), target.state);
     let (host, hops) = (&state.destination_service(HostScope::Cluster).host, HopRecorder::default());
     let service = Target::new(state, HostScope::Cluster, None, target.port, &hops);
-    let opened = open_direct(worker, &service, target.endpoint, host).await;
+    let opened = open_direct(worker, &service, target.endpoint, Opening { host, when: OpenWhen::Accepted }).await;
     let local = state.upstream_clusters.iter().find(|upstream| upstream.cluster == worker.shared.config.common.cluster);
     let mut call = Call::connection(worker.number);
     call.cluster = local.map(Arc::as_ref);
@@ -167,7 +210,7 @@ where
     drop(call);
     let opened = opened.map_err(|detail| (ResponseFlag::UpstreamConnectionFailure, detail));
     let record = new_record(worker, Some((state, HostScope::Cluster)), target.port, worker.downstream(client));
-    ServiceConnection { opened, began, record }.proxy(worker, client).await
+    ServiceConnection { opened, began, record }.proxy(worker, client).await;
 }
 
 /// Returns the record of a connection that begins.

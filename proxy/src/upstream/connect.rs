@@ -63,6 +63,9 @@ pub(crate) enum ConnectError {
     Refused(Refuse),
     #[error("{0}")]
     SharedAttempt(String),
+    /// The sidecar of the endpoint has not confirmed that a TCP connection stands.
+    #[error("{0}")]
+    Unconfirmed(String),
     #[error("no local gateway has a usable path to the cluster")]
     NoGateway,
     #[error("acknowledgements from the cluster are overdue")]
@@ -86,7 +89,7 @@ impl ConnectError {
         match self {
             Self::Unreachable { source, .. } => source.kind() == io::ErrorKind::TimedOut,
             Self::Refused(refuse) => matches!(refuse.reason(), Reason::Timeout | Reason::NoTunnel),
-            Self::HandshakeTimeout { .. } | Self::WrongIdentity { .. } => false,
+            Self::HandshakeTimeout { .. } | Self::WrongIdentity { .. } | Self::Unconfirmed(_) => false,
             Self::Timeout { .. } | Self::SharedAttempt(_) | Self::NoGateway | Self::Overdue | Self::SilentPath(_) => {
                 true
             }

@@ -151,6 +151,10 @@ impl Transport for Expiring {
         self.stream.reset();
     }
 
+    fn set_reset_on_close(&self, is_on: bool) {
+        self.stream.set_reset_on_close(is_on);
+    }
+
     fn take_error(&self) -> Option<io::Error> {
         self.stream.take_error()
     }

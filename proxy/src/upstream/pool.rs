@@ -68,6 +68,11 @@ impl Peer {
         self.preface.as_ref().is_some_and(|preface| preface.get().is_some())
     }
 
+    /// Returns true if the peer is a sidecar whose metadata has not arrived yet.
+    pub(crate) fn owes_metadata(&self) -> bool {
+        self.preface.is_some() && !self.is_known()
+    }
+
     /// Returns the peer's metadata, once it has arrived.
     pub(crate) fn metadata(&self) -> Option<Metadata> {
         Metadata::decode(self.preface.as_ref()?.get()?.clone()).ok()
@@ -138,7 +143,8 @@ pub(crate) type Http2Connection = http2::Connection<Rc<Peer>>;
 /// Opens an HTTP/2 connection. The error says why that failed.
 pub(crate) type Opening = LocalBoxFuture<'static, Result<Rc<Http2Connection>, Rc<str>>>;
 
-/// The HTTP/2 connections to one destination. There is more than one if the server allows fewer streams than are needed.
+/// The HTTP/2 connections to one destination. There is more than one if the server allows fewer streams than are needed,
+/// or if uploads that it does not read fill the window of a connection.
 #[derive(Default)]
 struct Http2Pool {
     connections: Vec<Rc<Http2Connection>>,

@@ -40,6 +40,8 @@ pub(crate) struct PrefacedStream<S> {
     received: ReceivedPreface,
     buffer: BytesMut,
     trust: TrustWatch,
+    /// True if a read sends the frame too. Otherwise it waits for a write or a flush.
+    sends_on_read: bool,
 }
 
 impl<S> PrefacedStream<S> {
@@ -54,6 +56,7 @@ impl<S> PrefacedStream<S> {
             received: Arc::clone(&received),
             buffer: BytesMut::new(),
             trust: TrustWatch::default(),
+            sends_on_read: expected == Kind::Metadata,
         };
         (stream_with_preface, received)
     }
@@ -61,6 +64,11 @@ impl<S> PrefacedStream<S> {
     /// Replaces the outgoing frame of a stream that was not used yet.
     pub(super) fn with_outgoing(self, outgoing: Bytes) -> Self {
         Self { outgoing: outgoing.into(), ..self }
+    }
+
+    /// Keeps the outgoing frame back until the first write or flush.
+    pub(crate) fn until_flushed(self) -> Self {
+        Self { sends_on_read: false, ..self }
     }
 
     /// Makes the stream fail once its server is no longer trusted.
@@ -116,7 +124,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for PrefacedStream<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = &mut *self;
         this.trust.check(cx)?;
-        if !this.outgoing.is_empty() && this.accepted == 0 && this.expected == Kind::Metadata {
+        if !this.outgoing.is_empty() && this.accepted == 0 && this.sends_on_read {
             // Sends the metadata also if the caller only reads.
             let _ = this.poll_write_preface(cx)?;
         }
@@ -211,6 +219,9 @@ impl<S: Layer> Transport for PrefacedStream<S> {
     fn reset(&self) {
         self.socket().reset();
     }
+
+    /// A sidecar sees a break by the missing end of TLS. That arrives behind the last bytes, which a reset may overtake.
+    fn set_reset_on_close(&self, _: bool) {}
 
     fn take_error(&self) -> Option<io::Error> {
         Transport::take_error(self.socket())

@@ -24,7 +24,8 @@ use super::support::{
     ways::{Ways, application_address},
 };
 
-/// A server that answers `/order` at once, and sends one message to `/watch` and keeps the stream.
+/// A server that answers `/order` at once, and sends one message to `/watch` and keeps the stream. It answers
+/// `/stall` once the upload has filled its window, and takes no more of it.
 #[derive(Clone)]
 struct Server {
     /// Streams that a client may open on a connection.
@@ -80,6 +81,13 @@ impl Server {
 
     async fn answer(self, request: Request<RecvStream>, mut respond: SendResponse<Bytes>) -> Result<(), h2::Error> {
         let (head, mut body) = request.into_parts();
+        if head.uri.path() == "/stall" {
+            while body.flow_control().available_capacity() > 0 {
+                body.data().await.transpose()?;
+            }
+            let mut stream = respond.send_response(Response::new(()), false)?;
+            return std::future::poll_fn(|cx| stream.poll_reset(cx)).await.map(drop);
+        }
         while let Some(data) = body.data().await {
             let _ = body.flow_control().release_capacity(data?.len());
         }
@@ -237,6 +245,34 @@ async fn errors_of_the_mesh_are_grpc_errors_with_their_reason() {
             assert!(message.contains("details"), "{way:?}, {when}: the message names the service: {status}");
         }
         ways.change(&[]).await;
+    }
+}
+
+#[tokio::test]
+async fn a_stream_that_breaks_ends_with_unavailable_and_is_cancelled_at_the_server() {
+    let server = Server::new(100, usize::MAX);
+    let ways = server.start(210).await;
+    let [_, (_, to)] = ways.addresses(PORT);
+    let mut client = Client { to, connection: None };
+    let mut stream = client.watch().await.unwrap();
+    ways.kill_gateway();
+    assert!(stream.data().await.is_none());
+    assert_eq!(stream.trailers().await.unwrap().unwrap()["grpc-status"], "14");
+    let mut cancelled = server.cancelled.subscribe();
+    tokio::time::timeout(TIMEOUT, cancelled.wait_for(|count| *count == 1)).await.unwrap().unwrap();
+}
+
+#[tokio::test]
+async fn uploads_that_fill_the_window_of_an_application_hold_up_no_other_caller() {
+    let ways = Server::new(100, usize::MAX).start(212).await;
+    for (way, to) in ways.addresses(PORT) {
+        let mut uploader = Client { to, connection: None }.connect().await.unwrap().ready().await.unwrap();
+        let (response, mut upload) =
+            uploader.send_request(Request::post("http://app/stall").body(()).unwrap(), false).unwrap();
+        upload.send_data(vec![0; 200_000].into(), false).unwrap();
+        let _stalled = response.await.unwrap();
+        let called = tokio::time::timeout(TIMEOUT, Client { to, connection: None }.call()).await;
+        assert_eq!(called, Ok(Ok("0".into())), "{way:?}");
     }
 }
 

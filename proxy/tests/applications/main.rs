@@ -8,6 +8,7 @@
     reason = "a test may fail loudly"
 )]
 
+mod breaks;
 mod changes;
 mod connections;
 mod egress;

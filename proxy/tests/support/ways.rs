@@ -86,6 +86,11 @@ impl Ways {
         self.gateway.streams("first")
     }
 
+    /// Ends the gateway between the clusters, with all its connections.
+    pub fn kill_gateway(&self) {
+        self.gateway.kill();
+    }
+
     /// Returns the sidecar of the client in the other cluster.
     pub fn remote_client(&self) -> &Sidecar {
         &self.clients[1].1

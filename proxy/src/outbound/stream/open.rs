@@ -1,6 +1,13 @@
 //! Opens a TCP stream to a service by priority and endpoint, as requests are forwarded.
 
-use std::{rc::Rc, sync::Arc, time::Instant};
+use std::{
+    future::poll_fn,
+    pin::pin,
+    rc::Rc,
+    sync::Arc,
+    task::Poll,
+    time::{Duration, Instant},
+};
 
 use isthmus_core::{
     name::ClusterName,
@@ -25,6 +32,28 @@ use crate::{
     worker::Worker,
 };
 
+/// Limit for the sidecar of an endpoint to check its policies and to connect to its application.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(10);
+/// Endpoints of one remote cluster that may refuse a stream before the next priority gets it.
+const MAX_REMOTE_ENDPOINTS: usize = 3;
+
+/// What a client asks of its stream.
+#[derive(Clone, Copy)]
+pub(crate) struct Opening<'a> {
+    /// The host that it has called.
+    pub(crate) host: &'a str,
+    pub(crate) when: OpenWhen,
+}
+
+/// When a stream counts as open.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OpenWhen {
+    /// The endpoint's sidecar has accepted it. The first bytes then travel without a further round trip.
+    Accepted,
+    /// That sidecar has also admitted it and, unless the port is one for HTTP, reached its application.
+    Confirmed,
+}
+
 /// An open stream to an endpoint.
 pub(crate) struct OpenedStream {
     pub(crate) stream: Rewind<Box<dyn Transport>>,
@@ -34,11 +63,34 @@ pub(crate) struct OpenedStream {
     pub(super) guard: Guard,
 }
 
-/// Opens a stream to the first endpoint that accepts it, priority by priority. The client has called `host`.
+impl OpenedStream {
+    /// Waits for the metadata of the endpoint's sidecar, if `when` asks for it. A sidecar that refuses the stream closes it
+    /// without. What a server sends first stays in the stream.
+    async fn confirmed(mut self, when: OpenWhen) -> Result<Self, String> {
+        if when == OpenWhen::Accepted || !self.peer.owes_metadata() {
+            return Ok(self);
+        }
+        let waiting = poll_fn(|context| {
+            let polled = pin!(self.stream.fill()).poll(context);
+            if self.peer.is_known() { Poll::Ready(true) } else { polled.map(|_| false) }
+        });
+        let waited = tokio::time::timeout(CONFIRMATION_TIMEOUT, waiting).await;
+        let endpoint = &self.upstream;
+        match waited {
+            Ok(true) => Ok(self),
+            Ok(false) => Err(format!(
+                "{endpoint} refuses the connection: its application does not listen, or a policy denies the client"
+            )),
+            Err(_) => Err(format!("{endpoint} did not reach its application within {CONFIRMATION_TIMEOUT:?}")),
+        }
+    }
+}
+
+/// Opens a stream to the first endpoint that accepts it, priority by priority.
 pub(crate) async fn open(
     worker: &Rc<Worker>,
     target: &Target<'_>,
-    host: &str,
+    opening: Opening<'_>,
 ) -> Result<OpenedStream, (ResponseFlag, String)> {
     let refuse = |flag, detail| {
         target.record_refusal();
@@ -49,7 +101,7 @@ pub(crate) async fn open(
     let chosen = chosen.ok_or_else(|| refuse(ResponseFlag::NoHealthyUpstream, no_usable_endpoint(target)))?;
     let admitted = target.breaker.map(CircuitBreaker::admit_connection).transpose();
     let permit = admitted.map_err(|overflow| refuse(ResponseFlag::UpstreamOverflow, overflow.to_string()))?;
-    let opened = try_priorities(worker, target, chosen, hash, host).await?;
+    let opened = try_priorities(worker, target, chosen, hash, opening).await?;
     Ok(OpenedStream { guard: Some(Box::new((opened.guard, permit))), ..opened })
 }
 
@@ -58,7 +110,7 @@ async fn try_priorities(
     target: &Target<'_>,
     (priorities, chosen): (&Priorities, usize),
     hash: Option<u64>,
-    host: &str,
+    opening: Opening<'_>,
 ) -> Result<OpenedStream, (ResponseFlag, String)> {
     let (mut last_error, mut rate_limited) = (None, RateLimited::default());
     let (list, mut call) = (&priorities.list, Call::connection(worker.number));
@@ -77,12 +129,12 @@ async fn try_priorities(
                 let opened = tokio::select! {
                     biased;
                     reason = order.wait_to_leave(cluster) => Err(reason),
-                    opened = open_remote(worker, &candidates, cluster, &order, host) => opened,
+                    opened = open_remote(worker, &candidates, cluster, &order, opening) => opened,
                 };
                 silence = opened.as_ref().err().and_then(|error| Silence::of(error, began.elapsed(), target));
                 Some(opened.map_err(|error| format!("{cluster}: {error}")))
             }
-            _ => open_local(worker, &candidates, host).await,
+            _ => open_local(worker, &candidates, opening).await,
         };
         let Some(opened) = opened else {
             attempt.discard();
@@ -120,14 +172,14 @@ fn failure(target: &Target<'_>, rate_limited: &RateLimited, last_error: Option<S
 async fn open_local(
     worker: &Rc<Worker>,
     candidates: &Candidates<'_>,
-    host: &str,
+    opening: Opening<'_>,
 ) -> Option<Result<OpenedStream, String>> {
     let (mut tried, mut result) = (TriedUpstreams::default(), None);
     while !matches!(result, Some(Ok(_)))
         && let Some(index) = candidates.pick_local(&tried)
     {
         tried.local.push(index);
-        result = Some(open_direct(worker, candidates.target, index, host).await);
+        result = Some(open_direct(worker, candidates.target, index, opening).await);
     }
     result
 }
@@ -137,30 +189,51 @@ pub(super) async fn open_direct(
     worker: &Rc<Worker>,
     target: &Target<'_>,
     index: usize,
-    host: &str,
+    opening: Opening<'_>,
 ) -> Result<OpenedStream, String> {
     let endpoint = target.state.endpoint_stats.get(index).zip(target.state.endpoints.local.get(index));
     let (stats, endpoint) = endpoint.ok_or("the endpoint no longer exists")?;
     let guard = stats.start_request();
     let server = server_of(worker, target, endpoint, None);
     let connected =
-        Connecting::new(worker, target, endpoint, host).with_server(server).connect(InnerProtocol::Tcp).await;
+        Connecting::new(worker, target, endpoint, opening.host).with_server(server).connect(InnerProtocol::Tcp).await;
     target.observe(stats, None, if connected.is_ok() { RequestResult::Success } else { RequestResult::NoResponse });
     let (stream, peer) = connected?;
     let stream = Rewind::new(expiring(stream, target.policy.connection_pool.as_deref()));
-    Ok(OpenedStream { stream, peer, upstream: Arc::clone(&stats.upstream), guard: Some(Box::new(guard)) })
+    let opened = OpenedStream { stream, peer, upstream: Arc::clone(&stats.upstream), guard: Some(Box::new(guard)) };
+    opened.confirmed(opening.when).await
 }
 
+/// Opens a stream to a remote cluster. If an endpoint refuses it, the gateway is asked for another one.
 async fn open_remote(
     worker: &Rc<Worker>,
     candidates: &Candidates<'_>,
     cluster: &ClusterName,
     order: &PriorityOrder<'_>,
+    opening: Opening<'_>,
+) -> Result<OpenedStream, ConnectError> {
+    let mut refusing = vec![];
+    loop {
+        let opened = open_through_gateway(worker, candidates, cluster, order, opening.host, refusing.clone()).await?;
+        refusing.push(opened.upstream.to_string());
+        match opened.confirmed(opening.when).await {
+            Err(_) if refusing.len() < MAX_REMOTE_ENDPOINTS.min(candidates.priority.usable as usize) => {}
+            confirmed => return confirmed.map_err(ConnectError::Unconfirmed),
+        }
+    }
+}
+
+async fn open_through_gateway(
+    worker: &Rc<Worker>,
+    candidates: &Candidates<'_>,
+    cluster: &ClusterName,
+    order: &PriorityOrder<'_>,
     host: &str,
+    avoid: Vec<String>,
 ) -> Result<OpenedStream, ConnectError> {
     let Candidates { target, priority, hash, .. } = *candidates;
     let key = target.pool_key(priority, cluster, Protocol::Http1);
-    let opener = StreamOpener::new(target, priority, &key, vec![]).with_affinity(hash);
+    let opener = StreamOpener::new(target, priority, &key, avoid).with_affinity(hash);
     let opener = opener.with_last_resort(order.is_last_resort(cluster));
     let began = Instant::now();
     let opened = match opener.open(worker, InnerProtocol::Tcp).await {

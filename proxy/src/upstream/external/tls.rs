@@ -64,7 +64,7 @@ impl Originator {
                 let chain =
                     stream.get_ref().1.peer_certificates().filter(|_| settings.mode == ClientTlsMode::IstioMutual);
                 let trust = chain.map(|chain| tls::VerifiedPeer::new(identity, chain).watch(std::time::Duration::ZERO));
-                Ok(Box::new(TlsTransport(stream.into(), trust.unwrap_or_default())))
+                Ok(Box::new(TlsTransport::to_server(stream, trust.unwrap_or_default(), protocol != InnerProtocol::Tcp)))
             }
             Err(error) => {
                 let reason = tls::explain(&error).replace("unexpected error: ", "");
