@@ -50,6 +50,10 @@ fn write_cluster(plan: &Plan, cluster: &ClusterPlan, state: &StateDir) -> Result
             write_enrolment(plan, cluster, state, &process)?;
         }
     }
+    // The examples would refer to services that do not exist.
+    if plan.clusters.iter().all(|cluster| cluster.workloads.is_empty()) {
+        return Ok(());
+    }
     write_examples(cluster, &state.config_dir(name))
 }
 

@@ -40,6 +40,8 @@ const TOKEN_TTL: Duration = Duration::from_secs(3600);
 const PORT_RELEASE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Interval between attempts while a process starts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(25);
+/// Interval between two looks at the status of all clusters, which asks every process.
+const STATUS_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A running mesh.
 pub struct Mesh {
@@ -107,9 +109,14 @@ impl Mesh {
             federation::join(federation_admin_address(cluster), &token, &[]).await?;
             step(format!("{} joined with a token of {}", cluster.name, first.name));
         }
-        let url = self.probe_url();
-        step(format!("waiting for the first response from {url} in {}", first.name));
-        self.wait_for_response(first, url).await?;
+        if first.workloads.is_empty() {
+            step("waiting until all clusters reach each other".to_owned());
+            self.wait_until_converged().await?;
+        } else {
+            let url = self.probe_url();
+            step(format!("waiting for the first response from {url} in {}", first.name));
+            self.wait_for_response(first, url).await?;
+        }
         let elapsed = self.started_at.elapsed();
         let mut progress = self.progress.lock();
         progress.step = None;
@@ -154,6 +161,18 @@ impl Mesh {
                 _ => sleep(RETRY_INTERVAL).await,
             }
         }
+    }
+
+    /// Without workloads there is no request that could show a working mesh.
+    async fn wait_until_converged(&self) -> Result<()> {
+        let until = Instant::now() + START_TIMEOUT;
+        while !self.status().await.is_converged() {
+            if Instant::now() > until {
+                bail!("some clusters do not reach each other after {} s", START_TIMEOUT.as_secs());
+            }
+            sleep(STATUS_INTERVAL).await;
+        }
+        Ok(())
     }
 
     fn last_exit(&self, cluster: &ClusterName, role: Role) -> String {

@@ -65,7 +65,7 @@ pub struct Tuning {
 }
 
 impl Default for Tuning {
-    /// A new leader is elected within 0.6 to 1.2 s.
+    /// Among close clusters, an election starts 1.8 to 2.4 s after the last call of the leader.
     fn default() -> Self {
         Self {
             heartbeat_ms: 150,
@@ -97,7 +97,7 @@ pub struct ClusterPlan {
     pub region: String,
     /// Its zones; control, the federation member and the gateways run in the first.
     pub zones: Vec<String>,
-    /// Number of gateways; ignored for a witness, which has none.
+    /// Number of gateways; a witness has none.
     #[serde(default = "one_gateway")]
     pub gateways: u8,
     /// Its workloads; the mesh DNS of the cluster resolves names for the first one.
@@ -175,10 +175,10 @@ impl ClusterPlan {
         exact.or_else(|| self.workloads.iter().find(|workload| workload.name.starts_with(name)))
     }
 
-    /// Returns true for a witness: a cluster without workloads, which only adds a voter to the federation.
+    /// Returns true for a witness: a cluster without workloads and gateways, which only adds a voter to the federation.
     #[must_use]
     pub fn is_witness(&self) -> bool {
-        self.workloads.is_empty()
+        self.workloads.is_empty() && self.gateways == 0
     }
 
     /// The workload without an application.
@@ -189,8 +189,8 @@ impl ClusterPlan {
 
     /// Name and address of each gateway process.
     pub fn gateways(&self) -> impl Iterator<Item = (String, IpAddr)> {
-        let (at, count) = (self.addresses(), if self.is_witness() { 0 } else { self.gateways });
-        (1..=count).map(move |index| (gateway_name(index), at.gateway_at(index)))
+        let at = self.addresses();
+        (1..=self.gateways).map(move |index| (gateway_name(index), at.gateway_at(index)))
     }
 
     /// All its processes; control, the federation member and the gateways come first, because the others wait for them.

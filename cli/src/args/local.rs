@@ -53,9 +53,12 @@ fn path_from_env(variable: &str) -> Option<PathBuf> {
 
 #[derive(Debug, Args)]
 pub struct UpArgs {
-    /// Start this many clusters.
-    #[arg(long, value_name = "NUMBER", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=9))]
+    /// Start this many clusters: up to 9, or up to 50 with --no-workloads.
+    #[arg(long, value_name = "NUMBER", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=50))]
     pub clusters: u8,
+    /// Start only control, the federation member and the gateways of each cluster.
+    #[arg(long)]
+    pub no_workloads: bool,
     /// Add a cluster without workloads that only votes, so that a mesh of two clusters survives the loss of one.
     #[arg(long)]
     pub witness: bool,

@@ -65,6 +65,7 @@ fn spawn(state: &StateDir, up: &UpArgs, log: &Path) -> Result<Child> {
         .args(["up", "--background", "--plain"])
         .args(["--clusters", &up.clusters.to_string(), "--first-number", &up.first_number.to_string()])
         .args(["--gateways", &up.gateways.to_string()])
+        .args(up.no_workloads.then_some("--no-workloads"))
         .args(up.no_ingress.then_some("--no-ingress"))
         .args(up.witness.then_some("--witness"))
         .args(up.emulate_wan.then_some("--emulate-wan"))

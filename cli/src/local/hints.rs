@@ -12,6 +12,13 @@ pub fn hints(plan: &Plan, state: &StateDir) -> String {
     let Some(first) = plan.clusters.first() else { return String::new() };
     let client = first.client_workload().map_or_else(String::new, |client| first.address_of(client).to_string());
     let control = first.addresses().control();
+    if first.workloads.is_empty() {
+        return format!(
+            "dashboard: http://{control}:{}/\ntry next:\n{}  isthmus clusters; isthmus federation status\n",
+            ports::DASHBOARD,
+            alias_command(state)
+        );
+    }
     let last = plan.clusters.iter().rfind(|cluster| !cluster.is_witness()).map_or("", |cluster| cluster.name.as_str());
     // One cluster alone has no details.
     let has_details = plan.clusters.iter().any(|cluster| cluster.workload("details").is_some());

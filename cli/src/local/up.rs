@@ -30,7 +30,7 @@ const REDRAW_INTERVAL: Duration = Duration::from_secs(1);
 /// Fails if the mesh cannot start, for example because an address is in use.
 pub async fn run(state: &StateDir, up: &UpArgs) -> Result<()> {
     isthmus_runtime::disk::create_private_files();
-    let plan = bookinfo::plan(up.clusters, up.first_number)?.with_ingress(!up.no_ingress);
+    let plan = initial_plan(up)?;
     let plan = bookinfo::with_gateways(plan, up.gateways);
     let plan = if up.witness { bookinfo::with_witness(plan)? } else { plan };
     let plan = if up.emulate_wan { bookinfo::with_namespaces(plan) } else { plan };
@@ -47,6 +47,24 @@ pub async fn run(state: &StateDir, up: &UpArgs) -> Result<()> {
     }
     // The kernel kills a child when the thread that started it ends, so this runs on the main thread.
     foreground(state, plan, up).await
+}
+
+fn initial_plan(up: &UpArgs) -> Result<Plan> {
+    anyhow::ensure!(
+        up.first_number.checked_add(up.clusters).is_some_and(|end| end < u8::MAX),
+        "{} clusters do not fit into the addresses from {} on; choose a lower --first-number",
+        up.clusters,
+        up.first_number
+    );
+    if up.no_workloads {
+        return Ok(bookinfo::without_workloads(up.clusters, up.first_number)?);
+    }
+    anyhow::ensure!(
+        up.clusters <= bookinfo::MAX_CLUSTERS,
+        "the demo runs in {} clusters at most; add --no-workloads for more",
+        bookinfo::MAX_CLUSTERS
+    );
+    Ok(bookinfo::plan(up.clusters, up.first_number)?.with_ingress(!up.no_ingress))
 }
 
 async fn foreground(state: &StateDir, plan: Plan, up: &UpArgs) -> Result<()> {

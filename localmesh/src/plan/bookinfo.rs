@@ -44,6 +44,20 @@ pub fn plan(clusters: u8, first_number: u8) -> Result<Plan, InvalidName> {
     Ok(Plan { mesh: MESH_DOMAIN.parse()?, clusters, tuning: Tuning::default() })
 }
 
+/// Creates clusters of only control, a federation member and a gateway. Those beyond the regions of the demo are named
+/// `cluster-10` and so on.
+///
+/// # Errors
+/// See [`plan`].
+pub fn without_workloads(clusters: u8, first_number: u8) -> Result<Plan, InvalidName> {
+    let bare_cluster = |index: usize| {
+        let name = NAMES.get(index).map_or_else(|| format!("cluster-{}", index + 1), ToString::to_string);
+        Ok(ClusterPlan { workloads: vec![], ..cluster(&name, index, first_number)? })
+    };
+    let clusters = (0..usize::from(clusters)).map(bare_cluster).collect::<Result<_, InvalidName>>()?;
+    Ok(Plan { mesh: MESH_DOMAIN.parse()?, clusters, tuning: Tuning::default() })
+}
+
 /// Adds a witness: a cluster with only control and a federation member, whose purpose is its vote.
 ///
 /// # Errors
@@ -190,6 +204,13 @@ mod tests {
         assert_eq!(clusters_with("reviews"), ["us-east", "us-west", "eu-west"]);
         assert_eq!(clusters_with("ratings"), ["us-east", "eu-west"]);
         assert!(plan.processes().len() <= 45, "{}", plan.processes().len());
+    }
+
+    #[test]
+    fn clusters_without_workloads_have_gateways_and_a_witness_has_none() {
+        let plan = with_witness(without_workloads(30, 1).unwrap()).unwrap();
+        assert_eq!(plan.processes().len(), 30 * 3 + 2);
+        assert_eq!(plan.clusters.iter().map(|cluster| &cluster.name).collect::<BTreeSet<_>>().len(), 31);
     }
 
     #[test]
