@@ -32,7 +32,7 @@ mod trust;
 use clap::{Args, Parser, Subcommand};
 
 pub use capture::{CaptureArgs, RuleBackend};
-pub use cluster::{ClusterCommand, ProcessArgs};
+pub use cluster::{AddressArgs, ClusterCommand, ProcessArgs};
 use completion::{complete_service, complete_workload};
 pub use context::ContextArgs;
 pub use dashboard::{DashboardArgs, SortKey, TrafficArgs};

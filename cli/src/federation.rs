@@ -41,8 +41,15 @@ pub async fn run(target: &MeshTarget, command: FederationCommand) -> Result<()> 
             let names = (parsed.cluster.as_str(), parsed.mesh.as_str());
             install::install_before_join(target, &selector, names, install).await?;
             let member = target.member_address(&selector, Some(&parsed.cluster)).await?;
-            federation::join(member, token.trim(), &target.gateway_addresses().await?).await?;
-            stdout::write_line(format_args!("{} joined mesh {}", parsed.cluster, parsed.mesh));
+            let response = federation::join(member, token.trim(), &target.gateway_addresses().await?).await?;
+            let Token { cluster, mesh, issuer, .. } = &parsed;
+            if response.get("reconnected") == Some(&Value::Bool(true)) {
+                stdout::write_line(format_args!(
+                    "{cluster} is a member of mesh {mesh} already, and has reached {issuer} at the address in the token"
+                ));
+            } else {
+                stdout::write_line(format_args!("{cluster} joined mesh {mesh}"));
+            }
         }
     }
     Ok(())

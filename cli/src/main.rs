@@ -11,6 +11,7 @@
 //! | [`dashboard`] | `dashboard`, `top` and `edges` |
 //! | [`failover`] | `failover`, `service`, `cluster drain` and `undrain` |
 //! | [`federation`], [`tokens`] | `bootstrap`, `token`, `join`, and the other commands of `cluster` |
+//! | [`address`] | `cluster address` |
 //! | [`members`] | `federation status`, `backup` and `restore` |
 //! | [`trust`] | `trust show` and `rotate` |
 //! | [`diagnostics`] | `log-level` and `bug-report` |
@@ -18,6 +19,7 @@
 //! | [`settings`] | values of the Helm chart, for `--set` |
 //! | [`output`], [`shutdown`] | standard output, signals |
 
+mod address;
 mod args;
 mod capture;
 mod dashboard;
@@ -141,6 +143,7 @@ async fn run_cluster_command(target: &MeshTarget, command: ClusterCommand) -> an
         ClusterCommand::Drain(drain) => failover::drain(target, drain).await,
         ClusterCommand::Undrain { cluster, change } => failover::undrain(target, cluster, &change).await,
         ClusterCommand::Eject { cluster, selector } => federation::eject(target, &cluster, &selector).await,
+        ClusterCommand::Address(args) => address::run(target, &args).await,
         ClusterCommand::Vote { cluster, selector } => federation::move_vote(target, &cluster, &selector).await,
         ClusterCommand::Operators { clusters, selector } => federation::operators(target, &clusters, &selector).await,
     }

@@ -16,12 +16,18 @@ use crate::{
     target::MeshTarget,
 };
 
-const COLUMNS: [Column; 5] = [
+const COLUMNS: [Column; 7] = [
     ("CLUSTER", |row| field(row, "cluster")),
     ("ROLE", |row| field(row, "role")),
     ("CONNECTED", |row| field(row, "connected")),
     ("OPERATOR", |row| field(row, "operator")),
-    ("PROBLEM", |row| field(row, "excluded")),
+    ("CARRIER", |row| field(row, "carrier")),
+    ("RTT", |row| table::format_micros(row.get("round_trip_us").and_then(Value::as_u64).unwrap_or_default())),
+    ("PROBLEM", |row| {
+        // Members of earlier releases state only exclusions. A session over QUIC has only a dial error, which names TCP.
+        let mut stated = ["problem", "excluded", "dial_error"].into_iter().filter_map(|key| row.get(key)?.as_str());
+        stated.next().unwrap_or("-").chars().filter(|character| !character.is_control()).collect()
+    }),
 ];
 
 /// Runs a subcommand of `isthmus federation`.
@@ -100,6 +106,9 @@ fn rows(status: &Value) -> Value {
         Some(json!({
             "cluster": cluster, "role": role, "operator": member.get("operator"), "excluded": member.get("excluded"),
             "connected": sessions.contains(cluster) || status.get("cluster") == Some(cluster),
+            "addresses": member.get("addresses"), "applied": member.get("applied"), "lag": member.get("lag"),
+            "carrier": member.get("carrier"), "round_trip_us": member.get("round_trip_us"),
+            "dial_error": member.get("dial_error"), "problem": member.get("problem"),
         }))
     };
     let members = names("members");
@@ -115,17 +124,19 @@ mod tests {
     fn each_member_has_a_row_with_its_role_and_the_reason_of_its_exclusion() {
         let member = |cluster: &str, excluded: Value, ejected: bool| json!({ "cluster": cluster, "operator": cluster == "east", "ejected": ejected, "excluded": excluded });
         let status = json!({
-            "cluster": "east", "leader": "east", "voters": ["east", "west"], "learners": ["north"], "sessions": ["west"],
+            "cluster": "east", "leader": "east", "voters": ["east", "west"], "learners": ["north"], "sessions": ["west", "south"],
             "members": [
                 member("east", Value::Null, false), member("west", json!("an older copy"), false),
                 member("north", Value::Null, false), member("gone", Value::Null, true),
+                { "cluster": "south", "carrier": "quic", "round_trip_us": 600_000, "dial_error": "TCP is refused" },
             ],
         });
         let text = table::render(&rows(&status), &COLUMNS).unwrap();
         let lines: Vec<Vec<_>> = text.lines().map(|line| line.split_whitespace().collect()).collect();
-        assert_eq!(lines.len(), 4, "{text}");
-        assert_eq!(lines[1], ["east", "leader", "yes", "yes", "-"]);
-        assert_eq!(lines[2], ["west", "voter", "yes", "no", "an", "older", "copy"]);
-        assert_eq!(lines[3], ["north", "learner", "no", "no", "-"]);
+        assert_eq!(lines.len(), 5, "{text}");
+        assert_eq!(lines[1], ["east", "leader", "yes", "yes", "-", "-", "-"]);
+        assert_eq!(lines[2], ["west", "voter", "yes", "no", "-", "-", "an", "older", "copy"]);
+        assert_eq!(lines[3], ["north", "learner", "no", "no", "-", "-", "-"]);
+        assert_eq!(lines[4], ["south", "-", "yes", "-", "quic", "600.0", "ms", "TCP", "is", "refused"]);
     }
 }

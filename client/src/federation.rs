@@ -68,6 +68,16 @@ pub async fn eject(member: SocketAddr, cluster: &str) -> Result<Value> {
         .with_context(|| format!("the member at {member} did not eject {cluster}"))
 }
 
+/// Tells a member the addresses (`host:port`) of another cluster. The response says whether it has reached that one.
+///
+/// # Errors
+/// Fails if the member does not respond, the other cluster is not a member, or an address is malformed.
+pub async fn set_address(member: SocketAddr, cluster: &str, addresses: &[String]) -> Result<Value> {
+    admin::post_json(member, "/address", &json!({ "cluster": cluster, "addresses": addresses }), REQUEST_TIMEOUT)
+        .await
+        .with_context(|| format!("the member at {member} did not take the address of {cluster}"))
+}
+
 /// Replaces the list of operator clusters.
 ///
 /// # Errors

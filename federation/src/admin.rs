@@ -1,5 +1,5 @@
 //! The HTTP routes of a member on its admin port, which `isthmus` commands use: bootstrap, join, tokens, eject,
-//! operators, vote, status, backup and restore.
+//! addresses, operators, vote, status, backup and restore.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,6 +12,7 @@ use axum::{
     routing::{get, post},
 };
 use isthmus_runtime::wall_clock::unix_ms;
+use isthmus_wire::federation::PeerDetails;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::watch;
@@ -85,6 +86,13 @@ struct ClusterRequest {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
+struct AddressRequest {
+    cluster: String,
+    addresses: Vec<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
 struct OperatorsRequest {
     clusters: Vec<String>,
 }
@@ -97,6 +105,7 @@ pub fn routes(member: PendingMember) -> Router {
         .route("/tokens", post(create_token).get(list_tokens))
         .route("/tokens/revoke", post(revoke_token))
         .route("/eject", post(eject))
+        .route("/address", post(set_address))
         .route("/operators", post(set_operators))
         .route("/vote", post(transfer_vote))
         .route("/status", get(status))
@@ -118,8 +127,8 @@ async fn bootstrap(
 async fn join(State(member): State<PendingMember>, Json(request): Json<JoinRequest>) -> Result<Json<Value>, Refusal> {
     let member = ready_member(&member).await?;
     member.set_default_advertise(request.advertise);
-    join::redeem_token(&member, &request.token).await?;
-    Ok(Json(json!({ "mesh": member.mesh(), "cluster": member.cluster() })))
+    let reconnected = join::redeem_token(&member, &request.token).await? == join::Redeemed::Reconnected;
+    Ok(Json(json!({ "mesh": member.mesh(), "cluster": member.cluster(), "reconnected": reconnected })))
 }
 
 async fn create_token(
@@ -162,6 +171,13 @@ async fn eject(
     Ok(Json(json!({ "ejected": request.cluster, "local": is_local, "why": reason })))
 }
 
+async fn set_address(
+    State(member): State<PendingMember>,
+    Json(request): Json<AddressRequest>,
+) -> Result<impl IntoResponse, Refusal> {
+    ready_member(&member).await?.relocate(&request.cluster, request.addresses).await.map(Json)
+}
+
 async fn set_operators(
     State(member): State<PendingMember>,
     Json(request): Json<OperatorsRequest>,
@@ -194,15 +210,22 @@ async fn restore_backup(State(member): State<PendingMember>, file: Bytes) -> Res
 async fn status(State(member): State<PendingMember>) -> Result<Json<Value>, Refusal> {
     let member = ready_member(&member).await?;
     let status = member.status();
+    let peers = member.peers(unix_ms());
     let members: Vec<_> = member
         .store
         .members()
         .into_iter()
         .map(|record| {
+            // An ejected member has no details.
+            let peer = peers.iter().find(|peer| peer.cluster == record.cluster).cloned();
+            let peer = peer.unwrap_or_else(|| PeerDetails { addresses: record.addresses, ..PeerDetails::default() });
+            let text = |text: String| Some(text).filter(|text| !text.is_empty());
             json!({
-                "cluster": record.cluster, "trust_domain": record.trust_domain, "addresses": record.addresses,
+                "cluster": record.cluster, "trust_domain": record.trust_domain, "addresses": peer.addresses,
                 "raft_id": record.raft_id, "operator": record.operator, "ejected": record.ejected,
                 "issuer": record.issuer, "excluded": member.exclusion_of(&record.cluster),
+                "applied": peer.applied, "lag": peer.lag, "carrier": text(peer.carrier),
+                "round_trip_us": peer.round_trip_us, "dial_error": text(peer.dial_error), "problem": text(peer.problem),
             })
         })
         .collect();

@@ -22,7 +22,8 @@ pub struct Config {
     pub timing: Timing,
 }
 
-/// The timing of Raft (docs/decisions.md, 14).
+/// The timing of Raft among members that are close to each other (docs/decisions.md, 14). Timeouts grow with the round
+/// trip.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Timing {
@@ -48,5 +49,5 @@ pub const MAX_MESSAGE_SIZE: usize = 64 << 20;
 pub const MAX_PART_SIZE: usize = 256 << 10;
 /// Statements are collected for this long and then written to the log together.
 pub const BATCH_INTERVAL: Duration = Duration::from_millis(200);
-/// A write fails if it finds no leader and no quorum within this time.
+/// A write fails if it finds no leader and no quorum within this time and some round trips.
 pub const WRITE_TIMEOUT: Duration = Duration::from_secs(4);

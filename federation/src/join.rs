@@ -8,7 +8,7 @@ use std::time::SystemTime;
 
 pub use self::{
     issuer::{admit_joiner, check_clock, check_request, issue_token, join_response, member_record},
-    joiner::{membership_history, redeem_token},
+    joiner::{Redeemed, membership_history, redeem_token},
 };
 
 /// The header of a join request with the time of the new cluster, in Unix seconds. Older releases do not send it.

@@ -15,6 +15,8 @@
 //! | [`mod@raft`] | Runs openraft with redb files, over sessions |
 //! | [`log_check`] | Keeps a member with an older copy of its log out of votes and replication |
 //! | [`session`] | One stream between two members, opened by either side |
+//! | `dialer` | Connects to another member, over TCP or QUIC |
+//! | `address_hints` | Addresses of moved clusters, from an operator or a token |
 //! | [`store`], [`watcher`] | What this member knows now, and the history that watchers resume from |
 //! | [`batch`] | Chooses the statements of a log entry |
 //! | [`voters`] | Decides which members vote |
@@ -24,11 +26,13 @@
 //! | [`backup`] | The file of a backup |
 //! | [`grpc`], [`admin`] | The gRPC service, and the HTTP routes for operators |
 
+mod address_hints;
 pub mod admin;
 pub mod backup;
 pub mod batch;
 mod blocking;
 mod config;
+mod dialer;
 mod error;
 pub mod exchange;
 pub mod grpc;

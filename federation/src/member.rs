@@ -10,6 +10,7 @@ mod exclusion;
 mod local_ejection;
 mod propose;
 mod raft_membership;
+mod relocate;
 mod requests;
 mod restore;
 mod revoke;
@@ -23,6 +24,7 @@ use std::{
     collections::BTreeMap,
     path::PathBuf,
     sync::{Arc, OnceLock},
+    time::Instant,
 };
 
 use isthmus_runtime::{drain::Drain, errors::root_cause, identity::Identity};
@@ -36,7 +38,9 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::local_ejection::EjectionStatus;
 use crate::{
+    address_hints::AddressHints,
     config::Config,
+    dialer::DialErrors,
     error::{Error, Refusal},
     exchange::{calls::Controls, summaries::Summaries},
     log_check::LogCheck,
@@ -80,6 +84,11 @@ pub struct Member {
     pub details: tokio::sync::watch::Sender<MemberDetails>,
     /// The addresses to advertise if the configuration has none.
     default_advertise: Mutex<Vec<String>>,
+    address_hints: AddressHints,
+    /// Why dialling has failed, by cluster.
+    dial_errors: Mutex<BTreeMap<String, DialErrors>>,
+    /// When the last heartbeat of the local control went to the other members.
+    last_heartbeat: Mutex<Option<Instant>>,
     /// True once control has sent the roots of the local trust domain. It is locked while the trusted roots change.
     has_roots_from_control: Mutex<bool>,
     /// Published statements that are not in the log yet, by cluster and key.
@@ -109,6 +118,7 @@ impl Member {
         drain: Drain,
     ) -> Result<Arc<Self>, Error> {
         let member = Arc::new(Self {
+            address_hints: AddressHints::load(config.common.state_dir.join("addresses.json")),
             config,
             identity,
             key,
@@ -118,6 +128,8 @@ impl Member {
             controls: Controls::default(),
             details: Default::default(),
             default_advertise: Mutex::default(),
+            dial_errors: Mutex::default(),
+            last_heartbeat: Mutex::default(),
             has_roots_from_control: Mutex::default(),
             pending_statements: Mutex::default(),
             local_ejections: Mutex::default(),

@@ -1,10 +1,13 @@
 //! Raft for the federation: openraft with its log and snapshots in redb files, over member sessions.
 
+pub mod forwarded;
 pub mod log;
 pub mod network;
 mod snapshot_file;
 pub mod snapshot_transfer;
 pub mod state_machine;
+pub mod timeouts;
+pub mod timers;
 
 use std::sync::Arc;
 
@@ -81,16 +84,28 @@ impl<C> MeshTypeConfig for C where
 {
 }
 
-/// Returns the openraft configuration of a member.
+/// Returns the openraft configuration of a member. Its Raft needs [`timers::run`].
 ///
 /// # Errors
-/// Fails if openraft refuses the timing, for example a heartbeat interval above the election timeout.
+/// Fails unless the heartbeat interval, the shortest and the longest election timeout are in ascending order.
 pub fn config(mesh: &str, timing: Timing) -> Result<Arc<openraft::Config>, Error> {
+    let Timing { heartbeat_ms, election_min_ms, election_max_ms } = timing;
+    if !(0 < heartbeat_ms && heartbeat_ms < election_min_ms && election_min_ms < election_max_ms) {
+        return Err(Error::Raft(format!(
+            "`timing` must have 0 < heartbeat_ms < election_min_ms < election_max_ms, and has {heartbeat_ms}, \
+             {election_min_ms} and {election_max_ms}"
+        )));
+    }
+    let lease = timing.leader_lease_ms();
     let config = openraft::Config {
         cluster_name: mesh.to_owned(),
-        heartbeat_interval: timing.heartbeat_ms,
-        election_timeout_min: timing.election_min_ms,
-        election_timeout_max: timing.election_max_ms,
+        enable_heartbeat: false,
+        enable_elect: false,
+        // Without openraft's timers, these three are the longest wait for the answer to a heartbeat, the longest wait
+        // for a vote, and the leader's lease. They have to ascend.
+        heartbeat_interval: lease - 2,
+        election_timeout_min: lease - 1,
+        election_timeout_max: lease,
         enable_pre_vote: Some(true),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_INTERVAL),
         ..openraft::Config::default()

@@ -3,7 +3,9 @@
 //!
 //! Each member tells the others which clusters it receives from directly. They relay to it the statements of the rest.
 
+mod call;
 mod handle;
+mod round_trip;
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -14,16 +16,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use isthmus_wire::federation::{
-    LogState, ProposeResponse, RaftRequest, RaftResponse, Reachability, SessionFrame, SignedStatement,
-    session_frame::Body,
-};
+use isthmus_wire::federation::{Carrier, LogState, Reachability, SessionFrame, SignedStatement, session_frame::Body};
 use parking_lot::Mutex;
-use prost::Message;
 use tokio::sync::{mpsc, oneshot, watch};
 
+pub use self::call::CallError;
 pub(crate) use self::handle::{PendingSession, SessionHandle};
-use crate::config::MAX_MESSAGE_SIZE;
+use self::round_trip::RoundTrip;
 
 /// A session that has been silent for this long does not count as alive, because a heartbeat arrives every second.
 /// Other members then relay the statements of its cluster, before its heartbeat counts as missed and long before the
@@ -32,41 +31,6 @@ const SILENCE_TIMEOUT: Duration = Duration::from_millis(1500);
 /// The number of frames that can wait for a slow session. Statements beyond it are dropped, and arrive later through
 /// the Raft log.
 const SEND_QUEUE: usize = 4096;
-
-/// The reason why a call got no response.
-#[derive(Clone, Debug, thiserror::Error)]
-pub enum CallError {
-    /// There is no session with the member.
-    #[error("no session with the member of {0}")]
-    NoSession(String),
-    /// The call is larger than a message, which would end the session.
-    #[error("a call to the member of {cluster} has {size} bytes, and a message may have {MAX_MESSAGE_SIZE}")]
-    TooLarge {
-        /// The cluster of the member.
-        cluster: String,
-        /// The size of the call.
-        size: usize,
-    },
-    /// The member did not respond in time.
-    #[error("the member of {0} did not respond in time")]
-    Timeout(String),
-    /// One of the two members is excluded from replication.
-    #[error("no replication with the member of {cluster}: {reason}")]
-    Excluded {
-        /// The cluster of the member.
-        cluster: String,
-        /// The reason.
-        reason: String,
-    },
-    /// The member responded with an error.
-    #[error("the member of {cluster} refused the call: {reason}")]
-    Refused {
-        /// The cluster of the member.
-        cluster: String,
-        /// The error.
-        reason: String,
-    },
-}
 
 type PendingCalls = Arc<Mutex<HashMap<u64, oneshot::Sender<Body>>>>;
 
@@ -77,6 +41,9 @@ struct Session {
     pending_calls: PendingCalls,
     close: Arc<tokio::sync::Notify>,
     last_received: Arc<Mutex<Instant>>,
+    carrier: Carrier,
+    /// The highest version of the wire protocol that the other member speaks.
+    wire_max: u32,
 }
 
 /// The member of another cluster. There may be several sessions with it, because both sides may dial at once, and the
@@ -88,6 +55,7 @@ struct Peer {
     reachable: Option<BTreeSet<String>>,
     /// True if its release has [`crate::exchange`].
     has_exchange: bool,
+    round_trip: RoundTrip,
 }
 
 impl Peer {
@@ -126,7 +94,7 @@ impl Sessions {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let (pending_calls, close) = Default::default();
         let last_received = Arc::new(Mutex::new(Instant::now()));
-        let session = Session { id, outgoing, pending_calls, close, last_received };
+        let session = Session { id, outgoing, pending_calls, close, last_received, carrier: Carrier::Tcp, wire_max: 1 };
         (PendingSession::new(cluster, session, self.clone()), frames)
     }
 
@@ -177,55 +145,14 @@ impl Sessions {
         Some(self.peers.lock().get(cluster)?.most_recent()?.last_received.lock().elapsed())
     }
 
-    /// Sends a request and returns the response.
-    pub(crate) async fn call(&self, cluster: &str, body: Body, timeout: Duration) -> Result<Body, CallError> {
-        let session = self.peers.lock().get(cluster).and_then(Peer::most_recent).cloned();
-        let session = session.ok_or_else(|| CallError::NoSession(cluster.to_owned()))?;
-        let id = self.next_id.fetch_add(1, Ordering::Relaxed);
-        let (sender, response) = oneshot::channel();
-        let frame = SessionFrame { id, body: Some(body) };
-        let size = frame.encoded_len();
-        if size > MAX_MESSAGE_SIZE {
-            return Err(CallError::TooLarge { cluster: cluster.to_owned(), size });
-        }
-        session.pending_calls.lock().insert(id, sender);
-        let response = match session.outgoing.try_send(frame) {
-            Ok(()) => tokio::time::timeout(timeout, response).await.ok().and_then(Result::ok),
-            Err(_) => None,
-        };
-        session.pending_calls.lock().remove(&id);
-        response.ok_or_else(|| CallError::Timeout(cluster.to_owned()))
+    /// Returns the measured round trip to the member of a cluster, if there is a session with it.
+    pub(crate) fn round_trip(&self, cluster: &str) -> Option<Duration> {
+        self.peers.lock().get(cluster)?.round_trip.estimate()
     }
 
-    /// Sends a call of Raft and returns the response.
-    pub(crate) async fn call_raft(
-        &self,
-        cluster: &str,
-        method: &str,
-        body: Vec<u8>,
-        timeout: Duration,
-    ) -> Result<Vec<u8>, CallError> {
-        let request = Body::Raft(RaftRequest { method: method.to_owned(), body });
-        match self.call(cluster, request, timeout).await? {
-            Body::RaftResponse(RaftResponse { body, error }) if error.is_empty() => Ok(body),
-            Body::RaftResponse(RaftResponse { error, .. }) => {
-                Err(CallError::Refused { cluster: cluster.to_owned(), reason: error })
-            }
-            _ => Err(CallError::Timeout(cluster.to_owned())),
-        }
-    }
-
-    /// Sends a command to the Raft leader, which proposes it.
-    pub(crate) async fn propose(
-        &self,
-        cluster: &str,
-        command: Vec<u8>,
-        timeout: Duration,
-    ) -> Result<ProposeResponse, CallError> {
-        match self.call(cluster, Body::Propose(command), timeout).await? {
-            Body::ProposeResponse(response) => Ok(response),
-            _ => Err(CallError::Timeout(cluster.to_owned())),
-        }
+    /// Returns what carries the session on which this member sends to that of a cluster.
+    pub(crate) fn carrier(&self, cluster: &str) -> Option<Carrier> {
+        Some(self.peers.lock().get(cluster)?.most_recent()?.carrier)
     }
 
     /// Sends a statement to every connected member.
@@ -275,7 +202,7 @@ mod tests {
             .into_iter()
             .map(|cluster| {
                 let (pending, frames) = sessions.prepare(cluster);
-                (cluster, pending.open(), frames)
+                (cluster, pending.open(Carrier::Tcp, 2), frames)
             })
             .collect();
         for (cluster, clusters) in [("isolated", &["local"][..]), ("connected", &["local", "origin"]), ("from", &[])] {
@@ -293,7 +220,7 @@ mod tests {
         let sessions = Sessions::default();
         let open = || {
             let (pending, frames) = sessions.prepare("isolated");
-            (pending.open(), frames)
+            (pending.open(Carrier::Tcp, 2), frames)
         };
         // Both sides dialled at once, and each sends on the session that it opened.
         let ((first, mut first_frames), (second, mut second_frames)) = (open(), open());
@@ -306,15 +233,5 @@ mod tests {
         drop(second);
         sessions.relay("from", &statement);
         assert!(first_frames.try_recv().is_ok(), "the first session is the only one left");
-    }
-
-    #[tokio::test]
-    async fn a_call_that_would_end_the_session_is_not_sent() {
-        let sessions = Sessions::default();
-        let (pending, mut frames) = sessions.prepare("west");
-        let _session = pending.open();
-        let call = sessions.call_raft("west", "append", vec![0; MAX_MESSAGE_SIZE], Duration::from_secs(1)).await;
-        assert!(matches!(call, Err(CallError::TooLarge { .. })), "{call:?}");
-        assert!(frames.try_recv().is_err());
     }
 }

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use isthmus_core::statement::{
-    Content, TrustBundle, Version,
+    Content, GatewayAddresses, TrustBundle, Version,
     lww_map::{LwwMap, Outcome, Write},
 };
 use isthmus_wire::{
@@ -17,6 +17,7 @@ use isthmus_wire::{
 };
 use parking_lot::Mutex;
 use prost::Message;
+use serde::{Deserialize, Serialize};
 use tokio::sync::broadcast;
 
 use crate::state::{State, verified_write, verify_ahead, version_of};
@@ -28,6 +29,17 @@ const WATCHER_QUEUE: usize = 4096;
 
 /// The statement key of a cluster's trust bundle.
 pub(crate) const BUNDLE_KEY: &str = "bundle";
+/// The statement key of a cluster's information.
+const CLUSTER_INFO_KEY: &str = "card";
+
+/// The addresses that a cluster has published for its gateways.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PublishedAddresses {
+    /// The version of the statement.
+    pub version: Version,
+    /// The addresses.
+    pub gateways: GatewayAddresses,
+}
 
 /// Returns the roots in a trust bundle, if it is for the cluster's own trust domain.
 fn roots_from_bundle(statement: &SignedStatement, record: &MemberRecord) -> Option<Vec<Vec<u8>>> {
@@ -233,16 +245,31 @@ impl StatementStore {
             .map(|member| member.federation_key.clone())
     }
 
-    /// Returns the TCP addresses of a cluster's gateways, through which its member is reached. They come from its
-    /// latest cluster information, and are empty without one.
+    /// Returns the addresses of a cluster's gateways, through which its member is reached. They come from its latest
+    /// cluster information, and are empty without one.
     #[must_use]
-    pub fn gateway_addresses(&self, cluster: &str) -> Vec<String> {
+    pub fn gateway_addresses(&self, cluster: &str) -> PublishedAddresses {
         let inner = self.inner.lock();
-        let statement = inner.statements.get(cluster).and_then(|latest| latest.get("card"));
-        match statement.and_then(|statement| serde_json::from_slice(&statement.content).ok()) {
-            Some(Content::ClusterInfo(info)) => info.gateways.tcp,
-            _ => vec![],
+        let statement = inner.statements.get(cluster).and_then(|latest| latest.get(CLUSTER_INFO_KEY));
+        let Some(statement) = statement else { return PublishedAddresses::default() };
+        match serde_json::from_slice(&statement.content) {
+            Ok(Content::ClusterInfo(info)) => {
+                PublishedAddresses { version: version_of(statement), gateways: info.gateways }
+            }
+            _ => PublishedAddresses::default(),
         }
+    }
+
+    /// Returns the latest cluster information of each cluster.
+    #[must_use]
+    pub fn cluster_infos(&self) -> Vec<SignedStatement> {
+        self.inner.lock().statements.values().filter_map(|latest| latest.get(CLUSTER_INFO_KEY).cloned()).collect()
+    }
+
+    /// Returns the join entry of a member that is not ejected.
+    #[must_use]
+    pub fn member(&self, cluster: &str) -> Option<MemberRecord> {
+        self.inner.lock().members.get(cluster).filter(|member| !member.ejected).cloned()
     }
 
     /// Returns the root certificates of a member's trust domain, in DER. They come from its latest trust bundle, or
@@ -322,7 +349,7 @@ impl StatementStore {
 
 #[cfg(test)]
 mod tests {
-    use isthmus_core::statement::{ClusterInfo, GatewayAddresses};
+    use isthmus_core::statement::ClusterInfo;
     use isthmus_wire::signing::FederationKey;
 
     use super::*;
@@ -333,16 +360,16 @@ mod tests {
         let record = MemberRecord { cluster: "west".into(), federation_key: key.public(), ..MemberRecord::default() };
         let store = StatementStore::default();
         store.update_member("mesh", record);
-        assert!(store.gateway_addresses("west").is_empty());
+        assert!(store.gateway_addresses("west").gateways.tcp.is_empty());
         let publish = |number: u64, udp: &str, tcp: &str| {
             let gateways = GatewayAddresses { udp: vec![udp.into()], tcp: vec![tcp.into()] };
             let content = Content::ClusterInfo(ClusterInfo { gateways, ..ClusterInfo::default() });
             store.ingest(&signed(&key, "west", &content, number))
         };
         assert_eq!(publish(1, "u.example:1", "t.example:1"), Ingested::Applied);
-        assert_eq!(store.gateway_addresses("west"), ["t.example:1"]);
+        assert_eq!(store.gateway_addresses("west").gateways.tcp, ["t.example:1"]);
         assert_eq!(publish(2, "u.example:1", "t.example:2"), Ingested::Applied);
-        assert_eq!(store.gateway_addresses("west"), ["t.example:2"]);
+        assert_eq!(store.gateway_addresses("west").gateways.tcp, ["t.example:2"]);
     }
 
     fn signed(key: &FederationKey, cluster: &str, content: &Content, number: u64) -> SignedStatement {

@@ -9,6 +9,11 @@
     reason = "a test that fails says so by a panic"
 )]
 
+#[path = "members/carriers.rs"]
+mod carriers;
+#[path = "members/moves.rs"]
+mod moves;
+
 use std::{
     fmt::Debug,
     net::{IpAddr, SocketAddr},
@@ -50,34 +55,44 @@ struct Cluster {
     address: SocketAddr,
     key: Vec<u8>,
     identity: Identity,
+    gateway_identity: Identity,
+    /// What it advertises in place of its own address.
+    advertise: Vec<SocketAddr>,
     state_dir: tempfile::TempDir,
     running: Option<(Runtime, Arc<Member>)>,
 }
 
-fn identity(name: &str) -> Identity {
+/// Returns the identities of the member and the gateway of a new cluster.
+fn identities(name: &str) -> [Identity; 2] {
     let root_key = KeyPair::generate().unwrap();
     let mut root = CertificateParams::default();
     root.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     root.distinguished_name.push(DnType::CommonName, format!("root of {name}"));
     let root_certificate = root.self_signed(&root_key).unwrap().der().clone();
-    let key = KeyPair::generate().unwrap();
-    let mut leaf = CertificateParams::default();
-    let id = format!("spiffe://{name}.mesh.local/ns/isthmus-system/sa/federation");
-    leaf.subject_alt_names = vec![SanType::URI(id.as_str().try_into().unwrap())];
-    leaf.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-    let leaf = leaf.signed_by(&key, &Issuer::new(root, root_key)).unwrap().der().clone();
-    let trust = TrustRoots::for_domain(&format!("{name}.mesh.local").parse().unwrap(), [root_certificate]);
-    Identity::new(Leaf::new(vec![leaf], &key.serialize_der()).unwrap(), trust)
+    let issuer = Issuer::new(root, root_key);
+    ["federation", "gateway"].map(|account| {
+        let key = KeyPair::generate().unwrap();
+        let mut leaf = CertificateParams::default();
+        let id = format!("spiffe://{name}.mesh.local/ns/isthmus-system/sa/{account}");
+        leaf.subject_alt_names = vec![SanType::URI(id.as_str().try_into().unwrap())];
+        leaf.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+        let leaf = leaf.signed_by(&key, &issuer).unwrap().der().clone();
+        let trust = TrustRoots::for_domain(&format!("{name}.mesh.local").parse().unwrap(), [root_certificate.clone()]);
+        Identity::new(Leaf::new(vec![leaf], &key.serialize_der()).unwrap(), trust)
+    })
 }
 
 impl Cluster {
     /// Starts the member of a new cluster. Each has an address of its own.
     fn start_new(name: &'static str, address: [u8; 4]) -> Self {
+        let [identity, gateway_identity] = identities(name);
         let mut cluster = Self {
             name,
             address: SocketAddr::new(IpAddr::from(address), 15050),
             key: FederationKey::generate_pkcs8().unwrap(),
-            identity: identity(name),
+            identity,
+            gateway_identity,
+            advertise: vec![],
             state_dir: tempfile::tempdir().unwrap(),
             running: None,
         };
@@ -90,10 +105,11 @@ impl Cluster {
             "mesh": "mesh.local", "cluster": self.name, "locality": { "region": "here", "zone": "here-a" },
             "name": "federation", "address": self.address.ip(), "state_dir": self.state_dir.path(),
         });
+        let advertise = if self.advertise.is_empty() { &[self.address] } else { self.advertise.as_slice() };
         Config {
             common: serde_json::from_value(common).unwrap(),
             federation_key: self.state_dir.path().join("federation.key"),
-            advertise: vec![self.address.to_string()],
+            advertise: advertise.iter().map(ToString::to_string).collect(),
             timing: Timing { heartbeat_ms: 100, election_min_ms: 400, election_max_ms: 800 },
         }
     }
@@ -116,6 +132,13 @@ impl Cluster {
         let (runtime, member) = self.running.take().unwrap();
         drop(member);
         runtime.shutdown_timeout(LIMIT);
+    }
+
+    /// Starts the member again so that others cannot dial it: nobody knows its port.
+    fn dial_out_only(&mut self) {
+        self.kill();
+        self.address.set_port(0);
+        self.start();
     }
 
     /// Ends the member and starts it without any state.

@@ -16,6 +16,7 @@ use isthmus_core::name::SpiffeId;
 use rustls::{ClientConfig, ServerConfig};
 use rustls_pki_types::ServerName;
 use tokio::{
+    io::{AsyncRead, AsyncWrite},
     net::{TcpListener, TcpStream},
     sync::mpsc,
 };
@@ -76,23 +77,39 @@ pub fn channel_with(config: Arc<ClientConfig>, address: impl ToString) -> Channe
 }
 
 /// As [`channel_with`]. A connection ends when `identity` no longer trusts its peer.
-#[must_use]
-pub fn watched_channel(config: Arc<ClientConfig>, identity: Option<Identity>, address: impl ToString) -> Channel {
+fn watched_channel(config: Arc<ClientConfig>, identity: Option<Identity>, address: impl ToString) -> Channel {
     let address: Arc<str> = address.to_string().into();
+    endpoint().connect_with_connector_lazy(tower::service_fn(move |_| {
+        let (config, identity, address) = (config.clone(), identity.clone(), address.clone());
+        async move {
+            connect(config, &address)
+                .await
+                .map(|stream| TokioIo::new(PeerStream::new(stream.into(), identity.as_ref())))
+        }
+    }))
+}
+
+/// Returns a channel on a connection that the caller has opened. The channel fails when the connection ends, which it
+/// does when `identity` no longer trusts the peer.
+#[must_use]
+pub fn channel_on<S>(stream: client::TlsStream<S>, identity: Option<&Identity>) -> Channel
+where
+    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+{
+    let mut stream = Some(TokioIo::new(PeerStream::new(stream.into(), identity)));
+    endpoint().connect_with_connector_lazy(tower::service_fn(move |_| {
+        let closed = || io::Error::new(io::ErrorKind::NotConnected, "the connection is closed");
+        std::future::ready(stream.take().ok_or_else(closed))
+    }))
+}
+
+fn endpoint() -> Endpoint {
     // HTTP/2 needs an `:authority`. It is not resolved.
     Endpoint::from_static("http://isthmus.internal")
         .http2_keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_TIMEOUT)
         .keep_alive_while_idle(true)
         .http2_max_header_list_size(MAX_HEADER_BYTES)
-        .connect_with_connector_lazy(tower::service_fn(move |_| {
-            let (config, identity, address) = (config.clone(), identity.clone(), address.clone());
-            async move {
-                connect(config, &address)
-                    .await
-                    .map(|stream| TokioIo::new(PeerStream::new(stream.into(), identity.as_ref())))
-            }
-        }))
 }
 
 async fn connect(config: Arc<ClientConfig>, address: &str) -> io::Result<client::TlsStream<TcpStream>> {

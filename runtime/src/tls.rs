@@ -158,8 +158,19 @@ pub fn client_config_with(
 /// `roots`.
 #[must_use]
 pub fn anonymous_client_config(roots: TrustRoots, accept: AllowedPeers, alpn: &[&[u8]]) -> Arc<ClientConfig> {
+    anonymous_client_config_with(roots, accept, alpn, KeyExchange::default())
+}
+
+/// As [`anonymous_client_config`], with a choice of key exchange.
+#[must_use]
+pub fn anonymous_client_config_with(
+    roots: TrustRoots,
+    accept: AllowedPeers,
+    alpn: &[&[u8]],
+    exchange: KeyExchange,
+) -> Arc<ClientConfig> {
     let verifier = PeerVerifier::new(RootSource::Fixed(Arc::new(roots)), accept, ClientAuth::Required);
-    client(verifier, None, alpn, KeyExchange::default())
+    client(verifier, None, alpn, exchange)
 }
 
 /// Returns the configuration of a server.

@@ -4,6 +4,7 @@ use clap::{Args, Subcommand};
 use isthmus_core::name::ClusterName;
 
 use super::{ChangeArgs, DrainArgs, MemberSelector, completion::complete_cluster};
+use crate::output::OutputArgs;
 
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
@@ -35,6 +36,11 @@ pub enum ClusterCommand {
         #[command(flatten)]
         selector: MemberSelector,
     },
+    /// Tell a cluster the new address of another one that it has lost; this needs no quorum.
+    ///
+    /// The address is dialled until the other cluster publishes new ones, also after a restart. Whoever answers there
+    /// still has to prove its identity.
+    Address(AddressArgs),
     /// Make a cluster the only voter in a mesh of two clusters.
     ///
     /// The mesh accepts changes as long as the voter runs.
@@ -53,6 +59,20 @@ pub enum ClusterCommand {
         #[command(flatten)]
         selector: MemberSelector,
     },
+}
+
+#[derive(Debug, Args)]
+pub struct AddressArgs {
+    /// The cluster that has moved.
+    #[arg(add = complete_cluster())]
+    pub cluster: ClusterName,
+    /// The public addresses of its gateways, such as 203.0.113.7:15443; at most 16.
+    #[arg(required = true, value_name = "HOST:PORT")]
+    pub addresses: Vec<String>,
+    #[command(flatten)]
+    pub selector: MemberSelector,
+    #[command(flatten)]
+    pub output: OutputArgs,
 }
 
 #[derive(Debug, Args)]

@@ -10,6 +10,7 @@ use isthmus_wire::{
 };
 use prost::Message;
 use rustls_pki_types::CertificateDer;
+use tokio::time::Instant;
 
 use super::{NEW_TOKEN_REMEDY, unix_now};
 use crate::{
@@ -177,7 +178,8 @@ async fn write_join(member: &Member, machine: &StateMachine, request: JoinReques
     let record = Blob(record.encode_to_vec());
     member.write(Command::Join { token: request.token_id.clone(), record }).await?;
     // The command is committed. This member may apply it a moment later.
-    for _ in 0..200 {
+    let deadline = Instant::now() + member.write_timeout();
+    while Instant::now() < deadline {
         if let Some(response) = machine.with_state(|state| join_response(state, &request)) {
             return Ok(response);
         }

@@ -2,36 +2,47 @@
 
 use std::{sync::Arc, time::Duration};
 
-use isthmus_core::name::{InvalidName, SpiffeId, TrustDomain};
-use isthmus_runtime::{
-    grpc,
-    tls::{self, AllowedPeers},
-    trust::TrustRoots,
+use isthmus_core::{
+    name::{InvalidName, TrustDomain},
+    statement::GatewayAddresses,
 };
-use isthmus_wire::federation::{JoinRequest, JoinResponse, MemberRecord, member_client::MemberClient};
+use isthmus_runtime::{grpc, trust::TrustRoots};
+use isthmus_wire::federation::{JoinRequest, JoinResponse, MemberRecord};
 use prost::Message;
 use rustls_pki_types::CertificateDer;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use super::{CLOCK_HEADER, NEW_TOKEN_REMEDY, unix_now};
 use crate::{
-    config::ALPN,
+    dialer::{DialErrors, Dialer},
     error::{Error, Refusal},
     member::{Member, MemberIdentity},
     state::{Blob, Command},
     token::Token,
 };
 
-/// The time to reach the issuer and get a response. The issuer may be starting, and has to commit the join.
+/// The time to reach the issuer, which may be starting.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// What a token has achieved.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Redeemed {
+    /// The cluster has joined the mesh.
+    Joined,
+    /// The cluster was a member already, and has found the issuer again at the addresses in the token.
+    Reconnected,
+}
 
 /// Joins a mesh by redeeming a token.
 ///
 /// # Errors
 /// Fails if the token is malformed, expired, or for another cluster or mesh, or if its issuer refuses it.
-pub async fn redeem_token(member: &Arc<Member>, token_text: &str) -> Result<(), Refusal> {
+pub async fn redeem_token(member: &Arc<Member>, token_text: &str) -> Result<Redeemed, Refusal> {
     let token = Token::parse(token_text)?;
     let _guard = member.adoption_lock.lock().await;
+    if member.is_joined() {
+        return reconnect(member, &token).await;
+    }
     check_token(member, &token)?;
     let response = send_join_request(member, &token).await?;
     let members =
@@ -44,14 +55,28 @@ pub async fn redeem_token(member: &Arc<Member>, token_text: &str) -> Result<(), 
     let failed = |error: Error| {
         Refusal::new(format!("joined the mesh, but the member cannot start: {error}"), "see the log of the member")
     };
-    member.adopt_identity(identity).await.map_err(failed)
+    member.adopt_identity(identity).await.map_err(failed)?;
+    // The issuer may have moved since its own join, and its current addresses arrive only on a session.
+    if let Some(issuer) = member.store.member(&token.issuer).filter(|issuer| issuer.addresses != token.addresses)
+        && let Err(refusal) = member.store_address_hint(&issuer, token.addresses)
+    {
+        tracing::warn!(%refusal, "the addresses in the token are not dialled");
+    }
+    Ok(Redeemed::Joined)
+}
+
+/// Uses only the addresses of a token. The issuer has to show a certificate that this member trusts already.
+async fn reconnect(member: &Member, token: &Token) -> Result<Redeemed, Refusal> {
+    let is_for_this_member = token.mesh == member.mesh() && token.cluster == member.cluster();
+    if is_for_this_member && member.follow_issuer(&token.issuer, &token.addresses).await {
+        return Ok(Redeemed::Reconnected);
+    }
+    let remedy = "if another cluster has moved, give its address with `isthmus cluster address NAME HOST:PORT`; to join \
+                  another mesh, move this member's state directory away";
+    Err(Refusal::new(format!("this member already belongs to mesh {}", member.mesh()), remedy))
 }
 
 fn check_token(member: &Member, token: &Token) -> Result<(), Refusal> {
-    if member.is_joined() {
-        let error = format!("this member already belongs to mesh {}", member.mesh());
-        return Err(Refusal::new(error, "to join another mesh, move its state directory away"));
-    }
     if token.cluster != member.cluster() {
         let error = format!("the token is for cluster {}, and this is {}", token.cluster, member.cluster());
         return Err(Refusal::new(error, NEW_TOKEN_REMEDY));
@@ -94,33 +119,29 @@ async fn send_join_request(member: &Member, token: &Token) -> Result<JoinRespons
     let invalid =
         |error: InvalidName| Refusal::new(format!("the token contains an invalid name: {error}"), NEW_TOKEN_REMEDY);
     let domain: TrustDomain = token.trust_domain.parse().map_err(invalid)?;
-    let issuer = SpiffeId::system(&domain, "federation").map_err(invalid)?;
     let roots = token.roots.iter().map(|root| CertificateDer::from(root.0.clone()));
-    let roots = TrustRoots::for_domain(&domain, roots);
+    let dialer = Dialer::anonymous(TrustRoots::for_domain(&domain, roots), &domain).map_err(invalid)?;
+    if token.addresses.is_empty() {
+        return Err(Refusal::new("the token contains no address", NEW_TOKEN_REMEDY));
+    }
+    let addresses = GatewayAddresses::udp_and_tcp(token.addresses.clone());
+    let errors = DialErrors::default();
     let request = join_request(member, token);
-    let mut last_error = Refusal::new("the token contains no address", NEW_TOKEN_REMEDY);
     let deadline = Instant::now() + JOIN_TIMEOUT;
-    while Instant::now() < deadline {
-        for address in &token.addresses {
-            let config = tls::anonymous_client_config(roots.clone(), AllowedPeers::only(issuer.clone()), &[ALPN]);
-            let mut client = MemberClient::new(grpc::channel_with(config, address));
-            let mut request = tonic::Request::new(request.clone());
-            request.metadata_mut().insert(CLOCK_HEADER, unix_now().into());
-            match client.join(request).await {
-                Ok(response) => return Ok(response.into_inner()),
-                Err(status) if status.code() == tonic::Code::FailedPrecondition => return Err(from_status(&status)),
-                Err(status) => {
-                    let reason = grpc::error_chain(&status);
-                    last_error = Refusal::new(
-                        format!("{} does not respond at {address}: {reason}", token.issuer),
-                        "check that its gateway is running and can be reached from here, then join again",
-                    );
-                }
-            }
+    while let Ok(mut connection) = timeout_at(deadline, dialer.connect(&addresses, &errors)).await {
+        let mut request = tonic::Request::new(request.clone());
+        request.metadata_mut().insert(CLOCK_HEADER, unix_now().into());
+        match connection.client.join(request).await {
+            Ok(response) => return Ok(response.into_inner()),
+            Err(status) if status.code() == tonic::Code::FailedPrecondition => return Err(from_status(&status)),
+            Err(status) => errors.insert(connection.carrier, &connection.address, grpc::error_chain(&status)),
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    Err(last_error)
+    Err(Refusal::new(
+        format!("{} does not respond at {}: {}", token.issuer, token.addresses.join(", "), errors.describe()),
+        "check that its gateway is running and can be reached from here, then join again",
+    ))
 }
 
 fn join_request(member: &Member, token: &Token) -> JoinRequest {

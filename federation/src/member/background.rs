@@ -18,8 +18,12 @@ use crate::{
 
 /// The interval at which tasks check for members to dial, silent sessions and changes of the membership.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// The interval at which watchers get the status, and other members this one's reachability.
+/// The interval at which watchers get the status.
 pub(super) const STATUS_INTERVAL: Duration = Duration::from_secs(1);
+/// Control publishes a heartbeat every second. After this time without one, other members need another sign of life.
+const HEARTBEAT_OVERDUE: Duration = Duration::from_millis(1100);
+/// The interval at which an unchanged reachability is repeated, in case a full queue has dropped it.
+const REACHABILITY_INTERVAL: Duration = Duration::from_secs(15);
 
 pub(super) fn spawn(member: &Arc<Member>, events: mpsc::UnboundedReceiver<StateEvent>) {
     tokio::spawn(handle_state_events(Arc::clone(member), events));
@@ -73,7 +77,7 @@ async fn propose_batch(member: &Member) -> bool {
 }
 
 /// Tells other members from which clusters this one receives: when a session opens or closes, when a cluster falls
-/// silent or returns, and once a second in case a message was lost.
+/// silent or returns, and every second while no heartbeats of the local control show that this member is alive.
 async fn send_reachability(member: Arc<Member>) {
     let mut changes = member.sessions.watch_changes();
     changes.mark_changed();
@@ -85,7 +89,9 @@ async fn send_reachability(member: Arc<Member>) {
             () = member.drain.draining() => return,
         };
         let clusters = member.sessions.live_clusters();
-        if sessions_changed || clusters != last_sent || sent_at.elapsed() >= STATUS_INTERVAL {
+        let has_heartbeats = member.last_heartbeat.lock().is_some_and(|sent| sent.elapsed() < HEARTBEAT_OVERDUE);
+        let interval = if has_heartbeats { REACHABILITY_INTERVAL } else { STATUS_INTERVAL };
+        if sessions_changed || clusters != last_sent || sent_at.elapsed() >= interval {
             member.sessions.send_reachability(clusters.clone());
             (last_sent, sent_at) = (clusters, Instant::now());
         }
@@ -95,5 +101,6 @@ async fn send_reachability(member: Arc<Member>) {
 async fn send_status(member: Arc<Member>) {
     while member.drain.unless_draining(tokio::time::sleep(STATUS_INTERVAL)).await.is_some() {
         member.store.send_status(member.status());
+        member.sessions.send_pings();
     }
 }

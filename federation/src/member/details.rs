@@ -9,12 +9,17 @@ use isthmus_runtime::{
 use isthmus_wire::federation::{ChangeDetails, MemberDetails, MemberRecord, PeerDetails};
 
 use super::{Member, background::STATUS_INTERVAL};
-use crate::state::Command;
+use crate::{dialer::carrier_name, state::Command};
 
 const MAX_TOKENS: usize = 200;
 const MAX_CHANGES: usize = 50;
 /// The file with the time of the last changes, and its format. The log has no times.
 const TIMES_FILE: (&str, u32) = ("change-times.json", 1);
+
+/// A member that is behind and applies nothing for this long does not replicate. An append and its commit take less.
+const STALL_LIMIT_MS: u64 = 5000;
+/// A session that has been silent for this long is about to be closed. Something arrives every second.
+const SILENCE_LIMIT_MS: u64 = 3000;
 
 /// When this member applied each change of the membership, by its position.
 type ChangeTimes = BTreeMap<usize, u64>;
@@ -74,12 +79,22 @@ impl Member {
         self.log_check.get()?.remembered(cluster).map(|state| state.index)
     }
 
-    fn peers(&self, now_ms: u64) -> Vec<PeerDetails> {
+    /// Returns all members that are not ejected, this one included.
+    pub(crate) fn peers(&self, now_ms: u64) -> Vec<PeerDetails> {
         let members = self.store.members().into_iter().filter(|record| !record.ejected);
         let mut peers: Vec<_> = members.map(|record| self.peer(record, now_ms)).collect();
-        let highest = peers.iter().filter_map(|peer| peer.applied).max().unwrap_or_default();
+        // The log of an excluded member is not the one that the others have to catch up with.
+        let replicating = peers.iter().filter(|peer| peer.excluded.is_empty());
+        let highest = replicating.filter_map(|peer| peer.applied).max().unwrap_or_default();
+        let earlier = self.details.borrow().peers.clone();
         for peer in &mut peers {
+            let earlier = earlier.iter().find(|earlier| earlier.cluster == peer.cluster);
+            if !peer.connected {
+                peer.last_contact_ms = earlier.map_or(0, |earlier| earlier.last_contact_ms);
+            }
             peer.lag = peer.applied.map(|applied| highest.saturating_sub(applied));
+            peer.stalled_since_ms = stalled_since(peer, earlier, now_ms);
+            peer.problem = problem(peer, now_ms).unwrap_or_default();
         }
         peers
     }
@@ -87,23 +102,81 @@ impl Member {
     fn peer(&self, record: MemberRecord, now_ms: u64) -> PeerDetails {
         let cluster = &record.cluster;
         let silence = if cluster == self.cluster() { Some(0) } else { self.sessions.silence(cluster).map(millis) };
-        let earlier = || {
-            self.details
-                .borrow()
-                .peers
-                .iter()
-                .find(|peer| peer.cluster == *cluster)
-                .map_or(0, |peer| peer.last_contact_ms)
-        };
+        let round_trip = self.sessions.round_trip(cluster).unwrap_or_default();
         PeerDetails {
             connected: silence.is_some(),
-            last_contact_ms: silence.map_or_else(earlier, |silence| now_ms.saturating_sub(silence)),
+            last_contact_ms: silence.map_or(0, |silence| now_ms.saturating_sub(silence)),
             applied: self.applied_by(cluster),
-            lag: None,
             operator: record.operator,
             excluded: self.exclusion_of(cluster).unwrap_or_default(),
-            addresses: record.addresses,
+            addresses: self.current_addresses(&record),
+            carrier: self.sessions.carrier(cluster).map(carrier_name).unwrap_or_default().to_owned(),
+            round_trip_us: u64::try_from(round_trip.as_micros()).unwrap_or(u64::MAX),
+            dial_error: self.dial_error(cluster),
             cluster: record.cluster,
+            ..PeerDetails::default()
         }
+    }
+}
+
+/// Returns since when a member has been behind without applying an entry, or 0. The time without a session does not
+/// count, so that a member that returns has time to catch up.
+fn stalled_since(peer: &PeerDetails, earlier: Option<&PeerDetails>, now_ms: u64) -> u64 {
+    if !peer.connected || peer.lag.unwrap_or_default() == 0 {
+        return 0;
+    }
+    let stalled = earlier.filter(|earlier| earlier.applied == peer.applied && earlier.stalled_since_ms != 0);
+    stalled.map_or(now_ms, |earlier| earlier.stalled_since_ms)
+}
+
+/// Returns why a member does not replicate with this one.
+fn problem(peer: &PeerDetails, now_ms: u64) -> Option<String> {
+    if !peer.excluded.is_empty() {
+        return Some(peer.excluded.clone());
+    }
+    if !peer.connected {
+        return Some(match peer.dial_error.as_str() {
+            "" if peer.addresses.is_empty() => "no session: it has no address, and does not dial".to_owned(),
+            "" => "no session yet".to_owned(),
+            error => format!("no session: {error}"),
+        });
+    }
+    let silent_ms = now_ms.saturating_sub(peer.last_contact_ms);
+    if silent_ms >= SILENCE_LIMIT_MS {
+        return Some(format!("its session has been silent for {} s", silent_ms / 1000));
+    }
+    let stalled_ms = now_ms.saturating_sub(peer.stalled_since_ms);
+    let lag = peer.lag.filter(|_| peer.stalled_since_ms != 0 && stalled_ms >= STALL_LIMIT_MS)?;
+    let entries = if lag == 1 { "entry" } else { "entries" };
+    Some(format!("it is {lag} log {entries} behind, and has applied none for {} s", stalled_ms / 1000))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the problem of a connected member after it has applied these of 9 entries, one figure every 3 s.
+    fn problem_after(applied: &[u64]) -> Option<String> {
+        let mut earlier: Option<PeerDetails> = None;
+        for (now_ms, applied) in (1000..).step_by(3000).zip(applied) {
+            let mut peer = PeerDetails {
+                connected: true,
+                last_contact_ms: now_ms,
+                applied: Some(*applied),
+                lag: Some(9 - applied),
+                ..PeerDetails::default()
+            };
+            peer.stalled_since_ms = stalled_since(&peer, earlier.as_ref(), now_ms);
+            earlier = Some(peer);
+        }
+        earlier.and_then(|last| problem(&last, last.last_contact_ms))
+    }
+
+    #[test]
+    fn a_member_that_is_behind_has_a_problem_only_if_it_makes_no_progress() {
+        assert_eq!(problem_after(&[0, 0, 0]).unwrap(), "it is 9 log entries behind, and has applied none for 6 s");
+        assert_eq!(problem_after(&[0, 0]), None);
+        assert_eq!(problem_after(&[0, 0, 0, 1, 2, 3]), None);
+        assert_eq!(problem_after(&[9, 9, 9]), None);
     }
 }

@@ -2,21 +2,21 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use isthmus_core::name::SpiffeId;
-use isthmus_runtime::{
-    backoff::Backoff,
-    grpc,
-    tls::{self, AllowedPeers},
-};
-use isthmus_wire::federation::{
-    MemberRecord, SessionFrame, SessionHello, member_client::MemberClient, session_frame::Body,
-};
-use tokio::task::JoinHandle;
+use isthmus_core::statement::GatewayAddresses;
+use isthmus_runtime::{backoff::Backoff, grpc};
+use isthmus_wire::federation::{MemberRecord, SessionFrame, SessionHello, session_frame::Body};
+use tokio::{task::JoinHandle, time::sleep};
 use tokio_stream::{StreamExt, wrappers::ReceiverStream};
 use tonic::{Response, Status, Streaming};
 
 use super::{Member, background::POLL_INTERVAL};
-use crate::config::{ALPN, MAX_MESSAGE_SIZE};
+use crate::{
+    dialer::{Connection, DialErrors, Dialer},
+    session::SessionHandle,
+};
+
+/// The longest time between the TLS handshake and the hello of the other member.
+const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Dials every member without a session.
 pub(super) async fn dial_members(member: Arc<Member>) {
@@ -28,45 +28,79 @@ pub(super) async fn dial_members(member: Arc<Member>) {
             if member.sessions.is_connected(&record.cluster) || dialling.contains_key(&record.cluster) {
                 continue;
             }
-            dialling.insert(record.cluster.clone(), tokio::spawn(dial_member(Arc::clone(&member), record)));
+            dialling.insert(record.cluster.clone(), tokio::spawn(dial_member(Arc::clone(&member), record.cluster)));
         }
-        if member.drain.unless_draining(tokio::time::sleep(POLL_INTERVAL)).await.is_none() {
+        if member.drain.unless_draining(sleep(POLL_INTERVAL)).await.is_none() {
             dialling.values().for_each(JoinHandle::abort);
             return;
         }
     }
 }
 
-/// Tries the addresses of a member in turn until there is a session, which the other side may have opened. Serves the
-/// session if this side opened it.
-async fn dial_member(member: Arc<Member>, record: MemberRecord) {
+/// Dials a member until there is a session, which the other side may have opened. Serves the session if this side
+/// opened it.
+async fn dial_member(member: Arc<Member>, cluster: String) {
+    let errors = member.dial_errors.lock().entry(cluster.clone()).or_default().clone();
     let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
-    let Ok(domain) = record.trust_domain.parse() else { return };
-    let Ok(peer) = SpiffeId::system(&domain, "federation") else { return };
-    let addresses = member.dial_addresses(&record);
-    for address in addresses.iter().cycle().take(addresses.len() * 8) {
-        if member.sessions.is_connected(&record.cluster) {
-            return;
-        }
-        let config = tls::client_config(&member.identity, AllowedPeers::only(peer.clone()), &[ALPN]);
-        let mut client = MemberClient::new(grpc::watched_channel(config, Some(member.identity.clone()), address))
-            .max_decoding_message_size(MAX_MESSAGE_SIZE);
-        let (pending, frames) = member.sessions.prepare(&record.cluster);
-        let hello = SessionFrame { id: 0, body: Some(Body::Hello(member.hello_to(&record.cluster))) };
-        let call = client.session(tokio_stream::once(hello).chain(ReceiverStream::new(frames)));
-        match receive_hello(call).await.and_then(|(hello, frames)| member.check_hello(&hello).map(|()| frames)) {
-            Ok(frames) => {
-                member.serve_session(&record.cluster, pending.open(), frames).await;
-                return;
+    while let Some(record) = member.store.member(&cluster).filter(|_| !member.sessions.is_connected(&cluster)) {
+        let trust_version = member.identity.trust_version();
+        let Some(dialer) = member.dialer(&record) else { return };
+        let addresses = member.dial_addresses(&record);
+        errors.retain(&addresses);
+        // Only the connecting is cancelled. If both sides cancelled their hellos for the other's session, none would stay.
+        let mut connection = tokio::select! {
+            connection = dialer.connect(&addresses, &errors) => connection,
+            () = member.dial_outdated(&cluster, &addresses, trust_version) => continue,
+        };
+        match member.open_session(&cluster, &mut connection).await {
+            Ok((session, frames)) => {
+                member.serve_session(&cluster, session, frames).await;
+                break;
             }
-            Err(status) => {
-                let reason = grpc::error_chain(&status);
-                tracing::debug!(cluster = record.cluster, address, reason, "cannot connect to the member");
-            }
+            Err(status) => errors.insert(connection.carrier, &connection.address, grpc::error_chain(&status)),
         }
-        if member.drain.unless_draining(tokio::time::sleep(backoff.next())).await.is_none() {
-            return;
+        drop(connection);
+        sleep(backoff.next()).await;
+    }
+    errors.clear();
+}
+
+impl Member {
+    /// Returns a dialer of a member, unless its trust domain is invalid.
+    pub(super) fn dialer(&self, record: &MemberRecord) -> Option<Dialer> {
+        Dialer::new(&self.identity, &record.trust_domain.parse().ok()?).ok()
+    }
+
+    /// Returns why this member cannot dial that of a cluster, or why it had to use QUIC.
+    pub(super) fn dial_error(&self, cluster: &str) -> String {
+        self.dial_errors.lock().get(cluster).map(DialErrors::describe).unwrap_or_default()
+    }
+
+    /// Waits until dialling a cluster is needless, or has to start over with other addresses or roots.
+    async fn dial_outdated(&self, cluster: &str, addresses: &GatewayAddresses, trust_version: u64) {
+        while !self.sessions.is_connected(cluster)
+            && self.identity.trust_version() == trust_version
+            && self.store.member(cluster).is_some_and(|record| self.dial_addresses(&record) == *addresses)
+        {
+            sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// Exchanges the hellos, and returns the session with the frames that arrive on it.
+    async fn open_session(
+        &self,
+        cluster: &str,
+        connection: &mut Connection,
+    ) -> Result<(SessionHandle, Streaming<SessionFrame>), Status> {
+        let (pending, frames) = self.sessions.prepare(cluster);
+        let hello = SessionHello { carrier: connection.carrier.into(), ..self.hello_to(cluster) };
+        let hello = SessionFrame { id: 0, body: Some(Body::Hello(hello)) };
+        let call = connection.client.session(tokio_stream::once(hello).chain(ReceiverStream::new(frames)));
+        let received = tokio::time::timeout(HELLO_TIMEOUT, receive_hello(call)).await;
+        let (hello, frames) =
+            received.map_err(|_| Status::deadline_exceeded("the member does not answer the hello"))??;
+        self.check_hello(&hello)?;
+        Ok((pending.open(connection.carrier, hello.wire_max), frames))
     }
 }
 

@@ -38,6 +38,10 @@ impl Transport for CheckedSessions {
         }
         self.sessions.call_raft(cluster, method, body, timeout).await
     }
+
+    fn round_trip(&self, cluster: &str) -> Option<Duration> {
+        self.sessions.round_trip(cluster)
+    }
 }
 
 fn disk_failure(error: &io::Error) -> Status {
@@ -57,6 +61,7 @@ impl Member {
             log: self.log_state(),
             remembered: self.log_check.get().and_then(|check| check.remembered(cluster)),
             generation: self.generation().id,
+            ..SessionHello::default()
         }
     }
 

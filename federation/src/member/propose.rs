@@ -8,8 +8,8 @@ use tokio::time::Instant;
 
 use super::Member;
 use crate::{
-    config::WRITE_TIMEOUT,
     error::Refusal,
+    raft::timeouts,
     state::{Command, CommandResponse},
 };
 
@@ -30,7 +30,7 @@ impl Member {
         if let Some(reason) = self.local_exclusion() {
             return Err(Refusal::new(reason, "traffic is not affected"));
         }
-        let deadline = Instant::now() + WRITE_TIMEOUT;
+        let deadline = Instant::now() + self.write_timeout();
         while Instant::now() < deadline {
             let remaining = deadline - Instant::now();
             match tokio::time::timeout(remaining, self.try_write(command.clone(), remaining)).await {
@@ -43,6 +43,13 @@ impl Member {
             }
         }
         Err(self.write_failure())
+    }
+
+    /// Returns the time in which a write has to be committed.
+    pub(crate) fn write_timeout(&self) -> Duration {
+        let voters = self.voters();
+        let round_trips = voters.iter().filter_map(|(_, cluster)| self.sessions.round_trip(cluster));
+        timeouts::write_timeout(round_trips.max().unwrap_or_default())
     }
 
     async fn try_write(&self, command: Command, timeout: Duration) -> Attempt {

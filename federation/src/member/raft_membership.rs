@@ -65,7 +65,7 @@ async fn apply_next_step(
     let records = member.store.members();
     let has_address = |cluster: &str| {
         let in_record = |record: &MemberRecord| record.cluster == cluster && !record.addresses.is_empty();
-        !member.store.gateway_addresses(cluster).is_empty() || records.iter().any(in_record)
+        !member.store.gateway_addresses(cluster).gateways.is_empty() || records.iter().any(in_record)
     };
     let connectivity = |id, node: &Node| Connectivity {
         reachable: node.cluster == member.cluster() || member.replicates_with(&node.cluster),

@@ -10,7 +10,8 @@ use isthmus_wire::{
 
 use super::Member;
 use crate::{
-    raft::network,
+    dialer::carrier_name,
+    raft::{forwarded, network},
     session::SessionHandle,
     state::{Command, CommandResponse},
     store::Ingested,
@@ -33,11 +34,15 @@ impl Member {
     where
         S: Stream<Item = Result<SessionFrame, tonic::Status>> + Unpin,
     {
-        tracing::info!(cluster, "session with a member opened");
+        tracing::info!(cluster, carrier = carrier_name(session.carrier()), "session with a member opened");
         if let Some(state) = self.log_state() {
             let _ = session.sender().try_send(SessionFrame { id: 0, body: Some(Body::Log(state)) });
         }
         self.inform_other_generation(cluster, &session);
+        // Gateways dial the addresses in these statements. After a move, the log may have no quorum to deliver them.
+        for statement in self.store.cluster_infos() {
+            let _ = session.sender().try_send(SessionFrame { id: 0, body: Some(Body::Delta(statement)) });
+        }
         let mut frames = frames.ready_chunks(MAX_BATCH).flat_map(|frames| {
             self.store.verify_ahead(frames.iter().flatten().filter_map(statement_in));
             stream::iter(frames)
@@ -124,6 +129,7 @@ impl Member {
                 self.handle_summary_part(from, &part);
                 Some(Body::SummaryPartReceived(Done {}))
             }
+            Body::Ping(_) => Some(Body::Pong(Done {})),
             Body::ControlCall(call) => Some(Body::ControlResponse(self.controls.call(from, call).await)),
             _ => None,
         }
@@ -132,14 +138,14 @@ impl Member {
     /// Proposes a command as the leader. A `leader` in the response says that this member is not the leader.
     async fn propose_as_leader(&self, command: Command) -> ProposeResponse {
         let Some(raft) = self.raft() else { return not_leader() };
-        match raft.client_write(command).await {
-            Ok(written) => match written.data {
+        match forwarded::write(raft, command).await {
+            Some(written) => match written.data {
                 CommandResponse::Applied => {
                     ProposeResponse { revision: written.log_id.index, ..ProposeResponse::default() }
                 }
                 CommandResponse::Refused(error) => ProposeResponse { error, ..ProposeResponse::default() },
             },
-            Err(_) => not_leader(),
+            None => not_leader(),
         }
     }
 

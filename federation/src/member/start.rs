@@ -94,9 +94,11 @@ impl Member {
         let check = LogCheck::open(log.clone(), machine.clone(), owner);
         let check = Arc::new(check.map_err(|error| Error::Raft(error.to_string()))?);
         let _ = self.log_check.set(Arc::clone(&check));
-        let network = Network(CheckedSessions { sessions: self.sessions.clone(), check });
+        let transport = CheckedSessions { sessions: self.sessions.clone(), check };
+        let network = Network { transport: transport.clone(), timing: self.config.timing };
         let raft = Raft::new(identity.raft_id, config, network, log, machine.clone()).await;
         let raft = raft.map_err(|error| Error::Raft(error.to_string()))?;
+        tokio::spawn(raft::timers::run(raft.clone(), self.config.timing, transport));
         for encoded in &identity.members {
             if let Ok(record) = MemberRecord::decode(encoded.0.as_slice()) {
                 self.store.update_member(&identity.mesh, record);

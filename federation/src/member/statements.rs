@@ -1,5 +1,7 @@
 //! The path of statements: published by the local control or changed in the log, then stored, sent on and trusted.
 
+use std::time::Instant;
+
 use isthmus_runtime::{trust::TrustRoots, trust_report};
 use isthmus_wire::federation::{MemberTrust, SignedStatement};
 use rustls_pki_types::CertificateDer;
@@ -18,6 +20,9 @@ impl Member {
         let ingested = self.store.ingest(&statement);
         if ingested == Ingested::Applied {
             self.sessions.broadcast(&statement);
+            if statement.key == "lease" {
+                *self.last_heartbeat.lock() = Some(Instant::now());
+            }
             self.update_trust_from(&statement);
         }
         // A restarted member may get its own statement back from another member before control publishes it again. The

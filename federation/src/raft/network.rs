@@ -17,7 +17,7 @@ use super::{
     MeshTypeConfig, Node, TypeConfig,
     snapshot_transfer::{IncomingSnapshot, Part, PartResponse, Progress, SnapshotId},
 };
-use crate::{session::CallError, state::Blob};
+use crate::{config::Timing, session::CallError, state::Blob};
 
 /// The time that a member has to install a snapshot, or to store a part of it.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -64,14 +64,23 @@ pub trait Transport: Clone + Send + Sync + 'static {
         body: Vec<u8>,
         timeout: Duration,
     ) -> impl Future<Output = Result<Vec<u8>, CallError>> + Send;
+
+    /// Returns the measured round trip to the member of a cluster, if there is a session with it.
+    fn round_trip(&self, cluster: &str) -> Option<Duration>;
 }
 
 /// Creates the clients that openraft uses to call other members.
-pub struct Network<S>(pub S);
+pub struct Network<S> {
+    /// Carries the calls.
+    pub transport: S,
+    /// Gives the calls their time limits, in place of the fixed ones of openraft.
+    pub timing: Timing,
+}
 
 /// A client of one member.
 pub struct Client<S> {
     transport: S,
+    timing: Timing,
     target: u64,
     cluster: String,
 }
@@ -80,7 +89,7 @@ impl<C: MeshTypeConfig, S: Transport> RaftNetworkFactory<C> for Network<S> {
     type Network = Client<S>;
 
     async fn new_client(&mut self, target: u64, node: &Node) -> Client<S> {
-        Client { transport: self.0.clone(), target, cluster: node.cluster.clone() }
+        Client { transport: self.transport.clone(), timing: self.timing, target, cluster: node.cluster.clone() }
     }
 }
 
@@ -100,6 +109,10 @@ fn network_error<C: MeshTypeConfig>(error: &(impl std::error::Error + 'static)) 
 }
 
 impl<S: Transport> Client<S> {
+    fn round_trip(&self) -> Duration {
+        self.transport.round_trip(&self.cluster).unwrap_or_default()
+    }
+
     async fn call<C: MeshTypeConfig, A: DeserializeOwned>(
         &self,
         method: &str,
@@ -153,17 +166,17 @@ impl<C: MeshTypeConfig, S: Transport> RaftNetworkV2<C> for Client<S> {
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<C>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<AppendEntriesResponse<C>, RPCError<C>> {
-        self.call(method::APPEND, &rpc, option.hard_ttl()).await
+        self.call(method::APPEND, &rpc, self.timing.append_timeout(self.round_trip())).await
     }
 
-    async fn vote(&mut self, rpc: VoteRequest<C>, option: RPCOption) -> Result<VoteResponse<C>, RPCError<C>> {
-        self.call(method::VOTE, &rpc, option.hard_ttl()).await
+    async fn vote(&mut self, rpc: VoteRequest<C>, _option: RPCOption) -> Result<VoteResponse<C>, RPCError<C>> {
+        self.call(method::VOTE, &rpc, self.timing.vote_timeout(self.round_trip())).await
     }
 
-    async fn pre_vote(&mut self, rpc: VoteRequest<C>, option: RPCOption) -> Result<VoteResponse<C>, RPCError<C>> {
-        self.call(method::PRE_VOTE, &rpc, option.hard_ttl()).await
+    async fn pre_vote(&mut self, rpc: VoteRequest<C>, _option: RPCOption) -> Result<VoteResponse<C>, RPCError<C>> {
+        self.call(method::PRE_VOTE, &rpc, self.timing.vote_timeout(self.round_trip())).await
     }
 
     async fn full_snapshot(
@@ -282,11 +295,16 @@ mod tests {
             };
             Ok(response.unwrap())
         }
+
+        fn round_trip(&self, _cluster: &str) -> Option<Duration> {
+            None
+        }
     }
 
     async fn send_snapshot(known: &'static [&'static str], refusal: &'static str) -> Vec<(String, Duration)> {
         let transport = FakeMember { known, refusal, incoming: Arc::default(), calls: Arc::default() };
-        let client = Client { transport: transport.clone(), target: 2, cluster: "west".into() };
+        let client =
+            Client { transport: transport.clone(), timing: Timing::default(), target: 2, cluster: "west".into() };
         let meta = SnapshotMetaOf::<TypeConfig> { last_log_id: None, last_membership: Default::default() };
         let id = SnapshotId { vote: VoteOf::<TypeConfig>::new_committed(1, 1), meta };
         let sent = client.send_snapshot::<TypeConfig>(id, vec![7; MAX_PART_SIZE + 1]).await;

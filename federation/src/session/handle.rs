@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use isthmus_wire::federation::{SessionFrame, session_frame::Body};
+use isthmus_wire::federation::{Carrier, SessionFrame, session_frame::Body};
 use tokio::sync::mpsc;
 
 use super::{Session, Sessions};
@@ -22,9 +22,11 @@ impl PendingSession {
         Self(SessionHandle { cluster: cluster.to_owned(), session, sessions })
     }
 
-    /// Adds the session to those in use.
-    pub(crate) fn open(self) -> SessionHandle {
-        let Self(handle) = self;
+    /// Adds the session to those in use. `wire_max` is from the hello of the other member.
+    pub(crate) fn open(self, carrier: Carrier, wire_max: u32) -> SessionHandle {
+        let Self(mut handle) = self;
+        handle.session.carrier = carrier;
+        handle.session.wire_max = wire_max;
         let mut peers = handle.sessions.peers.lock();
         peers.entry(handle.cluster.clone()).or_default().sessions.push(handle.session.clone());
         drop(peers);
@@ -38,6 +40,7 @@ impl Drop for SessionHandle {
         let mut peers = self.sessions.peers.lock();
         if let Some(peer) = peers.get_mut(&self.cluster) {
             peer.sessions.retain(|session| session.id != self.session.id);
+            peer.round_trip.abandon_call();
             if peer.sessions.is_empty() {
                 peers.remove(&self.cluster);
             }
@@ -56,7 +59,11 @@ impl SessionHandle {
             response @ (Body::RaftResponse(_)
             | Body::ProposeResponse(_)
             | Body::SummaryPartReceived(_)
-            | Body::ControlResponse(_)) => {
+            | Body::ControlResponse(_)
+            | Body::Pong(_)) => {
+                if let Some(peer) = self.sessions.peers.lock().get_mut(&self.cluster) {
+                    peer.round_trip.on_response(frame.id, Instant::now());
+                }
                 if let Some(caller) = self.session.pending_calls.lock().remove(&frame.id) {
                     let _ = caller.send(response);
                 }
@@ -71,6 +78,11 @@ impl SessionHandle {
             }
             request => Some((frame.id, request)),
         }
+    }
+
+    /// Returns what carries the session.
+    pub(crate) fn carrier(&self) -> Carrier {
+        self.session.carrier
     }
 
     /// Waits until this member closes the session.

@@ -106,4 +106,8 @@ impl Transport for SimulatedTransport {
             _ => Err(CallError::Timeout(cluster.to_owned())),
         }
     }
+
+    fn round_trip(&self, cluster: &str) -> Option<Duration> {
+        self.0.network.round_trip(&self.0.cluster, cluster)
+    }
 }

@@ -36,6 +36,7 @@ mod checker;
 mod context;
 mod control;
 mod disk;
+mod distance;
 mod faults;
 mod faulty_log;
 mod fixtures;

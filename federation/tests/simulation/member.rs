@@ -50,9 +50,6 @@ use crate::{
     types::{Raft, SimTypeConfig, now, sleep_ms, spawn, timeout},
 };
 
-/// The same as in production.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(4);
-
 /// The identity of a member, which production stores in `member.json`.
 #[derive(Clone)]
 pub struct MemberIdentity {
@@ -129,7 +126,8 @@ impl Member {
         let check = LogCheck::open(log.clone(), machine.clone(), owner).map_err(|error| error.to_string())?;
         let sessions = Arc::new(Sessions::new(context.clone(), Arc::clone(&key), identity.raft_id, check));
         let log = FaultyLog { log, bug: context.bug, unwritten: Arc::default() };
-        let calls = Calls(SimulatedTransport(context.clone(), boot, Arc::clone(&sessions)));
+        let transport = SimulatedTransport(context.clone(), boot, Arc::clone(&sessions));
+        let calls = Calls { transport: transport.clone(), timing: settings.timing };
         let member = Arc::new(Self {
             context,
             boot,
@@ -147,6 +145,7 @@ impl Member {
         identity.members.iter().for_each(|record| member.store.update_member(MESH, record.clone()));
         member.state_machine.with_state(|state| member.store.load_state(state));
         background::spawn(&member);
+        spawn(raft::timers::run(member.raft().clone(), settings.timing, transport));
         spawn(Arc::clone(&member).handle_state_events(changes));
         Ok(member)
     }
@@ -223,7 +222,10 @@ impl Member {
         if let Some(reason) = self.sessions.exclusion(self.cluster()) {
             return Err(reason);
         }
-        let deadline = now() + WRITE_TIMEOUT;
+        let membership = self.metrics().membership_config;
+        let voters = membership.voter_ids().filter_map(|id| membership.get_node(&id));
+        let round_trip = voters.filter_map(|node| self.context.network.round_trip(self.cluster(), &node.cluster)).max();
+        let deadline = now() + raft::timeouts::write_timeout(round_trip.unwrap_or_default());
         while now() < deadline && self.is_up() {
             let remaining = deadline.saturating_sub(now());
             match timeout(remaining, self.try_write(command, remaining)).await {
@@ -268,14 +270,14 @@ impl Member {
 
     async fn propose(&self, bytes: &[u8]) -> ProposeResponse {
         let command = serde_json::from_slice(bytes).expect("a command is JSON");
-        match self.raft().client_write(command).await {
-            Ok(written) => match written.data {
+        match raft::forwarded::write(self.raft(), command).await {
+            Some(written) => match written.data {
                 CommandResponse::Applied => {
                     ProposeResponse { revision: written.log_id.index, ..ProposeResponse::default() }
                 }
                 CommandResponse::Refused(error) => ProposeResponse { error, ..ProposeResponse::default() },
             },
-            Err(_) => ProposeResponse { error: "not the leader".into(), leader: "?".into(), revision: 0 },
+            None => ProposeResponse { error: "not the leader".into(), leader: "?".into(), revision: 0 },
         }
     }
 

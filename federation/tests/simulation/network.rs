@@ -160,6 +160,16 @@ impl Network {
         links.endpoints.get(to).is_some_and(|endpoint| endpoint.is_up()) && open(from, to) && open(to, from)
     }
 
+    /// Returns the usual round trip that a session would measure, if one would be open.
+    pub fn round_trip(&self, from: &str, to: &str) -> Option<Duration> {
+        if !self.is_connected(from, to) {
+            return None;
+        }
+        let links = self.0.lock();
+        let pipe = links.pipes.get(&(from.to_owned(), to.to_owned()));
+        Some(pipe.map_or(Duration::from_millis(links.conditions.max_delay_ms), |pipe| pipe.bandwidth.delay * 2))
+    }
+
     /// Returns a delay for each copy of a message: none, one or two.
     fn delivery_delays(&self, from: &str, to: &str, message: &Message) -> Vec<Duration> {
         let mut links = self.0.lock();

@@ -83,7 +83,8 @@ impl Sessions {
     async fn open(&self, cluster: &str) -> Option<()> {
         let network = &self.context.network;
         let run = network.run_of(cluster)?;
-        let call = |body| network.call(&self.context.cluster, cluster, Message::Frame(body), HELLO_TIMEOUT);
+        let limit = HELLO_TIMEOUT + network.round_trip(&self.context.cluster, cluster).unwrap_or_default();
+        let call = |body| network.call(&self.context.cluster, cluster, Message::Frame(body), limit);
         let Message::Frame(Body::Hello(hello)) = call(Body::Hello(self.hello_to(cluster)?)).await? else { return None };
         self.check.check_hello(&hello, &self.key).ok()?;
         self.check.receive(cluster, hello.log?).ok()?;

@@ -21,23 +21,23 @@ use crate::{
 
 const LINK: Bandwidth = Bandwidth { bytes_per_second: 2_500_000, delay: Duration::from_millis(75) };
 /// The settings of production.
-const PRODUCTION: RaftSettings = RaftSettings {
+pub const PRODUCTION: RaftSettings = RaftSettings {
     timing: Timing { heartbeat_ms: 500, election_min_ms: 3000, election_max_ms: 6000 },
     snapshot_interval: 2000,
     kept_entries: 1000,
 };
-/// A heartbeat has 500 ms for both ways. So it may wait this long for other messages.
+/// A heartbeat is sent every 500 ms, and may wait this long for other messages.
 const MAX_WAIT: Duration = Duration::from_millis(300);
 
 /// Runs a test with clusters that do not belong to a mesh yet.
-fn simulate<F: Future<Output = ()>>(settings: RaftSettings, test: impl FnOnce(Arc<SimulatedMesh>) -> F) {
+pub fn simulate<F: Future<Output = ()>>(settings: RaftSettings, test: impl FnOnce(Arc<SimulatedMesh>) -> F) {
     fastrand::seed(1);
     let mesh = SimulatedMesh::new(1, 3, None, settings);
     SimRuntime::with_seed(1).block_on(test(Arc::clone(&mesh)));
     assert_eq!(mesh.checker.violation(), None);
 }
 
-async fn wait_until(description: &str, limit: Duration, condition: impl Fn() -> bool) {
+pub async fn wait_until(description: &str, limit: Duration, condition: impl Fn() -> bool) {
     let start = now();
     while !condition() {
         assert!(now() - start < limit, "not within {limit:?}: {description}");
@@ -45,7 +45,7 @@ async fn wait_until(description: &str, limit: Duration, condition: impl Fn() -> 
     }
 }
 
-async fn join(mesh: &SimulatedMesh, clusters: &[usize]) {
+pub async fn join(mesh: &SimulatedMesh, clusters: &[usize]) {
     for at in clusters {
         while !mesh.join_cluster(*at, 0, false).await {
             sleep_ms(50).await;
@@ -58,7 +58,7 @@ fn first(mesh: &SimulatedMesh) -> Arc<Member> {
 }
 
 /// Signs the export of a service, with about 1 KB.
-fn export(mesh: &SimulatedMesh, number: u64) -> SignedStatement {
+pub fn export(mesh: &SimulatedMesh, number: u64) -> SignedStatement {
     let member = first(mesh);
     let content = Content::Export(Export {
         service: format!("shop/service-{number}").parse().expect("it is a valid name"),
@@ -80,7 +80,7 @@ async fn publish(mesh: &SimulatedMesh, count: u64) {
     wait_until("all are committed", Duration::from_secs(60), || member.pending_statements.lock().is_empty()).await;
 }
 
-fn applied(mesh: &SimulatedMesh, at: usize) -> Option<u64> {
+pub fn applied(mesh: &SimulatedMesh, at: usize) -> Option<u64> {
     mesh.member(at)?.metrics().last_applied.map(|id| id.index)
 }
 

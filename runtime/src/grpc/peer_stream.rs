@@ -24,17 +24,17 @@ use crate::{
 const CLOSE_DELAY: Duration = Duration::from_secs(2);
 
 /// A connection after its handshake.
-pub(super) struct PeerStream {
-    stream: TlsStream<TcpStream>,
+pub(super) struct PeerStream<S = TcpStream> {
+    stream: TlsStream<S>,
     trust: TrustWatch,
     pub(super) identity: PeerIdentity,
     /// The limits of a connection without a certificate.
     pub(super) anonymous_limits: Option<AnonymousLimits>,
 }
 
-impl PeerStream {
+impl<S> PeerStream<S> {
     /// Follows the trust of `local` in the peer.
-    pub(super) fn new(stream: TlsStream<TcpStream>, local: Option<&Identity>) -> Self {
+    pub(super) fn new(stream: TlsStream<S>, local: Option<&Identity>) -> Self {
         let chain = stream.get_ref().1.peer_certificates();
         let trust = local.zip(chain).map(|(local, chain)| VerifiedPeer::new(local, chain).watch(CLOSE_DELAY));
         let identity = PeerIdentity(tls::peer_spiffe_id(chain));
@@ -49,7 +49,7 @@ impl Connected for PeerStream {
     }
 }
 
-impl AsyncRead for PeerStream {
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for PeerStream<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         self.trust.check(cx)?;
         let Self { stream, anonymous_limits, .. } = &mut *self;
@@ -60,7 +60,7 @@ impl AsyncRead for PeerStream {
     }
 }
 
-impl AsyncWrite for PeerStream {
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for PeerStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, buf)
     }
