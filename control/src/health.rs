@@ -4,6 +4,8 @@
 //! the local monotonic clock. [`isthmus_core::failover::FailureDetector`] decides from them. This module collects its
 //! inputs and keeps its results.
 
+mod known_addresses;
+mod link;
 mod record;
 mod row;
 mod tracked_cluster;
@@ -11,15 +13,19 @@ mod tracked_cluster;
 use std::{collections::BTreeMap, time::Duration};
 
 use isthmus_core::{
-    failover::{FailureDetector, rtt::RttEstimator},
+    failover::{FailureDetector, STABLE_TIME, rtt::RttEstimator},
     model::ClusterHealth,
     name::ClusterName,
-    statement::Version,
+    statement::{Heartbeat, Version},
 };
+use isthmus_dashboard::{api::LinkFinding, clip};
 use isthmus_wire::feed::{ClusterLoadReport, PathReport};
 
-pub use self::record::{Evaluation, HealthRecord, SavedState, Transition, Via};
 use self::tracked_cluster::{LastHeartbeat, TrackedCluster};
+pub use self::{
+    known_addresses::KnownAddresses,
+    record::{Evaluation, HealthRecord, SavedState, Transition, Via},
+};
 use crate::remote_clusters::RemoteClusters;
 
 /// The endpoints of a cluster that has been dead for this time are dropped, unless the local MeshCluster sets another
@@ -61,6 +67,19 @@ impl HealthTracker {
         Some((tracked.record.share <= 0.0, tracked.record.health, tracked.detector.decision().reason))
     }
 
+    /// Returns for how long the path and the heartbeats of a cluster must hold before it is used again.
+    #[must_use]
+    pub fn stable_time(&self, cluster: &ClusterName) -> Duration {
+        self.clusters.get(cluster).map_or(STABLE_TIME, |tracked| tracked.detector.stable_time())
+    }
+
+    /// Returns the clusters whose path is up again, while their traffic waits for the stable time.
+    pub fn waiting(&self) -> impl Iterator<Item = &ClusterName> {
+        let waiting =
+            self.clusters.iter().filter(|(_, tracked)| tracked.record.share <= 0.0 && tracked.detector.has_path());
+        waiting.map(|(name, _)| name)
+    }
+
     /// Returns what [`HealthTracker::health_of`] says about each remote cluster.
     #[must_use]
     pub fn summary(&self) -> Vec<(ClusterName, bool, ClusterHealth, String)> {
@@ -91,7 +110,7 @@ impl HealthTracker {
     /// Records a gateway's report on its path to a cluster.
     pub fn record_path(&mut self, gateway: &str, report: PathReport, now: u64) {
         if let Some(tracked) = self.cluster_entry(&report.cluster, now) {
-            tracked.paths.insert(gateway.to_owned(), (now, report));
+            tracked.paths.insert(gateway.to_owned(), (now, link::within_limits(report)));
         }
     }
 
@@ -107,7 +126,7 @@ impl HealthTracker {
         &mut self,
         cluster: &ClusterName,
         version: Version,
-        federation_up: bool,
+        heartbeat: &Heartbeat,
         via: Via,
         now: u64,
     ) -> bool {
@@ -116,9 +135,16 @@ impl HealthTracker {
         }
         let tracked = self.clusters.entry(cluster.clone()).or_insert_with(|| TrackedCluster::new(now));
         let is_newer = version > tracked.heartbeat.version;
+        // The copy from the member counts here even if that from a tunnel was faster. After a gap, the time starts anew.
+        if via == Via::Member || !heartbeat.federation_up || !tracked.is_heard(now) {
+            tracked.only_by_tunnel_since = None;
+        } else if is_newer {
+            tracked.only_by_tunnel_since.get_or_insert(now);
+        }
         if is_newer {
-            tracked.heartbeat = LastHeartbeat { version, received_at: now, via: Some(via) };
-            tracked.detector.record_heartbeat(Duration::from_millis(now), federation_up);
+            let member_error = clip(&heartbeat.member_error, LinkFinding::MAX_MESSAGE);
+            tracked.heartbeat = LastHeartbeat { version, received_at: now, via: Some(via), member_error };
+            tracked.detector.record_heartbeat(Duration::from_millis(now), heartbeat.federation_up);
         }
         is_newer
     }

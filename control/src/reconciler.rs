@@ -61,7 +61,7 @@ use crate::{
     api::PublisherStatus,
     clients::Clients,
     failover::{self, ActiveState, Failover},
-    health::{self, HealthTracker},
+    health::{self, HealthTracker, KnownAddresses},
     metrics::Metrics,
     objects::SourceSnapshot,
     registry::{Registry, pods},
@@ -113,6 +113,7 @@ pub struct Reconciler {
     registry: Registry,
     clients: Clients,
     health: HealthTracker,
+    known_addresses: KnownAddresses,
     failover: Failover,
     /// True if there may be other replicas.
     replicated: bool,
@@ -154,7 +155,9 @@ impl Reconciler {
         let address_indexes = state_files.load_address_indexes()?;
         let failover: Option<failover::SavedFailover> =
             disk::load_versioned(state_files.failover.path(), persist::DISK_VERSION)?;
+        let known_addresses = disk::load_versioned(state_files.known_addresses.path(), persist::DISK_VERSION)?;
         Ok(Self {
+            known_addresses: KnownAddresses::from_saved(known_addresses.unwrap_or_default()),
             replicated: false,
             awaits_peer_state: health.is_none() && failover.is_none(),
             health: HealthTracker::from_saved(settings.cluster.clone(), health.unwrap_or_default()),

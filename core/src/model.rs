@@ -217,7 +217,7 @@ pub enum ClusterHealth {
     /// The path is up, but heartbeats are missing: the endpoints are used as last known.
     #[serde(rename = "blind")]
     ControlUnreachable,
-    /// The path is down, but heartbeats arrive through other clusters: it gets no traffic.
+    /// The path is down, but heartbeats arrive through the federation: it gets no traffic.
     #[serde(rename = "cutOff")]
     PathDown,
     /// The path is down and heartbeats are missing: it gets no traffic.

@@ -321,6 +321,9 @@ pub struct Heartbeat {
     /// True if control is connected to its federation member. If false, the cluster's health is `FederationDown`.
     #[serde(rename = "member")]
     pub federation_up: bool,
+    /// The error with which the federation member has stopped, such as a full disk. Empty while it runs, or if it gave none.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub member_error: String,
     /// Requests a second that this cluster would send to rate-limited services of other clusters.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[serde(rename = "wants")]

@@ -9,6 +9,7 @@ mod failover;
 mod federation;
 mod mesh;
 mod operations;
+mod problems;
 mod services;
 mod session;
 mod trace;
@@ -17,8 +18,8 @@ mod trust;
 use schemars::JsonSchema;
 
 pub use self::{
-    config::*, events::*, failover::*, federation::*, mesh::*, operations::*, services::*, session::*, trace::*,
-    trust::*,
+    config::*, events::*, failover::*, federation::*, mesh::*, operations::*, problems::*, services::*, session::*,
+    trace::*, trust::*,
 };
 
 /// The body of each route.

@@ -128,10 +128,14 @@ fn verdict(state: &State, cluster: &ClusterName, is_isolated: bool) -> Verdict {
     Verdict { health, why, since_ms: peer.since_ms, is_lost }
 }
 
+/// Returns true if so many requests fail that a service is degraded.
+pub(crate) fn has_errors(rate: &Rate) -> bool {
+    rate.failed >= MIN_FAILED_RPS && rate.failed > rate.all * DEGRADED_ABOVE
+}
+
 fn troubles(state: &State) -> BTreeMap<String, Trouble> {
     let mut disturbed = BTreeMap::<&str, Vec<Route<'_>>>::new();
     state.disturbed_routes().for_each(|route| disturbed.entry(&route.entry.service).or_default().push(route));
-    let has_errors = |rate: &Rate| rate.failed >= MIN_FAILED_RPS && rate.failed > rate.all * DEGRADED_ABOVE;
     let erring = state.rates.services.iter().filter(|(_, load)| has_errors(&load.rate));
     let names: BTreeSet<&str> = erring.map(|(name, _)| name.as_str()).chain(disturbed.keys().copied()).collect();
     let trouble = |name: &str| {

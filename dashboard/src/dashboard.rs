@@ -12,6 +12,7 @@ use crate::{
     api::{Event, Service},
     assessment::Assessment,
     budgets::Budgets,
+    diagnosis::{Diagnosis, News},
     events::{authors, conditions, moments, rollouts::Rollouts},
     journal::Journal,
     rates::Rates,
@@ -29,6 +30,9 @@ const STARTUP_MS: u64 = 10_000;
 pub struct Dashboard {
     state: State,
     assessment: Assessment,
+    diagnosis: Diagnosis,
+    /// What has arrived since the last update.
+    news: News,
     journal: Journal,
     rollouts: Rollouts,
     edits: Vec<authors::Edit>,
@@ -49,7 +53,20 @@ impl Dashboard {
         let (membership, received, rates, assessment, recorder, baseline, services) = Default::default();
         let state = State { local, now_ms, started_ms: now_ms, membership, received, rates, before: None, budgets };
         let (rollouts, edits, step) = (Rollouts::default(), vec![], series::last_step(now_ms));
-        Self { state, assessment, journal, rollouts, edits, recorder, baseline, totals, step, services }
+        Self {
+            state,
+            assessment,
+            diagnosis: Diagnosis::default(),
+            news: News::default(),
+            journal,
+            rollouts,
+            edits,
+            recorder,
+            baseline,
+            totals,
+            step,
+            services,
+        }
     }
 
     /// Takes the encoded summary of another cluster.
@@ -67,7 +84,9 @@ impl Dashboard {
         let last = self.state.last_summary(cluster).cloned().unwrap_or_default();
         if !last.catalog.is_same(&summary.catalog) {
             self.services.take();
+            self.news.catalog = true;
         }
+        self.news.traffic |= !last.traffic.is_same(&summary.traffic);
         self.rollouts.compare(cluster, [&last, &summary], at_ms, &mut self.journal);
         self.state.received.insert(cluster.clone(), Received { summary, at_ms });
     }
@@ -93,6 +112,9 @@ impl Dashboard {
             self.services.take();
         }
         (self.assessment, self.state.before) = (assessment, before);
+        let news = News { step: !records.is_empty(), ..std::mem::take(&mut self.news) };
+        self.diagnosis.update(&self.state, &self.assessment, news);
+        conditions.extend(conditions::of_problems(&self.diagnosis.problems));
         for (cluster, summary) in self.state.last_summaries() {
             conditions.extend(conditions::of_summary(cluster, summary, now_ms));
         }

@@ -4,7 +4,7 @@
 //! ```text
 //! summaries ──┐          ┌─► rates ───────► series
 //!             ├─► state ─┤     ▼                      all of them ──► views ──► api
-//! membership ─┘          └─► assessment ──► events ──► journal
+//! membership ─┘          └─► assessment ──► diagnosis ──► events ──► journal
 //! ```
 //!
 //! | module | content |
@@ -13,6 +13,7 @@
 //! | [`summary`] | what a cluster tells the others, within fixed limits |
 //! | `state`, `rates` | what is known of each cluster; the sum of their requests |
 //! | `assessment` | what is wrong, from what all observers see |
+//! | `diagnosis` | why it is wrong |
 //! | [`series`] | the format of past values |
 //! | `budgets` | the burn rates of objectives |
 //! | `events`, `journal` | what counts as an event; the events of a week |
@@ -23,6 +24,7 @@ pub mod api;
 mod assessment;
 mod budgets;
 mod dashboard;
+mod diagnosis;
 mod error;
 mod events;
 mod journal;
@@ -36,6 +38,7 @@ mod words;
 pub use self::{
     budgets::Budgets,
     dashboard::Dashboard,
+    diagnosis::UNKNOWN_ROOT,
     error::Error,
     journal::Journal,
     state::{Member, Membership, RunningOperation},

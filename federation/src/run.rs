@@ -26,6 +26,8 @@ use crate::{
 
 /// Time that calls have to finish once the process drains.
 const DRAIN_GRACE: Duration = Duration::from_secs(1);
+/// Time in which the reason why Raft has stopped reaches control.
+const REPORT_GRACE: Duration = Duration::from_millis(200);
 
 /// Runs a member until the drain.
 ///
@@ -60,10 +62,17 @@ async fn run_until_drained(config: Config, drain: Drain) -> Result<(), Error> {
     tokio::select! {
         () = grpc::serve_watched(listener, tls, Some(identity.clone()), grpc::Keepalive::Ping, routes, drain.clone()) => {}
         // Without Raft the member serves no purpose. The process ends with the reason, and is started again.
-        reason = member.raft_stopped() => return Err(Error::Raft(reason)),
+        reason = raft_stopped(&member) => return Err(Error::Raft(reason)),
     }
     if let Some(raft) = member.raft() {
         let _ = raft.shutdown().await;
     }
     Ok(())
+}
+
+/// Returns the reason why Raft has stopped, once the streams to control have had the time to send it.
+async fn raft_stopped(member: &Member) -> String {
+    let reason = member.raft_stopped().await;
+    tokio::time::sleep(REPORT_GRACE).await;
+    reason
 }

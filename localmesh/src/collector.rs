@@ -155,7 +155,11 @@ fn remote_cluster_status(row: &Value) -> RemoteClusterStatus {
         share: row.get("share").and_then(Value::as_f64).unwrap_or(0.0),
         rtt_us: number("rtt_us"),
         loss_ppm: number("loss_ppm"),
+        current_rtt_us: number("current_rtt_us"),
         transport: string_field(row, "transport"),
+        transport_age_ms: row.get("transport_age_ms").and_then(Value::as_u64),
+        transport_reason: string_field(row, "transport_reason"),
+        via: string_field(row, "via"),
         reason: string_field(row, "why"),
     }
 }

@@ -129,10 +129,22 @@ pub struct RemoteClusterStatus {
     pub share: f64,
     /// Round trip time in microseconds; 0 if unknown.
     pub rtt_us: u64,
+    /// The same now, while `rtt_us` is the least of the last 15 to 30 s; 0 without a path.
+    #[serde(default)]
+    pub current_rtt_us: u64,
     /// Packet loss in parts per million.
     pub loss_ppm: u64,
-    /// Transport of the tunnels: QUIC or TCP.
+    /// What carries new streams: `quic`, `tcp` or `transit`.
     pub transport: String,
+    /// For how many milliseconds it has done so; `None` if unknown.
+    #[serde(default)]
+    pub transport_age_ms: Option<u64>,
+    /// Why the transport is not QUIC.
+    #[serde(default)]
+    pub transport_reason: String,
+    /// The cluster that gives transit.
+    #[serde(default)]
+    pub via: String,
     /// Reason for its health.
     #[serde(rename = "why")]
     pub reason: String,

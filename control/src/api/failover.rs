@@ -72,8 +72,11 @@ pub struct TierClusterRow {
     pub rate_limited_per_second: f64,
     /// Requests a second of local clients, over the last 5 s.
     pub requests_per_second: f64,
-    /// The part of these requests that failed, 0 to 1.
+    /// The part of the attempts that failed, 0 to 1. Policies judge by it.
     pub error_rate: f64,
+    /// The part of the requests that failed for their clients, after all retries. Earlier releases do not tell it.
+    #[serde(default)]
+    pub failed_ratio: Option<f64>,
     /// The 90th percentile of the time to the response headers, in milliseconds; 0 without requests.
     pub p90_ms: u64,
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use isthmus_core::{model::ClusterHealth, name::ClusterName};
+use isthmus_dashboard::api::LinkFinding;
 use serde::Serialize;
 
 use crate::{
@@ -53,12 +54,26 @@ pub struct ClusterRow {
     pub health: ClusterHealth,
     /// The part of its normal traffic that it may get, 0 to 1.
     pub share: f64,
-    /// The round trip in microseconds; 0: unknown.
+    /// The least round trip of the last 15 to 30 s in microseconds, by which clusters are ordered; 0: unknown.
     pub rtt_us: u64,
+    /// The round trip of the best path now; 0 without a path.
+    pub current_rtt_us: u64,
     /// Packet loss in parts per million.
     pub loss_ppm: u32,
-    /// `quic`, `tcp`, or empty without a tunnel; `local` for the local cluster.
+    /// `quic`, `tcp`, `transit`, or empty without a tunnel; `local` for the local cluster.
     pub transport: String,
+    /// For how many milliseconds it has had this transport; `None`: unknown.
+    pub transport_age_ms: Option<u64>,
+    /// Why the transport is not QUIC; empty if it is.
+    pub transport_reason: String,
+    /// The cluster that gives transit; empty without transit.
+    pub via: String,
+    /// What is wrong with the link, also while it is up.
+    pub findings: Vec<LinkFinding>,
+    /// Why no local gateway has a path to it; empty if one has.
+    pub path_error: String,
+    /// The error with which its federation member has stopped, from its heartbeats.
+    pub member_error: String,
     /// The number of tunnels from all local gateways.
     pub tunnels: u32,
     /// Milliseconds since its last heartbeat arrived; `None`: none did.
@@ -113,7 +128,7 @@ pub struct PathRow {
     pub silent_ms: u64,
     /// The number of tunnels.
     pub tunnels: u32,
-    /// `quic` or `tcp`.
+    /// `quic`, `tcp` or `transit`.
     pub transport: String,
     /// Why there is no path; empty if there is one, or if the reason is unknown.
     #[serde(rename = "why")]

@@ -88,9 +88,14 @@ pub(super) async fn run(reconciler: &Handle, request: &TraceRequest) -> Result<O
     let port = request.port.or(service.ports.first().map(|port| port.port)).ok_or_else(unknown)?;
     let host = if service.clusterset { target.service.clusterset_host() } else { target.service.cluster_host() };
     let steps = sidecar.trace(feed::TraceRequest { id: 0, host, port: port.into(), path: target.path.into() }).await;
-    let steps = steps.and_then(|json| serde_json::from_slice(&json).ok()).ok_or_else(|| {
+    let mut steps: Vec<hops::Step> = steps.and_then(|json| serde_json::from_slice(&json).ok()).ok_or_else(|| {
         Refusal::new(StatusCode::GATEWAY_TIMEOUT, format!("{} had no response within {TRACE_TIMEOUT:?}", sidecar.name))
     })?;
+    if steps.iter().any(hops::Step::is_failed_gateway)
+        && let Some(rows) = reconciler.rows().await
+    {
+        rows.clusters.iter().for_each(|row| hops::add_path_error(&mut steps, &row.name, &row.path_error));
+    }
     let hops = hops::from_steps(steps, target.cluster.as_str());
     Ok(Some(Trace {
         from: request.from.clone(),

@@ -37,7 +37,9 @@ impl Failover {
         catalog.push(entry, (tiers, &failover.policy), |decision| {
             let name = &decision.cluster.name;
             if inputs.health.health_of(name).is_some_and(|(failed_over, ..)| failed_over) {
-                return (Cause::Unreachable, 0.0);
+                // While its path is back and has yet to hold, it serves the requests that no other cluster can.
+                let has_path = inputs.health.waiting().any(|waiting| waiting == name);
+                return if has_path { (Cause::Returning, 1.0) } else { (Cause::Unreachable, 0.0) };
             }
             if self.operations.remaining_share(inputs.at.now, service, name).0 < 1.0 {
                 return (Cause::Operation, 0.0);

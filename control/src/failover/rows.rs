@@ -128,6 +128,7 @@ impl Failover {
             rate_limited_per_second: recent.rate_limited as f64 / RATE_WINDOW.as_secs_f64(),
             requests_per_second: recent.requests as f64 / RATE_WINDOW.as_secs_f64(),
             error_rate: recent.error_rate(),
+            failed_ratio: Some(self.steering.failed_ratio(now, service, cluster)),
             p90_ms: u64::try_from(p90_ms).unwrap_or(u64::MAX),
         }
     }

@@ -13,6 +13,7 @@ pub use isthmus_core::failover::steering::traffic_split;
 use isthmus_core::{
     compile::{FailoverByService, ServiceFailover},
     failover::{
+        STABLE_TIME,
         drill::RequestCounts,
         steering::{SavedState, Signals, Steering, TierDecision},
         window::{GROUPS, LATENCY_BUCKETS, RequestStats, Window, agreed},
@@ -111,6 +112,11 @@ impl TrafficSteering {
             state.tiers.iter().flat_map(|tier| &tier.clusters).any(|decision| decision.cluster.name == cluster);
         if is_known {
             self.unsettled.insert(service);
+            // Sidecars of earlier releases report only attempts, which then stand for their requests.
+            if let failed @ 1.. = report.calls.as_ref().map_or(errors, |calls| calls.failed) {
+                let stats = RequestStats { requests: failed, errors: failed, ..RequestStats::default() };
+                state.failed_requests.entry(cluster.clone()).or_default().add(now, &stats);
+            }
             state.windows.entry(cluster).or_default().add_from(group, now, &stats);
         }
         is_known
@@ -152,6 +158,17 @@ impl TrafficSteering {
         window.map(|window| window.sum(now, RATE_WINDOW, Duration::ZERO)).unwrap_or_default()
     }
 
+    /// Returns the part of the requests to a service in one cluster that failed for their clients, after all retries, in
+    /// the last [`RATE_WINDOW`].
+    #[must_use]
+    pub fn failed_ratio(&self, now: Duration, service: &ServiceName, cluster: &ClusterName) -> f64 {
+        let window = self.services.get(service).and_then(|state| state.failed_requests.get(cluster));
+        let failed = window.map_or(0, |window| window.sum(now, RATE_WINDOW, Duration::ZERO).errors);
+        let attempts = self.recent_stats(now, service, cluster);
+        let answered = attempts.requests.saturating_sub(attempts.errors);
+        failed as f64 / answered.saturating_add(failed).max(1) as f64
+    }
+
     /// Returns the last decision on a service.
     #[must_use]
     pub fn tiers(&self, service: &ServiceName) -> &[TierDecision] {
@@ -173,7 +190,13 @@ impl TrafficSteering {
         state.steering.steady_state(now, &service_failover.tier_list, &service_failover.policy, |cluster| {
             let AssumedState { failed_over, remaining } = assumed_state(cluster);
             let window = state.windows.get(cluster).unwrap_or(&no_requests);
-            Signals { failed_over, health: (ClusterHealth::Healthy, ""), operations: (remaining, ""), window }
+            Signals {
+                failed_over,
+                health: (ClusterHealth::Healthy, ""),
+                stable_time: STABLE_TIME,
+                operations: (remaining, ""),
+                window,
+            }
         })
     }
 

@@ -45,6 +45,7 @@ pub struct Exchange {
     pub(super) local: watch::Sender<Bytes>,
     pub(super) summaries: watch::Sender<Summaries>,
     pub(super) details: watch::Sender<Option<Arc<MemberDetails>>>,
+    pub(super) member_error: watch::Sender<String>,
     pub(super) calls: broadcast::Sender<ControlCall>,
     /// The watch stream sets it.
     pub(super) remote_clusters: watch::Sender<Arc<RemoteClusters>>,
@@ -62,6 +63,7 @@ impl Exchange {
             local,
             summaries,
             details,
+            member_error: watch::Sender::default(),
             calls: broadcast::Sender::new(CALL_QUEUE),
             remote_clusters,
             is_active,
@@ -90,6 +92,12 @@ impl Exchange {
     #[must_use]
     pub fn member(&self) -> watch::Receiver<Option<Arc<MemberDetails>>> {
         self.details.subscribe()
+    }
+
+    /// Returns the error with which the local member has stopped. It is empty while the member runs, or if it gave none.
+    #[must_use]
+    pub fn member_error(&self) -> String {
+        self.member_error.borrow().clone()
     }
 
     /// Returns the calls of other control planes, and of the other replicas of this one.

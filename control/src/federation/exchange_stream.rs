@@ -7,14 +7,18 @@ use std::{
 };
 
 use isthmus_core::name::{ClusterName, MeshDomain};
+use isthmus_dashboard::clip;
 use isthmus_runtime::{backoff::Backoff, drain::Drain, wall_clock::unix_ms};
 use isthmus_wire::{
     federation::{SignedSummary, SubscribeRequest, exchange_event::Event},
     signing::{FederationKey, verify_summary},
 };
-use tonic::Status;
+use tonic::{Code, Status};
 
 use super::exchange::{Exchange, ReceivedSummary};
+
+/// The length of the member's error, in characters. Each heartbeat carries it.
+const MAX_ERROR: usize = 300;
 
 /// The task behind an [`Exchange`].
 pub struct ExchangeStream {
@@ -57,6 +61,10 @@ impl ExchangeStream {
             let reason = self.subscribe(&mut backoff).await.err();
             tracing::debug!(?reason, "exchange stream to the local federation member closed; reconnecting");
             self.exchange.details.send_replace(None);
+            // Only the member itself ends the stream with this code. The failed connections that follow say nothing new.
+            if let Some(status) = reason.filter(|status| status.code() == Code::Aborted) {
+                self.exchange.member_error.send_replace(clip(status.message(), MAX_ERROR));
+            }
             tokio::time::sleep(backoff.next()).await;
         }
     }
@@ -72,7 +80,10 @@ impl ExchangeStream {
                     }
                     None => tracing::debug!("rejected a summary that no known cluster has signed"),
                 },
-                Some(Event::Details(details)) => drop(self.exchange.details.send_replace(Some(Arc::new(details)))),
+                Some(Event::Details(details)) => {
+                    self.exchange.details.send_replace(Some(Arc::new(details)));
+                    self.exchange.member_error.send_modify(String::clear);
+                }
                 Some(Event::Call(call)) => drop(self.exchange.calls.send(call)),
                 None => {}
             }

@@ -270,7 +270,9 @@ impl PublishStream {
             return;
         }
         let content = self.heartbeat.borrow().clone();
-        let heartbeat = self.publisher.heartbeat(Heartbeat { federation_up: session.is_some(), ..content });
+        let member_error = self.exchange.member_error();
+        let heartbeat =
+            self.publisher.heartbeat(Heartbeat { federation_up: session.is_some(), member_error, ..content });
         if let Some(session) = session {
             let _ = session.out.try_send(heartbeat.clone());
         }

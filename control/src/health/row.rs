@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use isthmus_core::{
+    failover::PathState,
     model::{ClusterHealth, RemoteCluster},
     name::ClusterName,
     statement::ClusterInfo,
@@ -32,6 +33,9 @@ impl HealthTracker {
         let heartbeat = tracked.map(|tracked| &tracked.heartbeat);
         let received = heartbeat.and_then(|heartbeat| Some((heartbeat.received_at, heartbeat.via?)));
         let info = remote_clusters.and_then(|remote| remote.contents.get(&cluster.name)?.get("card")?.cluster_info());
+        let carrier = tracked.and_then(|tracked| tracked.transport_report(now));
+        let recent = || tracked.into_iter().flat_map(|tracked| tracked.recent_reports(now));
+        let heard = tracked.filter(|tracked| tracked.is_heard(now));
         ClusterRow {
             name: cluster.name.to_string(),
             is_local: false,
@@ -40,8 +44,16 @@ impl HealthTracker {
             health: cluster.health,
             share: cluster.share,
             rtt_us: cluster.rtt_us,
-            loss_ppm: paths.iter().map(|path| path.loss_ppm).max().unwrap_or(0),
-            transport: paths.first().map(|path| path.transport.clone()).unwrap_or_default(),
+            current_rtt_us: tracked.and_then(|tracked| tracked.best_path(now)).map_or(0, |(_, rtt_us)| rtt_us),
+            loss_ppm: recent().map(|report| report.loss_ppm).max().unwrap_or(0),
+            transport: carrier.map(|report| report.transport.clone()).unwrap_or_default(),
+            // Gateways of earlier releases do not tell the age.
+            transport_age_ms: carrier.map(|report| report.transport_age_ms).filter(|age_ms| *age_ms > 0),
+            transport_reason: carrier.map(|report| report.transport_reason.clone()).unwrap_or_default(),
+            via: carrier.map(|report| report.via.clone()).unwrap_or_default(),
+            findings: tracked.map(|tracked| tracked.findings(&cluster.name, now)).unwrap_or_default(),
+            path_error: tracked.and_then(|tracked| tracked.missing_path(now)).unwrap_or_default().to_owned(),
+            member_error: heard.map(|tracked| tracked.heartbeat.member_error.clone()).unwrap_or_default(),
             tunnels: paths.iter().map(|path| path.tunnels).sum(),
             heartbeat_age_ms: received.map(|(received_at, _)| now.saturating_sub(received_at)),
             heartbeat_via: received.map(|(_, via)| via.as_str().to_owned()).unwrap_or_default(),
@@ -62,8 +74,8 @@ impl HealthTracker {
         }
     }
 
-    /// Returns the reason with the error of the path in parentheses, if the reason is the health of a cluster without a
-    /// path.
+    /// Returns the reason with the error of the path or of the federation member in parentheses, if the reason is
+    /// the health of a cluster that lacks one of them.
     #[must_use]
     pub fn explain(&self, cluster: &ClusterName, reason: &str, now: Duration) -> String {
         let now = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
@@ -77,9 +89,24 @@ impl TrackedCluster {
         // In all other states the path was up until a moment ago, and its error would contradict the reason.
         let has_no_path =
             matches!(decision.health, ClusterHealth::Down | ClusterHealth::PathDown | ClusterHealth::Unknown);
-        match self.path_error(now).filter(|_| has_no_path && reason.ends_with(decision.reason)) {
+        let error = match decision.health {
+            ClusterHealth::FederationDown => {
+                Some(self.heartbeat.member_error.as_str()).filter(|error| !error.is_empty())
+            }
+            _ => self.path_error(now).filter(|_| has_no_path),
+        };
+        match error.filter(|_| reason.ends_with(decision.reason)) {
             Some(error) => format!("{reason} ({error})"),
             None => reason.to_owned(),
+        }
+    }
+
+    /// Returns why no gateway has a path now, also before the failure detector has decided on that.
+    fn missing_path(&self, now: u64) -> Option<&str> {
+        match self.best_path(now) {
+            None => Some("no gateway of this cluster reports to control"),
+            Some((PathState::Lost, _)) => self.path_error(now).or(Some("no tunnel to it answers")),
+            Some((PathState::Up, _)) => None,
         }
     }
 

@@ -23,6 +23,8 @@ pub(super) struct LastHeartbeat {
     pub(super) received_at: u64,
     /// `None`: no heartbeat was received yet.
     pub(super) via: Option<Via>,
+    /// The error with which the cluster's federation member has stopped.
+    pub(super) member_error: String,
 }
 
 /// A remote cluster.
@@ -30,6 +32,8 @@ pub(super) struct LastHeartbeat {
 pub(super) struct TrackedCluster {
     pub(super) detector: FailureDetector,
     pub(super) heartbeat: LastHeartbeat,
+    /// Since when its heartbeats have come through tunnels alone, although it has its federation member.
+    pub(super) only_by_tunnel_since: Option<u64>,
     /// The last report of each local gateway, and when it arrived.
     pub(super) paths: BTreeMap<String, (u64, PathReport)>,
     pub(super) record: HealthRecord,
@@ -47,6 +51,7 @@ impl TrackedCluster {
         Self {
             detector,
             heartbeat: LastHeartbeat::default(),
+            only_by_tunnel_since: None,
             paths: BTreeMap::new(),
             record: HealthRecord::default(),
             rtt: RttEstimator::default(),
@@ -62,7 +67,7 @@ impl TrackedCluster {
     /// Returns the state and round trip of the best path that local gateways reported recently. `None`: no gateway
     /// reports, which proves nothing about the cluster. A suspect path counts as lost, because an acknowledgement is
     /// overdue on it.
-    fn best_path(&self, now: u64) -> Option<(PathState, u64)> {
+    pub(super) fn best_path(&self, now: u64) -> Option<(PathState, u64)> {
         let path = |report: &PathReport| match report.state.as_str() {
             "up" => (PathState::Up, report.rtt_us),
             _ => (PathState::Lost, 0),
@@ -70,7 +75,7 @@ impl TrackedCluster {
         self.recent_reports(now).map(path).min_by_key(|(state, rtt_us)| (*state == PathState::Lost, *rtt_us))
     }
 
-    fn recent_reports(&self, now: u64) -> impl Iterator<Item = &PathReport> {
+    pub(super) fn recent_reports(&self, now: u64) -> impl Iterator<Item = &PathReport> {
         let is_recent =
             move |(reported_at, _): &&(u64, PathReport)| now.saturating_sub(*reported_at) < REPORT_MAX_AGE_MS;
         self.paths.values().filter(is_recent).map(|(_, report)| report)

@@ -53,9 +53,11 @@ impl Collector {
     }
 
     pub(super) fn update(&mut self, observation: Observation, store: &Store) {
-        let Observation { mut membership, status, window, catalog, operation_events, trusted_roots, mut processes } =
+        let Observation { mut membership, mut status, window, catalog, operation_events, trusted_roots, mut processes } =
             observation;
         let now_ms = unix_ms();
+        status.disk_full = store.is_disk_full();
+        status.member_error = self.exchange.member_error();
         let mut is_news = window.is_some() || has_health_changed(&self.summary.status, &status);
         self.summary.status.set(status);
         if let Some((catalog, sources, compiled)) = catalog {
@@ -120,7 +122,9 @@ fn has_trust_changed(old: &summary::Trust, new: &summary::Trust) -> bool {
 }
 
 fn has_health_changed(old: &Status, new: &Status) -> bool {
-    let [old, new] = [old, new].map(|status| status.peers.values().map(|peer| (peer.health, peer.link.state)));
+    let [old, new] = [old, new].map(|status| {
+        status.peers.values().map(|peer| (peer.health, peer.link.state, &peer.link.transport, peer.link.findings.len()))
+    });
     old.ne(new)
 }
 

@@ -37,6 +37,8 @@ fn member(peer: &PeerDetails, status: &FederationStatus, version: String) -> Mem
         },
         operator: peer.operator,
         applied: peer.applied,
+        connected: peer.connected,
+        problem: Some(peer.excluded.clone()).filter(|problem| !problem.is_empty()),
         heard_ms: Some(peer.last_contact_ms).filter(|at_ms| *at_ms > 0),
         version,
         address: peer.addresses.join(", "),

@@ -6,7 +6,10 @@ use std::{
     io::{self, Write as _},
     os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use isthmus_dashboard::{
@@ -29,6 +32,8 @@ const BUDGETS: &str = "budgets.json";
 const DISK_VERSION: u32 = 1;
 /// A segment could grow beyond this only if the clock were set back.
 pub(super) const MAX_SEGMENT_SIZE: u64 = STEPS_PER_SEGMENT * MAX_RECORD_SIZE as u64;
+/// With fewer free bytes the disk counts as full: a state file is written anew before the old one is removed.
+const MIN_FREE_BYTES: u64 = 1 << 20;
 
 /// A handle to the directory. Clones share it.
 #[derive(Clone)]
@@ -40,13 +45,22 @@ pub(super) struct Store {
     reading: Arc<Mutex<()>>,
     /// Held by the one who writes. True if the last write failed.
     writing: Arc<Mutex<bool>>,
+    /// As of the last write.
+    is_disk_full: Arc<AtomicBool>,
 }
 
 impl Store {
     pub(super) fn new(directory: PathBuf) -> Self {
         let journal = Arc::new(StateFile::new(directory.join(EVENTS), "the events of the dashboard"));
         let budgets = Arc::new(StateFile::new(directory.join(BUDGETS), "the error budgets"));
-        Self { directory: directory.into(), journal, budgets, reading: Arc::default(), writing: Arc::default() }
+        Self {
+            directory: directory.into(),
+            journal,
+            budgets,
+            reading: Arc::default(),
+            writing: Arc::default(),
+            is_disk_full: Arc::default(),
+        }
     }
 
     /// Creates the directory, and returns the events and error budgets of the previous run.
@@ -75,13 +89,20 @@ impl Store {
     pub(super) fn append(&self, records: Vec<Record>) {
         let writing = Arc::clone(&self.writing).try_lock_owned().ok().filter(|_| !records.is_empty());
         let (Some(mut has_failed), directory) = (writing, Arc::clone(&self.directory)) else { return };
+        let is_disk_full = Arc::clone(&self.is_disk_full);
         spawn_blocking(move || {
+            is_disk_full.store(is_full(&directory), Ordering::Relaxed);
             let result = records.iter().try_for_each(|record| append(&directory, record, unix_ms()));
             if let (Err(error), false) = (&result, *has_failed) {
                 tracing::warn!(directory = %directory.display(), %error, "the dashboard's series cannot be written; they have a gap");
             }
             *has_failed = result.is_err();
         });
+    }
+
+    /// Returns true if the disk with the state directory was full at the last step of the series.
+    pub(super) fn is_disk_full(&self) -> bool {
+        self.is_disk_full.load(Ordering::Relaxed)
     }
 
     /// Returns the series of a service, or of the mesh.
@@ -96,6 +117,12 @@ impl Store {
         };
         spawn_blocking(read).await.unwrap_or_else(|_| Series::new(service, range, unix_ms()))
     }
+}
+
+/// A file system without a size, as some network file systems are, is never full.
+fn is_full(directory: &Path) -> bool {
+    rustix::fs::statvfs(directory)
+        .is_ok_and(|disk| disk.f_blocks > 0 && disk.f_bavail.saturating_mul(disk.f_frsize) < MIN_FREE_BYTES)
 }
 
 /// Returns the names of the files that are not out of range, the oldest series last.

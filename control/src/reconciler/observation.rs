@@ -126,8 +126,9 @@ impl Reconciler {
         let mut peer = if is_witness || self.settings.gateways.is_empty() && row.paths.is_empty() {
             by_heartbeat(row.heartbeat_age_ms)
         } else {
-            by_path(row, self.observed.measurements.bytes_per_second(name))
+            by_path(row, self.observed.measurements.bytes_per_second(name), unix_ms)
         };
+        peer.member_error.clone_from(&row.member_error);
         let last = self.observed.peers.get(name);
         peer.link.since_ms =
             last.filter(|last| last.link.state == peer.link.state).map_or(Some(unix_ms), |last| last.link.since_ms);
@@ -144,6 +145,9 @@ impl Reconciler {
             proxies: ProxyCount { in_sync, total: connected(Role::Proxy).count() as u32 },
             gateways: connected(Role::Gateway).map(|gateway| gateway.name.clone()).collect(),
             peers: self.observed.peers.clone(),
+            former_addresses: self.known_addresses.former(&self.settings.advertised_gateways),
+            // The collector knows the state of the disk and of the member.
+            ..Status::default()
         }
     }
 
@@ -170,8 +174,8 @@ fn by_heartbeat(age_ms: Option<u64>) -> Peer {
     Peer { health, why: why.into(), share, ..Peer::default() }
 }
 
-fn by_path(row: &ClusterRow, bytes_per_second: f64) -> Peer {
-    let link = link(row, bytes_per_second);
+fn by_path(row: &ClusterRow, bytes_per_second: f64, unix_ms: u64) -> Peer {
+    let link = link(row, bytes_per_second, unix_ms);
     let health = match row.health {
         ClusterHealth::Healthy => Health::Healthy,
         ClusterHealth::Recovering => Health::Recovering,
@@ -182,23 +186,25 @@ fn by_path(row: &ClusterRow, bytes_per_second: f64) -> Peer {
         ClusterHealth::Down => Health::Down,
         ClusterHealth::Unknown => Health::Unknown,
     };
-    Peer { health, why: row.reason.clone(), since_ms: 0, share: row.share, link }
+    Peer { health, why: row.reason.clone(), since_ms: 0, share: row.share, link, ..Peer::default() }
 }
 
-fn link(row: &ClusterRow, bytes_per_second: f64) -> Link {
+fn link(row: &ClusterRow, bytes_per_second: f64, unix_ms: u64) -> Link {
     // A late probe or a draining gateway is no lost link while the cluster is in use.
     let up = row.paths.iter().filter(|path| path.state == "up" || path.state != "lost" && row.share > 0.0);
-    let transport = row.transport.clone();
+    let link = Link { transport: row.transport.clone(), findings: row.findings.clone(), ..Link::default() };
     match up.min_by_key(|path| (path.rtt_us == 0, path.rtt_us)) {
         Some(best) => Link {
             state: LinkState::Up,
-            transport,
+            transport_since_ms: row.transport_age_ms.map(|age_ms| unix_ms.saturating_sub(age_ms)),
+            transport_reason: row.transport_reason.clone(),
+            via: Some(row.via.clone()).filter(|via| !via.is_empty()),
             rtt_ms: (best.rtt_us > 0).then(|| best.rtt_us as f64 / 1e3),
             loss_ratio: Some(f64::from(row.loss_ppm) / 1e6),
             bytes_per_second: Some(bytes_per_second),
-            ..Link::default()
+            ..link
         },
         None if row.paths.is_empty() && row.share > 0.0 => Link::default(),
-        None => Link { state: LinkState::Lost, transport, ..Link::default() },
+        None => Link { state: LinkState::Lost, ..link },
     }
 }

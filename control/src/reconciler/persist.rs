@@ -24,6 +24,8 @@ pub struct StateFiles {
     pub gone_services: StateFile,
     /// Operations, shares, limits and history.
     pub failover: StateFile,
+    /// The addresses at which other clusters know this one.
+    pub known_addresses: StateFile,
 }
 
 impl StateFiles {
@@ -39,8 +41,8 @@ impl StateFiles {
 
     /// Waits until everything is on disk, or could not be written.
     pub(super) async fn attempted(&self) {
-        let Self { registrations, health, address_indexes, gone_services, failover } = self;
-        for file in [registrations, health, address_indexes, gone_services, failover] {
+        let Self { registrations, health, address_indexes, gone_services, failover, known_addresses } = self;
+        for file in [registrations, health, address_indexes, gone_services, failover, known_addresses] {
             file.attempted().await;
         }
     }
@@ -76,6 +78,9 @@ impl Reconciler {
             self.state_files.failover.write_in_background(DISK_VERSION, &state);
             self.failover.mark_saved(state);
         }
+        if let Some(addresses) = self.known_addresses.take_changed() {
+            self.state_files.known_addresses.write_in_background(DISK_VERSION, addresses);
+        }
         if let Some(records) = self.health.take_changed() {
             self.state_files.health.write_in_background(DISK_VERSION, &records);
         }
@@ -105,6 +110,7 @@ mod tests {
             address_indexes: file("indexes.json"),
             gone_services: file("gone-services.json"),
             failover: file("failover.json"),
+            known_addresses: file("known-addresses.json"),
         };
         let stored = r#"{"version":1,"body":{"bookinfo/details":16,"bookinfo/reviews":17}}"#;
         std::fs::write(files.address_indexes.path(), stored).unwrap();

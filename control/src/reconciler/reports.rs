@@ -62,13 +62,10 @@ impl Reconciler {
         let Ok(Content::Heartbeat(content)) = serde_json::from_slice(&heartbeat.content) else { return };
         let Ok(cluster) = heartbeat.cluster.parse() else { return };
         let now = self.now_ms();
-        if self.health.record_heartbeat(
-            &cluster,
-            crate::remote_clusters::version_of(heartbeat),
-            content.federation_up,
-            via,
-            now,
-        ) {
+        if via == Via::Member && cluster != self.settings.cluster {
+            self.known_addresses.confirm(&self.settings.advertised_gateways);
+        }
+        if self.health.record_heartbeat(&cluster, crate::remote_clusters::version_of(heartbeat), &content, via, now) {
             self.metrics.heartbeats_received.with_label_values(&[via.as_str()]).inc();
             self.failover.limits.on_heartbeat(&cluster, content);
         }

@@ -140,6 +140,7 @@ impl<'a> Startup<'a> {
             address_indexes: StateFile::new(self.state_file("indexes.json"), "the address indexes of services"),
             gone_services: StateFile::new(self.state_file("gone-services.json"), "the services that are gone"),
             failover: StateFile::new(self.state_file("failover.json"), "the state of failover"),
+            known_addresses: StateFile::new(self.state_file("known-addresses.json"), "the addresses of this cluster"),
         };
         let ready = self.readiness.require("model");
         let outputs = reconciler::Outputs { snapshots, contents, heartbeat, compiled, active_state, ready };

@@ -99,6 +99,7 @@ impl Cluster {
             address_indexes: state_file("indexes.json"),
             gone_services: state_file("gone-services.json"),
             failover: state_file("failover.json"),
+            known_addresses: state_file("known-addresses.json"),
         };
         let (input_sender, inputs) = mpsc::channel(64);
         let (snapshots, snapshot_receiver) = watch::channel(None);

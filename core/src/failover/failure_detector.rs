@@ -140,7 +140,7 @@ impl FailureDetector {
     pub fn decide(&mut self, now: Duration) -> Decision {
         self.discount_stall(now);
         let heartbeat = self.last_heartbeat.filter(|(at, _)| now.saturating_sub(*at) < HEARTBEAT_TIMEOUT);
-        let is_up = self.path_state == Some(PathState::Up);
+        let is_up = self.has_path();
         self.healthy_since = if is_up && heartbeat.is_some() { self.healthy_since.or(Some(now)) } else { None };
         self.state = self.next_state(now, is_up);
         let (health, reason) = self.health(heartbeat.map(|(_, member)| member), is_up);
@@ -148,6 +148,12 @@ impl FailureDetector {
         let since = if health == self.decision.health { self.decision.since } else { now };
         self.decision = Decision { health, share, reason, since };
         self.decision
+    }
+
+    /// Returns true if the path was up at the last report. Traffic may still be waiting for the stable time.
+    #[must_use]
+    pub fn has_path(&self) -> bool {
+        self.path_state == Some(PathState::Up)
     }
 
     /// Returns the last decision.
@@ -204,7 +210,7 @@ impl FailureDetector {
                 (ClusterHealth::PathDown, "the path is up again; it must stay up before traffic returns")
             }
             (State::FailedOver, Some(_)) => {
-                (ClusterHealth::PathDown, "no path, but heartbeats arrive through other clusters")
+                (ClusterHealth::PathDown, "no path, but heartbeats arrive through the federation")
             }
             (State::FailedOver, None) if is_up => {
                 (ClusterHealth::Down, "the path is up again, but no heartbeat has arrived yet")

@@ -30,6 +30,8 @@ pub struct Signals<'a> {
     pub failed_over: bool,
     /// Its health, and the failure detector's reason for it.
     pub health: (ClusterHealth, &'a str),
+    /// For how long its path and heartbeats must hold before the failure detector uses it again.
+    pub stable_time: Duration,
     /// The share that operations leave it, 0 to 1, and the operation that leaves the least.
     pub operations: (f64, &'a str),
     /// The results of the last requests to it.

@@ -57,6 +57,12 @@ pub struct Member {
     pub operator: bool,
     /// The last log index that it has. Its lag is the distance to `revision`.
     pub applied: Option<u64>,
+    /// True if the answering member has a session with it, or is this member.
+    #[serde(default)]
+    pub connected: bool,
+    /// Why it does not replicate, if the answering member knows a reason.
+    #[serde(default)]
+    pub problem: Option<String>,
     /// The last contact.
     pub heard_ms: Option<u64>,
     /// The release of its cluster.

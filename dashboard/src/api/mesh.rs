@@ -3,7 +3,11 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{events::Level, failover::Activity};
+use super::{
+    events::Level,
+    failover::Activity,
+    problems::{LinkFinding, Problem},
+};
 
 /// The state of the whole mesh.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -41,6 +45,9 @@ pub struct Situation {
     pub headline: String,
     /// The consequences.
     pub detail: String,
+    /// The causes, the most fundamental first; at most 20.
+    #[serde(default)]
+    pub problems: Vec<Problem>,
 }
 
 /// Requests over the last 5 s, as their clients saw them. A TCP connection counts as one request without latency.
@@ -233,8 +240,20 @@ pub struct Link {
     pub to: String,
     /// The state.
     pub state: LinkState,
-    /// `quic`, `tcp`, or empty without a tunnel.
+    /// What carries new connections: `quic`, `tcp`, `transit`, or empty without a tunnel.
     pub transport: String,
+    /// Since when it has this transport.
+    #[serde(default)]
+    pub transport_since_ms: Option<u64>,
+    /// Why the transport is not QUIC; empty if it is.
+    #[serde(default)]
+    pub transport_reason: String,
+    /// The cluster that gives transit.
+    #[serde(default)]
+    pub via: Option<String>,
+    /// What is wrong with it, the most harmful first.
+    #[serde(default)]
+    pub findings: Vec<LinkFinding>,
     /// The round trip.
     pub rtt_ms: Option<f64>,
     /// Lost packets.

@@ -27,7 +27,7 @@ impl Dashboard {
             mesh: state.membership.mesh.clone(),
             observer: state.local.to_string(),
             at_ms: state.now_ms,
-            summary: situation(state, assessment, &activities),
+            summary: situation(state, assessment, &self.diagnosis, &activities),
             quorum: state.membership.federation.as_ref().is_some_and(|federation| federation.quorum.reached),
             totals: Totals { signals: state.rates.total.rate.signals(), series: series.unwrap_or(totals).totals() },
             clusters: clusters::clusters(state, assessment, self.services()),

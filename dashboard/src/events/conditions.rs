@@ -3,7 +3,7 @@
 use isthmus_core::name::ClusterName;
 
 use crate::{
-    api::{ConfigState, Event, EventKind, Health, Level, RootRole, ServiceState},
+    api::{ConfigState, Event, EventKind, Health, Level, Problem, ProblemKind, RootRole, ServiceState},
     assessment::{Assessment, Trouble, Verdict},
     state::{RunningOperation, State},
     summary::{RouteState, Summary},
@@ -84,6 +84,25 @@ fn operation(RunningOperation { origin, operation, .. }: &RunningOperation) -> (
         service: operation.action.service().map(ToString::to_string),
     };
     (format!("operation/{origin}/{}/{}", operation.name, operation.created_ms), event)
+}
+
+/// Returns the problems of links and members that are up. The others have events of their clusters and services.
+pub(crate) fn of_problems(problems: &[Problem]) -> impl Iterator<Item = (String, Event)> {
+    // A link that is full at each backup would push the rarer events out of the journal.
+    let is_event = |problem: &&Problem| {
+        problem.level >= Level::Warning && (problem.kind.degrades_link() || problem.kind == ProblemKind::NotReplicating)
+    };
+    problems.iter().filter(is_event).map(|problem| {
+        let event = Event {
+            at_ms: problem.since_ms,
+            level: problem.level,
+            text: problem.text.clone(),
+            why: problem.remedy.clone(),
+            cluster: problem.cluster.clone(),
+            ..Event::default()
+        };
+        (format!("problem/{:?}/{}", problem.kind, problem.cluster.as_deref().unwrap_or_default()), event)
+    })
 }
 
 /// Returns the objectives that are burning.

@@ -77,6 +77,9 @@ pub struct Entry {
     /// Its service level objectives.
     #[prost(message, repeated, tag = "14")]
     pub objectives: Vec<Target>,
+    /// The ports with which it is exported, in ascending order. Earlier releases send none.
+    #[prost(uint32, repeated, tag = "15")]
+    pub ports: Vec<u32>,
 }
 
 /// A service level objective.
@@ -257,6 +260,7 @@ impl Content for Catalog {
             let are_percentages = entry.objectives.iter().all(|target| (0.0..100.0).contains(&target.percent));
             require(are_percentages && kinds.is_sorted_by(|a, b| a < b), "an objective")?;
             require(entry.versions.len() <= Entry::MAX_VERSIONS, "the number of versions")?;
+            require(entry.ports.len() <= Entry::MAX_PORTS, "the number of ports")?;
         }
         Ok(catalog)
     }
@@ -269,4 +273,6 @@ impl Content for Catalog {
 impl Entry {
     /// The number of versions of a service in a summary.
     pub const MAX_VERSIONS: usize = 8;
+    /// The number of its ports.
+    pub const MAX_PORTS: usize = 32;
 }

@@ -7,7 +7,10 @@ use isthmus_core::{hash::fnv1a, resource::policy::FailoverPolicy};
 use serde::{Deserialize, Serialize};
 
 use super::part::{Content, InvalidSummary, require};
-use crate::api::{ConfigObject, Health, Link, OtherCertificate, ProxyCount, RefusedConnection, TrustDomain};
+use crate::api::{
+    ConfigObject, Health, Link, LinkFinding, OtherCertificate, ProxyCount, RefusedConnection, TrustDomain,
+};
+use crate::words::clip;
 
 /// The number of objects in a summary.
 pub const MAX_OBJECTS: usize = 500;
@@ -28,6 +31,15 @@ pub struct Status {
     pub gateways: Vec<String>,
     /// The other clusters.
     pub peers: BTreeMap<ClusterName, Peer>,
+    /// The addresses at which other clusters last knew its gateways, if it has none of them any more.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub former_addresses: Vec<String>,
+    /// True if the disk of its control plane is full.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub disk_full: bool,
+    /// The error with which its federation member has stopped.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub member_error: String,
 }
 
 /// A cluster as another one sees it.
@@ -44,6 +56,9 @@ pub struct Peer {
     pub share: f64,
     /// The link to it. The receiver fills in the names of its ends.
     pub link: Link,
+    /// The error with which its federation member has stopped, from its heartbeats.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub member_error: String,
 }
 
 impl Peer {
@@ -60,14 +75,28 @@ impl Content for Status {
     }
 
     fn from_bytes(bytes: &[u8]) -> Result<Self, InvalidSummary> {
-        let status: Self = serde_json::from_slice(bytes)?;
+        let mut status: Self = serde_json::from_slice(bytes)?;
         require(status.peers.len() <= MAX_CLUSTERS, "the number of clusters")?;
+        // A later release may have higher limits, which must not make its whole summary invalid.
+        for Peer { link, .. } in status.peers.values_mut() {
+            link.transport_reason = clip(&link.transport_reason, LinkFinding::MAX_MESSAGE);
+            link.findings.truncate(LinkFinding::MAX_PER_LINK);
+            for finding in &mut link.findings {
+                finding.kind = clip(&finding.kind, LinkFinding::MAX_KIND);
+                finding.message = clip(&finding.message, LinkFinding::MAX_MESSAGE);
+            }
+        }
         Ok(status)
     }
 
     fn shrink(&mut self) {
         self.gateways.truncate(self.gateways.len() / 2);
-        self.peers.values_mut().for_each(|peer| peer.why.clear());
+        for peer in self.peers.values_mut() {
+            peer.why.clear();
+            peer.member_error.clear();
+            peer.link.transport_reason.clear();
+            peer.link.findings.truncate(peer.link.findings.len() / 2);
+        }
     }
 }
 

@@ -32,7 +32,7 @@ fn a_summary_of_the_first_format_is_read() {
     let summary = Sample::new(3, 3).summary(2);
     let stored = crate::tests::golden("formats/summary-1.bin", &summary.encode());
     let read = Summary::default().decode_next(&stored).unwrap();
-    assert_eq!((&*read.status, &*read.catalog), (&*summary.status, &*summary.catalog));
+    assert_eq!((&read.status.peers, &*read.catalog), (&summary.status.peers, &*summary.catalog));
     assert_eq!((&*read.config, &*read.trust), (&*summary.config, &*summary.trust));
     assert_eq!(read.traffic.flows().map(|(_, counts)| counts.total()).sum::<u64>(), 450);
 }

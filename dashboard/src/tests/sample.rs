@@ -55,7 +55,10 @@ impl Sample {
         });
         let federation = Some(Federation {
             quorum: Quorum { voters: 3, needed: 2, reached: true },
-            members: names.iter().map(|name| api::Member { cluster: name.to_string(), ..Default::default() }).collect(),
+            members: names
+                .iter()
+                .map(|name| api::Member { cluster: name.to_string(), connected: true, ..Default::default() })
+                .collect(),
             ..Federation::default()
         });
         let totals = Series::new(None, Range::Hour, START_MS);
@@ -122,7 +125,12 @@ impl Sample {
                 Peer { health: self.health(from, to), since_ms: self.now_ms, share: 1.0, link, ..Peer::default() },
             )
         });
-        Status { uptime_ms: self.now_ms - START_MS, peers: peers.collect(), ..Status::default() }
+        Status {
+            uptime_ms: self.now_ms - START_MS,
+            gateways: vec!["gateway".into()],
+            peers: peers.collect(),
+            ..Status::default()
+        }
     }
 
     /// Sums up a window in which each flow is reported this often.

@@ -1,34 +1,103 @@
 //! The situation in words. The headline names the largest cause, and the level follows the harm to requests.
 
+use std::collections::BTreeSet;
+
 use crate::{
-    api::{Activity, ActivityKind, Health, Level, ServiceState, Situation},
+    api::{Activity, ActivityKind, Health, Level, Problem, ProblemKind, ServiceState, Situation},
     assessment::{Assessment, Trouble},
+    diagnosis::Diagnosis,
     state::State,
     summary::RouteState,
-    words::{list, subject},
+    words::{list, percent, subject},
 };
 
-pub(crate) fn situation(state: &State, assessment: &Assessment, activities: &[Activity]) -> Situation {
-    let (level, headline) = outage(state, assessment)
+pub(crate) fn situation(
+    state: &State,
+    assessment: &Assessment,
+    diagnosis: &Diagnosis,
+    activities: &[Activity],
+) -> Situation {
+    let problems = &diagnosis.problems;
+    let (level, headline) = changed_address(problems)
+        .or_else(|| outage(state, assessment))
         .or_else(|| service_trouble(assessment))
+        .or_else(|| first_problem(problems, Level::Warning))
         .map(|headline| (Level::Warning, headline))
         .or_else(|| Some((Level::Notice, transition(assessment, activities)?)))
-        .unwrap_or_else(|| match assessment.clusters.len() {
-            0 | 1 => (Level::Ok, format!("{} is healthy.", state.local)),
-            2 => (Level::Ok, "Both clusters are healthy.".into()),
-            clusters => (Level::Ok, format!("All {clusters} clusters are healthy.")),
-        });
+        .or_else(|| Some((Level::Notice, first_problem(problems, Level::Notice)?)))
+        .unwrap_or_else(|| (Level::Ok, without_problems(state, assessment, diagnosis.failed_ratio)));
     let mut sentences = consequences(state, assessment);
     if sentences.is_empty() {
-        let calm = if level == Level::Ok {
-            "Nothing is failing over and nothing is being drained."
-        } else {
-            "No service is failing."
-        };
-        sentences.push(calm.into());
+        sentences.push(match level {
+            Level::Ok => "Nothing is failing over and nothing is being drained.".into(),
+            _ if diagnosis.failed_ratio > 0.0 => failed_requests(diagnosis.failed_ratio),
+            _ => "No service is failing.".into(),
+        });
     }
-    let is_critical = assessment.services.values().any(Trouble::loses_requests);
-    Situation { level: if is_critical { Level::Critical } else { level }, headline, detail: sentences.join(" ") }
+    if diagnosis.omitted > 0 {
+        sentences.push(format!("{} of {} problems are listed.", problems.len(), problems.len() + diagnosis.omitted));
+    }
+    let level = if assessment.services.values().any(Trouble::loses_requests) { Level::Critical } else { level };
+    Situation { level, headline, detail: sentences.join(" "), problems: problems.clone() }
+}
+
+/// Failures that are too few to degrade a service raise no alarm, but the mesh is not called healthy with them.
+fn without_problems(state: &State, assessment: &Assessment, failed_ratio: f64) -> String {
+    let clusters = match assessment.clusters.len() {
+        0 | 1 => format!("{} is", state.local),
+        2 => "Both clusters are".into(),
+        clusters => format!("All {clusters} clusters are"),
+    };
+    if failed_ratio > 0.0 {
+        format!("{clusters} up. {}", failed_requests(failed_ratio))
+    } else {
+        format!("{clusters} healthy.")
+    }
+}
+
+fn failed_requests(ratio: f64) -> String {
+    let part = if ratio < 0.001 { "Under 0.1 %".into() } else { percent(ratio) };
+    format!("{part} of the requests fail.")
+}
+
+/// To a cluster that has moved, all others look down.
+fn changed_address(problems: &[Problem]) -> Option<String> {
+    let moved = problems.iter().find(|problem| problem.kind == ProblemKind::AddressChanged)?;
+    Some(format!("The address of {} has changed, and it has lost the other clusters.", moved.cluster.as_ref()?))
+}
+
+/// Says where the first problem of this level is, together with its like. The list of problems has the causes.
+fn first_problem(problems: &[Problem], level: Level) -> Option<String> {
+    let kind = problems.iter().find(|problem| problem.level == level)?.kind;
+    let names = |name: fn(&Problem) -> Option<&str>| {
+        let names: BTreeSet<_> = problems.iter().filter(|problem| problem.kind == kind).filter_map(name).collect();
+        names.into_iter().collect::<Vec<_>>()
+    };
+    let clusters = names(|problem| problem.cluster.as_deref());
+    let services = names(|problem| problem.service.as_deref());
+    match kind {
+        _ if kind.degrades_link() => degraded_links(problems, level),
+        ProblemKind::NoQuorum => Some("The federation has no quorum.".into()),
+        ProblemKind::NotReplicating => sentence(&clusters, IS, "not replicating"),
+        ProblemKind::NoPath | ProblemKind::Reinstalled => sentence(&clusters, IS, "not reached by all clusters"),
+        ProblemKind::Slow => sentence(&services, IS, "slow"),
+        ProblemKind::PortsDiffer => sentence(&services, IS, "exported with different ports"),
+        _ => sentence(&services, IS, "degraded").or_else(|| sentence(&clusters, IS, "degraded")),
+    }
+}
+
+fn degraded_links(problems: &[Problem], level: Level) -> Option<String> {
+    let mut links = BTreeSet::new();
+    for problem in problems.iter().filter(|problem| problem.level == level && problem.kind.degrades_link()) {
+        let to = problem.cluster.as_ref()?;
+        links.extend(problem.seen_from.iter().map(|from| [from.min(to), from.max(to)]));
+    }
+    let [a, b] = links.first()?;
+    let condition = if level == Level::Notice { "full" } else { "degraded" };
+    Some(match links.len() {
+        1 => format!("The link between {a} and {b} is {condition}."),
+        count => format!("{count} links are {condition}, among them that between {a} and {b}."),
+    })
 }
 
 /// Returns `a is down.` or `a and b are down.`; `None` without names.

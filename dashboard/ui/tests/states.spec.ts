@@ -58,6 +58,30 @@ test("a partition hatches only the pair that is cut, and a lost quorum is one li
   await expect(page.getByText("Changes wait; traffic goes on.")).toBeVisible();
 });
 
+test("a degraded link has its cause on the mesh page, and its transport on that of the cluster", async ({ page }) => {
+  const text = "UDP to us-west is blocked; TCP carries the link";
+  const finding = { kind: "udpBlocked", message: text };
+  const problem = { text, remedy: "run `<b>this</b>`", cluster: "us-west", service: null, seen_from: ["us-east"] };
+  await editAnswer(page, "mesh", (mesh) => {
+    const since_ms = mesh.at_ms - 120_000;
+    const overTcp = { transport: "tcp", transport_since_ms: since_ms, transport_reason: "UDP does not pass" };
+    return {
+      ...mesh,
+      summary: { ...mesh.summary, problems: [{ ...problem, kind: "udpBlocked", level: "warning", since_ms }] },
+      links: mesh.links.map((link) =>
+        link.from === "us-east" && link.to === "us-west" ? { ...link, ...overTcp, findings: [finding] } : link,
+      ),
+    };
+  });
+  await page.goto("/");
+  await expect(page.locator(".problems")).toContainText(`${text} seen from us-east for 2`);
+  await expect(page.locator(".problems code")).toHaveText("<b>this</b>");
+  await expect(page.locator(".links path.degraded")).toHaveCount(1);
+  await expectAccessible(page);
+  await page.goto("/#/clusters/us-east");
+  await expect(page.getByRole("table", { name: "Links" })).toContainText(/Degraded.*TCP for 2.*UDP does not pass/);
+});
+
 test("a large mesh has regions as columns, and the affected services first", async ({ page }) => {
   const copies = <T>([first]: T[], length: number, edit: (index: number) => Partial<T>) =>
     first ? Array.from({ length }, (_, index) => ({ ...first, ...edit(index) })) : [];

@@ -74,6 +74,8 @@ async fn send_events(member: Arc<Member>, out: mpsc::Sender<Result<ExchangeEvent
             Some(summary) = summaries.next(|cluster| cluster != member.cluster()) => Event::Summary(summary),
             Ok(()) = details.changed() => Event::Details(details.borrow_and_update().clone()),
             Some(call) = calls.recv() => Event::Call(call),
+            // The process is about to end. Control keeps the reason, and shows it while the member is away.
+            reason = member.raft_stopped() => return slot.send(Err(Status::aborted(reason))),
             () = out.closed() => return,
         };
         slot.send(Ok(ExchangeEvent { event: Some(event) }));

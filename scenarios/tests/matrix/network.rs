@@ -73,7 +73,7 @@ async fn assert_path_reported(test: &TestMesh) -> String {
             .expect("the remote cluster is in the status")
             .clone()
     };
-    let reason = "no path, but heartbeats arrive through other clusters";
+    let reason = "no path, but heartbeats arrive through the federation";
     for (from, to) in [(CLIENT_CLUSTER, NEAREST), (NEAREST, CLIENT_CLUSTER)] {
         let result = link(from, to);
         assert_eq!(

@@ -19,6 +19,21 @@ pub(super) struct Step {
     rtt_micros: u64,
 }
 
+impl Step {
+    pub(super) fn is_failed_gateway(&self) -> bool {
+        self.hop == "gateway" && !self.error.is_empty()
+    }
+}
+
+/// A sidecar knows only that there is no path to a cluster. Control knows why.
+pub(super) fn add_path_error(steps: &mut [Step], cluster: &str, path_error: &str) {
+    for step in
+        steps.iter_mut().filter(|step| step.is_failed_gateway() && step.what == cluster && !path_error.is_empty())
+    {
+        step.error = format!("{}: {path_error}", step.error);
+    }
+}
+
 /// `local` is the cluster of the sidecar.
 pub(super) fn from_steps(steps: Vec<Step>, local: &str) -> Vec<Hop> {
     let (mut hops, mut link) = (vec![], None);

@@ -40,6 +40,8 @@ pub(super) struct ServiceSteering {
     pub(super) steering: Steering,
     pub(super) callers: Callers,
     pub(super) windows: BTreeMap<ClusterName, Window>,
+    /// The requests that failed after all retries, by the cluster of their last attempt. They are only for display.
+    pub(super) failed_requests: BTreeMap<ClusterName, Window>,
     /// Requests that were refused because no cluster could take them.
     pub(super) refused_requests: Window,
     /// The last decision.
@@ -85,11 +87,13 @@ impl ServiceSteering {
             Signals {
                 failed_over: remote_health.is_some_and(|(failed_over, ..)| failed_over),
                 health: remote_health.map_or((ClusterHealth::Healthy, ""), |(_, health, reason)| (health, reason)),
+                stable_time: inputs.health.stable_time(cluster),
                 operations: (*remaining, operation),
                 window: windows.get(cluster).unwrap_or(&no_requests),
             }
         });
         self.windows.retain(|cluster, _| remaining_shares.contains_key(cluster));
+        self.failed_requests.retain(|_, window| !window.is_silent(now));
     }
 
     /// Updates the active cluster. Returns an event if most requests go to another one than before.

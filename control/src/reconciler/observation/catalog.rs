@@ -34,6 +34,8 @@ pub(super) struct LastCatalog {
     built_at: u64,
     pause_ms: u64,
     has_trouble: bool,
+    /// The clusters whose path was back. That changes their routes, and no decision.
+    waiting: Vec<ClusterName>,
     /// The identity and the service of each local endpoint, by its name.
     services: HashMap<String, (SpiffeId, String)>,
 }
@@ -53,7 +55,9 @@ impl Reconciler {
     pub(super) fn catalog_if_due(&mut self) -> Option<Catalog> {
         let (last, built_at) = (&self.observed.catalog, self.now_ms());
         let (compiled, snapshot_version) = (Arc::downgrade(&self.compiled), self.snapshot_cache.snapshot().version);
-        let has_changed = !last.compiled.ptr_eq(&compiled) || last.snapshot_version != snapshot_version;
+        let has_changed = !last.compiled.ptr_eq(&compiled)
+            || last.snapshot_version != snapshot_version
+            || !self.health.waiting().eq(&last.waiting);
         let is_choice =
             self.compiled.failover_by_service.len() > MAX_SERVICES && !self.observed.measurements.called.is_empty();
         let age = built_at.saturating_sub(last.built_at);
@@ -67,6 +71,7 @@ impl Reconciler {
             built_at,
             pause_ms: MAX_PAUSE_MS.min(catalog.entries.iter().map(|entry| entry.places.len() as u64).sum()),
             has_trouble: catalog.entries.iter().any(|entry| entry.state() != RouteState::Normal),
+            waiting: self.health.waiting().cloned().collect(),
             services: services_by_endpoint(&self.compiled),
         };
         Some(catalog)
@@ -93,16 +98,20 @@ impl Reconciler {
             Some(Resource::Endpoints(endpoints)) => endpoints.local.as_slice(),
             _ => &[],
         };
-        let exported = match self.resource(&format!("service/{service}")) {
-            Some(Resource::Service(service)) => service.exported.as_ref(),
-            _ => None,
+        let (exported, ports) = match self.resource(&format!("service/{service}")) {
+            Some(Resource::Service(service)) if service.exported.is_some() => {
+                (service.exported.as_ref(), &*service.ports)
+            }
+            _ => (None, &[][..]),
         };
+        let ports: BTreeSet<u32> = ports.iter().map(|port| port.port.into()).collect();
         let versions: BTreeSet<_> = endpoints.iter().filter_map(version).collect();
         Entry {
             service: service.to_string(),
             healthy: endpoints.iter().filter(|endpoint| endpoint.state.is_usable()).count() as u32,
             total: endpoints.len() as u32,
             versions: versions.into_iter().take(Entry::MAX_VERSIONS).collect(),
+            ports: ports.into_iter().take(Entry::MAX_PORTS).collect(),
             exported_to: match exported {
                 Some(Consumers::All) => "all".into(),
                 Some(Consumers::Clusters(names)) => {

@@ -83,6 +83,7 @@ impl<'a> Chain<'a> {
             Signals {
                 failed_over: observed[index].failed_over,
                 health: (health, ""),
+                stable_time: crate::failover::STABLE_TIME,
                 operations: (observed[index].operations, ""),
                 window: &self.windows[index],
             }

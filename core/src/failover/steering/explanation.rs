@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{
-    super::{breaker::BreakerDecision, tiers::TierCluster},
+    super::{STABLE_TIME, breaker::BreakerDecision, tiers::TierCluster},
     Cause, Signals,
 };
 use crate::{duration::format_duration, model::ClusterHealth, resource::policy::FailoverPolicy};
@@ -25,7 +25,7 @@ impl Explanation<'_> {
     pub(super) fn describe(&self, cause: Cause) -> (String, String) {
         let TierCluster { healthy, total, .. } = *self.cluster;
         let (leave, failback) = (&self.policy.leave, self.policy.failback);
-        let after = format_duration(failback.after.max(super::super::STABLE_TIME));
+        let after = format_duration(failback.after.max(STABLE_TIME));
         let violation = match self.decision {
             BreakerDecision::Eject(reason) | BreakerDecision::Hold(reason) => reason.clone(),
             BreakerDecision::Allow => String::new(),
@@ -37,7 +37,10 @@ impl Explanation<'_> {
         match cause {
             Cause::Operation => (self.signals.operations.1.to_owned(), "the operation is cancelled or expires".into()),
             Cause::FailedOver => {
-                (self.signals.health.1.to_owned(), format!("the path is up and heartbeats arrive; it {back}"))
+                // The failure detector waits first, and longer after each outage. The policy adds the rest of its own time.
+                let after = format_duration(self.signals.stable_time + failback.after.saturating_sub(STABLE_TIME));
+                let change = format!("the path is up and heartbeats arrive; it returns {after} after that, {ramp}");
+                (self.signals.health.1.to_owned(), change)
             }
             Cause::NoEndpoints => ("it has no endpoints".into(), format!("an endpoint is ready; it {back}")),
             Cause::TooFewHealthy => (

@@ -56,7 +56,21 @@ impl Simulation {
 
 fn signals(window: &Window, failed_over: bool, operations_share: f64) -> Signals<'_> {
     let health = (if failed_over { ClusterHealth::Down } else { ClusterHealth::Healthy }, "no path");
-    Signals { failed_over, health, operations: (operations_share, "drain of west over 10m"), window }
+    let operations = (operations_share, "drain of west over 10m");
+    Signals { failed_over, health, stable_time: crate::failover::STABLE_TIME, operations, window }
+}
+
+#[test]
+fn the_announced_return_includes_the_wait_after_flapping() {
+    let window = Window::default();
+    for (failback_after, expected) in [(0, "returns 12s after that"), (30, "returns 39s after that")] {
+        let mut policy = FailoverPolicy::default();
+        policy.failback.after = Duration::from_secs(failback_after);
+        let signals = Signals { stable_time: Duration::from_secs(12), ..signals(&window, true, 1.0) };
+        let tiers = Steering::default().decide(Duration::ZERO, &tier_list(4, 4), &policy, |_| signals.clone());
+        let changes_when = &tiers[0].clusters[0].changes_when;
+        assert!(changes_when.contains(expected), "{changes_when}");
+    }
 }
 
 #[test]

@@ -49,6 +49,34 @@ export type Health = "healthy" | "recovering" | "degraded" | "unreachable" | "do
  */
 export type LinkState = "up" | "lost" | "unknown";
 /**
+ * The kind of a problem. Causes come before their consequences.
+ */
+export type ProblemKind =
+  | "addressChanged"
+  | "diskFull"
+  | "reinstalled"
+  | "noGateway"
+  | "degraded"
+  | "noPath"
+  | "stalledStreams"
+  | "flapping"
+  | "cannotDial"
+  | "udpBlocked"
+  | "udpThrottled"
+  | "tcpBlocked"
+  | "largePacketsLost"
+  | "transit"
+  | "packetLoss"
+  | "roundTripRose"
+  | "congested"
+  | "notReplicating"
+  | "noQuorum"
+  | "errors"
+  | "slow"
+  | "unhealthy"
+  | "portsDiffer"
+  | "other";
+/**
  * What an operation does.
  */
 export type OperationKind = "drain" | "evacuate" | "pin" | "drill";
@@ -454,6 +482,10 @@ export interface Member {
    */
   cluster: string;
   /**
+   * True if the answering member has a session with it, or is this member.
+   */
+  connected: boolean;
+  /**
    * The last contact.
    */
   heard_ms: number | null;
@@ -461,6 +493,10 @@ export interface Member {
    * True if the cluster is an operator of the mesh.
    */
   operator: boolean;
+  /**
+   * Why it does not replicate, if the answering member knows a reason.
+   */
+  problem: string | null;
   /**
    * Its role.
    */
@@ -928,6 +964,10 @@ export interface Link {
    */
   bytes_per_second: number | null;
   /**
+   * What is wrong with it, the most harmful first.
+   */
+  findings: LinkFinding[];
+  /**
    * The cluster that measures.
    */
   from: string;
@@ -952,9 +992,34 @@ export interface Link {
    */
   to: string;
   /**
-   * `quic`, `tcp`, or empty without a tunnel.
+   * What carries new connections: `quic`, `tcp`, `transit`, or empty without a tunnel.
    */
   transport: string;
+  /**
+   * Why the transport is not QUIC; empty if it is.
+   */
+  transport_reason: string;
+  /**
+   * Since when it has this transport.
+   */
+  transport_since_ms: number | null;
+  /**
+   * The cluster that gives transit.
+   */
+  via: string | null;
+}
+/**
+ * What a cluster finds wrong with its link to another one, also while the link is up.
+ */
+export interface LinkFinding {
+  /**
+   * The name of a kind of problem. Later releases may add more.
+   */
+  kind: string;
+  /**
+   * A sentence that names the other cluster.
+   */
+  message: string;
 }
 /**
  * The situation of the mesh in words.
@@ -972,6 +1037,47 @@ export interface Situation {
    * The harm to requests; never `info`.
    */
   level: Level;
+  /**
+   * The causes, the most fundamental first; at most 20.
+   */
+  problems: Problem[];
+}
+/**
+ * One cause of trouble in the mesh.
+ */
+export interface Problem {
+  /**
+   * The cluster that it concerns. For a link, that is the far end.
+   */
+  cluster: string | null;
+  /**
+   * Its kind.
+   */
+  kind: ProblemKind;
+  /**
+   * Its severity: `notice` or `warning`.
+   */
+  level: Level;
+  /**
+   * What to do; may be empty.
+   */
+  remedy: string;
+  /**
+   * The clusters that see it; empty if that does not matter.
+   */
+  seen_from: string[];
+  /**
+   * The service that it concerns.
+   */
+  service: string | null;
+  /**
+   * Since when the answering control plane has seen it.
+   */
+  since_ms: number;
+  /**
+   * What is wrong, in a sentence. If several clusters see it, the sentence is that of the first.
+   */
+  text: string;
 }
 /**
  * The requests of the whole mesh.

@@ -1,5 +1,5 @@
 // The order, the states and the colours of clusters and services, which are the same on all pages.
-import type { Cluster, Mesh, Service, ServiceState } from "../api/types";
+import type { Cluster, Link, Mesh, Service, ServiceState } from "../api/types";
 
 const SERVICE_RANK: Record<ServiceState, number> = {
   failing: 0,
@@ -31,6 +31,9 @@ export function bySeverity(services: Service[]): Service[] {
 /** Planned work shows only where nothing is wrong. */
 export const clusterState = (cluster: Cluster) =>
   cluster.health === "healthy" && cluster.admin !== "active" ? cluster.admin : cluster.health;
+
+/** A link with a finding carries requests, but not as it should. */
+export const linkState = (link: Link) => (link.state === "up" && link.findings.length > 0 ? "degraded" : link.state);
 
 export const isSilent = (cluster: Cluster) => cluster.health === "down" || !cluster.reporting;
 

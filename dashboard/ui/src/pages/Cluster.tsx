@@ -8,11 +8,12 @@ import { ForecastSummary } from "../components/Forecast";
 import { Fact, Note, NotFound, Panel, Title } from "../components/Layout";
 import { Loaded } from "../components/Loaded";
 import { ClusterLink, ServiceLink } from "../components/Names";
+import { Problems } from "../components/Problems";
 import { State } from "../components/State";
 import { Table, type Column } from "../components/Table";
 import { Ago, since } from "../components/Time";
 import { DASH, listed, millis, number, percent, rate, throughput } from "../model/format";
-import { bySeverity, clusterState, isSilent, serviceState } from "../model/mesh";
+import { bySeverity, clusterState, isSilent, linkState, serviceState } from "../model/mesh";
 import { href } from "../state/route";
 
 const OBSERVATIONS: Column<Observation>[] = [
@@ -21,13 +22,24 @@ const OBSERVATIONS: Column<Observation>[] = [
   { title: "Why", cell: (seen) => seen.why },
 ];
 
+function Transport({ link }: { link: Link }) {
+  if (link.state !== "up") return <>{DASH}</>;
+  return (
+    <>
+      {link.via ? `Through ${link.via}` : link.transport.toUpperCase() || DASH}
+      {link.transport_since_ms !== null && ` for ${since(link.transport_since_ms)}`}
+      {link.transport_reason && <small>{link.transport_reason}</small>}
+    </>
+  );
+}
+
 const LINKS: Column<Link>[] = [
   { title: "To", cell: (link) => <ClusterLink name={link.to} /> },
-  { title: "State", cell: (link) => <State state={link.state} /> },
+  { title: "State", cell: (link) => <State state={linkState(link)} /> },
   { title: "Round trip", numeric: true, cell: (link) => millis(link.rtt_ms) },
   { title: "Loss", numeric: true, cell: (link) => percent(link.loss_ratio) },
   { title: "Throughput", numeric: true, cell: (link) => throughput(link.bytes_per_second) },
-  { title: "Transport", cell: (link) => link.transport.toUpperCase() || DASH },
+  { title: "Transport", cell: (link) => <Transport link={link} /> },
 ];
 
 function Header({ cluster }: { cluster: Cluster }) {
@@ -139,9 +151,11 @@ export function ClusterPage({ mesh, name }: { mesh: Mesh; name: string }) {
   const cluster = mesh.clusters.find((candidate) => candidate.name === name);
   if (!cluster) return <NotFound what={`cluster ${name}`} />;
   const activities = mesh.activities.filter((activity) => activity.cluster === name);
+  const problems = mesh.summary.problems.filter((one) => one.cluster === name || one.seen_from.includes(name));
   return (
     <>
       <Header cluster={cluster} />
+      <Problems problems={problems} mesh={mesh} />
       <div class="columns">
         <div>
           {activities.length > 0 && (

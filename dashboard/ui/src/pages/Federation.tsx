@@ -34,8 +34,14 @@ const memberColumns = (federation: Federation): Column<Member>[] => [
   { title: "Cluster", cell: (member) => <ClusterLink name={member.cluster} /> },
   {
     title: "State",
-    cell: (member) =>
-      answers(member, federation) ? <State state="ok">Answers</State> : <State state="warning">Silent</State>,
+    cell: (member) => (
+      <>
+        <State state={answers(member, federation) && !member.problem ? "ok" : "warning"}>
+          {answers(member, federation) ? "Answers" : "Silent"}
+        </State>
+        {member.problem && <small>{member.problem}</small>}
+      </>
+    ),
   },
   { title: "Role", cell: (member) => member.role + (member.operator ? ", operator" : "") },
   {

@@ -8,6 +8,7 @@ import { Events } from "../components/Events";
 import { Fact, Note, Panel } from "../components/Layout";
 import { Loaded } from "../components/Loaded";
 import { Linked } from "../components/Names";
+import { Problems } from "../components/Problems";
 import { Message, Sign } from "../components/State";
 import { useFirst } from "../components/Table";
 import { Due } from "../components/Time";
@@ -89,6 +90,7 @@ export function MeshPage({ mesh }: { mesh: Mesh }) {
   return (
     <>
       <Headline mesh={mesh} services={services.data ?? []} />
+      <Problems problems={mesh.summary.problems} mesh={mesh} />
       <div class="mesh">
         <div class="now">
           <Panel title="Happening now">

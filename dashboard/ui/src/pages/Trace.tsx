@@ -15,8 +15,10 @@ import { clamp, ratio } from "../model/numbers";
 import { parameter, replaceQuery } from "../state/route";
 
 function Hops({ trace: { hops, status, total_us, workload }, mesh }: { trace: Trace; mesh: Mesh }) {
-  const failed = hops.find((hop) => !hop.ok);
-  const server = hops.findLast((hop) => hop.kind === "server")?.cluster;
+  // The answer decides, whatever became of the attempts beside the one that gave it.
+  const answer = hops.find((hop) => hop.kind === "answer");
+  const failed = answer ? !answer.ok : hops.some((hop) => !hop.ok);
+  const server = hops.findLast((hop) => hop.kind === "server" && hop.ok)?.cluster;
   const part = (us: number) => clamp(ratio(us, total_us) ?? 0);
   return (
     <>

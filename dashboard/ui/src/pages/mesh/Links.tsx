@@ -4,6 +4,7 @@ import { since } from "../../components/Time";
 import { useWidth } from "../../components/useWidth";
 import { arcLevels, byColumns, type ClusterGroup } from "../../model/columns";
 import { DASH, millis, percent, throughput } from "../../model/format";
+import { linkState } from "../../model/mesh";
 import { max, ratio, sum } from "../../model/numbers";
 
 /** With more columns, only the links of the selected one are drawn. */
@@ -12,7 +13,7 @@ const LEVEL_HEIGHT = 27;
 const LETTER_WIDTH = 6.4;
 
 /** The state of the links between two columns, and their label from the longest to the shortest. */
-function summarize(links: Link[]): { state: Link["state"]; labels: string[] } {
+function summarize(links: Link[]): { state: ReturnType<typeof linkState>; labels: string[] } {
   const lost = links.filter((link) => link.state === "lost");
   const up = links.filter((link) => link.state === "up");
   const lostAt = max(lost.map((link) => link.since_ms));
@@ -23,10 +24,13 @@ function summarize(links: Link[]): { state: Link["state"]; labels: string[] } {
   const parts = [
     millis(max(up.map((link) => link.rtt_ms))),
     `${percent(max(up.map((link) => link.loss_ratio)))} loss`,
-    [...new Set(up.map((link) => link.transport.toUpperCase()))].join("+"),
+    [...new Set(up.map((link) => (link.via ? `via ${link.via}` : link.transport.toUpperCase())))].join("+"),
     throughput(sum(up.map((link) => link.bytes_per_second))),
   ].filter((part) => !part.startsWith(DASH));
-  return { state: "up", labels: parts.map((_, dropped) => parts.slice(0, parts.length - dropped).join(" · ")) };
+  const labels = parts.map((_, dropped) => parts.slice(0, parts.length - dropped).join(" · "));
+  if (up.some((link) => linkState(link) === "degraded"))
+    return { state: "degraded", labels: labels.map((label) => `! ${label}`) };
+  return { state: "up", labels };
 }
 
 function arcsOf(count: number, selected: number) {

@@ -1,0 +1,111 @@
+//! The causes of what is wrong, as `GET mesh` and `isthmus status` list them.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::events::Level;
+
+/// One cause of trouble in the mesh.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Problem {
+    /// Its kind.
+    pub kind: ProblemKind,
+    /// Its severity: `notice` or `warning`.
+    pub level: Level,
+    /// What is wrong, in a sentence. If several clusters see it, the sentence is that of the first.
+    pub text: String,
+    /// What to do; may be empty.
+    pub remedy: String,
+    /// The cluster that it concerns. For a link, that is the far end.
+    pub cluster: Option<String>,
+    /// The service that it concerns.
+    pub service: Option<String>,
+    /// The clusters that see it; empty if that does not matter.
+    pub seen_from: Vec<String>,
+    /// Since when the answering control plane has seen it.
+    pub since_ms: u64,
+}
+
+/// The kind of a problem. Causes come before their consequences.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub enum ProblemKind {
+    /// The gateways of a cluster have new addresses, which no other cluster knows.
+    AddressChanged,
+    /// The disk of a control plane or a federation member is full.
+    DiskFull,
+    /// The certificates of a cluster have a root that the mesh does not know.
+    Reinstalled,
+    /// No gateway of a cluster is connected to its control plane.
+    NoGateway,
+    /// A cluster serves without its control plane or its federation member.
+    Degraded,
+    /// No tunnel to a cluster answers.
+    NoPath,
+    /// Clients or servers do not read their streams.
+    StalledStreams,
+    /// A link comes and goes.
+    Flapping,
+    /// The tunnels of a cluster arrive, but its published address does not answer.
+    CannotDial,
+    /// UDP does not pass, in one direction or both.
+    UdpBlocked,
+    /// UDP carries far less than TCP.
+    UdpThrottled,
+    /// TCP does not pass.
+    TcpBlocked,
+    /// A link drops large packets without saying so.
+    LargePacketsLost,
+    /// A third cluster carries the link.
+    Transit,
+    /// A link loses packets.
+    PacketLoss,
+    /// The round trip of a link is far above what it was.
+    RoundTripRose,
+    /// A link is full.
+    Congested,
+    /// A federation member is not connected, is excluded, or does not follow the log.
+    NotReplicating,
+    /// The federation cannot commit changes.
+    NoQuorum,
+    /// A cluster answers requests for a service with errors.
+    Errors,
+    /// A service answers far more slowly than before, or than in other clusters.
+    Slow,
+    /// Requests have left a cluster because its endpoints are unready, fail or are slow.
+    Unhealthy,
+    /// Clusters export one service with different ports.
+    PortsDiffer,
+    /// A finding of a gateway of a later release.
+    #[default]
+    #[serde(other)]
+    Other,
+}
+
+impl ProblemKind {
+    /// Returns true if it is about a link that still carries requests.
+    #[must_use]
+    pub fn degrades_link(self) -> bool {
+        (Self::StalledStreams..=Self::Congested).contains(&self) || self == Self::Other
+    }
+}
+
+/// What a cluster finds wrong with its link to another one, also while the link is up.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct LinkFinding {
+    /// The name of a kind of problem. Later releases may add more.
+    pub kind: String,
+    /// A sentence that names the other cluster.
+    pub message: String,
+}
+
+impl LinkFinding {
+    /// The number of findings of a link. The most harmful come first.
+    pub const MAX_PER_LINK: usize = 8;
+    /// The length of a message, in characters.
+    pub const MAX_MESSAGE: usize = 400;
+    /// The length of a kind.
+    pub const MAX_KIND: usize = 40;
+    /// The kind that control adds if heartbeats arrive through tunnels and not through the federation.
+    pub const NOT_REPLICATING: &str = "notReplicating";
+}

@@ -1,0 +1,110 @@
+//! Names the causes of what is wrong. `isthmus status` and the dashboard show the same list.
+//!
+//! Each module below derives symptoms from the state. A symptom becomes a problem once it has lasted for its time, so
+//! that a mesh that starts or recovers stays quiet. What several clusters see is one problem.
+//!
+//! | module | symptoms |
+//! | --- | --- |
+//! | `clusters` | changed addresses, full disks, missing gateways, stopped members |
+//! | `links` | missing paths, reinstalled clusters, packet loss, and the findings of gateways |
+//! | `federation` | members that do not replicate, a lost quorum |
+//! | `requests`, `latency` | errors, and slow applications |
+//! | `services` | unhealthy endpoints, and exports that disagree |
+
+mod clusters;
+mod federation;
+mod latency;
+mod links;
+mod requests;
+mod services;
+mod symptom;
+
+use std::collections::BTreeMap;
+
+pub use self::links::UNKNOWN_ROOT;
+use self::{
+    latency::UsualLatencies,
+    requests::Requests,
+    symptom::{Subject, Symptom},
+};
+use crate::{api::Problem, assessment::Assessment, state::State};
+
+/// The number of problems in an answer.
+const MAX_PROBLEMS: usize = 20;
+
+/// What is new since the last update. Symptoms that take a walk over all flows or services are derived only then.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct News {
+    /// A step of the series has ended.
+    pub(crate) step: bool,
+    /// The traffic of some cluster.
+    pub(crate) traffic: bool,
+    /// The catalog of some cluster.
+    pub(crate) catalog: bool,
+}
+
+/// The problems of the mesh, and what it takes to find the next ones.
+#[derive(Debug, Default)]
+pub(crate) struct Diagnosis {
+    /// At most [`MAX_PROBLEMS`], the most fundamental first.
+    pub(crate) problems: Vec<Problem>,
+    /// The number of problems that are left out.
+    pub(crate) omitted: usize,
+    /// The part of all requests that failed in the last window, as their clients saw them.
+    pub(crate) failed_ratio: f64,
+    /// When each current symptom was first seen.
+    first_seen_ms: BTreeMap<(Subject, String), u64>,
+    usual_latencies: UsualLatencies,
+    of_requests: Vec<Symptom>,
+    of_exports: Vec<Symptom>,
+}
+
+impl Diagnosis {
+    pub(crate) fn update(&mut self, state: &State, assessment: &Assessment, news: News) {
+        if news.traffic || news.step {
+            self.examine_requests(state, news.step);
+        }
+        if news.catalog || news.step && !self.of_exports.is_empty() {
+            self.of_exports = services::differing_ports(state);
+        }
+        let mut symptoms = clusters::symptoms(state, assessment);
+        symptoms.extend(links::symptoms(state));
+        symptoms.extend(federation::symptoms(state));
+        symptoms.extend(services::unhealthy_endpoints(state));
+        symptoms.extend(self.of_requests.iter().chain(&self.of_exports).cloned());
+        self.problems = self.lasting(symptoms, state.now_ms);
+        self.omitted = self.problems.len().saturating_sub(MAX_PROBLEMS);
+        self.problems.truncate(MAX_PROBLEMS);
+    }
+
+    fn examine_requests(&mut self, state: &State, is_new_step: bool) {
+        let requests = Requests::new(state);
+        let slow = latency::symptoms(state, &requests, &self.usual_latencies);
+        if is_new_step {
+            self.usual_latencies.learn(state, &slow);
+        }
+        self.failed_ratio = requests.failed_ratio;
+        self.of_requests = requests.errors(state);
+        self.of_requests.extend(slow);
+    }
+
+    /// Returns one problem for each subject with a symptom that has lasted for its time.
+    fn lasting(&mut self, symptoms: Vec<Symptom>, now_ms: u64) -> Vec<Problem> {
+        let earlier = std::mem::take(&mut self.first_seen_ms);
+        let mut problems = BTreeMap::<Subject, Problem>::new();
+        for symptom in symptoms {
+            let key = (symptom.subject.clone(), symptom.instance.clone());
+            let since_ms = earlier.get(&key).map_or(now_ms, |since_ms| now_ms.min(*since_ms));
+            self.first_seen_ms.insert(key, since_ms);
+            if now_ms - since_ms < symptom.must_last_ms {
+                continue;
+            }
+            let problem = problems.entry(symptom.subject.clone()).or_insert_with(|| symptom.to_problem(since_ms));
+            problem.since_ms = problem.since_ms.min(since_ms);
+            if let Some(observer) = symptom.observer.filter(|observer| !problem.seen_from.contains(observer)) {
+                problem.seen_from.push(observer);
+            }
+        }
+        problems.into_values().collect()
+    }
+}

@@ -1,0 +1,83 @@
+//! What is wrong inside a cluster: its addresses, its disks, its gateways and its federation member.
+
+use super::symptom::Symptom;
+use crate::{
+    api::{Health, ProblemKind},
+    assessment::Assessment,
+    state::{Member, State},
+    summary::{Peer, Status},
+    words::list,
+};
+
+/// A gateway that restarts is back within this time.
+const GATEWAY_RESTART_MS: u64 = 5000;
+/// How Linux describes `ENOSPC` and `EDQUOT`.
+const DISK_FULL_ERRORS: [&str; 2] = ["No space left on device", "Disk quota exceeded"];
+
+pub(super) fn symptoms(state: &State, assessment: &Assessment) -> Vec<Symptom> {
+    let mut symptoms = vec![];
+    for member in &state.membership.members {
+        let name = member.name.as_str();
+        let status = state.current(&member.name).map(|summary| &*summary.status);
+        // A cluster without its member sends no summary. Its heartbeats bring the error through the tunnels.
+        let member_error = state.peer(&member.name).map(|peer| &peer.member_error);
+        let member_error = member_error.or(status.map(|status| &status.member_error)).filter(|error| !error.is_empty());
+        let verdict = assessment.clusters.get(&member.name).filter(|verdict| verdict.health == Health::Degraded);
+        match (member_error, verdict) {
+            (Some(error), _) => symptoms.push(stopped_member(name, error)),
+            (None, Some(verdict)) => symptoms.push(degraded(name, format!("{name}: {}", verdict.why))),
+            (None, None) => {}
+        }
+        if let Some(status) = status {
+            symptoms.extend(changed_address(member, status));
+            symptoms.extend(missing_gateway(member, status));
+            symptoms
+                .extend(status.disk_full.then(|| full_disk(name, format!("the disk of control in {name} is full"))));
+        }
+    }
+    symptoms
+}
+
+fn stopped_member(cluster: &str, error: &str) -> Symptom {
+    let symptom = if DISK_FULL_ERRORS.iter().any(|text| error.contains(text)) {
+        full_disk(cluster, format!("the disk of {cluster} is full, and its federation member has stopped: {error}"))
+    } else {
+        degraded(cluster, format!("the federation member of {cluster} has stopped: {error}"))
+    };
+    symptom.instance("member".into()).after_ms(0)
+}
+
+fn full_disk(cluster: &str, text: String) -> Symptom {
+    let remedy = "free some space; requests go on, and changes wait until then";
+    Symptom::new(ProblemKind::DiskFull, text).cluster(cluster).remedy(remedy)
+}
+
+fn degraded(cluster: &str, text: String) -> Symptom {
+    let remedy = format!("check that control and the federation member of {cluster} run, and read their logs");
+    Symptom::new(ProblemKind::Degraded, text).cluster(cluster).remedy(remedy)
+}
+
+/// Other clusters learn a new address from the federation. That fails only if the cluster has lost all of them.
+fn changed_address(member: &Member, status: &Status) -> Option<Symptom> {
+    let is_alone = !status.peers.is_empty() && status.peers.values().all(Peer::has_no_path);
+    let address = member.gateways.first().filter(|_| is_alone && !status.former_addresses.is_empty())?;
+    let address = address.trim_end_matches("/udp").trim_end_matches("/tcp");
+    let name = member.name.as_str();
+    let former = list(status.former_addresses.iter().map(String::as_str));
+    let text =
+        format!("the address of {name} has changed from {former} to {address}, and no other cluster has learned that");
+    let remedy = format!("run `isthmus cluster address {name} {address}` in another cluster");
+    Some(Symptom::new(ProblemKind::AddressChanged, text).cluster(name).remedy(remedy).after_ms(0))
+}
+
+fn missing_gateway(member: &Member, status: &Status) -> Option<Symptom> {
+    // A witness has no gateways, and a cluster without peers needs none yet.
+    let is_missing = status.gateways.is_empty() && !member.gateways.is_empty() && !status.peers.is_empty();
+    is_missing.then(|| {
+        let name = member.name.as_str();
+        Symptom::new(ProblemKind::NoGateway, format!("no gateway of {name} is connected to its control plane"))
+            .cluster(name)
+            .remedy(format!("check that the gateways of {name} run, and read their logs"))
+            .after_ms(GATEWAY_RESTART_MS)
+    })
+}

@@ -1,0 +1,56 @@
+//! Members that do not replicate, as the local member sees them.
+
+use super::symptom::Symptom;
+use crate::{
+    api::{Federation, Health, LinkState, Member, ProblemKind},
+    state::State,
+    summary::Peer,
+};
+
+/// Longer than a member takes to dial again, to win an election, or to get the next part of the log.
+const RECOVERY_MS: u64 = 10_000;
+const REMEDY: &str = "`isthmus federation status` shows the members, and their logs have the details";
+
+pub(super) fn symptoms(state: &State) -> Vec<Symptom> {
+    // A cluster that has not joined a mesh has no members, and needs no quorum.
+    let federation = state.membership.federation.as_ref().filter(|federation| !federation.members.is_empty());
+    let Some(federation) = federation else { return vec![] };
+    let members = federation.members.iter().filter_map(|member| not_replicating(state, federation, member));
+    let quorum = (!federation.quorum.reached).then(|| {
+        let text = format!(
+            "the federation has no quorum: {} reaches fewer than {} of its {} voters, or they have no leader",
+            state.local, federation.quorum.needed, federation.quorum.voters
+        );
+        Symptom::new(ProblemKind::NoQuorum, text)
+    });
+    members.chain(quorum).map(|symptom| symptom.remedy(REMEDY).after_ms(RECOVERY_MS)).collect()
+}
+
+fn not_replicating(state: &State, federation: &Federation, member: &Member) -> Option<Symptom> {
+    let name = member.cluster.as_str();
+    let is_local = name == state.local.as_str();
+    let peer = state.names().find(|known| known.as_str() == name).and_then(|name| state.peer(name));
+    let symptom = |text: String| {
+        let reason = member.problem.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
+        Symptom::new(ProblemKind::NotReplicating, format!("the federation member of {name} {text}{reason}"))
+            .cluster(name)
+    };
+    if !member.connected {
+        return peer
+            .is_some_and(should_have_session)
+            .then(|| symptom(format!("is not connected to that of {}", state.local)));
+    }
+    if member.problem.is_some() {
+        return Some(symptom("is not replicating".into()));
+    }
+    // Members of an earlier release do not tell their index.
+    let applied = member.applied.or(is_local.then_some(0)).filter(|applied| *applied < federation.revision)?;
+    let text = format!("is not replicating: it stays at entry {applied} of {}", federation.revision);
+    // A member that advances is a new instance each time, however far behind it is.
+    Some(symptom(text).instance(applied.to_string()))
+}
+
+/// Without a direct path the missing session is only a consequence, and other members relay its statements.
+fn should_have_session(peer: &Peer) -> bool {
+    peer.health == Health::Healthy && peer.link.state == LinkState::Up && peer.link.via.is_none()
+}

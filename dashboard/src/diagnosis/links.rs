@@ -1,0 +1,116 @@
+//! What is wrong between two clusters. Gateways describe what only they can see; the rest follows from their figures.
+
+use isthmus_core::name::ClusterName;
+
+use super::symptom::Symptom;
+use crate::{
+    api::{Health, LinkFinding, LinkState, ProblemKind},
+    state::State,
+    summary::Peer,
+    words::percent,
+};
+
+/// The words before the trust domain in the error of a handshake, if the certificate has an unknown root.
+pub const UNKNOWN_ROOT: &str = "is signed by no root of its own trust domain";
+/// The part of lost packets from which a link is degraded. The alert `IsthmusLinkLossy` has the same.
+const LOSSY_ABOVE: f64 = 0.02;
+/// Loss must last this long, because a burst of a few packets is a large part of those on a quiet link.
+const LOSS_MS: u64 = 5000;
+/// For this time after an outage, the figures of a link and of its requests still include the outage.
+const AFTERMATH_MS: u64 = 10_000;
+
+pub(super) fn symptoms(state: &State) -> Vec<Symptom> {
+    let mut symptoms = vec![];
+    for (from, summary) in state.reporting() {
+        for (to, peer) in summary.status.peers.iter().filter(|(to, _)| state.names().any(|name| name == *to)) {
+            let findings = peer.link.findings.iter().filter_map(|finding| of_finding(state, from, to, finding));
+            let all = missing_path(to, peer).into_iter().chain(findings).chain(packet_loss(state, to, peer));
+            symptoms.extend(all.map(|symptom| symptom.cluster(to.as_str()).seen_from(from.as_str())));
+        }
+    }
+    symptoms
+}
+
+/// Returns true if the link may be what makes requests over it fail or wait.
+pub(super) fn may_harm_requests(state: &State, peer: &Peer) -> bool {
+    // A link whose transport has fallen back carries requests as before.
+    let is_harmless = |kind| {
+        use ProblemKind::{CannotDial, NotReplicating, TcpBlocked, Transit, UdpBlocked};
+        matches!(kind, CannotDial | UdpBlocked | TcpBlocked | Transit | NotReplicating)
+    };
+    !has_held(state, peer) || is_lossy(peer) || !peer.link.findings.iter().map(kind_of).all(is_harmless)
+}
+
+fn has_held(state: &State, peer: &Peer) -> bool {
+    let is_recent = peer.link.since_ms.is_some_and(|since_ms| state.now_ms.abs_diff(since_ms) < AFTERMATH_MS);
+    peer.link.state == LinkState::Up && matches!(peer.health, Health::Healthy | Health::Degraded) && !is_recent
+}
+
+fn is_lossy(peer: &Peer) -> bool {
+    peer.link.loss_ratio.is_some_and(|ratio| ratio > LOSSY_ABOVE)
+}
+
+/// A finding is about a link. It cannot claim another kind, such as one that takes the headline.
+fn kind_of(finding: &LinkFinding) -> ProblemKind {
+    let kind: ProblemKind = serde_json::from_value(finding.kind.as_str().into()).unwrap_or_default();
+    if kind.degrades_link() || kind == ProblemKind::NotReplicating { kind } else { ProblemKind::Other }
+}
+
+fn missing_path(to: &ClusterName, peer: &Peer) -> Option<Symptom> {
+    if !peer.has_no_path() {
+        return None;
+    }
+    // The failure detector has waited already.
+    let symptom = |kind, text| Symptom::new(kind, text).after_ms(0);
+    Some(if peer.why.contains(&format!("{UNKNOWN_ROOT} {to}.")) {
+        let text =
+            format!("{to} has certificates of an unknown root: it was probably reinstalled, and has not joined again");
+        symptom(ProblemKind::Reinstalled, text).remedy(format!(
+            "create a token with `isthmus token create --cluster {to}`, and run `isthmus join` in {to}"
+        ))
+    } else {
+        symptom(ProblemKind::NoPath, format!("{to}: {}", peer.why)).remedy(format!(
+            "check its gateways and the network to them; if their address has changed, run `isthmus cluster address {to} \
+             HOST:PORT`"
+        ))
+    })
+}
+
+fn of_finding(state: &State, from: &ClusterName, to: &ClusterName, finding: &LinkFinding) -> Option<Symptom> {
+    let kind = kind_of(finding);
+    let has_address = |name: &ClusterName| {
+        state.membership.members.iter().any(|member| member.name == *name && !member.gateways.is_empty())
+    };
+    let remedy = match kind {
+        // Transit is the intended way between two clusters that only dial out.
+        ProblemKind::Transit if !has_address(from) && !has_address(to) => return None,
+        // Without its own member a cluster hears nobody through the federation, which is a problem of its own.
+        ProblemKind::NotReplicating if *from == state.local && state.membership.federation.is_none() => return None,
+        ProblemKind::NotReplicating | ProblemKind::TcpBlocked => {
+            "allow TCP to the gateways' port in both clusters".into()
+        }
+        ProblemKind::UdpBlocked => "allow UDP to the gateways' port in both clusters".into(),
+        ProblemKind::CannotDial => format!(
+            "open the gateways' port of {to}; if their address has changed, run `isthmus cluster address {to} HOST:PORT`"
+        ),
+        ProblemKind::LargePacketsLost => "correct the MTU of the network, or let ICMP pass".into(),
+        ProblemKind::UdpThrottled => {
+            format!("`isthmus link test {from} {to} --transport quic` measures what UDP carries")
+        }
+        _ => String::new(),
+    };
+    Some(Symptom::new(kind, finding.message.clone()).remedy(remedy))
+}
+
+fn packet_loss(state: &State, to: &ClusterName, peer: &Peer) -> Option<Symptom> {
+    // A full queue drops packets, and the finding says why it is full.
+    let is_explained = peer
+        .link
+        .findings
+        .iter()
+        .map(kind_of)
+        .any(|kind| matches!(kind, ProblemKind::Congested | ProblemKind::UdpThrottled));
+    let ratio = peer.link.loss_ratio.filter(|_| is_lossy(peer) && !is_explained && has_held(state, peer))?;
+    let text = format!("the link to {to} loses {} of its packets", percent(ratio.min(1.0)));
+    Some(Symptom::new(ProblemKind::PacketLoss, text).after_ms(LOSS_MS))
+}

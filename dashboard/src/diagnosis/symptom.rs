@@ -1,0 +1,79 @@
+//! A sign of a problem at one moment, as one cluster sees it.
+
+use crate::{
+    api::{Level, Problem, ProblemKind},
+    words::clip,
+};
+
+/// The length of a text or a remedy, in characters. Parts of both come from other clusters.
+const MAX_TEXT: usize = 600;
+/// Most symptoms must last this long, because processes that start or reconnect show them for a moment.
+const SETTLE_MS: u64 = 3000;
+
+/// What a symptom is about. Symptoms with the same subject are one problem.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Subject {
+    pub(super) kind: ProblemKind,
+    pub(super) cluster: Option<String>,
+    pub(super) service: Option<String>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Symptom {
+    pub(super) subject: Subject,
+    /// Tells apart the symptoms of one subject. Each instance must last by itself.
+    pub(super) instance: String,
+    pub(super) must_last_ms: u64,
+    pub(super) observer: Option<String>,
+    text: String,
+    remedy: String,
+}
+
+impl Symptom {
+    pub(super) fn new(kind: ProblemKind, text: String) -> Self {
+        Self {
+            subject: Subject { kind, cluster: None, service: None },
+            instance: String::new(),
+            must_last_ms: SETTLE_MS,
+            observer: None,
+            text,
+            remedy: String::new(),
+        }
+    }
+
+    pub(super) fn cluster(mut self, cluster: &str) -> Self {
+        self.subject.cluster = Some(cluster.to_owned());
+        self
+    }
+
+    pub(super) fn service(mut self, service: &str) -> Self {
+        self.subject.service = Some(service.to_owned());
+        self
+    }
+
+    pub(super) fn seen_from(self, observer: &str) -> Self {
+        Self { observer: Some(observer.to_owned()), instance: observer.to_owned(), ..self }
+    }
+
+    pub(super) fn instance(self, instance: String) -> Self {
+        Self { instance, ..self }
+    }
+
+    pub(super) fn after_ms(self, must_last_ms: u64) -> Self {
+        Self { must_last_ms, ..self }
+    }
+
+    pub(super) fn remedy(self, remedy: impl Into<String>) -> Self {
+        Self { remedy: remedy.into(), ..self }
+    }
+
+    /// Returns the problem without its observers.
+    pub(super) fn to_problem(&self, since_ms: u64) -> Problem {
+        let Subject { kind, cluster, service } = self.subject.clone();
+        // A full link is in use, and not broken.
+        let level = if kind == ProblemKind::Congested { Level::Notice } else { Level::Warning };
+        let text = clip(&self.text, MAX_TEXT);
+        let remedy = clip(&self.remedy, MAX_TEXT);
+        Problem { kind, level, text, remedy, cluster, service, seen_from: vec![], since_ms }
+    }
+}

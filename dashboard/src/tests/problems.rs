@@ -1,0 +1,271 @@
+//! Each failure is named with its cause, and a mesh without one stays quiet.
+
+use isthmus_core::failover::window::latency_bucket;
+
+use super::sample::Sample;
+use crate::{
+    UNKNOWN_ROOT,
+    api::*,
+    summary::{Catalog, Counts, FlowKey, FlowTable, Part, Peer, Status, Summary},
+};
+
+/// The clusters of the sample. The first has the dashboard.
+const WEST: usize = 0;
+const EAST: usize = 1;
+const SERVICE: &str = "team-0/service-2";
+
+/// Lets time pass, in which each cluster sends an edited summary every second.
+fn run(sample: &mut Sample, seconds: u64, edit: impl Fn(usize, &mut Summary)) -> Situation {
+    for _ in 0..seconds {
+        sample.now_ms += 1000;
+        for from in 0..sample.names.len() {
+            let mut summary = sample.summary(from);
+            edit(from, &mut summary);
+            sample.dashboard.receive(&sample.names[from], &summary.encode(), sample.now_ms).unwrap();
+        }
+        sample.dashboard.update(sample.membership.clone(), sample.now_ms);
+    }
+    sample.dashboard.mesh(None).summary
+}
+
+fn unchanged(_: usize, _: &mut Summary) {}
+
+fn status_of(cluster: usize, edit: impl Fn(&mut Status)) -> impl Fn(usize, &mut Summary) {
+    move |from, summary| {
+        if from == cluster {
+            let mut status = (*summary.status).clone();
+            edit(&mut status);
+            summary.status = Part::new(status);
+        }
+    }
+}
+
+fn east_from_west(edit: impl Fn(&mut Peer)) -> impl Fn(usize, &mut Summary) {
+    status_of(WEST, move |status| edit(status.peers.get_mut(&"us-east-1".parse().unwrap()).unwrap()))
+}
+
+fn finding(kind: &str) -> LinkFinding {
+    LinkFinding { kind: kind.into(), message: format!("{kind} on the way to us-east-1") }
+}
+
+/// Leaves as the only traffic 50 requests from the west to each of these clusters, with their latency and failures.
+fn requests(flows: &[(&str, u64, u64)]) -> impl Fn(usize, &mut Summary) {
+    move |from, summary| {
+        let mut table = FlowTable::default();
+        for (cluster, latency_ms, failed) in flows.iter().filter(|_| from == WEST) {
+            let mut latency = vec![0; latency_bucket(std::time::Duration::from_millis(*latency_ms))];
+            latency.push(50);
+            let counts = Counts { latency, failed: *failed, ..Counts::default() };
+            table.add(FlowKey { caller: "edge/ingress", service: SERVICE, cluster }, &counts, || true);
+        }
+        summary.traffic = Part::new(table.finish(5000));
+        edit_catalog(summary, |catalog| catalog.entries.iter_mut().for_each(|entry| entry.policy.clear()));
+    }
+}
+
+fn edit_catalog(summary: &mut Summary, edit: impl FnOnce(&mut Catalog)) {
+    let mut catalog = (*summary.catalog).clone();
+    edit(&mut catalog);
+    summary.catalog = Part::new(catalog);
+}
+
+fn both(first: impl Fn(usize, &mut Summary), second: impl Fn(usize, &mut Summary)) -> impl Fn(usize, &mut Summary) {
+    move |from, summary| {
+        first(from, summary);
+        second(from, summary);
+    }
+}
+
+fn kinds(situation: &Situation) -> Vec<ProblemKind> {
+    situation.problems.iter().map(|problem| problem.kind).collect()
+}
+
+fn federation(sample: &mut Sample) -> &mut Federation {
+    sample.membership.federation.as_mut().unwrap()
+}
+
+#[test]
+fn a_mesh_that_starts_is_quiet() {
+    let mut sample = Sample::new(3, 3);
+    federation(&mut sample).quorum.reached = false;
+    federation(&mut sample).members[EAST].connected = false;
+    let starting = both(
+        status_of(EAST, |status| status.gateways.clear()),
+        east_from_west(|peer| {
+            peer.link.findings = vec![finding("udpBlocked")];
+            peer.link.loss_ratio = Some(0.5);
+        }),
+    );
+    assert_eq!(run(&mut sample, 3, starting).problems, []);
+    federation(&mut sample).quorum.reached = true;
+    federation(&mut sample).members[EAST].connected = true;
+    let only_tcp = east_from_west(|peer| peer.link.transport = "tcp".into());
+    let situation = run(&mut sample, 15, only_tcp);
+    assert_eq!((situation.headline.as_str(), situation.problems), ("All 3 clusters are healthy.", vec![]));
+}
+
+#[test]
+fn each_finding_of_a_gateway_is_a_problem_of_its_link_until_it_ends() {
+    use ProblemKind::*;
+    let mut sample = Sample::new(3, 3);
+    for (name, kind) in [
+        ("udpBlocked", UdpBlocked),
+        ("udpThrottled", UdpThrottled),
+        ("tcpBlocked", TcpBlocked),
+        ("cannotDial", CannotDial),
+        ("transit", Transit),
+        ("flapping", Flapping),
+        ("congested", Congested),
+        ("stalledStreams", StalledStreams),
+        ("roundTripRose", RoundTripRose),
+        ("largePacketsLost", LargePacketsLost),
+        ("ofALaterRelease", Other),
+        ("addressChanged", Other),
+    ] {
+        let situation = run(&mut sample, 4, east_from_west(|peer| peer.link.findings = vec![finding(name)]));
+        let condition = if kind == Congested { "full" } else { "degraded" };
+        assert_eq!(situation.headline, format!("The link between us-east-1 and us-west-1 is {condition}."));
+        let [problem] = &situation.problems[..] else { panic!("{situation:?}") };
+        assert_eq!((problem.kind, &problem.text), (kind, &finding(name).message));
+        assert_eq!(problem.seen_from, ["us-west-1"]);
+        assert_eq!(run(&mut sample, 1, unchanged).level, Level::Ok);
+    }
+}
+
+#[test]
+fn transit_is_no_problem_between_clusters_that_only_dial_out() {
+    let mut sample = Sample::new(3, 3);
+    sample.membership.members[..2].iter_mut().for_each(|member| member.gateways.clear());
+    federation(&mut sample).members[EAST].connected = false;
+    let transit = east_from_west(|peer| {
+        peer.link.findings = vec![finding("transit")];
+        peer.link.via = Some("eu-west-1".into());
+    });
+    assert_eq!(run(&mut sample, 12, transit).problems, []);
+}
+
+#[test]
+fn findings_of_another_cluster_are_cut_to_their_limits() {
+    let mut sample = Sample::new(3, 3);
+    let long = LinkFinding { kind: "k".repeat(99), message: "\x1b[2J".repeat(500) };
+    let situation = run(&mut sample, 4, east_from_west(|peer| peer.link.findings = vec![long.clone(); 50]));
+    assert_eq!(situation.problems[0].text, " [2J".repeat(100));
+    assert_eq!(sample.dashboard.mesh(None).links[0].findings.len(), LinkFinding::MAX_PER_LINK);
+}
+
+#[test]
+fn loss_is_named_unless_the_link_is_full() {
+    let mut sample = Sample::new(3, 3);
+    let lossy = || east_from_west(|peer| peer.link.loss_ratio = Some(0.3));
+    assert_eq!(run(&mut sample, 6, lossy()).problems[0].text, "the link to us-east-1 loses 30 % of its packets");
+    let full = east_from_west(|peer| peer.link.findings = vec![finding("congested")]);
+    assert_eq!(kinds(&run(&mut sample, 6, both(lossy(), full))), [ProblemKind::Congested]);
+}
+
+#[test]
+fn errors_are_blamed_on_the_cluster_only_if_its_link_is_sound() {
+    let mut sample = Sample::new(3, 3);
+    let errors = || requests(&[("us-east-1", 20, 15)]);
+    let situation = run(&mut sample, 1, errors());
+    assert_eq!(situation.headline, "team-0/service-2 is degraded.");
+    assert_eq!(
+        situation.problems[0].text,
+        "us-east-1 answers 30 % errors for team-0/service-2; no policy moves traffic"
+    );
+    let flapping = east_from_west(|peer| peer.link.findings = vec![finding("flapping")]);
+    assert_eq!(kinds(&run(&mut sample, 6, both(errors(), flapping))), [ProblemKind::Flapping]);
+}
+
+#[test]
+fn a_few_failed_requests_raise_no_alarm_and_are_not_called_healthy() {
+    let situation = run(&mut Sample::new(3, 3), 6, requests(&[("us-east-1", 20, 1)]));
+    assert_eq!(
+        (situation.level, situation.headline.as_str()),
+        (Level::Ok, "All 3 clusters are up. 2 % of the requests fail.")
+    );
+}
+
+#[test]
+fn an_application_is_slow_against_its_past_or_another_cluster_but_not_by_distance() {
+    let slow = || requests(&[("us-east-1", 2040, 0)]);
+    let mut sample = Sample::new(3, 3);
+    assert_eq!(run(&mut sample, 20, slow()).problems, [], "it has never been faster");
+    let compared = run(&mut sample, 1, requests(&[("us-east-1", 2040, 0), ("eu-west-1", 40, 0)]));
+    assert!(compared.problems[0].text.contains("over 2 s, and eu-west-1 takes 40 ms"), "{compared:?}");
+
+    let mut sample = Sample::new(3, 3);
+    run(&mut sample, 10, requests(&[("us-east-1", 40, 0)]));
+    let situation = run(&mut sample, 120, slow());
+    assert_eq!(situation.headline, "team-0/service-2 is slow.");
+    assert!(situation.problems[0].text.contains("slow in us-east-1: most requests take over 2 s, and it usually"));
+    let far = east_from_west(|peer| peer.link.rtt_ms = Some(700.0));
+    assert_eq!(run(&mut sample, 1, both(slow(), far)).problems, []);
+}
+
+#[test]
+fn a_member_that_stands_still_is_named_and_one_that_catches_up_is_not() {
+    let mut sample = Sample::new(3, 3);
+    federation(&mut sample).revision = 900;
+    federation(&mut sample).members[WEST].applied = Some(900);
+    for applied in 0..4 {
+        federation(&mut sample).members[EAST].applied = Some(applied);
+        assert_eq!(run(&mut sample, 5, unchanged).problems, []);
+    }
+    let situation = run(&mut sample, 6, unchanged);
+    assert_eq!(situation.headline, "us-east-1 is not replicating.");
+    assert!(situation.problems[0].text.ends_with("it stays at entry 3 of 900"), "{situation:?}");
+}
+
+#[test]
+fn a_missing_session_and_a_lost_quorum_are_named() {
+    let mut sample = Sample::new(3, 3);
+    federation(&mut sample).members[EAST].connected = false;
+    federation(&mut sample).quorum.reached = false;
+    assert_eq!(kinds(&run(&mut sample, 11, unchanged)), [ProblemKind::NotReplicating, ProblemKind::NoQuorum]);
+}
+
+#[test]
+fn a_cluster_that_has_moved_does_not_call_the_other_one_down() {
+    let mut sample = Sample::new(2, 3);
+    let moved = || status_of(WEST, |status| status.former_addresses = vec!["old.mesh.test:15443".into()]);
+    assert_eq!(run(&mut sample, 5, moved()).problems, [], "the other cluster still has a path");
+    sample.seen = [((WEST, EAST), Health::Down)].into();
+    let situation = run(&mut sample, 1, moved());
+    assert_eq!(situation.headline, "The address of us-west-1 has changed, and it has lost the other clusters.");
+    assert!(situation.problems[0].remedy.contains("`isthmus cluster address us-west-1 us-west-1.mesh.test:15443`"));
+}
+
+#[test]
+fn an_unknown_root_names_the_cluster_whose_certificate_it_is() {
+    let mut sample = Sample::new(3, 3);
+    sample.seen = [((WEST, EAST), Health::Down)].into();
+    for (domain, kind) in [("us-east-1", ProblemKind::Reinstalled), ("us-west-1", ProblemKind::NoPath)] {
+        let refused = east_from_west(|peer| peer.why = format!("no path (it {UNKNOWN_ROOT} {domain}.mesh.test)"));
+        assert_eq!(kinds(&run(&mut sample, 1, refused)), [kind]);
+    }
+}
+
+#[test]
+fn a_full_disk_and_a_missing_gateway_are_named() {
+    let mut sample = Sample::new(3, 3);
+    let stopped = east_from_west(|peer| peer.member_error = "No space left on device (os error 28)".into());
+    assert!(run(&mut sample, 1, stopped).problems[0].text.starts_with("the disk of us-east-1 is full"));
+    let broken = status_of(EAST, |status| {
+        status.disk_full = true;
+        status.gateways.clear();
+    });
+    let situation = run(&mut sample, 6, broken);
+    assert_eq!(kinds(&situation), [ProblemKind::DiskFull, ProblemKind::NoGateway]);
+    assert_eq!(situation.headline, "us-east-1 is degraded.");
+}
+
+#[test]
+fn exports_with_different_ports_are_named() {
+    let ports = |from, summary: &mut Summary| {
+        edit_catalog(summary, |catalog| catalog.entries[2].ports = vec![if from == EAST { 8090 } else { 8080 }]);
+    };
+    assert_eq!(
+        run(&mut Sample::new(3, 3), 11, ports).problems[0].text,
+        "team-0/service-2 is exported with different ports: 8080 in us-west-1, but 8090 in us-east-1"
+    );
+}

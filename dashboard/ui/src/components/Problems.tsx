@@ -1,0 +1,34 @@
+// The causes of what is wrong, each with who sees it, for how long, and what to do.
+import type { Mesh, Problem } from "../api/types";
+import { listed } from "../model/format";
+import { Panel } from "./Layout";
+import { Linked } from "./Names";
+import { Message } from "./State";
+import { useFirst } from "./Table";
+import { since } from "./Time";
+
+/** Control writes commands between backticks. */
+const Remedy = ({ text }: { text: string }) => (
+  <small>{text.split("`").map((part, index) => (index % 2 ? <code>{part}</code> : part))}</small>
+);
+
+export function Problems({ problems, mesh }: { problems: Problem[]; mesh: Mesh }) {
+  const [first, more] = useFirst(problems, 5);
+  if (problems.length === 0) return null;
+  return (
+    <div class="problems">
+      <Panel title="Problems">
+        {first.map(({ kind, level, text, remedy, cluster, service, seen_from, since_ms }) => (
+          <Message key={`${kind}/${cluster}/${service}`} state={level}>
+            <Linked text={text} mesh={mesh} services={service ? [{ service }] : []} />{" "}
+            <span class="seen">
+              {seen_from.length > 0 && `seen from ${listed(seen_from)} `}for {since(since_ms)}
+            </span>
+            {remedy && <Remedy text={remedy} />}
+          </Message>
+        ))}
+        {more}
+      </Panel>
+    </div>
+  );
+}
