@@ -45,7 +45,7 @@ pub use help::command;
 pub use inject::{InjectArgs, ManifestFormat};
 pub use inspect::{AnalyzeArgs, AuthzCommand, ExplainArgs, ProxyConfigArgs, ProxySource, ProxyTable, ReportFormat};
 pub use install::{InstallArgs, InstallCommand, JoinInstallArgs, RolloutArgs, UninstallArgs};
-pub use link::{LinkCommand, LinkSetArgs};
+pub use link::{LinkCommand, LinkSetArgs, LinkTestArgs, NetworkCommand};
 pub use local::{StateDirArg, UpArgs};
 pub use roles::{FederationArgs, RoleCommand};
 pub use service_name::parse_service;
@@ -106,7 +106,7 @@ pub enum Command {
     /// Show the roots of all clusters, and replace that of one.
     #[command(subcommand)]
     Trust(TrustCommand),
-    /// Show, slow down, cut or restore the emulated network of a mesh on this machine.
+    /// Measure a link between clusters, or change the emulated network of a mesh on this machine.
     #[command(subcommand)]
     Link(LinkCommand),
     #[command(flatten)]

@@ -4,10 +4,11 @@
 //! | --- | --- |
 //! | [`open`] | `isthmus dashboard` |
 //! | [`relay`], [`upstream`] | serves the page on this machine, and adds the user's login to its requests |
-//! | [`headline`] | the first sentence of `isthmus status` |
+//! | [`headline`], [`links`] | the first lines of `isthmus status` |
 //! | [`traffic`], [`tables`] | `isthmus top` and `edges` |
 
 pub mod headline;
+pub mod links;
 pub mod open;
 mod relay;
 mod tables;

@@ -6,9 +6,11 @@
 //! | [`tap`] | `tap` |
 //! | [`log_level`] | `log-level` |
 //! | [`bug_report`] | `bug-report` |
+//! | [`link_test`] | `link test` |
 
 mod bug_report;
 pub mod components;
+pub mod link_test;
 mod log_level;
 mod tap;
 

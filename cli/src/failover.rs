@@ -10,7 +10,6 @@
 //! | [`history`] | past events of all clusters |
 //! | [`simulate`] | a forecast of traffic if clusters fail |
 //! | [`drill`] | a drain that is monitored, and stopped if requests fail |
-//! | [`time_format`] | times and durations as text |
 
 mod active;
 mod control_planes;
@@ -19,17 +18,13 @@ mod history;
 mod operations;
 mod simulate;
 mod status;
-mod time_format;
 
 use std::time::Duration;
 
 use anyhow::Result;
 use isthmus_core::{name::ClusterName, statement::operation::Action};
 
-pub use self::{
-    operations::{current_user, send_with_login},
-    time_format::{format_date_time, format_duration, format_time},
-};
+pub use self::operations::{current_user, send_with_login};
 use crate::{
     args::{ChangeArgs, DrainArgs, FailoverCommand, ScenarioArgs, ServiceCommand, parse_service},
     target::MeshTarget,

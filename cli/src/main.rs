@@ -14,7 +14,7 @@
 //! | [`address`] | `cluster address` |
 //! | [`members`] | `federation status`, `backup` and `restore` |
 //! | [`trust`] | `trust show` and `rotate` |
-//! | [`diagnostics`] | `log-level` and `bug-report` |
+//! | [`diagnostics`] | `log-level`, `bug-report` and `link test` |
 //! | [`capture`] | `capture`: redirects a pod's traffic |
 //! | [`settings`] | values of the Helm chart, for `--set` |
 //! | [`output`], [`shutdown`] | standard output, signals |
@@ -46,8 +46,12 @@ use clap_complete::{CompleteEnv, env::Shells};
 use isthmus_runtime::errors;
 
 use crate::{
-    args::{Cli, ClusterCommand, Command, ContextArgs, FederationArgs, InstallCommand, RoleCommand, StateDirArg},
+    args::{
+        Cli, ClusterCommand, Command, ContextArgs, FederationArgs, InstallCommand, LinkCommand, RoleCommand,
+        StateDirArg,
+    },
     dashboard::traffic::{self, View},
+    diagnostics::link_test,
     inspect::{analyze, authz, explain, listing, proxy_config, trace},
     kubernetes::{check, inject, install, status, uninstall},
     local::{commands, link, up},
@@ -116,7 +120,8 @@ async fn run(command: Command, contexts: ContextArgs, state: StateDirArg) -> any
         Command::Service(command) => failover::service(&MeshTarget::resolve(contexts, state)?, command).await,
         Command::Failover(command) => failover::run(&MeshTarget::resolve(contexts, state)?, command).await,
         Command::Trust(command) => trust::run(&MeshTarget::resolve(contexts, state)?, command).await,
-        Command::Link(command) => link::run(&state.resolve()?, command).await,
+        Command::Link(LinkCommand::Test(args)) => link_test::run(&MeshTarget::resolve(contexts, state)?, &args).await,
+        Command::Link(LinkCommand::Network(command)) => link::run(&state.resolve()?, command).await,
         Command::List(command) => listing::run(&MeshTarget::resolve(contexts, state)?, command).await,
         Command::Explain(args) => explain::run(|| MeshTarget::resolve(contexts, state), &args).await,
         Command::Authz(command) => authz::run(|| MeshTarget::resolve(contexts, state), &command).await,

@@ -5,11 +5,14 @@
 //! | [`stdout`] | writes lines, and ignores a closed pipe |
 //! | [`table`] | renders JSON objects as a table |
 //! | [`terminal`] | the size of the terminal |
+//! | [`time_format`], [`transport`] | times, durations and the transport of a link, for people |
 
 pub mod stderr;
 pub mod stdout;
 pub mod table;
 pub mod terminal;
+pub mod time_format;
+pub mod transport;
 
 use clap::{Args, ValueEnum};
 

@@ -9,7 +9,11 @@ use anyhow::{Context, Result, bail};
 use isthmus_client::admin;
 use isthmus_core::{name::ClusterName, ports};
 use isthmus_kubernetes::Client;
-use isthmus_localmesh::{mesh, plan::ClusterPlan, state::StateDir};
+use isthmus_localmesh::{
+    mesh,
+    plan::{ClusterPlan, process::Role},
+    state::StateDir,
+};
 use serde_json::Value;
 
 use crate::args::{ContextArgs, ControlSelector, MemberSelector, StateDirArg};
@@ -173,6 +177,25 @@ impl MeshTarget {
             Self::Local(_) => Ok(vec![]),
             Self::Kubernetes(kubernetes) => kubernetes.gateway_addresses().await,
         }
+    }
+
+    /// Returns the admin address of a gateway of a cluster that responds.
+    ///
+    /// # Errors
+    /// Fails if the mesh or the contexts do not have the cluster, or if none of its gateways responds.
+    pub async fn gateway_admin_address(&self, cluster: &ClusterName) -> Result<SocketAddr> {
+        let state = match self {
+            Self::Kubernetes(kubernetes) => return kubernetes.gateway_admin_address(cluster.as_str()).await,
+            Self::Local(state) => state,
+        };
+        let processes = state.plan()?.find_cluster(cluster.as_str())?.processes();
+        for gateway in processes.iter().filter(|process| process.role == Role::Gateway) {
+            let address = SocketAddr::new(gateway.address, ports::ADMIN);
+            if admin::get_json(address, "/version").await.is_ok() {
+                return Ok(address);
+            }
+        }
+        bail!("no gateway of {cluster} responds; `isthmus status` shows whether one runs")
     }
 
     /// Returns a workload of a cluster by its name.

@@ -8,10 +8,11 @@ use isthmus_federation::token::Token;
 use serde_json::Value;
 
 use crate::{
-    failover::{current_user, format_time},
+    failover::current_user,
     output::{
         OutputArgs, stdout,
         table::{self, Column, field},
+        time_format::format_time,
     },
 };
 

@@ -1,4 +1,5 @@
-//! Tests of `isthmus link` with the real link settings, but without a mesh or packets. `scenarios/tests/wan` tests the
+//! Tests of `isthmus link` with the real link settings and a fake gateway, but without a mesh or packets.
+//! `scenarios/tests/wan` tests the
 //! emulated network itself, which needs root.
 
 #![allow(
@@ -13,6 +14,7 @@ mod support;
 
 use std::{
     io::{BufRead, BufReader, Write},
+    net::TcpListener,
     os::unix::net::{UnixListener, UnixStream},
 };
 
@@ -99,4 +101,66 @@ fn list_shows_link_settings_and_invalid_changes_are_rejected() {
     let error = mesh.run_err(&["link", "set", "east", "east", "--loss", "1"]);
     assert!(error.contains("a link connects two clusters; name one other than east"), "{error}");
     assert_eq!(changed_links(&mesh), ["east>west"], "a rejected change has no effect");
+}
+
+/// Serves the admin port of a gateway of east. `answer` returns the status and the body for the query of a link test.
+fn start_gateway(answer: fn(&str) -> (&'static str, String)) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    std::thread::spawn(move || {
+        for stream in listener.incoming().map(Result::unwrap) {
+            let mut lines = BufReader::new(&stream).lines().map_while(Result::ok);
+            let request = lines.next().unwrap();
+            let (status, body) = match request.strip_prefix("POST /link-test?") {
+                Some(rest) => answer(rest.split(' ').next().unwrap()),
+                None => ("200 OK", json!({ "role": "gateway", "cluster": "east" }).to_string()),
+            };
+            write!(&stream, "HTTP/1.1 {status}\r\ncontent-length: {}\r\n\r\n{body}", body.len()).unwrap();
+            // Closing with an unread request would reset the connection.
+            lines.for_each(drop);
+        }
+    });
+    address
+}
+
+/// Returns a measurement whose tunnel is named after the query.
+fn measurement(query: &str) -> (&'static str, String) {
+    let phase = query.split('&').find_map(|pair| pair.strip_prefix("phase=")).unwrap();
+    let latency = json!({ "samples": 40, "min_us": 80_000, "p50_us": 83_000, "p99_us": 120_000, "max_us": 130_000 });
+    let answer = json!({
+        "cluster": "west", "phase": phase, "transport": "transit", "via": "north", "tunnel": query, "gateway": "gw-2",
+        "seconds": 7.0, "bytes": 80_500_000, "bits_per_second": 92_000_000, "loss_ppm": 1500, "latency": latency,
+    });
+    ("200 OK", answer.to_string())
+}
+
+#[test]
+fn a_link_is_measured_idle_and_in_both_directions() {
+    let mesh = TestMesh::new(0);
+    let gateway = start_gateway(measurement);
+    let test = ["link", "test", "east", "west", "--admin", &gateway, "--seconds", "7", "--transport", "transit"];
+    let table = mesh.run_ok(&test);
+    let last = table.lines().last().unwrap().split_whitespace().collect::<Vec<_>>().join(" ");
+    assert_eq!(last, "west → east 92.0 Mbit/s 83.0 ms 120.0 ms 130.0 ms 40 0.15 % transit through north gw-2");
+    let result: Value = serde_json::from_str(&mesh.run_ok(&[&test[..], &["-o", "json"]].concat())).unwrap();
+    let queries: Vec<_> = result["phases"].as_array().unwrap().iter().map(|phase| phase["tunnel"].clone()).collect();
+    let expected = ["idle&seconds=2", "upload&seconds=7", "download&seconds=7"];
+    assert_eq!(queries, expected.map(|phase| json!(format!("cluster=west&phase={phase}&transport=transit"))));
+}
+
+#[test]
+fn a_link_test_that_fails_says_why_and_keeps_its_first_phases() {
+    let mesh = TestMesh::new(0);
+    let error = |from, gateway: &str| mesh.run_err(&["link", "test", from, "west", "--admin", gateway, "-o", "json"]);
+    let without_route = start_gateway(|_| ("404 Not Found", String::new()));
+    assert!(error("east", &without_route).contains("runs an earlier release"));
+    assert!(error("north", &without_route).contains("a gateway of east, and not of a gateway of north"));
+    assert!(error("west", &without_route).contains("a link has two ends"));
+    let breaking = start_gateway(|query| match query.contains("idle") {
+        true => measurement(query),
+        false => ("503 Service Unavailable", "no tunnel to west is usable".into()),
+    });
+    assert!(error("east", &breaking).contains("cannot measure from east to west: no tunnel to west is usable"));
+    let output = mesh.run(&["link", "test", "east", "west", "--admin", &breaking]);
+    assert!(String::from_utf8_lossy(&output.stdout).lines().last().unwrap().starts_with("idle"));
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use anyhow::{Result, bail};
 use clap::Args;
 
-use super::{Command, FederationArgs, GLOBAL_OPTIONS, RoleCommand, TrustCommand};
+use super::{Command, FederationArgs, GLOBAL_OPTIONS, LinkCommand, RoleCommand, TrustCommand};
 
 /// Selects Kubernetes clusters as kubectl does.
 #[derive(Debug, Default, Args)]
@@ -64,7 +64,7 @@ impl ContextArgs {
             _ if !self.is_given() => return Ok(()),
             Command::Up(_) => "it starts a mesh on this machine; `isthmus install` installs one on Kubernetes",
             Command::Down => "it stops the mesh on this machine; `isthmus uninstall` removes one from Kubernetes",
-            Command::Link(_) => "it changes the emulated network of a mesh on this machine",
+            Command::Link(LinkCommand::Network(_)) => "it changes the emulated network of a mesh on this machine",
             Command::Analyze(_) => {
                 "it reads files; `isthmus config` lists the errors in a cluster's configuration, and `isthmus check` \
                  other problems"
@@ -117,7 +117,7 @@ mod tests {
         for command in
             ["status", "check", "clusters", "trace a@b c", "inject -f x", "failover status", "cluster eject x"]
                 .into_iter()
-                .chain(["federation status", "federation backup x"])
+                .chain(["federation status", "federation backup x", "link test a b"])
         {
             assert!(check(&format!("isthmus {command} --context east")).is_ok(), "{command}");
         }

@@ -1,5 +1,7 @@
 //! `isthmus link`, and the units of its options.
 
+use std::net::SocketAddr;
+
 use clap::{Args, Subcommand};
 use isthmus_core::name::ClusterName;
 use isthmus_localmesh::wan::{
@@ -12,6 +14,38 @@ use crate::output::OutputArgs;
 
 #[derive(Debug, Subcommand)]
 pub enum LinkCommand {
+    /// Measure what the link between two clusters carries in each direction, and its latency meanwhile.
+    ///
+    /// The test fills the link, so requests that cross it are slower while it runs.
+    Test(LinkTestArgs),
+    #[command(flatten)]
+    Network(NetworkCommand),
+}
+
+#[derive(Debug, Args)]
+pub struct LinkTestArgs {
+    /// The cluster whose gateway measures.
+    #[arg(add = complete_cluster())]
+    pub from: ClusterName,
+    /// The cluster at the other end.
+    #[arg(add = complete_cluster())]
+    pub to: ClusterName,
+    /// The length of the upload and of the download, from 1 to 30.
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=30))]
+    pub seconds: u64,
+    /// The transport to measure [default: the one that carries new streams].
+    #[arg(long, value_parser = ["quic", "tcp", "transit"])]
+    pub transport: Option<String>,
+    /// The admin port of the gateway that measures, for one on a host [default: a gateway of the first cluster].
+    #[arg(long, value_name = "ADDRESS")]
+    pub admin: Option<SocketAddr>,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+/// The commands of the emulated network.
+#[derive(Debug, Subcommand)]
+pub enum NetworkCommand {
     /// List the settings and packet counters of every link, in both directions.
     List(OutputArgs),
     /// Change the delay, loss or bandwidth of links; other settings stay as they are.

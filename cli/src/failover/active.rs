@@ -7,7 +7,7 @@ use isthmus_control::api::OperationRow;
 use isthmus_core::duration;
 use serde::Serialize;
 
-use super::time_format::format_duration;
+use crate::output::time_format::format_duration;
 
 /// An active operation.
 #[derive(Clone, Debug, Serialize)]

@@ -26,11 +26,10 @@ use self::{monitor::DrillMonitor, report::DrillEnd};
 use super::{
     control_planes::{ControlPlane, ControlPlanes, Responses},
     operations,
-    time_format::format_time_from_now,
 };
 use crate::{
     args::QueryArgs,
-    output::{OutputFormat, stdout},
+    output::{OutputFormat, stdout, time_format::format_time_from_now},
     shutdown::ShutdownSignal,
     target::MeshTarget,
 };

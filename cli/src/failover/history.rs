@@ -4,13 +4,10 @@ use anyhow::Result;
 use isthmus_control::api::{Event, OPERATION};
 use serde::Serialize;
 
-use super::{
-    control_planes::{ControlPlanes, unreachable_warnings},
-    time_format::format_time,
-};
+use super::control_planes::{ControlPlanes, unreachable_warnings};
 use crate::{
     args::QueryArgs,
-    output::{OutputFormat, stdout, table},
+    output::{OutputFormat, stdout, table, time_format::format_time},
     target::MeshTarget,
 };
 

@@ -24,11 +24,10 @@ pub use select_control::{in_preference_order, send_to_first};
 use super::{
     active::{self, ActiveOperation, merge},
     control_planes::{ControlPlane, ControlPlanes, UnreachableControl, none_reachable, unreachable_warnings},
-    time_format,
 };
 use crate::{
     args::{ChangeArgs, OperationArgs, QueryArgs},
-    output::{OutputFormat, stdout, table},
+    output::{OutputFormat, stdout, table, time_format},
     target::MeshTarget,
 };
 

@@ -11,11 +11,10 @@ use super::{
     active::{ActiveOperation, merge},
     control_planes::{ControlPlanes, UnreachableControl, unreachable_warnings},
     operations,
-    time_format::format_duration,
 };
 use crate::{
     args::{QueryArgs, parse_service},
-    output::{OutputFormat, stdout, table},
+    output::{OutputFormat, stdout, table, time_format::format_duration},
     target::MeshTarget,
 };
 
@@ -111,6 +110,7 @@ fn cluster_table(row: &FailoverRow) -> String {
     let table = table::render_rows(&headings, row.clusters.iter().map(cluster_row));
     let mut text = format!("\n{} from {}\n{table}\n", row.service, row.importer);
     text.extend(row.clusters.iter().filter(|cluster| cluster.rate_limited_per_second > 0.0).map(rate_limit_warning));
+    text.extend(row.clusters.iter().filter_map(retry_note));
     for (cluster, reason) in &row.excluded {
         text.push_str(&format!("! {cluster} is not used: {reason}\n"));
     }
@@ -140,6 +140,19 @@ fn rate_limit_warning(cluster: &TierClusterRow) -> String {
     )
 }
 
+/// ERRORS has what clients see. Policies judge by attempts, so those are shown where retries make a difference.
+fn retry_note(cluster: &TierClusterRow) -> Option<String> {
+    let failed_ratio = cluster.failed_ratio?;
+    (cluster.error_rate - failed_ratio >= 0.01).then(|| {
+        format!(
+            "{} of the attempts in {} fail; after retries, clients see {}\n",
+            format_percent(cluster.error_rate),
+            cluster.cluster,
+            format_percent(failed_ratio)
+        )
+    })
+}
+
 fn cluster_row(cluster: &TierClusterRow) -> Vec<String> {
     vec![
         cluster.cluster.clone(),
@@ -150,7 +163,7 @@ fn cluster_row(cluster: &TierClusterRow) -> Vec<String> {
         cluster.limit.map_or_else(|| "-".into(), format_rate),
         if cluster.limit.is_none() { "-".into() } else { format!("{:.1}/s", cluster.rate_limited_per_second) },
         format!("{:.1}", cluster.requests_per_second),
-        format!("{:.1} %", cluster.error_rate * 100.0),
+        format!("{:.1} %", cluster.failed_ratio.unwrap_or(cluster.error_rate) * 100.0),
         if cluster.p90_ms == 0 { "-".into() } else { format!("{} ms", cluster.p90_ms) },
         format_duration(cluster.since_seconds),
         or_dash(&cluster.reason),
@@ -199,6 +212,7 @@ pub mod tests {
             rate_limited_per_second: 0.0,
             requests_per_second: 10.0 * fraction,
             error_rate: 0.0,
+            failed_ratio: None,
             p90_ms: 4,
         }
     }
@@ -243,6 +257,14 @@ pub mod tests {
             [["shop/a", "us", "none"], ["shop/cart", "us", "eu"], ["shop/cart", "eu", "eu"]]
         );
         assert!(lines[5].contains("3m 20s") && lines[5].contains("default"), "{text}");
+    }
+
+    #[test]
+    fn errors_are_those_that_clients_see() {
+        let retried = TierClusterRow { error_rate: 0.47, failed_ratio: Some(0.0), ..sample_cluster("eu", 1.0) };
+        let text = cluster_table(&sample_row("shop/cart", "us", vec![retried]));
+        assert!(text.contains(" 0.0 % ") && !text.contains("47.0 %"), "{text}");
+        assert!(text.contains("47 % of the attempts in eu fail; after retries, clients see 0 %"), "{text}");
     }
 
     #[test]

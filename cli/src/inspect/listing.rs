@@ -6,9 +6,11 @@ use serde_json::Value;
 
 use crate::{
     args::{ListCommand, QueryArgs, parse_service},
+    kubernetes::json::{list_at, text_at},
     output::{
         OutputFormat,
         table::{self, Column, field, unwrap_list},
+        transport::Transport,
     },
     target::MeshTarget,
 };
@@ -64,8 +66,29 @@ fn row_per_error(files: &Value) -> Value {
     Value::Array(files.as_array().into_iter().flatten().flat_map(rows_of_file).collect())
 }
 
+/// Returns the current round trip, or else the last known one.
 fn format_rtt(row: &Value) -> String {
-    table::format_micros(row.get("rtt_us").and_then(Value::as_u64).unwrap_or(0))
+    let known = |key| row.get(key).and_then(Value::as_u64).filter(|rtt_us| *rtt_us > 0);
+    table::format_micros(known("current_rtt_us").or(known("rtt_us")).unwrap_or(0))
+}
+
+fn format_transport(row: &Value) -> String {
+    let age_ms = row.get("transport_age_ms").and_then(Value::as_u64);
+    table::format_value(
+        &Transport { name: text_at(row, "/transport"), via: text_at(row, "/via"), age_ms }.describe().into(),
+    )
+}
+
+/// Returns the reason for a cluster's health, and what is wrong with the link to it.
+fn format_reason(row: &Value) -> String {
+    let mut sentences = vec![text_at(row, "/why")];
+    sentences.extend(list_at(row, "/findings").iter().map(|finding| text_at(finding, "/message")));
+    // A finding about the transport already has its reason.
+    if sentences.len() == 1 {
+        sentences.push(text_at(row, "/transport_reason"));
+    }
+    sentences.retain(|sentence| !sentence.is_empty());
+    table::format_value(&sentences.join("; ").into())
 }
 
 fn format_share(row: &Value) -> String {
@@ -96,8 +119,8 @@ const CLUSTERS: [Column; 9] = [
     ("SHARE", format_share),
     ("RTT", format_rtt),
     ("LOSS", format_loss),
-    ("VIA", |row| field(row, "transport")),
-    ("REASON", |row| field(row, "why")),
+    ("VIA", format_transport),
+    ("REASON", format_reason),
 ];
 
 const SERVICES: [Column; 7] = [
@@ -153,6 +176,18 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_cluster_has_its_transport_with_its_age_and_the_findings_of_its_link() {
+        let row = json!({
+            "why": "the path is up", "rtt_us": 30_000, "current_rtt_us": 600_000, "transport": "transit", "via": "eu",
+            "transport_age_ms": 5400, "findings": [{"kind": "transit", "message": "eu carries the link"}],
+        });
+        let cells = |row: &Value| [format_rtt(row), format_transport(row), format_reason(row)];
+        assert_eq!(cells(&row), ["600.0 ms", "transit through eu for 5s", "the path is up; eu carries the link"]);
+        let of_earlier_release = json!({"why": "the path is up", "rtt_us": 30_000, "transport": "quic"});
+        assert_eq!(cells(&of_earlier_release), ["30.0 ms", "quic", "the path is up"]);
+    }
 
     #[test]
     fn rejections_are_listed_and_each_error_has_its_row() {

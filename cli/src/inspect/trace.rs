@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::{proxy_view, url::percent_encode};
 use crate::{
     args::{TraceArgs, parse_service},
+    kubernetes::json::{list_at, text_at},
     output::table::{self, Column, field},
     target::MeshTarget,
 };
@@ -15,7 +16,7 @@ use crate::{
 /// Runs `isthmus trace`.
 ///
 /// # Errors
-/// Fails if no request was sent, or if a hop failed.
+/// Fails if no request was sent, or if the request failed after all its attempts.
 pub async fn run(target: &MeshTarget, trace: TraceArgs) -> Result<()> {
     let (workload, cluster) = trace.from.split_once('@').with_context(|| {
         format!("{:?} is not a workload; write it as WORKLOAD@CLUSTER, such as curl@us-east", trace.from)
@@ -31,7 +32,13 @@ pub async fn run(target: &MeshTarget, trace: TraceArgs) -> Result<()> {
     let response = admin::get_json(source.sidecar_admin_address, &path)
         .await
         .with_context(|| format!("the sidecar of {} did not trace {host}:{port}", source.workload))?;
-    let hops = response.get("hops").cloned().unwrap_or(response);
+    let mut hops = response.get("hops").cloned().unwrap_or(response);
+    // The trace is of use without the reasons, so a control plane that is down is no error.
+    if list_at(&hops, "").iter().any(is_failed_gateway)
+        && let Ok(clusters) = admin::get_json(source.control.admin_address, "/api/clusters").await
+    {
+        add_path_errors(&mut hops, &clusters);
+    }
     table::print(&hops, trace.output, &HOPS)?;
     match failed_hop(&hops) {
         Some(hop) => bail!("the request failed at {}: {}", hop_name(hop), field(hop, "error")),
@@ -90,8 +97,39 @@ fn hop_name(hop: &Value) -> String {
     }
 }
 
+fn has_failed(hop: &Value) -> bool {
+    hop.get("ok") == Some(&Value::Bool(false))
+}
+
+fn is_failed_gateway(hop: &Value) -> bool {
+    has_failed(hop) && text_at(hop, "/hop") == "gateway"
+}
+
+/// Returns the hop at which the request failed. A response decides, whatever became of the other attempts.
 fn failed_hop(hops: &Value) -> Option<&Value> {
-    hops.as_array()?.iter().find(|hop| hop.get("ok") == Some(&Value::Bool(false)))
+    let hops = list_at(hops, "");
+    // Without a response, the answer has a response flag in place of a status.
+    let is_response = |hop: &&Value| {
+        text_at(hop, "/hop") == "answer" && text_at(hop, "/what").starts_with(|first: char| first.is_ascii_digit())
+    };
+    match hops.iter().find(is_response) {
+        Some(response) => Some(response).filter(|response| has_failed(response)),
+        None => hops.iter().find(|hop| has_failed(hop)),
+    }
+}
+
+/// A sidecar knows only that there is no path to a cluster. The rows of control say why.
+fn add_path_errors(hops: &mut Value, clusters: &Value) {
+    for hop in hops.as_array_mut().into_iter().flatten().filter(|hop| is_failed_gateway(hop)) {
+        let row = list_at(clusters, "").iter().find(|row| text_at(row, "/name") == text_at(hop, "/what"));
+        // Control of an earlier release has the reason only in the path of each gateway.
+        let reason = row.and_then(|row| row.get("path_error").or(row.pointer("/paths/0/why"))?.as_str());
+        if let Some(reason) = reason.filter(|reason| !reason.is_empty())
+            && let Some(Value::String(error)) = hop.get_mut("error")
+        {
+            *error = format!("{error}: {reason}");
+        }
+    }
 }
 
 const HOPS: [Column; 6] = [
@@ -108,7 +146,39 @@ const HOPS: [Column; 6] = [
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
+
+    fn hop(name: &str, what: &str, error: &str) -> Value {
+        json!({ "hop": name, "what": what, "ok": error.is_empty(), "error": error })
+    }
+
+    #[test]
+    fn the_response_decides_whatever_became_of_other_attempts() {
+        let failed_at = |hops: &[&Value]| failed_hop(&json!(hops)).map(hop_name);
+        let served = hop("endpoint", "echo-b", "");
+        let cancelled = hop("endpoint", "echo-a", "cancelled");
+        let ok = hop("answer", "200 OK", "");
+        assert_eq!(failed_at(&[&cancelled, &served, &ok]), None);
+        assert_eq!(failed_at(&[&served, &ok, &cancelled]), None);
+        assert_eq!(failed_at(&[&cancelled, &served, &hop("answer", "500", "an error")]).unwrap(), "answer");
+        assert_eq!(failed_at(&[&hop("gateway", "west", "no path"), &hop("answer", "UF", "none")]).unwrap(), "gateway");
+        assert_eq!(failed_at(&[&hop("name", "x", "unknown")]).unwrap(), "dns");
+    }
+
+    #[test]
+    fn a_missing_path_gets_its_reason_from_control_of_this_or_an_earlier_release() {
+        let mut hops = json!(["west", "north", "south"].map(|cluster| hop("gateway", cluster, "no path")));
+        let clusters = json!([
+            { "name": "west", "path_error": "UDP is blocked" },
+            { "name": "north", "paths": [{ "why": "10.0.0.1:15443 does not answer" }] },
+            { "name": "south", "path_error": "" },
+        ]);
+        add_path_errors(&mut hops, &clusters);
+        let errors: Vec<_> = list_at(&hops, "").iter().map(|hop| text_at(hop, "/error")).collect();
+        assert_eq!(errors, ["no path: UDP is blocked", "no path: 10.0.0.1:15443 does not answer", "no path"]);
+    }
 
     #[test]
     fn destination_is_a_service_with_optional_port_and_path() {

@@ -8,7 +8,7 @@ use isthmus_kubernetes::kubectl::reference::ObjectKind;
 use serde_json::{Value, json};
 
 use crate::{
-    dashboard::headline,
+    dashboard::{headline, links},
     kubernetes::{
         check::{has_ended, sidecar_image},
         install::{
@@ -42,8 +42,11 @@ pub async fn run(target: &MeshTarget, output: OutputArgs) -> Result<()> {
     };
     let pods = cluster.objects.list(&ObjectKind::new("v1", "Pod"), None, "").await?;
     let rows = rows(text_at(&config_map, "/data/cluster"), &cluster.system_objects().await?, &pods);
-    if output.is_table() {
-        stdout::write_text(&headline::render(headline::find(target).await.as_ref()));
+    if output.is_table()
+        && let Some(mesh) = headline::find(target).await
+    {
+        stdout::write_text(&headline::render(Some(&mesh.summary)));
+        stdout::write_text(&links::render(&mesh));
     }
     table::print(&Value::Array(rows), output, &COLUMNS)
 }

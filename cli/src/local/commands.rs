@@ -41,7 +41,7 @@ pub async fn down(state: &StateDir) -> Result<()> {
 /// Runs `isthmus status`.
 pub async fn status(state: &StateDir, output: OutputArgs) -> Result<()> {
     let mut response = command_socket::send_command(state, &MeshCommand::Status).await?;
-    let situation = headline::find(&MeshTarget::Local(state.clone())).await;
+    let situation = headline::find(&MeshTarget::Local(state.clone())).await.map(|mesh| mesh.summary);
     if output.output == OutputFormat::Json {
         if let Some(fields) = response.as_object_mut() {
             fields.insert("summary".into(), serde_json::to_value(situation)?);

@@ -12,22 +12,22 @@ use isthmus_localmesh::{
 use serde_json::{Value, json};
 
 use crate::{
-    args::{LinkCommand, LinkSetArgs},
+    args::{LinkSetArgs, NetworkCommand},
     output::{OutputArgs, stdout, table},
 };
 
-/// Runs `isthmus link`.
-pub async fn run(state: &StateDir, command: LinkCommand) -> Result<()> {
+/// Runs `isthmus link list`, `set`, `cut` or `heal`.
+pub async fn run(state: &StateDir, command: NetworkCommand) -> Result<()> {
     let (request, outcome, output) = match command {
-        LinkCommand::List(output) => return list(state, output).await,
-        LinkCommand::Set(set) => {
+        NetworkCommand::List(output) => return list(state, output).await,
+        NetworkCommand::Set(set) => {
             let LinkSetArgs { ends, conditions, output } = *set;
             (MeshCommand::Link { scope: ends.into(), change: conditions.into() }, "changed", output)
         }
-        LinkCommand::Cut { ends, output } => {
+        NetworkCommand::Cut { ends, output } => {
             (MeshCommand::Link { scope: ends.into(), change: LinkChange::cut() }, "cut", output)
         }
-        LinkCommand::Heal { cluster, other: peer, one_way, output } => {
+        NetworkCommand::Heal { cluster, other: peer, one_way, output } => {
             (MeshCommand::Heal { scope: LinkSelector { cluster, peer, one_way } }, "healed", output)
         }
     };

@@ -8,7 +8,7 @@ use isthmus_localmesh::{
     wan::links::LinkRow,
 };
 
-use crate::output::{table::format_micros, terminal::TerminalSize};
+use crate::output::{table::format_micros, terminal::TerminalSize, transport::Transport};
 
 /// Returns a frame of the live view: the status, and commands to try below it. It overwrites the previous frame line by
 /// line, because clearing the screen first would flicker.
@@ -115,13 +115,16 @@ fn remote_cluster_line(remote: &RemoteClusterStatus) -> String {
     let loss =
         if remote.loss_ppm == 0 { String::new() } else { format!("   {:.2} % lost", remote.loss_ppm as f64 / 1e4) };
     let reason = if remote.reason.is_empty() { String::new() } else { format!("   {}", remote.reason) };
+    let transport = Transport { name: &remote.transport, via: &remote.via, age_ms: remote.transport_age_ms }.describe();
+    let why =
+        if remote.transport_reason.is_empty() { String::new() } else { format!(" ({})", remote.transport_reason) };
+    let rtt_us = if remote.current_rtt_us > 0 { remote.current_rtt_us } else { remote.rtt_us };
     format!(
-        "  → {:<12} {:<10} {:>8}   share {:>3.0} %   {}{loss}{reason}\n",
+        "  → {:<12} {:<10} {:>8}   share {:>3.0} %   {transport}{why}{loss}{reason}\n",
         remote.cluster,
         remote.health,
-        format_micros(remote.rtt_us),
+        format_micros(rtt_us),
         remote.share * 100.0,
-        remote.transport
     )
 }
 
@@ -184,8 +187,11 @@ mod tests {
                 cluster: "us-west".into(),
                 health: "alive".into(),
                 share: 1.0,
-                rtt_us: 420,
-                transport: "quic".into(),
+                rtt_us: 300,
+                current_rtt_us: 420,
+                transport: "tcp".into(),
+                transport_age_ms: Some(200_000),
+                transport_reason: "UDP is blocked".into(),
                 ..RemoteClusterStatus::default()
             }],
             config_errors: vec!["late.yaml:9: spec.ports[0].port: not a number".into()],
@@ -216,7 +222,7 @@ mod tests {
             "12.3 requests/s",
             "✓ control  ✗ federation  ✗ gateway  1/1 sidecars",
             "→ us-west",
-            "420 µs   share 100 %   quic",
+            "420 µs   share 100 %   tcp for 3m 20s (UDP is blocked)",
             "! gateway is being restarted (restart 1): exit status: 1: the address is taken",
             "! killed: federation; start with `isthmus cluster start us-east`",
             "! late.yaml:9: spec.ports[0].port: not a number",

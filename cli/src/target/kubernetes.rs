@@ -96,6 +96,27 @@ impl KubernetesTarget {
         Ok(gateway_addresses::lookup_tcp(&self.single_client().await?, SYSTEM_NAMESPACE).await?)
     }
 
+    /// Asks the gateways themselves for their cluster, so that it works while control is down.
+    pub async fn gateway_admin_address(&self, cluster: &str) -> Result<SocketAddr> {
+        let mut failures = vec![];
+        for context in &self.contexts {
+            let name = context.as_deref().unwrap_or("the current context");
+            match self.gateway(context).await {
+                Ok((address, found)) if found == cluster => return Ok(address),
+                Ok((_, found)) => failures.push(format!("{name} leads to {found}")),
+                Err(error) => failures.push(format!("{name}: {error:#}")),
+            }
+        }
+        bail!("no gateway of {cluster} was found ({}); give its context with --context", failures.join("; "))
+    }
+
+    /// Returns the admin address of a ready gateway, and the name of its cluster.
+    async fn gateway(&self, context: &Option<String>) -> Result<(SocketAddr, String)> {
+        let client = self.client(context).await?;
+        let address = self.forward_port(&client, &component_pod(&client, "gateway", None).await?, ports::ADMIN).await?;
+        Ok((address, field(&admin::get_json(address, "/version").await?, "cluster")))
+    }
+
     /// Finds a pod by its name, or the first one of a workload, such as `productpage` or `bookinfo/productpage`.
     pub async fn trace_source(&self, workload: &str, cluster: &str) -> Result<TraceSource> {
         for context in &self.contexts {

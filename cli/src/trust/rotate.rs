@@ -12,8 +12,8 @@ use tokio::time::Instant;
 
 use crate::{
     args::{ControlSelector, RotateArgs},
-    failover::{format_date_time, send_with_login},
-    output::{stderr, stdout, table::field},
+    failover::send_with_login,
+    output::{stderr, stdout, table::field, time_format::format_date_time},
     target::{ControlPlane, MeshTarget},
 };
 

@@ -10,8 +10,11 @@ use isthmus_runtime::wall_clock::unix_ms;
 
 use crate::{
     args::QueryArgs,
-    failover::{format_date_time, format_duration},
-    output::{stdout, table::render_rows},
+    output::{
+        stdout,
+        table::render_rows,
+        time_format::{format_date_time, format_duration},
+    },
     target::MeshTarget,
 };
 

@@ -15,9 +15,8 @@ use crate::{
     failover::{
         active::merge,
         control_planes::{ControlPlane, ControlPlanes, TIMEOUT, UnreachableControl, unreachable_warnings},
-        time_format,
     },
-    output::{OutputFormat, stdout},
+    output::{OutputFormat, stdout, time_format},
     target::MeshTarget,
 };
 

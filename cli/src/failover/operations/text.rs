@@ -8,7 +8,10 @@ use isthmus_core::{
 };
 
 use super::cancel::ClusterCancellation;
-use crate::failover::{active::cancel_command, control_planes::UnreachableControl, time_format::format_duration};
+use crate::{
+    failover::{active::cancel_command, control_planes::UnreachableControl},
+    output::time_format::format_duration,
+};
 
 /// What is known of an operation that was just started.
 pub struct StartSummary<'a> {
