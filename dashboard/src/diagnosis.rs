@@ -68,8 +68,9 @@ impl Diagnosis {
             self.of_exports = services::differing_ports(state);
         }
         let mut symptoms = clusters::symptoms(state, assessment);
-        symptoms.extend(links::symptoms(state));
+        // The first symptom of a subject gives the text, and the member knows more about its sessions than control.
         symptoms.extend(federation::symptoms(state));
+        symptoms.extend(links::symptoms(state));
         symptoms.extend(services::unhealthy_endpoints(state));
         symptoms.extend(self.of_requests.iter().chain(&self.of_exports).cloned());
         self.problems = self.lasting(symptoms, state.now_ms);

@@ -30,24 +30,23 @@ fn not_replicating(state: &State, federation: &Federation, member: &Member) -> O
     let name = member.cluster.as_str();
     let is_local = name == state.local.as_str();
     let peer = state.names().find(|known| known.as_str() == name).and_then(|name| state.peer(name));
-    let symptom = |text: String| {
-        let reason = member.problem.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
-        Symptom::new(ProblemKind::NotReplicating, format!("the federation member of {name} {text}{reason}"))
-            .cluster(name)
+    let symptom = |reason: &str| {
+        let text = format!("the federation member of {name} is not replicating: {reason}");
+        Symptom::new(ProblemKind::NotReplicating, text).cluster(name)
     };
     if !member.connected {
-        return peer
-            .is_some_and(should_have_session)
-            .then(|| symptom(format!("is not connected to that of {}", state.local)));
-    }
-    if member.problem.is_some() {
-        return Some(symptom("is not replicating".into()));
+        let reason = member.problem.as_deref().unwrap_or("no session");
+        let symptom = symptom(reason).seen_from(state.local.as_str());
+        return peer.is_some_and(should_have_session).then_some(symptom);
     }
     // Members of an earlier release do not tell their index.
-    let applied = member.applied.or(is_local.then_some(0)).filter(|applied| *applied < federation.revision)?;
-    let text = format!("is not replicating: it stays at entry {applied} of {}", federation.revision);
+    let Some(applied) = member.applied.or(is_local.then_some(0)).filter(|applied| *applied < federation.revision)
+    else {
+        return member.problem.as_deref().map(symptom);
+    };
+    let lag = format!("it stays at entry {applied} of {}", federation.revision);
     // A member that advances is a new instance each time, however far behind it is.
-    Some(symptom(text).instance(applied.to_string()))
+    Some(symptom(member.problem.as_ref().unwrap_or(&lag)).instance(applied.to_string()))
 }
 
 /// Without a direct path the missing session is only a consequence, and other members relay its statements.

@@ -14,6 +14,8 @@ use crate::{
 pub const UNKNOWN_ROOT: &str = "is signed by no root of its own trust domain";
 /// The part of lost packets from which a link is degraded. The alert `IsthmusLinkLossy` has the same.
 const LOSSY_ABOVE: f64 = 0.02;
+/// Below this loss, retransmissions neither fail requests nor move their median.
+const HARMFUL_LOSS: f64 = 0.1;
 /// Loss must last this long, because a burst of a few packets is a large part of those on a quiet link.
 const LOSS_MS: u64 = 5000;
 /// For this time after an outage, the figures of a link and of its requests still include the outage.
@@ -33,21 +35,16 @@ pub(super) fn symptoms(state: &State) -> Vec<Symptom> {
 
 /// Returns true if the link may be what makes requests over it fail or wait.
 pub(super) fn may_harm_requests(state: &State, peer: &Peer) -> bool {
-    // A link whose transport has fallen back carries requests as before.
-    let is_harmless = |kind| {
-        use ProblemKind::{CannotDial, NotReplicating, TcpBlocked, Transit, UdpBlocked};
-        matches!(kind, CannotDial | UdpBlocked | TcpBlocked | Transit | NotReplicating)
-    };
-    !has_held(state, peer) || is_lossy(peer) || !peer.link.findings.iter().map(kind_of).all(is_harmless)
+    use ProblemKind::{Congested, Flapping, Other, RoundTripRose};
+    // The gateways have worked around the other findings, which may last for weeks and must not hide an application.
+    let is_harmful = |kind| matches!(kind, Flapping | Congested | RoundTripRose | Other);
+    let has_heavy_loss = peer.link.loss_ratio.is_some_and(|ratio| ratio > HARMFUL_LOSS);
+    !has_held(state, peer) || has_heavy_loss || peer.link.findings.iter().map(kind_of).any(is_harmful)
 }
 
 fn has_held(state: &State, peer: &Peer) -> bool {
     let is_recent = peer.link.since_ms.is_some_and(|since_ms| state.now_ms.abs_diff(since_ms) < AFTERMATH_MS);
     peer.link.state == LinkState::Up && matches!(peer.health, Health::Healthy | Health::Degraded) && !is_recent
-}
-
-fn is_lossy(peer: &Peer) -> bool {
-    peer.link.loss_ratio.is_some_and(|ratio| ratio > LOSSY_ABOVE)
 }
 
 /// A finding is about a link. It cannot claim another kind, such as one that takes the headline.
@@ -110,7 +107,7 @@ fn packet_loss(state: &State, to: &ClusterName, peer: &Peer) -> Option<Symptom> 
         .iter()
         .map(kind_of)
         .any(|kind| matches!(kind, ProblemKind::Congested | ProblemKind::UdpThrottled));
-    let ratio = peer.link.loss_ratio.filter(|_| is_lossy(peer) && !is_explained && has_held(state, peer))?;
+    let ratio = peer.link.loss_ratio.filter(|ratio| *ratio > LOSSY_ABOVE && !is_explained && has_held(state, peer))?;
     let text = format!("the link to {to} loses {} of its packets", percent(ratio.min(1.0)));
     Some(Symptom::new(ProblemKind::PacketLoss, text).after_ms(LOSS_MS))
 }
