@@ -36,9 +36,15 @@ pub(super) fn add_path_error(steps: &mut [Step], cluster: &str, path_error: &str
 
 /// `local` is the cluster of the sidecar.
 pub(super) fn from_steps(steps: Vec<Step>, local: &str) -> Vec<Hop> {
-    let (mut hops, mut link) = (vec![], None);
+    let mut hops = vec![];
+    let mut links = Vec::<(String, u64)>::new();
+    let mut previous_link = None;
     for mut step in steps {
-        let crossed = std::mem::replace(&mut link, step.cluster.take().map(|cluster| (cluster, step.rtt_micros)));
+        // The attempts of a hedged request overlap, so an endpoint need not follow its gateway. Its identity has its cluster.
+        let own_link = links.iter().rfind(|(cluster, _)| step.identity.starts_with(&format!("spiffe://{cluster}.")));
+        let crossed = own_link.cloned().or(previous_link);
+        previous_link = step.cluster.take().map(|cluster| (cluster, step.rtt_micros));
+        links.extend(previous_link.clone());
         let hop = to_hop(step, local);
         match crossed.filter(|_| hop.kind == HopKind::Server) {
             Some((remote, rtt_us)) if hop.ok => hops.extend(across_link(hop, local, &remote, rtt_us)),
@@ -105,6 +111,23 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_hedged_request_is_served_where_its_endpoint_is_and_a_missing_path_has_its_reason() {
+        let steps = json!([
+            { "hop": "gateway", "cluster": "west" },
+            { "hop": "hedge" },
+            { "hop": "gateway", "what": "south", "error": "no path" },
+            { "hop": "gateway", "cluster": "north" },
+            { "hop": "endpoint", "identity": "spiffe://west.mesh.test/ns/shop/sa/cart" },
+        ]);
+        let mut steps: Vec<Step> = serde_json::from_value(steps).unwrap();
+        add_path_error(&mut steps, "south", "10.0.0.1:15443 does not answer");
+        let hops = from_steps(steps, "east");
+        assert_eq!(hops[2].detail, "no path: 10.0.0.1:15443 does not answer");
+        let server = hops.iter().find(|hop| hop.kind == HopKind::Server).unwrap();
+        assert_eq!(server.cluster.as_deref(), Some("west"));
+    }
 
     #[test]
     fn a_retry_in_another_cluster_has_the_link_in_both_directions() {
