@@ -38,7 +38,8 @@ fn member(peer: &PeerDetails, status: &FederationStatus, version: String) -> Mem
         operator: peer.operator,
         applied: peer.applied,
         connected: peer.connected,
-        problem: Some(peer.excluded.clone()).filter(|problem| !problem.is_empty()),
+        // A member of an earlier release tells only of an exclusion.
+        problem: [&peer.problem, &peer.excluded].into_iter().find(|problem| !problem.is_empty()).cloned(),
         heard_ms: Some(peer.last_contact_ms).filter(|at_ms| *at_ms > 0),
         version,
         address: peer.addresses.join(", "),
