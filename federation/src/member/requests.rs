@@ -94,6 +94,10 @@ impl Member {
                 self.update_trust_from(statement);
             }
             Ingested::Stale => {}
+            // This member may not have applied the join of that cluster yet. The log brings the statement later.
+            Ingested::Refused if self.store.federation_key(&statement.cluster).is_none() => {
+                tracing::debug!(from, cluster = statement.cluster, "a statement is refused: its cluster is no member");
+            }
             Ingested::Refused => {
                 tracing::warn!(
                     from,
