@@ -45,20 +45,14 @@ def in_background(work: Callable[[threading.Event], None]) -> Iterator[None]:
 
 
 class Mesh:
-    """`small_disk` names a cluster whose state is on a tmpfs of its own, which a failure may fill."""
-
-    def __init__(self, binary: Path, first_number: int, clusters: int, small_disk: str | None) -> None:
+    def __init__(self, binary: Path, first_number: int, clusters: int) -> None:
         self.binary = binary
         self.first_number = first_number
         self.clusters = CLUSTERS[:clusters]
-        self.small_disk = small_disk
         self.state = Path(tempfile.mkdtemp(prefix="diagnosis-"))
         self.addresses: dict[tuple[str, str], str] = {}
 
     def start(self) -> None:
-        if self.small_disk:
-            self.directory(self.small_disk).mkdir(parents=True)
-            subprocess.run(["mount", "-t", "tmpfs", "-o", "size=48m", "tmpfs", self.directory(self.small_disk)], check=True)
         self.isthmus(f"up --detach --no-ingress --emulate-wan --clusters {len(self.clusters)} --first-number {self.first_number}")
         for cluster in self.status()["clusters"]:
             self.addresses |= {(cluster["name"], process["name"]): process["address"] for process in cluster["processes"]}
@@ -66,8 +60,6 @@ class Mesh:
     def stop(self) -> None:
         with contextlib.suppress(RuntimeError):
             self.isthmus("down")
-        if self.small_disk:
-            subprocess.run(["umount", self.directory(self.small_disk)], check=False)
         shutil.rmtree(self.state, ignore_errors=True)
 
     def directory(self, cluster: str) -> Path:
@@ -158,6 +150,21 @@ class Mesh:
             yield
         finally:
             file.unlink()
+
+    @contextlib.contextmanager
+    def small_disk(self, cluster: str) -> Iterator[None]:
+        """Restarts a cluster with its state on a tmpfs that a failure may fill. The state is lost afterwards."""
+        directory = self.directory(cluster)
+        self.isthmus(f"cluster kill {cluster}")
+        saved = directory.rename(directory.with_suffix(".saved"))
+        directory.mkdir()
+        subprocess.run(["mount", "-t", "tmpfs", "-o", "size=48m", "tmpfs", directory], check=True)
+        try:
+            subprocess.run(["cp", "-a", f"{saved}/.", directory], check=True)
+            self.isthmus(f"cluster start {cluster}")
+            yield
+        finally:
+            subprocess.run(["umount", "--lazy", directory], check=True)
 
     def move_gateways(self, *clusters: str) -> None:
         """Restarts clusters with other gateway addresses, as load balancers that are made anew have them."""

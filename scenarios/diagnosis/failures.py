@@ -23,15 +23,14 @@ class Failure:
     clusters: int
     # True if the mesh is of no use afterwards.
     is_final: bool
-    small_disk: str | None
 
 
 FAILURES: dict[str, Failure] = {}
 
 
-def failure(*kinds: str, clusters: int = 3, is_final: bool = False, small_disk: str | None = None) -> Callable[[Injection], None]:
+def failure(*kinds: str, clusters: int = 3, is_final: bool = False) -> Callable[[Injection], None]:
     def register(inject: Injection) -> None:
-        FAILURES[inject.__name__] = Failure(contextlib.contextmanager(inject), kinds, clusters, is_final, small_disk)
+        FAILURES[inject.__name__] = Failure(contextlib.contextmanager(inject), kinds, clusters, is_final)
 
     return register
 
@@ -116,10 +115,10 @@ def mtu_black_hole(mesh: Mesh) -> Iterator[Overcome]:
 @failure("notReplicating")
 def member_gets_no_log(mesh: Mesh) -> Iterator[Overcome]:
     """The member of us-west loses the other members, while its gateway and its control plane work."""
-    member = mesh.addresses[WEST, "federation"]
-    from_gateway = f"ip saddr {mesh.addresses[WEST, 'gateway']} ip daddr {member}"
-    own_sessions = f"iifname wan ip daddr != {mesh.addresses[WEST, 'gateway']} th sport 15443"
-    with mesh.firewall(WEST, from_gateway, own_sessions), mesh.export(EAST, "unheard", "echo"):
+    gateways = ", ".join(mesh.addresses[cluster, "gateway"] for cluster in mesh.clusters)
+    # Only UDP between gateways passes. Members dial from another address.
+    packets = ("meta l4proto tcp", f"ip saddr != {{ {gateways} }}", f"ip daddr != {{ {gateways} }}")
+    with mesh.firewall(WEST, *(f"iifname wan {match}" for match in packets)), mesh.export(EAST, "unheard", "echo"):
         yield None
 
 
@@ -209,14 +208,15 @@ def address_changed_peer_dials_out(mesh: Mesh) -> Iterator[Overcome]:
         yield None
 
 
-@failure("diskFull", clusters=2, is_final=True, small_disk=WEST)
+@failure("diskFull", clusters=2, is_final=True)
 def full_disk(mesh: Mesh) -> Iterator[Overcome]:
-    with contextlib.suppress(OSError), (mesh.directory(WEST) / "filler").open("wb", buffering=0) as filler:
-        for _ in range(1000):
-            filler.write(bytes(1 << 16))
-    # The member stops at a write that needs more space.
-    with contextlib.ExitStack() as exports:
+    with mesh.small_disk(WEST), contextlib.ExitStack() as exports:
+        wait_until(mesh.is_healthy, 45)
+        with contextlib.suppress(OSError), (mesh.directory(WEST) / "filler").open("wb", buffering=0) as filler:
+            for _ in range(1000):
+                filler.write(bytes(1 << 16))
+        # The member stops at a write that needs more space.
         for number in range(40):
             exports.enter_context(mesh.export(EAST, f"more-{number}", "echo"))
-        wait_until(lambda: "memberDown" in mesh.isthmus("status"), 15)
+        wait_until(lambda: "No space left" in mesh.isthmus("status"), 15)
         yield None

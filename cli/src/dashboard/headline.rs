@@ -28,12 +28,18 @@ pub async fn find(target: &MeshTarget) -> Option<Mesh> {
     };
     let reports = |name: &str| mesh.clusters.iter().any(|cluster| cluster.name == name && cluster.reporting);
     let others = join_all(controls.filter(|control| !reports(&control.cluster)).map(in_time)).await;
-    for other in others.into_iter().flatten() {
-        mesh.links.retain(|link| link.from != other.observer);
-        mesh.links.extend(other.links.into_iter().filter(|link| link.from == other.observer));
+    for mut other in others.into_iter().flatten() {
+        // A cluster that was reinstalled knows no mesh, so one that misses it speaks for the whole.
+        if !has_cluster(&mesh, &other.observer) && has_cluster(&other, &mesh.observer) {
+            std::mem::swap(&mut mesh, &mut other);
+        }
         merge(&mut mesh.summary, other.summary);
     }
     Some(mesh)
+}
+
+fn has_cluster(mesh: &Mesh, name: &str) -> bool {
+    mesh.clusters.iter().any(|cluster| cluster.name == name)
 }
 
 async fn in_time(control: &ControlPlane) -> Option<Mesh> {
@@ -116,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reinstalled_cluster_that_is_asked_first_does_not_call_the_mesh_healthy() {
+    fn a_warning_of_another_cluster_replaces_a_healthy_headline() {
         let mut first = situation(Level::Ok, "east is healthy.", &[]);
         let mut other = situation(Level::Warning, "east is down.", &[(ProblemKind::Reinstalled, "east")]);
         other.problems[0].seen_from = vec!["west".into()];

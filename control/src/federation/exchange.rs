@@ -94,7 +94,7 @@ impl Exchange {
         self.details.subscribe()
     }
 
-    /// Returns the error with which the local member has stopped. It is empty while the member runs, or if it gave none.
+    /// Returns the error with which the local member has stopped. It is empty once the member runs again, or if it gave none.
     #[must_use]
     pub fn member_error(&self) -> String {
         self.member_error.borrow().clone()

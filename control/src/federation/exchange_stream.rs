@@ -19,6 +19,8 @@ use super::exchange::{Exchange, ReceivedSummary};
 
 /// The length of the member's error, in characters. Each heartbeat carries it.
 const MAX_ERROR: usize = 300;
+/// The error is forgotten once the member has run for this time. On a full disk it starts and stops again and again.
+const STABLE_RUN: Duration = Duration::from_secs(10);
 
 /// The task behind an [`Exchange`].
 pub struct ExchangeStream {
@@ -71,6 +73,7 @@ impl ExchangeStream {
 
     async fn subscribe(&self, backoff: &mut Backoff) -> Result<(), Status> {
         let mut events = self.exchange.client().subscribe(SubscribeRequest {}).await?.into_inner();
+        let subscribed_at = Instant::now();
         while let Some(event) = events.message().await? {
             backoff.reset();
             match event.event {
@@ -82,7 +85,9 @@ impl ExchangeStream {
                 },
                 Some(Event::Details(details)) => {
                     self.exchange.details.send_replace(Some(Arc::new(details)));
-                    self.exchange.member_error.send_modify(String::clear);
+                    if subscribed_at.elapsed() >= STABLE_RUN {
+                        self.exchange.member_error.send_modify(String::clear);
+                    }
                 }
                 Some(Event::Call(call)) => drop(self.exchange.calls.send(call)),
                 None => {}

@@ -20,8 +20,9 @@ pub(super) fn symptoms(state: &State, assessment: &Assessment) -> Vec<Symptom> {
         let name = member.name.as_str();
         let status = state.current(&member.name).map(|summary| &*summary.status);
         // A cluster without its member sends no summary. Its heartbeats bring the error through the tunnels.
-        let member_error = state.peer(&member.name).map(|peer| &peer.member_error);
-        let member_error = member_error.or(status.map(|status| &status.member_error)).filter(|error| !error.is_empty());
+        let by_heartbeat = state.peer(&member.name).map(|peer| &peer.member_error);
+        let by_summary = status.map(|status| &status.member_error);
+        let member_error = by_heartbeat.into_iter().chain(by_summary).find(|error| !error.is_empty());
         let verdict = assessment.clusters.get(&member.name).filter(|verdict| verdict.health == Health::Degraded);
         match (member_error, verdict) {
             (Some(error), _) => symptoms.push(stopped_member(name, error)),

@@ -250,6 +250,8 @@ fn a_full_disk_and_a_missing_gateway_are_named() {
     let mut sample = Sample::new(3, 3);
     let stopped = east_from_west(|peer| peer.member_error = "No space left on device (os error 28)".into());
     assert!(run(&mut sample, 1, stopped).problems[0].text.starts_with("the disk of us-east-1 is full"));
+    let restarting = status_of(EAST, |status| status.member_error = "Input/output error".into());
+    assert!(run(&mut sample, 1, restarting).problems[0].text.ends_with("us-east-1 has stopped: Input/output error"));
     let broken = status_of(EAST, |status| {
         status.disk_full = true;
         status.gateways.clear();
