@@ -36,6 +36,11 @@ struct TestMesh {
 impl TestMesh {
     /// West is preferred. North is the next priority if it has a share, and is excluded otherwise.
     async fn new(index: u8, share_of_north: Option<f64>) -> Self {
+        Self::start(index, share_of_north, &["west", "north"]).await
+    }
+
+    /// The gateway accepts streams only to the clusters in `reachable`.
+    async fn start(index: u8, share_of_north: Option<f64>, reachable: &[&str]) -> Self {
         let east = Cluster::new("east", 156).with_gateway_at(index);
         let [west, north] = [Cluster::new("west", 157), Cluster::new("north", 158)];
         let gates = [Gate::open(), Gate::open()];
@@ -47,7 +52,7 @@ impl TestMesh {
             let sidecar = cluster.sidecar(name, "details", index, resources(cluster, &[&east], vec![server], vec![]));
             gate.application(sidecar.port(PORT), name).await;
             eventually("the remote sidecar listens", || connect(inbound)).await;
-            remote_endpoints.push((name, vec![(name, inbound)]));
+            remote_endpoints.push((name, Vec::from_iter(reachable.contains(&name).then_some((name, inbound)))));
             servers.push(sidecar);
         }
         let gateway = Gateway::start(east.gateway(), remote_endpoints).await;
@@ -154,11 +159,8 @@ async fn the_first_attempt_wins_if_it_is_answered_before_its_hedge() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_hedge_that_fails_leaves_the_request_waiting() {
-    let mesh = TestMesh::new(23, Some(1.0)).await;
+    let mesh = TestMesh::start(23, Some(1.0), &["west"]).await;
     let request = mesh.hold_in_west("GET").await;
-    // The connection that is kept open to north would hold the hedge, so it leaves the pool. No other can be opened.
-    mesh.gateway.set_endpoints(vec![]);
-    mesh.gateway.send_update("north", "first", State::Lost);
     mesh.gateway.send_overdue("west", "first");
     eventually("the hedge fails", || async { (mesh.hedges("failed").await > 0).then_some(()).ok_or("no".to_owned()) })
         .await;
