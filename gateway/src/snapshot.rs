@@ -48,7 +48,9 @@ impl Snapshot {
     /// Returns true if the constraints of a service let its connections pass through the cluster `via`.
     #[must_use]
     pub fn allows_transit(&self, service: &ServiceName, via: &ClusterName) -> bool {
-        self.transit_exclusions.get(service).is_none_or(|excluded| !excluded.contains(via))
+        // A sidecar may learn of a service first. Its exclusions arrive here together with it.
+        self.services.get(service).is_some()
+            && self.transit_exclusions.get(service).is_none_or(|excluded| !excluded.contains(via))
     }
 
     fn consumers(&self, service: &ServiceName) -> Option<&Consumers> {
