@@ -106,7 +106,7 @@ pub enum Command {
     /// Show the roots of all clusters, and replace that of one.
     #[command(subcommand)]
     Trust(TrustCommand),
-    /// Measure a link between clusters, or change the emulated network of a mesh on this machine.
+    /// Measure a link between clusters, or change the emulated network on this machine.
     #[command(subcommand)]
     Link(LinkCommand),
     #[command(flatten)]

@@ -66,24 +66,40 @@ async fn compare(
 /// Measures one transport after the other, because they may share a bottleneck.
 async fn measure(tunnels: &Tunnels, cluster: &ClusterName, direction: Direction) -> Option<Rates> {
     let over_tcp = tunnels.usable(cluster, Some(Transport::Tcp))?;
-    let over_quic = tunnels.usable(cluster, Some(Transport::Quic))?;
     let duration = DURATION.max(over_tcp.rtt() * MIN_ROUND_TRIPS).min(measurement::MAX_DURATION);
-    let mut all_quic = tunnels.all();
-    all_quic.retain(|tunnel| tunnel.info.cluster == *cluster && tunnel.info.transport == Transport::Quic);
-    let quic_bytes = || -> u64 {
-        let stats = all_quic.iter().map(|tunnel| tunnel.connection.stats());
+    let quic = measure_quic(tunnels, cluster, direction, duration).await?;
+    let tcp = measurement::transfer(&over_tcp, direction, duration, MAX_BYTES).await.ok()?.bits_per_second;
+    let mut rates = Rates { quic, tcp };
+    if rates.show_throttling() {
+        // Whatever held QUIC back may have ended before TCP was measured.
+        rates.quic = quic.max(measure_quic(tunnels, cluster, direction, duration).await.unwrap_or(0.0));
+    }
+    Some(rates)
+}
+
+/// Returns the bits a second that all QUIC tunnels to a cluster carry while one of them is filled.
+async fn measure_quic(
+    tunnels: &Tunnels,
+    cluster: &ClusterName,
+    direction: Direction,
+    duration: Duration,
+) -> Option<f64> {
+    let filled = tunnels.usable(cluster, Some(Transport::Quic))?;
+    let mut all = tunnels.all();
+    all.retain(|tunnel| tunnel.info.cluster == *cluster && tunnel.info.transport == Transport::Quic);
+    let total_bytes = || -> u64 {
+        let stats = all.iter().map(|tunnel| tunnel.connection.stats());
         stats
             .map(|stats| if direction == Direction::Upload { stats.bytes_delivered } else { stats.bytes_received })
             .sum()
     };
-    let before = quic_bytes();
+    let before = total_bytes();
     let began = Instant::now();
-    // On a throttled link the stream may not even open. What the other streams carry counts in any case.
-    let own = measurement::transfer(&over_quic, direction, duration, MAX_BYTES).await;
-    if own.as_ref().is_err_and(|error| error.kind() != std::io::ErrorKind::TimedOut) {
-        return None;
-    }
-    let together = quic_bytes().saturating_sub(before) as f64 * 8.0 / began.elapsed().as_secs_f64();
-    let tcp = measurement::transfer(&over_tcp, direction, duration, MAX_BYTES).await.ok()?;
-    Some(Rates { quic: together.max(own.unwrap_or_default().bits_per_second), tcp: tcp.bits_per_second })
+    let own = match measurement::transfer(&filled, direction, duration, MAX_BYTES).await {
+        Ok(transfer) => transfer.bits_per_second,
+        // On a throttled link the stream may not even open. What the other streams carry counts all the same.
+        Err(error) if error.kind() == std::io::ErrorKind::TimedOut => 0.0,
+        Err(_) => return None,
+    };
+    Some(own.max(total_bytes().saturating_sub(before) as f64 * 8.0 / began.elapsed().as_secs_f64()))
 }

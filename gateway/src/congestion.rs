@@ -19,6 +19,7 @@ use quinn::congestion::{BbrConfig, Controller, ControllerFactory, ControllerMetr
 use quinn_proto::RttEstimator;
 
 use self::limit::WindowLimit;
+use crate::black_hole::FULL_PACKET;
 
 /// The tunnels of a gateway may share a bottleneck, so all of them count their periods from the same moment.
 static EPOCH: LazyLock<Instant> = LazyLock::new(Instant::now);
@@ -27,6 +28,7 @@ static EPOCH: LazyLock<Instant> = LazyLock::new(Instant::now);
 #[derive(Debug, Default)]
 pub struct Signals {
     delivered: AtomicU64,
+    full_packets_delivered: AtomicU64,
     is_limited: AtomicBool,
     allows_probe: AtomicBool,
 }
@@ -36,6 +38,12 @@ impl Signals {
     #[must_use]
     pub fn delivered(&self) -> u64 {
         self.delivered.load(Relaxed)
+    }
+
+    /// Returns the number of full packets that the peer has acknowledged.
+    #[must_use]
+    pub fn full_packets_delivered(&self) -> u64 {
+        self.full_packets_delivered.load(Relaxed)
     }
 
     /// Returns true if data waited for the window when the last acknowledgement arrived.
@@ -85,6 +93,7 @@ impl Controller for BoundedController {
 
     fn on_ack(&mut self, now: Instant, sent: Instant, bytes: u64, app_limited: bool, rtt: &RttEstimator) {
         self.signals.delivered.fetch_add(bytes, Relaxed);
+        self.signals.full_packets_delivered.fetch_add(u64::from(bytes >= FULL_PACKET), Relaxed);
         self.signals.is_limited.store(!app_limited, Relaxed);
         self.limit.on_ack(now, sent, bytes, !app_limited);
         self.inner.on_ack(now, sent, bytes, app_limited, rtt);

@@ -22,13 +22,14 @@
 //! | [`stream`], [`pipe`], [`flow`] | a stream's header and answer, its bytes, and its credit |
 //! | [`measurement`], [`comparison`], [`link_test`] | measuring a tunnel, for the choice of a transport and for operators |
 //! | [`reporting`] | probes, heartbeats, and reports to control |
-//! | [`path`], [`probes`], [`selection`], [`throttling`], [`balance`], [`alpn`], [`congestion`] | decisions without I/O |
+//! | [`path`], [`probes`], [`selection`], [`throttling`], [`black_hole`], [`balance`], [`alpn`], [`congestion`] | decisions without I/O |
 //! | [`findings`], [`dial_failure`] | what is wrong with a path, for people |
 //! | [`frame_reader`], [`refusal`] | frames and refusals on streams |
 
 pub mod admin;
 pub mod alpn;
 pub mod balance;
+pub mod black_hole;
 pub mod comparison;
 pub mod config;
 pub mod congestion;

@@ -80,7 +80,8 @@ impl Selection {
             let is_throttled = *transport == Transport::Quic && self.is_quic_throttled;
             // Of those on probation the one in use stays.
             let waits = record.is_on_probation && *transport != self.transport;
-            (waits, is_throttled, *transport)
+            // A throttled QUIC gives way to TCP, but not to transit, for which another cluster pays.
+            (waits, *transport == Transport::Transit, is_throttled, *transport)
         });
         if let Some((transport, _)) = best.filter(|(transport, _)| *transport != self.transport) {
             self.transport = transport;
@@ -193,6 +194,6 @@ mod tests {
         assert_eq!(link.run([Usable, Usable, Absent], 100), Quic);
         link.selection.is_quic_throttled = true;
         assert_eq!(link.run([Usable, Usable, Absent], 5_000), Tcp);
-        assert_eq!(link.run([Usable, Silent, Absent], 100), Quic);
+        assert_eq!(link.run([Usable, Silent, Usable], 100), Quic);
     }
 }

@@ -11,6 +11,8 @@ const STRAINED_FOR: Duration = Duration::from_secs(3);
 const FAST_ENOUGH: f64 = 200e6;
 /// QUIC is throttled if TCP carries this many times as much.
 const THROTTLED_RATIO: f64 = 4.0;
+/// Above this rate TCP has to carry twice that, because a gateway that lacks CPU time loses more over QUIC than over TCP.
+const MAY_LACK_CPU: f64 = 25e6;
 /// QUIC stays throttled as long as TCP carries this many times as much.
 const STILL_THROTTLED_RATIO: f64 = 2.0;
 /// The shortest and the longest time between two measurements with the same result.
@@ -43,6 +45,19 @@ pub struct Rates {
     pub quic: f64,
     /// Over TCP.
     pub tcp: f64,
+}
+
+impl Rates {
+    /// Returns true if QUIC carries far less than TCP.
+    #[must_use]
+    pub fn show_throttling(&self) -> bool {
+        let ratio = if self.quic < MAY_LACK_CPU { THROTTLED_RATIO } else { 2.0 * THROTTLED_RATIO };
+        self.quic < FAST_ENOUGH && self.tcp > self.quic * ratio
+    }
+
+    fn show_recovery(&self) -> bool {
+        self.quic >= FAST_ENOUGH || self.tcp <= self.quic * STILL_THROTTLED_RATIO
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -84,8 +99,7 @@ impl Detector {
     pub fn record(&mut self, direction: Direction, rates: Option<Rates>, now: Instant) -> Option<Rates> {
         let was_throttled = self.throttled.is_some();
         if let Some(rates) = rates {
-            let ratio = if was_throttled { STILL_THROTTLED_RATIO } else { THROTTLED_RATIO };
-            let is_throttled = rates.quic < FAST_ENOUGH && rates.tcp > rates.quic * ratio;
+            let is_throttled = if was_throttled { !rates.show_recovery() } else { rates.show_throttling() };
             self.throttled = is_throttled.then_some(rates);
             let is_same = self.last.is_some() && is_throttled == was_throttled;
             self.repeats = if is_same { self.repeats.saturating_add(1) } else { 0 };
@@ -122,6 +136,7 @@ mod tests {
     fn a_full_link_is_measured_ever_more_rarely_and_a_fast_one_never() {
         assert_eq!(run(300, |_| FULL), (vec![3, 33, 93, 213], false));
         assert_eq!(run(300, |_| Rates { quic: 1e9, tcp: 9e9 }), (vec![], false));
+        assert!(!run(10, |_| Rates { quic: 38e6, tcp: 154e6 }).1, "a busy processor explains that");
     }
 
     #[test]

@@ -58,6 +58,10 @@ pub struct Stats {
     pub sent_packets: u64,
     /// Packets that were lost.
     pub lost_packets: u64,
+    /// Their bytes.
+    pub lost_bytes: u64,
+    /// Full packets that were acknowledged.
+    pub full_packets_delivered: u64,
     /// How often packets of the size in use stopped arriving.
     pub black_holes: u64,
     /// The congestion window in bytes.
@@ -259,6 +263,8 @@ fn quic_stats(stats: &quinn::ConnectionStats, signals: &Signals) -> Stats {
         is_limited: signals.is_limited(),
         sent_packets: stats.path.sent_packets,
         lost_packets: stats.path.lost_packets,
+        lost_bytes: stats.path.lost_bytes,
+        full_packets_delivered: signals.full_packets_delivered(),
         black_holes: stats.path.black_holes_detected,
         window: stats.path.cwnd,
         mtu: stats.path.current_mtu,

@@ -131,6 +131,16 @@ impl ClusterTunnels {
         }
     }
 
+    /// Gives up all QUIC tunnels if the path drops the full packets of one. The idle ones would be the next to get stuck.
+    /// A handshake of QUIC consists of full packets, so new tunnels come up only when the path has been repaired.
+    fn retire_black_holed(&self, now: Instant) {
+        // A tunnel that is retired already goes on losing packets, and says nothing about newer ones.
+        if self.tunnels.iter().any(|monitor| monitor.is_black_holed && monitor.tunnel.retired_at().is_none()) {
+            let over_quic = self.tunnels.iter().filter(|monitor| monitor.tunnel.info.transport == Transport::Quic);
+            over_quic.for_each(|monitor| monitor.tunnel.retire(now));
+        }
+    }
+
     pub(super) fn carries_streams(&self, tunnel: &Tunnel) -> bool {
         let transport = tunnel.info.transport;
         // Each side dials transit through the clusters that it can, and a service may rule out some of them.
@@ -169,6 +179,7 @@ impl ClusterTunnels {
     pub(super) fn update(&mut self, outage_timeout: Duration, now: Instant) -> Pace {
         self.tunnels.iter_mut().for_each(|monitor| monitor.observe(now));
         self.clear_hang_ups();
+        self.retire_black_holed(now);
         self.select(now);
         self.answered_at = self.carriers().map(|monitor| monitor.answered_at).chain(self.answered_at).max();
         let mut health: Vec<_> = self.carrier_health(now).map(|(_, health)| health).collect();

@@ -6,6 +6,7 @@ use std::{
 };
 
 use crate::{
+    black_hole,
     path::TunnelHealth,
     probes::Pace,
     transport::{
@@ -79,6 +80,9 @@ pub(super) struct Monitor {
     pub(super) hung_up_at: Option<Instant>,
     /// The largest packet that the tunnel has ever carried.
     pub(super) largest_mtu: u16,
+    /// True if the path drops all full packets of the tunnel.
+    pub(super) is_black_holed: bool,
+    black_hole: black_hole::Detector,
     is_rtt_unsettled: bool,
     suspect_since: Option<Instant>,
     last_suspect_at: Option<Instant>,
@@ -98,6 +102,8 @@ impl Monitor {
             waiting_since: None,
             hung_up_at: None,
             largest_mtu: 0,
+            is_black_holed: false,
+            black_hole: black_hole::Detector::default(),
             is_rtt_unsettled: false,
             suspect_since: None,
             last_suspect_at: None,
@@ -115,6 +121,12 @@ impl Monitor {
         }
         self.observe_answers(&stats, now);
         self.observe_traffic(&stats, now);
+        let packets = black_hole::Packets {
+            full_delivered: stats.full_packets_delivered.saturating_sub(self.stats.full_packets_delivered),
+            lost: stats.lost_packets.saturating_sub(self.stats.lost_packets),
+            lost_bytes: stats.lost_bytes.saturating_sub(self.stats.lost_bytes),
+        };
+        self.is_black_holed = self.black_hole.observe(packets, now);
         self.largest_mtu = self.largest_mtu.max(stats.mtu);
         self.stats = stats;
         self.observed_at = now;

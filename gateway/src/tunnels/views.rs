@@ -132,7 +132,7 @@ impl ClusterTunnels {
     }
 
     fn detour(&self) -> Option<Detour<'_>> {
-        let has_quic = self.tunnels.iter().any(|monitor| monitor.tunnel.info.transport == Transport::Quic);
+        let has_quic = self.usable(Transport::Quic).next().is_some();
         match (self.selection.transport(), self.throttled) {
             (Transport::Quic, _) => None,
             (Transport::Tcp, Some(rates)) if has_quic => Some(Detour::Throttled { quic: rates.quic, tcp: rates.tcp }),

@@ -56,6 +56,9 @@ impl DialError {
             Self::Tcp(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
                 format!("{gateway} refuses TCP connections")
             }
+            Self::Tls(error) if error.kind() == io::ErrorKind::UnexpectedEof && matches!(gateway, Way::Tcp(_)) => {
+                format!("{gateway} closes tunnels over TCP: is its release too old for them?")
+            }
             Self::Quic(TransportError(local_error)) if !local_error.reason.is_empty() => {
                 text(local_error.reason.as_bytes())
             }
