@@ -239,12 +239,12 @@ async fn a_draining_sidecar_exits_when_no_request_is_in_flight() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn requests_wait_shortly_for_a_path_to_the_only_cluster_and_then_fail() {
     let mesh = TestMesh::new(6).await;
-    let lose = || {
-        mesh.first.send_update("west", "", State::Lost);
-        mesh.second.send_update("west", "", State::Lost);
-    };
-    lose();
     eventually("both paths are lost, and a request fails after its wait", || async {
+        // The fake goes on carrying streams, and a connection that was still opening has missed the last change.
+        for state in [State::Suspect, State::Lost] {
+            mesh.first.send_update("west", "", state);
+            mesh.second.send_update("west", "", state);
+        }
         let (status, body) = http::get(mesh.explicit_proxy(), URL).await?;
         if status.contains(" 503") { Ok(()) } else { Err(format!("{status}: {body}")) }
     })
