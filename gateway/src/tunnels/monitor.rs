@@ -227,7 +227,10 @@ impl Monitor {
         let age = |since: Option<Instant>| since.map_or(Duration::ZERO, |at| now.saturating_duration_since(at));
         let tunnel = &self.tunnel;
         let suspect_for = age(self.suspect_since);
-        let needs_replacement = suspect_for >= REPLACE_AFTER;
+        let is_given_up = suspect_for >= REPLACE_AFTER;
+        // Nothing stands by for a tunnel in transit, although the tunnel below it may just have moved to TCP.
+        let needs_replacement =
+            is_given_up || (self.suspect_since.is_some() && tunnel.info.transport == Transport::Transit);
         tunnel.needs_replacement.send_if_modified(|needs| std::mem::replace(needs, needs_replacement) != *needs);
         // TCP doubles the time between retransmissions, so it may notice the end of an outage only after twice its length.
         let patience = if tunnel.info.transport == Transport::Tcp { outage_timeout * 2 } else { outage_timeout };
@@ -235,7 +238,7 @@ impl Monitor {
         let is_retired = age(tunnel.retired_at()) >= MIN_RETIREMENT.max(tunnel.rtt() * 2);
         let reason = if self.suspect_since.is_some() && age(self.hung_up_at) >= REPLACE_AFTER {
             "the remote gateway has ended".to_owned()
-        } else if suspect_for >= patience + RECOVERY_MARGIN || (needs_replacement && tunnel.streams() == 0) {
+        } else if suspect_for >= patience + RECOVERY_MARGIN || (is_given_up && tunnel.streams() == 0) {
             format!("no answer for {} s", suspect_for.as_secs())
         } else if is_retired && tunnel.streams() == 0 {
             "it was replaced, or its address was removed".to_owned()

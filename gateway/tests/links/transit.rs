@@ -10,12 +10,13 @@ use tokio::net::TcpListener;
 
 use crate::{
     link::{Ends, connect, expect_reset, wait_for_transport, wait_until},
-    support::{Cluster, LIMIT, NO_MEMBER, Running, call, call_until, header, reviews, service},
+    support::{Cluster, LIMIT, NO_MEMBER, Running, cable::Cable, call, call_until, header, reviews, service},
 };
 
 struct Mesh {
     east: Cluster,
     west: Cluster,
+    hub: Cluster,
     east_gateway: Running,
     west_gateway: Running,
     hub_gateway: Running,
@@ -39,7 +40,7 @@ impl Mesh {
         for gateway in [&east_gateway, &west_gateway] {
             gateway.apply(reviews(Consumers::All, &[("reviews-1", app.local_addr().unwrap())]));
         }
-        Self { east, west, east_gateway, west_gateway, hub_gateway, app }
+        Self { east, west, hub, east_gateway, west_gateway, hub_gateway, app }
     }
 
     async fn with_transit() -> Self {
@@ -68,6 +69,22 @@ async fn both_call_each_other_until_a_direct_link_takes_over() {
     mesh.east_gateway.apply([mesh.west.remote_cluster_at(&[mesh.west_gateway.tunnel])]);
     wait_for_transport(&mut mesh.east_gateway, "west", Transport::Quic).await;
     open.expect_to_carry().await;
+}
+
+#[tokio::test]
+async fn transit_follows_its_first_half_to_another_transport() {
+    let mut mesh = Mesh::with_transit().await;
+    let cable = Cable::new(mesh.hub_gateway.tunnel).await;
+    mesh.east_gateway.apply([mesh.hub.remote_cluster_with(&[cable.address], &[mesh.hub_gateway.edge])]);
+    let carriers = |gateway: &Running| -> Vec<String> {
+        let tunnels = gateway.context.tunnels.all();
+        tunnels.iter().filter_map(|tunnel| Some(tunnel.info.carrier.as_ref()?.info.id.clone())).collect()
+    };
+    wait_for_transport(&mut mesh.east_gateway, "hub", Transport::Quic).await;
+    mesh.connect().await.expect_to_carry().await;
+    cable.pull(true);
+    wait_until("transit runs over TCP", || carriers(&mesh.east_gateway).iter().any(|id| id.contains("/tcp/"))).await;
+    mesh.connect().await.expect_to_carry().await;
 }
 
 #[tokio::test]
