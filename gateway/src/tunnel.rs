@@ -122,6 +122,8 @@ pub struct Tunnel {
     pub(crate) is_congested: AtomicBool,
     /// True if the peer has more to send than the tunnel carries.
     pub(crate) is_peer_congested: AtomicBool,
+    /// True if new streams use another transport than this one.
+    pub(crate) is_superseded: AtomicBool,
     /// True while the tunnel has been silent for so long that another one should be dialled.
     pub(crate) needs_replacement: watch::Sender<bool>,
     /// When this gateway gave up the tunnel. It is closed after its last stream.
@@ -130,6 +132,7 @@ pub struct Tunnel {
     opened: AtomicUsize,
     accepted: AtomicUsize,
     stalled: AtomicUsize,
+    carried: AtomicUsize,
     drain_state: watch::Sender<DrainState>,
     /// The number of answers when a stream got none, or [`NOT_SUSPECTED`].
     answers_when_suspected: AtomicU64,
@@ -166,11 +169,13 @@ impl Tunnel {
             probes: Mutex::new(ProbeTracker::new(now)),
             is_congested: AtomicBool::new(false),
             is_peer_congested: AtomicBool::new(false),
+            is_superseded: AtomicBool::new(false),
             needs_replacement: watch::Sender::new(false),
             retired_at: Mutex::default(),
             opened: AtomicUsize::new(0),
             accepted: AtomicUsize::new(0),
             stalled: AtomicUsize::new(0),
+            carried: AtomicUsize::new(0),
             drain_state: watch::Sender::new(DrainState::Active),
             answers_when_suspected: AtomicU64::new(NOT_SUSPECTED),
         }
@@ -258,6 +263,17 @@ impl Tunnel {
     /// Counts a stream as stalled, until the guard is dropped.
     pub fn count_stalled(self: &Arc<Self>) -> StreamGuard {
         StreamGuard::new(self, |tunnel| &tunnel.stalled)
+    }
+
+    /// Counts a tunnel in transit that runs on this one and ends here, until the guard is dropped.
+    pub fn count_carried(self: &Arc<Self>) -> StreamGuard {
+        StreamGuard::new(self, |tunnel| &tunnel.carried)
+    }
+
+    /// Returns true if streams of this gateway run on the tunnel, directly or in transit.
+    #[must_use]
+    pub fn is_in_use(&self) -> bool {
+        self.opened() > 0 || self.carried.load(Ordering::Relaxed) > 0
     }
 
     /// Returns true once the peer drains or the tunnel is retired.

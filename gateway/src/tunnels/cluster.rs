@@ -1,7 +1,7 @@
 //! The tunnels of one remote cluster: which of them carry new streams, and the path that they form.
 
 use std::{
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
     time::{Duration, Instant},
 };
 
@@ -216,6 +216,9 @@ impl ClusterTunnels {
         };
         self.selection.is_quic_throttled = self.throttled.is_some();
         self.selection.update(availability, now);
+        for tunnel in self.tunnels.iter().map(|monitor| &monitor.tunnel) {
+            tunnel.is_superseded.store(tunnel.info.transport != self.selection.transport(), Ordering::Relaxed);
+        }
         // A stream and the tunnels that its own side dialled are on the same thread, and those come first.
         if let Some(first) = of(self.selection.transport()).find(|monitor| works(monitor)) {
             self.uses_dialled = first.tunnel.info.dialled;

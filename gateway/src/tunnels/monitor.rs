@@ -13,7 +13,7 @@ use crate::{
         Transport,
         connection::{CloseCode, Stats},
     },
-    tunnel::{Tunnel, traffic::ByteCounts},
+    tunnel::{StreamGuard, Tunnel, traffic::ByteCounts},
 };
 
 /// A tunnel that is suspect for this time is replaced. It is closed then, unless streams wait for it to recover.
@@ -26,6 +26,11 @@ const IDLE_AFTER: Duration = Duration::from_secs(30);
 const RECOVERY_MARGIN: Duration = Duration::from_secs(3);
 /// The shortest time from the retirement of a tunnel to its end.
 const MIN_RETIREMENT: Duration = Duration::from_millis(100);
+/// The same in transit, where no other tunnel stands by until the replacement is up.
+const MIN_RETIREMENT_IN_TRANSIT: Duration = Duration::from_secs(3);
+/// A tunnel in transit follows a change of transport below it only at this age. The cluster in the middle chooses its
+/// transport by itself, and may keep choosing the other one.
+const MIN_AGE_TO_FOLLOW: Duration = Duration::from_secs(10);
 /// Losses are detected up to this time after the outage that caused them.
 const LOSS_DETECTION: Duration = Duration::from_secs(1);
 /// Rates and losses are averaged over about this time.
@@ -89,11 +94,15 @@ pub(super) struct Monitor {
     observed_at: Instant,
     bytes: ByteCounts,
     active_at: Option<Instant>,
+    created_at: Instant,
+    _on_carrier: Option<StreamGuard>,
 }
 
 impl Monitor {
     pub(super) fn new(tunnel: Arc<Tunnel>, now: Instant) -> Self {
         Self {
+            created_at: now,
+            _on_carrier: tunnel.info.carrier.as_ref().map(Tunnel::count_carried),
             tunnel,
             health: TunnelHealth::Up,
             stats: Stats::default(),
@@ -116,9 +125,7 @@ impl Monitor {
     /// Reads the state of the tunnel as of `now`.
     pub(super) fn observe(&mut self, now: Instant) {
         let stats = self.tunnel.connection.stats();
-        if self.tunnel.info.carrier.as_ref().is_some_and(|carrier| carrier.is_draining()) {
-            self.tunnel.retire(now);
-        }
+        self.follow_carrier(now);
         self.observe_answers(&stats, now);
         self.observe_traffic(&stats, now);
         let packets = black_hole::Packets {
@@ -130,6 +137,15 @@ impl Monitor {
         self.largest_mtu = self.largest_mtu.max(stats.mtu);
         self.stats = stats;
         self.observed_at = now;
+    }
+
+    /// Retires a tunnel in transit if the tunnel below it gets no new streams any more.
+    fn follow_carrier(&self, now: Instant) {
+        let Some(carrier) = &self.tunnel.info.carrier else { return };
+        let may_follow = now.saturating_duration_since(self.created_at) >= MIN_AGE_TO_FOLLOW;
+        if carrier.is_draining() || (may_follow && carrier.is_superseded.load(Ordering::Relaxed)) {
+            self.tunnel.retire(now);
+        }
     }
 
     fn observe_answers(&mut self, stats: &Stats, now: Instant) {
@@ -234,8 +250,9 @@ impl Monitor {
         tunnel.needs_replacement.send_if_modified(|needs| std::mem::replace(needs, needs_replacement) != *needs);
         // TCP doubles the time between retransmissions, so it may notice the end of an outage only after twice its length.
         let patience = if tunnel.info.transport == Transport::Tcp { outage_timeout * 2 } else { outage_timeout };
+        let min_retirement = if tunnel.info.carrier.is_some() { MIN_RETIREMENT_IN_TRANSIT } else { MIN_RETIREMENT };
         // Streams that the peer opens before it learns of the retirement are counted within two round trips.
-        let is_retired = age(tunnel.retired_at()) >= MIN_RETIREMENT.max(tunnel.rtt() * 2);
+        let is_retired = age(tunnel.retired_at()) >= min_retirement.max(tunnel.rtt() * 2);
         let reason = if self.suspect_since.is_some() && age(self.hung_up_at) >= REPLACE_AFTER {
             "the remote gateway has ended".to_owned()
         } else if suspect_for >= patience + RECOVERY_MARGIN || (is_given_up && tunnel.streams() == 0) {

@@ -186,7 +186,7 @@ impl ClusterTunnels {
 
     /// Returns the load on QUIC if it shows signs of a limit, and TCP could take over.
     pub(super) fn strained_load(&self) -> Option<Load> {
-        let is_in_use = self.carriers().any(|monitor| monitor.tunnel.opened() > 0);
+        let is_in_use = self.carriers().any(|monitor| monitor.tunnel.is_in_use());
         if self.selection.transport() != Transport::Quic || !is_in_use {
             return None;
         }
