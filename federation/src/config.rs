@@ -40,8 +40,6 @@ impl Default for Timing {
         Self { heartbeat_ms: 500, election_min_ms: 3000, election_max_ms: 6000 }
     }
 }
-/// The ALPN protocol of members. Gateways recognise connections to members by it and pass them through unread.
-pub const ALPN: &[u8] = b"isthmus-member/1";
 /// The largest gRPC message, in bytes. A larger one would end the session.
 pub const MAX_MESSAGE_SIZE: usize = 64 << 20;
 /// The number of bytes that go to another member in one call when there is more to send: of log entries, or of a Raft

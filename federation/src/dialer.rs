@@ -21,6 +21,7 @@ use isthmus_runtime::{
     tls::{self, AllowedPeers, KeyExchange},
     trust::TrustRoots,
 };
+use isthmus_wire::MEMBER_ALPN;
 use isthmus_wire::federation::{Carrier, member_client::MemberClient};
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
@@ -32,7 +33,7 @@ use tokio_rustls::TlsConnector;
 use tonic::transport::Channel;
 
 pub(crate) use self::errors::{DialErrors, carrier_name};
-use crate::config::{ALPN, MAX_MESSAGE_SIZE};
+use crate::config::MAX_MESSAGE_SIZE;
 
 /// TLS needs a name. Peers are verified by their SPIFFE identity instead.
 const SERVER_NAME: &str = "isthmus.internal";
@@ -75,7 +76,7 @@ fn only(domain: &TrustDomain, component: &str) -> Result<AllowedPeers, InvalidNa
 }
 
 fn anonymous_tls(roots: TrustRoots, peer: AllowedPeers) -> Arc<ClientConfig> {
-    tls::anonymous_client_config_with(roots, peer, &[ALPN], KeyExchange::PostQuantum)
+    tls::anonymous_client_config_with(roots, peer, &[MEMBER_ALPN], KeyExchange::PostQuantum)
 }
 
 impl Dialer {
@@ -86,7 +87,7 @@ impl Dialer {
             member_tls: tls::client_config_with(
                 identity,
                 only(domain, "federation")?,
-                &[ALPN],
+                &[MEMBER_ALPN],
                 KeyExchange::PostQuantum,
             ),
             gateway_tls: anonymous_tls(TrustRoots::clone(&identity.trust()), only(domain, "gateway")?),

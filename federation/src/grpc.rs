@@ -78,7 +78,8 @@ impl MemberService for Service {
         self.0.check_hello(&hello)?;
         let hello_out = SessionFrame { id: 0, body: Some(Body::Hello(self.0.hello_to(&cluster))) };
         let (pending, frames_out) = self.0.sessions.prepare(&cluster);
-        let (member, session) = (Arc::clone(&self.0), pending.open(hello.carrier(), hello.wire_max));
+        let member = Arc::clone(&self.0);
+        let session = pending.open(hello.carrier(), hello.wire_max);
         tokio::spawn(async move { member.serve_session(&cluster, session, frames).await });
         let frames_out = futures_util::stream::iter([hello_out]).chain(ReceiverStream::new(frames_out)).map(Ok);
         Ok(Response::new(Box::pin(frames_out)))

@@ -11,13 +11,14 @@ use isthmus_runtime::{
     readiness::Readiness,
     tls::{self, AllowedPeers, ClientAuth},
 };
+use isthmus_wire::MEMBER_ALPN;
 use isthmus_wire::federation::{exchange_server::ExchangeServer, member_server::MemberServer};
 use tokio::sync::watch;
 use tonic::service::Routes;
 
 use crate::{
     admin,
-    config::{ALPN, Config, MAX_MESSAGE_SIZE},
+    config::{Config, MAX_MESSAGE_SIZE},
     error::Error,
     grpc::Service,
     member::Member,
@@ -56,7 +57,7 @@ async fn run_until_drained(config: Config, drain: Drain) -> Result<(), Error> {
     started.send_replace(Some(Arc::clone(&member)));
     member_ready.set_ready();
     // A joining cluster has no identity that this mesh trusts yet. Every call but `join` asks for one.
-    let tls = tls::server_config(&identity, AllowedPeers::Any, &[ALPN, grpc::ALPN], ClientAuth::Optional);
+    let tls = tls::server_config(&identity, AllowedPeers::Any, &[MEMBER_ALPN, grpc::ALPN], ClientAuth::Optional);
     let service = MemberServer::new(Service(Arc::clone(&member))).max_decoding_message_size(MAX_MESSAGE_SIZE);
     let routes = Routes::new(service).add_service(ExchangeServer::new(Service(Arc::clone(&member))));
     tokio::select! {

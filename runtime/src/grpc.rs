@@ -80,7 +80,9 @@ pub fn channel_with(config: Arc<ClientConfig>, address: impl ToString) -> Channe
 fn watched_channel(config: Arc<ClientConfig>, identity: Option<Identity>, address: impl ToString) -> Channel {
     let address: Arc<str> = address.to_string().into();
     endpoint().connect_with_connector_lazy(tower::service_fn(move |_| {
-        let (config, identity, address) = (config.clone(), identity.clone(), address.clone());
+        let config = config.clone();
+        let identity = identity.clone();
+        let address = address.clone();
         async move {
             connect(config, &address)
                 .await

@@ -6,7 +6,7 @@ use isthmus_core::{model::filter::Bucket, name::SpiffeId, request::rate_limit::G
 use isthmus_wire::feed::{TokenGrant, TokenRequest, rate_limits_client::RateLimitsClient};
 use tonic::transport::Channel;
 
-use crate::{grpc, identity::Identity, tls::AllowedPeers};
+use crate::{grpc, identity::Identity, tls::AllowedPeers, wall_clock::micros};
 
 /// A client of control. It connects when it is used.
 #[derive(Clone)]
@@ -49,8 +49,4 @@ pub fn bucket_of(request: &TokenRequest) -> Bucket {
 #[must_use]
 pub fn response(Grant { tokens, remaining, reset }: Grant) -> TokenGrant {
     TokenGrant { tokens, remaining, reset_us: micros(reset) }
-}
-
-fn micros(time: Duration) -> u64 {
-    time.as_micros().try_into().unwrap_or(u64::MAX)
 }

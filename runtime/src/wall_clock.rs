@@ -51,6 +51,12 @@ pub fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
+/// Returns a duration in whole microseconds.
+#[must_use]
+pub fn micros(duration: Duration) -> u64 {
+    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
+}
+
 /// Waits until the wall clock shows `time`. Also ends if the clock is set back to before this call: then `time` was
 /// derived from a wrong clock, and a certificate from that time may not be valid yet.
 pub async fn wait_until(time: SystemTime) {

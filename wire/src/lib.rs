@@ -14,6 +14,13 @@ pub mod signing;
 /// version added what.
 pub const WIRE_VERSIONS: core::ops::RangeInclusive<u32> = 1..=2;
 
+/// The ALPN protocol of federation members. Gateways pass connections that offer it to their member.
+pub const MEMBER_ALPN: &[u8] = b"isthmus-member/1";
+
+/// The largest TCP segment between clusters, in bytes. It also fits paths that are too narrow for QUIC. Linux by default
+/// never notices a path that drops larger packets without an ICMP message.
+pub const MAX_SEGMENT_SIZE: u32 = 1024;
+
 /// The largest content of a cluster's summary, in bytes.
 pub const MAX_SUMMARY_SIZE: usize = 256 << 10;
 

@@ -2,12 +2,9 @@
 
 use std::{io, net::SocketAddr};
 
+use isthmus_wire::MAX_SEGMENT_SIZE;
 use socket2::SockRef;
 use tokio::net::{TcpSocket, TcpStream};
-
-/// The largest segment in either direction. With all headers it fits into 1280 bytes, which every IPv6 path and nearly
-/// every VPN carries. Linux by default does not notice a path that drops larger packets without an ICMP error.
-const MAX_SEGMENT_SIZE: u32 = 1200;
 
 pub(super) async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;

@@ -236,7 +236,8 @@ impl<'a> Attempts<'a> {
 
     /// Returns the outcome for the client, or the kind of the next attempt.
     fn judge(&mut self, result: Result<Outcome, AttemptError>) -> ControlFlow<Outcome, Retry> {
-        let (target, request) = (self.target, self.request);
+        let target = self.target;
+        let request = self.request;
         let ending = match &result {
             Ok(outcome) => outcome
                 .response
