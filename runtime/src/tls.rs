@@ -13,6 +13,7 @@
 
 pub mod external;
 pub mod origination;
+mod signature_cache;
 mod verified_peer;
 mod verifier;
 

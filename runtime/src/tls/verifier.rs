@@ -16,7 +16,7 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use super::{AllowedPeers, ClientAuth, PeerRefused};
+use super::{AllowedPeers, ClientAuth, PeerRefused, signature_cache};
 use crate::{certificate, identity::Identity, spiffe::only_uri_name, trust::TrustRoots};
 
 /// id-kp-serverAuth and id-kp-clientAuth (RFC 5280, 4.2.1.12). A leaf must name the use. An authority seldom names any,
@@ -102,7 +102,7 @@ pub(super) fn verify(
         Some(not_after) if now > not_after => Err(webpki::Error::CertExpired { time: now, not_after }),
         _ => Ok(()),
     };
-    let algorithms = webpki::ALL_VERIFICATION_ALGS;
+    let algorithms = signature_cache::algorithms();
     let verified = entity.verify_for_usage(algorithms, anchors, rest, now, usage, None, Some(&in_force));
     match verified {
         Ok(_) if allows_usage(leaf, side) => {
