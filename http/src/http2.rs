@@ -3,6 +3,7 @@
 mod body;
 mod client;
 mod convert;
+mod cork;
 mod flow;
 mod inbox;
 mod meter;
@@ -10,4 +11,5 @@ mod server;
 
 pub use client::{Connection, Options, Settings};
 pub use convert::can_carry;
+pub use cork::Corked;
 pub(crate) use server::serve;

@@ -11,7 +11,7 @@
 //!         ◄─                ◄───         ◄───                                ◄─
 //!             Response { status, reason, headers, body }
 //! ```
-//! A connection and its messages stay on one thread, so nothing here is locked.
+//! A connection and its messages stay on one thread.
 //!
 //! | module | purpose |
 //! | --- | --- |
@@ -21,7 +21,9 @@
 //! | `http1` | HTTP/1.1 (RFC 9112) |
 //! | `http2` | HTTP/2 (RFC 9113), by the crate `h2` |
 //! | `transport`, `rewind` | what carries a connection |
+//! | `batching`, `read_ahead` | the sizes in which bytes move; large reads for readers of small pieces |
 
+pub mod batching;
 pub mod body;
 mod error;
 mod exchange;
@@ -30,6 +32,7 @@ pub mod http1;
 pub mod http2;
 pub mod limits;
 mod message;
+mod read_ahead;
 mod rewind;
 mod server;
 mod service;
@@ -41,6 +44,7 @@ pub use exchange::Exchange;
 pub use headers::Headers;
 pub use http::{Method, StatusCode};
 pub use message::{Request, RequestHead, Response, Target, Version};
+pub use read_ahead::ReadAhead;
 pub use rewind::Rewind;
 pub use server::serve;
 pub use service::{Refusal, Service, Settings};

@@ -8,17 +8,19 @@ use std::{
     future::poll_fn,
     io,
     pin::{Pin, pin},
+    task::{Context, Poll, ready},
     time::Duration,
 };
 
 use futures_util::future::{Either, select};
-use isthmus_http::Transport;
+use isthmus_http::{
+    Transport,
+    batching::{TURN_SIZE, with_read_buffer},
+};
 use tokio::io::ReadBuf;
 
 use crate::{telemetry::Record, upstream::pool::Peer, worker::Worker};
 
-/// Bytes of one read.
-const BUFFER: usize = 8 * 1024;
 /// Time in which the last bytes of a side that takes no more are still passed on. They often say why it has closed.
 const LAST_BYTES_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -84,22 +86,55 @@ enum Failure {
     Write,
 }
 
+/// The bytes of one read.
+struct Piece {
+    length: usize,
+    /// Those that the other side has not taken at once.
+    unwritten: Vec<u8>,
+}
+
 /// Copies one direction, and then its orderly end.
 async fn pass(from: &Side<'_>, to: &Side<'_>, on_progress: impl Fn(u64)) -> Result<(), Failure> {
-    let mut buffer = vec![0; BUFFER];
+    let mut bytes_in_turn = 0;
     loop {
         // The first flush sends the metadata of a sidecar.
         to.flush().await?;
-        let mut bytes = from.read(&mut buffer).await?;
-        if bytes.is_empty() {
+        let Some(piece) = poll_fn(|context| poll_piece(context, from, to)).await? else {
             return to.shut_down().await;
+        };
+        if piece.length > piece.unwritten.len() {
+            on_progress((piece.length - piece.unwritten.len()) as u64);
         }
-        while !bytes.is_empty() {
-            let written = to.write(bytes).await?;
+        let mut unwritten = piece.unwritten.as_slice();
+        while !unwritten.is_empty() {
+            let written = poll_fn(|context| to.poll_write(context, unwritten)).await?;
             on_progress(written as u64);
-            bytes = bytes.get(written..).unwrap_or_default();
+            unwritten = unwritten.get(written..).unwrap_or_default();
+        }
+        bytes_in_turn += piece.length;
+        if bytes_in_turn >= TURN_SIZE {
+            bytes_in_turn = 0;
+            tokio::task::yield_now().await;
         }
     }
+}
+
+/// Reads what has arrived, and writes as much of it as is possible without waiting. `None`: the orderly end has arrived.
+fn poll_piece(context: &mut Context<'_>, from: &Side<'_>, to: &Side<'_>) -> Poll<Result<Option<Piece>, Failure>> {
+    with_read_buffer(|buffer| {
+        let mut read = ReadBuf::new(buffer);
+        ready!(from.poll_read(context, &mut read))?;
+        let bytes = read.filled();
+        if bytes.is_empty() {
+            return Poll::Ready(Ok(None));
+        }
+        let written = match to.poll_write(context, bytes)? {
+            Poll::Ready(written) => written,
+            Poll::Pending => 0,
+        };
+        let unwritten = bytes.get(written..).unwrap_or_default().to_vec();
+        Poll::Ready(Ok(Some(Piece { length: bytes.len(), unwritten })))
+    })
 }
 
 /// The client or the server, which one direction reads while the other one writes.
@@ -115,22 +150,18 @@ impl<'a> Side<'a> {
         Self { transport: RefCell::new(transport), is_broken: Cell::new(false) }
     }
 
-    /// Returns the next bytes, or none at the orderly end.
-    async fn read<'b>(&self, buffer: &'b mut [u8]) -> Result<&'b [u8], Failure> {
-        let mut read = ReadBuf::new(buffer);
-        let reading = poll_fn(|context| Pin::new(&mut **self.transport.borrow_mut()).poll_read(context, &mut read));
-        reading.await.or(Err(Failure::Read))?;
-        match read.filled().len() {
-            0 if self.is_broken.get() => Err(Failure::Read),
-            length => buffer.get(..length).ok_or(Failure::Read),
-        }
+    /// Reads the next bytes, or none at the orderly end.
+    fn poll_read(&self, context: &mut Context<'_>, read: &mut ReadBuf<'_>) -> Poll<Result<(), Failure>> {
+        let result = ready!(Pin::new(&mut **self.transport.borrow_mut()).poll_read(context, read));
+        let is_broken = result.is_err() || (read.filled().is_empty() && self.is_broken.get());
+        Poll::Ready(if is_broken { Err(Failure::Read) } else { Ok(()) })
     }
 
-    async fn write(&self, bytes: &[u8]) -> Result<usize, Failure> {
-        match poll_fn(|context| Pin::new(&mut **self.transport.borrow_mut()).poll_write(context, bytes)).await {
+    fn poll_write(&self, context: &mut Context<'_>, bytes: &[u8]) -> Poll<Result<usize, Failure>> {
+        Poll::Ready(match ready!(Pin::new(&mut **self.transport.borrow_mut()).poll_write(context, bytes)) {
             Ok(0) => Err(self.fail(&io::ErrorKind::WriteZero.into())),
             written => written.map_err(|error| self.fail(&error)),
-        }
+        })
     }
 
     async fn flush(&self) -> Result<(), Failure> {

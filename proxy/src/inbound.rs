@@ -19,7 +19,7 @@ use std::{
 };
 
 use isthmus_core::name::{ServiceName, SpiffeId};
-use isthmus_http::Transport;
+use isthmus_http::{ReadAhead, Transport, batching::TLS_SEND_BUFFER};
 use isthmus_runtime::{
     slots::Slots,
     tls::{self, VerifiedPeer},
@@ -54,6 +54,8 @@ const CLIENT_FINISHED_TIMEOUT: Duration = Duration::from_secs(70);
 
 /// Why a connection is closed, as a label of the metrics.
 type Refusal = &'static str;
+/// The mutual TLS of an inner connection.
+type Session = TlsStream<ReadAhead<TcpStream>>;
 
 /// Serves one inner connection.
 pub(crate) async fn serve(worker: Rc<Worker>, acceptor: TlsAcceptor, handshake_slots: Slots, stream: TcpStream) {
@@ -72,7 +74,7 @@ pub(crate) async fn serve(worker: Rc<Worker>, acceptor: TlsAcceptor, handshake_s
 /// Serves a client without a sidecar that has connected to `to`, unless that port requires mTLS. It may send its first
 /// bytes within `patience`.
 pub(crate) async fn serve_plaintext(worker: Rc<Worker>, stream: TcpStream, to: SocketAddr, patience: Duration) {
-    let _ = tokio::time::timeout(HANDSHAKE_TIMEOUT, configured(&worker)).await;
+    let _ = tokio::time::timeout(HANDSHAKE_TIMEOUT, worker.shared.until_configured()).await;
     let Some(caller) = Caller::unauthenticated(&worker, &stream, to) else { return };
     let refusal = caller.arrival(&caller.application.borrow()).check_peer(&worker).err();
     match refusal {
@@ -94,23 +96,18 @@ async fn serve_tls(worker: Rc<Worker>, mut caller: Caller, mut stream: Box<dyn T
     }
 }
 
-/// Completes once the sidecar knows its policies and its services.
-async fn configured(worker: &Worker) {
-    let _ = worker.shared.configured.subscribe().wait_for(|is_configured| *is_configured).await;
-}
-
 async fn handshake(
     worker: &Worker,
     acceptor: TlsAcceptor,
     slots: &Slots,
     stream: TcpStream,
-) -> Result<TlsStream<TcpStream>, Refusal> {
+) -> Result<Session, Refusal> {
     let client = stream.peer_addr().or(Err("half_open"))?;
     let slot = slots.acquire(client.ip());
     // Until the handshake is complete, the client's sidecar can still try another endpoint.
     let client_hello = async {
-        configured(worker).await;
-        LazyConfigAcceptor::new(Acceptor::default(), stream).await
+        worker.shared.until_configured().await;
+        LazyConfigAcceptor::new(Acceptor::default(), ReadAhead::new(stream)).await
     };
     let accepting = async {
         match tokio::time::timeout(HANDSHAKE_TIMEOUT, client_hello).await? {
@@ -121,7 +118,10 @@ async fn handshake(
         }
     };
     match slot.unless_evicted(Box::pin(accepting)).await.ok_or("displaced")? {
-        Ok(Ok(stream)) => Ok(stream),
+        Ok(Ok(mut stream)) => {
+            stream.get_mut().1.set_buffer_limit(Some(TLS_SEND_BUFFER));
+            Ok(stream)
+        }
         Ok(Err(error)) => {
             // A health check of the port connects and closes.
             if error.kind() == std::io::ErrorKind::InvalidData {
@@ -138,12 +138,9 @@ async fn handshake(
 
 /// Finds out who calls which port of the application. The stream is boxed, because each step that serves it would
 /// otherwise reserve room for its TLS state.
-fn identify(
-    worker: &Worker,
-    stream: TlsStream<TcpStream>,
-) -> Result<(InnerProtocol, Caller, Box<dyn Transport>), Refusal> {
+fn identify(worker: &Worker, stream: Session) -> Result<(InnerProtocol, Caller, Box<dyn Transport>), Refusal> {
     let (protocol, id, service, port) = parse_handshake(&stream).ok_or("unnamed")?;
-    let address = stream.get_ref().0.peer_addr().or(Err("half_open"))?.ip();
+    let address = stream.get_ref().0.get_ref().peer_addr().or(Err("half_open"))?.ip();
     let client = Rc::new(verified_client(worker, &stream, &id, &service).ok_or("unnamed")?);
     let generation = Cell::new(worker.shared.snapshot.load().generation);
     let application = application_of_service(worker, &client, (&service, port), address);
@@ -179,19 +176,15 @@ fn identify(
     Ok((protocol, caller, Box::new(stream)))
 }
 
-fn verified_client(
-    worker: &Worker,
-    stream: &TlsStream<TcpStream>,
-    id: &SpiffeId,
-    service: &ServiceName,
-) -> Option<Client> {
-    let (own, (socket, session)) = (worker.shared.connector.identity(), stream.get_ref());
+fn verified_client(worker: &Worker, stream: &Session, id: &SpiffeId, service: &ServiceName) -> Option<Client> {
+    let own = worker.shared.connector.identity();
+    let (socket, session) = stream.get_ref();
     let is_local = id.trust_domain() == own.spiffe().trust_domain();
     Some(Client {
         identity: Some(id.clone()),
         proof: Proof::Mesh(VerifiedPeer::new(own, session.peer_certificates()?)),
         // Otherwise it is the address of a gateway.
-        address: socket.peer_addr().ok().filter(|_| is_local),
+        address: socket.get_ref().peer_addr().ok().filter(|_| is_local),
         server_name: session.server_name()?.to_owned(),
         import: if is_local { None } else { Some((cluster_of_trust_domain(id).parse().ok()?, service.clone())) },
         ..Client::default()
@@ -204,7 +197,7 @@ fn cluster_of_trust_domain(id: &SpiffeId) -> String {
 }
 
 /// Returns the inner protocol, the client's identity, and the service and port that it calls.
-fn parse_handshake(stream: &TlsStream<TcpStream>) -> Option<(InnerProtocol, SpiffeId, ServiceName, u16)> {
+fn parse_handshake(stream: &Session) -> Option<(InnerProtocol, SpiffeId, ServiceName, u16)> {
     let (_, connection) = stream.get_ref();
     let alpn = connection.alpn_protocol()?;
     let protocol = InnerProtocol::ALL.into_iter().find(|protocol| protocol.alpn() == alpn)?;

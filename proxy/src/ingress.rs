@@ -14,7 +14,7 @@ use isthmus_core::{
         proxy_protocol::{self, Header},
     },
 };
-use isthmus_http::{Rewind, Transport};
+use isthmus_http::{ReadAhead, Rewind, Transport};
 use isthmus_runtime::{slots::Slot, tls};
 use tokio::{io::AsyncReadExt, net::TcpStream};
 use tokio_rustls::TlsAcceptor;
@@ -115,10 +115,13 @@ async fn accept(worker: &Worker, address: Address, client: TcpStream) -> Result<
         return Ok(accepted);
     }
     let acceptor = port.acceptor(index).ok_or("no_certificate")?;
-    let stream = TlsAcceptor::from(Arc::clone(&acceptor.config)).accept(accepted.stream).await.map_err(|error| {
-        tracing::debug!(%peer, reason = tls::explain(&error), "a TLS handshake failed");
-        "handshake"
-    })?;
+    let stream = TlsAcceptor::from(Arc::clone(&acceptor.config))
+        .accept(ReadAhead::new(accepted.stream))
+        .await
+        .map_err(|error| {
+            tracing::debug!(%peer, reason = tls::explain(&error), "a TLS handshake failed");
+            "handshake"
+        })?;
     let session = Session::new(&server.tls, acceptor, stream.get_ref().1.peer_certificates().unwrap_or_default());
     Ok(Accepted { stream: Box::new(TlsTransport::of_client(stream)), session: Some(session), ..accepted })
 }

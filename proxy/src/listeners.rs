@@ -46,6 +46,8 @@ use crate::{
 const SERVER_FIRST_TIMEOUT: Duration = Duration::from_millis(300);
 /// Concurrent TLS handshakes of inner connections on a worker.
 const MAX_HANDSHAKES: usize = 512;
+/// How long the explicit proxy of a sidecar that has just started waits for its configuration.
+const CONFIGURATION_WAIT: Duration = Duration::from_secs(2);
 
 /// Runs the listeners of a worker. Returns when all are open, or, without traffic capture, when the drain starts.
 pub(crate) async fn run(worker: Rc<Worker>, drain: Drain) -> Result<(), Error> {
@@ -69,6 +71,8 @@ async fn run_sidecar(worker: Rc<Worker>, drain: Drain) -> Result<(), Error> {
             let is_allowed = users.allow(&stream);
             async move {
                 if is_allowed {
+                    // Just after the start, a known service would get a 404, which clients do not retry.
+                    let _ = tokio::time::timeout(CONFIGURATION_WAIT, worker.shared.until_configured()).await;
                     serve_outbound_http(worker, Rc::new(ClientEntry::ExplicitProxy), stream).await;
                 } else {
                     application_users::refuse_http(&worker, stream).await;

@@ -6,7 +6,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use isthmus_http::{TlsParameters, Transport};
+use isthmus_http::{TlsParameters, Transport, batching::TLS_SEND_BUFFER};
 use isthmus_runtime::tls::TrustWatch;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
@@ -37,7 +37,11 @@ impl<S: Transport> TlsTransport<S> {
         Self::new(stream.into(), trust, !is_http)
     }
 
-    fn new(stream: TlsStream<S>, trust: TrustWatch, may_omit_close_notify: bool) -> Self {
+    fn new(mut stream: TlsStream<S>, trust: TrustWatch, may_omit_close_notify: bool) -> Self {
+        match &mut stream {
+            TlsStream::Client(stream) => stream.get_mut().1.set_buffer_limit(Some(TLS_SEND_BUFFER)),
+            TlsStream::Server(stream) => stream.get_mut().1.set_buffer_limit(Some(TLS_SEND_BUFFER)),
+        }
         // Inside the TLS of two sidecars, the same error says that their connection broke.
         let may_omit_close_notify = may_omit_close_notify && stream.get_ref().0.tls().is_none();
         Self { stream, trust, may_omit_close_notify }

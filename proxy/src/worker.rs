@@ -80,6 +80,12 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
+    /// Completes once the sidecar knows its policies and its services.
+    pub(crate) async fn until_configured(&self) {
+        // The sender lives as long as `self`.
+        let _ = self.configured.subscribe().wait_for(|is_configured| *is_configured).await;
+    }
+
     pub(crate) fn new(
         config: Config,
         connector: Connector,

@@ -9,6 +9,8 @@
 
 #[path = "gateways/outages.rs"]
 mod outages;
+#[path = "gateways/sharing.rs"]
+mod sharing;
 mod support;
 
 use std::net::SocketAddr;

@@ -2,7 +2,6 @@
 //! still being sent.
 
 use std::{
-    cell::RefCell,
     io::{self, IoSlice},
     pin::Pin,
     task::{Context, Poll, Waker, ready},
@@ -12,18 +11,16 @@ use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::decode::{Decoded, Decoder};
-use crate::{BodyError, Transport, body::Polled};
+use crate::{
+    BodyError, Transport,
+    batching::{offset_buffer, with_read_buffer},
+    body::Polled,
+};
 
-/// Bytes of one read. All connections of a thread share the buffer, so an idle one holds none.
-const READ_SIZE: usize = 64 * 1024;
 /// Bytes that wait to be written before a body is asked for more.
 const WRITE_BUFFER: usize = 64 * 1024;
 /// From this size on, data is written from where it is and not copied.
 const LARGE: usize = 8 * 1024;
-
-thread_local! {
-    static READ_BUFFER: RefCell<Box<[u8]>> = RefCell::new(vec![0; READ_SIZE].into_boxed_slice());
-}
 
 /// What follows the body of a request that asks to switch protocols.
 #[derive(Debug, Default)]
@@ -126,9 +123,8 @@ impl Buffered {
         if self.is_eof {
             return Poll::Ready(Ok(0));
         }
-        READ_BUFFER.with(|buffer| {
-            let mut buffer = buffer.borrow_mut();
-            let mut read = ReadBuf::new(&mut buffer);
+        with_read_buffer(|buffer| {
+            let mut read = ReadBuf::new(buffer);
             let Poll::Ready(result) = AsyncRead::poll_read(self.transport()?, context, &mut read) else {
                 self.reader.clone_from(context.waker());
                 return Poll::Pending;
@@ -136,6 +132,9 @@ impl Buffered {
             result.inspect_err(|error| self.failure = Some(error.kind()))?;
             if let Some(failure) = self.failure.filter(|_| read.filled().is_empty()) {
                 return Poll::Ready(Err(failure.into()));
+            }
+            if self.input.is_empty() && read.filled().len() >= LARGE {
+                self.input = offset_buffer(read.filled().len());
             }
             self.input.extend_from_slice(read.filled());
             self.is_eof = read.filled().is_empty();
@@ -148,7 +147,13 @@ impl Buffered {
         loop {
             match self.body.decode(&mut self.input) {
                 Err(error) => return Poll::Ready(Some(Err(error))),
-                Ok(Decoded::Frame(frame)) => return Poll::Ready(Some(Ok(frame))),
+                Ok(Decoded::Frame(frame)) => {
+                    // An empty rest would keep the whole buffer of the frame, also while the connection is idle.
+                    if self.input.is_empty() {
+                        self.input = BytesMut::new();
+                    }
+                    return Poll::Ready(Some(Ok(frame)));
+                }
                 Ok(Decoded::End) => match &mut self.switch {
                     Switch::None => return Poll::Ready(None),
                     Switch::Undecided(waker) => {
@@ -245,6 +250,7 @@ impl Buffered {
         }
         // An idle connection keeps no buffer.
         self.output = BytesMut::new();
+        self.large = Bytes::new();
         AsyncWrite::poll_flush(self.transport()?, context)
     }
 

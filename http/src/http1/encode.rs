@@ -12,6 +12,7 @@ use http::{Method, StatusCode};
 use super::connection::Buffered;
 use crate::{
     Body, BodyError, Headers, RequestHead, Response, Version,
+    batching::{TURN_SIZE, yield_turn},
     body::{Frame, Length},
     headers::is_named,
 };
@@ -161,9 +162,14 @@ impl BodyWriter {
         connection: &RefCell<Buffered>,
         body: &mut Body,
     ) -> Poll<Result<(), WriteError>> {
+        let mut bytes_in_turn = 0;
         while !self.is_complete {
             if !connection.borrow().has_room() {
                 ready!(connection.borrow_mut().poll_flush(context)).map_err(WriteError::Connection)?;
+                if bytes_in_turn >= TURN_SIZE {
+                    yield_turn(context);
+                    return Poll::Pending;
+                }
             }
             let Poll::Ready(frame) = body.poll_frame(context) else {
                 // What has come so far must not wait for the rest.
@@ -172,6 +178,9 @@ impl BodyWriter {
                 }
                 return Poll::Pending;
             };
+            if let Some(Ok(Frame::Data(data))) = &frame {
+                bytes_in_turn += data.len();
+            }
             self.write(&mut connection.borrow_mut(), frame.transpose().map_err(WriteError::Body)?)
                 .map_err(WriteError::Body)?;
         }

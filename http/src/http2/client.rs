@@ -19,6 +19,7 @@ use tokio::task::JoinHandle;
 use super::{
     body::{Received, SendFailure, Sender},
     convert,
+    cork::Corked,
     flow::{CONNECTION_WINDOW, DATA_FRAME_BUDGET, Flow, SEND_BUFFER},
     meter::Metered,
 };
@@ -27,6 +28,7 @@ use crate::{
     body::{Polled, Stream},
     exchange::Interim,
     limits::MAX_HEADER_LIST,
+    read_ahead::read_in_pieces,
 };
 
 /// Bytes that a server may send of one body before the client takes them.
@@ -35,6 +37,9 @@ const STREAM_WINDOW: u32 = 2 << 20;
 const MAX_CANCELLED: usize = 1000;
 /// Limit for a server to tell its limits. Requests go on without them.
 const SETTINGS_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// What carries the frames of a connection.
+type Wire = Corked<Box<dyn Transport>>;
 
 /// What is known of a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,10 +93,11 @@ impl<P> Connection<P> {
         builder.initial_window_size(STREAM_WINDOW).initial_connection_window_size(CONNECTION_WINDOW);
         builder.data_frame_budget(DATA_FRAME_BUDGET).max_send_buffer_size(SEND_BUFFER);
         let flow = Flow::new(STREAM_WINDOW);
-        let transport = Metered::of_client(transport, Rc::clone(&flow.readings));
+        let corked = Corked::new(read_in_pieces(transport));
+        let transport = Metered::of_client(corked.clone(), Rc::clone(&flow.readings));
         let (sender, mut connection) = builder.handshake(transport).await.map_err(|error| error.to_string())?;
         let mut pings = connection.ping_pong();
-        let driver = tokio::task::spawn_local(drive(connection, Rc::clone(&flow)));
+        let driver = tokio::task::spawn_local(drive(connection, corked, Rc::clone(&flow)));
         if let (Settings::Unknown, Some(pings)) = (settings, &mut pings) {
             let _ = tokio::time::timeout(SETTINGS_TIMEOUT, settings_arrive(pings)).await;
         }
@@ -118,6 +124,12 @@ impl<P> Connection<P> {
     #[must_use]
     pub fn has_room(&self) -> bool {
         self.active.get() < self.sender.current_max_send_streams().min(self.max_streams) && self.has_credit()
+    }
+
+    /// Returns true if a large body has passed in either direction since the last call. Other requests wait behind such a
+    /// body wherever the bytes of the connection are queued.
+    pub fn take_has_carried_bulk(&self) -> bool {
+        self.flow.readings.take_large_frame()
     }
 
     /// Returns true if no request is open.
@@ -163,9 +175,9 @@ impl<P> Connection<P> {
 }
 
 /// Reads and writes the frames of a connection until it ends.
-async fn drive(mut connection: h2::client::Connection<Metered<Box<dyn Transport>>>, flow: Rc<Flow>) {
+async fn drive(mut connection: h2::client::Connection<Metered<Wire>>, corked: Wire, flow: Rc<Flow>) {
     let ended = std::future::poll_fn(|context| {
-        let polled = Pin::new(&mut connection).poll(context);
+        let polled = corked.collect(context, |context| Pin::new(&mut connection).poll(context));
         flow.update(context, |window| connection.set_initial_window_size(window));
         polled
     });

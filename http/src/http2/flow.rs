@@ -16,13 +16,14 @@ use super::{
     inbox::{self, Inbox, Inboxes, MAX_UNREAD},
     meter::Readings,
 };
+use crate::batching::{PIECE_SIZE, yield_turn};
 
 /// The window of a connection. Unread data never fills half of it, so a proxy that sends always has credit.
 pub(super) const CONNECTION_WINDOW: u32 = 1 << 30;
 /// Memory for small frames until they are collected, at 256 bytes each. A batch has at most 26,000.
 pub(super) const DATA_FRAME_BUDGET: usize = 32 << 20;
 /// Bytes of a stream that may wait for a peer that has given credit but does not read its socket.
-pub(super) const SEND_BUFFER: usize = 128 << 10;
+pub(super) const SEND_BUFFER: usize = PIECE_SIZE;
 /// The window of a stream on a connection that holds unread data while memory is short.
 const SMALL_WINDOW: u32 = 64 << 10;
 /// Unread bytes of a thread from which memory counts as short.
@@ -60,11 +61,11 @@ impl Flow {
 
     /// Accounts for what has arrived, and changes the window of the streams by `set_window` if it should change. Call it
     /// after each poll of the connection.
-    pub(super) fn update(&self, context: &Context<'_>, set_window: impl FnOnce(u32) -> Result<(), h2::Error>) {
+    pub(super) fn update(&self, context: &mut Context<'_>, set_window: impl FnOnce(u32) -> Result<(), h2::Error>) {
         if self.readings.take_batch() {
             self.inboxes.borrow_mut().open().for_each(|inbox| Inbox::collect(&inbox));
             inbox::shed_above(MAX_UNREAD);
-            context.waker().wake_by_ref();
+            yield_turn(context);
         }
         if self.readings.take_acknowledgement() {
             // `h2` announces released bytes only once they are a good part of the window. After the window has shrunk, a

@@ -11,12 +11,16 @@ use std::{
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use crate::batching::TURN_SIZE;
+
 /// Bytes that a client sends before its first frame (RFC 9113, 3.4).
 const PREFACE_LENGTH: usize = 24;
 /// The window of a connection before its first update (RFC 9113, 6.9.2).
 const INITIAL_CREDIT: i64 = 65_535;
 /// Bytes of data frames after which reading pauses until [`Readings::take_batch`] is called.
-const BATCH: usize = 256 << 10;
+const BATCH: usize = TURN_SIZE;
+/// A data frame of this size is a sign of a large body. Servers send those in frames of 4 to 16 KiB.
+const LARGE_FRAME: u32 = 4_000;
 
 const HEADER_LENGTH: usize = 9;
 const DATA: u8 = 0;
@@ -33,6 +37,7 @@ pub(super) struct Readings {
     /// Bytes of the data frames in the current batch, with their headers.
     arrived: Cell<usize>,
     has_acknowledgement: Cell<bool>,
+    has_large_frame: Cell<bool>,
 }
 
 impl Default for Readings {
@@ -42,6 +47,7 @@ impl Default for Readings {
             peak_credit: Cell::new(INITIAL_CREDIT),
             arrived: Cell::new(0),
             has_acknowledgement: Cell::new(false),
+            has_large_frame: Cell::new(false),
         }
     }
 }
@@ -65,6 +71,17 @@ impl Readings {
     /// Returns true if new settings of this side have come into force since the last call.
     pub(super) fn take_acknowledgement(&self) -> bool {
         self.has_acknowledgement.take()
+    }
+
+    /// Returns true if a large data frame has passed in either direction since the last call.
+    pub(super) fn take_large_frame(&self) -> bool {
+        self.has_large_frame.take()
+    }
+
+    fn note_size(&self, frame_length: u32) {
+        if frame_length >= LARGE_FRAME {
+            self.has_large_frame.set(true);
+        }
     }
 
     fn add_credit(&self, bytes: i64) {
@@ -98,7 +115,10 @@ impl<T> Metered<T> {
         let readings = &self.readings;
         while let Some(frame) = self.incoming.next(&mut bytes) {
             match frame {
-                Frame::Data(length) => readings.arrived.set(readings.arrived.get() + HEADER_LENGTH + length as usize),
+                Frame::Data(length) => {
+                    readings.arrived.set(readings.arrived.get() + HEADER_LENGTH + length as usize);
+                    readings.note_size(length);
+                }
                 Frame::Credit(increment) => readings.add_credit(increment.into()),
                 Frame::Acknowledgement => self.has_read_acknowledgement = true,
             }
@@ -109,6 +129,7 @@ impl<T> Metered<T> {
         while let Some(frame) = self.outgoing.next(&mut bytes) {
             if let Frame::Data(length) = frame {
                 self.readings.add_credit(-i64::from(length));
+                self.readings.note_size(length);
             }
         }
     }

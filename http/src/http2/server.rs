@@ -14,10 +14,14 @@ use tokio::sync::Notify;
 use super::{
     body::{Received, Sender},
     convert,
+    cork::Corked,
     flow::{CONNECTION_WINDOW, DATA_FRAME_BUDGET, Flow, SEND_BUFFER},
     meter::Metered,
 };
-use crate::{Exchange, Request, Reset, Response, Rewind, Service, Settings, Transport, limits::MAX_HEADER_LIST};
+use crate::{
+    Exchange, Request, Reset, Response, Rewind, Service, Settings, Transport, limits::MAX_HEADER_LIST,
+    read_ahead::read_in_pieces,
+};
 
 /// Bytes that a client may send of one body before the next hop takes them.
 const STREAM_WINDOW: u32 = 1 << 20;
@@ -37,15 +41,17 @@ pub(crate) async fn serve<S: Service + Clone + 'static>(
     // Streams of many small messages, as gRPC has them, wait in as many frames. The default ends the connection at 8,000.
     builder.data_frame_budget(DATA_FRAME_BUDGET).max_send_buffer_size(SEND_BUFFER);
     let flow = Flow::new(STREAM_WINDOW);
-    let transport = Metered::of_server(transport, Rc::clone(&flow.readings));
+    let corked = Corked::new(read_in_pieces(Box::new(transport)));
+    let transport = Metered::of_server(corked.clone(), Rc::clone(&flow.readings));
     let mut connection = match builder.handshake::<_, Bytes>(transport).await {
         Ok(connection) => connection,
         Err(error) => return tracing::debug!(%error, "an HTTP/2 connection ended with its first frames"),
     };
-    let (mut is_shutting_down, last) = (false, Rc::new(Notify::new()));
+    let mut is_shutting_down = false;
+    let last = Rc::new(Notify::new());
     loop {
         let accepting = std::future::poll_fn(|context| {
-            let polled = connection.poll_accept(context);
+            let polled = corked.collect(context, |context| connection.poll_accept(context));
             flow.update(context, |window| connection.set_initial_window_size(window));
             polled
         });

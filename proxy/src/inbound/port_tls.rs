@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use isthmus_http::Transport;
+use isthmus_http::{ReadAhead, Transport};
 use isthmus_runtime::tls;
 use tokio_rustls::TlsAcceptor;
 
@@ -30,7 +30,7 @@ pub(super) async fn terminate(
     let port = caller.application.borrow().address.port();
     let acceptor = worker.shared.servers.table.load().inbound_tls(port).and_then(|port| port.acceptor.clone());
     let acceptor = acceptor.ok_or("no_certificate")?;
-    let accepting = TlsAcceptor::from(Arc::clone(&acceptor.config)).accept(client);
+    let accepting = TlsAcceptor::from(Arc::clone(&acceptor.config)).accept(ReadAhead::new(client));
     let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, accepting).await.or(Err("half_open"))?.map_err(|error| {
         tracing::debug!(client = %caller.client, port, reason = tls::explain(&error), "a TLS handshake failed");
         "handshake"

@@ -7,6 +7,7 @@ use isthmus_core::{
     model::Endpoint,
     name::{ServiceName, SpiffeId},
 };
+use isthmus_http::{ReadAhead, batching::TLS_SEND_BUFFER};
 use isthmus_runtime::{
     gateway_credential,
     identity::Identity,
@@ -103,8 +104,8 @@ fn reason_name(refuse: &Refuse) -> &'static str {
 
 /// A TCP connection or tunnelled stream, inside mTLS, with exchanged metadata.
 pub(crate) type InnerStream<S> = PrefacedStream<TlsStream<S>>;
-pub(crate) type DirectStream = InnerStream<TcpStream>;
-pub(crate) type TunnelledStream = InnerStream<PrefacedStream<TcpStream>>;
+pub(crate) type DirectStream = InnerStream<ReadAhead<TcpStream>>;
+pub(crate) type TunnelledStream = InnerStream<PrefacedStream<ReadAhead<TcpStream>>>;
 
 /// The accepted identities, the protocol, and the TLS configuration for both.
 type CachedConfig = (BTreeSet<SpiffeId>, InnerProtocol, Arc<ClientConfig>);
@@ -200,7 +201,7 @@ impl Connector {
         let connecting = async {
             let stream = TcpStream::connect(endpoint.address).await?;
             stream.set_nodelay(true)?;
-            TlsConnector::from(config).connect(server_name(service, port)?, stream).await
+            TlsConnector::from(config).connect(server_name(service, port)?, ReadAhead::new(stream)).await
         };
         match tokio::time::timeout(timeout, connecting).await {
             Ok(connected) => Ok(self.exchange_metadata(connected.map_err(unreachable)?)),
@@ -223,7 +224,8 @@ impl Connector {
         let connecting = tokio::time::timeout(connect_timeout, TcpStream::connect(gateway));
         let stream = connecting.await.map_err(io::Error::from).flatten().map_err(unreachable)?;
         stream.set_nodelay(true).map_err(unreachable)?;
-        let (prefaced, answer) = PrefacedStream::new(stream, header, Kind::OpenResponse, validate_answer);
+        let (prefaced, answer) =
+            PrefacedStream::new(ReadAhead::new(stream), header, Kind::OpenResponse, validate_answer);
         let name = server_name(service, port).map_err(unreachable)?;
         let handshake = TlsConnector::from(config).connect(name, prefaced);
         tokio::pin!(handshake);
@@ -274,7 +276,8 @@ impl Connector {
         frame::encode(Kind::Subscribe, &signed).ok()
     }
 
-    fn exchange_metadata<S>(&self, stream: TlsStream<S>) -> (InnerStream<S>, ReceivedPreface) {
+    fn exchange_metadata<S>(&self, mut stream: TlsStream<S>) -> (InnerStream<S>, ReceivedPreface) {
+        stream.get_mut().1.set_buffer_limit(Some(TLS_SEND_BUFFER));
         let server = tls::VerifiedPeer::new(&self.identity, stream.get_ref().1.peer_certificates().unwrap_or_default());
         let (stream, received) = PrefacedStream::new(stream, self.metadata(), Kind::Metadata, |_| Ok(()));
         (stream.with_trust(server.watch(Duration::ZERO)), received)

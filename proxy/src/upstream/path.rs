@@ -131,6 +131,11 @@ impl PathUpdates {
         self.notify(change, gateway, Some(cluster), None);
     }
 
+    /// Records whether a path loses packets. No request waits for that, so nobody is notified.
+    pub(crate) fn set_loss_free(&self, gateway: SocketAddr, cluster: &ClusterName, is_loss_free: bool) {
+        self.gateways.lock().entry(gateway).or_default().set_loss_free(cluster, is_loss_free);
+    }
+
     pub(crate) fn set_tunnel(&self, gateway: SocketAddr, cluster: &ClusterName, tunnel: &str, state: PathState) {
         let change = self.gateways.lock().entry(gateway).or_default().set_tunnel(cluster, tunnel, state);
         self.notify(change, gateway, Some(cluster), Some(tunnel));

@@ -5,14 +5,14 @@
 //! on the first read. Neither costs a round trip.
 
 use std::{
-    io,
+    io::{self, IoSlice},
     pin::Pin,
     sync::{Arc, OnceLock},
     task::{Context, Poll, ready},
 };
 
 use bytes::{Buf, Bytes, BytesMut};
-use isthmus_http::{TlsParameters, Transport};
+use isthmus_http::{ReadAhead, TlsParameters, Transport};
 use isthmus_runtime::tls::{TrustWatch, explain_alert};
 use isthmus_wire::frame::{self, Kind};
 use rustls::CommonState;
@@ -90,11 +90,18 @@ impl<S: AsyncWrite + Unpin> PrefacedStream<S> {
             }
             self.outgoing.advance(written);
         }
+        self.outgoing = BytesMut::new();
         Poll::Ready(Ok(()))
     }
 }
 
 impl<S: AsyncRead + Unpin> PrefacedStream<S> {
+    fn free_empty_buffer(&mut self) {
+        if self.buffer.is_empty() {
+            self.buffer = BytesMut::new();
+        }
+    }
+
     /// Reads until the frame is complete.
     fn poll_read_preface(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         loop {
@@ -106,7 +113,9 @@ impl<S: AsyncRead + Unpin> PrefacedStream<S> {
                     return Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, error)));
                 }
                 let judged = (self.validate)(&bytes);
-                let _ = self.received.set(bytes);
+                // The frame stays as long as the connection, and would keep the buffer of all that was read with it.
+                let _ = self.received.set(Bytes::copy_from_slice(&bytes));
+                self.free_empty_buffer();
                 return Poll::Ready(judged);
             }
             let mut chunk = [0u8; 4096];
@@ -134,6 +143,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for PrefacedStream<S> {
         if !this.buffer.is_empty() {
             let fits = this.buffer.len().min(buf.remaining());
             buf.put_slice(&this.buffer.split_to(fits));
+            this.free_empty_buffer();
             return Poll::Ready(Ok(()));
         }
         Pin::new(&mut this.stream).poll_read(cx, buf)
@@ -153,6 +163,23 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for PrefacedStream<S> {
         }
         ready!(this.poll_write_preface(cx))?;
         Poll::Ready(Ok(std::mem::take(&mut this.accepted)))
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        if !self.outgoing.is_empty() {
+            let first = slices.iter().find(|slice| !slice.is_empty());
+            return self.poll_write(cx, first.map_or(&[], |slice| slice));
+        }
+        self.trust.check(cx)?;
+        Pin::new(&mut self.stream).poll_write_vectored(cx, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -179,9 +206,9 @@ pub(crate) trait Layer: AsyncRead + AsyncWrite + Unpin {
     }
 }
 
-impl Layer for TcpStream {
+impl Layer for ReadAhead<TcpStream> {
     fn socket(&self) -> &TcpStream {
-        self
+        self.get_ref()
     }
 }
 

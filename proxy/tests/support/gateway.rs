@@ -123,6 +123,11 @@ impl Gateway {
         assert!(self.shared.updates.send(update).is_ok(), "a sidecar listens");
     }
 
+    /// Tells all sidecars whether the path to a cluster is free of loss.
+    pub fn send_loss_free(&self, cluster: &str, loss_free: bool) {
+        assert!(self.shared.updates.send(PathUpdate { loss_free, ..up(cluster) }).is_ok(), "a sidecar listens");
+    }
+
     /// Returns true once a sidecar has subscribed to path updates.
     pub fn has_subscriber(&self) -> bool {
         self.shared.updates.receiver_count() > 0

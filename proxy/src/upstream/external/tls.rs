@@ -3,7 +3,7 @@
 use std::{collections::HashMap, io, sync::Arc};
 
 use isthmus_core::model::{ClientTls, ClientTlsMode, credential::Pem};
-use isthmus_http::Transport;
+use isthmus_http::{ReadAhead, Transport};
 use isthmus_runtime::{
     identity::Identity,
     tls::{
@@ -59,7 +59,7 @@ impl Originator {
         };
         let name = ServerName::try_from(server_name.clone());
         let name = name.map_err(|_| io::Error::other(format!("{server_name:?} is no server name; set tls.sni")))?;
-        match TlsConnector::from(config).connect(name, stream).await {
+        match TlsConnector::from(config).connect(name, ReadAhead::new(stream)).await {
             Ok(stream) => {
                 let chain =
                     stream.get_ref().1.peer_certificates().filter(|_| settings.mode == ClientTlsMode::IstioMutual);

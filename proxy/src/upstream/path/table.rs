@@ -2,6 +2,10 @@
 
 use std::{
     collections::HashMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::{Duration, Instant},
 };
 
@@ -32,9 +36,15 @@ pub(crate) struct PathWatch {
     gateway: watch::Receiver<PathState>,
     path: watch::Receiver<PathState>,
     tunnel: watch::Receiver<PathState>,
+    is_loss_free: Arc<AtomicBool>,
 }
 
 impl PathWatch {
+    /// Returns true if the gateway has said that the path loses no packets.
+    pub(crate) fn is_loss_free(&self) -> bool {
+        self.is_loss_free.load(Ordering::Relaxed)
+    }
+
     /// Returns the worst of the three states.
     pub(crate) fn state(&self) -> PathState {
         // The tunnels of a lost path may still recover.
@@ -82,6 +92,7 @@ impl Status {
 struct PathEntry {
     status: Status,
     rtt: Duration,
+    is_loss_free: Arc<AtomicBool>,
     /// By the id that the gateway gave them.
     tunnels: HashMap<String, Status>,
 }
@@ -115,6 +126,7 @@ impl GatewayEntry {
             gateway: self.status.state.subscribe(),
             path: path.status.state.subscribe(),
             tunnel: path.tunnels.entry(tunnel.to_owned()).or_default().state.subscribe(),
+            is_loss_free: Arc::clone(&path.is_loss_free),
         }
     }
 
@@ -143,6 +155,10 @@ impl GatewayEntry {
         let path = self.paths.entry(cluster.clone()).or_default();
         path.rtt = rtt;
         path.status.set(state)
+    }
+
+    pub(super) fn set_loss_free(&mut self, cluster: &ClusterName, is_loss_free: bool) {
+        self.paths.entry(cluster.clone()).or_default().is_loss_free.store(is_loss_free, Ordering::Relaxed);
     }
 
     pub(super) fn set_tunnel(&mut self, cluster: &ClusterName, tunnel: &str, state: PathState) -> Option<PathState> {

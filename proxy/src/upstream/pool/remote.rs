@@ -3,6 +3,9 @@
 //! An HTTP/1.1 request has a connection for itself, which costs less than HTTP/2 and keeps the message as it is. Beyond
 //! [`MAX_CONNECTIONS`], and while one is being opened, such requests share HTTP/2 connections, as HTTP/2 requests do.
 //!
+//! HTTP/2 requests are spread over connections too, so that none waits behind the lost packet or the large body of
+//! another. While there is neither, they fill one connection before the next, which halves their cost.
+//!
 //! The remote gateway picks the endpoint of each connection. So that every endpoint gets its share, connections are
 //! opened until they reach as many endpoints as there are, and requests are balanced over endpoints and not over
 //! connections. If there is no room for a connection to a new endpoint, one to another endpoint makes room.
@@ -73,6 +76,8 @@ pub(crate) struct ConnectionSet {
     opening_ended: Rc<Notify>,
     /// When opening a connection last failed, and why.
     last_failure: Option<(Duration, String)>,
+    /// When one of the connections was last seen to carry a large body.
+    bulk_seen_at: Option<Duration>,
     search: Search,
 }
 

@@ -117,6 +117,11 @@ impl RemoteConnection {
         }
     }
 
+    /// Returns true if it has carried a large body over HTTP/2 since the last call.
+    pub(super) fn take_has_carried_bulk(&self) -> bool {
+        matches!(&self.carrier, Carrier::Http2(connection) if connection.take_has_carried_bulk())
+    }
+
     pub(super) fn is_alive(&self) -> bool {
         self.is_usable() && !self.is_old()
     }

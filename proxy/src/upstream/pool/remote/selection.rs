@@ -12,6 +12,11 @@ const MIN_WARM: usize = 2;
 /// Pause after a failed attempt to open an additional connection.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
+/// The small requests that share an HTTP/2 connection on a path without loss, before another connection is opened.
+const SHARED_REQUESTS: u32 = 32;
+/// Requests do not share a connection for this time after a large body, because the next one is likely to be large too.
+const BULK_MEMORY: Duration = Duration::from_secs(30);
+
 /// What the selection of a connection depends on.
 pub(crate) struct SelectionContext<'a> {
     /// Usable endpoints in the remote cluster.
@@ -71,7 +76,8 @@ impl ConnectionSet {
             self.connections.retain(|connection| connection.is_path_up());
         }
         let preferred = self.preferred_endpoint(context);
-        let connection = self.connection_to(preferred.as_ref(), protocol, context);
+        let group_size = if protocol == Protocol::Http2 { self.requests_per_connection() } else { 1 };
+        let connection = self.connection_to(preferred.as_ref(), protocol, group_size, context);
         // Connections that are about to go do not count when deciding whether to open another one.
         let (open, covered) =
             if has_lasting { (self.connections.len(), distinct_endpoints(&self.connections)) } else { (0, vec![]) };
@@ -81,7 +87,9 @@ impl ConnectionSet {
         let is_busy = match (&connection, protocol) {
             // Requests that can share a connection do not open one each.
             (None, _) => self.opening == 0 || protocol == Protocol::Http1 && !context.can_share,
-            (Some(connection), Protocol::Http2) => connection.active_requests.get() > 0 && self.opening == 0,
+            (Some(connection), Protocol::Http2) => {
+                (connection.active_requests.get() >= group_size || !connection.is_free()) && self.opening == 0
+            }
             // The endpoint that should get the request has no free connection.
             (Some(connection), Protocol::Http1) => {
                 self.opening == 0 && preferred.as_ref().is_some_and(|preferred| !connection.leads_to(preferred))
@@ -101,6 +109,19 @@ impl ConnectionSet {
         });
         self.opening += usize::from(open_avoiding.is_some());
         Selection { connection, open_avoiding }
+    }
+
+    /// Returns how many HTTP/2 requests a connection takes before the next one is preferred.
+    fn requests_per_connection(&mut self) -> u32 {
+        let mut is_loss_free = true;
+        for connection in &self.connections {
+            is_loss_free &= connection.path.is_loss_free();
+            if connection.take_has_carried_bulk() {
+                self.bulk_seen_at = Some(now());
+            }
+        }
+        let has_bulk = self.bulk_seen_at.is_some_and(|at| now() < at + BULK_MEMORY);
+        if is_loss_free && !has_bulk { SHARED_REQUESTS } else { 1 }
     }
 
     /// Releases a connection to the endpoint that has most of them, for one to a new endpoint or to one that should get
@@ -148,12 +169,13 @@ impl ConnectionSet {
         context.choice.pick(candidates.len(), load).and_then(|index| candidates.get(index).cloned())
     }
 
-    /// Returns the least used connection to an endpoint. An HTTP/1.1 request takes one to another endpoint if that one
-    /// has none that is free.
+    /// Returns the first of the least used connections to an endpoint, where requests count in groups of `group_size`. An
+    /// HTTP/1.1 request takes a connection to another endpoint if that endpoint has none that is free.
     fn connection_to(
         &self,
         preferred: Option<&Arc<EndpointStats>>,
         protocol: Protocol,
+        group_size: u32,
         context: &SelectionContext<'_>,
     ) -> Option<Rc<RemoteConnection>> {
         let preferred = preferred?;
@@ -164,7 +186,8 @@ impl ConnectionSet {
         };
         let order = |connection: &&Rc<RemoteConnection>| {
             let is_affected = !context.is_responsive(connection);
-            (is_affected, !connection.leads_to(preferred), !connection.is_free(), connection.active_requests.get())
+            let groups = connection.active_requests.get() / group_size;
+            (is_affected, !connection.leads_to(preferred), !connection.is_free(), groups)
         };
         self.connections.iter().filter(is_usable).min_by_key(order).cloned()
     }
