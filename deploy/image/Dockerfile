@@ -30,7 +30,7 @@ COPY --from=build /image/ /
 # The lock file of iptables, on a path that is writable even with a read-only root.
 ENV PATH=/usr/local/bin:/usr/sbin XTABLES_LOCKFILE=/dev/shm/xtables.lock
 # Keeps the unused receive buffers of tunnels out of memory (docs/architecture/gateways.md).
-ENV MIMALLOC_ARENA_MAX_OBJECT_SIZE=2MiB
+ENV MIMALLOC_ARENA_MAX_OBJECT_SIZE=4MiB
 # Numeric, so that the kubelet can verify that it is not root. Only the capture container runs as another user.
 USER 1337:1337
 ENTRYPOINT ["/usr/local/bin/isthmus"]

@@ -1,6 +1,6 @@
 //! The configuration of a gateway.
 
-use std::time::Duration;
+use std::{num::NonZeroUsize, time::Duration};
 
 use isthmus_runtime::config::Common;
 use serde::{Deserialize, Serialize};
@@ -33,7 +33,13 @@ pub struct Config {
     /// If true, clusters that cannot reach each other may do so through this gateway.
     #[serde(default)]
     pub transit: bool,
+    /// The threads that carry tunnels. By default there is one for each core that the process may use, up to eight.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub workers: Option<u32>,
 }
+
+/// A pod without a limit sees all cores of its node, and each worker has tunnels to every other cluster.
+const MAX_DEFAULT_WORKERS: usize = 8;
 
 /// Longer than a reconvergence of routes or the failover of a VPN usually takes.
 pub const OUTAGE_TIMEOUT_SECONDS: u32 = 60;
@@ -65,11 +71,20 @@ impl Config {
         let settings = [
             ("outage_timeout_seconds", self.outage_timeout_seconds, 3..=3_600),
             ("stream_memory_mib", self.stream_memory_mib, 16..=65_536),
+            ("workers", self.workers.unwrap_or(1), 1..=64),
         ];
         match settings.into_iter().find(|(_, value, range)| !range.contains(value)) {
             Some((name, value, range)) => Err(Error::Setting { name, value, range }),
             None => Ok(()),
         }
+    }
+
+    /// Returns the number of workers.
+    #[must_use]
+    pub fn workers(&self) -> NonZeroUsize {
+        let cores = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
+        let count = self.workers.map_or(cores.min(MAX_DEFAULT_WORKERS), |count| count as usize);
+        NonZeroUsize::new(count).unwrap_or(NonZeroUsize::MIN)
     }
 
     /// Returns `outage_timeout_seconds` as a duration.

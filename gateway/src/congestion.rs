@@ -69,9 +69,11 @@ pub struct BoundedBbr {
 impl ControllerFactory for BoundedBbr {
     fn build(self: Arc<Self>, now: Instant, current_mtu: u16) -> Box<dyn Controller> {
         let bbr = Arc::new(BbrConfig::default()).build(now, current_mtu);
+        let limit = WindowLimit::new(*EPOCH, now, current_mtu);
         Box::new(BoundedController {
             inner: bbr,
-            limit: WindowLimit::new(*EPOCH, now, current_mtu),
+            max_window: limit.window(),
+            limit,
             signals: Arc::clone(&self.signals),
         })
     }
@@ -81,6 +83,8 @@ impl ControllerFactory for BoundedBbr {
 pub struct BoundedController {
     inner: Box<dyn Controller>,
     limit: WindowLimit,
+    /// The last result of `limit`. quinn asks for the window several times for each packet.
+    max_window: u64,
     signals: Arc<Signals>,
 }
 
@@ -100,6 +104,7 @@ impl Controller for BoundedController {
     }
 
     fn on_end_acks(&mut self, now: Instant, in_flight: u64, app_limited: bool, largest: Option<u64>) {
+        self.max_window = self.limit.window();
         self.inner.on_end_acks(now, in_flight, app_limited, largest);
     }
 
@@ -110,6 +115,7 @@ impl Controller for BoundedController {
 
     fn on_mtu_update(&mut self, new_mtu: u16) {
         self.limit.mtu = new_mtu;
+        self.max_window = self.limit.window();
         self.inner.on_mtu_update(new_mtu);
     }
 
@@ -117,7 +123,7 @@ impl Controller for BoundedController {
         if self.signals.allows_probe.load(Relaxed) {
             return u64::MAX;
         }
-        self.inner.window().min(self.limit.window())
+        self.inner.window().min(self.max_window)
     }
 
     fn metrics(&self) -> ControllerMetrics {
@@ -127,7 +133,12 @@ impl Controller for BoundedController {
     }
 
     fn clone_box(&self) -> Box<dyn Controller> {
-        Box::new(Self { inner: self.inner.clone_box(), limit: self.limit.clone(), signals: Arc::clone(&self.signals) })
+        Box::new(Self {
+            inner: self.inner.clone_box(),
+            limit: self.limit.clone(),
+            max_window: self.max_window,
+            signals: Arc::clone(&self.signals),
+        })
     }
 
     fn initial_window(&self) -> u64 {

@@ -19,6 +19,7 @@ use crate::{
     transport::quic::{Listener, Quic},
     tunnel::Tunnel,
     tunnels::Tunnels,
+    workers::Workers,
 };
 
 /// The state of a gateway. Clones share it.
@@ -48,9 +49,11 @@ pub struct Context {
     pub drain: Drain,
     /// Refuses new streams late in a drain.
     pub drain_gate: Arc<DrainGate>,
+    /// The threads that carry tunnels.
+    pub workers: Workers,
     /// Creates QUIC endpoints and configurations.
     pub quic: Quic,
-    /// The QUIC endpoint that accepts tunnels.
+    /// The QUIC endpoints that accept tunnels.
     pub listener: Listener,
     /// The memory for slow readers.
     pub budget: Arc<Budget>,

@@ -5,6 +5,7 @@ use std::{io, net::SocketAddr};
 
 use bytes::BytesMut;
 use isthmus_runtime::{listen, slots::Slot};
+use isthmus_wire::MEMBER_ALPN;
 use tokio::{
     io::AsyncReadExt,
     net::{TcpListener, TcpStream},
@@ -16,23 +17,26 @@ use crate::{
     frame_reader::FIRST_FRAME_TIMEOUT,
     member,
     peering::accept::{self, Origin},
-    transport::{
-        Transport, tcp,
-        tls::{HTTP2_ALPN, MEMBER_ALPN},
-    },
+    transport::{Transport, tcp, tls::HTTP2_ALPN},
+    workers,
 };
 
-/// Accepts connections until it is dropped.
+/// Accepts connections until it is dropped, and gives them to the workers in turn.
 pub async fn accept_all(context: Context, listener: TcpListener) {
-    loop {
+    for turn in (0..context.workers.count()).cycle() {
         let (socket, from) = listen::accept(&listener).await;
         let Ok(permit) = context.limits.edge.clone().try_acquire_owned() else {
             context.metrics.edge_connections.with_label_values(&["overloaded"]).inc();
             continue;
         };
+        let worker = context.workers.nth(turn);
+        let Ok(socket) = workers::move_to(worker, socket) else {
+            context.metrics.edge_connections.with_label_values(&["broken"]).inc();
+            continue;
+        };
         let slot = context.limits.edge_pending.acquire(from.ip());
         let context = context.clone();
-        tokio::spawn(async move {
+        worker.spawn(async move {
             let outcome = serve(&context, socket, from, slot).await;
             context.metrics.edge_connections.with_label_values(&[outcome]).inc();
             tracing::debug!(%from, outcome, "connection on 15443/tcp served");

@@ -17,6 +17,7 @@ use prost::Message;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
+    sync::OwnedSemaphorePermit,
 };
 
 use crate::{
@@ -26,6 +27,7 @@ use crate::{
     path_updates, pipe,
     refusal::{reason_name, refuse},
     transport::tcp::prepare_local,
+    workers,
 };
 
 /// The time that a refused client has to read the reason.
@@ -35,7 +37,8 @@ const REFUSAL_READ_TIMEOUT: Duration = Duration::from_secs(1);
 pub async fn accept_all(context: Context, listener: TcpListener) {
     loop {
         let (tcp, from) = listen::accept(&listener).await;
-        let (context, slot) = (context.clone(), context.limits.local_pending.acquire(from.ip()));
+        let slot = context.limits.local_pending.acquire(from.ip());
+        let context = context.clone();
         tokio::spawn(async move { serve(&context, tcp, slot).await });
     }
 }
@@ -63,13 +66,13 @@ async fn serve(context: &Context, mut tcp: TcpStream, slot: Slot) {
         }
     };
     drop(slot);
-    let Ok(_permit) = context.limits.local.clone().try_acquire_owned() else {
+    let Ok(permit) = context.limits.local.clone().try_acquire_owned() else {
         count_rejected("overloaded");
         return send_refusal(tcp, refuse(Reason::Overloaded, "the local gateway is at its connection limit")).await;
     };
     match kind {
         Kind::Subscribe => path_updates::serve(context, tcp, signed.version).await,
-        _ => serve_stream(context, tcp, signed, buffer).await,
+        _ => serve_stream(context, tcp, signed, buffer, permit).await,
     }
 }
 
@@ -97,7 +100,13 @@ fn verify(context: &Context, kind: Kind, bytes: Bytes) -> Result<VerifiedHeader,
     Ok(VerifiedHeader { source: id, bytes: header, version: signed.wire_max.max(1) })
 }
 
-async fn serve_stream(context: &Context, tcp: TcpStream, signed: VerifiedHeader, first: BytesMut) {
+async fn serve_stream(
+    context: &Context,
+    tcp: TcpStream,
+    signed: VerifiedHeader,
+    first: BytesMut,
+    permit: OwnedSemaphorePermit,
+) {
     let began = Instant::now();
     let count =
         |cluster: &str, outcome: &str| context.metrics.streams.with_label_values(&["out", cluster, outcome]).inc();
@@ -115,10 +124,11 @@ async fn serve_stream(context: &Context, tcp: TcpStream, signed: VerifiedHeader,
         Ok(opened) => {
             count(cluster, "accepted");
             context.metrics.answer_seconds.with_label_values(&[cluster]).observe(began.elapsed().as_secs_f64());
-            let open = context.metrics.open_streams.with_label_values(&["out", cluster]);
-            open.inc();
-            forward(context, tcp, opened, &destination.service).await;
-            open.dec();
+            let worker = opened.stream.tunnel.worker.clone();
+            match workers::move_to(&worker, tcp) {
+                Ok(tcp) => drop(worker.spawn(forward(context.clone(), tcp, opened, destination.service, permit))),
+                Err(error) => context.record_broken_stream("out", &opened.stream.tunnel, &error),
+            }
         }
         Err(refused) => {
             count(cluster, reason_name(refused.reason()));
@@ -147,16 +157,26 @@ fn destination(context: &Context, signed: VerifiedHeader) -> Result<Destination,
     Ok(Destination { cluster, service, header })
 }
 
-async fn forward(context: &Context, tcp: TcpStream, opened: OpenedStream, service: &ServiceName) {
+/// Carries an open stream. It has a task of its own on the worker of its tunnel.
+async fn forward(
+    context: Context,
+    tcp: TcpStream,
+    opened: OpenedStream,
+    service: ServiceName,
+    _permit: OwnedSemaphorePermit,
+) {
     let tunnel = opened.stream.tunnel.clone();
+    let open = context.metrics.open_streams.with_label_values(&["out", tunnel.info.cluster.as_str()]);
+    open.inc();
     let forbidden = async {
         let Some(via) = tunnel.info.via() else { return std::future::pending().await };
-        context.snapshots.transit_forbidden(service, via).await;
+        context.snapshots.transit_forbidden(&service, via).await;
         std::io::Error::other(format!("the constraints of the policy for {service} now rule out transit through {via}"))
     };
     if let Err(error) = pipe::run(tcp, opened.stream, opened.answer, forbidden).await {
         context.record_broken_stream("out", &tunnel, &error);
     }
+    open.dec();
 }
 
 /// Sends a refusal and waits until the client has read it. Closing with unread bytes would reset the connection.

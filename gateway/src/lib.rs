@@ -11,7 +11,7 @@
 //! | --- | --- |
 //! | [`mod@run`], [`config`], [`error`], [`metrics`], [`admin`] | the process |
 //! | [`drain_gate`], [`shutdown`] | its drain |
-//! | [`threads`] | the threads that carry streams |
+//! | [`workers`] | the threads that carry tunnels and their streams |
 //! | [`context`], [`snapshot`] | what all parts share; the configuration in force |
 //! | [`egress`], [`open_stream`], [`path_updates`] | connections of local sidecars (15444/tcp) |
 //! | [`ingress`], [`connection_counts`], [`transit`] | streams of remote gateways |
@@ -61,12 +61,12 @@ pub mod selection;
 pub mod shutdown;
 pub mod snapshot;
 pub mod stream;
-pub mod threads;
 pub mod throttling;
 pub mod transit;
 pub mod transport;
 pub mod tunnel;
 pub mod tunnels;
+pub mod workers;
 
 pub use config::Config;
 pub use error::Error;

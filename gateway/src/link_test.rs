@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use axum::http::StatusCode;
 use isthmus_core::name::ClusterName;
+use isthmus_runtime::wall_clock::micros;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -11,7 +12,7 @@ use crate::{
     measurement::{self, MAX_DURATION, Transfer},
     throttling::Direction,
     transport::Transport,
-    tunnel::{Tunnel, micros},
+    tunnel::Tunnel,
 };
 
 /// What is sent beside the echoes.

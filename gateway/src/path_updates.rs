@@ -65,6 +65,7 @@ async fn send_updates(context: &Context, tcp: &mut TcpStream, version: u32) -> s
 fn reduce_to_version_1(update: &mut PathUpdate) {
     update.overdue = false;
     update.wire_max = 0;
+    update.loss_free = false;
 }
 
 fn encode(update: &PathUpdate, out: &mut BytesMut) -> Result<(), FrameError> {
@@ -85,7 +86,8 @@ fn changes(before: &ConnectivityMap, after: &ConnectivityMap, local_draining: Op
         }
         updates.extend(tunnel_updates(name, before, after));
     }
-    let gone = Connectivity { path: PathStatus { state: State::Lost, rtt_us: 0 }, tunnels: BTreeMap::new() };
+    let lost = PathStatus { state: State::Lost, rtt_us: 0, is_loss_free: false };
+    let gone = Connectivity { path: lost, tunnels: BTreeMap::new() };
     for (name, removed) in before.iter().filter(|(name, _)| !after.contains_key(*name)) {
         updates.push(path_update(name, gone.path));
         updates.extend(tunnel_updates(name, Some(removed), &gone));
@@ -100,7 +102,13 @@ fn path_update(cluster: &ClusterName, status: PathStatus) -> PathUpdate {
         State::Suspect => path_update::State::Suspect,
         State::Lost => path_update::State::Lost,
     };
-    PathUpdate { cluster: cluster.to_string(), state: state.into(), rtt_us: status.rtt_us, ..PathUpdate::default() }
+    PathUpdate {
+        cluster: cluster.to_string(),
+        state: state.into(),
+        rtt_us: status.rtt_us,
+        loss_free: status.is_loss_free,
+        ..PathUpdate::default()
+    }
 }
 
 /// Returns an update for each tunnel that changed, appeared or disappeared.

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use isthmus_core::name::ClusterName;
 use isthmus_runtime::{
     feed::{PathReport, Report},
-    wall_clock::to_unix_ms,
+    wall_clock::{millis, to_unix_ms},
 };
 use tokio::{sync::mpsc, time::MissedTickBehavior};
 
@@ -97,21 +97,17 @@ fn path_reports(context: &Context, reported_bytes: &mut BTreeMap<ClusterName, u6
             state: detail.status.state.as_str().to_owned(),
             rtt_us: detail.status.rtt_us,
             loss_ppm: detail.loss_ppm,
-            idle_ms: milliseconds(detail.silent_for),
+            idle_ms: millis(detail.silent_for),
             tunnels: detail.tunnels,
             transport: detail.transport.as_str().to_owned(),
             reason: detail.reason,
             sent_bytes: newly_sent(&cluster),
-            transport_age_ms: milliseconds(detail.transport_age),
+            transport_age_ms: millis(detail.transport_age),
             transport_reason: detail.transport_reason,
             via: detail.via.map_or_else(String::new, |via| via.to_string()),
             findings: detail.findings,
         })
         .collect()
-}
-
-fn milliseconds(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Logs the paths whose transport is not the one in `logged`.
@@ -146,7 +142,7 @@ fn update_path_metrics(context: &Context, paths: &BTreeMap<ClusterName, PathDeta
                 .with_label_values(&[cluster, state.as_str()])
                 .set(i64::from(state == detail.status.state));
         }
-        let since = to_unix_ms(SystemTime::now()).saturating_sub(milliseconds(detail.transport_age)) / 1000;
+        let since = to_unix_ms(SystemTime::now()).saturating_sub(millis(detail.transport_age)) / 1000;
         let labels = [cluster, detail.transport.as_str(), detail.transport_cause];
         metrics.transport_since.with_label_values(&labels).set(gauge_value(since));
         for finding in &detail.findings {

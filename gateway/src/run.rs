@@ -31,12 +31,12 @@ use crate::{
     peering::{accept, dial},
     reporting, shutdown,
     snapshot::SnapshotStore,
-    threads::Threads,
     transport::{
         quic::{BufferSizes, Quic, SOCKET_BUFFER},
         tcp,
     },
     tunnels::Tunnels,
+    workers::Threads,
 };
 
 /// The most heartbeats that wait to be reported.
@@ -73,7 +73,8 @@ pub struct Gateway {
     pub edge: SocketAddr,
     /// The address for local sidecars, TCP.
     pub local: SocketAddr,
-    listeners: (TcpListener, TcpListener),
+    edge_listener: TcpListener,
+    local_listener: TcpListener,
     relayed_tunnels: mpsc::Receiver<RelayedTunnel>,
     heartbeats: mpsc::Receiver<bytes::Bytes>,
     threads: Threads,
@@ -95,24 +96,23 @@ impl Gateway {
         let common = &config.common;
         let at = |port| SocketAddr::new(common.address, port);
         let quic = Quic::new(identity.clone(), config.segmentation_offload, config.outage_timeout());
-        // A socket belongs to the runtime in which it is opened.
-        let (listener, edge_listener) = {
-            let _inbound = threads.inbound.enter();
-            (quic.listen(at(ports.tunnel), &common.state_dir)?, listen::tcp(at(ports.edge))?)
-        };
-        tcp::prepare_listener(&edge_listener)?;
+        let workers = threads.workers.clone();
+        let listener = quic.listen(at(ports.tunnel), &common.state_dir, &workers)?;
         report_buffers(listener.buffers, &metrics);
-        let local_listener = {
-            let _outbound = threads.outbound.enter();
-            listen::tcp(at(ports.local))?
-        };
+        // A socket belongs to the runtime in which it is opened.
+        let entered = workers.first().enter();
+        let edge_listener = listen::tcp(at(ports.edge))?;
+        tcp::prepare_listener(&edge_listener)?;
+        let local_listener = listen::tcp(at(ports.local))?;
+        drop(entered);
         let (heartbeat_sender, heartbeats) = mpsc::channel(HEARTBEAT_QUEUE);
         let (relayed_sender, relayed_tunnels) = mpsc::channel(RELAYED_QUEUE);
         Ok(Self {
-            tunnel: listener.endpoint.local_addr()?,
+            tunnel: listener.address,
             edge: edge_listener.local_addr()?,
             local: local_listener.local_addr()?,
-            listeners: (edge_listener, local_listener),
+            edge_listener,
+            local_listener,
             relayed_tunnels,
             heartbeats,
             threads,
@@ -129,6 +129,7 @@ impl Gateway {
                 metrics,
                 drain,
                 drain_gate: Arc::default(),
+                workers,
                 quic,
                 listener,
                 budget: Arc::new(Budget::new(config.stream_memory())),
@@ -142,22 +143,24 @@ impl Gateway {
 
     /// Serves until the drain is over. `report` passes a report to control.
     pub async fn serve(self, report: impl Fn(Report)) {
-        let Self { context, listeners: (edge_listener, local_listener), relayed_tunnels, heartbeats, threads, .. } =
-            self;
+        let Self { context, edge_listener, local_listener, relayed_tunnels, heartbeats, threads, .. } = self;
         let mut tasks = JoinSet::new();
-        tasks.spawn_on(accept::accept_quic(context.clone()), &threads.inbound);
-        tasks.spawn_on(accept::accept_relayed(context.clone(), relayed_tunnels), &threads.inbound);
-        tasks.spawn_on(edge::accept_all(context.clone(), edge_listener), &threads.inbound);
-        tasks.spawn_on(egress::accept_all(context.clone(), local_listener), &threads.outbound);
-        tasks.spawn_on(reporting::update_paths(context.clone()), &threads.outbound);
-        tasks.spawn_on(comparison::watch_links(context.clone()), &threads.outbound);
+        for (index, endpoint) in context.listener.endpoints.iter().enumerate() {
+            tasks.spawn_on(accept::accept_quic(context.clone(), endpoint.clone()), context.workers.nth(index));
+        }
+        let first = context.workers.first();
+        tasks.spawn_on(accept::accept_relayed(context.clone(), relayed_tunnels), first);
+        tasks.spawn_on(edge::accept_all(context.clone(), edge_listener), first);
+        tasks.spawn_on(egress::accept_all(context.clone(), local_listener), first);
+        tasks.spawn_on(reporting::update_paths(context.clone()), first);
+        tasks.spawn_on(comparison::watch_links(context.clone()), first);
         let dialling = dial::maintain_all(context.clone());
         tasks.spawn_on(
             async move {
                 dialling.await;
                 std::future::pending().await
             },
-            &threads.outbound,
+            first,
         );
         tokio::select! {
             _ = tasks.join_next() => {}
@@ -225,7 +228,7 @@ async fn run_until_drained(config: Config, drain: Drain) -> Result<(), Error> {
     let identity = enrolment::enrol(common, &drain).await?;
     certificates.add_leaf(&identity);
     identity_ready.set_ready();
-    let threads = Threads::start().map_err(Error::Threads)?;
+    let threads = Threads::start(config.workers()).map_err(Error::Threads)?;
     let gateway = Gateway::bind(&config, PORTS, identity.clone(), metrics, drain.clone(), threads)?;
     let _ = context.set(gateway.context.clone());
     let hello = feed::Hello { role: feed::Role::Gateway, name: common.name.clone(), node: String::new() };

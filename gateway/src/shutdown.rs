@@ -68,12 +68,15 @@ pub fn count_open_streams(context: &Context) {
 pub async fn close_tunnels(context: &Context) {
     let tunnels = context.tunnels.all();
     tunnels.iter().for_each(|tunnel| tunnel.connection.close(CloseCode::Drained, "the gateway stops"));
-    context.listener.endpoint.close(CloseCode::Drained.into(), b"the gateway stops");
+    let endpoints = &context.listener.endpoints;
+    endpoints.iter().for_each(|endpoint| endpoint.close(CloseCode::Drained.into(), b"the gateway stops"));
     let connections_closed = async {
         for tunnel in &tunnels {
             tunnel.connection.flushed().await;
         }
-        context.listener.endpoint.wait_idle().await;
+        for endpoint in endpoints.iter() {
+            endpoint.wait_idle().await;
+        }
     };
     let _ = tokio::time::timeout(CLOSE_TIMEOUT, connections_closed).await;
 }

@@ -6,7 +6,7 @@
 //! | module | contents |
 //! | --- | --- |
 //! | [`connection`], [`stream`] | a connection and the halves of its streams, whatever the transport is |
-//! | [`quic`] | QUIC endpoints and their settings |
+//! | [`quic`], [`udp`] | QUIC endpoints and their settings; their sockets |
 //! | [`tcp`], [`tls`] | TCP sockets; mutual TLS between gateways |
 //! | [`http2`], [`counted`] | streams in both directions over one TLS session; the counters of its bytes |
 
@@ -17,6 +17,7 @@ pub mod quic;
 pub mod stream;
 pub mod tcp;
 pub mod tls;
+pub mod udp;
 
 /// The most streams that a peer may have open on one tunnel.
 const MAX_STREAMS: u32 = 8192;

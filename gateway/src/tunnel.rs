@@ -1,6 +1,7 @@
 //! A tunnel: one connection between two gateways, with a control stream and then one stream for each inner connection.
 //! Both gateways open streams on it, whichever of them dialled it.
 
+mod drain;
 pub mod outbox;
 pub mod traffic;
 
@@ -14,23 +15,23 @@ use std::{
 };
 
 use isthmus_core::name::{ClusterName, TrustDomain};
+use isthmus_runtime::wall_clock::micros;
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::{runtime::Handle, sync::watch};
 
 use self::{
+    drain::DrainState,
     outbox::Outbox,
     traffic::{Alarm, Traffic},
 };
 use crate::{
-    drain_gate::HANDOVER_TIMEOUT,
     flow::{budget::Budget, credits::Credits},
     probes::ProbeTracker,
-    transport::{
-        Transport,
-        connection::{CloseCode, Connection},
-    },
+    transport::{Transport, connection::Connection},
 };
 
+/// A tunnel counts as free of loss again after this time without noticeable loss.
+const LOSS_MEMORY: Duration = Duration::from_secs(30);
 /// No stream is without an answer.
 const NOT_SUSPECTED: u64 = u64::MAX;
 
@@ -86,17 +87,6 @@ impl Peer {
     }
 }
 
-/// The progress of a drain: of the peer, or of this tunnel alone.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum DrainState {
-    /// The tunnel is in normal use.
-    Active,
-    /// The drain was announced at this time. Streams are still accepted if there is no other tunnel.
-    Draining(Instant),
-    /// The peer refuses new streams.
-    Refusing,
-}
-
 /// One tunnel.
 #[derive(Debug)]
 pub struct Tunnel {
@@ -106,6 +96,8 @@ pub struct Tunnel {
     pub peer: Peer,
     /// The connection.
     pub connection: Connection,
+    /// The worker that drives the connection. Its streams cost least there.
+    pub worker: Handle,
     /// The bytes of its streams.
     pub traffic: Traffic,
     /// The credit that the peer has granted to its streams.
@@ -122,6 +114,10 @@ pub struct Tunnel {
     pub(crate) is_congested: AtomicBool,
     /// True if the peer has more to send than the tunnel carries.
     pub(crate) is_peer_congested: AtomicBool,
+    /// When packets of this gateway were last lost at a noticeable rate.
+    lossy_at: Mutex<Option<Instant>>,
+    /// True if the peer has said that it has lost no packets lately.
+    pub(crate) is_peer_loss_free: AtomicBool,
     /// True if new streams use another transport than this one.
     pub(crate) is_superseded: AtomicBool,
     /// True while the tunnel has been silent for so long that another one should be dialled.
@@ -146,7 +142,7 @@ pub struct StreamGuard {
 }
 
 impl Tunnel {
-    /// Creates a tunnel whose hellos were exchanged at `now`.
+    /// Creates a tunnel of the current worker, whose hellos were exchanged at `now`.
     #[must_use]
     pub fn new(
         info: TunnelInfo,
@@ -157,11 +153,15 @@ impl Tunnel {
         now: Instant,
     ) -> Self {
         Self {
+            lossy_at: Mutex::default(),
+            // A peer of version 1 never tells.
+            is_peer_loss_free: AtomicBool::new(!peer.is_version_1()),
             credits: Credits::new(info.dialled),
             rtt_us: AtomicU64::new(0),
             info,
             peer,
             connection,
+            worker: Handle::current(),
             traffic: Traffic::new(alarm),
             budget,
             outbox: Outbox::default(),
@@ -205,6 +205,17 @@ impl Tunnel {
     #[must_use]
     pub fn rtt_us(&self) -> u64 {
         self.rtt_us.load(Ordering::Relaxed)
+    }
+
+    /// Records that packets of this gateway are being lost at a noticeable rate.
+    pub fn on_loss(&self, now: Instant) {
+        *self.lossy_at.lock() = Some(now);
+    }
+
+    /// Returns true if no packets of this gateway were lost lately.
+    #[must_use]
+    pub fn is_loss_free(&self, now: Instant) -> bool {
+        self.lossy_at.lock().is_none_or(|at| now.saturating_duration_since(at) >= LOSS_MEMORY)
     }
 
     /// Returns a number that grows with every sign that the peer gets what is sent.
@@ -275,63 +286,6 @@ impl Tunnel {
     pub fn is_in_use(&self) -> bool {
         self.opened() > 0 || self.carried.load(Ordering::Relaxed) > 0
     }
-
-    /// Returns true once the peer drains or the tunnel is retired.
-    #[must_use]
-    pub fn is_draining(&self) -> bool {
-        *self.drain_state.borrow() != DrainState::Active
-    }
-
-    /// Records that the drain was announced at `now`.
-    pub fn mark_draining(&self, now: Instant) {
-        self.drain_state.send_if_modified(|state| {
-            let is_new = *state == DrainState::Active;
-            if is_new {
-                *state = DrainState::Draining(now);
-            }
-            is_new
-        });
-    }
-
-    /// Records that the peer refused a stream because it drains.
-    pub fn mark_refusing(&self) {
-        self.drain_state.send_replace(DrainState::Refusing);
-    }
-
-    /// Drains the tunnel, and lets it be closed once no stream is open.
-    pub fn retire(&self, now: Instant) {
-        self.retired_at.lock().get_or_insert(now);
-        self.mark_draining(now);
-    }
-
-    /// Returns when the tunnel was retired.
-    #[must_use]
-    pub fn retired_at(&self) -> Option<Instant> {
-        *self.retired_at.lock()
-    }
-
-    /// Returns true if the draining peer still accepts streams when there is no other tunnel.
-    #[must_use]
-    pub fn accepts_handover(&self, now: Instant) -> bool {
-        matches!(*self.drain_state.borrow(), DrainState::Draining(at) if now.saturating_duration_since(at) < HANDOVER_TIMEOUT)
-    }
-
-    /// Ends when the drain is announced.
-    pub async fn draining(&self) {
-        // The sender lives as long as `self`.
-        let _ = self.drain_state.subscribe().wait_for(|state| *state != DrainState::Active).await;
-    }
-
-    /// Returns true if the peer closed the tunnel at the end of its drain.
-    #[must_use]
-    pub fn closed_by_drain(&self) -> bool {
-        match self.connection.quic_error() {
-            Some(quinn::ConnectionError::ApplicationClosed(close)) => close.error_code == CloseCode::Drained.into(),
-            Some(_) => false,
-            // TCP closes without a reason.
-            None => self.is_draining() && self.connection.is_closed_by_peer(),
-        }
-    }
 }
 
 impl StreamGuard {
@@ -345,10 +299,4 @@ impl Drop for StreamGuard {
     fn drop(&mut self) {
         (self.counter)(&self.tunnel).fetch_sub(1, Ordering::Relaxed);
     }
-}
-
-/// Returns a duration in microseconds, as messages and reports have it.
-#[must_use]
-pub fn micros(duration: Duration) -> u64 {
-    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }

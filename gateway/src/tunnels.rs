@@ -5,6 +5,7 @@
 
 mod cluster;
 mod monitor;
+mod pick;
 mod row;
 mod transit;
 mod views;
@@ -23,13 +24,13 @@ use tokio::sync::watch;
 
 use self::cluster::ClusterTunnels;
 pub use self::{
+    pick::Pick,
     row::Row,
     transit::{MAX_OFFERED, TransitRoute},
     views::{Connectivity, ConnectivityMap, PathDetails, PathStatus},
 };
 use crate::{
     dial_failure::DialFailure,
-    path::{State, TunnelHealth},
     probes::Pace,
     throttling::{Load, Rates},
     transport::Transport,
@@ -40,17 +41,6 @@ use crate::{
 const RTT_CHANGE_DIVISOR: u64 = 4;
 /// Sidecars are not told of a new round trip that differs by less than this many microseconds.
 const MIN_RTT_CHANGE_US: u64 = 500;
-/// Routes in transit whose round trips differ by less than this share the streams.
-const TRANSIT_RTT_STEP_US: u64 = 20_000;
-
-/// A tunnel for a new stream.
-#[derive(Debug)]
-pub struct Pick {
-    /// The tunnel.
-    pub tunnel: Arc<Tunnel>,
-    /// True if another tunnel could be tried afterwards.
-    pub has_alternative: bool,
-}
 
 /// All tunnels. Clones share them.
 #[derive(Clone, Debug)]
@@ -189,58 +179,6 @@ impl Tunnels {
         &self.0.alarm
     }
 
-    /// Selects the tunnel for a new stream among those that `is_allowed` accepts and that are not in `tried`. Preferred
-    /// are tunnels that answer and do not drain, and lead to a gateway that was not tried, then those with the fewest
-    /// streams; ties are broken at random. A suspect tunnel is selected only if `accepts_suspect` is true and the path is
-    /// not lost.
-    #[must_use]
-    pub fn pick(
-        &self,
-        cluster: &ClusterName,
-        tried: &[Arc<Tunnel>],
-        is_allowed: impl Fn(&Tunnel) -> bool,
-        accepts_suspect: bool,
-    ) -> Option<Pick> {
-        let peers = self.0.clusters.lock();
-        let peer = peers.get(cluster)?;
-        let accepts_suspect = accepts_suspect && peer.state() != Some(State::Lost);
-        let is_candidate = |tunnel: &Arc<Tunnel>, health: TunnelHealth| {
-            let is_fit = health.is_usable() || (accepts_suspect && health == TunnelHealth::Suspect);
-            is_fit && is_allowed(tunnel) && !tried.iter().any(|other| Arc::ptr_eq(other, tunnel))
-        };
-        let candidates = peer.carrier_health(Instant::now()).map(|(monitor, health)| (&monitor.tunnel, health));
-        let candidates: Vec<_> = candidates.filter(|(tunnel, health)| is_candidate(tunnel, *health)).collect();
-        let (best, _) = candidates.iter().min_by_key(|(tunnel, health)| {
-            let was_tried = tried.iter().any(|other| other.peer.name == tunnel.peer.name);
-            let detour = tunnel.info.via().map(|_| tunnel.rtt_us() / TRANSIT_RTT_STEP_US);
-            let fitness = (tunnel.is_draining(), *health, tunnel.is_marked_suspect());
-            (fitness, was_tried, detour, tunnel.streams(), fastrand::u32(..))
-        })?;
-        Some(Pick { tunnel: Arc::clone(best), has_alternative: candidates.len() > 1 })
-    }
-
-    /// Returns a usable tunnel of a transport, or of the one in use.
-    #[must_use]
-    pub fn usable(&self, cluster: &ClusterName, transport: Option<Transport>) -> Option<Arc<Tunnel>> {
-        self.with(cluster, |peer| {
-            let usable = peer.usable(transport.unwrap_or(peer.selection.transport()));
-            let best = usable.min_by_key(|monitor| (monitor.tunnel.peer.is_version_1(), monitor.health));
-            best.map(|monitor| Arc::clone(&monitor.tunnel))
-        })?
-    }
-
-    /// Returns a tunnel on which a stream in transit can be passed on to `cluster`.
-    #[must_use]
-    pub fn for_passing_on(&self, cluster: &ClusterName) -> Option<Arc<Tunnel>> {
-        self.with(cluster, |peer| transit::direct_tunnels(peer).next().cloned())?
-    }
-
-    /// Returns the tunnel on which a route in transit begins.
-    #[must_use]
-    pub fn carrier(&self, route: &TransitRoute) -> Option<Arc<Tunnel>> {
-        self.with(&route.via, |via| transit::carrier(via, &route.cluster).cloned())?
-    }
-
     /// Returns a receiver of the routes in transit that should have a tunnel.
     #[must_use]
     pub fn transit_routes(&self) -> watch::Receiver<BTreeSet<TransitRoute>> {
@@ -354,60 +292,12 @@ fn has_changed(before: &BTreeMap<ClusterName, Connectivity>, now: &BTreeMap<Clus
     let differs = |before: &Connectivity, after: &Connectivity| {
         let difference = before.path.rtt_us.abs_diff(after.path.rtt_us);
         let rtt_changed = difference >= MIN_RTT_CHANGE_US && difference >= before.path.rtt_us / RTT_CHANGE_DIVISOR;
-        rtt_changed || before.path.state != after.path.state || before.tunnels != after.tunnels
+        let loss_changed = before.path.is_loss_free != after.path.is_loss_free;
+        rtt_changed || loss_changed || before.path.state != after.path.state || before.tunnels != after.tunnels
     };
     before.len() != now.len()
         || now.iter().any(|(name, view)| before.get(name).is_none_or(|before| differs(before, view)))
 }
 
 #[cfg(test)]
-mod tests {
-    use isthmus_core::{model::ClusterHealth, statement::GatewayAddresses};
-
-    use super::*;
-
-    fn west(gateways: &[&str]) -> RemoteCluster {
-        RemoteCluster {
-            name: "west".parse().unwrap(),
-            region: "west".into(),
-            trust_domain: "west.mesh.test".parse().unwrap(),
-            gateways: GatewayAddresses::udp_and_tcp(gateways.iter().map(|&gateway| gateway.to_owned()).collect()),
-            share: 1.0,
-            health: ClusterHealth::Unknown,
-            rtt_us: 0,
-        }
-    }
-
-    #[test]
-    fn a_path_is_reported_only_once_the_cluster_has_gateways_and_lost_when_none_answers() {
-        let later = Duration::from_secs(60);
-        let tunnels = Tunnels::new(later, false);
-        let start = Instant::now();
-        tunnels.set_clusters([&west(&[])], start);
-        tunnels.update_paths(start + later);
-        assert!(tunnels.path_details(start + later).is_empty(), "nothing is reported to control");
-        let states = |tunnels: &Tunnels| {
-            tunnels.connectivity().borrow().values().map(|current| current.path.state).collect::<Vec<_>>()
-        };
-        assert_eq!(states(&tunnels), [State::Lost], "sidecars use other gateways");
-        let dialled = start + later;
-        tunnels.set_clusters([&west(&["127.2.3.1:15443"])], dialled);
-        assert!(tunnels.path_details(dialled).is_empty() && states(&tunnels).is_empty(), "not determined yet");
-        tunnels.update_paths(dialled + Duration::from_secs(3));
-        let state = |tunnels: &Tunnels| tunnels.path_details(dialled).values().map(|detail| detail.status.state).next();
-        assert_eq!(state(&tunnels), Some(State::Lost));
-        let reason =
-            |tunnels: &Tunnels| tunnels.path_details(dialled).values().map(|detail| detail.reason.clone()).next();
-        tunnels.set_failure(
-            &west(&[]).name,
-            Transport::Quic,
-            "127.2.3.1:15443",
-            Some(DialFailure::no_answer("no answer")),
-        );
-        assert_eq!((state(&tunnels), reason(&tunnels)), (Some(State::Lost), Some("no answer".into())));
-        tunnels.set_clusters([&west(&[])], dialled);
-        assert_eq!(state(&tunnels), Some(State::Lost), "a determined state stays");
-        tunnels.set_clusters([], dialled);
-        assert_eq!(state(&tunnels), None);
-    }
-}
+mod tests;

@@ -28,7 +28,11 @@ struct Mesh {
 impl Mesh {
     /// Both clusters have the same application. West has addresses to dial east if `west_dials` is true.
     async fn new(west_dials: bool) -> Self {
-        let (east, west) = (Cluster::new("east"), Cluster::new("west"));
+        let east = Cluster::new("east");
+        let mut west = Cluster::new("west");
+        // With this many workers, a new address almost always leads to another one.
+        west.own_threads = true;
+        west.configure = |config| config.workers = Some(8);
         let mut east_gateway = east.gateway("gateway", NO_MEMBER, &[&west]);
         let west_gateway = west.gateway("gateway", NO_MEMBER, &[&east]);
         let (cable, app) = (Cable::new(west_gateway.tunnel).await, TcpListener::bind("127.0.0.1:0").await.unwrap());

@@ -7,11 +7,13 @@ use std::{
     time::{Duration, Instant},
 };
 
+use isthmus_http::ReadAhead;
 use isthmus_runtime::{
     slots::Slot,
     tls::{self, ClientAuth},
 };
-use quinn::crypto::rustls::HandshakeData;
+use isthmus_wire::MEMBER_ALPN;
+use quinn::{Endpoint, crypto::rustls::HandshakeData};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     sync::mpsc,
@@ -30,7 +32,7 @@ use crate::{
         Transport,
         connection::{CloseCode, Connection},
         counted::Counted,
-        tls::{HTTP2_ALPN, MEMBER_ALPN, server_config},
+        tls::{HTTP2_ALPN, server_config},
     },
     tunnel::{Tunnel, TunnelInfo},
 };
@@ -63,15 +65,15 @@ fn rejection(outcome: &'static str, reason: impl ToString) -> Rejection {
 }
 
 /// Accepts QUIC connections until the endpoint is closed.
-pub async fn accept_quic(context: Context) {
-    while let Some(incoming) = context.listener.endpoint.accept().await {
+pub async fn accept_quic(context: Context, endpoint: Endpoint) {
+    while let Some(incoming) = endpoint.accept().await {
         let is_busy = context.limits.handshakes.in_use() > RETRY_THRESHOLD;
         if is_busy && incoming.may_retry() && !incoming.remote_address_validated() {
             let _ = incoming.retry();
             continue;
         }
         let slot = context.limits.handshakes.acquire(incoming.remote_address().ip());
-        tokio::spawn(serve_quic(context.clone(), incoming, slot));
+        tokio::spawn(serve_quic(context.clone(), endpoint.clone(), incoming, slot));
     }
 }
 
@@ -86,7 +88,7 @@ pub async fn accept_relayed(context: Context, mut relayed: mpsc::Receiver<Relaye
     }
 }
 
-async fn serve_quic(context: Context, incoming: quinn::Incoming, slot: Slot) {
+async fn serve_quic(context: Context, endpoint: Endpoint, incoming: quinn::Incoming, slot: Slot) {
     let origin = Origin { address: incoming.remote_address(), transport: Transport::Quic, carrier: None };
     let signals = Arc::<Signals>::default();
     let handshake = async {
@@ -100,7 +102,7 @@ async fn serve_quic(context: Context, incoming: quinn::Incoming, slot: Slot) {
         drop(slot);
         return member::serve_quic(&context, &connection).await;
     }
-    let connection = Connection::over_quic(connection, context.listener.endpoint.clone(), signals);
+    let connection = Connection::over_quic(connection, endpoint, signals);
     start(&context, connection, Duration::ZERO, &origin, slot).await;
 }
 
@@ -112,7 +114,7 @@ where
     let handshake = async {
         let began = Instant::now();
         let acceptor = TlsAcceptor::from(server_config(&context.identity, &[HTTP2_ALPN], ClientAuth::Required));
-        let session = acceptor.accept(Counted::new(socket)).await;
+        let session = acceptor.accept(ReadAhead::new(Counted::new(socket))).await;
         let session = session.map_err(|error| rejection("handshake", tls::explain(&error)))?;
         let handshake_time = began.elapsed();
         let connection = Connection::over_tls(session.into(), origin.address).await;

@@ -187,11 +187,13 @@ async fn read_all(
         match message.message {
             Some(Message::Probe(probe)) => {
                 let congested = !tunnel.peer.is_version_1() && tunnel.is_congested.load(Ordering::Relaxed);
-                tunnel.outbox.send_probe_response(ProbeResponse { sequence: probe.sequence, congested });
+                let loss_free = !tunnel.peer.is_version_1() && tunnel.is_loss_free(now);
+                tunnel.outbox.send_probe_response(ProbeResponse { sequence: probe.sequence, congested, loss_free });
             }
             Some(Message::ProbeResponse(response)) => {
                 tunnel.on_probe_answer(response.sequence, now);
                 tunnel.is_peer_congested.store(response.congested, Ordering::Relaxed);
+                tunnel.is_peer_loss_free.store(response.loss_free, Ordering::Relaxed);
             }
             Some(Message::Credit(credit)) => tunnel.credits.apply(&credit),
             Some(Message::Heartbeat(statement)) => {

@@ -41,14 +41,15 @@ pub async fn maintain_all(context: Context) {
     loop {
         let snapshot = context.snapshots.current();
         context.tunnels.set_clusters(snapshot.clusters.values().map(AsRef::as_ref), Instant::now());
-        let wanted = target::wanted(&snapshot, &routes.borrow_and_update());
+        let wanted = target::wanted(&snapshot, &routes.borrow_and_update(), &context.workers);
         for (target, is_wanted) in &senders {
             is_wanted.send_if_modified(|is_wanted| std::mem::replace(is_wanted, wanted.contains(target)) != *is_wanted);
         }
         for target in wanted {
             senders.entry(target.clone()).or_insert_with(|| {
                 let (is_wanted, receiver) = watch::channel(true);
-                tasks.spawn(maintain(context.clone(), target, receiver));
+                let worker = context.workers.nth(target.index);
+                tasks.spawn_on(maintain(context.clone(), target, receiver), worker);
                 is_wanted
             });
         }
@@ -141,7 +142,7 @@ impl Dialler<'_> {
         self.count("up");
         self.set_failure(None);
         self.last_logged.clear();
-        let session = Session::start(self.context, established, self.target.ids());
+        let session = Session::start(self.context, established, self.target.ids(&self.context.workers));
         let tunnel = Arc::clone(session.tunnel());
         tracing::info!(tunnel = tunnel.info.id, gateway = tunnel.peer.name, "tunnel up");
         if let Some(silent) = self.current.replace(Current { tunnel, session: tokio::spawn(session.run()) }) {

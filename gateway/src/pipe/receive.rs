@@ -2,15 +2,20 @@
 //! tunnel never waits for a reader.
 
 use std::{
+    future::poll_fn,
     io::{self, IoSlice},
+    ops::Range,
     pin::Pin,
     sync::Arc,
-    task::Poll,
+    task::{Context, Poll, ready},
     time::Duration,
 };
 
 use bytes::{Buf, Bytes};
-use tokio::io::{AsyncWrite, AsyncWriteExt};
+use tokio::{
+    io::{AsyncWrite, AsyncWriteExt},
+    time::{Instant, timeout_at},
+};
 
 use crate::{
     flow::{backlog::Backlog, window::MAX_WINDOW},
@@ -19,8 +24,13 @@ use crate::{
     tunnel::Tunnel,
 };
 
-/// The most chunks that are read from a stream at once. A chunk is the payload of one packet.
-const MAX_CHUNKS: usize = 32;
+/// The chunks that are read from a stream at once: few at first, and more once those were not enough. A chunk is the payload
+/// of one packet.
+const FEW_CHUNKS: usize = 4;
+const MANY_CHUNKS: usize = 96;
+/// For this time the bytes of a reader that is behind stay where they have arrived. Most readers catch up by then, which
+/// saves copying their bytes into a backlog.
+const CATCH_UP_TIME: Duration = Duration::from_millis(50);
 /// A stream whose reader takes nothing for this time is reported as stalled.
 const STALLED_AFTER: Duration = Duration::from_secs(3);
 
@@ -31,14 +41,22 @@ pub(super) async fn run(
     grants: &mut Grants,
     tunnel: &Arc<Tunnel>,
 ) -> io::Result<()> {
-    let chunks = std::array::from_fn(|_| Bytes::new());
-    let mut delivery = Delivery { receive, to, grants, tunnel, chunks, has_ended: false };
+    let chunks = vec![Bytes::new(); FEW_CHUNKS];
+    let mut delivery = Delivery { receive, to, grants, tunnel, chunks, unwritten: 0..0, has_ended: false };
+    let mut behind_since = None;
     while !delivery.has_ended {
         let count = delivery.receive.read_chunks(&mut delivery.chunks).await?;
+        let has_read_all = count != Some(delivery.chunks.len());
         delivery.on_read(count);
-        if delivery.write_at_once(count.unwrap_or(0)).await? {
+        let at_once = poll_fn(|cx| Poll::Ready(delivery.poll_write(cx))).await?;
+        if at_once.is_pending() {
+            let deadline = *behind_since.get_or_insert_with(Instant::now) + CATCH_UP_TIME;
             // Few streams ever wait, and the others should not carry the state for it.
-            Box::pin(delivery.wait_for_reader()).await?;
+            Box::pin(delivery.wait_for_reader(deadline)).await?;
+        }
+        // If the reader has not kept this stream waiting, nothing is left in the transport.
+        if has_read_all && at_once.is_ready() {
+            behind_since = None;
         }
     }
     delivery.to.shutdown().await
@@ -50,46 +68,59 @@ struct Delivery<'a, W> {
     grants: &'a mut Grants,
     tunnel: &'a Arc<Tunnel>,
     /// What was read and is neither written nor in a backlog yet.
-    chunks: [Bytes; MAX_CHUNKS],
+    chunks: Vec<Bytes>,
+    /// The chunks that have bytes.
+    unwritten: Range<usize>,
     has_ended: bool,
 }
 
 impl<W: AsyncWrite + Unpin> Delivery<'_, W> {
     fn on_read(&mut self, count: Option<usize>) {
+        self.unwritten = 0..count.unwrap_or(0);
         if count.is_none() {
             self.has_ended = true;
             self.grants.on_end(self.tunnel);
         }
+        if count == Some(FEW_CHUNKS) {
+            self.chunks.resize(MANY_CHUNKS, Bytes::new());
+        }
     }
 
-    /// Writes as much of the first `count` chunks as the connection takes without waiting. Returns true if bytes are left.
-    async fn write_at_once(&mut self, count: usize) -> io::Result<bool> {
-        if count == 0 {
-            return Ok(false);
-        }
-        let slices = self.chunks.each_ref().map(|chunk| IoSlice::new(chunk));
-        let slices = slices.get(..count).unwrap_or(&slices);
-        let polled = std::future::poll_fn(|cx| Poll::Ready(Pin::new(&mut self.to).poll_write_vectored(cx, slices)));
-        let Poll::Ready(written) = polled.await else { return Ok(true) };
-        let mut written = not_zero(written?)?;
-        self.grants.on_consumed(self.tunnel, written);
-        for chunk in self.chunks.iter_mut().take(count) {
-            if written < chunk.len() {
-                chunk.advance(written);
-                return Ok(true);
+    /// Writes the chunks.
+    fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while let Some(chunks @ [_, ..]) = self.chunks.get_mut(self.unwritten.clone()) {
+            let to = Pin::new(&mut self.to);
+            let written = match &*chunks {
+                [chunk] => to.poll_write(cx, chunk),
+                _ => to.poll_write_vectored(cx, &chunks.iter().map(|chunk| IoSlice::new(chunk)).collect::<Vec<_>>()),
+            };
+            let mut written = not_zero(ready!(written)?)?;
+            self.grants.on_consumed(self.tunnel, written);
+            for chunk in chunks {
+                if written < chunk.len() {
+                    chunk.advance(written);
+                    break;
+                }
+                written -= std::mem::take(chunk).len();
+                self.unwritten.start += 1;
             }
-            written -= std::mem::take(chunk).len();
         }
-        Ok(false)
+        Poll::Ready(Ok(()))
     }
 
-    /// Writes the chunks as the reader takes them, and meanwhile reads on as far as the peer has credit.
-    async fn wait_for_reader(&mut self) -> io::Result<()> {
+    /// Writes the chunks as the reader takes them. From `deadline` on it also reads on, as far as the peer has credit.
+    async fn wait_for_reader(&mut self, deadline: Instant) -> io::Result<()> {
+        // A timeout lets a write pass that is ready, so a slow reader would never meet one that has already expired.
+        if Instant::now() < deadline
+            && let Ok(written) = timeout_at(deadline, poll_fn(|cx| self.poll_write(cx))).await
+        {
+            return written;
+        }
         let tunnel = self.tunnel;
         let mut backlog = Backlog::new(&tunnel.budget);
         self.move_chunks_to(&mut backlog)?;
         let mut stalled = None;
-        let mut progress_at = tokio::time::Instant::now();
+        let mut progress_at = Instant::now();
         while backlog.has_remaining() {
             // A peer without credits would send without end, so the transport has to hold it back.
             let reads_on = self.grants.limit_the_peer() && !self.has_ended;
@@ -97,7 +128,7 @@ impl<W: AsyncWrite + Unpin> Delivery<'_, W> {
                 biased;
                 written = self.to.write_buf(&mut backlog) => {
                     self.grants.on_consumed(tunnel, not_zero(written?)?);
-                    progress_at = tokio::time::Instant::now();
+                    progress_at = Instant::now();
                     stalled = None;
                 }
                 () = tunnel.budget.evicted() => {
@@ -117,7 +148,8 @@ impl<W: AsyncWrite + Unpin> Delivery<'_, W> {
     }
 
     fn move_chunks_to(&mut self, backlog: &mut Backlog<'_>) -> io::Result<()> {
-        self.chunks.iter_mut().for_each(|chunk| backlog.push(&std::mem::take(chunk)));
+        let unwritten = self.chunks.get_mut(std::mem::take(&mut self.unwritten)).unwrap_or_default();
+        unwritten.iter_mut().for_each(|chunk| backlog.push(&std::mem::take(chunk)));
         if backlog.remaining() > MAX_WINDOW {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "the peer sent more than it had credit for"));
         }

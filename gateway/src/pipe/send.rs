@@ -1,8 +1,15 @@
 //! Copies from a local connection into a stream, as far as the stream has credit.
 
-use std::io;
+use std::{
+    cell::Cell,
+    future::poll_fn,
+    io,
+    pin::pin,
+    task::{Context, Poll},
+};
 
-use bytes::{BufMut, BytesMut};
+use bytes::{BufMut, Bytes};
+use isthmus_http::batching::{PIECE_SIZE, TURN_SIZE};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, DuplexStream, Interest},
     net::tcp,
@@ -10,8 +17,10 @@ use tokio::{
 
 use crate::{flow::credits::SendCredit, transport::stream::SendHalf, tunnel::Tunnel};
 
-/// The bytes that are read at once. A quiet stream reads little at a time, because there may be thousands of them.
-const READ_SIZE: std::ops::RangeInclusive<usize> = 4 * 1024..=64 * 1024;
+thread_local! {
+    /// An empty buffer for the next read of any stream of this thread, so that a quiet stream holds none.
+    static SPARE: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+}
 
 /// The reading half of a local connection.
 pub(super) trait Source: AsyncRead + Unpin {
@@ -38,37 +47,50 @@ pub(super) async fn run(
     credit: Option<&SendCredit>,
     tunnel: &Tunnel,
 ) -> io::Result<()> {
-    let mut buffer = BytesMut::new();
-    let mut capacity = *READ_SIZE.start();
+    let mut bytes_in_turn = 0;
     loop {
         if let Some(credit) = credit.filter(|credit| credit.available() == 0) {
-            // The remote reader may have stopped for good, so the stream waits without a buffer.
-            buffer = BytesMut::new();
             tokio::select! {
                 () = credit.granted() => {}
                 () = from.reset() => return Err(io::ErrorKind::ConnectionReset.into()),
                 _ = send.stopped() => return Err(stopped()),
             }
         }
-        let allowed = credit.map_or(usize::MAX, SendCredit::available);
-        buffer.reserve(capacity.min(allowed));
-        let mut limited = (&mut buffer).limit(allowed);
-        let read = tokio::select! {
+        let allowed = || credit.map_or(usize::MAX, SendCredit::available);
+        let piece = tokio::select! {
             biased;
-            read = from.read_buf(&mut limited) => read?,
+            piece = poll_fn(|context| poll_piece(context, &mut from, allowed())) => piece?,
             _ = send.stopped() => return Err(stopped()),
         };
-        if read == 0 {
+        if piece.is_empty() {
             return finish(send, credit, tunnel).await;
         }
-        tunnel.traffic.add_sent(read);
+        tunnel.traffic.add_sent(piece.len());
         if let Some(credit) = credit {
-            credit.spend(read);
+            credit.spend(piece.len());
         }
-        let wanted = if read >= capacity { capacity * 2 } else { capacity.min(read * 2) };
-        capacity = wanted.clamp(*READ_SIZE.start(), *READ_SIZE.end());
-        send.write(buffer.split().freeze()).await?;
+        bytes_in_turn += piece.len();
+        send.write(piece).await?;
+        if bytes_in_turn >= TURN_SIZE {
+            bytes_in_turn = 0;
+            tokio::task::yield_now().await;
+        }
     }
+}
+
+/// Reads up to `allowed` bytes, or none at the orderly end.
+fn poll_piece(context: &mut Context<'_>, from: &mut impl Source, allowed: usize) -> Poll<io::Result<Bytes>> {
+    let mut buffer = SPARE.take();
+    buffer.reserve_exact(PIECE_SIZE);
+    let polled = pin!(from.read_buf(&mut (&mut buffer).limit(allowed))).poll(context);
+    if buffer.len() >= PIECE_SIZE / 2 {
+        return Poll::Ready(Ok(buffer.into()));
+    }
+    // The bytes stay until the peer has acknowledged them, and a few must not keep a large buffer so long.
+    let piece = Bytes::copy_from_slice(&buffer);
+    buffer.clear();
+    SPARE.set(buffer);
+    polled.map_ok(|_| piece)
 }
 
 /// Ends this direction, and waits until the peer has received everything, because a draining gateway closes its tunnels

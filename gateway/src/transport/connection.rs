@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use isthmus_http::{ReadAhead, batching::TLS_SEND_BUFFER};
 use quinn::{ConnectionError, VarInt};
 use rustls_pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -98,16 +99,22 @@ impl Connection {
     ///
     /// # Errors
     /// If the session breaks, or the peer does not speak HTTP/2.
-    pub async fn over_tls<T>(session: TlsStream<Counted<T>>, address: SocketAddr) -> io::Result<Self>
+    pub async fn over_tls<T>(session: TlsStream<ReadAhead<Counted<T>>>, address: SocketAddr) -> io::Result<Self>
     where
         T: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let (socket, state) = session.get_ref();
-        let counters = socket.counters();
+        let counters = socket.get_ref().counters();
         let peer_chain = state.peer_certificates().map(<[_]>::to_vec).unwrap_or_default();
         let multiplexer = match session {
-            TlsStream::Client(_) => Multiplexer::dial(session).await?,
-            TlsStream::Server(_) => Multiplexer::accept(session).await?,
+            TlsStream::Client(mut session) => {
+                session.get_mut().1.set_buffer_limit(Some(TLS_SEND_BUFFER));
+                Multiplexer::dial(session).await?
+            }
+            TlsStream::Server(mut session) => {
+                session.get_mut().1.set_buffer_limit(Some(TLS_SEND_BUFFER));
+                Multiplexer::accept(session).await?
+            }
         };
         Ok(Self { kind: Kind::Http2 { multiplexer, counters, address }, peer_chain, local_reason: OnceLock::new() })
     }

@@ -6,10 +6,11 @@
 
 pub mod halves;
 
-use std::{io, sync::Arc};
+use std::{future::poll_fn, io, pin::pin, sync::Arc};
 
 use bytes::Bytes;
 use h2::{client, server};
+use isthmus_http::http2::Corked;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     sync::{Mutex, mpsc, watch},
@@ -49,8 +50,9 @@ impl Multiplexer {
     /// If the session breaks.
     pub async fn dial(session: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) -> io::Result<Self> {
         let drivers = Drivers::default();
-        let (requests, outer) = client_builder().handshake(session).await.map_err(io::Error::other)?;
-        drivers.spawn(outer);
+        let session = Corked::new(session);
+        let (requests, outer) = client_builder().handshake(session.clone()).await.map_err(io::Error::other)?;
+        drivers.spawn(joining_writes(session, outer));
         let (send, receive) = open(requests.clone()).await?;
         let (accepted, incoming) = mpsc::channel(MAX_STREAMS as usize);
         // The peer's preface takes a round trip, for which the hello need not wait.
@@ -67,9 +69,10 @@ impl Multiplexer {
     /// If the session breaks, or the peer does not speak HTTP/2.
     pub async fn accept(session: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) -> io::Result<Self> {
         let drivers = Drivers::default();
-        let outer = server_builder().handshake(session).await.map_err(io::Error::other)?;
+        let session = Corked::new(session);
+        let outer = server_builder().handshake(session.clone()).await.map_err(io::Error::other)?;
         let (accepted, mut incoming) = mpsc::channel(MAX_STREAMS as usize);
-        drivers.spawn(accept_all(outer, accepted));
+        drivers.spawn(joining_writes(session, accept_all(outer, accepted)));
         let (send, receive) = incoming.recv().await.ok_or(io::ErrorKind::UnexpectedEof)?;
         let handshake = client_builder().handshake(tokio::io::join(receive, send));
         let (requests, inner) = handshake.await.map_err(io::Error::other)?;
@@ -137,6 +140,12 @@ impl Drop for Drivers {
     fn drop(&mut self) {
         set_end(&self.end, End::Closed);
     }
+}
+
+/// Drives a connection so that the frames of each poll reach `session` in one write.
+async fn joining_writes<T: AsyncWrite + Unpin, R>(session: Corked<T>, connection: impl Future<Output = R>) -> R {
+    let mut connection = pin!(connection);
+    poll_fn(|context| session.collect(context, |context| connection.as_mut().poll(context))).await
 }
 
 /// Records why the connection ended. The first reason stays.

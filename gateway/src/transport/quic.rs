@@ -10,19 +10,21 @@ use std::{
 use aws_lc_rs::{hkdf, hmac};
 use isthmus_core::name::SpiffeId;
 use isthmus_runtime::{disk, identity::Identity, listen, tls::ClientAuth};
+use isthmus_wire::MEMBER_ALPN;
 use quinn::{
     ClientConfig, Endpoint, EndpointConfig, IdleTimeout, ServerConfig, TransportConfig,
     crypto::rustls::{QuicClientConfig, QuicServerConfig},
 };
-use quinn_proto::HashedConnectionIdGenerator;
 
 use super::{
     MAX_STREAMS, STREAM_WINDOW, TUNNEL_WINDOW,
-    tls::{self, MEMBER_ALPN, QUIC_ALPN},
+    tls::{self, QUIC_ALPN},
+    udp::{Socket, steering::Steering},
 };
 use crate::{
     congestion::{BoundedBbr, Signals},
     error::Error,
+    workers::Workers,
 };
 
 /// The gateway itself closes silent tunnels. QUIC's idle timeout is longer by this time, and ends other connections.
@@ -46,14 +48,16 @@ pub struct BufferSizes {
     pub send: usize,
 }
 
-/// The endpoint that accepts QUIC connections.
+/// The port that accepts QUIC connections.
 #[derive(Clone, Debug)]
 pub struct Listener {
-    /// The endpoint.
-    pub endpoint: Endpoint,
-    /// The buffers of its socket. The sockets of dialled tunnels get the same.
+    /// Its address.
+    pub address: SocketAddr,
+    /// The endpoint of each worker, in their order.
+    pub endpoints: Arc<[Endpoint]>,
+    /// The buffers of each socket. The sockets of dialled tunnels get the same.
     pub buffers: BufferSizes,
-    config: ServerConfig,
+    config: Arc<ServerConfig>,
 }
 
 /// Creates QUIC endpoints and configurations.
@@ -72,23 +76,43 @@ impl Quic {
         Self { identity, offload, idle_timeout: outage_timeout + IDLE_MARGIN }
     }
 
-    /// Opens the endpoint on `address`, which accepts tunnels and federation members.
+    /// Opens an endpoint on `address` for each worker. They accept tunnels and federation members.
     ///
     /// # Errors
     /// [`Error`] if the address is in use or the secret cannot be stored.
-    pub fn listen(&self, address: SocketAddr, state_dir: &Path) -> Result<Listener, Error> {
+    pub fn listen(&self, address: SocketAddr, state_dir: &Path, workers: &Workers) -> Result<Listener, Error> {
         let secret = load_or_create_secret(state_dir)?;
         let reset_key = Arc::new(hmac::Key::new(hmac::HMAC_SHA256, &secret));
-        let socket = listen::udp_std(address, false)?;
-        let buffers = set_buffer_sizes(&socket)?;
-        let mut endpoint_config = EndpointConfig::new(reset_key);
         // A restarted gateway recognises connection ids that it issued before, and answers them with a reset. It
         // ignores all others.
         let cid_key = secret.iter().take(8).fold(0u64, |key, byte| key << 8 | u64::from(*byte));
-        endpoint_config.cid_generator(move || Box::new(HashedConnectionIdGenerator::from_key(cid_key)));
         let config = self.server_config(&secret)?;
-        let endpoint = Endpoint::new(endpoint_config, Some(config.clone()), socket, runtime()?)?;
-        Ok(Listener { endpoint, buffers, config })
+        // The first socket shares its port only after it is bound, so that it fails if another process has the port.
+        let first = listen::udp_std(address, false)?;
+        socket2::SockRef::from(&first).set_reuse_port(workers.count() > 1)?;
+        let address = first.local_addr()?;
+        let buffers = set_buffer_sizes(&first)?;
+        let mut sockets = vec![first];
+        while sockets.len() < workers.count() {
+            let socket = listen::udp_std(address, true)?;
+            set_buffer_sizes(&socket)?;
+            sockets.push(socket);
+        }
+        let mut endpoints = Vec::new();
+        for (socket, steering) in sockets.into_iter().zip(Steering::among(workers.count())) {
+            // A socket and the tasks of its endpoint belong to the runtime in which they are created.
+            let _entered = workers.nth(endpoints.len()).enter();
+            let mut endpoint_config = EndpointConfig::new(reset_key.clone());
+            endpoint_config.cid_generator(steering.connection_ids(cid_key));
+            let socket = Socket::new(socket, Some(steering))?;
+            endpoints.push(Endpoint::new_with_abstract_socket(
+                endpoint_config,
+                Some(config.clone()),
+                socket,
+                runtime()?,
+            )?);
+        }
+        Ok(Listener { address, endpoints: endpoints.into(), buffers, config: Arc::new(config) })
     }
 
     /// Opens an endpoint on a free port of `address`, for one dialled tunnel. Load balancers distribute connections by
@@ -99,7 +123,7 @@ impl Quic {
     pub fn client_endpoint(&self, address: IpAddr) -> Result<Endpoint, Error> {
         let socket = listen::udp_std(SocketAddr::new(address, 0), false)?;
         set_buffer_sizes(&socket)?;
-        Ok(Endpoint::new(EndpointConfig::default(), None, socket, runtime()?)?)
+        Ok(Endpoint::new_with_abstract_socket(EndpointConfig::default(), None, Socket::new(socket, None)?, runtime()?)?)
     }
 
     fn server_config(&self, secret: &[u8]) -> Result<ServerConfig, Error> {
@@ -121,7 +145,7 @@ impl Quic {
     pub fn accept_config(&self, listener: &Listener, signals: Arc<Signals>) -> Arc<ServerConfig> {
         let mut transport = self.transport_config(signals);
         transport.max_concurrent_bidi_streams(1u32.into()).receive_window(ANONYMOUS_WINDOW.into());
-        let mut config = listener.config.clone();
+        let mut config = ServerConfig::clone(&listener.config);
         config.transport_config(Arc::new(transport));
         Arc::new(config)
     }

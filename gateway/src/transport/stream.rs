@@ -126,11 +126,7 @@ impl ReceiveHalf {
     pub async fn read_chunks(&mut self, chunks: &mut [Bytes]) -> io::Result<Option<usize>> {
         match self {
             Self::Quic(receive) => Ok(receive.read_chunks(chunks).await?),
-            Self::Http2(receive) => {
-                let Some(chunk) = std::future::poll_fn(|cx| receive.poll_chunk(cx)).await? else { return Ok(None) };
-                *chunks.first_mut().ok_or(io::ErrorKind::InvalidInput)? = chunk;
-                Ok(Some(1))
-            }
+            Self::Http2(receive) => std::future::poll_fn(|cx| receive.poll_chunks(cx, chunks)).await,
         }
     }
 }

@@ -5,12 +5,10 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
+use isthmus_wire::MAX_SEGMENT_SIZE;
 use socket2::SockRef;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
-/// The largest segment between clusters. It also fits paths that are too narrow for QUIC. Linux by default never notices a
-/// path that drops larger packets without an ICMP message.
-const MAX_SEGMENT_SIZE: u32 = 1024;
 /// The most bytes that wait unsent in the kernel. More would only delay probes and small requests behind bulk data, and
 /// be held for readers that have stopped.
 const MAX_UNSENT: u32 = 64 * 1024;

@@ -15,8 +15,6 @@ use rustls::{ClientConfig, ServerConfig};
 pub const QUIC_ALPN: &[u8] = b"isthmus-tunnel/1";
 /// The ALPN protocol of tunnels over TCP and in transit. Gateways of version 1 close a connection that offers it.
 pub const HTTP2_ALPN: &[u8] = b"isthmus-tunnel-h2/1";
-/// The ALPN protocol of federation members.
-pub const MEMBER_ALPN: &[u8] = b"isthmus-member/1";
 /// TLS requires a server name. The verifier ignores it and checks the SPIFFE identity.
 pub const SERVER_NAME: &str = "gateway.isthmus.internal";
 

@@ -219,7 +219,7 @@ impl ClusterTunnels {
         for tunnel in self.tunnels.iter().map(|monitor| &monitor.tunnel) {
             tunnel.is_superseded.store(tunnel.info.transport != self.selection.transport(), Ordering::Relaxed);
         }
-        // A stream and the tunnels that its own side dialled are on the same thread, and those come first.
+        // The tunnels that this gateway dialled come first, because each of its workers has one.
         if let Some(first) = of(self.selection.transport()).find(|monitor| works(monitor)) {
             self.uses_dialled = first.tunnel.info.dialled;
         }

@@ -38,6 +38,9 @@ const AVERAGING: Duration = Duration::from_secs(2);
 /// A tunnel is congested if the network limits its sending for this part of the time.
 const CONGESTED_SHARE: f64 = 0.6;
 
+/// From this loss on, enough requests on a shared stream would wait for a packet of another to show in their p99.
+const NOTICEABLE_LOSS: f64 = 0.0005;
+
 /// Sums in which older parts count less and less.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Recent {
@@ -189,6 +192,9 @@ impl Monitor {
             limited: self.recent.limited * kept + if is_limited { 1.0 - kept } else { 0.0 },
         };
         self.tunnel.is_congested.store(self.recent.limited > CONGESTED_SHARE, Ordering::Relaxed);
+        if lost > 0.0 && self.recent.lost_packets >= self.recent.sent_packets * NOTICEABLE_LOSS {
+            self.tunnel.on_loss(now);
+        }
     }
 
     /// Returns how often this tunnel needs probes for the sake of its own streams.

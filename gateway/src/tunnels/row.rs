@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use isthmus_runtime::wall_clock::millis;
 use serde::Serialize;
 
 use super::monitor::{Monitor, loss_ppm};
@@ -30,7 +31,7 @@ impl Monitor {
             congestion: if tunnel.info.transport == Transport::Quic { "bbr, bounded" } else { "of the carrier" },
             rtt_us: tunnel.rtt_us(),
             loss_ppm: loss_ppm(std::iter::once(self)),
-            silent_ms: u64::try_from(now.saturating_duration_since(self.answered_at).as_millis()).unwrap_or(u64::MAX),
+            silent_ms: millis(now.saturating_duration_since(self.answered_at)),
             streams: tunnel.streams(),
             stalled_streams: tunnel.stalled_streams(),
             bytes_sent: bytes.sent,

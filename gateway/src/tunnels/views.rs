@@ -34,6 +34,8 @@ pub struct PathStatus {
     pub state: State,
     /// The smallest round trip of its tunnels in microseconds; 0 if it has none.
     pub rtt_us: u64,
+    /// True if it has tunnels, and they have lost no packets lately in either direction.
+    pub is_loss_free: bool,
 }
 
 /// The path to a cluster in detail, for reports to control.
@@ -89,7 +91,16 @@ impl ClusterTunnels {
         let former = former.map(|monitor| (monitor, monitor.health.max(TunnelHealth::Draining)));
         let tunnels = self.carrier_health(now).chain(former);
         let tunnels = tunnels.map(|(monitor, health)| (monitor.tunnel.info.id.clone(), health)).collect();
-        Some(Connectivity { path: PathStatus { state, rtt_us: self.rtt_us() }, tunnels })
+        Some(Connectivity { path: self.status(state, now), tunnels })
+    }
+
+    fn status(&self, state: State, now: Instant) -> PathStatus {
+        let is_loss_free = |monitor: &Monitor| {
+            let tunnel = &monitor.tunnel;
+            tunnel.is_loss_free(now) && tunnel.is_peer_loss_free.load(Ordering::Relaxed)
+        };
+        let is_loss_free = self.carriers().next().is_some() && self.carriers().all(is_loss_free);
+        PathStatus { state, rtt_us: self.rtt_us(), is_loss_free }
     }
 
     /// Returns the carrier with the shortest round trip. That of a silent one may be out of date.
@@ -108,7 +119,7 @@ impl ClusterTunnels {
         let detour = self.detour().filter(|_| state == State::Up);
         let dial_failure = |transport| self.failures.of(transport).map(|failure| failure.reason().to_owned());
         Some(PathDetails {
-            status: PathStatus { state, rtt_us: self.rtt_us() },
+            status: self.status(state, now),
             loss_ppm: loss_ppm(self.carriers()),
             silent_for: self.answered_at.map_or(Duration::ZERO, |at| now.saturating_duration_since(at)),
             tunnels: u32::try_from(up).unwrap_or(u32::MAX),

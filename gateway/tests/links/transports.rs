@@ -1,17 +1,22 @@
 //! TCP carries what QUIC cannot, and any tunnel that works is used.
 
-use std::sync::Arc;
+use std::{collections::HashSet, sync::Arc, time::Instant};
 
+use isthmus_core::statement::Consumers;
 use isthmus_gateway::{
     link_test::{self, Phase},
     transport::{Transport, tls as gateway_tls},
+    tunnel::Tunnel,
 };
 use isthmus_runtime::tls;
-use tokio::{io::AsyncWriteExt, net::TcpStream};
+use tokio::{
+    io::AsyncWriteExt,
+    net::{TcpListener, TcpStream},
+};
 
 use crate::{
-    link::{Link, expect_reset, reset, wait_for_transport},
-    support::{Cluster, LIMIT, NO_MEMBER, Running, echo},
+    link::{Link, connect, expect_reset, reset, wait_for_transport, wait_until},
+    support::{Cluster, LIMIT, NO_MEMBER, Running, echo, reviews},
 };
 
 async fn wait_for_finding(gateway: &mut Running, kind: &str) -> String {
@@ -107,11 +112,56 @@ async fn a_quic_client_without_a_certificate_reaches_the_member_and_gets_no_tunn
             quinn::ClientConfig::new(Arc::new(quinn::crypto::rustls::QuicClientConfig::try_from(config).unwrap()));
         endpoint.connect_with(config, gateway.tunnel, "gateway").unwrap().await.unwrap()
     };
-    let member = connect(gateway_tls::MEMBER_ALPN).await;
+    let member = connect(isthmus_wire::MEMBER_ALPN).await;
     let (mut send, mut receive) = member.open_bi().await.unwrap();
     send.write_all(b"a ClientHello").await.unwrap();
     send.shutdown().await.unwrap();
     assert_eq!(receive.read_to_end(100).await.unwrap(), b"a ClientHello");
     let reason = tokio::time::timeout(LIMIT, connect(gateway_tls::QUIC_ALPN).await.closed()).await.unwrap();
     assert!(reason.to_string().contains("needs the certificate of a gateway"), "{reason}");
+}
+
+#[tokio::test]
+async fn each_worker_carries_a_tunnel_of_each_transport_and_its_streams() {
+    let mut east = Cluster::new("east");
+    east.own_threads = true;
+    east.configure = |config| config.workers = Some(3);
+    let west = Cluster::new("west");
+    let mut east_gateway = east.gateway("gateway", NO_MEMBER, &[&west]);
+    let west_gateway = west.gateway("gateway", NO_MEMBER, &[&east]);
+    let app = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    west_gateway.apply(reviews(Consumers::All, &[("reviews-1", app.local_addr().unwrap())]));
+    west_gateway.apply([east.remote_cluster_at(&[])]);
+    east_gateway.apply([west.remote_cluster_with(&[west_gateway.tunnel], &[west_gateway.edge])]);
+    east_gateway.wait_for_tunnels(6).await;
+    wait_for_transport(&mut east_gateway, "west", Transport::Quic).await;
+    let mut open = Vec::new();
+    for _ in 0..3 {
+        let mut ends = connect(&east, &east_gateway, "west", &app).await;
+        ends.expect_to_carry().await;
+        open.push(ends);
+    }
+    let tunnels = east_gateway.context.tunnels.all();
+    let workers_of = |is_counted: fn(&Tunnel) -> bool| {
+        tunnels
+            .iter()
+            .filter(|tunnel| is_counted(tunnel))
+            .map(|tunnel| tunnel.worker.id())
+            .collect::<HashSet<_>>()
+            .len()
+    };
+    assert_eq!(workers_of(|tunnel| tunnel.info.transport == Transport::Tcp), 3);
+    assert_eq!(workers_of(|tunnel| tunnel.streams() > 0), 3);
+}
+
+#[tokio::test]
+async fn a_path_is_free_of_loss_until_packets_are_lost() {
+    let link = Link::new(&[Transport::Quic], |_| ()).await;
+    let is_loss_free = || link.east_gateway.context.tunnels.connectivity().borrow()[&link.west.name].path.is_loss_free;
+    wait_until("the path is free of loss", is_loss_free).await;
+    for tunnel in link.west_gateway.context.tunnels.all() {
+        tunnel.on_loss(Instant::now());
+    }
+    link.connect().await.expect_to_carry().await;
+    wait_until("east knows that west loses packets", || !is_loss_free()).await;
 }

@@ -20,7 +20,7 @@ use isthmus_gateway::{
     frame_reader,
     metrics::Metrics,
     run::{Gateway, Ports},
-    threads::Threads,
+    workers::Threads,
 };
 use isthmus_runtime::{
     config::Common,
@@ -157,12 +157,13 @@ impl Cluster {
             outage_timeout_seconds: OUTAGE_TIMEOUT_SECONDS,
             stream_memory_mib: STREAM_MEMORY_MIB,
             transit: false,
+            workers: Some(2),
         };
         (self.configure)(&mut config);
         let (trigger, drain) = Drain::pair();
         let metrics = Metrics::new(&prometheus::Registry::new()).unwrap();
         let identity = self.identity(account, others);
-        let threads = if self.own_threads { Threads::start().unwrap() } else { Threads::current() };
+        let threads = if self.own_threads { Threads::start(config.workers()).unwrap() } else { Threads::current() };
         let gateway = Gateway::bind(&config, ports, identity, metrics, drain, threads)?;
         let (tunnel, edge, local) = (gateway.tunnel, gateway.edge, gateway.local);
         let (context, (reports, received)) = (gateway.context.clone(), mpsc::unbounded_channel());

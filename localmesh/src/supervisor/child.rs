@@ -144,7 +144,7 @@ impl Spawner {
             .arg(self.state.process_config(&process.cluster, &process.name))
             .env(PARENT_PID_VAR, std::process::id().to_string())
             // Keeps the unused receive buffers of tunnels out of memory (docs/architecture/gateways.md).
-            .env("MIMALLOC_ARENA_MAX_OBJECT_SIZE", "2MiB")
+            .env("MIMALLOC_ARENA_MAX_OBJECT_SIZE", "4MiB")
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log)

@@ -2,12 +2,13 @@
 
 use std::{
     collections::BTreeSet,
-    net::{IpAddr, SocketAddr},
+    net::SocketAddr,
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use isthmus_core::name::{ClusterName, SpiffeId};
+use isthmus_http::ReadAhead;
 use isthmus_wire::tunnel::{Header, Purpose};
 use rustls_pki_types::ServerName;
 use tokio::{
@@ -88,7 +89,7 @@ async fn over_quic(context: &Context, peer: SpiffeId, address: SocketAddr) -> Re
     let began = Instant::now();
     let signals = Arc::<Signals>::default();
     let config = context.quic.client_config(peer, Arc::clone(&signals)).map_err(DialError::setup)?;
-    let endpoint = context.quic.client_endpoint(local_address(context)?).map_err(DialError::setup)?;
+    let endpoint = context.quic.client_endpoint(context.listener.address.ip()).map_err(DialError::setup)?;
     let connecting = endpoint.connect_with(config, address, SERVER_NAME).map_err(DialError::setup)?;
     // The handshake of QUIC takes one round trip.
     let connection = timeout(FIRST_ANSWER_TIMEOUT, connecting).await??;
@@ -97,7 +98,7 @@ async fn over_quic(context: &Context, peer: SpiffeId, address: SocketAddr) -> Re
 }
 
 async fn over_tcp(context: &Context, peer: SpiffeId, address: SocketAddr) -> Result<Connected, DialError> {
-    let connecting = tcp::connect(local_address(context)?, address);
+    let connecting = tcp::connect(context.listener.address.ip(), address);
     let socket = timeout(FIRST_ANSWER_TIMEOUT, connecting).await?.map_err(DialError::Tcp)?;
     over_tls(context, peer, socket, address).await
 }
@@ -126,14 +127,10 @@ where
     let began = Instant::now();
     let connector = TlsConnector::from(tls::client_config(&context.identity, peer, HTTP2_ALPN));
     let name = ServerName::try_from(SERVER_NAME).map_err(DialError::setup)?;
-    let session = connector.connect(name, Counted::new(socket)).await.map_err(DialError::Tls)?;
+    let session = connector.connect(name, ReadAhead::new(Counted::new(socket))).await.map_err(DialError::Tls)?;
     let handshake_time = began.elapsed();
     let connection = Connection::over_tls(session.into(), address).await.map_err(DialError::Tls)?;
     Ok(Connected { connection, handshake_time, carrier: None })
-}
-
-fn local_address(context: &Context) -> Result<IpAddr, DialError> {
-    Ok(context.listener.endpoint.local_addr().map_err(DialError::setup)?.ip())
 }
 
 /// Resolves the name anew for each attempt, because the addresses of a load balancer change, and takes a different

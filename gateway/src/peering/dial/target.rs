@@ -7,11 +7,11 @@ use isthmus_core::{
     name::{ClusterName, TrustDomain},
 };
 
-use crate::{snapshot::Snapshot, transport::Transport, tunnels::TransitRoute};
+use crate::{snapshot::Snapshot, transport::Transport, tunnels::TransitRoute, workers::Workers};
 
-/// The tunnels that are dialled to each address with each transport. With a single one, everything would depend on one
-/// flow through the network, and a load balancer could not spread them.
-const TUNNELS_PER_ADDRESS: usize = 2;
+/// The fewest tunnels that are dialled to each address with each transport. With a single one, everything would depend on
+/// one flow through the network, and a load balancer could not spread them.
+const MIN_TUNNELS_PER_ADDRESS: usize = 2;
 /// The most addresses of one cluster that are dialled with each transport.
 const MAX_ADDRESSES: usize = 16;
 
@@ -56,18 +56,23 @@ pub(super) struct Target {
 
 impl Target {
     /// Returns the ids that its tunnels can have. A later one is for a tunnel that replaces one that is still open.
-    pub(super) fn ids(&self) -> impl Iterator<Item = String> {
+    pub(super) fn ids(&self, workers: &Workers) -> impl Iterator<Item = String> + use<'_> {
         let way = match &self.way {
             Way::Quic(address) => address.clone(),
             Way::Tcp(address) => format!("{address}/tcp"),
             Way::Transit(via) => format!("via-{via}"),
         };
-        (self.index..).step_by(TUNNELS_PER_ADDRESS).map(move |index| format!("{}/{way}/{index}", self.cluster))
+        (self.index..).step_by(tunnels_per_address(workers)).map(move |index| format!("{}/{way}/{index}", self.cluster))
     }
 }
 
+/// Each worker has a tunnel of its own to each address, so that one link can use all cores.
+fn tunnels_per_address(workers: &Workers) -> usize {
+    workers.count().max(MIN_TUNNELS_PER_ADDRESS)
+}
+
 /// Returns all targets: the addresses of the snapshot, and the routes in transit.
-pub(super) fn wanted(snapshot: &Snapshot, routes: &BTreeSet<TransitRoute>) -> BTreeSet<Target> {
+pub(super) fn wanted(snapshot: &Snapshot, routes: &BTreeSet<TransitRoute>, workers: &Workers) -> BTreeSet<Target> {
     let target = |cluster: &RemoteCluster, way, index| Target {
         cluster: cluster.name.clone(),
         trust_domain: cluster.trust_domain.clone(),
@@ -79,7 +84,7 @@ pub(super) fn wanted(snapshot: &Snapshot, routes: &BTreeSet<TransitRoute>) -> BT
         let over_quic = cluster.gateways.udp.iter().take(MAX_ADDRESSES).cloned().map(Way::Quic);
         let over_tcp = cluster.gateways.tcp.iter().take(MAX_ADDRESSES).cloned().map(Way::Tcp);
         for way in over_quic.chain(over_tcp) {
-            targets.extend((0..TUNNELS_PER_ADDRESS).map(|index| target(cluster, way.clone(), index)));
+            targets.extend((0..tunnels_per_address(workers)).map(|index| target(cluster, way.clone(), index)));
         }
     }
     for route in routes {

@@ -94,6 +94,8 @@ pub struct Receiver {
     body: Body,
     /// The rest of a chunk that was read in part.
     unread: Bytes,
+    /// The error that followed the chunks of the last read.
+    failure: Option<io::Error>,
 }
 
 #[derive(Debug)]
@@ -104,15 +106,37 @@ enum Body {
 
 impl Receiver {
     pub(super) fn of_response(response: ResponseFuture) -> Self {
-        Self { body: Body::Awaited(response), unread: Bytes::new() }
+        Self { body: Body::Awaited(response), unread: Bytes::new(), failure: None }
     }
 
     pub(super) fn of_request(body: RecvStream) -> Self {
-        Self { body: Body::Open(body), unread: Bytes::new() }
+        Self { body: Body::Open(body), unread: Bytes::new(), failure: None }
+    }
+
+    /// Fills the first of `chunks` with all that has arrived, and returns their number, or `None` at the orderly end.
+    pub fn poll_chunks(&mut self, cx: &mut Context<'_>, chunks: &mut [Bytes]) -> Poll<io::Result<Option<usize>>> {
+        let mut count = 0;
+        for place in chunks {
+            match self.poll_chunk(cx) {
+                Poll::Ready(Ok(Some(chunk))) => *place = chunk,
+                other if count == 0 => return other.map_ok(|_| None),
+                Poll::Ready(Err(error)) => {
+                    self.failure = Some(error);
+                    break;
+                }
+                // The next read meets the end again.
+                Poll::Ready(Ok(None)) | Poll::Pending => break,
+            }
+            count += 1;
+        }
+        Poll::Ready(Ok(Some(count)))
     }
 
     /// Returns the next bytes, or `None` at the orderly end.
-    pub fn poll_chunk(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Option<Bytes>>> {
+    fn poll_chunk(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Option<Bytes>>> {
+        if let Some(error) = self.failure.take() {
+            return Poll::Ready(Err(error));
+        }
         // The frame that ends a stream is empty.
         while self.unread.is_empty() {
             match &mut self.body {

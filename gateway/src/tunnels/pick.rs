@@ -1,0 +1,78 @@
+//! Chooses the tunnel for a new stream.
+
+use std::{sync::Arc, time::Instant};
+
+use isthmus_core::name::ClusterName;
+
+use super::{TransitRoute, Tunnels, transit};
+use crate::{
+    path::{State, TunnelHealth},
+    transport::Transport,
+    tunnel::Tunnel,
+};
+
+/// Routes in transit whose round trips differ by less than this share the streams.
+const TRANSIT_RTT_STEP_US: u64 = 20_000;
+
+/// A tunnel for a new stream.
+#[derive(Debug)]
+pub struct Pick {
+    /// The tunnel.
+    pub tunnel: Arc<Tunnel>,
+    /// True if another tunnel could be tried afterwards.
+    pub has_alternative: bool,
+}
+
+impl Tunnels {
+    /// Selects the tunnel for a new stream among those that `is_allowed` accepts and that are not in `tried`. Preferred
+    /// are tunnels that answer and do not drain, and lead to a gateway that was not tried, then those with the fewest
+    /// streams; ties are broken at random. A suspect tunnel is selected only if `accepts_suspect` is true and the path is
+    /// not lost.
+    #[must_use]
+    pub fn pick(
+        &self,
+        cluster: &ClusterName,
+        tried: &[Arc<Tunnel>],
+        is_allowed: impl Fn(&Tunnel) -> bool,
+        accepts_suspect: bool,
+    ) -> Option<Pick> {
+        let peers = self.0.clusters.lock();
+        let peer = peers.get(cluster)?;
+        let accepts_suspect = accepts_suspect && peer.state() != Some(State::Lost);
+        let is_candidate = |tunnel: &Arc<Tunnel>, health: TunnelHealth| {
+            let is_fit = health.is_usable() || (accepts_suspect && health == TunnelHealth::Suspect);
+            is_fit && is_allowed(tunnel) && !tried.iter().any(|other| Arc::ptr_eq(other, tunnel))
+        };
+        let candidates = peer.carrier_health(Instant::now()).map(|(monitor, health)| (&monitor.tunnel, health));
+        let candidates: Vec<_> = candidates.filter(|(tunnel, health)| is_candidate(tunnel, *health)).collect();
+        let (best, _) = candidates.iter().min_by_key(|(tunnel, health)| {
+            let was_tried = tried.iter().any(|other| other.peer.name == tunnel.peer.name);
+            let detour = tunnel.info.via().map(|_| tunnel.rtt_us() / TRANSIT_RTT_STEP_US);
+            let fitness = (tunnel.is_draining(), *health, tunnel.is_marked_suspect());
+            (fitness, was_tried, detour, tunnel.streams(), fastrand::u32(..))
+        })?;
+        Some(Pick { tunnel: Arc::clone(best), has_alternative: candidates.len() > 1 })
+    }
+
+    /// Returns a usable tunnel of a transport, or of the one in use.
+    #[must_use]
+    pub fn usable(&self, cluster: &ClusterName, transport: Option<Transport>) -> Option<Arc<Tunnel>> {
+        self.with(cluster, |peer| {
+            let usable = peer.usable(transport.unwrap_or(peer.selection.transport()));
+            let best = usable.min_by_key(|monitor| (monitor.tunnel.peer.is_version_1(), monitor.health));
+            best.map(|monitor| Arc::clone(&monitor.tunnel))
+        })?
+    }
+
+    /// Returns a tunnel on which a stream in transit can be passed on to `cluster`.
+    #[must_use]
+    pub fn for_passing_on(&self, cluster: &ClusterName) -> Option<Arc<Tunnel>> {
+        self.with(cluster, |peer| transit::direct_tunnels(peer).next().cloned())?
+    }
+
+    /// Returns the tunnel on which a route in transit begins.
+    #[must_use]
+    pub fn carrier(&self, route: &TransitRoute) -> Option<Arc<Tunnel>> {
+        self.with(&route.via, |via| transit::carrier(via, &route.cluster).cloned())?
+    }
+}

@@ -1,0 +1,93 @@
+//! The threads that carry tunnels, one for each core. A tunnel and all its streams stay on one of them.
+//!
+//! A stream and its tunnel wake each other for each piece of data. On one thread this is an entry in a queue, and what
+//! several streams send at once shares a datagram. Between two threads it would be a system call and a context switch,
+//! which cost more than everything else that a gateway does for a small request.
+
+use std::{io, num::NonZeroUsize, sync::Arc, thread};
+
+use tokio::{
+    net::TcpStream,
+    runtime::{Builder, Handle},
+    sync::oneshot,
+};
+
+/// The runtimes that carry tunnels. Clones share them.
+#[derive(Clone, Debug)]
+pub struct Workers {
+    first: Handle,
+    others: Arc<[Handle]>,
+}
+
+/// Keeps the threads of the workers running until it is dropped.
+#[derive(Debug)]
+pub struct Threads {
+    /// Their runtimes.
+    pub workers: Workers,
+    _stop: Vec<oneshot::Sender<()>>,
+}
+
+impl Threads {
+    /// Starts the threads.
+    ///
+    /// # Errors
+    /// If the system permits no more threads or files.
+    pub fn start(count: NonZeroUsize) -> io::Result<Self> {
+        let mut stops = Vec::new();
+        let mut start = |index: usize| {
+            let runtime = Builder::new_current_thread().enable_all().build()?;
+            let handle = runtime.handle().clone();
+            let (stop, stopped) = oneshot::channel::<()>();
+            stops.push(stop);
+            // The runtime ends when `stop` is dropped, and all its tasks with it.
+            thread::Builder::new().name(format!("gateway-{index}")).spawn(move || drop(runtime.block_on(stopped)))?;
+            io::Result::Ok(handle)
+        };
+        let first = start(0)?;
+        let others = (1..count.get()).map(start).collect::<io::Result<_>>()?;
+        Ok(Self { workers: Workers { first, others }, _stop: stops })
+    }
+
+    /// Uses the current runtime as the only worker.
+    ///
+    /// # Panics
+    /// Outside of a runtime.
+    #[must_use]
+    pub fn current() -> Self {
+        Self { workers: Workers { first: Handle::current(), others: Arc::default() }, _stop: Vec::new() }
+    }
+}
+
+impl Workers {
+    /// Returns their number.
+    #[must_use]
+    pub fn count(&self) -> usize {
+        1 + self.others.len()
+    }
+
+    /// Returns the worker that also accepts connections and watches the paths.
+    #[must_use]
+    pub fn first(&self) -> &Handle {
+        &self.first
+    }
+
+    /// Returns the worker at this index, which wraps around.
+    #[must_use]
+    pub fn nth(&self, index: usize) -> &Handle {
+        let among_others = (index % self.count()).checked_sub(1);
+        among_others.and_then(|index| self.others.get(index)).unwrap_or(&self.first)
+    }
+}
+
+/// Moves a connection from the current runtime to `worker`, so that its events arrive there.
+///
+/// # Errors
+/// If the kernel has no memory to watch it.
+pub fn move_to(worker: &Handle, tcp: TcpStream) -> io::Result<TcpStream> {
+    if worker.id() == Handle::current().id() {
+        return Ok(tcp);
+    }
+    let detached = tcp.into_std()?;
+    let _entered = worker.enter();
+    TcpStream::from_std(detached)
+}
