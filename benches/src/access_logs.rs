@@ -3,6 +3,7 @@
 
 use std::{
     fs::{self, OpenOptions},
+    io::BufRead,
     path::PathBuf,
     thread,
     time::{Duration, Instant},
@@ -41,13 +42,18 @@ impl AccessLog {
             if Instant::now() > deadline {
                 bail!("{} has {lines} lines for {received} requests", self.0.display());
             }
-            thread::sleep(Duration::from_millis(100));
+            thread::sleep(Duration::from_millis(20));
         }
     }
 
     fn count_lines(&self) -> Result<u64> {
         let text = fs::read(&self.0).with_context(|| format!("cannot read {}", self.0.display()))?;
-        Ok(text.iter().map(|byte| u64::from(*byte == b'\n')).sum())
+        let mut rest = text.as_slice();
+        let mut lines = 0;
+        while rest.skip_until(b'\n')? > 0 {
+            lines += 1;
+        }
+        Ok(lines)
     }
 }
 

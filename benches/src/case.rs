@@ -18,6 +18,8 @@ pub enum ProxyUnderTest {
     Envoy,
     /// nginx, from Debian.
     Nginx,
+    /// HAProxy, from Debian.
+    Haproxy,
 }
 
 /// The arrangement of proxies that is measured.
@@ -48,10 +50,10 @@ pub enum Role {
 
 impl ProxyUnderTest {
     /// All proxies, in the order of a table.
-    pub const ALL: [Self; 4] = [Self::Isthmus, Self::Baseline, Self::Envoy, Self::Nginx];
+    pub const ALL: [Self; 5] = [Self::Isthmus, Self::Baseline, Self::Envoy, Self::Nginx, Self::Haproxy];
 
     /// The proxies that are measured by default, in the order of a round.
-    pub const DEFAULT: [Self; 3] = [Self::Isthmus, Self::Envoy, Self::Nginx];
+    pub const DEFAULT: [Self; 4] = [Self::Isthmus, Self::Envoy, Self::Nginx, Self::Haproxy];
 
     /// Name in tables.
     #[must_use]
@@ -61,7 +63,14 @@ impl ProxyUnderTest {
             Self::Baseline => "baseline",
             Self::Envoy => "envoy",
             Self::Nginx => "nginx",
+            Self::Haproxy => "haproxy",
         }
+    }
+
+    /// Returns true for a build of Isthmus.
+    #[must_use]
+    pub const fn is_isthmus(self) -> bool {
+        matches!(self, Self::Isthmus | Self::Baseline)
     }
 }
 
@@ -79,10 +88,15 @@ impl Case {
         }
     }
 
-    /// Returns false if a proxy is not measured in this case: no mesh uses nginx between clusters.
+    /// Returns false if a proxy is not measured in this case: no mesh uses nginx between clusters, and HAProxy is
+    /// measured in `protocols` only.
     #[must_use]
     pub fn includes(self, proxy: ProxyUnderTest) -> bool {
-        self != Self::Remote || proxy != ProxyUnderTest::Nginx
+        match proxy {
+            ProxyUnderTest::Nginx => self != Self::Remote,
+            ProxyUnderTest::Haproxy => false,
+            ProxyUnderTest::Isthmus | ProxyUnderTest::Baseline | ProxyUnderTest::Envoy => true,
+        }
     }
 }
 

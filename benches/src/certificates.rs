@@ -46,8 +46,16 @@ impl Certificates {
             let leaf = params.signed_by(&key, &issuer)?;
             write(directory, &format!("{name}.pem"), &leaf.pem())?;
             write(directory, &format!("{name}.key"), &key.serialize_pem())?;
+            // HAProxy reads a certificate and its key from one file.
+            write(directory, &format!("{name}-bundle.pem"), &(leaf.pem() + &key.serialize_pem()))?;
         }
         Ok(Self { directory: directory.to_owned() })
+    }
+
+    /// The directory with the files.
+    #[must_use]
+    pub fn directory(&self) -> &Path {
+        &self.directory
     }
 
     /// Path of `root.pem`, `client.pem`, `client.key`, `server.pem` or `server.key`.

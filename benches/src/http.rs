@@ -48,6 +48,22 @@ pub fn wait_for_body(target: &Target, body: &str, mut check: impl FnMut() -> Res
     }
 }
 
+/// Repeats `attempt` until it succeeds; `check` fails if a process has exited.
+///
+/// # Errors
+/// The last error after `START_TIMEOUT`, or that of `check`.
+pub fn wait_for(mut attempt: impl FnMut() -> Result<()>, mut check: impl FnMut() -> Result<()>) -> Result<()> {
+    let deadline = Instant::now() + START_TIMEOUT;
+    while let Err(error) = attempt() {
+        check()?;
+        if Instant::now() > deadline {
+            return Err(error.context(format!("not ready within {START_TIMEOUT:?}")));
+        }
+        thread::sleep(Duration::from_millis(50));
+    }
+    Ok(())
+}
+
 /// Sends a GET request for `/` and returns the whole response.
 ///
 /// # Errors

@@ -8,7 +8,7 @@ use std::{
 use anyhow::{Context, Result, bail};
 use serde::Deserialize;
 
-use crate::{http::Target, workspace::BODY_BYTES};
+use crate::{http::Target, traffic::Traffic, workspace::BODY_BYTES};
 
 /// Runs when wrk ends; `RESULT ` marks this line in its output.
 const SCRIPT: &str = r#"done = function(summary, latency, requests)
@@ -66,30 +66,46 @@ impl LoadGenerator {
     /// # Errors
     /// Fails if wrk fails or any request does: results with failures are useless.
     pub fn run(&self, target: &Target, seconds: u32) -> Result<Outcome> {
-        let output = Command::new(&self.wrk)
-            .args(["-t1", &format!("-c{CONNECTIONS}"), &format!("-d{seconds}s"), "--timeout", "5s", "-s"])
-            .arg(&self.script)
-            .args(["-H", &format!("Host: {}", target.host)])
-            .arg(format!("http://{}/", target.address))
-            .output()
-            .context("cannot start wrk")?;
+        let mut command = self.command(CONNECTIONS.into(), seconds);
+        command.args(["-H", &format!("Host: {}", target.host)]).arg(format!("http://{}/", target.address));
+        Self::finish(&mut command, BODY_BYTES).with_context(|| format!("the load on {}", target.address))
+    }
+
+    /// Sends the requests of `traffic` to `url` for `seconds`, each on a new connection.
+    ///
+    /// # Errors
+    /// See [`Self::run`].
+    pub fn run_without_keep_alive(&self, url: &str, traffic: Traffic, seconds: u32) -> Result<Outcome> {
+        let mut command = self.command(traffic.connections(), seconds);
+        Self::finish(command.args(["-H", "Connection: close", url]), traffic.response_bytes())
+    }
+
+    fn command(&self, connections: u64, seconds: u32) -> Command {
+        let mut command = Command::new(&self.wrk);
+        command.args(["-t1", &format!("-c{connections}"), &format!("-d{seconds}s"), "--timeout", "5s", "-s"]);
+        command.arg(&self.script);
+        command
+    }
+
+    fn finish(command: &mut Command, body_bytes: usize) -> Result<Outcome> {
+        let output = command.output().context("cannot start wrk")?;
         let text = String::from_utf8_lossy(&output.stdout);
         let outcome = parse(&text)
             .with_context(|| format!("invalid output of wrk: {text}{}", String::from_utf8_lossy(&output.stderr)))?;
-        outcome.check().with_context(|| format!("the load on {}", target.address))?;
+        outcome.check(body_bytes as u64)?;
         Ok(outcome)
     }
 }
 
 impl Outcome {
     /// Checks that no request failed and that the average response has the expected size.
-    fn check(&self) -> Result<()> {
+    fn check(&self, body_bytes: u64) -> Result<()> {
         if self.errors > 0 || self.requests == 0 {
             bail!("{} of {} requests failed", self.errors, self.requests);
         }
         let size = self.bytes / self.requests;
-        if !(BODY_BYTES as u64 + 1..BODY_BYTES as u64 + MAX_HEADER_BYTES).contains(&size) {
-            bail!("a response had {size} bytes on average instead of {BODY_BYTES} and its headers");
+        if !(body_bytes + 1..body_bytes + MAX_HEADER_BYTES).contains(&size) {
+            bail!("a response had {size} bytes on average instead of {body_bytes} and its headers");
         }
         Ok(())
     }
@@ -114,14 +130,14 @@ mod tests {
     #[test]
     fn failures_and_responses_of_another_size_are_errors() {
         let right = Outcome { requests: 10, micros: 1000, bytes: 2500, p50: 1, p99: 2, max: 3, errors: 0 };
-        assert!(right.check().is_ok());
+        assert!(right.check(100).is_ok());
         for wrong in [
             Outcome { errors: 1, ..right },
             Outcome { requests: 0, ..right },
             Outcome { bytes: 900, ..right },
             Outcome { bytes: 20_000, ..right },
         ] {
-            assert!(wrong.check().is_err(), "{wrong:?}");
+            assert!(wrong.check(100).is_err(), "{wrong:?}");
         }
     }
 }

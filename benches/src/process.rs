@@ -1,14 +1,14 @@
 //! Child processes that end with the run, and their CPU time.
 
 use std::{
-    fs::{self, File},
+    fs::{self, OpenOptions},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     thread,
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use isthmus_runtime::process_usage::{cpu_time, memory_kb};
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -30,7 +30,9 @@ impl Process {
     /// Fails if the program cannot be started or the log cannot be written.
     pub fn start(name: &str, directory: &Path, command: &mut Command) -> Result<Self> {
         let log = directory.join(format!("{name}.log"));
-        let file = File::create(&log).with_context(|| format!("cannot create {}", log.display()))?;
+        // In append mode the process goes on at the start of a log that was emptied.
+        let file = fs::write(&log, "").and_then(|()| OpenOptions::new().append(true).open(&log));
+        let file = file.with_context(|| format!("cannot create {}", log.display()))?;
         let child = command
             .stdin(Stdio::null())
             .stdout(file.try_clone()?)
@@ -38,6 +40,34 @@ impl Process {
             .spawn()
             .with_context(|| format!("cannot start {name} ({command:?})"))?;
         Ok(Self { child, log, name: name.to_owned() })
+    }
+
+    /// The id of the process.
+    #[must_use]
+    pub fn id(&self) -> u32 {
+        self.child.id()
+    }
+
+    /// The file with both outputs.
+    #[must_use]
+    pub fn log(&self) -> &Path {
+        &self.log
+    }
+
+    /// Waits until the process has exited, and returns both outputs.
+    ///
+    /// # Errors
+    /// Fails if it exits with an error, or still runs after `timeout`.
+    pub fn wait_for_output(mut self, timeout: Duration) -> Result<String> {
+        let deadline = Instant::now() + timeout;
+        while self.child.try_wait()?.is_none() {
+            ensure!(Instant::now() < deadline, "{} did not exit within {timeout:?}", self.name);
+            thread::sleep(Duration::from_millis(2));
+        }
+        if !self.child.wait()?.success() {
+            self.check()?;
+        }
+        fs::read_to_string(&self.log).with_context(|| format!("cannot read {}", self.log.display()))
     }
 
     /// Checks that the process still runs.
@@ -57,8 +87,15 @@ impl Process {
     /// # Errors
     /// Fails if `/proc` has no data, as after an exit.
     pub fn memory(&self, field: &str) -> Result<u64> {
-        let kib = memory_kb(self.child.id(), field);
-        Ok(kib.with_context(|| format!("{} has no {field}", self.name))? / 1024)
+        Ok(self.memory_kib(field)? / 1024)
+    }
+
+    /// The same size in KiB.
+    ///
+    /// # Errors
+    /// See [`Self::memory`].
+    pub fn memory_kib(&self, field: &str) -> Result<u64> {
+        memory_kb(self.child.id(), field).with_context(|| format!("{} has no {field}", self.name))
     }
 
     /// CPU time of the process and its children since their start, in seconds.
@@ -76,6 +113,10 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
+        // The id of a process that was waited for may belong to another process by now.
+        if matches!(self.child.try_wait(), Ok(Some(_))) {
+            return;
+        }
         if let Some(pid) = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw) {
             let _ = kill_process(pid, Signal::TERM);
         }

@@ -1,20 +1,25 @@
 //! The proxies to compare. Each module starts its proxy for a case in front of the backend.
 
+mod chain;
 pub mod envoy;
+mod haproxy;
 pub mod isthmus;
 pub mod nginx;
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, net::SocketAddr};
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use serde_json::Value;
 
 use crate::{
     access_logs::AccessLog,
+    backend::{self, Backend},
     case::{Case, ProxyUnderTest, Role},
     counters::Counter,
     http::{self, Target},
+    link::{self, Tunnels},
     process::Process,
+    rows::Way,
     workspace::{self, Workspace},
 };
 
@@ -31,6 +36,17 @@ pub struct RunningProxy {
     pub counters: Vec<Counter>,
     /// The access logs that must have a line for each request.
     pub access_logs: Vec<AccessLog>,
+}
+
+/// The proxies of one way, with what is known about their link between clusters.
+#[derive(Debug)]
+pub struct Deployment {
+    /// The proxies.
+    pub running: RunningProxy,
+    /// The tunnels of the client's gateway, if it is a gateway of Isthmus.
+    pub tunnels: Option<Tunnels>,
+    /// The gateways' listeners for TCP from other clusters, if TCP carries the traffic.
+    pub tcp_gateways: Vec<SocketAddr>,
 }
 
 impl RunningProxy {
@@ -62,9 +78,28 @@ pub fn start(proxy: ProxyUnderTest, case: Case, workspace: &Workspace) -> Result
         ProxyUnderTest::Baseline => isthmus::start(case, workspace, &isthmus::Build::baseline(workspace)),
         ProxyUnderTest::Envoy => envoy::start(case, workspace),
         ProxyUnderTest::Nginx => nginx::start(case, workspace),
+        ProxyUnderTest::Haproxy => bail!("HAProxy is measured in `protocols` only"),
     }?;
     http::wait_for_body(&running.target.clone(), &workspace::body(), || running.check())?;
     Ok(running)
+}
+
+/// Starts the proxies of a way in front of `backend`, and waits until they forward its protocols.
+///
+/// # Errors
+/// Fails if they do not start or return another response, or if their TCP segments would not fit on a link.
+pub fn deploy(proxy: ProxyUnderTest, way: Way, workspace: &Workspace, backend: &Backend) -> Result<Deployment> {
+    let deploy_isthmus = |build| isthmus::protocols::deploy(way, workspace, backend, &build);
+    let mut deployment = match proxy {
+        ProxyUnderTest::Isthmus => deploy_isthmus(isthmus::Build::current(workspace)),
+        ProxyUnderTest::Baseline => deploy_isthmus(isthmus::Build::baseline(workspace)),
+        ProxyUnderTest::Envoy => envoy::protocols::deploy(way, workspace, backend),
+        ProxyUnderTest::Haproxy => haproxy::deploy(way, workspace, backend),
+        ProxyUnderTest::Nginx => bail!("nginx is measured in `hop` and `pair` only"),
+    }?;
+    backend::wait_until_reachable(deployment.running.target.address.ip(), || deployment.running.check())?;
+    deployment.tcp_gateways.iter().copied().try_for_each(link::check_segment_size)?;
+    Ok(deployment)
 }
 
 /// Sets a value of a configuration.

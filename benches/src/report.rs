@@ -44,23 +44,23 @@ pub struct ProxyResult {
     pub p99: f64,
 }
 
-impl Report {
-    /// Computes the medians of all samples.
+impl ProxyResult {
+    /// Computes the medians of each proxy that has samples.
     #[must_use]
-    pub fn new(case: Case, samples: Vec<Sample>) -> Self {
-        let cost = |proxy| min_median_max(&samples, proxy, |sample| Some(sample.cpu_micros));
+    pub fn of_each_proxy(samples: &[Sample]) -> Vec<Self> {
+        let cost = |proxy| min_median_max(samples, proxy, |sample| Some(sample.cpu_micros));
         let isthmus = cost(ProxyUnderTest::Isthmus);
         let row = |proxy| {
             let cpu_micros = cost(proxy)?;
             let median_of = |pick: fn(&Sample) -> f64| {
-                min_median_max(&samples, proxy, |sample| Some(pick(sample))).map_or(0.0, |[_, median, _]| median)
+                min_median_max(samples, proxy, |sample| Some(pick(sample))).map_or(0.0, |[_, median, _]| median)
             };
             let part = |role| {
                 let [_, median, _] =
-                    min_median_max(&samples, proxy, |sample| sample.cpu_micros_by_role.get(&role).copied())?;
+                    min_median_max(samples, proxy, |sample| sample.cpu_micros_by_role.get(&role).copied())?;
                 Some((role, median))
             };
-            Some(ProxyResult {
+            Some(Self {
                 proxy,
                 cpu_micros,
                 cpu_micros_by_role: Role::ALL.into_iter().filter_map(part).collect(),
@@ -70,8 +70,15 @@ impl Report {
                 p99: median_of(|sample| micros(sample.p99)),
             })
         };
-        let results = ProxyUnderTest::ALL.into_iter().filter_map(row).collect();
-        Self { case, results, samples }
+        ProxyUnderTest::ALL.into_iter().filter_map(row).collect()
+    }
+}
+
+impl Report {
+    /// Computes the medians of all samples.
+    #[must_use]
+    pub fn new(case: Case, samples: Vec<Sample>) -> Self {
+        Self { case, results: ProxyResult::of_each_proxy(&samples), samples }
     }
 
     /// CPU time of Isthmus divided by that of `proxy`; `None` if one of them was not measured.

@@ -61,6 +61,16 @@ impl Workspace {
         std::fs::create_dir_all(&path).with_context(|| format!("cannot make {}", path.display()))?;
         Ok(path)
     }
+
+    /// Creates a directory without the files that earlier processes left in it.
+    ///
+    /// # Errors
+    /// Fails if it cannot be emptied or created.
+    pub fn empty_directory(&self, name: &str) -> Result<PathBuf> {
+        let path = self.directory(name)?;
+        std::fs::remove_dir_all(&path).with_context(|| format!("cannot remove {}", path.display()))?;
+        self.directory(name)
+    }
 }
 
 /// The address 127.201.`group`.`host`.

@@ -5,8 +5,9 @@
 //! Isthmus.
 
 mod istio;
+pub(super) mod protocols;
 
-use std::{net::SocketAddr, process::Command};
+use std::{net::SocketAddr, process::Command, time::Duration};
 
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
@@ -67,6 +68,11 @@ fn bootstrap(admin: SocketAddr, listener: &Value, cluster: &Value) -> Value {
 }
 
 fn run(workspace: &Workspace, name: &str, config: &Value) -> Result<Process> {
+    // As in Istio; the default is 10 s.
+    run_with_flush_interval(workspace, name, config, Duration::from_secs(1))
+}
+
+fn run_with_flush_interval(workspace: &Workspace, name: &str, config: &Value, interval: Duration) -> Result<Process> {
     let directory = workspace.directory(name)?;
     let path = directory.join("envoy.json");
     std::fs::write(&path, config.to_string()).with_context(|| format!("cannot write {}", path.display()))?;
@@ -75,9 +81,8 @@ fn run(workspace: &Workspace, name: &str, config: &Value) -> Result<Process> {
         "--concurrency",
         &WORKERS.to_string(),
         "--disable-hot-restart",
-        // As in Istio; the default is 10 s.
         "--file-flush-interval-msec",
-        "1000",
+        &interval.as_millis().to_string(),
         "-l",
         "warning",
     ]);
@@ -135,6 +140,12 @@ fn tls(certificates: &Certificates, local: &str, peer: &str, kind: &str) -> Valu
         set(&mut context, "require_client_certificate", json!(true));
     }
     context
+}
+
+/// An extension of Envoy with its configuration.
+fn typed(name: &str, kind: &str, mut config: Value) -> Value {
+    set(&mut config, "@type", json!(format!("type.googleapis.com/envoy.extensions.{kind}")));
+    json!({ "name": name, "typed_config": config })
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 //! time of control and of the members is not counted, because no request passes through them.
 
 mod mesh;
+pub(super) mod protocols;
 mod remote;
 pub mod signals;
 
@@ -14,11 +15,12 @@ use anyhow::Result;
 use isthmus_localmesh::plan::process::APPLICATION_PORT;
 use serde_json::json;
 
-use self::mesh::{Mesh, SERVICE, cluster};
+use self::mesh::{Mesh, SERVICE, Service, cluster};
 use super::{RunningProxy, set};
 use crate::{
     case::{Case, Role},
     http::Target,
+    link::Transport,
     workspace::{Workspace, address},
 };
 
@@ -62,7 +64,10 @@ pub fn start(case: Case, workspace: &Workspace, build: &Build) -> Result<Running
     match case {
         Case::Hop => hop(workspace, build),
         Case::Pair => pair(workspace, build),
-        Case::Remote => remote::start(workspace, build),
+        Case::Remote => {
+            let service = Service { yaml: SERVICE.to_owned(), application: workspace.backend.ip() };
+            Ok(remote::deploy(workspace, build, &service, Transport::Quic)?.running)
+        }
     }
 }
 

@@ -10,7 +10,7 @@ use std::{net::SocketAddr, path::Path};
 use anyhow::Result;
 use serde_json::{Value, json};
 
-use super::{ADMIN, add_tls, bootstrap, run, socket, tls};
+use super::{ADMIN, add_tls, bootstrap, run, socket, tls, typed};
 use crate::{
     access_logs::AccessLog,
     case::Role,
@@ -174,12 +174,6 @@ fn access_log(path: &Path) -> Value {
         "access_loggers.file.v3.FileAccessLog",
         json!({ "path": path, "log_format": format }),
     )
-}
-
-/// An extension of Envoy with its configuration.
-fn typed(name: &str, kind: &str, mut config: Value) -> Value {
-    set(&mut config, "@type", json!(format!("type.googleapis.com/envoy.extensions.{kind}")));
-    json!({ "name": name, "typed_config": config })
 }
 
 #[cfg(test)]

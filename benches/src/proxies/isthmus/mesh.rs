@@ -2,7 +2,7 @@
 
 use std::{
     fs,
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     path::PathBuf,
     process::Command,
     thread,
@@ -26,6 +26,7 @@ use serde_json::{Value, json};
 
 use super::Build;
 use crate::{
+    access_logs::AccessLog,
     case::WORKERS,
     counters::Counter,
     http::{self, Target},
@@ -46,6 +47,14 @@ spec:
   ports: [{name: http, port: 9080, targetPort: 9080}]
 ";
 
+/// The service `backend`, and where its application listens.
+pub(super) struct Service {
+    /// The Service object.
+    pub yaml: String,
+    /// The address of the application.
+    pub application: IpAddr,
+}
+
 /// Clusters with their files, from which processes are started.
 pub(super) struct Mesh<'a> {
     build: &'a Build,
@@ -58,7 +67,7 @@ impl<'a> Mesh<'a> {
     /// Writes the files of these clusters, without configuration.
     pub(super) fn prepare(workspace: &Workspace, build: &'a Build, clusters: Vec<ClusterPlan>) -> Result<Self> {
         let names: Vec<_> = clusters.iter().map(|cluster| cluster.name.as_str()).collect();
-        let directory = workspace.directory(&format!("{}-{}", build.name, names.join("-")))?;
+        let directory = workspace.empty_directory(&format!("{}-{}", build.name, names.join("-")))?;
         let tuning = Tuning { log: "warn".to_owned(), ..Tuning::default() };
         let plan = Plan { mesh: MESH_DOMAIN.parse()?, clusters, tuning };
         let state = StateDir::new(&directory.join("state"))?;
@@ -125,6 +134,34 @@ impl<'a> Mesh<'a> {
             set(config, "workers", json!(WORKERS));
             change(config);
         })
+    }
+
+    /// Starts the sidecar of the workload `client`, with an access log.
+    pub(super) fn start_logging_client(&self, cluster: &str) -> Result<Process> {
+        self.start_sidecar(cluster, "client", |config| self.enable_access_log(config, "client"))
+    }
+
+    /// Starts the sidecar of the workload `server`, with an access log.
+    pub(super) fn start_logging_server(&self, cluster: &str, service: &Service) -> Result<Process> {
+        self.start_sidecar(cluster, "server", |config| {
+            self.enable_access_log(config, "server");
+            set(config, "application", json!(service.application));
+            set(config, "probe", json!(APPLICATION_PORT));
+        })
+    }
+
+    fn enable_access_log(&self, config: &mut Value, workload: &str) {
+        set(config, "access_log", json!({ "format": "text", "path": self.access_log(workload).0 }));
+    }
+
+    /// The access log of a workload's sidecar.
+    pub(super) fn access_log(&self, workload: &str) -> AccessLog {
+        AccessLog(self.directory.join(format!("{workload}.access.log")))
+    }
+
+    /// Where a cluster's gateway listens for other clusters.
+    pub(super) fn gateway_address(&self, cluster: &str) -> Result<SocketAddr> {
+        Ok(SocketAddr::new(self.find_process(cluster, "gateway")?.address, ports::GATEWAY))
     }
 
     /// Waits until the sidecar of a workload has a resource.

@@ -9,20 +9,19 @@ use std::{
 
 use anyhow::{Context, Result};
 use isthmus_client::federation;
-use isthmus_localmesh::plan::process::APPLICATION_PORT;
 use serde_json::json;
 
 use super::{
     Build,
-    mesh::{Mesh, SERVICE, cluster},
+    mesh::{Mesh, Service, cluster},
 };
 use crate::{
-    access_logs::AccessLog,
     case::Role,
     counters::Counter,
-    http::Target,
+    http::{self, Target},
+    link::{Transport, Tunnels},
     process::Process,
-    proxies::{RunningProxy, set},
+    proxies::{Deployment, RunningProxy, set},
     workspace::Workspace,
 };
 
@@ -42,8 +41,13 @@ const START_TIMEOUT: Duration = Duration::from_secs(20);
 /// Validity of the token with which the second cluster joins.
 const TOKEN_TTL: Duration = Duration::from_secs(600);
 
-/// Starts both clusters and joins them.
-pub(super) fn start(workspace: &Workspace, build: &Build) -> Result<RunningProxy> {
+/// Starts both clusters and joins them, and waits until their tunnels use `transport`.
+pub(super) fn deploy(
+    workspace: &Workspace,
+    build: &Build,
+    service: &Service,
+    transport: Transport,
+) -> Result<Deployment> {
     let [east, west] = CLUSTERS;
     let number = build.first_number;
     let mesh = Mesh::prepare(
@@ -51,23 +55,23 @@ pub(super) fn start(workspace: &Workspace, build: &Build) -> Result<RunningProxy
         build,
         vec![cluster(east, number, &["client"])?, cluster(west, number + 1, &["server"])?],
     )?;
-    mesh.write_config(west, &format!("{SERVICE}{SERVICE_EXPORT}"))?;
+    mesh.write_config(west, &format!("{}{SERVICE_EXPORT}", service.yaml))?;
 
     let mut control_planes = Vec::new();
+    let mut tcp_gateways = Vec::new();
     for cluster in CLUSTERS {
-        control_planes.push(mesh.start(cluster, "control", |_| {})?);
+        let tcp_only = (transport == Transport::Tcp).then_some(mesh.gateway_address(cluster)?);
+        tcp_gateways.extend(tcp_only);
+        control_planes.push(mesh.start(cluster, "control", |config| {
+            if let Some(gateway) = tcp_only {
+                set(config, "advertise_gateways", json!({ "udp": [], "tcp": [gateway] }));
+            }
+        })?);
         control_planes.push(mesh.start(cluster, "federation", |_| {})?);
     }
-    let (client_log, server_log) = (access_log(workspace, build, "client")?, access_log(workspace, build, "server")?);
     let gateways = [mesh.start(east, "gateway", |_| {})?, mesh.start(west, "gateway", |_| {})?];
-    let server = mesh.start_sidecar(west, "server", |config| {
-        set(config, "access_log", json!({ "format": "text", "path": server_log.0 }));
-        set(config, "application", json!(workspace.backend.ip()));
-        set(config, "probe", json!(APPLICATION_PORT));
-    })?;
-    let client = mesh.start_sidecar(east, "client", |config| {
-        set(config, "access_log", json!({ "format": "text", "path": client_log.0 }));
-    })?;
+    let server = mesh.start_logging_server(west, service)?;
+    let client = mesh.start_logging_client(east)?;
     let members = [mesh.admin(east, "federation")?.address, mesh.admin(west, "federation")?.address];
     join(members, &mut control_planes)?;
 
@@ -87,14 +91,13 @@ pub(super) fn start(workspace: &Workspace, build: &Build) -> Result<RunningProxy
             Counter::isthmus_gateway(mesh.admin(west, "gateway")?),
             mesh.sidecar_counter(west, "server")?,
         ],
-        access_logs: vec![client_log, server_log],
+        access_logs: vec![mesh.access_log("client"), mesh.access_log("server")],
     };
     running.target.address = mesh.wait_for_service_address(east, "client", || running.check())?;
-    Ok(running)
-}
-
-fn access_log(workspace: &Workspace, build: &Build, workload: &str) -> Result<AccessLog> {
-    Ok(AccessLog(workspace.directory(build.name)?.join(format!("{workload}.access.log"))))
+    // A pooled connection stays on the tunnel that it began on, so no request is sent before the right tunnel is up.
+    let tunnels = Tunnels { admin: mesh.admin(east, "gateway")?, transport };
+    http::wait_for(|| tunnels.check_ready(), || running.check())?;
+    Ok(Deployment { running, tunnels: Some(tunnels), tcp_gateways })
 }
 
 /// Starts a mesh with the first member, and joins the second with a token.
