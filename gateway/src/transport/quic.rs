@@ -12,7 +12,7 @@ use isthmus_core::name::SpiffeId;
 use isthmus_runtime::{disk, identity::Identity, listen, tls::ClientAuth};
 use isthmus_wire::MEMBER_ALPN;
 use quinn::{
-    ClientConfig, Endpoint, EndpointConfig, IdleTimeout, ServerConfig, TransportConfig,
+    AckFrequencyConfig, ClientConfig, Endpoint, EndpointConfig, IdleTimeout, ServerConfig, TransportConfig,
     crypto::rustls::{QuicClientConfig, QuicServerConfig},
 };
 
@@ -36,6 +36,9 @@ const ANONYMOUS_WINDOW: u32 = 256 * 1024;
 const INITIAL_RTT: Duration = Duration::from_millis(100);
 /// The bytes that the kernel is asked to buffer for a socket. A burst that does not fit is lost.
 pub const SOCKET_BUFFER: usize = 4 * 1024 * 1024;
+/// The packets that a peer may leave unacknowledged until it has something to send itself, or 25 ms have passed. With the
+/// default of one, a third of the packets of small requests carry nothing else. BBR's smallest window has four.
+const UNACKNOWLEDGED_PACKETS: u32 = 3;
 /// The length of the secret in the state directory, in bytes.
 const SECRET_LENGTH: usize = 64;
 
@@ -164,8 +167,12 @@ impl Quic {
 
     /// There are no keep-alive packets, because probes do their work.
     fn transport_config(&self, signals: Arc<Signals>) -> TransportConfig {
+        let mut acknowledgements = AckFrequencyConfig::default();
+        // A gap is still acknowledged at once, so that a loss is repaired as early as without this extension.
+        acknowledgements.ack_eliciting_threshold(UNACKNOWLEDGED_PACKETS.into()).reordering_threshold(1u32.into());
         let mut transport = TransportConfig::default();
         transport
+            .ack_frequency_config(Some(acknowledgements))
             .max_idle_timeout(IdleTimeout::try_from(self.idle_timeout).ok())
             .max_concurrent_bidi_streams(MAX_STREAMS.into())
             .max_concurrent_uni_streams(0u32.into())

@@ -11,10 +11,14 @@ use std::{
     fmt,
     future::poll_fn,
     io::{self, IoSliceMut},
-    net::SocketAddr,
+    net::{SocketAddr, UdpSocket},
     pin::Pin,
-    sync::{Arc, Weak},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, Ordering},
+    },
     task::{Context, Poll, ready},
+    time::Duration,
 };
 
 use futures_util::{FutureExt, future::BoxFuture};
@@ -23,7 +27,10 @@ use quinn::{
     AsyncUdpSocket, UdpPoller,
     udp::{RecvMeta, Transmit, UdpSocketState},
 };
-use tokio::{io::Interest, net::UdpSocket, sync::Notify};
+use tokio::{
+    io::{Interest, unix::AsyncFd},
+    sync::Notify,
+};
 
 use self::{batch::Batch, steering::Steering};
 
@@ -31,10 +38,16 @@ use self::{batch::Batch, steering::Steering};
 /// from where the allocator takes fresh pages, of which only the used ones become resident (docs/architecture/gateways.md).
 const RECEIVE_SEGMENTS: usize = 96;
 
+/// The wait for room in a full socket, if the process has no file left to watch it with.
+const BLIND_WAIT: Duration = Duration::from_millis(1);
+
 /// A socket for quinn.
 #[derive(Debug)]
 pub struct Socket {
-    io: UdpSocket,
+    /// It is watched for reading only. The kernel would report it as writable again after every packet.
+    io: AsyncFd<UdpSocket>,
+    /// True if the last send found no room.
+    is_full: AtomicBool,
     state: UdpSocketState,
     batch: Mutex<Batch>,
     /// Wakes the task that sends a batch which has not become full.
@@ -47,10 +60,11 @@ impl Socket {
     ///
     /// # Errors
     /// If the kernel refuses an option that QUIC needs.
-    pub fn new(socket: std::net::UdpSocket, steering: Option<Steering>) -> io::Result<Arc<Self>> {
+    pub fn new(socket: UdpSocket, steering: Option<Steering>) -> io::Result<Arc<Self>> {
         let socket = Arc::new(Self {
             state: UdpSocketState::new((&socket).into())?,
-            io: UdpSocket::from_std(socket)?,
+            io: watch(socket, Interest::READABLE)?,
+            is_full: AtomicBool::new(false),
             batch: Mutex::default(),
             batch_waits: Arc::default(),
             steering,
@@ -61,7 +75,18 @@ impl Socket {
 
     /// Fails only with `WouldBlock`. quinn-udp treats every other error as the loss of the packets.
     fn send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
-        self.io.try_io(Interest::WRITABLE, || self.state.send((&self.io).into(), transmit))
+        self.state.send((&self.io).into(), transmit).inspect_err(|_| self.is_full.store(true, Ordering::Relaxed))
+    }
+
+    /// Ends when a full socket probably has room again.
+    async fn writable(&self) {
+        let twin = self.io.get_ref().try_clone().and_then(|twin| watch(twin, Interest::WRITABLE));
+        match twin {
+            // It fails only if the runtime is shutting down.
+            Ok(twin) => drop(twin.writable().await),
+            Err(_) => tokio::time::sleep(BLIND_WAIT).await,
+        }
+        self.is_full.store(false, Ordering::Relaxed);
     }
 
     fn send_batch(&self, batch: &mut Batch) -> io::Result<()> {
@@ -73,24 +98,23 @@ impl Socket {
     }
 
     /// Sends the batch once a whole round of this thread's tasks has added nothing to it.
-    async fn send_when_complete(&self) -> io::Result<()> {
+    async fn send_when_complete(&self) {
         let mut seen = None;
         while seen != Some(self.batch.lock().additions()) {
             seen = Some(self.batch.lock().additions());
             let_other_tasks_run().await;
         }
         while self.send_batch(&mut self.batch.lock()).is_err() {
-            self.io.writable().await?;
+            self.writable().await;
         }
-        Ok(())
     }
 
     /// Returns the number of datagrams, which may be 0.
     fn receive(&self, buffers: &mut [IoSliceMut<'_>], metas: &mut [RecvMeta]) -> usize {
         let mut count = 0;
         // An error concerns a single datagram, and the caller tries again.
-        let _ = self.io.try_io(Interest::READABLE, || {
-            count = self.state.recv((&self.io).into(), buffers, metas)?;
+        let _ = self.io.try_io(Interest::READABLE, |socket| {
+            count = self.state.recv(socket.into(), buffers, metas)?;
             // The kernel had no more, so Tokio may wait for the next event without a further call to find that out.
             if count < buffers.len() { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(()) }
         });
@@ -104,13 +128,17 @@ impl Drop for Socket {
     }
 }
 
+/// Registers a socket with the current runtime, for one kind of event only.
+#[expect(deprecated, reason = "its successor is unsafe, for types that may close their descriptor; this one owns it")]
+fn watch(socket: UdpSocket, interest: Interest) -> io::Result<AsyncFd<UdpSocket>> {
+    AsyncFd::with_interest(socket, interest)
+}
+
 async fn send_waiting_batches(socket: Weak<Socket>, batch_waits: Arc<Notify>) {
     loop {
         batch_waits.notified().await;
         let Some(socket) = socket.upgrade() else { return };
-        if socket.send_when_complete().await.is_err() {
-            return;
-        }
+        socket.send_when_complete().await;
     }
 }
 
@@ -157,7 +185,7 @@ impl AsyncUdpSocket for Socket {
     ) -> Poll<io::Result<usize>> {
         let mut count = self.steering.as_ref().map_or(0, |steering| steering.take_forwarded(context, buffers, metas));
         while count == 0 {
-            ready!(self.io.poll_recv_ready(context))?;
+            ready!(self.io.poll_read_ready(context))?.retain_ready();
             count = self.receive(buffers, metas);
             if let Some(steering) = &self.steering {
                 buffers.iter().zip(&mut *metas).take(count).for_each(|(buffer, meta)| steering.forward(buffer, meta));
@@ -167,7 +195,7 @@ impl AsyncUdpSocket for Socket {
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.io.local_addr()
+        self.io.get_ref().local_addr()
     }
 
     fn max_transmit_segments(&self) -> usize {
@@ -187,7 +215,7 @@ impl AsyncUdpSocket for Socket {
 struct Poller {
     socket: Arc<Socket>,
     /// The lock only makes the future `Sync`, as quinn demands.
-    writable: Mutex<Option<BoxFuture<'static, io::Result<()>>>>,
+    writable: Mutex<Option<BoxFuture<'static, ()>>>,
 }
 
 impl fmt::Debug for Poller {
@@ -200,16 +228,16 @@ impl UdpPoller for Poller {
     fn poll_writable(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let Self { socket, writable } = self.get_mut();
         let writable = writable.get_mut();
-        if writable.is_none() && socket.io.try_io(Interest::WRITABLE, || Ok(())).is_ok() {
+        if writable.is_none() && !socket.is_full.load(Ordering::Relaxed) {
             return Poll::Ready(Ok(()));
         }
         let waiting = writable.get_or_insert_with(|| {
             let socket = Arc::clone(socket);
-            async move { socket.io.writable().await }.boxed()
+            async move { socket.writable().await }.boxed()
         });
-        let result = ready!(waiting.poll_unpin(context));
+        ready!(waiting.poll_unpin(context));
         *writable = None;
-        Poll::Ready(result)
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -220,10 +248,10 @@ mod tests {
     #[tokio::test]
     async fn packets_arrive_whole_and_in_order_also_if_nothing_follows_a_full_batch() {
         const SIZE: usize = 1200;
-        let receiver = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        let receiver = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let sender = Socket::new(isthmus_runtime::listen::udp_std(([127, 0, 0, 1], 0).into(), false).unwrap(), None);
         let sender = sender.unwrap();
-        sender.io.writable().await.unwrap();
+        sender.writable().await;
         let mut number = 0;
         let mut expected = Vec::new();
         for lengths in [vec![SIZE; 10], vec![SIZE; 10], vec![SIZE, 7], vec![30], vec![SIZE; 10]] {
