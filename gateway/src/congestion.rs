@@ -4,6 +4,7 @@
 //! second. A later burst would be sent at once and overload the path. Under load it keeps a queue of a whole round trip.
 //! This controller holds the window below a limit that follows what the path carries.
 
+mod delivery_rate;
 mod limit;
 
 use std::{
@@ -91,7 +92,7 @@ pub struct BoundedController {
 impl Controller for BoundedController {
     fn on_sent(&mut self, now: Instant, bytes: u64, last_packet_number: u64) {
         self.signals.allows_probe.store(false, Relaxed);
-        self.limit.on_sent(now);
+        self.limit.delivery_rate.on_sent(now);
         self.inner.on_sent(now, bytes, last_packet_number);
     }
 
@@ -104,6 +105,9 @@ impl Controller for BoundedController {
     }
 
     fn on_end_acks(&mut self, now: Instant, in_flight: u64, app_limited: bool, largest: Option<u64>) {
+        if in_flight == 0 {
+            self.limit.delivery_rate.on_idle();
+        }
         self.max_window = self.limit.window();
         self.inner.on_end_acks(now, in_flight, app_limited, largest);
     }

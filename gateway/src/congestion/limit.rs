@@ -10,6 +10,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use super::delivery_rate::DeliveryRate;
+
 /// The smallest limit, so that the first burst on a quiet tunnel is sent at once.
 const MIN_WINDOW_PACKETS: u64 = 32;
 /// A round lasts one round trip, and this long at least.
@@ -18,8 +20,6 @@ const MIN_ROUND: Duration = Duration::from_millis(10);
 const RATE_ROUNDS: usize = 10;
 /// Light traffic says nothing about a path, so the rate of the last transfer is kept for this time.
 const RATE_MEMORY: Duration = Duration::from_secs(30);
-/// The most send times that are remembered.
-const MAX_SENT_SAMPLES: usize = 4096;
 /// The smallest round trip is taken from the current window of this length and the one before it.
 const RTT_WINDOW: Duration = Duration::from_secs(10);
 /// Below this round trip, delays of scheduling are as long as the queue would be, and the gain stays high.
@@ -64,10 +64,7 @@ pub(super) struct WindowLimit {
     pub(super) mtu: u16,
     /// Periods are counted from here. Connections that share it empty their queues at the same time.
     epoch: Instant,
-    /// Bytes acknowledged since the connection was opened.
-    delivered: u64,
-    /// The times at which packets were sent, oldest first, each with the value of `delivered` at that time.
-    sent_samples: VecDeque<(Instant, u64)>,
+    pub(super) delivery_rate: DeliveryRate,
     /// The best delivery rate of each recent round in bytes a second, newest last.
     rates: VecDeque<f64>,
     round: Interval,
@@ -92,8 +89,7 @@ impl WindowLimit {
         Self {
             mtu,
             epoch,
-            delivered: 0,
-            sent_samples: VecDeque::new(),
+            delivery_rate: DeliveryRate::new(now),
             rates: VecDeque::from([0.0]),
             round: Interval::default(),
             round_start: now,
@@ -107,15 +103,6 @@ impl WindowLimit {
             is_contended: false,
             min_rtts: [None; 2],
             rtt_window_start: now,
-        }
-    }
-
-    pub(super) fn on_sent(&mut self, now: Instant) {
-        if self.sent_samples.back().is_none_or(|(at, _)| *at < now) {
-            if self.sent_samples.len() == MAX_SENT_SAMPLES {
-                self.sent_samples.pop_front();
-            }
-            self.sent_samples.push_back((now, self.delivered));
         }
     }
 
@@ -136,23 +123,11 @@ impl WindowLimit {
         self.record_rtt(rtt, now);
         self.round.on_ack(rtt, bytes, is_limited);
         self.period.on_ack(rtt, bytes, is_limited);
-        self.delivered = self.delivered.saturating_add(bytes);
-        let rate = self.delivery_rate(now, sent);
+        // On a short path, a burst passes much faster than the receiver could keep up for a whole round.
+        let rate = self.delivery_rate.on_ack(now, sent, bytes, MIN_ROUND);
         if let Some(best) = self.rates.back_mut() {
             *best = best.max(rate);
         }
-    }
-
-    /// Returns the bytes delivered a second between the sending of a packet and its acknowledgement (BBR's delivery
-    /// rate).
-    fn delivery_rate(&mut self, now: Instant, sent: Instant) -> f64 {
-        // Acknowledgements of even older packets may still arrive. They are measured from the oldest time that is left.
-        while self.sent_samples.front().is_some_and(|(at, _)| *at < sent) && self.sent_samples.len() > 1 {
-            self.sent_samples.pop_front();
-        }
-        let Some((at, before)) = self.sent_samples.front() else { return 0.0 };
-        let elapsed = now.saturating_duration_since(*at);
-        if elapsed.is_zero() { 0.0 } else { self.delivered.saturating_sub(*before) as f64 / elapsed.as_secs_f64() }
     }
 
     fn record_rtt(&mut self, rtt: Duration, now: Instant) {

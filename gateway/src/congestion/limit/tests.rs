@@ -59,6 +59,9 @@ impl Path {
             sender.limit.on_ack(at(self.now), at(sent), MTU.into(), sender.waiting > 0);
             sender.in_flight -= 1;
             sender.delivered += 1;
+            if sender.in_flight == 0 {
+                sender.limit.delivery_rate.on_idle();
+            }
         }
         let smoothed_rtt = (self.rtt as usize + self.queue.len() / CAPACITY) as f64;
         for (index, sender) in self.senders.iter_mut().enumerate() {
@@ -67,7 +70,7 @@ impl Path {
             let rate = 1.25 * window as f64 / smoothed_rtt;
             sender.pacing_tokens = (sender.pacing_tokens + rate).min(rate.max(10.0));
             while sender.waiting > 0 && sender.in_flight < window && sender.pacing_tokens >= 1.0 {
-                sender.limit.on_sent(at(self.now));
+                sender.limit.delivery_rate.on_sent(at(self.now));
                 sender.waiting -= 1;
                 sender.in_flight += 1;
                 sender.pacing_tokens -= 1.0;
