@@ -76,11 +76,9 @@ async fn assert_path_reported(test: &TestMesh) -> String {
     let reason = "no path, but heartbeats arrive through the federation";
     for (from, to) in [(CLIENT_CLUSTER, NEAREST), (NEAREST, CLIENT_CLUSTER)] {
         let result = link(from, to);
-        assert_eq!(
-            (result.health.as_str(), result.reason.as_str()),
-            ("cutOff", reason),
-            "{to} from {from}: {result:?}"
-        );
+        assert_eq!(result.health, "cutOff", "{to} from {from}: {result:?}");
+        // The failures of the dialled addresses follow, once the silent tunnels are being replaced.
+        assert!(result.reason.starts_with(reason), "{to} from {from}: {result:?}");
         let status = test.mesh.cluster_status(from, to).await.expect("control responds");
         assert_eq!(status["paths"][0]["state"], "lost", "the path to {to} from {from}: {status}");
     }
@@ -89,7 +87,7 @@ async fn assert_path_reported(test: &TestMesh) -> String {
         assert_eq!(result.health, "alive", "other clusters are not affected: {pair:?}: {result:?}");
     }
     let row = test.service_cluster("bookinfo/ratings", NEAREST).await.expect("the cluster serves ratings");
-    assert_eq!(row["why"], reason, "{row}");
+    assert!(row["why"].as_str().is_some_and(|why| why.starts_with(reason)), "{row}");
     reason.to_owned()
 }
 
