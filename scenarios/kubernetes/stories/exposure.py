@@ -121,15 +121,17 @@ def expose(mesh: Mesh, cluster: Cluster, form: str) -> None:
 def check_reached(mesh: Mesh, caller: Cluster, cluster: Cluster, addresses: Addresses, service: str) -> None:
     """The caller knows the gateways' addresses, its tunnels go there, and its calls are answered."""
 
-    # A cluster without any address dials the caller, which has UDP in those rounds.
-    transport = "tcp" if addresses(cluster, "tcp") and not addresses(cluster, "udp") else "udp"
+    transport = "udp" if addresses(cluster, "udp") else "tcp"
+    # The caller's load balancer distributes the tunnels of a cluster that only dials out, so one of the caller's gateways may
+    # get only those over TCP.
+    carriers = ["quic", "tcp"] if addresses is no_address else ["quic" if transport == "udp" else "tcp"]
 
     def is_seen() -> bool:
         [row] = [one for one in mesh.isthmus.rows(caller, "clusters") if one["name"] == cluster.name]
         seen = row["standing"], row["transport"], sorted(row["gateways"])
-        wanted = "alive", "quic" if transport == "udp" else "tcp", displayed(cluster, addresses)
-        if seen != wanted:
-            raise Failed(f"{caller.name} sees {cluster.name} as {seen}, not {wanted}")
+        wanted = [("alive", carrier, displayed(cluster, addresses)) for carrier in carriers]
+        if seen not in wanted:
+            raise Failed(f"{caller.name} sees {cluster.name} as {seen}, not as one of {wanted}")
         return True
 
     def is_traced() -> bool:
