@@ -29,6 +29,7 @@ pub async fn accept_all(context: Context, listener: TcpListener) {
             context.metrics.edge_connections.with_label_values(&["overloaded"]).inc();
             continue;
         };
+        // A tunnel stays on the worker that makes its handshake, so the worker is chosen before its protocol is known.
         let worker = context.workers.nth(turn);
         let Ok(socket) = workers::move_to(worker, socket) else {
             context.metrics.edge_connections.with_label_values(&["broken"]).inc();

@@ -1,7 +1,6 @@
 //! Moves the bytes of a busy connection in large pieces, and lets other connections take turns with it.
 //!
-//! Most of the cost of a transfer is the kernel's, and most of that is paid for each system call and each wake-up of the
-//! next process, not for each byte.
+//! With pieces of a few KiB, the system calls and the wake-ups of the next process cost more than the bytes themselves.
 
 use std::{cell::Cell, pin::pin, task::Context};
 

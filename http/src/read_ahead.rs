@@ -76,6 +76,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for ReadAhead<S> {
             this.hand_over(to);
             return Poll::Ready(Ok(()));
         }
+        // A reader with this much room saves few system calls by reading ahead, and would pay for a copy.
         if to.remaining() >= PIECE_SIZE / 2 {
             return Pin::new(&mut this.stream).poll_read(cx, to);
         }

@@ -100,8 +100,11 @@ impl Socket {
     /// Sends the batch once a whole round of this thread's tasks has added nothing to it.
     async fn send_when_complete(&self) {
         let mut seen = None;
-        while seen != Some(self.batch.lock().additions()) {
-            seen = Some(self.batch.lock().additions());
+        loop {
+            let additions = self.batch.lock().additions();
+            if seen.replace(additions) == Some(additions) {
+                break;
+            }
             let_other_tasks_run().await;
         }
         while self.send_batch(&mut self.batch.lock()).is_err() {

@@ -133,6 +133,7 @@ impl Buffered {
             if let Some(failure) = self.failure.filter(|_| read.filled().is_empty()) {
                 return Poll::Ready(Err(failure.into()));
             }
+            // A large piece is written from this buffer as it is, and its offset keeps the copy into TLS records fast.
             if self.input.is_empty() && read.filled().len() >= LARGE {
                 self.input = offset_buffer(read.filled().len());
             }
