@@ -172,8 +172,26 @@ fn claim_numbers() -> u8 {
     (10..180).step_by(2).find(|number| claim(number).is_ok()).unwrap()
 }
 
-async fn connect(to: SocketAddr) -> TcpStream {
-    eventually("a sidecar listens", || async { TcpStream::connect(to).await.map_err(|error| error.to_string()) }).await
+/// Connects to a proxy once it listens, also if the proxy then resets the connection at once.
+pub async fn connect(to: SocketAddr) -> TcpStream {
+    eventually("a proxy listens", || async { connect_once(to).await.map_err(|error| error.to_string()) }).await
+}
+
+/// `TcpStream::connect` fails if a reset arrives before its task runs again. This returns that connection as one that has ended.
+async fn connect_once(to: SocketAddr) -> std::io::Result<TcpStream> {
+    let socket = socket2::Socket::new(socket2::Domain::for_address(to), socket2::Type::STREAM, None)?;
+    socket.set_nonblocking(true)?;
+    if let Err(error) = socket.connect(&to.into())
+        && error.raw_os_error() != Some(rustix::io::Errno::INPROGRESS.raw_os_error())
+    {
+        return Err(error);
+    }
+    let stream = TcpStream::from_std(socket.into())?;
+    stream.writable().await?;
+    match stream.take_error()? {
+        Some(error) if error.kind() != std::io::ErrorKind::ConnectionReset => Err(error),
+        _ => Ok(stream),
+    }
 }
 
 fn labels(name: &str) -> BTreeMap<String, String> {

@@ -14,7 +14,7 @@ use crate::{
     support::{
         echo::{Client, Speaks},
         ways::Way,
-        yaml::{YamlMesh, mesh_config, security_object},
+        yaml::{self, YamlMesh, mesh_config, security_object},
     },
 };
 
@@ -59,7 +59,7 @@ async fn an_ingress_decides_before_its_routes_and_ends_what_is_open() {
     let strict = security_object("PeerAuthentication", "mode", "mtls: {mode: STRICT}");
     let mut mesh = mesh_with_streams(&(GATEWAY.to_owned() + &strict)).await;
     let ingress = mesh.start_ingress(Way::SameCluster, 9000).await;
-    let connect = async |port| TcpStream::connect(ingress.port(port)).await.unwrap();
+    let connect = |port| yaml::connect(ingress.port(port));
     let (mut tcp, mut websocket) = (connect(9000).await, connect(8080).await);
     assert_eq!(status_of(&mut websocket, WEBSOCKET).await, Some(101));
     assert_open(&mut tcp).await;
