@@ -1,4 +1,4 @@
-//! The health of remote clusters (docs/decisions.md, 25 and 26).
+//! The health of remote clusters (docs/architecture/decisions.md, 25 and 26).
 //!
 //! There are two signals for each cluster: its paths, as local gateways report them, and its heartbeats, measured on
 //! the local monotonic clock. [`isthmus_core::failover::FailureDetector`] decides from them. This module collects its

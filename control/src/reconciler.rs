@@ -70,7 +70,7 @@ use crate::{
 
 /// Changes within this time are compiled together.
 pub const DEBOUNCE: Duration = Duration::from_millis(10);
-/// The interval of decisions (docs/decisions.md, 26).
+/// The interval of decisions (docs/architecture/decisions.md, 26).
 pub const TICK: Duration = Duration::from_millis(500);
 /// How long control waits after its start for the statements of other clusters, before it publishes without them.
 pub const STARTUP_GRACE: Duration = Duration::from_secs(2);

@@ -1,4 +1,4 @@
-//! The registered workloads. An endpoint exists because its sidecar registers it under its identity (docs/decisions.md,
+//! The registered workloads. An endpoint exists because its sidecar registers it under its identity (docs/architecture/decisions.md,
 //! 22).
 //!
 //! No workload can register for another namespace, or under a name that another workload has. An endpoint whose feed is

@@ -1,4 +1,4 @@
-//! Decides which clusters serve a service when some of them fail, and explains the decision (docs/decisions.md, 25 to 27).
+//! Decides which clusters serve a service when some of them fail, and explains the decision (docs/architecture/decisions.md, 25 to 27).
 //!
 //! ```text
 //! policies, operations ──► tiers: the clusters in order ────────────────┐

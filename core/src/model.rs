@@ -200,7 +200,7 @@ pub struct RemoteCluster {
     pub rtt_us: u64,
 }
 
-/// The health of a remote cluster (docs/decisions.md, 25). `docs/cluster-health.md` explains the printed names.
+/// The health of a remote cluster (docs/architecture/decisions.md, 25). `docs/failover/cluster-health.md` explains the printed names.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum ClusterHealth {

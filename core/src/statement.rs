@@ -15,7 +15,7 @@ use crate::{
     statement::operation::Operation,
 };
 
-/// (epoch, number): the highest version of a key wins, in whatever order statements arrive (docs/decisions.md, 12).
+/// (epoch, number): the highest version of a key wins, in whatever order statements arrive (docs/architecture/decisions.md, 12).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Version {
     /// One above the highest epoch that the writer found when it became active.
@@ -183,7 +183,7 @@ pub struct TrustBundle {
     pub roots: Vec<String>,
 }
 
-/// The clusters that may use an exported service (docs/decisions.md, 10).
+/// The clusters that may use an exported service (docs/architecture/decisions.md, 10).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Consumers {
@@ -279,7 +279,7 @@ pub struct Summary {
     pub weight: u32,
 }
 
-/// The number of endpoints by state (docs/decisions.md, 22).
+/// The number of endpoints by state (docs/architecture/decisions.md, 22).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct StateCount {

@@ -22,7 +22,7 @@ pub struct Config {
     pub timing: Timing,
 }
 
-/// The timing of Raft among members that are close to each other (docs/decisions.md, 14). Timeouts grow with the round
+/// The timing of Raft among members that are close to each other (docs/architecture/decisions.md, 14). Timeouts grow with the round
 /// trip.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -1,4 +1,4 @@
-//! How a cluster joins a mesh (docs/decisions.md, 15): a member issues a token, the new cluster redeems it, and the
+//! How a cluster joins a mesh (docs/architecture/decisions.md, 15): a member issues a token, the new cluster redeems it, and the
 //! issuer adds it to the log.
 
 mod issuer;

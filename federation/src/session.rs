@@ -1,4 +1,4 @@
-//! Sessions between members. A session is one bidirectional stream, opened by either side (docs/decisions.md, 13). Both
+//! Sessions between members. A session is one bidirectional stream, opened by either side (docs/architecture/decisions.md, 13). Both
 //! sides send requests on it, each with ids of its own.
 //!
 //! Each member tells the others which clusters it receives from directly. They relay to it the statements of the rest.

@@ -2,7 +2,7 @@
 //! logs produce equal states on every member.
 //!
 //! The state machine does not trust the Raft leader. It verifies every statement, join entry and membership change with
-//! keys that the log itself established (docs/decisions.md, 9), and a command that fails changes nothing. A snapshot
+//! keys that the log itself established (docs/architecture/decisions.md, 9), and a command that fails changes nothing. A snapshot
 //! gets the same treatment: it contains the signed messages, and loading it applies them again (`snapshot`).
 
 mod apply;

@@ -1,4 +1,4 @@
-//! Decides which members are Raft voters: 1, 3 or 5 of them. All others are learners (docs/decisions.md, 14).
+//! Decides which members are Raft voters: 1, 3 or 5 of them. All others are learners (docs/architecture/decisions.md, 14).
 //!
 //! A voter stays one until it leaves the mesh, or until it has been silent for [`REPLACE_AFTER`] and a learner is
 //! reachable. When the number of voters shrinks, the leader stays a voter, because it would lose the leadership

@@ -1,4 +1,4 @@
-//! BBR with a bounded congestion window (docs/decisions.md, 19).
+//! BBR with a bounded congestion window (docs/architecture/decisions.md, 19).
 //!
 //! quinn's BBR lets its window grow while light traffic never fills it: to 2.2 MB after 50 s of 1,000 small requests a
 //! second. A later burst would be sent at once and overload the path. Under load it keeps a queue of a whole round trip.

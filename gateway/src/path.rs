@@ -1,4 +1,4 @@
-//! Decides the state of the path to a remote cluster from the health of its tunnels (docs/decisions.md, 26). Time is an
+//! Decides the state of the path to a remote cluster from the health of its tunnels (docs/architecture/decisions.md, 26). Time is an
 //! argument.
 //!
 //! A path is up if one of its tunnels is up, and suspect if all are suspect. It is lost once it has been suspect for 3

@@ -1,4 +1,4 @@
-//! The addresses of a local mesh: a pure function from a cluster's number to all its addresses (docs/decisions.md, 23).
+//! The addresses of a local mesh: a pure function from a cluster's number to all its addresses (docs/architecture/decisions.md, 23).
 //!
 //! On loopback, cluster C has 127.C.0.0/16. If each cluster has its own network namespace, it has 241.C.0.0/16. The rest
 //! is the same for both: control is x.C.1.1, the federation member x.C.2.1, the gateways are x.C.3.1, x.C.3.2 and so on,

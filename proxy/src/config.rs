@@ -25,7 +25,7 @@ use serde::{Deserialize, Serialize};
 use self::probe::Probe;
 use crate::error::Error;
 
-/// Worker threads (docs/decisions.md, 20).
+/// Worker threads (docs/architecture/decisions.md, 20).
 pub const DEFAULT_WORKERS: usize = 2;
 
 /// The file that lists the DNS servers of the system.

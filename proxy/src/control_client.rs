@@ -28,7 +28,7 @@ use crate::{
     worker::Shared,
 };
 
-/// Time between load reports (docs/decisions.md, 26).
+/// Time between load reports (docs/architecture/decisions.md, 26).
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 /// A sidecar without requests sends one report in this many, with the expiry of its certificate.
 const IDLE_REPORT_EVERY: u32 = 120;

@@ -1,4 +1,4 @@
-//! Verifies the JSON Web Tokens of requests, as Envoy's `jwt_authn` does under Istio (`docs/jwt.md`).
+//! Verifies the JSON Web Tokens of requests, as Envoy's `jwt_authn` does under Istio (`docs/security/jwt.md`).
 //!
 //! A request without a token passes. Each token of a request must be accepted by a rule that names its place.
 //!

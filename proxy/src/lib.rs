@@ -7,7 +7,7 @@
 //!                              snapshot ◄─ control_client ◄─ control
 //! ```
 //! Each worker is a thread with its own listeners, connections and metric handles. Only what must hold for the whole
-//! process, such as the open requests of an endpoint, is shared (docs/decisions.md, 20). The decisions themselves are
+//! process, such as the open requests of an endpoint, is shared (docs/architecture/decisions.md, 20). The decisions themselves are
 //! pure functions of `isthmus-core`.
 //!
 //! | module | purpose |
@@ -17,7 +17,7 @@
 //! | `listeners` | accepts clients: the explicit proxy, the addresses of services, redirected traffic |
 //! | `outbound` | selects route, cluster and endpoint of a request, and retries it |
 //! | `inbound` | ends mTLS and passes requests to the application; answers the kubelet's probes |
-//! | `ingress` | serves clients from outside the mesh, if the proxy has no application (`docs/ingress.md`) |
+//! | `ingress` | serves clients from outside the mesh, if the proxy has no application (`docs/traffic/ingress.md`) |
 //! | `security` | authenticates and authorizes the callers of `inbound` and `ingress` |
 //! | `servers`, `credentials` | the listeners of an ingress, and certificates from Secrets |
 //! | [`jwt`], `jwks` | verifies the tokens of requests; fetches their keys |

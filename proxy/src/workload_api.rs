@@ -1,5 +1,5 @@
 //! The SPIFFE Workload API: the application gets the certificate, the key and the trust bundles of its sidecar from a
-//! Unix socket (`docs/workload-api.md`).
+//! Unix socket (`docs/security/workload-api.md`).
 //!
 //! In a pod, the containers that mount the socket may use it. On a host, the kernel names the user of each connection.
 

@@ -1,6 +1,6 @@
 //! The ports 15000 (admin), 15020 (metrics) and 15021 (health) of every role.
 //!
-//! The admin port is the lock of the process (docs/decisions.md, 23). It is bound before anything else, and without
+//! The admin port is the lock of the process (docs/architecture/decisions.md, 23). It is bound before anything else, and without
 //! `SO_REUSEPORT`. On hosts it only answers questions. Requests that change something go to the admin socket, which is
 //! accessible to the user of the process.
 

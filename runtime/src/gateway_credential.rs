@@ -1,4 +1,4 @@
-//! The credential with which a sidecar opens streams at the gateways of its cluster (docs/decisions.md, 16).
+//! The credential with which a sidecar opens streams at the gateways of its cluster (docs/architecture/decisions.md, 16).
 //!
 //! The CA derives the key of a credential from a credential key that only the CA and the gateways have:
 //! HMAC-SHA256(credential key, ticket). The sidecar sends the ticket and a MAC of the header, and the gateway derives

@@ -90,7 +90,7 @@ def key_id(files: dict[str, str]) -> str:
 
 
 def revocation_list(files: dict[str, str], certificate: str) -> str:
-    """Returns a list of this authority that revokes a certificate, made as docs/revocation.md describes."""
+    """Returns a list of this authority that revokes a certificate, made as docs/security/revocation.md describes."""
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         for file, text in (files | {"stolen.pem": certificate, "crl.conf": CRL_SETTINGS, "index.txt": ""}).items():

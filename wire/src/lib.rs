@@ -8,7 +8,7 @@ pub mod buckets;
 pub mod frame;
 pub mod signing;
 
-/// The protocol versions that this build supports. Each side sends them first on a connection (docs/decisions.md, 6).
+/// The protocol versions that this build supports. Each side sends them first on a connection (docs/architecture/decisions.md, 6).
 ///
 /// A field, message or transport of a version is used only if both sides support that version. The schemas say which
 /// version added what.

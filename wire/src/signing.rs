@@ -1,4 +1,4 @@
-//! Signatures with a cluster's federation key (docs/decisions.md, 9).
+//! Signatures with a cluster's federation key (docs/architecture/decisions.md, 9).
 //!
 //! Each field is signed with its length in front, so that no two different messages have the same signed bytes.
 //!

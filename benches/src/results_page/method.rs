@@ -28,7 +28,7 @@ Each number is the median of its rounds, each ratio one of medians. Load, proxie
 compare the ratios, not the absolute numbers.
 
 To measure again: `cargo run --release -p isthmus-benches -- all --rounds {rounds} --seconds {seconds} --write`. It prints how to install the programs
-that are missing. [docs/benchmarks.md](../docs/benchmarks.md) has its options.
+that are missing. [docs/development/benchmarks.md](../docs/development/benchmarks.md) has its options.
 
 Measured: {versions}."
     )

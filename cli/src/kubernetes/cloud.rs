@@ -1,5 +1,5 @@
 //! Pure: recognises the clouds whose default load balancer does not carry UDP and TCP on one port, and knows the exposure
-//! of the gateways that works there. It follows the clouds' documentation (docs/install-kubernetes.md).
+//! of the gateways that works there. It follows the clouds' documentation (docs/start/install-kubernetes.md).
 
 use serde_json::Value;
 
@@ -60,7 +60,7 @@ impl Cloud {
             }
             Self::Google => "from GKE 1.34.1, new clusters can have one Service for both",
         };
-        format!("set {EXPOSURE}={}; {more} (see docs/install-kubernetes.md)", self.exposure())
+        format!("set {EXPOSURE}={}; {more} (see docs/start/install-kubernetes.md)", self.exposure())
     }
 
     /// Returns the setting that an installation adds to those of its user. `None` if these decide the load balancer.

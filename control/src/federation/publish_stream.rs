@@ -38,7 +38,7 @@ use crate::{
     reconciler::{Handle, Input, compiler::Contents},
 };
 
-/// Interval between heartbeats (docs/decisions.md, 25).
+/// Interval between heartbeats (docs/architecture/decisions.md, 25).
 pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// Queue length of the stream to the member.
 const IN_FLIGHT: usize = 1024;

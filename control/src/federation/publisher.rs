@@ -1,6 +1,6 @@
 //! Signs and versions what this cluster publishes, and repeats it until the local member has acknowledged it.
 //!
-//! A version is (epoch, number) (docs/decisions.md, 12). The epoch is one above the highest that exists under this
+//! A version is (epoch, number) (docs/architecture/decisions.md, 12). The epoch is one above the highest that exists under this
 //! cluster's name. If a higher version appears there, the publisher starts a higher epoch and publishes everything
 //! again, beginning with the list of all keys. It also starts one once ended keys outnumber those in force, because every
 //! cluster keeps the ends of an epoch until the next one. There is no I/O here. The caller writes a new epoch to disk before it

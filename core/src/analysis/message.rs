@@ -1,4 +1,4 @@
-//! The messages of an analysis, and their codes. `docs/analyze.md` lists them.
+//! The messages of an analysis, and their codes. `docs/traffic/analyze.md` lists them.
 
 use std::fmt;
 

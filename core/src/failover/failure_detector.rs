@@ -1,5 +1,5 @@
 //! Detects failures of a remote cluster from two signals: the path to it, and the heartbeats of its control plane
-//! (docs/decisions.md, 25 and 26).
+//! (docs/architecture/decisions.md, 25 and 26).
 //!
 //! ```text
 //!                      path up                                  path down for 2 s

@@ -1,4 +1,4 @@
-//! Finds the operators of a cluster: the clusters whose policies and operations apply to it (docs/decisions.md, 10). A
+//! Finds the operators of a cluster: the clusters whose policies and operations apply to it (docs/architecture/decisions.md, 10). A
 //! cluster is always its own operator. The others are those that it declares or, if it declares none, the operators of
 //! the mesh.
 

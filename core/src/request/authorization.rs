@@ -2,7 +2,7 @@
 //!
 //! The [`Engine`] has one set of rules for each action. An index narrows a set to the few rules that can match a call,
 //! and only those are evaluated. The meaning of a rule is that of the Envoy RBAC policy that Istio generates for it;
-//! `docs/authorization.md` lists the cases in which this engine denies more.
+//! `docs/security/authorization.md` lists the cases in which this engine denies more.
 
 mod call;
 mod decision;

@@ -1,5 +1,5 @@
 //! The reason why a request failed, as one of Envoy's response flags: who caused it, whether a retry is safe, and the
-//! status for the client (docs/decisions.md, 5).
+//! status for the client (docs/architecture/decisions.md, 5).
 
 /// The side that caused a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -1,5 +1,5 @@
 //! The FailoverPolicy API (`isthmus.dev/v1alpha1`): tiers, triggers, rate limits, failback and constraints, and which
-//! of several policies applies to a service (docs/decisions.md, 10 and 27).
+//! of several policies applies to a service (docs/architecture/decisions.md, 10 and 27).
 //!
 //! A policy applies to services of its own namespace. Policies of the namespace `isthmus-system` apply to any. If
 //! several select a service, the most specific one applies, then the importing cluster's own, then the oldest.

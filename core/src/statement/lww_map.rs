@@ -1,5 +1,5 @@
 //! A last-writer-wins map of the statements of one cluster: for each key the highest version wins, in whatever order
-//! statements arrive (docs/decisions.md, 12).
+//! statements arrive (docs/architecture/decisions.md, 12).
 //!
 //! A version is (epoch, number). A writer begins an epoch with the full list of its keys. Keys of older epochs that are
 //! not in the list are deleted; the others keep their value until the new epoch writes them again. Deleted keys are

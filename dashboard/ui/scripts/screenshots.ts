@@ -1,4 +1,4 @@
-// Makes the pictures of README and docs/dashboard.md from a real mesh under load, in which a cluster is killed.
+// Makes the pictures of README and docs/observability/dashboard.md from a real mesh under load, in which a cluster is killed.
 import { chromium } from "@playwright/test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { launchOptions, loaded, overrideAssets } from "../tests/support/browser";

@@ -90,7 +90,7 @@ gateway:
   #   NodePort                 a port on every node
   #   HostPort                 a port on the nodes with gateways; the restricted Pod Security Standard forbids it
   #   DialOut                  none: the gateways connect to the other clusters, which send requests through the same tunnels
-  # The default does not work on EKS, nor on GKE by default; docs/install-kubernetes.md has values for them.
+  # The default does not work on EKS, nor on GKE by default; docs/start/install-kubernetes.md has values for them.
   exposure: LoadBalancer
   # Advertised addresses, instead of those that control finds. For example if a proxy stands in front of the gateways, or if
   # Kubernetes does not know the public addresses of the nodes. transports lists the protocols that work.
@@ -138,7 +138,7 @@ gateway:
   podLabels: {}
 
 ingress:
-  # Serves Istio's Gateways with the selector istio: ingressgateway to clients outside the mesh (docs/ingress.md).
+  # Serves Istio's Gateways with the selector istio: ingressgateway to clients outside the mesh (docs/traffic/ingress.md).
   enabled: false
   replicas: 2
   # The Service istio-ingressgateway.

@@ -1,4 +1,4 @@
-//! Transfers the only vote of a mesh of two clusters to the other one (docs/decisions.md, 14). With three or more
+//! Transfers the only vote of a mesh of two clusters to the other one (docs/architecture/decisions.md, 14). With three or more
 //! members the leader chooses the voters itself.
 
 use std::{collections::BTreeSet, time::Duration};

@@ -20,7 +20,7 @@ impl<'de> Deserialize<'de> for Blob {
     }
 }
 
-/// A command. A kind that this release does not know stops the state machine and is never skipped (docs/decisions.md,
+/// A command. A kind that this release does not know stops the state machine and is never skipped (docs/architecture/decisions.md,
 /// 6).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "command", rename_all = "camelCase", deny_unknown_fields)]

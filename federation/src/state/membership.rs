@@ -34,7 +34,7 @@ pub enum MembershipChange {
         /// apply.
         key: Blob,
     },
-    /// Replaces the operators of the mesh (docs/decisions.md, 10).
+    /// Replaces the operators of the mesh (docs/architecture/decisions.md, 10).
     #[serde(rename = "operators")]
     SetOperators {
         /// All operators.

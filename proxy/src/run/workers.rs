@@ -1,4 +1,4 @@
-//! The worker threads (docs/decisions.md, 20): each is a single-threaded Tokio runtime with its own listeners,
+//! The worker threads (docs/architecture/decisions.md, 20): each is a single-threaded Tokio runtime with its own listeners,
 //! connection pools and metric handles.
 
 use std::{cell::RefCell, rc::Rc, sync::Arc, thread::JoinHandle, time::Duration};

@@ -1,4 +1,4 @@
-//! Asks the authorizer of a CUSTOM policy, as Envoy's filter `ext_authz` does (`docs/external-authorization.md`).
+//! Asks the authorizer of a CUSTOM policy, as Envoy's filter `ext_authz` does (`docs/security/external-authorization.md`).
 
 mod buffer;
 mod check;

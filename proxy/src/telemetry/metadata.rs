@@ -1,5 +1,5 @@
 //! The metadata that workloads exchange before their first byte. It feeds labels and never authorization
-//! (docs/decisions.md, 21).
+//! (docs/architecture/decisions.md, 21).
 
 use isthmus_core::name;
 use isthmus_wire::tunnel::Metadata;

@@ -28,7 +28,7 @@ use crate::upstream::{
     preface::{PrefacedStream, ReceivedPreface},
 };
 
-/// The protocol inside mTLS, negotiated by ALPN. With each, both sides first exchange metadata (docs/decisions.md, 21).
+/// The protocol inside mTLS, negotiated by ALPN. With each, both sides first exchange metadata (docs/architecture/decisions.md, 21).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum InnerProtocol {
     Http1,

@@ -1,5 +1,5 @@
 //! The state of the paths to remote clusters, as the local gateways report it. Gateways do not know which requests are
-//! safe to retry; the sidecar does, so it decides what happens to them (docs/decisions.md, 16).
+//! safe to retry; the sidecar does, so it decides what happens to them (docs/architecture/decisions.md, 16).
 
 mod table;
 #[cfg(test)]

@@ -146,7 +146,7 @@ impl<'a> Node<'a> {
     pub(super) fn untranslatable<T>(&self, what: &str) -> Translated<T> {
         self.refuse(format!(
             "{what} needs Envoy, so no patch of this object applies; only rate limits, changes of headers and local \
-             replies are translated (docs/rate-limits.md)"
+             replies are translated (docs/traffic/rate-limits.md)"
         ))
     }
 

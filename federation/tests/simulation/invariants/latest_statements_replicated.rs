@@ -1,7 +1,7 @@
 //! In the end every member has the latest statements of each cluster, in its log and in its store. This also holds for
 //! a reinstalled cluster, whatever version its old key had reached.
 //!
-//! Source: docs/decisions.md, 11 and 12.
+//! Source: docs/architecture/decisions.md, 11 and 12.
 
 use isthmus_wire::federation::SignedStatement;
 

@@ -1,7 +1,7 @@
 //! No member applies or shows anything that its author did not sign: no statement, join entry, ejection or operator. It
 //! does not matter who delivered it or who is the leader. One member of each run is byzantine.
 //!
-//! Source: docs/decisions.md, 9. This check does not rely on signatures: a genuine author reports its action to the
+//! Source: docs/architecture/decisions.md, 9. This check does not rely on signatures: a genuine author reports its action to the
 //! checker first.
 
 use std::collections::BTreeSet;

@@ -1,6 +1,6 @@
 //! A token admits one federation key, and no joiner with another key learns that it is a member.
 //!
-//! Source: docs/decisions.md, 15.
+//! Source: docs/architecture/decisions.md, 15.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
 //! The version of a statement never decreases, neither in the events of a watcher nor in the replicated state.
 //!
-//! Source: docs/decisions.md, 12. Each federation key counts separately, because a reinstalled cluster starts over. For
+//! Source: docs/architecture/decisions.md, 12. Each federation key counts separately, because a reinstalled cluster starts over. For
 //! a watcher each run of its member counts separately, because statements that did not come from the log are not on the
 //! disk. A restarted member applies some log entries again, and its state then counts from there.
 

@@ -23,7 +23,7 @@ use crate::{
     worker::Worker,
 };
 
-/// Lower limit for the time in which the gateways must answer a new stream (docs/decisions.md, 26).
+/// Lower limit for the time in which the gateways must answer a new stream (docs/architecture/decisions.md, 26).
 const MIN_ANSWER_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// An accepted inner connection, its peer, the gateways' answer, and the local gateway.

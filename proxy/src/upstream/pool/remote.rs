@@ -1,4 +1,4 @@
-//! The inner connections to remote clusters (docs/decisions.md, 17).
+//! The inner connections to remote clusters (docs/architecture/decisions.md, 17).
 //!
 //! An HTTP/1.1 request has a connection for itself, which costs less than HTTP/2 and keeps the message as it is. Beyond
 //! [`MAX_CONNECTIONS`], and while one is being opened, such requests share HTTP/2 connections, as HTTP/2 requests do.

@@ -127,7 +127,7 @@ fn key_error(key: &str) -> Option<&'static str> {
         Attribute::Unknown(_) if starts(&["destination.name", "destination.labels", "destination.user"]) => {
             Some("the namespace and the selector of the policy name the destination")
         }
-        Attribute::Unknown(_) => Some("there is no such attribute; docs/authorization.md lists them"),
+        Attribute::Unknown(_) => Some("there is no such attribute; docs/security/authorization.md lists them"),
         _ => None,
     }
 }
