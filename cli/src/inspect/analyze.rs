@@ -81,15 +81,19 @@ mod tests {
 
     #[test]
     fn objects_in_the_documentation_are_valid() {
-        let pages = std::fs::read_dir(project().join("docs")).unwrap().map(|entry| entry.unwrap().path());
+        let entries = |folder| std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+        let pages = entries(project().join("docs")).filter(|path| path.is_dir()).flat_map(entries);
+        let mut checked = 0;
         for page in pages.filter(|path| path.extension().is_some_and(|ext| ext == "md")) {
             let text = std::fs::read_to_string(&page).unwrap();
             let blocks = text.split("```yaml\n").skip(1).filter_map(|rest| rest.split("```").next());
             for object in blocks.filter(|block| block.starts_with("apiVersion: ") && block.contains("\nspec:")) {
                 let errors: Vec<_> = parse_documents("", object).into_iter().filter_map(Result::err).collect();
                 assert!(errors.is_empty(), "{}: {errors:?}\n{object}", page.display());
+                checked += 1;
             }
         }
+        assert!(checked > 0, "no page has an object");
     }
 
     #[test]
