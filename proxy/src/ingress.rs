@@ -22,7 +22,8 @@ use tokio_rustls::TlsAcceptor;
 use self::{http::Connection, session::Session};
 use crate::{
     detect,
-    outbound::stream::{self, OpenWhen, ServiceConnection},
+    forward::open::OpenWhen,
+    outbound::stream::{self, ServiceConnection},
     security::{self, Arrival, Client},
     telemetry::details::Downstream,
     tls_transport::TlsTransport,

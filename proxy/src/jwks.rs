@@ -7,7 +7,7 @@ use prometheus::{IntCounterVec, Opts, Registry};
 use serde_json::Value;
 use tokio::{sync::Semaphore, time::timeout};
 
-use crate::{outbound::download::Download, worker::Worker};
+use crate::{callout::download::Download, worker::Worker};
 
 /// Fetches that run at once. A workload may have thousands of issuers.
 const MAX_FETCHES: usize = 32;

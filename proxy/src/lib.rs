@@ -2,7 +2,7 @@
 //! both sides with mTLS. `docs/architecture/request-path.md` follows a request through it.
 //!
 //! ```text
-//!  application ─► listeners ─► outbound ─► upstream ═══ mTLS ═══► inbound ─► application
+//!  application ─► listeners ─► outbound ─► route ─► forward ─► upstream ═══ mTLS ═══► inbound ─► application
 //!                                 │
 //!                              snapshot ◄─ control_client ◄─ control
 //! ```
@@ -15,10 +15,14 @@
 //! | `run` | starts the process and its worker threads |
 //! | `config` | configuration, from a file or from the environment of an injected pod |
 //! | `listeners` | accepts clients: the explicit proxy, the addresses of services, redirected traffic |
-//! | `outbound` | selects route, cluster and endpoint of a request, and retries it |
+//! | `outbound` | finds the service that the application calls, and records the call |
 //! | `inbound` | ends mTLS and passes requests to the application; answers the kubelet's probes |
 //! | `ingress` | serves clients from outside the mesh, if the proxy has no application (`docs/traffic/ingress.md`) |
 //! | `security` | authenticates and authorizes the callers of `inbound` and `ingress` |
+//! | `filter_chain` | runs the filters and rate limits of a request, in every direction |
+//! | `route` | selects the route and the destination of a request |
+//! | `forward` | selects cluster and endpoint, makes the attempts, and retries |
+//! | `callout` | the proxy's own requests |
 //! | `servers`, `credentials` | the listeners of an ingress, and certificates from Secrets |
 //! | [`jwt`], `jwks` | verifies the tokens of requests; fetches their keys |
 //! | `upstream` | connections and their pools, endpoint and path state, rate limits |
@@ -38,6 +42,7 @@
 //! | `http_server`, `headers`, `response`, `local_reply`, `body`, `copy` | pieces that `inbound` and `outbound` share |
 
 mod body;
+mod callout;
 mod canonical;
 mod clock;
 mod config;
@@ -48,7 +53,9 @@ mod detect;
 mod dns;
 mod error;
 mod export;
+mod filter_chain;
 mod filters;
+mod forward;
 mod gateway_client;
 mod headers;
 mod http_server;
@@ -62,6 +69,7 @@ mod local_reply;
 mod outbound;
 mod policies;
 mod response;
+mod route;
 mod run;
 mod security;
 mod servers;

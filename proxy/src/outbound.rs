@@ -1,43 +1,24 @@
 //! Requests of the application: finds the service, selects a route, forwards the request and records it.
 
-mod destination;
-pub(crate) mod download;
-pub(crate) mod filtering;
-pub(crate) mod forward;
-pub(crate) mod own_request;
 mod passthrough;
-mod route;
 pub(crate) mod stream;
 
-use std::{borrow::Cow, net::SocketAddr, rc::Rc, sync::Arc, time::Instant};
+use std::{net::SocketAddr, rc::Rc, sync::Arc};
 
-pub(crate) use isthmus_core::request::route::split_authority;
 use isthmus_core::{
     name::{HostScope, ServiceName},
-    request::{external_hosts::Naming, response_flag::ResponseFlag},
+    request::{external_hosts::Naming, response_flag::ResponseFlag, route::split_authority},
 };
 use isthmus_http::{Body, Exchange, Headers, Refusal, Request, RequestHead, Response, Target as RequestTarget};
 
 pub(crate) use self::passthrough::{StaticUpstream, block_connect, is_mesh_host, real_address};
-pub(crate) use self::route::Routing;
-use self::{
-    destination::Called,
-    filtering::Filtering,
-    forward::{HopRecorder, ORIGINAL_PROTOCOL, Outcome},
-    route::SelectedRoute,
-};
 use crate::{
-    response::{
-        Guard, Measurement, Pending, count_request, error_response, record_at_end, refuse_request, unknown_peer,
-    },
+    filter_chain::Filtering,
+    forward::{HopRecorder, Outcome},
+    response::{Guard, Measurement, Pending, error_response, record_at_end, refuse_request, unknown_peer},
+    route::{RequestInfo, Routing, SelectedRoute, destination::Called},
     snapshot::ServiceState,
-    telemetry::{
-        DestinationService, Record, Reporter,
-        decisions::Decisions,
-        details::Downstream,
-        head::{self, Head},
-        sampling::Trace,
-    },
+    telemetry::{Record, Reporter, details::Downstream, head::Head},
     upstream::cluster::PendingStatus,
     worker::Worker,
 };
@@ -52,65 +33,6 @@ pub(crate) enum ClientEntry {
     Address(SocketAddr),
     /// By a listener with a fixed upstream.
     Static(StaticUpstream),
-}
-
-/// What the record needs of a request, taken before the request is forwarded.
-pub(crate) struct RequestInfo {
-    head: Head,
-    protocol: &'static str,
-    received: u64,
-    measurement: Measurement,
-    downstream: Option<Rc<Downstream>>,
-    trace: Option<Rc<Trace>>,
-    decisions: Option<Rc<Decisions>>,
-    /// The answer, if the policies of an ingress have denied it.
-    pub(crate) denial: Option<Box<Outcome>>,
-}
-
-impl RequestInfo {
-    fn new(request: &Request) -> Self {
-        let headers = &request.head.headers;
-        let (protocol, received) = (head::protocol(headers), head::content_length(headers));
-        let measurement = Measurement { began: Instant::now(), received: None };
-        let (downstream, trace, decisions, denial) = Default::default();
-        Self { head: Head::new(&request.head), protocol, received, measurement, downstream, trace, decisions, denial }
-    }
-
-    /// Starts to trace and measure the request of a client.
-    pub(crate) fn begin(worker: &Worker, downstream: Rc<Downstream>, request: &mut Request) -> Self {
-        if request.head.headers.contains(ORIGINAL_PROTOCOL) {
-            // Only sidecars say this.
-            Rc::make_mut(&mut request.head).headers.remove(ORIGINAL_PROTOCOL);
-        }
-        let trace = worker.telemetry.borrow_mut().log.start(Reporter::Source, &mut request.head);
-        let mut info = Self { downstream: Some(downstream), trace, ..Self::new(request) };
-        let body = std::mem::replace(&mut request.body, Body::empty());
-        (request.body, info.measurement.received) = count_request(worker, Reporter::Source, body, info.protocol);
-        info
-    }
-
-    /// Returns a record for the security checks of an ingress. The final record shares their decisions.
-    pub(crate) fn record_of_checks(&mut self, worker: &Worker) -> Record {
-        let (head, downstream, trace) = (self.head.clone(), self.downstream.clone(), self.trace.clone());
-        let decisions = Some(Rc::clone(self.decisions.get_or_insert_default()));
-        let measurement = Measurement { received: None, ..self.measurement };
-        let copy = Self { head, measurement, downstream, trace, decisions, denial: None, ..*self };
-        copy.record(worker, &worker.shared.passthrough, &worker.shared.no_upstream).0
-    }
-
-    /// Returns the record of a request that has no response yet.
-    fn record(
-        self,
-        worker: &Worker,
-        destination_service: &Arc<DestinationService>,
-        upstream: &Arc<str>,
-    ) -> (Record, Measurement) {
-        let peers = [Arc::clone(&worker.shared.workload_labels), unknown_peer(worker)];
-        let mut record = Record::new(Reporter::Source, peers, Arc::clone(destination_service), Arc::clone(upstream));
-        (record.details.downstream, record.details.trace) = (self.downstream, self.trace);
-        record.details.decisions = self.decisions;
-        (record.with_request(self.head, self.protocol, self.received), self.measurement)
-    }
 }
 
 /// Serves one request of the application.
@@ -217,30 +139,6 @@ fn requested_service(
     }
 }
 
-/// The result of routing and forwarding a request.
-pub(crate) struct RouteOutcome {
-    pub(crate) outcome: Outcome,
-    /// The route's name in the access log.
-    pub(crate) route: Cow<'static, str>,
-}
-
-/// Routes and forwards a request of the proxy itself, without recording it.
-pub(crate) async fn route_request(
-    worker: &Rc<Worker>,
-    state: &Arc<ServiceState>,
-    scope: HostScope,
-    port: u16,
-    request: Request,
-    hops: &HopRecorder,
-) -> RouteOutcome {
-    let info = RequestInfo::new(&request);
-    let (mut record, _) = info.record(worker, state.destination_service(scope), &worker.shared.no_upstream);
-    let routing = Routing { tables: &[&state.routes], port, scheme: "http", client: None, claims: None };
-    let route = SelectedRoute::new(worker, routing, Some((state, scope)), &request.head);
-    route.describe(&mut record);
-    RouteOutcome { outcome: route.serve(request, &record, hops).await, route: record.route }
-}
-
 /// Returns the response to a CONNECT request that cannot be served, and records it.
 pub(crate) fn refuse_connect(
     worker: &Rc<Worker>,
@@ -249,7 +147,8 @@ pub(crate) fn refuse_connect(
     detail: &str,
 ) -> Response {
     let request = Request { head: Rc::clone(head), body: Body::empty(), exchange: Exchange::default() };
-    let info = RequestInfo { downstream: Some(Rc::clone(downstream)), ..RequestInfo::new(&request) };
+    let mut info = RequestInfo::new(&request);
+    info.downstream = Some(Rc::clone(downstream));
     let (record, measurement) = info.record(worker, &worker.shared.passthrough, &worker.shared.no_upstream);
     respond(worker, measurement, record, Outcome::failed(flag, detail.to_owned()))
 }

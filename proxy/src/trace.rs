@@ -24,10 +24,8 @@ use tokio::sync::{
 };
 
 use crate::{
-    outbound::{
-        forward::{Hop, HopRecorder, format_rate, is_failed_over},
-        route_request,
-    },
+    forward::{Hop, HopRecorder, format_rate, is_failed_over},
+    route::route_request,
     snapshot::ServiceState,
     worker::Worker,
 };

@@ -6,7 +6,7 @@ use isthmus_http::{Headers, Request, Response};
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceResponse;
 use prost::Message;
 
-use crate::outbound::own_request::{self, GRPC, GRPC_PREFIX, grpc_message};
+use crate::callout::request::{self, GRPC, GRPC_PREFIX, grpc_message};
 
 /// Why a collector did not take a batch.
 pub(super) struct Failure {
@@ -41,7 +41,7 @@ pub(super) fn request(collector: &Collector, body: &Bytes) -> Request {
         let variable = header.env_name.as_ref().and_then(|name| std::env::var(name).ok());
         headers.set(&header.name, variable.as_ref().unwrap_or(&header.value).replace(char::is_control, "").as_bytes());
     }
-    own_request::post((&collector.host, collector.port), &collector.path, content_type, headers, body)
+    request::post((&collector.host, collector.port), &collector.path, content_type, headers, body)
 }
 
 /// Reads a response. Returns the number of entries that the collector rejected.
@@ -51,7 +51,7 @@ pub(super) async fn read_response(protocol: Protocol, response: Response) -> Res
         let is_temporary = matches!(status.as_u16(), 429 | 502..=504);
         return Err(Failure { reason: format!("it responds with {status}"), is_temporary });
     }
-    let (fields, bytes) = own_request::read(response).await?;
+    let (fields, bytes) = request::read(response).await?;
     let message = match (protocol, fields.text_of("grpc-status")) {
         (Protocol::Zipkin, _) => return Ok(0),
         (Protocol::OtlpHttp, _) => &bytes,

@@ -10,8 +10,8 @@ use isthmus_http::{Request, Response};
 
 use super::{Application, Caller};
 use crate::{
+    filter_chain::Filtering,
     headers::HeadText,
-    outbound::filtering::Filtering,
     response::{Pending, error_response},
     telemetry::Record,
     worker::Worker,

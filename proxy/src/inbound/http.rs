@@ -5,17 +5,14 @@ use std::{net::IpAddr, pin::pin, rc::Rc, sync::Arc, time::Instant};
 
 use isthmus_core::{
     model::{filter::Direction, ingress::INGRESS_ACCOUNT},
-    request::response_flag::ResponseFlag,
+    request::{response_flag::ResponseFlag, route::split_authority},
 };
 use isthmus_http::{Method, Refusal, Request, Response, Service, Transport, Version, headers::CLIENT_CERTIFICATE};
 
 use super::{Application, Caller, filtering, tunnel::Tunnel};
 use crate::{
+    forward::{self, ORIGINAL_PROTOCOL},
     http_server::{DRAIN_PROPAGATION, drain_announced, serve_http},
-    outbound::{
-        forward::{self, ORIGINAL_PROTOCOL},
-        split_authority,
-    },
     response::{
         ERROR_DETAIL, Measurement, NOT_OFFERED, Pending, RESPONSE_FLAGS, count_request, error_response, record_at_end,
         refuse_request,

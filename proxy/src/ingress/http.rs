@@ -14,7 +14,7 @@ use isthmus_core::{
     model::{Actions, DirectResponse, HttpRoute, Redirect, RedirectPort},
     request::{
         ingress::{Address, Misdirected, Protocol, VirtualHostRoutes},
-        route::RouteTable,
+        route::{RouteTable, split_authority},
     },
 };
 use isthmus_http::{Refusal, Request, Response, Service, StatusCode, Transport};
@@ -26,9 +26,11 @@ use super::{
     session::Session,
 };
 use crate::{
+    forward::Outcome,
     http_server::{IDLE_TIMEOUT, drain_announced, serve_http},
-    outbound::{self, RequestInfo, Routing, forward::Outcome, split_authority},
+    outbound,
     response::Pending,
+    route::{RequestInfo, Routing},
     security::{self, Arrival, Permit},
     servers::{ClientCertificate, Table},
     telemetry::details::Downstream,

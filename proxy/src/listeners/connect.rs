@@ -10,7 +10,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use isthmus_core::{model::port_protocol, name::HostScope, request::response_flag::ResponseFlag, statement::Protocol};
+use isthmus_core::{
+    model::port_protocol,
+    name::HostScope,
+    request::{response_flag::ResponseFlag, route::split_authority},
+    statement::Protocol,
+};
 use isthmus_http::{Body, Request, Response, Rewind};
 use tokio::net::TcpStream;
 
@@ -19,7 +24,7 @@ use super::{serve_client, serve_outbound_http, silent};
 use crate::{
     copy::copy_counted,
     outbound::{
-        ClientEntry, block_connect, is_mesh_host, refuse_connect, split_authority,
+        ClientEntry, block_connect, is_mesh_host, refuse_connect,
         stream::{ServiceConnection, awaits_server_name},
     },
     response::{text_error, unknown_peer},

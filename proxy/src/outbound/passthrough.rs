@@ -2,16 +2,14 @@
 
 use std::{io, net::SocketAddr, rc::Rc, sync::Arc};
 
-use isthmus_core::request::response_flag::ResponseFlag;
+use isthmus_core::request::{response_flag::ResponseFlag, route::split_authority};
 use isthmus_http::{Request, Response, StatusCode};
 
-use super::{
-    RequestInfo,
-    forward::{self, Outcome},
-    respond, split_authority,
-};
+use super::respond;
 use crate::{
+    forward::{self, Outcome},
     response::{Pending, error_response},
+    route::RequestInfo,
     telemetry::{DestinationService, details::Downstream},
     upstream::dial::Dial,
     worker::Worker,

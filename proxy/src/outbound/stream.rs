@@ -1,7 +1,5 @@
 //! TCP connections of clients: selects their route, opens a stream to its destination, copies the bytes and records them.
 
-pub(super) mod open;
-
 use std::{net::SocketAddr, rc::Rc, sync::Arc, time::Instant};
 
 use isthmus_core::{
@@ -16,17 +14,16 @@ use isthmus_core::{
 use isthmus_http::{Rewind, Transport};
 use tokio::io::AsyncWriteExt;
 
-pub(crate) use self::open::OpenWhen;
-use self::open::{OpenedStream, Opening, open, open_direct};
-use super::{
-    destination::{Called, Destination},
-    forward::{HopRecorder, Target},
-};
 use crate::{
     copy::copy_and_record,
     detect,
+    forward::{
+        HopRecorder, Target,
+        open::{OpenWhen, OpenedStream, Opening, open, open_direct},
+    },
     headers::source,
     response::unknown_peer,
+    route::destination::{Called, Destination},
     snapshot::ServiceState,
     telemetry::{Record, Reporter, details::Downstream},
     upstream::cluster::Call,

@@ -17,7 +17,7 @@ use super::{
     verdict::{Action, Changes, HeaderChange, Reply, Verdict},
 };
 use crate::{
-    outbound::own_request::{GRPC, GRPC_PREFIX, grpc_message, post},
+    callout::request::{GRPC, GRPC_PREFIX, grpc_message, post},
     security::client::Call,
     worker::Worker,
 };

@@ -8,11 +8,9 @@ use tokio::sync::Semaphore;
 
 use crate::{
     body::tee::tee,
+    forward::{HopRecorder, Target, forward},
     headers::set_authority,
-    outbound::{
-        destination::{Called, Destination},
-        forward::{HopRecorder, Target, forward},
-    },
+    route::destination::{Called, Destination},
     telemetry::head::authority,
     worker::Worker,
 };

@@ -1,7 +1,10 @@
 //! Selects the route of a request, and forwards the request within the route's timeout.
 
 mod actions;
+pub(crate) mod destination;
 mod mirror;
+mod own_request;
+mod request_info;
 
 use std::{borrow::Cow, net::IpAddr, rc::Rc, time::Duration};
 
@@ -18,13 +21,12 @@ use isthmus_core::{
 };
 use isthmus_http::{Body, Request, RequestHead};
 
-use super::{
-    destination::{Called, Destination, Unroutable},
-    forward::{self, HopRecorder, Outcome, Target},
-};
+use self::destination::{Called, Destination, Unroutable};
+pub(crate) use self::{own_request::route_request, request_info::RequestInfo};
 use crate::{
     body::deadline,
     clock::now,
+    forward::{self, HopRecorder, Outcome, Target},
     headers::{HeadText, source},
     telemetry::Record,
     worker::Worker,
@@ -51,7 +53,7 @@ pub(crate) struct Routing<'a> {
 
 impl<'a> Routing<'a> {
     /// Tells filters how the request arrived.
-    pub(super) fn arrival(&self, called: Option<Called<'a>>) -> Arrival<'a> {
+    pub(crate) fn arrival(&self, called: Option<Called<'a>>) -> Arrival<'a> {
         let Self { port, scheme, client, .. } = *self;
         let direction = if called.is_some() { Direction::Outbound } else { Direction::Ingress };
         let service = called.map(|(state, _)| &*state.destination_service(HostScope::Cluster).host);
@@ -60,7 +62,7 @@ impl<'a> Routing<'a> {
 }
 
 /// What routing decided for one request.
-pub(super) struct SelectedRoute<'a> {
+pub(crate) struct SelectedRoute<'a> {
     worker: &'a Rc<Worker>,
     routing: Routing<'a>,
     /// `None` at an ingress.
@@ -74,7 +76,7 @@ pub(super) struct SelectedRoute<'a> {
 impl<'a> SelectedRoute<'a> {
     /// Selects the first route that matches, and one of its destinations by weight. A service without routes for this
     /// port and workload has the route `default`, to itself.
-    pub(super) fn new(
+    pub(crate) fn new(
         worker: &'a Rc<Worker>,
         routing: Routing<'a>,
         called: Option<Called<'a>>,
@@ -106,7 +108,7 @@ impl<'a> SelectedRoute<'a> {
     }
 
     /// Names the route and its destination in a record.
-    pub(super) fn describe(&self, record: &mut Record) {
+    pub(crate) fn describe(&self, record: &mut Record) {
         if let Ok(destination) = &self.destination {
             destination.describe(record);
             record.route = Cow::Borrowed("default");
@@ -117,7 +119,7 @@ impl<'a> SelectedRoute<'a> {
     }
 
     /// Tells filters the route that a record names.
-    pub(super) fn id(&self, record: &'a Record) -> RouteId<'a> {
+    pub(crate) fn id(&self, record: &'a Record) -> RouteId<'a> {
         let origins =
             self.matched.and_then(|(matched, table)| Some((&*matched.route.origin, &*table.routes().first()?.origin)));
         let (origin, table) = origins.unwrap_or_default();
@@ -125,7 +127,7 @@ impl<'a> SelectedRoute<'a> {
     }
 
     /// Does what the route says, up to the head of the response.
-    pub(super) async fn serve(&self, mut request: Request, record: &Record, hops: &HopRecorder) -> Outcome {
+    pub(crate) async fn serve(&self, mut request: Request, record: &Record, hops: &HopRecorder) -> Outcome {
         let delay = self.delay();
         if let Some(delay) = delay {
             tokio::time::sleep(delay).await;

@@ -11,6 +11,7 @@
 //! | `local`, `remote` | one attempt at a local endpoint, or at a remote one through the gateways |
 //! | `external` | the address, TLS and HTTP version of an endpoint without a sidecar |
 //! | `plain` | sending without mTLS, to the application and to hosts outside the mesh |
+//! | `open` | the same loop for a TCP stream |
 //! | `open_stream` | opens inner connections through a local gateway |
 //! | `prewarm`, `wait_for_path` | a connection to the fallback cluster; a short wait if no cluster can be reached |
 //! | `attempt_error`, `outcome`, `refusal` | what failed, the result, and its text |
@@ -25,6 +26,7 @@ mod connect;
 mod external;
 mod hop;
 mod local;
+pub(crate) mod open;
 mod open_stream;
 mod order;
 mod outcome;

@@ -18,8 +18,8 @@ use isthmus_core::{
 };
 use isthmus_http::{Body, Headers, Request, RequestHead, Response, body::Frame};
 
-use super::forward::Outcome;
 use crate::{
+    forward::Outcome,
     headers::{HeadText, change_request, change_response},
     local_reply::{final_status, local_reply},
     response::RESPONSE_FLAGS,

@@ -8,14 +8,19 @@ use isthmus_core::{
     request::{response_flag::ResponseFlag, route::destination_port},
 };
 
-use super::forward::{HopRecorder, Target};
-use crate::{clock::now, snapshot::ServiceState, telemetry::Record, worker::Worker};
+use crate::{
+    clock::now,
+    forward::{HopRecorder, Target},
+    snapshot::ServiceState,
+    telemetry::Record,
+    worker::Worker,
+};
 
 /// The service that a client called, with the scope of the name that it used.
-pub(super) type Called<'a> = (&'a Arc<ServiceState>, HostScope);
+pub(crate) type Called<'a> = (&'a Arc<ServiceState>, HostScope);
 
 /// Where a request or connection goes.
-pub(super) struct Destination<'a> {
+pub(crate) struct Destination<'a> {
     state: Cow<'a, Arc<ServiceState>>,
     /// The scope of the name in logs and metrics.
     named: HostScope,
@@ -25,16 +30,16 @@ pub(super) struct Destination<'a> {
 }
 
 /// Why a request or connection goes nowhere.
-pub(super) type Unroutable = (ResponseFlag, String);
+pub(crate) type Unroutable = (ResponseFlag, String);
 
 impl<'a> Destination<'a> {
     /// Returns the service itself.
-    pub(super) fn called((state, named): Called<'a>, port: u16) -> Self {
+    pub(crate) fn called((state, named): Called<'a>, port: u16) -> Self {
         Self { state: Cow::Borrowed(state), named, scope: state.effective_scope(named), subset: None, port }
     }
 
     /// Returns the destination of a route. The routes of that service do not apply again.
-    pub(super) fn resolve(
+    pub(crate) fn resolve(
         worker: &Worker,
         to: &'a WeightedDestination,
         called: Option<Called<'a>>,
@@ -58,12 +63,12 @@ impl<'a> Destination<'a> {
     }
 
     /// Returns a target without timeout and retries.
-    pub(super) fn target(&'a self, hops: &'a HopRecorder) -> Target<'a> {
+    pub(crate) fn target(&'a self, hops: &'a HopRecorder) -> Target<'a> {
         Target::new(&self.state, self.scope, self.subset, self.port, hops)
     }
 
     /// Names it in a record.
-    pub(super) fn describe(&self, record: &mut Record) {
+    pub(crate) fn describe(&self, record: &mut Record) {
         let service = self.state.destination_service(self.named);
         if !Arc::ptr_eq(service, &record.destination_service) {
             record.destination_service = Arc::clone(service);

@@ -10,9 +10,9 @@ use isthmus_http::{Request, RequestHead, Response, StatusCode, Target};
 
 use super::{SelectedRoute, mirror};
 use crate::{
+    forward::Outcome,
     headers::{self, HeadText},
     local_reply::{final_status, local_reply},
-    outbound::forward::Outcome,
     telemetry::{Record, head::authority},
 };
 
@@ -74,7 +74,7 @@ impl SelectedRoute<'_> {
     }
 
     /// Changes the response, whoever made it.
-    pub(in crate::outbound) fn change_response(&self, response: &mut Response, record: &mut Record) {
+    pub(crate) fn change_response(&self, response: &mut Response, record: &mut Record) {
         if let Some(error) = self.to.and_then(|to| to.error.as_ref())
             && record.flag == Some(ResponseFlag::NoClusterFound)
             && record.protocol != "grpc"

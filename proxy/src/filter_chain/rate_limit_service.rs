@@ -14,8 +14,8 @@ use isthmus_http::Headers;
 use prost::Message;
 
 use crate::{
+    callout::request::{self, CONNECT_GRACE, GRPC, GRPC_PREFIX, grpc_message},
     clock::now,
-    outbound::own_request::{self, CONNECT_GRACE, GRPC, GRPC_PREFIX, grpc_message},
     worker::Worker,
 };
 
@@ -46,9 +46,9 @@ pub(super) async fn ask(worker: &Rc<Worker>, limit: &GlobalLimit, descriptors: V
 
 async fn call(worker: Rc<Worker>, host: String, port: u16, question: Question) -> Result<Answer, String> {
     let body = grpc_message(&question.encode_to_vec());
-    let request = || own_request::post((&host, port), PATH, GRPC, Headers::new(), &body);
-    let (response, _guard) = own_request::send(&worker, (&host, port), request).await?;
-    let (fields, bytes) = own_request::read(response).await?;
+    let request = || request::post((&host, port), PATH, GRPC, Headers::new(), &body);
+    let (response, _guard) = request::send(&worker, (&host, port), request).await?;
+    let (fields, bytes) = request::read(response).await?;
     match (fields.text_of("grpc-status"), bytes.get(GRPC_PREFIX..)) {
         ("0", Some(message)) => Answer::decode(message).map_err(|error| error.to_string()),
         (status, _) => Err(format!("it responds with gRPC status {status:.8} {:.200}", fields.text_of("grpc-message"))),

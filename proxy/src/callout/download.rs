@@ -14,12 +14,12 @@ use isthmus_http::{
     Version, body::Frame, http1::Pool,
 };
 
-use super::{
-    destination::{Called, Destination},
-    forward::{HopRecorder, Target, forward},
-    stream::open::{OpenWhen, Opening, open},
-};
 use crate::{
+    forward::{
+        HopRecorder, Target, forward,
+        open::{OpenWhen, Opening, open},
+    },
+    route::destination::{Called, Destination},
     snapshot::{self, service_destination},
     upstream::{connect::InnerProtocol, dial::Dial, external::ServerTls, local_address},
     worker::Worker,

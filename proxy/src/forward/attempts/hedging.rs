@@ -12,7 +12,7 @@ use isthmus_core::name::ClusterName;
 
 use super::{Attempts, Tried};
 use crate::{
-    outbound::forward::{
+    forward::{
         Hop, Outcome,
         attempt_error::AttemptResult,
         order::{PriorityOrder, Turn},

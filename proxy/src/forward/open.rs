@@ -16,7 +16,7 @@ use isthmus_core::{
 use isthmus_http::{Rewind, Transport};
 
 use crate::{
-    outbound::forward::{
+    forward::{
         ALL_EJECTED, Affinity, Candidates, Connecting, PriorityOrder, RateLimited, Silence, StreamOpener, Target,
         TriedUpstreams, choose_priority, no_usable_endpoint, server_of,
     },
@@ -57,10 +57,10 @@ pub(crate) enum OpenWhen {
 /// An open stream to an endpoint.
 pub(crate) struct OpenedStream {
     pub(crate) stream: Rewind<Box<dyn Transport>>,
-    pub(super) peer: Peer,
-    pub(super) upstream: Arc<str>,
+    pub(crate) peer: Peer,
+    pub(crate) upstream: Arc<str>,
     /// Counts as an open request of the endpoint.
-    pub(super) guard: Guard,
+    pub(crate) guard: Guard,
 }
 
 impl OpenedStream {
@@ -185,7 +185,7 @@ async fn open_local(
 }
 
 /// Opens a stream to the local endpoint with this index.
-pub(super) async fn open_direct(
+pub(crate) async fn open_direct(
     worker: &Rc<Worker>,
     target: &Target<'_>,
     index: usize,

@@ -6,12 +6,10 @@ use std::{rc::Rc, time::Duration};
 use bytes::Bytes;
 use isthmus_http::{Body, Exchange, Headers, Method, Request, RequestHead, Response, Target, Version, body::Frame};
 
-use super::{
-    forward::{HopRecorder, send_plain},
-    route_request,
-};
 use crate::{
+    forward::{HopRecorder, send_plain},
     response::Guard,
+    route::route_request,
     snapshot::{Destination, service_destination},
     upstream::dial::Dial,
     worker::Worker,

@@ -1,0 +1,77 @@
+//! What is noted of a request before it is routed, for the record at its end.
+
+use std::{rc::Rc, sync::Arc, time::Instant};
+
+use isthmus_http::{Body, Request};
+
+use crate::{
+    forward::{ORIGINAL_PROTOCOL, Outcome},
+    response::{Measurement, count_request, unknown_peer},
+    telemetry::{
+        DestinationService, Record, Reporter,
+        decisions::Decisions,
+        details::Downstream,
+        head::{self, Head},
+        sampling::Trace,
+    },
+    worker::Worker,
+};
+
+/// What the record needs of a request, taken before the request is forwarded.
+pub(crate) struct RequestInfo {
+    pub(crate) head: Head,
+    pub(crate) protocol: &'static str,
+    pub(crate) received: u64,
+    pub(crate) measurement: Measurement,
+    pub(crate) downstream: Option<Rc<Downstream>>,
+    pub(crate) trace: Option<Rc<Trace>>,
+    pub(crate) decisions: Option<Rc<Decisions>>,
+    /// The answer, if the policies of an ingress have denied it.
+    pub(crate) denial: Option<Box<Outcome>>,
+}
+
+impl RequestInfo {
+    pub(crate) fn new(request: &Request) -> Self {
+        let headers = &request.head.headers;
+        let (protocol, received) = (head::protocol(headers), head::content_length(headers));
+        let measurement = Measurement { began: Instant::now(), received: None };
+        let (downstream, trace, decisions, denial) = Default::default();
+        Self { head: Head::new(&request.head), protocol, received, measurement, downstream, trace, decisions, denial }
+    }
+
+    /// Starts to trace and measure the request of a client.
+    pub(crate) fn begin(worker: &Worker, downstream: Rc<Downstream>, request: &mut Request) -> Self {
+        if request.head.headers.contains(ORIGINAL_PROTOCOL) {
+            // Only sidecars say this.
+            Rc::make_mut(&mut request.head).headers.remove(ORIGINAL_PROTOCOL);
+        }
+        let trace = worker.telemetry.borrow_mut().log.start(Reporter::Source, &mut request.head);
+        let mut info = Self { downstream: Some(downstream), trace, ..Self::new(request) };
+        let body = std::mem::replace(&mut request.body, Body::empty());
+        (request.body, info.measurement.received) = count_request(worker, Reporter::Source, body, info.protocol);
+        info
+    }
+
+    /// Returns a record for the security checks of an ingress. The final record shares their decisions.
+    pub(crate) fn record_of_checks(&mut self, worker: &Worker) -> Record {
+        let (head, downstream, trace) = (self.head.clone(), self.downstream.clone(), self.trace.clone());
+        let decisions = Some(Rc::clone(self.decisions.get_or_insert_default()));
+        let measurement = Measurement { received: None, ..self.measurement };
+        let copy = Self { head, measurement, downstream, trace, decisions, denial: None, ..*self };
+        copy.record(worker, &worker.shared.passthrough, &worker.shared.no_upstream).0
+    }
+
+    /// Returns the record of a request that has no response yet.
+    pub(crate) fn record(
+        self,
+        worker: &Worker,
+        destination_service: &Arc<DestinationService>,
+        upstream: &Arc<str>,
+    ) -> (Record, Measurement) {
+        let peers = [Arc::clone(&worker.shared.workload_labels), unknown_peer(worker)];
+        let mut record = Record::new(Reporter::Source, peers, Arc::clone(destination_service), Arc::clone(upstream));
+        (record.details.downstream, record.details.trace) = (self.downstream, self.trace);
+        record.details.decisions = self.decisions;
+        (record.with_request(self.head, self.protocol, self.received), self.measurement)
+    }
+}
