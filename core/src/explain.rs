@@ -34,7 +34,7 @@ pub use self::{
     explanation::{Explanation, Share},
     policies::{PolicyRow, policies},
     step::Step,
-    view::{FixedListener, KnownService, Proxy, ProxyView},
+    view::{KnownService, ProxyView},
 };
 
 /// Returns what a proxy does with a call.

@@ -45,6 +45,5 @@ pub mod tiers;
 pub mod token_bucket;
 pub mod window;
 
+pub use crate::failover_policy::{RAMP, STABLE_TIME};
 pub use failure_detector::{Decision, FailureDetector, HEARTBEAT_TIMEOUT, PATH_TIMEOUT, PathState, TICK, ramp_share};
-
-pub use crate::resource::policy::{RAMP, STABLE_TIME};

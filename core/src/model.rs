@@ -11,6 +11,7 @@ pub mod filter;
 pub mod ingress;
 pub mod partial;
 mod policy;
+pub mod proxy;
 mod route;
 pub mod security;
 mod service;

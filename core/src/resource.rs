@@ -10,13 +10,10 @@ pub mod gateway_api;
 pub mod ingress;
 pub mod istio;
 pub mod kubernetes;
-pub mod objective;
 mod parse;
 mod parsed_file;
-pub mod policy;
 pub mod rate_limit;
 pub mod secret;
-pub mod selector;
 pub mod slice;
 
 use std::collections::BTreeMap;
@@ -25,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
 use crate::{
-    resource::policy::FailoverPolicy,
+    failover_policy::FailoverPolicy,
     telemetry::{MeshConfig, spec::TelemetrySpec},
 };
 pub use parse::{

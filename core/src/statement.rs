@@ -10,8 +10,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    failover_policy::PublishedPolicy,
     name::{ClusterName, ServiceName, SpiffeId, TrustDomain},
-    resource::{policy::PublishedPolicy, selector::RELEASE_PROPERTY},
+    selector::RELEASE_PROPERTY,
     statement::operation::Operation,
 };
 

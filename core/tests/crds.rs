@@ -14,20 +14,21 @@ mod schema;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_core::resource::{
-    Body, Object, ObjectError,
-    kubernetes::{Consent, MeshClusterSpec, ServiceExportSpec},
-    parse_documents, parse_documents_unvalidated,
-    policy::{
+use fields::fields;
+use isthmus_core::{
+    failover_policy::{
         BurnRate, Cap, Constraints, ErrorRate, Failback, FailoverPolicy, Latency, ServiceSelector, TierSpec, Triggers,
         WhenNothingHealthy,
     },
+    resource::{
+        Body, Object, ObjectError,
+        kubernetes::{Consent, MeshClusterSpec, ServiceExportSpec},
+        parse_documents, parse_documents_unvalidated,
+    },
     selector::{LabelSelector, Operator, PropertySelector, Requirement},
 };
-use serde_json::Value;
-
-use fields::fields;
 use schema::{Crd, Node};
+use serde_json::Value;
 
 type Known = Vec<(&'static str, &'static [&'static str])>;
 

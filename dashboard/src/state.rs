@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use isthmus_core::{name::ClusterName, resource::policy::PublishedPolicy, statement::operation::Operation};
+use isthmus_core::{failover_policy::PublishedPolicy, name::ClusterName, statement::operation::Operation};
 
 use crate::{
     api::{Federation, Health},

@@ -26,10 +26,10 @@ use std::{
 };
 
 use isthmus_core::{
+    failover_policy::WhenNothingHealthy,
     model::{Endpoints, Mesh, Service, SidecarScope},
     name::{HostScope, ServiceName},
     request::{external_hosts::ExternalHosts, retry_budget::RetryBudget, route::RouteTable},
-    resource::policy::WhenNothingHealthy,
 };
 use isthmus_runtime::feed::Body;
 use parking_lot::Mutex;

@@ -17,8 +17,8 @@ use std::{
 };
 
 use isthmus_core::{
+    failover_policy::WhenNothingHealthy,
     model::{EndpointState, Endpoints, FailoverTier, Resource},
-    resource::policy::WhenNothingHealthy,
     service_address,
 };
 use support::{

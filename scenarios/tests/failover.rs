@@ -13,7 +13,7 @@ mod support;
 use std::time::Duration;
 
 use isthmus_client::admin;
-use isthmus_core::resource::selector::RELEASE;
+use isthmus_core::selector::RELEASE;
 use serde_json::json;
 use support::{
     RunningMesh, eventually,

@@ -6,10 +6,11 @@ use anyhow::{Context, Result, bail};
 use isthmus_client::admin;
 use isthmus_core::{
     analysis::{Analysis, Level, analyze},
-    explain::{Proxy, ProxyView},
+    explain::ProxyView,
     model::{
         Resource,
         ingress::{EGRESS_ACCOUNT, INGRESS_ACCOUNT, TARGET_PORTS, own_labels},
+        proxy::Proxy,
     },
     name::SYSTEM_NAMESPACE,
 };

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use isthmus_core::{failover::window::GROUPS, resource::policy::MAX_WINDOW};
+use isthmus_core::{failover::window::GROUPS, failover_policy::MAX_WINDOW};
 
 /// A proxy that reports.
 #[derive(Clone, Copy, Debug)]

@@ -5,7 +5,7 @@ use std::cell::LazyCell;
 use isthmus_core::{
     compile::ServiceFailover,
     name::ServiceName,
-    resource::objective::{Indicator, Objective},
+    objective::{Indicator, Objective},
 };
 use isthmus_dashboard::summary::{Catalog, Cause, Entry, Target};
 

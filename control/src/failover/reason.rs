@@ -8,8 +8,8 @@ use isthmus_core::{
         steering::{ClusterDecision, TierDecision},
         tiers::Tier,
     },
+    failover_policy::FailoverPolicy,
     name::ClusterName,
-    resource::policy::FailoverPolicy,
 };
 
 /// The policy and the order of clusters at one decision. Comparing two of them tells a change of the policy from a

@@ -20,7 +20,7 @@ use isthmus_core::{
     },
     model::ClusterHealth,
     name::{ClusterName, ServiceName},
-    resource::objective::Indicator,
+    objective::Indicator,
 };
 use isthmus_wire::feed::ServiceLoadReport;
 

@@ -3,10 +3,10 @@
 use isthmus_core::{
     compile::ServiceFailover,
     failover::tiers::{Tier, TierCluster, TierList},
+    failover_policy::FailoverPolicy,
     name::ServiceName,
-    resource::{objective::Indicator, policy::FailoverPolicy},
+    objective::Indicator,
 };
-
 use isthmus_wire::feed::PathReport;
 
 use super::*;

@@ -8,11 +8,9 @@ use isthmus_core::{
         drill::{BASELINE, RequestCounts, WINDOWS},
         steering::TierDecision,
     },
+    failover_policy::WhenNothingHealthy,
     name::{ClusterName, ServiceName},
-    resource::{
-        objective::{Indicator, Objective},
-        policy::WhenNothingHealthy,
-    },
+    objective::{Indicator, Objective},
 };
 
 use super::{
@@ -115,7 +113,7 @@ pub(super) mod tests {
     use isthmus_core::{
         compile::ServiceFailover,
         failover::tiers::{Tier, TierCluster, TierList},
-        resource::policy::{FailoverPolicy, WhenNothingHealthy},
+        failover_policy::{FailoverPolicy, WhenNothingHealthy},
     };
     use isthmus_wire::feed::ServiceLoadReport;
 

@@ -100,7 +100,7 @@ fn join_names(services: &[String]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use isthmus_core::resource::policy::WhenNothingHealthy;
+    use isthmus_core::failover_policy::WhenNothingHealthy;
 
     use super::*;
     use crate::failover::traffic::tests::{cart, decided_steering, failover_by_service, health, name};

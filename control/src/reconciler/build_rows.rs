@@ -5,12 +5,14 @@ use std::{collections::BTreeMap, time::Duration};
 use isthmus_core::{
     model::{ClusterHealth, Endpoint, Endpoints, Group, RemoteCluster, Resource, Service},
     name::ClusterName,
-    resource::selector::RELEASE,
+    selector::RELEASE,
 };
 
 use super::Reconciler;
-use crate::api::{ClusterRow, ConfigRow, DnsRow, EndpointRow, RequestOutcomes, Rows, ServiceRow};
-use crate::objects::is_rejected;
+use crate::{
+    api::{ClusterRow, ConfigRow, DnsRow, EndpointRow, RequestOutcomes, Rows, ServiceRow},
+    objects::is_rejected,
+};
 
 impl Reconciler {
     pub(super) fn rows(&self) -> Rows {

@@ -9,11 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::local_objects::LocalObjects;
 use crate::{
     model::{
-        credential::{Credential, Pem, reference},
+        credential::{Credential, Pem, READERS_ANNOTATION, reference},
         ingress::SHARED_NAMESPACES,
     },
     name::SYSTEM_NAMESPACE,
-    resource::{Body, secret::READERS_ANNOTATION},
+    resource::Body,
 };
 
 /// The most service accounts that are read from the annotation.

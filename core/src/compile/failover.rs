@@ -20,14 +20,12 @@ use crate::{
         precedence::{self, Candidate},
         tiers::{self, Exporter, TierList, properties},
     },
+    failover_policy::{BurnRate, Constraints, FailoverPolicy, PublishedPolicy},
     model::{Endpoints, Group, TransitExclusion},
     name::{ClusterName, SYSTEM_NAMESPACE, ServiceName},
+    objective::Objective,
     persistent_map::PersistentMap,
-    resource::{
-        Body, Object,
-        objective::Objective,
-        policy::{BurnRate, Constraints, FailoverPolicy, PublishedPolicy},
-    },
+    resource::{Body, Object},
     statement::Content,
 };
 

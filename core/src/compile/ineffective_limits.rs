@@ -10,13 +10,10 @@ use super::{
     references::Services,
 };
 use crate::{
+    failover_policy::{BurnRate, Cap, FailoverPolicy},
     name::{ClusterName, ServiceName},
-    resource::{
-        Body,
-        kubernetes::CAPACITY_ANNOTATION,
-        objective::{AVAILABILITY_ANNOTATION, LATENCY_ANNOTATION},
-        policy::{BurnRate, Cap, FailoverPolicy},
-    },
+    objective::{AVAILABILITY_ANNOTATION, LATENCY_ANNOTATION},
+    resource::{Body, kubernetes::CAPACITY_ANNOTATION},
 };
 
 /// Adds a finding for each such limit of a local policy that applies to a service here.

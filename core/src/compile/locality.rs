@@ -9,7 +9,7 @@ use crate::{
     model::{ClusterHealth, Endpoints, Failover, RemoteCluster, TrafficPolicy},
     name::{ClusterName, Locality},
     request::priority::{Inputs, PriorityList, Scope, locality::Place},
-    resource::selector::REGION_PROPERTY,
+    selector::REGION_PROPERTY,
     statement::GatewayAddresses,
 };
 

@@ -6,7 +6,7 @@ use super::{
     finding::{Finding, Kind},
     local_objects::Located,
 };
-use crate::resource::objective::{ANNOTATION_PREFIX, Objective};
+use crate::objective::{ANNOTATION_PREFIX, Objective};
 
 /// Returns the labels of a Service, and the annotations of its valid objectives among them. Clusters of every release
 /// accept further labels in an export, but no further field.

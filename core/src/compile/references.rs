@@ -14,7 +14,8 @@ use super::{
 use crate::{
     model::{Subset, WeightedDestination, missing_labels},
     name::{ClusterName, ServiceName},
-    resource::{Body, Object, consumer::Consumer, selector::SAME_AS_IMPORTER},
+    resource::{Body, Object, consumer::Consumer},
+    selector::SAME_AS_IMPORTER,
 };
 
 /// The location of a field.

@@ -3,12 +3,12 @@
 use super::{credentials::Secrets, finding::Kind};
 use crate::{
     model::{
-        credential::{Credential, Pem, reference},
+        credential::{Credential, Pem, READERS_ANNOTATION, reference},
         ingress::{CIPHER_SUITES, CURVES, ClientValidation, CredentialSource, ServerTls, Termination, TlsVersion},
     },
     resource::{
         istio::gateway::{ServerTlsSettings, TlsMode, TlsProtocol},
-        secret::{READERS_ANNOTATION, check_key_pair, check_roots},
+        secret::{check_key_pair, check_roots},
     },
 };
 

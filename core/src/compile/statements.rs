@@ -13,8 +13,8 @@ use crate::{
     resource::{
         Body,
         kubernetes::{Consent, MeshClusterSpec},
-        selector::{RELEASE, RELEASE_PROPERTY},
     },
+    selector::{RELEASE, RELEASE_PROPERTY},
     statement::{ClusterInfo, Content, Export, ImportRules, REVOCATION_LIST_PREFIX, StateCount, Summary, TrustBundle},
 };
 

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::window::{MIN_LATENCY, RequestStats, Window, agreed};
 use crate::{
     duration::format_duration,
-    resource::policy::{Failback, Triggers},
+    failover_policy::{Failback, Triggers},
 };
 
 /// With fewer requests in a window, the limits are not checked.

@@ -14,7 +14,7 @@ use std::{f64::consts::PI, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use crate::resource::objective::Objective;
+use crate::objective::Objective;
 
 /// The time before the drill that it is compared with.
 pub const BASELINE: Duration = Duration::from_secs(30);
@@ -158,7 +158,7 @@ mod tests {
 
     #[test]
     fn a_drill_stops_when_it_makes_a_service_miss_its_objective() {
-        let objective = |percent| Objective { indicator: crate::resource::objective::Indicator::Availability, percent };
+        let objective = |percent| Objective { indicator: crate::objective::Indicator::Availability, percent };
         let (before, now) = (counts(10_000, 1), counts(5000, 50));
         assert_eq!(stop_reason(&before, [now]), None, "the rise is too small for a service without an objective");
         assert_eq!(

@@ -17,8 +17,8 @@
 use std::time::Duration;
 
 use crate::{
+    failover_policy::{RAMP, STABLE_TIME},
     model::ClusterHealth,
-    resource::policy::{RAMP, STABLE_TIME},
 };
 
 /// The interval of decisions.

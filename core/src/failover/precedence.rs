@@ -3,8 +3,8 @@
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use crate::{
+    failover_policy::PublishedPolicy,
     name::{ClusterName, ServiceName},
-    resource::policy::PublishedPolicy,
 };
 
 /// A policy and its cluster.
@@ -44,8 +44,8 @@ pub fn by_precedence<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::resource::{
-        policy::{FailoverPolicy, ServiceSelector},
+    use crate::{
+        failover_policy::{FailoverPolicy, ServiceSelector},
         selector::LabelSelector,
     };
 

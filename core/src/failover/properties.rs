@@ -17,9 +17,9 @@ use super::{
     window::{RequestStats, Window},
 };
 use crate::{
+    failover_policy::{Constraints, Failback, FailoverPolicy, WhenNothingHealthy},
     name::ClusterName,
     request::priority::{PriorityList, Scope},
-    resource::policy::{Constraints, Failback, FailoverPolicy, WhenNothingHealthy},
 };
 
 /// Returns true if a policy allows traffic to a cluster. It is written differently from

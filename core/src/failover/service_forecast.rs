@@ -9,7 +9,7 @@ use super::{
     load_forecast::{self, Forecast, ForecastTarget, ImporterLoad},
     steering::{ClusterDecision, TierDecision, can_serve, traffic_split},
 };
-use crate::{name::ClusterName, resource::policy::WhenNothingHealthy};
+use crate::{failover_policy::WhenNothingHealthy, name::ClusterName};
 
 /// The forecast for one service and the clients of one cluster.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -18,9 +18,9 @@ use super::{
     window::Window,
 };
 use crate::{
+    failover_policy::{Failback, FailoverPolicy, WhenNothingHealthy},
     model::ClusterHealth,
     name::ClusterName,
-    resource::policy::{Failback, FailoverPolicy, WhenNothingHealthy},
 };
 
 /// The current signals about a cluster.

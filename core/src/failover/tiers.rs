@@ -5,11 +5,9 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{
+    failover_policy::{Constraints, FailoverPolicy, TierSpec},
     name::ClusterName,
-    resource::{
-        policy::{Constraints, FailoverPolicy, TierSpec},
-        selector::{CLUSTER_PROPERTY, REGION_PROPERTY, SAME_AS_IMPORTER},
-    },
+    selector::{CLUSTER_PROPERTY, REGION_PROPERTY, SAME_AS_IMPORTER},
 };
 
 /// The name of the importing cluster's tier, if no policy lists it.

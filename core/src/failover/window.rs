@@ -5,10 +5,10 @@
 
 use std::{collections::VecDeque, time::Duration};
 
-pub use crate::resource::objective::LATENCY_BOUNDS_MS;
-use crate::resource::{
+pub use crate::objective::LATENCY_BOUNDS_MS;
+use crate::{
+    failover_policy::{MAX_LATENCY, MAX_WINDOW},
     objective::Indicator,
-    policy::{MAX_LATENCY, MAX_WINDOW},
 };
 
 /// Shorter latencies are all in the first bucket.

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    failover_policy::WhenNothingHealthy,
     name::{ClusterName, ServiceName},
-    resource::policy::WhenNothingHealthy,
 };
 
 /// The failover decision for a service. A cluster that is in no tier must not be used.

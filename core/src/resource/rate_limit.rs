@@ -6,9 +6,10 @@ use std::{
     time::Duration,
 };
 
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use super::istio::virtual_service::StringMatch;
+use crate::model::filter::FailureMode;
 use crate::{
     duration,
     name::{ClusterName, ServiceName, SpiffeId, TrustDomain},
@@ -63,18 +64,6 @@ pub enum Scope {
     Proxy,
     /// All selected proxies of a cluster.
     Cluster,
-}
-
-/// What happens to a request whose limit cannot be checked.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum FailureMode {
-    /// It passes.
-    #[default]
-    Open,
-    /// It fails.
-    Closed,
-    /// The proxy applies the limit to its own requests.
-    Local,
 }
 
 /// One limit.

@@ -1,14 +1,11 @@
 //! A `v1` Secret. Only certificates and keys in the layouts that Istio reads are kept, and no error quotes its data.
 
-use std::{collections::BTreeMap, fmt};
+use std::collections::BTreeMap;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
-/// The annotation that lists the service accounts of a Secret's namespace whose proxies may read it, with commas.
-pub const READERS_ANNOTATION: &str = "isthmus.dev/service-accounts";
-/// The largest value, as in Kubernetes. A larger one counts as missing.
-pub const MAX_BYTES: usize = 1 << 20;
+use crate::model::credential::{MAX_BYTES, Pem};
 
 /// What the mesh reads of a Secret.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -16,26 +13,6 @@ pub const MAX_BYTES: usize = 1 << 20;
 pub struct Secret {
     /// Its certificates and its key.
     pub pem: Pem,
-}
-
-/// Certificates and a key in PEM. What is missing is empty.
-#[derive(Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Pem {
-    /// A certificate, followed by its issuers.
-    pub chain: String,
-    /// The key of that certificate. Dumps hide the field by this name.
-    pub private_key: String,
-    /// The roots by which peers are verified.
-    pub roots: String,
-    /// Certificate revocation lists.
-    pub revocations: String,
-}
-
-impl fmt::Debug for Pem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Pem").field("chain", &self.chain).field("roots", &self.roots).finish_non_exhaustive()
-    }
 }
 
 #[derive(Default, Deserialize)]

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use isthmus_core::{
     compile::Compiled,
-    explain::{Call, Explanation, Proxy, ProxyView, check_destinations, explain, policies},
-    model::{Mesh, Resource},
+    explain::{Call, Explanation, ProxyView, check_destinations, explain, policies},
+    model::{Mesh, Resource, proxy::Proxy},
     request::claims::Claims,
     resource::istio::authorization_policy::AuthorizationPolicySpec,
 };

@@ -2,8 +2,11 @@
 
 use isthmus_core::{
     compile::Compiled,
-    explain::{Call, Explanation, Proxy, ProxyView, explain, tables},
-    model::ingress::{INGRESS_ACCOUNT, TARGET_PORTS, own_labels},
+    explain::{Call, Explanation, ProxyView, explain, tables},
+    model::{
+        ingress::{INGRESS_ACCOUNT, TARGET_PORTS, own_labels},
+        proxy::Proxy,
+    },
     name::SYSTEM_NAMESPACE,
 };
 

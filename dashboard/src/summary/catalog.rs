@@ -3,8 +3,8 @@
 
 use isthmus_core::{
     failover::steering::{ClusterDecision, TierDecision, traffic_split},
+    failover_policy::{FailoverPolicy, WhenNothingHealthy},
     name::{ClusterName, ServiceName},
-    resource::policy::{FailoverPolicy, WhenNothingHealthy},
 };
 use prost::{Enumeration, Message};
 

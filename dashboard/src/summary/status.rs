@@ -2,15 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_core::name::ClusterName;
-use isthmus_core::{hash::fnv1a, resource::policy::FailoverPolicy};
+use isthmus_core::{failover_policy::FailoverPolicy, hash::fnv1a, name::ClusterName};
 use serde::{Deserialize, Serialize};
 
 use super::part::{Content, InvalidSummary, require};
-use crate::api::{
-    ConfigObject, Health, Link, LinkFinding, OtherCertificate, ProxyCount, RefusedConnection, TrustDomain,
+use crate::{
+    api::{ConfigObject, Health, Link, LinkFinding, OtherCertificate, ProxyCount, RefusedConnection, TrustDomain},
+    words::clip,
 };
-use crate::words::clip;
 
 /// The number of objects in a summary.
 pub const MAX_OBJECTS: usize = 500;

@@ -10,8 +10,8 @@ use isthmus_core::{
         steering::{ClusterDecision, TierDecision},
         tiers::TierCluster,
     },
+    failover_policy::{FailoverPolicy, PublishedPolicy},
     name::ClusterName,
-    resource::policy::{FailoverPolicy, PublishedPolicy},
 };
 use isthmus_dashboard::{
     Dashboard, Member, Membership,

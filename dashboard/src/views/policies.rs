@@ -4,11 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_core::{
     duration::format_duration,
+    failover_policy::{Cap, FailoverPolicy, PublishedPolicy, TierSpec, Triggers, WhenNothingHealthy},
     name::ClusterName,
-    resource::{
-        policy::{Cap, FailoverPolicy, PublishedPolicy, TierSpec, Triggers, WhenNothingHealthy},
-        selector::SAME_AS_IMPORTER,
-    },
+    selector::SAME_AS_IMPORTER,
 };
 
 use crate::{api::Policy, state::State, words::percent};

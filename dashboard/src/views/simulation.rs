@@ -13,8 +13,8 @@ use isthmus_core::{
         steering::{ClusterDecision, TierDecision},
         tiers::TierCluster,
     },
+    failover_policy::WhenNothingHealthy,
     name::ClusterName,
-    resource::policy::WhenNothingHealthy,
 };
 
 use super::graph;

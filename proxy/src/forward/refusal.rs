@@ -1,10 +1,10 @@
 //! The texts for requests and connections that no endpoint can take.
 
 use isthmus_core::{
+    failover_policy::WhenNothingHealthy,
     model::{LocalityOrder, missing_labels},
     name::{ClusterName, HostScope, ServiceName},
     request::priority::{Priority, PriorityList, Scope},
-    resource::policy::WhenNothingHealthy,
 };
 
 use super::{Hop, Target};

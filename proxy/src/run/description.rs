@@ -7,7 +7,7 @@ use std::{
 
 use axum::{Json, Router, routing::get};
 use isthmus_core::{
-    explain::{FixedListener, Proxy},
+    model::proxy::{FixedListener, Proxy},
     ports,
 };
 use isthmus_runtime::listen;

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fs, sync::Arc};
 
-use isthmus_core::{model::credential::Pem, resource::secret::MAX_BYTES};
+use isthmus_core::model::credential::{MAX_BYTES, Pem};
 
 /// The files in use, each with what was read.
 #[derive(Default)]

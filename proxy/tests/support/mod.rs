@@ -23,12 +23,12 @@ use isthmus_ca::{
     enrol::{EnrolmentRequest, mint},
 };
 use isthmus_core::{
+    failover_policy::WhenNothingHealthy,
     model::{
         ClusterHealth, Endpoint, EndpointState, Endpoints, Failover, FailoverCluster, FailoverTier, Group, Mesh,
         ProxyQuotas, RemoteCluster, Resource, Service, TrafficPolicy, TrustBundles,
     },
     name::{ClusterName, Locality, MeshDomain, ServiceName, SpiffeId},
-    resource::policy::WhenNothingHealthy,
     statement::{Consumers, GatewayAddresses, Port, Protocol},
 };
 use isthmus_localmesh::address_plan::{ClusterAddresses, NetworkMode};

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, time::Duration};
 use isthmus_core::{
     failover::drill::{self, RequestCounts},
     name::{ClusterName, ServiceName},
-    resource::objective::{Indicator, Objective},
+    objective::{Indicator, Objective},
     statement::operation::Action,
 };
 use serde::{Deserialize, Serialize};

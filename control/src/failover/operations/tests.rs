@@ -3,7 +3,7 @@ use std::{cell::RefCell, sync::Arc};
 use isthmus_core::{
     failover::drill::RequestCounts,
     name::ServiceName,
-    resource::objective::{Indicator, Objective},
+    objective::{Indicator, Objective},
     statement::operation::Ended,
 };
 

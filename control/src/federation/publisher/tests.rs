@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use super::*;
 use isthmus_core::{
-    resource::policy::PublishedPolicy,
+    failover_policy::PublishedPolicy,
     statement::{ClusterInfo, Consumers, Export, ImportRules, Summary, lww_map::LwwMap, operation::Action},
 };
 use isthmus_wire::signing::verify_statement;
+
+use super::*;
 
 fn publisher(saved_epoch: u64) -> Publisher {
     let key = FederationKey::from_pkcs8(&FederationKey::generate_pkcs8().unwrap()).unwrap();

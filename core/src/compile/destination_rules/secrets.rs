@@ -8,9 +8,10 @@ use super::super::{
 use crate::{
     model::{
         Resource,
+        credential::READERS_ANNOTATION,
         ingress::{EGRESS_ACCOUNT, INGRESS_ACCOUNT},
     },
-    resource::{Body, secret::READERS_ANNOTATION},
+    resource::Body,
 };
 
 pub(in crate::compile) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {

@@ -8,6 +8,7 @@ use crate::{
         finding::Kind,
         local_objects::{LocalObjects, Located},
     },
+    model::credential::Pem,
     name::SYSTEM_NAMESPACE,
     resource::{
         Body, Object,
@@ -18,7 +19,7 @@ use crate::{
             reference::{GrantSpec, Reference},
         },
         kubernetes::ServicePort,
-        secret::{Pem, check_roots},
+        secret::check_roots,
     },
 };
 

@@ -10,13 +10,13 @@ use super::{
 };
 use crate::{
     compile::local_objects::Located,
+    model::credential::Pem,
     resource::gateway_api::{
         GROUP, Hostname,
         gateway::{self, ClientValidation, FromNamespaces, GatewaySpec, TlsMode},
         reference::Reference,
         route::RouteKind,
     },
-    resource::secret::Pem,
 };
 
 /// The ports at which a proxy has its admin interface, metrics and probes.

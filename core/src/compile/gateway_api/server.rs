@@ -6,15 +6,12 @@ use super::{gateway::Gateway, listener::Listener, proxies::Proxies, route::by_ra
 use crate::{
     model::{
         Resource, StreamMatch, StreamRoute,
-        credential::Credential,
+        credential::{Credential, Pem},
         ingress::{
             Api, ClientValidation, CredentialSource, Ingress, Server, ServerRoutes, ServerTls, Termination, VirtualHost,
         },
     },
-    resource::{
-        gateway_api::{Hostname, gateway::ValidationMode},
-        secret::Pem,
-    },
+    resource::gateway_api::{Hostname, gateway::ValidationMode},
 };
 
 pub(super) fn resources(gateway: &Gateway<'_>) -> Vec<Resource> {

@@ -1,9 +1,9 @@
 //! A cluster whose requests fail or are slow, in virtual time.
 
 use super::*;
-use crate::resource::{
+use crate::{
+    failover_policy::{BurnRate, ErrorRate, Latency},
     objective::{Indicator, Objective},
-    policy::{BurnRate, ErrorRate, Latency},
 };
 
 fn leave() -> Triggers {

@@ -6,10 +6,10 @@ use proptest::{collection::vec, prelude::*};
 
 use super::chain::{NAMES, Observed, REGIONS, REQUESTS, TOTAL, name};
 use crate::{
-    name::ClusterName,
-    resource::policy::{
+    failover_policy::{
         Constraints, ErrorRate, Failback, FailoverPolicy, Latency, TierSpec, Triggers, WhenNothingHealthy,
     },
+    name::ClusterName,
 };
 
 /// Returns the elements whose bit is set.

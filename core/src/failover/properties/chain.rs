@@ -9,13 +9,13 @@ use crate::{
         tiers::{self, Exporter, TierList, properties},
         window::{RequestStats, Window},
     },
+    failover_policy::FailoverPolicy,
     model::{
         ClusterHealth, Endpoint, EndpointState, Endpoints, Failover, FailoverCluster, FailoverTier, Group,
         RemoteCluster,
     },
     name::{ClusterName, Locality, ServiceName},
     request::priority::{Inputs, PriorityList},
-    resource::policy::FailoverPolicy,
 };
 
 /// The local cluster, then remote ones.

@@ -6,7 +6,7 @@ use super::{
     super::{STABLE_TIME, breaker::BreakerDecision, tiers::TierCluster},
     Cause, Signals,
 };
-use crate::{duration::format_duration, model::ClusterHealth, resource::policy::FailoverPolicy};
+use crate::{duration::format_duration, failover_policy::FailoverPolicy, model::ClusterHealth};
 
 /// The facts behind the share of a cluster.
 pub(super) struct Explanation<'a> {

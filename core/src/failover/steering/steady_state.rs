@@ -12,8 +12,8 @@ use crate::{
         breaker::{Breaker, BreakerDecision, SavedBreaker},
         ramp::Ramp,
     },
+    failover_policy::FailoverPolicy,
     name::ClusterName,
-    resource::policy::FailoverPolicy,
 };
 
 impl Steering {

@@ -6,7 +6,18 @@ use serde::{Deserialize, Serialize};
 
 use super::{Condition, Property};
 use crate::model::HeaderOperations;
-pub use crate::resource::rate_limit::FailureMode;
+
+/// What happens to a request whose limit cannot be checked.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FailureMode {
+    /// It passes.
+    #[default]
+    Open,
+    /// It fails.
+    Closed,
+    /// The proxy applies the limit to its own requests.
+    Local,
+}
 
 /// A token bucket. It starts full and is refilled evenly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -3,7 +3,6 @@
 use serde::{Deserialize, Serialize};
 
 use crate::model::is_default;
-pub use crate::resource::istio::destination_rule::{ClientTlsMode, ProxyProtocolVersion as ProxyProtocol};
 
 /// TLS from a client's proxy to the endpoints (`tls` of a DestinationRule, or a BackendTLSPolicy).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -49,4 +48,29 @@ pub struct Tunnel {
     pub host: String,
     /// Its port.
     pub port: u16,
+}
+
+/// The kind of TLS to the endpoints.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+pub enum ClientTlsMode {
+    /// Plaintext.
+    #[default]
+    Disable,
+    /// TLS without a client certificate.
+    Simple,
+    /// TLS with the configured client certificate.
+    Mutual,
+    /// The mesh's mutual TLS.
+    IstioMutual,
+}
+
+/// A version of the PROXY protocol.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum ProxyProtocol {
+    /// Text.
+    #[default]
+    V1,
+    /// Binary.
+    V2,
 }

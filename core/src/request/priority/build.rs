@@ -13,9 +13,9 @@ use crate::{
         shares::{self, WeightedTarget},
         tiers,
     },
+    failover_policy::WhenNothingHealthy,
     model::{Algorithm, FailoverCluster, FailoverTier, TrafficPolicy},
     name::Locality,
-    resource::policy::WhenNothingHealthy,
 };
 
 /// Priorities, each with its part of the requests for all of them.

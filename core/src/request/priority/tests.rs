@@ -4,11 +4,11 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::{
+    failover_policy::WhenNothingHealthy,
     model::{
         Endpoint, EndpointState, Endpoints, Failover, FailoverCluster, FailoverTier, Group, ProxyQuotas, RemoteCluster,
     },
     name::{Locality, ServiceName},
-    resource::policy::WhenNothingHealthy,
 };
 
 /// Tiers, and what to do if nothing is healthy.

@@ -8,7 +8,7 @@ use super::{
     fields::{Hostname, at_most, failed, own_group},
     reference::Reference,
 };
-use crate::resource::selector::LabelSelector;
+use crate::selector::LabelSelector;
 
 /// `spec` of a GatewayClass.
 #[derive(Clone, Debug, PartialEq, Deserialize)]

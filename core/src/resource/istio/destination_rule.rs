@@ -6,7 +6,7 @@ mod validation;
 
 use std::{collections::BTreeMap, time::Duration};
 
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 pub use self::{
     connection_pool::{ConnectionPool, H2UpgradePolicy, Http2KeepAlive, HttpSettings, TcpKeepalive, TcpSettings},
@@ -17,6 +17,7 @@ pub use self::{
 };
 use super::{PortSelector, at_least_1ms};
 use crate::duration;
+use crate::model::{ClientTlsMode, ProxyProtocol as ProxyProtocolVersion};
 
 /// `spec` of a DestinationRule.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
@@ -193,21 +194,6 @@ pub struct ClientTlsSettings {
     pub insecure_skip_verify: bool,
 }
 
-/// The kind of TLS to the endpoints.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
-pub enum ClientTlsMode {
-    /// Plaintext.
-    #[default]
-    Disable,
-    /// TLS without a client certificate.
-    Simple,
-    /// TLS with the configured client certificate.
-    Mutual,
-    /// The mesh's mutual TLS.
-    IstioMutual,
-}
-
 /// The target of TCP connections through an HTTP proxy.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
@@ -227,16 +213,6 @@ pub struct TunnelSettings {
 pub struct ProxyProtocol {
     /// The version.
     pub version: ProxyProtocolVersion,
-}
-
-/// A version of the PROXY protocol.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum ProxyProtocolVersion {
-    /// Text.
-    #[default]
-    V1,
-    /// Binary.
-    V2,
 }
 
 /// The limit of concurrent retries.

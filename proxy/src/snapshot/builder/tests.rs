@@ -1,12 +1,12 @@
 use std::collections::BTreeSet;
 
 use isthmus_core::{
+    failover_policy::WhenNothingHealthy,
     model::{
         CallerRouting, ClusterHealth, Endpoint, Endpoints, Failover, FailoverCluster, FailoverTier, Group, ProxyQuotas,
         Service, TrafficPolicy,
     },
     name::HostScope,
-    resource::policy::WhenNothingHealthy,
 };
 
 use super::*;

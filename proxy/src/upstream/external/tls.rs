@@ -119,7 +119,7 @@ async fn read_certificates(settings: &ClientTls, credentials: &Credentials) -> i
 
 fn read_secret(credentials: &Credentials, name: &str) -> io::Result<Pem> {
     credentials.get(name).map(Arc::unwrap_or_clone).ok_or_else(|| {
-        let annotation = isthmus_core::resource::secret::READERS_ANNOTATION;
+        let annotation = isthmus_core::model::credential::READERS_ANNOTATION;
         io::Error::other(format!(
             "this proxy has no Secret {name}; create it, with its service account in {annotation}"
         ))

@@ -1,10 +1,9 @@
 //! What makes a DestinationRule invalid beyond the types of its fields.
 
 use super::{
-    ClientTlsMode, ClientTlsSettings, ConsistentHash, DestinationRuleSpec, HttpCookie, LoadBalancer, LocalityLbSetting,
-    TrafficPolicy,
+    ClientTlsSettings, ConsistentHash, DestinationRuleSpec, HttpCookie, LoadBalancer, LocalityLbSetting, TrafficPolicy,
 };
-use crate::header_name::is_token;
+use crate::{header_name::is_token, model::ClientTlsMode};
 
 /// Limit of the subsets, and of the entries of each list of a locality setting.
 const MAX_ENTRIES: usize = 256;

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     name::{SYSTEM_NAMESPACE, ServiceName},
-    resource::selector::LabelSelector,
+    selector::LabelSelector,
 };
 
 /// Selects services by name, label or namespace.

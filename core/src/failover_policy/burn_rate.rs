@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{duration, resource::objective::Objective};
+use crate::{duration, objective::Objective};
 
 /// The highest limit. An objective of 99.9999 % has this burn rate when all requests are bad.
 const MAX_BURN_RATE: f64 = 1e6;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{name::ClusterName, resource::selector::PropertySelector};
+use crate::{name::ClusterName, selector::PropertySelector};
 
 /// A tier. It has exactly one of the selectors.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
