@@ -67,6 +67,20 @@ fn events(rows: &Value) -> BTreeSet<(u64, String)> {
     rows.as_array().expect("a history is a list").iter().map(event).collect()
 }
 
+/// Returns the number of the first cluster of a stored mesh.
+fn first_number(state: &Path) -> u64 {
+    read_json(&state.join("mesh.json"))["plan"]["clusters"][0]["number"].as_u64().expect("the cluster has a number")
+}
+
+#[test]
+fn the_commands_and_options_of_every_release_are_accepted() {
+    for release in Release::all() {
+        if let Err(error) = check("commands", &[&release.data.join("commands.txt")]) {
+            panic!("{error}\nA renamed command or option keeps its old name as a hidden alias");
+        }
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_mesh_continues_from_the_state_of_a_released_build() {
     let _alone = MESH_LOCK.lock().await;
@@ -74,22 +88,49 @@ async fn a_mesh_continues_from_the_state_of_a_released_build() {
         println!("from release {}", release.name());
         let state = release.state();
         let identities_before = identities(&state);
-        let number =
-            read_json(&state.join("mesh.json"))["plan"]["clusters"][0]["number"].as_u64().expect("it has a number");
-        drain_with_released_build(&release, number).await;
-        let saved = read_json(&state.join("clusters/us-east/control/failover.json"));
+        let history_before = stored_history(&state);
 
-        let mesh = StoredMesh::start(&binary(), &state, number).await;
+        let mesh = StoredMesh::start(&binary(), &state, first_number(&state)).await;
         wait_for_policies(&mesh).await;
-        wait_for_drain(&mesh).await;
-        let history = events(&mesh.json("failover history").await.expect("there is a history")["events"]);
-        let lost: Vec<_> = events(&saved["body"]["history"]).difference(&history).cloned().collect();
-        assert!(lost.is_empty(), "the history of us-east has lost {lost:?}");
-        commands_and_outputs_are_unchanged(&mesh, &release).await;
+        assert_history_has(&mesh, &history_before).await;
+        outputs_are_unchanged(&mesh, &release).await;
         mesh.stop().await;
         assert!(has_token(&state, "ap-south"), "the unused token of ap-south is gone from the log of us-east");
         assert!(identities(&state) == identities_before, "the root, key or trust domain of a cluster has changed");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the binaries of earlier releases: ISTHMUS_RELEASES"]
+async fn a_drain_that_a_released_build_started_stays_in_force() {
+    let _alone = MESH_LOCK.lock().await;
+    for release in Release::all() {
+        println!("from release {}", release.name());
+        let state = release.state();
+        let number = first_number(&state);
+        drain_with_released_build(&release, number).await;
+        let history_before = stored_history(&state);
+
+        let mesh = StoredMesh::start(&binary(), &state, number).await;
+        wait_for_policies(&mesh).await;
+        wait_for_drain(&mesh).await;
+        assert_history_has(&mesh, &history_before).await;
+        mesh.stop().await;
+    }
+}
+
+/// Returns the events that the control plane of us-east has stored.
+fn stored_history(state: &Path) -> BTreeSet<(u64, String)> {
+    let stored = read_json(&state.join("clusters/us-east/control/failover.json"));
+    let history = events(&stored["body"]["history"]);
+    assert!(!history.is_empty(), "us-east has stored no history");
+    history
+}
+
+async fn assert_history_has(mesh: &StoredMesh, expected: &BTreeSet<(u64, String)>) {
+    let history = events(&mesh.json("failover history").await.expect("there is a history")["events"]);
+    let lost: Vec<_> = expected.difference(&history).collect();
+    assert!(lost.is_empty(), "the history of us-east has lost {lost:?}");
 }
 
 /// The drain in the stored state ends at a fixed date. So the released build starts another one, and stores it.
@@ -134,22 +175,22 @@ async fn wait_for_policies(mesh: &StoredMesh) {
     .await;
 }
 
-/// Compares with the lists of the release, by the scripts beside them.
-async fn commands_and_outputs_are_unchanged(mesh: &StoredMesh, release: &Release) {
+/// Compares the keys of `-o json` and the metrics with the list of the release, which was recorded during a drain.
+async fn outputs_are_unchanged(mesh: &StoredMesh, release: &Release) {
     mesh.json("cluster drain eu-west --over 1s --for 1h").await.expect("the drain starts");
     let state = release.state();
-    let check = |script: &str, arguments: &[&Path]| {
-        let mut command = Command::new(release.scripts.join(script));
-        let output = command.arg("check").arg(binary()).args(arguments).output().expect("python3 is installed");
-        let text = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned()).concat();
-        anyhow::ensure!(output.status.success(), "{script}: {text}");
-        Ok(())
-    };
-    let commands = check("commands", &[&release.lists.join("commands.txt")]);
-    commands
-        .unwrap_or_else(|error| panic!("{error}\nA renamed command or option keeps its old name as a hidden alias"));
+    let list = release.data.join("outputs.txt");
     eventually("every key and metric of the release exists", TIMEOUT, || {
-        std::future::ready(check("outputs", &[&state, &release.lists.join("outputs.txt")]))
+        std::future::ready(check("outputs", &[&state, &list]))
     })
     .await;
+}
+
+/// Runs the script `commands` or `outputs` on the binary of this build.
+fn check(script: &str, arguments: &[&Path]) -> anyhow::Result<()> {
+    let mut command = Command::new(Path::new(released::DIRECTORY).join(script));
+    let output = command.arg("check").arg(binary()).args(arguments).output().expect("python3 is installed");
+    let text = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned()).concat();
+    anyhow::ensure!(output.status.success(), "{script}: {text}");
+    Ok(())
 }

@@ -15,6 +15,7 @@ use super::{
 const CLUSTERS: [&str; 3] = ["us-east", "us-west", "eu-west"];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the binaries of earlier releases: ISTHMUS_RELEASES"]
 async fn a_cluster_of_a_released_build_works_beside_two_of_this_one() {
     let _alone = MESH_LOCK.lock().await;
     for release in Release::all() {
@@ -23,6 +24,7 @@ async fn a_cluster_of_a_released_build_works_beside_two_of_this_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the binaries of earlier releases: ISTHMUS_RELEASES"]
 async fn two_clusters_of_a_released_build_work_beside_one_of_this() {
     let _alone = MESH_LOCK.lock().await;
     for release in Release::all() {

@@ -1,67 +1,76 @@
-//! Released builds: one directory each, with the binary and the state directory of a mesh that it ran.
+//! Earlier releases. The directory `data` has what each release stored and printed.
 //!
-//! `ISTHMUS_RELEASES` names their parent directory. The default is `shared/releases` beside the repository.
+//! The binaries are too large for the repository. `ISTHMUS_RELEASES` names their directory, which the script `binaries`
+//! fills. A test that needs a binary is ignored by default, and fails if it is run without one.
 
 use std::{
-    io::Write,
     path::{Path, PathBuf},
     process::Command,
 };
 
-/// An unpacked release. Dropping it deletes the unpacked files.
+/// The directory of the scripts `commands` and `outputs`, and of `data`.
+pub const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/releases");
+/// The number of digits of a commit in the directory of the binaries.
+const COMMIT_DIGITS: usize = 7;
+
+/// A release. Dropping it deletes the files that were unpacked from it.
 pub struct Release {
-    /// The directory of the scripts `commands` and `outputs`.
-    pub scripts: PathBuf,
-    /// The directory of the release's lists of commands and outputs.
-    pub lists: PathBuf,
+    /// The directory with the release's commit, its stored state, and its lists of commands and outputs.
+    pub data: PathBuf,
     unpacked: tempfile::TempDir,
 }
 
 impl Release {
-    /// Returns all releases. If there are none, it prints the reason.
+    /// Returns all releases, and never an empty list.
     pub fn all() -> Vec<Self> {
-        let default = || Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/releases");
-        let directory = std::env::var_os("ISTHMUS_RELEASES").map_or_else(default, PathBuf::from);
-        let entries = std::fs::read_dir(&directory).into_iter().flatten().flatten().map(|entry| entry.path());
-        let mut releases: Vec<_> = entries.filter(|path| path.join("isthmus.xz").exists()).collect();
-        releases.sort();
-        if releases.is_empty() {
-            // `eprintln!` would be shown only if the test fails.
-            let reason = format!(
-                "SKIPPED: there is no released build in {}; set ISTHMUS_RELEASES to their directory\n",
-                directory.display()
-            );
-            let _ = std::io::stderr().write_all(reason.as_bytes());
-        }
-        releases.into_iter().map(|lists| Self::unpack(directory.clone(), lists)).collect()
+        let directory = Path::new(DIRECTORY).join("data");
+        let entries = std::fs::read_dir(&directory).expect("the repository has the data of its releases");
+        let mut versions: Vec<_> = entries.map(|entry| entry.expect("the directory is readable").path()).collect();
+        versions.sort();
+        assert!(!versions.is_empty(), "{} has no release", directory.display());
+        let release = |data: PathBuf| Self { data, unpacked: tempfile::tempdir().expect("a temporary directory") };
+        versions.into_iter().map(release).collect()
     }
 
-    fn unpack(scripts: PathBuf, lists: PathBuf) -> Self {
-        let unpacked = tempfile::tempdir().expect("a temporary directory");
-        // Other processes write the binary: Linux refuses to run a file that a forked process still has open for writing.
-        let script = "xz -dc \"$0/isthmus.xz\" >isthmus && chmod 755 isthmus && xz -dc \"$0/state.tar.xz\" | tar x";
-        let status = Command::new("sh").args(["-ec", script]).arg(&lists).current_dir(unpacked.path()).status();
-        assert!(
-            status.expect("sh runs").success(),
-            "{} cannot be unpacked; are xz and tar installed?",
-            lists.display()
-        );
-        Self { scripts, lists, unpacked }
-    }
-
-    /// The commit of the release.
+    /// The version of the release.
     pub fn name(&self) -> String {
-        self.lists.file_name().unwrap_or_default().to_string_lossy().into_owned()
+        self.data.file_name().expect("the directory has a name").to_string_lossy().into_owned()
     }
 
-    /// The binary.
+    /// Returns the binary, which the first call unpacks.
     pub fn binary(&self) -> PathBuf {
-        self.unpacked.path().join("isthmus")
+        let binary = self.unpacked.path().join("isthmus");
+        if !binary.exists() {
+            // Another process writes the file: Linux refuses to run a file that a forked process has open for writing.
+            self.unpack("xz -dc \"$0\" >isthmus && chmod 755 isthmus", &self.compressed_binary());
+        }
+        binary
     }
 
-    /// The state directory of a mesh that the release ran.
+    fn compressed_binary(&self) -> PathBuf {
+        let directory = std::env::var_os("ISTHMUS_RELEASES");
+        let directory =
+            directory.expect("ISTHMUS_RELEASES names the directory of released binaries; ./test.sh sets it");
+        let commit = std::fs::read_to_string(self.data.join("commit")).expect("the release names its commit");
+        let file = Path::new(&directory).join(&commit[..COMMIT_DIGITS]).join("isthmus.xz");
+        assert!(file.exists(), "{} does not exist; run {DIRECTORY}/binaries build", file.display());
+        file
+    }
+
+    /// Returns the state directory of a mesh that the release ran, which the first call unpacks.
     pub fn state(&self) -> PathBuf {
-        self.unpacked.path().join("state")
+        let state = self.unpacked.path().join("state");
+        if !state.exists() {
+            self.unpack("tar -xJf \"$0\"", &self.data.join("state.tar.xz"));
+        }
+        state
+    }
+
+    /// Runs a script in the temporary directory, with the archive as `$0`.
+    fn unpack(&self, script: &str, archive: &Path) {
+        let status = Command::new("sh").args(["-ec", script]).arg(archive).current_dir(self.unpacked.path()).status();
+        let is_unpacked = status.expect("sh runs").success();
+        assert!(is_unpacked, "{} cannot be unpacked; are xz and tar installed?", archive.display());
     }
 
     /// Returns a script that runs this release for processes of `clusters`, and `current` for all others. It tells them
