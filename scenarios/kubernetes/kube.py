@@ -26,6 +26,10 @@ class Failed(Exception):
     """A command failed, or something that was waited for did not happen."""
 
 
+class Skipped(Exception):
+    """A story cannot run with the options that were given. The message says what the story needs."""
+
+
 def run(
     command: Sequence[object],
     text: str | None = None,

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from certificates import FILES, LEAF_EXTENSIONS, SECRET, Root, key_id, replace_secret, revocation_list
-from kube import ROOT, Cluster, Failed, Json, eventually
+from kube import ROOT, Cluster, Failed, Json, Skipped, eventually
 from mesh import SHOP, SYSTEM, Mesh
 
 from stories import workload_api
@@ -29,8 +29,7 @@ def ca_rotation(mesh: Mesh) -> None:
     a revoked certificate is replaced; `trust rotate` retires the old authorities, returns to a self-signed root, and replaces
     that while control is replaced"""
     if not mesh.options.authority:
-        print("   skipped: needs --authority, and half an hour", flush=True)
-        return
+        raise Skipped("needs --authority, and half an hour")
     server, client = mesh.second, mesh.first
     serve_only_from(mesh, server)
     server.scale(SHOP, 0, "deployment", "ratings-v1")

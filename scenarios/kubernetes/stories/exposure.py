@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from kube import ROOT, Cluster, Failed, Json, eventually
+from kube import ROOT, Cluster, Failed, Json, Skipped, eventually
 from mesh import SERVICES, SHOP, SYSTEM, Mesh
 
 CHART = ROOT / "deploy/helm/isthmus"
@@ -72,8 +72,7 @@ ROUNDS: list[list[tuple[str, Addresses]]] = [
 def exposure(mesh: Mesh) -> None:
     """load balancers for each protocol or only TCP, host and node ports, dialling out only: clusters reach each other"""
     if not mesh.options.exposure:
-        print("   skipped: needs --exposure, and nodes that pods of other clusters reach", flush=True)
-        return
+        raise Skipped("needs --exposure, and nodes that pods of other clusters reach")
     services = split_services(mesh)
     for forms in ROUNDS:
         for cluster, (form, _) in zip(mesh.clusters, forms, strict=True):

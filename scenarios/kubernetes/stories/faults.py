@@ -3,7 +3,7 @@
 import contextlib
 from collections.abc import Iterator
 
-from kube import Cluster, Failed, eventually, run
+from kube import Cluster, Failed, Skipped, eventually, run
 from mesh import SHOP, SYSTEM, Mesh
 
 # How often a state that must not change is read.
@@ -79,16 +79,14 @@ def remote_service(mesh: Mesh) -> Iterator[RemoteService]:
     mesh.first.wait_rollout(SHOP, "deployment/details-v1")
 
 
-def can_break(mesh: Mesh) -> bool:
+def require_fault_command(mesh: Mesh) -> None:
     if not mesh.fault:
-        print("   skipped: needs --fault", flush=True)
-    return bool(mesh.fault)
+        raise Skipped("needs --fault")
 
 
 def nodes(mesh: Mesh) -> None:
     """kubelet, container runtime and API server stop: traffic stays; then the whole cluster is cut off: traffic moves"""
-    if not can_break(mesh):
-        return
+    require_fault_command(mesh)
     with remote_service(mesh) as remote:
         for program, action in [("kubelet", "kill"), ("containerd", "kill"), ("kube-apiserver", "stop")]:
             remote.fault("n1", program, action)
@@ -101,8 +99,7 @@ def nodes(mesh: Mesh) -> None:
 
 def links(mesh: Mesh) -> None:
     """a link loses packets: traffic stays; then it blocks UDP: TCP carries the link, and traffic stays"""
-    if not can_break(mesh):
-        return
+    require_fault_command(mesh)
     with remote_service(mesh) as remote:
         remote.fault("loss", "2")
         remote.stays("alive", "behind a link that loses 2 % of its packets")
@@ -116,8 +113,7 @@ def links(mesh: Mesh) -> None:
 
 def control_unreachable(mesh: Mesh) -> None:
     """control and federation member of a cluster stop, its workloads run: other clusters see it blind, and traffic stays"""
-    if not can_break(mesh):
-        return
+    require_fault_command(mesh)
     with remote_service(mesh) as remote:
         workloads = {"deployment/isthmus-control": 2, "statefulset/isthmus-federation": 1}
         for workload in workloads:

@@ -3,7 +3,7 @@
 import json
 import subprocess
 
-from kube import eventually
+from kube import Skipped, eventually
 from mesh import SHOP, SYSTEM, Mesh
 
 from stories.dashboard import expect
@@ -23,8 +23,7 @@ def authors(mesh: Mesh) -> None:
 def narrowed(mesh: Mesh) -> None:
     """control runs with the Secrets of one namespace, without Deployments, and with logins required"""
     if not mesh.options.newer:
-        print("   skipped: it upgrades twice, so it runs with --newer", flush=True)
-        return
+        raise Skipped("needs --newer, because it upgrades twice")
     cluster = mesh.first
 
     def configure(secrets: list[str], gateways: list[str], login: bool) -> None:

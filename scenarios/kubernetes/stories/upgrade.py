@@ -6,7 +6,7 @@ import shutil
 import tempfile
 from pathlib import Path
 
-from kube import ROOT, Cluster, Failed, Json, eventually
+from kube import ROOT, Cluster, Failed, Json, Skipped, eventually
 from mesh import BOOKINFO, SHOP, SYSTEM, Mesh
 
 CHART = ROOT / "deploy/helm/isthmus"
@@ -16,8 +16,7 @@ POLICIES = "failoverpolicies.isthmus.dev"
 def upgrade(mesh: Mesh) -> None:
     """isthmus upgrade and helm upgrade, in the calling and in the serving cluster: no request fails; old sidecars are reported"""
     if not mesh.options.newer:
-        print("   skipped: needs --newer", flush=True)
-        return
+        raise Skipped("needs --newer")
     server, client = mesh.third, mesh.first
     serve_only_from(mesh, server)
     load = mesh.load(client, "details")
