@@ -1,3 +1,4 @@
+# shellcheck shell=sh
 # traffic.sh HOST [OPTION OF CURL]...: calls the echo service over HTTP, gRPC and TCP, once a second for a quarter of an hour.
 host=$1
 shift
