@@ -6,8 +6,8 @@ use std::{
     sync::Arc,
 };
 
+use isthmus_config::compile::Resources;
 use isthmus_core::{
-    compile::Resources,
     model::{Resource, Service},
     name::{HostScope, ServiceName},
     ports,

@@ -26,8 +26,8 @@ use std::{
     time::Duration,
 };
 
+use isthmus_config::compile::{FailoverByService, Resources};
 use isthmus_core::{
-    compile::{FailoverByService, Resources},
     failover::steering::SavedState,
     model::{self, Resource},
     name::ClusterName,

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use isthmus_core::{
+use isthmus_config::{
     compile::{
         Files,
         finding::{self, Kind},
     },
-    persistent_map::PersistentMap,
     resource::{ObjectError, ParsedFile, parse_changed_documents},
 };
+use isthmus_core::persistent_map::PersistentMap;
 use isthmus_kubernetes::Topology;
 use serde::{Deserialize, Serialize};
 

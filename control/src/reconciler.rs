@@ -26,25 +26,14 @@ mod settings;
 pub mod snapshot_cache;
 mod steering;
 
-pub use self::{
-    client_events::EventHub,
-    handle::Handle,
-    input::{Input, ReplicaState},
-    observation::{Observation, Window},
-    persist::StateFiles,
-    settings::{LocalSettings, ResolvedAddresses},
-};
-
 use std::{
     collections::BTreeMap,
     sync::Arc,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use isthmus_core::{
-    compile::{self, AddressIndexes},
-    statement::Heartbeat,
-};
+use isthmus_config::compile::{self, AddressIndexes};
+use isthmus_core::statement::Heartbeat;
 use isthmus_kubernetes::Topology;
 use isthmus_runtime::{disk, drain::Drain, readiness::Condition};
 use isthmus_wire::federation::FederationStatus;
@@ -53,6 +42,14 @@ use tokio::{
     time::{Instant, MissedTickBehavior},
 };
 
+pub use self::{
+    client_events::EventHub,
+    handle::Handle,
+    input::{Input, ReplicaState},
+    observation::{Observation, Window},
+    persist::StateFiles,
+    settings::{LocalSettings, ResolvedAddresses},
+};
 use self::{
     compiler::{Compiled, Compiler, Contents},
     snapshot_cache::{Snapshot, SnapshotCache},

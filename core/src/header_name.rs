@@ -23,7 +23,10 @@ pub fn is_token_byte(byte: u8) -> bool {
 }
 
 /// Says why the header with this lower-case name cannot be changed.
-pub(crate) fn check(name: &str) -> Result<(), String> {
+///
+/// # Errors
+/// The reason, as a part of a sentence.
+pub fn check(name: &str) -> Result<(), String> {
     if !is_token(name) {
         return Err(format!("{name:?} is not the name of a header; use letters, digits and '-'"));
     }

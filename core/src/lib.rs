@@ -16,32 +16,28 @@
 //! | [`ext_authz`] | the settings of external authorizers |
 //! | [`telemetry`] | what sidecars report about requests: Telemetry objects, CEL, log formats, trace headers |
 //! | [`policy_attribute`] | what an AuthorizationPolicy can test, and the patterns of its values |
-//! | [`resource`] | the objects that users write |
+//! | [`ingress_settings`], [`outbound_policy`] | settings of the mesh for ingress gateways, and for hosts outside the mesh |
+//! | [`selector`], [`objective`], [`failover_policy`] | selectors, service level objectives and FailoverPolicies, which clusters publish |
 //! | [`statement`] | what clusters publish to each other |
 //! | [`model`] | the compiled configuration of proxies and gateways |
 //! | [`failover`] | which clusters serve a service when some of them fail |
 //! | [`request`] | a proxy's decisions on one request |
-//! | [`analysis`] | the faults of configuration files, without a mesh |
-//! | [`explain`](mod@explain) | what a proxy would do with a request, and why |
-//! | [`compile`](mod@compile) | from objects, workloads, statements and decisions to the model |
 //!
-//! Each module imports only modules above it.
+//! Each module imports only modules above it. The crate `isthmus-config` reads the objects of users, and compiles them into the
+//! model.
 
-pub mod analysis;
 pub mod changed_keys;
 pub mod changed_text;
 pub mod clusterset_ip;
-pub mod compile;
 pub mod duration;
-pub mod explain;
 pub mod ext_authz;
 pub mod failover;
 pub mod failover_policy;
 pub mod hash;
 pub mod header_name;
-mod ingress_settings;
+pub mod ingress_settings;
 pub mod interception;
-mod json_size;
+pub mod json_size;
 pub mod jwt;
 pub mod model;
 pub mod name;
@@ -52,7 +48,6 @@ pub mod policy_attribute;
 pub mod ports;
 pub mod re2;
 pub mod request;
-pub mod resource;
 pub mod selector;
 pub mod service_address;
 pub mod statement;

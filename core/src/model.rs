@@ -141,7 +141,7 @@ pub fn caller_routing_key(namespace: &str, service: &ServiceName) -> String {
 }
 
 /// For serde's `skip_serializing_if`: older releases refuse a field that they do not know, so it is left out while unused.
-pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 

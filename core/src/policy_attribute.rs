@@ -91,7 +91,7 @@ impl Attribute {
     }
 
     /// Parses a value of a policy. The error is the reason why it is invalid.
-    pub(crate) fn pattern(&self, value: &str) -> Result<Pattern, &'static str> {
+    pub fn pattern(&self, value: &str) -> Result<Pattern, &'static str> {
         Ok(match self {
             Self::SourceIp | Self::RemoteIp | Self::DestinationIp => {
                 Pattern::network(value).ok_or("write an IP address or a CIDR range, such as 10.1.0.0/16")?

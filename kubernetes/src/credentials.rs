@@ -3,7 +3,7 @@
 //! All other entries are dropped on arrival, but for the name of one in a ConfigMap. Of the rest, only objects that the
 //! configuration uses become documents, so that no other key is compiled or written to disk.
 
-use isthmus_core::resource::config_map::{CLASS_LABEL, PATCHES, ROOTS};
+use isthmus_config::resource::config_map::{CLASS_LABEL, PATCHES, ROOTS};
 use serde_json::{Map, Value};
 
 use crate::kind::Kind;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::resource::{Body, ingress::Class, parse_documents};
+use isthmus_config::resource::{Body, ingress::Class, parse_documents};
 
 /// The classes of Ingresses, and the controllers of IngressClasses, by document name.
 #[derive(Clone, Debug, Default)]

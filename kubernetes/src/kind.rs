@@ -1,6 +1,6 @@
 //! The watched kinds, and what each needs on the API server.
 
-use isthmus_core::resource::{gateway_api::GROUP as GATEWAY_API, istio::security::GROUP as SECURITY, slice};
+use isthmus_config::resource::{gateway_api::GROUP as GATEWAY_API, istio::security::GROUP as SECURITY, slice};
 use kube::{api::ApiResource, core::GroupVersionKind};
 use serde::{Deserialize, Serialize};
 

@@ -6,7 +6,7 @@
 
 mod manager;
 
-use isthmus_core::resource::{config_map::CLASS_LABEL, slice};
+use isthmus_config::resource::{config_map::CLASS_LABEL, slice};
 use kube::core::DynamicObject;
 use serde_json::{Map, Value, json};
 
@@ -168,7 +168,7 @@ mod tests {
         for dropped in ["managedFields", "last-applied", "resourceVersion", "uid", "status"] {
             assert!(!document.contains(dropped), "{dropped} is in {document}");
         }
-        let object = isthmus_core::resource::parse_documents("f", &document).remove(0).unwrap();
+        let object = isthmus_config::resource::parse_documents("f", &document).remove(0).unwrap();
         assert_eq!(object.metadata.annotations["isthmus.dev/global"], "true");
         assert_eq!(object.metadata.labels["a"], "no");
     }
@@ -194,8 +194,8 @@ mod tests {
         let first = parse(Kind::EndpointSlice, slice("1", "n1"));
         assert_eq!(first, parse(Kind::EndpointSlice, slice("2", "n2")));
         let ObjectContent::Document(text) = first.content else { panic!() };
-        let object = isthmus_core::resource::parse_documents("f", &text).remove(0).unwrap();
-        let isthmus_core::resource::Body::EndpointSlice(read) = object.body else { panic!() };
+        let object = isthmus_config::resource::parse_documents("f", &text).remove(0).unwrap();
+        let isthmus_config::resource::Body::EndpointSlice(read) = object.body else { panic!() };
         assert_eq!(read.service.as_deref(), Some("db"));
         assert_eq!((read.endpoints[0].conditions.ready, read.ports[0].port), (Some(true), Some(5432)));
     }
@@ -205,7 +205,7 @@ mod tests {
         let policy = json!({"apiVersion": "isthmus.dev/v1alpha1", "kind": "FailoverPolicy", "spec": {},
             "metadata": {"name": "p", "namespace": "n", "creationTimestamp": "2026-01-02T03:04:05Z"}});
         let ObjectContent::Document(text) = parse(Kind::FailoverPolicy, policy).content else { panic!() };
-        let object = isthmus_core::resource::parse_documents("f", &text).remove(0).unwrap();
+        let object = isthmus_config::resource::parse_documents("f", &text).remove(0).unwrap();
         assert_eq!(object.metadata.created_ms, Some(1_767_323_045_000));
     }
 
@@ -230,6 +230,6 @@ mod tests {
         bare.as_object_mut().unwrap().remove("kind");
         assert_eq!(parse(Kind::Service, bare), parse(Kind::Service, service()));
         let ObjectContent::Document(text) = parse(Kind::ServiceExport, export).content else { panic!() };
-        assert!(isthmus_core::resource::parse_documents("f", &text)[0].is_ok(), "{text}");
+        assert!(isthmus_config::resource::parse_documents("f", &text)[0].is_ok(), "{text}");
     }
 }

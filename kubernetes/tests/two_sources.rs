@@ -7,11 +7,13 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use isthmus_core::{
+use isthmus_config::{
     compile::{AddressIndexes, Compiled, Inputs, LocalCluster, Workload, compile},
+    resource::{Body, Metadata, Object, parse_documents},
+};
+use isthmus_core::{
     model::{EndpointState, Resource},
     name::Locality,
-    resource::{Body, Metadata, Object, parse_documents},
     statement::GatewayAddresses,
 };
 use isthmus_kubernetes::{Cache, Kind, cache::ObjectEvent, object::WatchedObject};

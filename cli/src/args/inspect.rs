@@ -3,7 +3,8 @@
 use std::{net::IpAddr, path::PathBuf};
 
 use clap::{Args, Subcommand, ValueEnum};
-use isthmus_core::{analysis::Level, request::claims::Claims};
+use isthmus_config::analysis::Level;
+use isthmus_core::request::claims::Claims;
 
 use super::completion::{complete_service, complete_workload};
 use crate::output::OutputArgs;

@@ -3,7 +3,7 @@
 mod sarif;
 
 use anyhow::{Result, bail};
-use isthmus_core::analysis::{Analysis, Level, analyze};
+use isthmus_config::analysis::{Analysis, Level, analyze};
 
 use super::files;
 use crate::{
@@ -53,7 +53,7 @@ mod tests {
     use std::path::Path;
 
     use clap::Parser;
-    use isthmus_core::{analysis::InputFile, resource::parse_documents};
+    use isthmus_config::{analysis::InputFile, resource::parse_documents};
     use serde_json::json;
 
     use super::*;

@@ -1,7 +1,7 @@
 //! `isthmus authz check`: the security policies that one proxy enforces.
 
 use anyhow::Result;
-use isthmus_core::explain::{PolicyRow, policies};
+use isthmus_config::explain::{PolicyRow, policies};
 
 use super::proxy_view;
 use crate::{

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, bail};
 use http::{Method, Uri};
-use isthmus_core::explain::{Call, Explanation, check_destinations, explain};
+use isthmus_config::explain::{Call, Explanation, check_destinations, explain};
 
 use super::proxy_view;
 use crate::{

@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use isthmus_core::{analysis::InputFile, resource::decode};
+use isthmus_config::{analysis::InputFile, resource::decode};
 
 const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
 /// The largest file. What `kubectl get` writes of a large cluster has tens of megabytes.

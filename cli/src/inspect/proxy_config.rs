@@ -1,7 +1,7 @@
 //! `isthmus proxy-config`: the routes, clusters, endpoints or listeners that one proxy holds.
 
 use anyhow::Result;
-use isthmus_core::explain::tables;
+use isthmus_config::explain::tables;
 use serde_json::Value;
 
 use super::proxy_view;

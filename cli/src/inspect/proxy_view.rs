@@ -4,9 +4,11 @@ use std::{collections::BTreeMap, net::SocketAddr};
 
 use anyhow::{Context, Result, bail};
 use isthmus_client::admin;
-use isthmus_core::{
+use isthmus_config::{
     analysis::{Analysis, Level, analyze},
     explain::ProxyView,
+};
+use isthmus_core::{
     model::{
         Resource,
         ingress::{EGRESS_ACCOUNT, INGRESS_ACCOUNT, TARGET_PORTS, own_labels},

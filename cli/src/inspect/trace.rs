@@ -2,7 +2,8 @@
 
 use anyhow::{Context, Result, bail, ensure};
 use isthmus_client::admin;
-use isthmus_core::{explain::ProxyView, name::HostScope};
+use isthmus_config::explain::ProxyView;
+use isthmus_core::name::HostScope;
 use serde_json::Value;
 
 use super::{proxy_view, url::percent_encode};

@@ -1,9 +1,7 @@
 //! Captured connections to the hosts of ServiceEntries, and to unknown destinations.
 
-use isthmus_core::{
-    analysis::{InputFile, analyze},
-    model::Resource,
-};
+use isthmus_config::analysis::{InputFile, analyze};
+use isthmus_core::model::Resource;
 
 use crate::{
     mesh::Mesh,

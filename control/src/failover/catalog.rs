@@ -2,8 +2,8 @@
 
 use std::cell::LazyCell;
 
+use isthmus_config::compile::ServiceFailover;
 use isthmus_core::{
-    compile::ServiceFailover,
     name::ServiceName,
     objective::{Indicator, Objective},
 };

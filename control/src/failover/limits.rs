@@ -12,8 +12,8 @@ use std::{
     time::Duration,
 };
 
+use isthmus_config::compile::{FailoverByService, ServiceFailover};
 use isthmus_core::{
-    compile::{FailoverByService, ServiceFailover},
     failover::{
         quota::{Demand, divide, quotas_with_hysteresis, with_hysteresis},
         steering::{ClusterDecision, TierDecision},

@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use isthmus_config::compile::ServiceFailover;
 use isthmus_core::{
-    compile::ServiceFailover,
     failover::{
         steering::{ClusterDecision, TierDecision},
         tiers::Tier,

@@ -3,13 +3,15 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use isthmus_core::{
+use isthmus_config::{
     compile::{FailoverByService, ServiceFailover},
+    resource::kubernetes::CAPACITY_ANNOTATION,
+};
+use isthmus_core::{
     duration,
     failover::steering::{ClusterDecision, TierDecision},
     model::Resource,
     name::{ClusterName, ServiceName},
-    resource::kubernetes::CAPACITY_ANNOTATION,
     statement::operation::Action,
 };
 

@@ -8,8 +8,8 @@ use std::{
     time::Duration,
 };
 
+use isthmus_config::compile::ServiceFailover;
 use isthmus_core::{
-    compile::ServiceFailover,
     failover::{
         load_forecast::ForecastTarget,
         service_forecast::reachable_targets,
@@ -18,12 +18,11 @@ use isthmus_core::{
     name::{ClusterName, ServiceName},
 };
 
-use crate::api::{RampingShare, Scenario, ServiceForecast};
-
 use super::{
     DecisionInputs, Failover,
     steering::{AssumedState, RATE_WINDOW},
 };
+use crate::api::{RampingShare, Scenario, ServiceForecast};
 
 /// Returns a forecast for each service.
 #[must_use]

@@ -9,9 +9,9 @@ use std::{
     time::Duration,
 };
 
+use isthmus_config::compile::{FailoverByService, ServiceFailover};
 pub use isthmus_core::failover::steering::traffic_split;
 use isthmus_core::{
-    compile::{FailoverByService, ServiceFailover},
     failover::{
         STABLE_TIME,
         drill::RequestCounts,

@@ -1,7 +1,7 @@
 //! One service with clients in the cluster east, through errors, changes of its policy, and restarts of control.
 
+use isthmus_config::compile::ServiceFailover;
 use isthmus_core::{
-    compile::ServiceFailover,
     failover::tiers::{Tier, TierCluster, TierList},
     failover_policy::FailoverPolicy,
     name::ServiceName,

@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use isthmus_config::compile::FailoverByService;
 use isthmus_core::{
-    compile::FailoverByService,
     failover::{
         drill::{BASELINE, RequestCounts, WINDOWS},
         steering::TierDecision,
@@ -110,8 +110,8 @@ fn tier_without(tier: &TierDecision, without: &BTreeSet<ClusterName>, healthy_sh
 pub(super) mod tests {
     use std::{collections::BTreeMap, sync::Arc};
 
+    use isthmus_config::compile::ServiceFailover;
     use isthmus_core::{
-        compile::ServiceFailover,
         failover::tiers::{Tier, TierCluster, TierList},
         failover_policy::{FailoverPolicy, WhenNothingHealthy},
     };

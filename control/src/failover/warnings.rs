@@ -3,11 +3,8 @@
 
 use std::time::Duration;
 
-use isthmus_core::{
-    compile::{FailoverByService, ServiceFailover},
-    name::ServiceName,
-    statement::operation::Action,
-};
+use isthmus_config::compile::{FailoverByService, ServiceFailover};
+use isthmus_core::{name::ServiceName, statement::operation::Action};
 
 use super::{
     steering::TrafficSteering,

@@ -4,11 +4,11 @@ mod document;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use isthmus_core::{
-    changed_keys::is_same,
+use isthmus_config::{
     compile::finding::Kind,
     resource::{Body, Object},
 };
+use isthmus_core::changed_keys::is_same;
 use isthmus_dashboard::{
     api::{ConfigObject, ConfigState, Fault, FaultLevel},
     clip,

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use isthmus_core::compile::finding;
+use isthmus_config::compile::finding;
 
 use super::{Reconciler, STARTUP_GRACE, STARTUP_TIMEOUT, unix_ms};
 use crate::{

@@ -8,14 +8,16 @@ use std::{
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-pub use isthmus_core::compile::Contents;
-use isthmus_core::{
+pub use isthmus_config::compile::Contents;
+use isthmus_config::{
     compile::{
         AddressIndexes, Compilation, FailoverByService, Inputs, RemoteInput, Resources, gateway_api::status::Statuses,
     },
+    resource::Body,
+};
+use isthmus_core::{
     model::{Resource, Service},
     name::{ClusterName, ServiceName},
-    resource::Body,
 };
 
 use super::LocalSettings;

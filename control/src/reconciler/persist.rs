@@ -1,6 +1,6 @@
 //! Writes the state of the reconciler to disk.
 
-use isthmus_core::compile::AddressIndexes;
+use isthmus_config::compile::AddressIndexes;
 use isthmus_runtime::disk::{self, DiskError, StateFile};
 use tokio::sync::oneshot;
 

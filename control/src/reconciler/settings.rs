@@ -5,11 +5,8 @@ use std::{
     ops::Deref,
 };
 
-use isthmus_core::{
-    compile::{self, LocalCluster},
-    model::Service,
-    service_address,
-};
+use isthmus_config::compile::{self, LocalCluster};
+use isthmus_core::{model::Service, service_address};
 use isthmus_kubernetes::Topology;
 
 /// The settings of the local cluster.

@@ -7,7 +7,8 @@ mod snapshot;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use isthmus_core::{changed_keys::is_same, compile::Resources, model::Resource};
+use isthmus_config::compile::Resources;
+use isthmus_core::{changed_keys::is_same, model::Resource};
 use isthmus_wire::buckets;
 
 pub use self::{

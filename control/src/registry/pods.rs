@@ -138,7 +138,7 @@ mod tests {
 
     #[test]
     fn only_a_pod_that_was_not_injected_and_has_not_registered_counts_as_without_a_sidecar() {
-        use isthmus_core::compile::SidecarState::{Absent, Unregistered};
+        use isthmus_config::compile::SidecarState::{Absent, Unregistered};
         let mut others = crate::registry::unregistered::UnregisteredPods::default();
         let mut all = |pod: &Value, mut workloads| {
             let pods = topology(std::slice::from_ref(pod)).workloads;
@@ -169,7 +169,7 @@ mod tests {
             assert_eq!(topology, Topology::from_cache(&cache, "isthmus-system"));
             converter.convert(registered, Some(&topology.workloads))
         };
-        let states = |all: &[Arc<isthmus_core::compile::Workload>]| Vec::from_iter(all.iter().map(|one| one.state));
+        let states = |all: &[Arc<isthmus_config::compile::Workload>]| Vec::from_iter(all.iter().map(|one| one.state));
         let mut sidecars = ["a", "b", "c"].map(|name| Arc::new(registered(name, Ready)));
         let first = convert(&[("a", "True"), ("c", "True")], &sidecars);
         let second = convert(&[("a", "False"), ("b", "True"), ("c", "True")], &sidecars);

@@ -6,8 +6,8 @@ use std::{
     sync::Arc,
 };
 
+use isthmus_config::compile::{SidecarState, Workload};
 use isthmus_core::{
-    compile::{SidecarState, Workload},
     name::{EndpointId, SpiffeId, TrustDomain, qualify_pod},
     persistent_map::PersistentMap,
 };

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use isthmus_core::compile::{SidecarState, Workload};
+use isthmus_config::compile::{SidecarState, Workload};
 use isthmus_kubernetes::topology::{Workload as Pod, Workloads as Pods};
 
 use super::{RegisteredWorkload, pods};

@@ -3,7 +3,8 @@
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
 use isthmus_ca::Ca;
-use isthmus_core::{compile::LocalCluster, model::Resource, name::SpiffeId, ports, statement::Heartbeat};
+use isthmus_config::compile::LocalCluster;
+use isthmus_core::{model::Resource, name::SpiffeId, ports, statement::Heartbeat};
 use isthmus_kubernetes::leader::LeaderStatus;
 use isthmus_runtime::{
     disk::StateFile, drain::Drain, federation_key, grpc, identity::Identity, readiness::Readiness, tls::AllowedPeers,

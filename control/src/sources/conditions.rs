@@ -1,7 +1,8 @@
 //! Computes the conditions in the status of each object, from the errors of the source and the findings of the
 //! compiler. The types and reasons are those of the Gateway API, and for exports those of MCS.
 
-use isthmus_core::{compile::finding, name::ClusterName};
+use isthmus_config::compile::finding;
+use isthmus_core::name::ClusterName;
 use isthmus_kubernetes::{
     Kind,
     status::{ACCEPTED, DesiredCondition, ObjectStatus, PROGRAMMED, RESOLVED_REFS, StatusUpdate, VALID},

@@ -13,7 +13,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use isthmus_core::resource::{Undecodable, decode};
+use isthmus_config::resource::{Undecodable, decode};
 use notify::{RecursiveMode, Watcher};
 use tokio::sync::mpsc;
 

@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, sync::Arc, time::SystemTime};
 
-use isthmus_core::{compile::finding, resource::recover_policies};
+use isthmus_config::{compile::finding, resource::recover_policies};
 use isthmus_runtime::{disk, drain::Drain};
 
 use super::{

@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use isthmus_config::compile::Resources;
 use isthmus_core::{
-    compile::Resources,
     model::Resource,
     name::{ClusterName, ServiceName},
     statement::Protocol,

@@ -5,7 +5,8 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use isthmus_core::{changed_keys::is_same, compile::finding, persistent_map::PersistentMap};
+use isthmus_config::compile::finding;
+use isthmus_core::{changed_keys::is_same, persistent_map::PersistentMap};
 
 use crate::objects::{Diagnostic, FileStatus};
 

@@ -8,7 +8,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::{
+use isthmus_config::{
     compile::Files,
     resource::{Body, Object, duplicates::identity, istio::security::SecuritySpec},
 };
@@ -74,7 +74,7 @@ fn is_damaged_version(policy: &Object, old: &Object) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use isthmus_core::resource::recover_policies;
+    use isthmus_config::resource::recover_policies;
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! `/validate`: denies objects that control would reject, with the field and the reason. Objects of Istio and of the
 //! Gateway API only get a warning, because another controller in the cluster may support what this mesh does not.
 
-use isthmus_core::resource::{ObjectError, gateway_api, istio::security, parse_documents};
+use isthmus_config::resource::{ObjectError, gateway_api, istio::security, parse_documents};
 use serde_json::Value;
 
 use super::review::{AdmissionRequest, AdmissionResponse};

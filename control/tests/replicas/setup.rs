@@ -6,6 +6,7 @@ use std::{
 };
 
 use isthmus_ca::{Ca, Settings};
+use isthmus_config::compile;
 use isthmus_control::{
     api::PublisherStatus,
     failover::ActiveState,
@@ -19,7 +20,7 @@ use isthmus_control::{
         peers::{Peers, ReplicaAddresses},
     },
 };
-use isthmus_core::{compile, name::SpiffeId, statement::Content};
+use isthmus_core::{name::SpiffeId, statement::Content};
 use isthmus_runtime::{
     disk::StateFile,
     drain::{Drain, DrainTrigger},

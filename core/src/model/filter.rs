@@ -114,11 +114,13 @@ pub struct Condition {
 }
 
 impl Condition {
-    pub(crate) fn new(property: Property, any_of: impl IntoIterator<Item = StringMatch>) -> Self {
+    /// Returns a condition that holds if the property matches any of these.
+    pub fn new(property: Property, any_of: impl IntoIterator<Item = StringMatch>) -> Self {
         Self { property, any_of: any_of.into_iter().collect(), is_negated: false }
     }
 
-    pub(crate) fn equals<T: ToString>(property: Property, values: impl IntoIterator<Item = T>) -> Self {
+    /// Returns a condition that holds if the property is exactly one of these values.
+    pub fn equals<T: ToString>(property: Property, values: impl IntoIterator<Item = T>) -> Self {
         Self::new(property, values.into_iter().map(|value| StringMatch::Exact(value.to_string())))
     }
 }

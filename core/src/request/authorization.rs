@@ -98,5 +98,3 @@ fn by_action(policies: Vec<&AuthorizationPolicy>) -> BTreeMap<Action, RuleSet> {
 
 #[cfg(test)]
 mod properties;
-#[cfg(test)]
-mod tests;

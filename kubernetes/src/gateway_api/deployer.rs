@@ -7,7 +7,7 @@ use std::{
 };
 
 use futures_util::StreamExt;
-use isthmus_core::compile::gateway_api::status::Deployment;
+use isthmus_config::compile::gateway_api::status::Deployment;
 use isthmus_runtime::errors::root_cause;
 use kube::{
     Api, Client, ResourceExt,

@@ -1,9 +1,7 @@
 //! How far the proxies of a Gateway are: the addresses of their Service, and whether a pod is available.
 
-use isthmus_core::{
-    compile::gateway_api::status::{Condition, Deployment, PROGRAMMED},
-    name::ServiceName,
-};
+use isthmus_config::compile::gateway_api::status::{Condition, Deployment, PROGRAMMED};
+use isthmus_core::name::ServiceName;
 use serde_json::Value;
 
 use crate::status::{ObjectStatus, conditions::load_balancer};

@@ -3,7 +3,7 @@
 
 use std::net::IpAddr;
 
-use isthmus_core::{
+use isthmus_config::{
     compile::gateway_api::status::{
         CONTROLLER, Condition, GatewayStatus, INSECURE_FRONTEND, PROGRAMMED, Parents, Status,
     },
@@ -129,7 +129,7 @@ fn overrule(conditions: &[Condition], failed: Option<&Condition>) -> Vec<Conditi
 
 #[cfg(test)]
 mod tests {
-    use isthmus_core::resource::gateway_api::reference::ParentRef;
+    use isthmus_config::resource::gateway_api::reference::ParentRef;
 
     use super::*;
     use crate::status::{ACCEPTED, conditions::tests::object_status};

@@ -6,7 +6,7 @@ use aws_lc_rs::{
     signature::{self, EcdsaKeyPair, Ed25519KeyPair, KeyPair as _, RsaEncoding, RsaKeyPair},
 };
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
-use isthmus_core::resource::istio::request_authentication::RequestAuthenticationSpec;
+use isthmus_config::resource::istio::request_authentication::RequestAuthenticationSpec;
 use isthmus_http::{Headers, Target, Version};
 use jsonwebtoken::{Algorithm, EncodingKey, Header};
 use serde_json::{Value, json};

@@ -8,11 +8,13 @@ use std::{
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use isthmus_core::{
+use isthmus_config::{
     compile::{self, Compiled, Finding, Inputs, LocalCluster, RemoteInput, Workload},
+    resource::parse_documents,
+};
+use isthmus_core::{
     model::{ClusterHealth, Endpoint, Failover, Resource, ingress::TARGET_PORTS},
     ports::EXPLICIT_PROXY,
-    resource::parse_documents,
     service_address,
     statement::GatewayAddresses,
 };

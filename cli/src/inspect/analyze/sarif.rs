@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use isthmus_core::analysis::{Level, Message};
+use isthmus_config::analysis::{Level, Message};
 use serde_json::{Value, json};
 
 use crate::inspect::url::percent_encode;

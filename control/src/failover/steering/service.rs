@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use isthmus_config::compile::ServiceFailover;
 use isthmus_core::{
-    compile::ServiceFailover,
     failover::{
         steering::{SavedState, Signals, Steering, TierDecision, traffic_split},
         window::Window,

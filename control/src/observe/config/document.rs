@@ -1,6 +1,6 @@
 //! The YAML document around a line of a file, which may be invalid.
 
-use isthmus_core::resource::Metadata;
+use isthmus_config::resource::Metadata;
 use isthmus_dashboard::{api::Excerpt, clip};
 use serde::Deserialize;
 

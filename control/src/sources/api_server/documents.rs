@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use isthmus_core::resource::{self, Object, Source};
+use isthmus_config::resource::{self, Object, Source};
 use isthmus_kubernetes::Cache;
 
 use crate::{

@@ -5,7 +5,8 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::{compile::Files, name::ClusterName};
+use isthmus_config::compile::Files;
+use isthmus_core::name::ClusterName;
 use isthmus_kubernetes::{
     cache,
     status::{StatusUpdate, StatusUpdates},

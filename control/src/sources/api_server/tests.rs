@@ -1,6 +1,6 @@
 //! Tests of the source. They take the place of the API server.
 
-use isthmus_core::{
+use isthmus_config::{
     compile::finding,
     resource::{Body, istio::security::SecuritySpec},
 };

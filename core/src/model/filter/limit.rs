@@ -68,10 +68,12 @@ pub struct Rejection {
 }
 
 impl Rejection {
-    pub(crate) const TOO_MANY_REQUESTS: u16 = 429;
-    pub(crate) const RESOURCE_EXHAUSTED: u8 = 8;
+    /// The default status for HTTP.
+    pub const TOO_MANY_REQUESTS: u16 = 429;
+    /// gRPC's status for an exhausted quota.
+    pub const RESOURCE_EXHAUSTED: u8 = 8;
     /// The header by which the retries of Envoy know a rejection.
-    pub(crate) const MARK: &str = "x-envoy-ratelimited";
+    pub const MARK: &str = "x-envoy-ratelimited";
 }
 
 /// A set of headers that tell a client its quota.

@@ -1,15 +1,21 @@
 //! Compares the engine with an evaluator that reads the texts of the rules one after the other.
 
+#[path = "test_call.rs"]
+mod test_call;
+
 use fastrand::Rng;
 use proptest::prelude::*;
 
+use self::test_call::{domains, with_call};
 use super::{
     index::Index,
     rule::{self, Effect},
-    tests::{domains, with_call},
     *,
 };
-use crate::model::security::authorization::{Attribute, Condition, Rule};
+use crate::{
+    model::security::authorization::{Attribute, Condition, Rule},
+    request::route::{RequestHead, Source},
+};
 
 /// Keys with the values that rules choose from.
 const VALUES: [(&str, &str); 13] = [

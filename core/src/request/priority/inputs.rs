@@ -91,7 +91,7 @@ impl<'a> Inputs<'a> {
     }
 
     /// Returns where the endpoints of a cluster are.
-    pub(crate) fn places(&self, cluster: &'a ClusterName) -> Vec<Place<'a>> {
+    pub fn places(&self, cluster: &'a ClusterName) -> Vec<Place<'a>> {
         let local = self.local_endpoints().filter(|_| cluster == self.local_cluster).map(|(_, one)| self.place_of(one));
         local.chain(self.groups_of(cluster).map(|(_, place)| place)).collect()
     }

@@ -1,0 +1,210 @@
+//! Finds what a mesh would report about configuration files, without a mesh.
+//!
+//! The files are parsed and compiled as control does it, as one cluster. Deployments and similar objects stand in for
+//! running workloads. An invalid object takes part without its faulty values, so that one run shows all faults, and
+//! objects that refer to it get no message for that.
+
+mod cluster;
+mod ingress_ports;
+mod message;
+mod unreachable;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+pub use self::message::{Code, Level, Message};
+use crate::{
+    compile::{Compiled, Files, Finding, Workload, finding::Kind},
+    resource::{Body, Document, Object, ObjectError, duplicates::deduplicate, read_documents},
+};
+
+/// Istio's annotation with the codes that are not reported for an object, or `*`.
+const SUPPRESS_ANNOTATION: &str = "galley.istio.io/analyze-suppress";
+
+/// A file to analyze.
+#[derive(Clone, Debug)]
+pub struct InputFile {
+    /// Its name in messages.
+    pub name: String,
+    /// Its text, or why it cannot be read.
+    pub text: Result<String, String>,
+    /// True if it was found in a folder. Then it may be YAML of another sort, such as the values of a chart.
+    pub is_found: bool,
+}
+
+/// The result of [`analyze`].
+#[derive(Debug)]
+pub struct Analysis {
+    /// The messages, by file and line.
+    pub messages: Vec<Message>,
+    /// True if a mesh would refuse an object as it is written. Then `compiled` has parts that proxies would not get.
+    pub has_refusals: bool,
+    /// The number of objects that concern the mesh, valid or not.
+    pub objects: usize,
+    /// The numbers of the other documents, by kind.
+    pub passed_over: BTreeMap<String, usize>,
+    /// What proxies would get.
+    pub compiled: Compiled,
+    /// A pod of each workload in the files.
+    pub workloads: Vec<Arc<Workload>>,
+}
+
+/// Analyzes files. Objects without a namespace are in `namespace`.
+///
+/// # Errors
+/// Fails if `namespace` is not a valid name.
+pub fn analyze(files: &[InputFile], namespace: &str) -> Result<Analysis, isthmus_core::name::InvalidName> {
+    isthmus_core::name::ServiceName::new(namespace, "any")?;
+    let mut contents = Contents::default();
+    files.iter().for_each(|file| contents.add_file(file, namespace));
+    let unique = deduplicate(&contents.files, |_, _| false);
+    let compiled = cluster::compile(unique.files, &contents.workloads)?;
+    let mut messages = std::mem::take(&mut contents.errors);
+    for error in unique.errors {
+        let object = contents.document_at(&error.file, error.line).map(title).unwrap_or_default();
+        messages.push(Message::of_error(error, Code::DUPLICATE, object));
+    }
+    let has_refusals = !messages.is_empty();
+    messages.extend(compiled.findings.iter().filter_map(|finding| contents.of_finding(finding)));
+    messages.extend(contents.unreachable_rules());
+    messages.extend(ingress_ports::find(&compiled).into_iter().filter_map(|found| contents.of_missing_port(found)));
+    messages.sort();
+    messages.dedup();
+    let Contents { objects, passed_over, workloads, .. } = contents;
+    Ok(Analysis { messages, has_refusals, objects, passed_over, compiled, workloads })
+}
+
+/// What the files have.
+#[derive(Default)]
+struct Contents {
+    files: Files,
+    /// The documents with an object, by file and first line.
+    documents: BTreeMap<(String, u64), Document>,
+    /// The namespaces in which each kind occurs.
+    namespaces: BTreeMap<String, BTreeSet<String>>,
+    /// The services that ServiceImports stand for, as `namespace/name`.
+    imports: BTreeSet<String>,
+    workloads: Vec<Arc<Workload>>,
+    errors: Vec<Message>,
+    objects: usize,
+    passed_over: BTreeMap<String, usize>,
+}
+
+impl Contents {
+    fn add_file(&mut self, file: &InputFile, namespace: &str) {
+        match &file.text {
+            Ok(text) => read_documents(&file.name, text, namespace).for_each(|document| self.add(file, document)),
+            Err(reason) => {
+                let error =
+                    ObjectError { file: file.name.clone(), line: 0, field: String::new(), reason: reason.clone() };
+                self.errors.push(Message::of_error(error, Code::UNREADABLE, String::new()));
+            }
+        }
+    }
+
+    fn add(&mut self, file: &InputFile, document: Document) {
+        if document.object.is_none() && document.errors.is_empty() || document.is_foreign && file.is_found {
+            self.workloads.extend(cluster::workload(&document).map(Arc::new));
+            if document.kind == "ServiceImport" {
+                self.imports.insert(format!("{}/{}", document.namespace, document.name));
+            }
+            let kind = if document.is_foreign { "without a kind".into() } else { document.kind };
+            *self.passed_over.entry(kind).or_default() += 1;
+            return;
+        }
+        self.objects += 1;
+        let message = |error: &ObjectError| Message::of_error(error.clone(), Code::of_error(error), title(&document));
+        self.errors.extend(document.errors.iter().map(message));
+        if let Some(object) = &document.object {
+            self.namespaces.entry(document.kind.clone()).or_default().insert(document.namespace.clone());
+            let mut objects = self.files.remove(&file.name).unwrap_or_default();
+            Arc::make_mut(&mut objects).push(object.line, Arc::new(object.clone()));
+            self.files.insert(file.name.clone(), objects);
+            self.documents.insert((file.name.clone(), object.line), document);
+        }
+    }
+
+    fn document_at(&self, file: &str, line: u64) -> Option<&Document> {
+        self.documents.range((file.to_owned(), 0)..=(file.to_owned(), line)).next_back().map(|(_, document)| document)
+    }
+
+    fn of_finding(&self, finding: &Finding) -> Option<Message> {
+        let Finding { file, line, field, kind, reason, .. } = finding.clone();
+        if kind == Kind::NoService && reason.split(' ').any(|word| self.imports.contains(word)) {
+            return None;
+        }
+        let Some(document) = self.document_at(&file, line) else {
+            let code = Code::of_finding(kind, "", &field);
+            return Some(Message::of_error(ObjectError { file, line, field, reason }, code, String::new()));
+        };
+        let code = Code::of_finding(kind, &document.kind, &field);
+        message(&file, document, (self.level(finding, document), code), (field, reason))
+    }
+
+    /// A missing object is an error only if the files have others of its kind. Otherwise it is probably kept elsewhere.
+    fn level(&self, Finding { kind, reason, .. }: &Finding, document: &Document) -> Level {
+        // The reason names what is missing as `namespace/name`.
+        let namespace =
+            reason.split(' ').find_map(|word| word.split_once('/')).map_or(&*document.namespace, |name| name.0);
+        let has = |kind: &str| self.namespaces.get(kind).is_some_and(|all| all.contains(namespace));
+        let is_error = match kind {
+            // A policy is often for services that only other clusters have.
+            Kind::NoService => has("Service") && document.kind != "FailoverPolicy",
+            Kind::NoEndpoints => document.kind == "VirtualService",
+            // Providers and the root namespace may be values of the chart.
+            Kind::Invalid | Kind::FullyInvalid if document.kind == "Telemetry" => {
+                self.namespaces.contains_key("IstioOperator")
+            }
+            Kind::NoProvider => self.namespaces.contains_key("IstioOperator"),
+            Kind::NoGateway => has("Gateway"),
+            Kind::NoSecret => has("Secret"),
+            Kind::TakesPrecedence | Kind::Overridden | Kind::Unsupported => false,
+            Kind::NoCluster | Kind::NoCapacity | Kind::NoObjective => false,
+            _ => true,
+        };
+        if is_error { Level::Error } else { Level::Warning }
+    }
+
+    fn of_missing_port(&self, (origin, reason): (&str, String)) -> Option<Message> {
+        let (object, rule) = origin.rsplit_once(' ')?;
+        let ((file, _), document) =
+            self.documents.iter().find(|(_, one)| object.ends_with(&one.name) && title(one) == object)?;
+        message(file, document, (Level::Error, Code::PORT_REQUIRED), (format!("{rule}.route"), reason))
+    }
+
+    fn unreachable_rules(&self) -> Vec<Message> {
+        let mut messages = vec![];
+        for ((file, _), document) in self.documents.iter().filter(|(_, document)| document.errors.is_empty()) {
+            if let Some(Object { body: Body::VirtualService(spec), .. }) = &document.object {
+                let found = unreachable::find(spec).into_iter();
+                messages.extend(found.filter_map(|(class, fault)| message(file, document, class, fault)));
+            }
+        }
+        messages
+    }
+}
+
+/// Returns the message about a field, unless it results from a reported fault or the object suppresses it.
+fn message(file: &str, document: &Document, class: (Level, Code), fault: (String, String)) -> Option<Message> {
+    let ((level, code), (field, reason)) = (class, fault);
+    let object = document.object.as_ref().filter(|_| document.is_intact(&field))?;
+    let suppressed = object.metadata.annotations.get(SUPPRESS_ANNOTATION).into_iter().flat_map(|all| all.split(','));
+    if suppressed.map(str::trim).any(|name| name == "*" || name == code.name || Some(name) == code.istio) {
+        return None;
+    }
+    Some(Message {
+        file: file.into(),
+        line: object.line_of(&field),
+        field,
+        level,
+        code,
+        object: title(document),
+        reason,
+    })
+}
+
+fn title(Document { kind, namespace, name, .. }: &Document) -> String {
+    if name.is_empty() { kind.clone() } else { format!("{kind} {namespace}/{name}").trim_start().to_owned() }
+}

@@ -1,0 +1,62 @@
+//! The cluster that files are compiled for: it is alone in its mesh, and has one ready pod of each workload.
+
+use std::{collections::BTreeMap, net::Ipv4Addr, sync::Arc};
+
+use isthmus_core::{
+    model::EndpointState,
+    name::{InvalidName, Locality, qualify_pod},
+    statement::GatewayAddresses,
+    telemetry::MeshConfig,
+};
+
+use crate::{
+    compile::{self, AddressIndexes, Compiled, Files, Inputs, LocalCluster, Workload},
+    resource::Document,
+};
+
+const CLUSTER: &str = "local";
+const MESH: &str = "mesh.local";
+
+pub(super) fn compile(files: Files, workloads: &[Arc<Workload>]) -> Result<Compiled, InvalidName> {
+    let local_cluster = LocalCluster {
+        mesh: MESH.parse()?,
+        cluster: CLUSTER.parse()?,
+        region: CLUSTER.into(),
+        zones: vec![],
+        nodes: BTreeMap::new(),
+        gateways: vec![],
+        advertised_gateways: GatewayAddresses::udp_and_tcp(vec![]),
+        federation_member: None,
+        roots: vec![],
+        revocation_lists: vec![],
+        mesh_config: MeshConfig::default(),
+    };
+    let by_id: BTreeMap<_, _> = workloads.iter().map(|workload| (&workload.id, Arc::clone(workload))).collect();
+    Ok(compile::compile(&Inputs {
+        local_cluster: &local_cluster,
+        files: &Arc::new(files),
+        workloads: &by_id.into_values().collect::<Vec<_>>(),
+        remote_clusters: &BTreeMap::new(),
+        address_indexes: &AddressIndexes::default(),
+        now_ms: 0,
+        operators: std::slice::from_ref(&local_cluster.cluster),
+        first_seen_ms: &BTreeMap::new(),
+        pins: &BTreeMap::new(),
+    }))
+}
+
+/// Returns a pod of a Deployment or a similar object. It has the object's name and no address.
+pub(super) fn workload(Document { namespace, name, pods, .. }: &Document) -> Option<Workload> {
+    let pods = pods.clone()?;
+    Some(Workload {
+        sidecar: Default::default(),
+        id: qualify_pod(name, namespace).parse().ok()?,
+        identity: format!("spiffe://{CLUSTER}.{MESH}/ns/{namespace}/sa/{}", pods.service_account).parse().ok()?,
+        labels: pods.labels,
+        address: (Ipv4Addr::UNSPECIFIED, 0).into(),
+        locality: Locality::default(),
+        state: EndpointState::Ready,
+        weight: 1,
+        ports: pods.ports,
+    })
+}

@@ -1,0 +1,87 @@
+//! Collects the findings of all objects.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use isthmus_core::{name::ServiceName, service_address};
+
+use super::{
+    FailoverByService, Finding, Workload,
+    context::Context,
+    finding::Kind,
+    ineffective_limits,
+    local_objects::LocalObjects,
+    overridden,
+    references::{self, Services},
+    service::CompiledService,
+    service_index::ServiceIndex,
+};
+
+/// The most services that are reported for having no address. Thousands of equal findings would hide all others.
+const MAX_MISSING_ADDRESSES: usize = 20;
+
+/// Returns the findings of services and references, in no order.
+pub(super) fn findings(
+    context: &Context,
+    objects: &LocalObjects,
+    services: &Services,
+    index: &ServiceIndex,
+) -> Vec<Finding> {
+    let reporting: Vec<_> =
+        index.with_findings.iter().filter_map(|name| services.get(name).map(AsRef::as_ref)).collect();
+    let of_services = reporting.iter().flat_map(|service| service.findings());
+    let mut findings: Vec<_> = objects.findings().chain(of_services).cloned().collect();
+    findings.extend(lost_hosts(&reporting));
+    references::check_policies(objects, services, &mut findings);
+    references::check_clusters(objects.shared(), context, &mut findings);
+    findings
+}
+
+/// Returns the findings for failover policies and limits without effect.
+pub(super) fn policies(
+    context: &Context,
+    objects: &LocalObjects,
+    services: &Services,
+    failover: &FailoverByService,
+) -> Vec<Finding> {
+    let mut findings = vec![];
+    ineffective_limits::check(&context.local_cluster, objects, services, failover, &mut findings);
+    overridden::check(&context.local_cluster, objects, failover, &mut findings);
+    findings
+}
+
+/// Returns the findings for VirtualServices whose hosts others route. One that has no host left has no effect at all.
+fn lost_hosts(services: &[&CompiledService]) -> Vec<Finding> {
+    let mut by_object = BTreeMap::<(&str, Option<usize>), usize>::new();
+    let lost = || services.iter().flat_map(|service| service.lost_hosts());
+    lost().for_each(|lost| *by_object.entry((&lost.finding.file, lost.finding.position)).or_default() += 1);
+    let finding = |lost: &super::routing::LostHost| {
+        let count = by_object.get(&(lost.finding.file.as_str(), lost.finding.position)).copied().unwrap_or_default();
+        let kind = if count >= lost.hosts { Kind::Conflicted } else { Kind::Invalid };
+        Finding { kind, ..lost.finding.clone() }
+    };
+    lost().map(finding).collect()
+}
+
+/// Reports the first services for which the sidecars of a local mesh have no address left. Elsewhere they need none.
+pub(super) fn missing_addresses(
+    workloads: &[Arc<Workload>],
+    services: &Services,
+    index: &ServiceIndex,
+) -> Vec<Finding> {
+    let (first, count) = (*service_address::INDEXES.start(), service_address::INDEXES.count());
+    if !workloads.iter().any(|workload| service_address::on_workload(workload.address.ip(), first).is_some()) {
+        return vec![];
+    }
+    let finding = |name: &ServiceName, service: &CompiledService| {
+        let defined = service.draft.as_ref().filter(|draft| draft.defined);
+        let (file, position) =
+            defined.map_or((format!("ServiceImport/{name}"), None), |draft| draft.defined_at.clone());
+        let reason = format!(
+            "{name} has no address, so its name does not resolve: other services have all {count}. Remove services; the \
+             address of one that is gone is free after an hour. Clients with an HTTP proxy setting reach it meanwhile"
+        );
+        Finding { file, position, line: 0, field: "metadata.name".into(), kind: Kind::Invalid, reason }
+    };
+    let without = index.without_address.iter().filter_map(|name| services.get_key_value(name));
+    without.take(MAX_MISSING_ADDRESSES).map(|(name, service)| finding(name, service)).collect()
+}

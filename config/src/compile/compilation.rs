@@ -1,0 +1,335 @@
+//! Compiles inputs on top of the previous compilation: only the services whose inputs changed are compiled again.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use isthmus_core::{
+    changed_keys::{changed_keys, is_same},
+    clusterset_ip,
+    model::{Resource, UnmeshedEndpoints, caller_routing_key},
+    name::{ClusterName, ServiceName},
+    service_address,
+    statement::Content,
+};
+
+use super::{
+    Compiled, Finding, Inputs, check,
+    context::Context,
+    draft::Draft,
+    gateway_api,
+    local_objects::{Changes, LocalObjects},
+    references::Services,
+    remote::Remotes,
+    security,
+    service::{Addresses, CompiledService, Outputs, Sources},
+    service_index::ServiceIndex,
+    shared,
+    shared_objects::{Outdated, SharedObjects},
+    telemetry,
+    workload_entries::WorkloadEntries,
+    workloads::Workloads,
+};
+
+/// A compilation, with what the next one needs. The default is one of nothing.
+#[derive(Clone, Debug, Default)]
+pub struct Compilation {
+    /// The result. What did not change since the previous compilation is the same allocation.
+    pub compiled: Compiled,
+    objects: LocalObjects,
+    workloads: Workloads,
+    entries: WorkloadEntries,
+    remotes: Remotes,
+    context: Option<Context>,
+    pins: BTreeMap<ServiceName, Vec<ClusterName>>,
+    clusterset_ips: clusterset_ip::Allocation,
+    services: Services,
+    index: ServiceIndex,
+    shared_objects: SharedObjects,
+    security: security::Scopes,
+    /// The keys of the resources and statements that belong to no service.
+    shared_keys: BTreeSet<String>,
+    shared_content_keys: BTreeSet<String>,
+    /// The findings that depend on the failover of all services.
+    policy_findings: Vec<Finding>,
+}
+
+impl Compilation {
+    /// Compiles new inputs. The result equals that of [`super::compile`], whatever this compilation was made from.
+    #[must_use]
+    pub fn next(mut self, inputs: &Inputs<'_>) -> Self {
+        let (failover, contents) = (self.compiled.failover.clone(), self.compiled.contents.clone());
+        let (shared_version, delegates) = (self.objects.shared_version(), Arc::clone(self.objects.delegates()));
+        let Changes { changed: mut outdated, mut moved } = self.objects.update(inputs.files);
+        let Self { objects, services, .. } = &mut self;
+        let mut follows =
+            |name: &ServiceName| services.get_mut(name).is_some_and(|it| it.follow_move(objects.of_service(name)));
+        outdated.extend(moved.extract_if(.., |name| !follows(name)));
+        if !is_same(&delegates, self.objects.delegates()) {
+            outdated.extend(self.index.delegating.iter().cloned());
+        }
+        if shared_version != self.objects.shared_version() {
+            outdated.extend(gateway_api::services_with_tls(&self.objects));
+        }
+        outdated.extend(self.update_remotes(inputs));
+        let namespaces = self.update_workloads(inputs, &mut outdated);
+        outdated.extend(changed_keys(&self.pins, inputs.pins, Vec::eq).into_iter().cloned());
+        self.pins.clone_from(inputs.pins);
+        let context = Context::new(inputs, &self.objects, self.remotes.regions(), self.context.as_ref());
+        if !self.context.as_ref().is_some_and(|previous| previous.is_same(&context)) {
+            let all = self.services.keys().chain(self.objects.services()).chain(self.remotes.services());
+            outdated.extend(all.cloned().collect::<Vec<_>>());
+        }
+        self.compile_services(inputs, &context, &mut outdated);
+        // The compilers of shared objects may have findings at their positions.
+        outdated.append(&mut moved.into_iter().collect());
+        let shared = shared_version != self.objects.shared_version();
+        self.compile_shared_objects(inputs, &Outdated { shared, workloads: &namespaces, services: &outdated });
+        let (telemetry, telemetry_findings) = telemetry::compile(inputs, &self.objects);
+        self.compile_shared(inputs, &context, telemetry);
+        let policies_outdated = shared || failover != self.compiled.failover || contents != self.compiled.contents;
+        self.collect_findings(inputs, &context, policies_outdated, telemetry_findings);
+        self.context = Some(context);
+        self
+    }
+
+    fn collect_findings(
+        &mut self,
+        inputs: &Inputs<'_>,
+        context: &Context,
+        policies_outdated: bool,
+        mut findings: Vec<Finding>,
+    ) {
+        let Self { objects, services, index, compiled, .. } = self;
+        if policies_outdated {
+            self.policy_findings = check::policies(context, objects, services, &compiled.failover);
+        }
+        findings.extend(check::findings(context, objects, services, index));
+        findings.extend(check::missing_addresses(inputs.workloads, services, index));
+        findings.extend(self.policy_findings.iter().chain(self.shared_objects.findings()).cloned());
+        findings.extend(self.entries.findings(&self.workloads));
+        findings.extend(self.security.findings().cloned());
+        findings.sort();
+        // A VirtualService with several hosts reports the same errors for each.
+        findings.dedup();
+        for Finding { file, position, line, .. } in &mut findings {
+            let lines = inputs.files.get(file).map(|objects| objects.lines()).unwrap_or_default();
+            *line = position.and_then(|position| lines.get(position).copied()).unwrap_or_default();
+        }
+        compiled.findings = findings;
+    }
+
+    fn compile_shared_objects(&mut self, inputs: &Inputs<'_>, outdated: &Outdated<'_>) {
+        let (resources, removed) = self.shared_objects.update(inputs, &self.objects, &self.services, outdated);
+        self.compiled.gateway_statuses = self.shared_objects.gateway_statuses();
+        removed.iter().for_each(|key| self.remove_resource(key));
+        resources.into_iter().for_each(|resource| self.put_resource(resource));
+        let Self { objects, workloads, compiled, .. } = self;
+        let config = telemetry::mesh_config(objects, &mut vec![]).unwrap_or(&inputs.local_cluster.mesh_config);
+        let lookup = security::Lookup { objects, workloads, gateways: &compiled.gateway_statuses };
+        for (key, resource) in self.security.update(config, &lookup, outdated) {
+            match resource {
+                Some(resource) => self.put_resource(resource),
+                None => self.remove_resource(&key),
+            }
+        }
+    }
+
+    fn update_remotes(&mut self, inputs: &Inputs<'_>) -> BTreeSet<ServiceName> {
+        let remotes = Remotes::new(inputs);
+        let changed = self.remotes.changed_services(&remotes);
+        self.remotes = remotes;
+        changed
+    }
+
+    /// Adds the services that may select the workloads that changed to `outdated`. Returns the workloads' namespaces.
+    fn update_workloads(&mut self, inputs: &Inputs<'_>, outdated: &mut BTreeSet<ServiceName>) -> BTreeSet<String> {
+        let mut changed = self.workloads.update(inputs.workloads);
+        self.entries.update(&self.objects, &mut changed);
+        if !changed.is_empty() {
+            let services = self.services.iter().filter(|(_, service)| service.may_select(&changed));
+            outdated.extend(services.map(|(name, _)| name.clone()));
+        }
+        changed.into_keys().collect()
+    }
+
+    fn compile_services(&mut self, inputs: &Inputs<'_>, context: &Context, outdated: &mut BTreeSet<ServiceName>) {
+        let (objects, workloads, remotes) =
+            (std::mem::take(&mut self.objects), std::mem::take(&mut self.workloads), std::mem::take(&mut self.remotes));
+        let entries = std::mem::take(&mut self.entries);
+        let sources =
+            Sources { inputs, context, objects: &objects, workloads: &workloads, entries: &entries, remotes: &remotes };
+        let mut drafts = BTreeMap::<ServiceName, Option<Draft>>::new();
+        let (mut names_changed, mut clusterset) = (false, vec![]);
+        for name in outdated.iter().cloned() {
+            let draft = sources.draft(&name);
+            let is_imported = !remotes.accepted_exports(&name, context).is_empty();
+            let is_in_clusterset = is_imported || draft.as_ref().is_some_and(|draft| draft.exported.is_some());
+            let known = self.services.get(&name);
+            clusterset.push((name.clone(), is_in_clusterset));
+            let exists = draft.is_some() || is_imported;
+            names_changed |= known.is_some() != exists;
+            if exists {
+                drafts.insert(name, draft);
+            } else {
+                self.remove_service(&name);
+            }
+        }
+        let moved = self.clusterset_ips.update(clusterset);
+        for name in moved.into_iter().chain(self.assign_indexes(inputs, &drafts, names_changed)) {
+            drafts.entry(name).or_insert_with_key(|name| sources.draft(name));
+        }
+        outdated.extend(drafts.keys().cloned());
+        for (name, draft) in drafts {
+            let index = self.compiled.address_indexes.assigned.get(&name).copied();
+            let addresses = Addresses { index, clusterset_ip: self.clusterset_ips.get(&name) };
+            let (service, outputs) = CompiledService::new(&name, draft, sources, addresses);
+            self.replace_service(name, service, outputs);
+        }
+        self.resolve_references(outdated);
+        (self.objects, self.workloads, self.entries, self.remotes) = (objects, workloads, entries, remotes);
+    }
+
+    /// Assigns the address indexes. Returns the services whose index changed.
+    fn assign_indexes(
+        &mut self,
+        inputs: &Inputs<'_>,
+        drafts: &BTreeMap<ServiceName, Option<Draft>>,
+        names_changed: bool,
+    ) -> Vec<ServiceName> {
+        let (previous, now_ms) = (inputs.address_indexes, inputs.now_ms);
+        let is_reuse_due = previous.next_reuse_ms().is_some_and(|at| at <= now_ms);
+        if !names_changed && !is_reuse_due && *previous == self.compiled.address_indexes {
+            return vec![];
+        }
+        let exists = |name: &&ServiceName| self.services.contains_key(*name) || drafts.contains_key(*name);
+        // Free indexes go to the first names, so the later ones need no look.
+        let first = self.services.keys().take(service_address::INDEXES.count());
+        let names = first.chain(drafts.keys()).chain(previous.assigned.keys().filter(exists)).collect();
+        let indexes = previous.assign(&names, now_ms);
+        let changed = changed_keys(&self.compiled.address_indexes.assigned, &indexes.assigned, u16::eq);
+        // A service that is gone may have kept its index.
+        let changed = changed.into_iter().filter(exists).cloned().collect();
+        self.compiled.address_indexes = indexes;
+        changed
+    }
+
+    fn replace_service(&mut self, name: ServiceName, mut service: CompiledService, outputs: Outputs) {
+        let Outputs { endpoints, unmeshed, failover, transit_exclusion, contents } = outputs;
+        match transit_exclusion.filter(|_| !service.is_external()) {
+            Some(exclusion) => self.put_resource(Resource::TransitExclusion(exclusion)),
+            None => self.remove_resources(&["transit"], &name),
+        }
+        if unmeshed.is_empty() {
+            self.remove_resource(&format!("unmeshed/{name}"));
+        } else {
+            let unmeshed = UnmeshedEndpoints { service: name.clone(), endpoints: unmeshed };
+            self.put_resource(Resource::UnmeshedEndpoints(unmeshed));
+        }
+        if service.is_external() {
+            self.remove_resources(&["service", "endpoints"], &name);
+            self.compiled.failover.remove(&name);
+        } else {
+            self.remove_resource(&format!("external/{name}"));
+            self.put_resource(Resource::Endpoints(endpoints));
+            if self.compiled.failover.get(&name) != Some(&failover) {
+                self.compiled.failover.insert(name.clone(), failover);
+            }
+        }
+        contents.into_iter().for_each(|content| self.put_content(content));
+        self.services.get(&name).inspect(|previous| self.index.remove(&name, previous));
+        self.index.insert(&name, &service);
+        // The routings of callers stay until the references are resolved.
+        service.callers = self.services.get(&name).map(|previous| previous.callers.clone()).unwrap_or_default();
+        let keys = service.content_keys.clone();
+        let Some(previous) = self.services.insert(name, Box::new(service)) else { return };
+        previous.content_keys.iter().filter(|key| !keys.contains(key)).for_each(|key| self.remove_content(key));
+    }
+
+    fn remove_service(&mut self, name: &ServiceName) {
+        let Some(service) = self.services.remove(name) else { return };
+        self.index.remove(name, &service);
+        self.compiled.failover.remove(name);
+        service.content_keys.iter().for_each(|key| self.remove_content(key));
+        self.remove_resources(&["service", "endpoints", "unmeshed", "external", "transit"], name);
+        service.callers.iter().for_each(|namespace| self.remove_resource(&caller_routing_key(namespace, name)));
+    }
+
+    /// Resolves the routes of the services that changed, and the routes that lead to them.
+    fn resolve_references(&mut self, changed: &BTreeSet<ServiceName>) {
+        let referrers = changed.iter().flat_map(|name| self.index.referrers(name));
+        for name in changed.iter().chain(referrers).cloned().collect::<BTreeSet<_>>() {
+            let Some(compiled) = self.services.get(&name) else { continue };
+            let mut findings = vec![];
+            let (service, callers) = compiled.resolve(&self.services, &mut findings);
+            let resource = compiled.resource(service);
+            let namespaces: BTreeSet<_> = callers.iter().map(|routing| routing.namespace.clone()).collect();
+            let Some(compiled) = self.services.get_mut(&name) else { continue };
+            let previous = std::mem::replace(&mut compiled.callers, namespaces.clone());
+            compiled.route_findings = findings;
+            self.index.update_findings(&name, compiled);
+            previous.difference(&namespaces).for_each(|gone| self.remove_resource(&caller_routing_key(gone, &name)));
+            self.put_resource(resource);
+            callers.into_iter().for_each(|routing| self.put_resource(Resource::CallerRouting(routing)));
+        }
+    }
+
+    /// Compiles what belongs to no service.
+    fn compile_shared(&mut self, inputs: &Inputs<'_>, context: &Context, telemetry: Vec<Resource>) {
+        let mut resources = shared::resources(inputs);
+        resources.extend(telemetry);
+        let keys: BTreeSet<String> = resources.iter().map(Resource::key).collect();
+        std::mem::take(&mut self.shared_keys).difference(&keys).for_each(|key| self.remove_resource(key));
+        self.shared_keys = keys;
+        resources.into_iter().for_each(|resource| self.put_resource(resource));
+        let is_policy = |content: &Content| matches!(content, Content::FailoverPolicy(_));
+        let contents = shared::contents(inputs, &self.objects, context);
+        let keys = contents.iter().map(Content::key).collect();
+        std::mem::take(&mut self.shared_content_keys).difference(&keys).for_each(|key| self.remove_content(key));
+        self.shared_content_keys = keys;
+        contents.into_iter().for_each(|content| self.put_content(content));
+        if !self.context.as_ref().is_some_and(|previous| Arc::ptr_eq(&previous.policies, &context.policies)) {
+            self.replace_contents(shared::policies(context), is_policy);
+        }
+        self.compiled.stale_after = super::statements::stale_after(inputs, &self.objects);
+    }
+
+    /// Sets a resource, unless it is there already.
+    fn put_resource(&mut self, resource: Resource) {
+        let key = resource.key();
+        if self.compiled.resources.get(&*key).is_none_or(|known| **known != resource) {
+            self.compiled.resources.insert(key.into(), Arc::new(resource));
+        }
+    }
+
+    fn remove_resources(&mut self, kinds: &[&str], service: &ServiceName) {
+        kinds.iter().for_each(|kind| self.remove_resource(&format!("{kind}/{service}")));
+    }
+
+    fn remove_resource(&mut self, key: &str) {
+        self.compiled.resources.remove(key);
+    }
+
+    fn put_content(&mut self, content: Content) {
+        let key = content.key();
+        if self.compiled.contents.get(&key).is_none_or(|known| **known != content) {
+            self.compiled.contents.insert(key, Arc::new(content));
+        }
+    }
+
+    /// Replaces all contents that belong to a group.
+    fn replace_contents(&mut self, contents: Vec<Content>, is_in_group: impl Fn(&Content) -> bool) {
+        // Of two files with a policy of the same name, the last one counts.
+        let contents: BTreeMap<String, Content> =
+            contents.into_iter().map(|content| (content.key(), content)).collect();
+        let gone = self.compiled.contents.iter().filter(|(key, old)| is_in_group(old) && !contents.contains_key(*key));
+        let gone: Vec<_> = gone.map(|(key, _)| key.clone()).collect();
+        gone.iter().for_each(|key| self.remove_content(key));
+        contents.into_values().for_each(|content| self.put_content(content));
+    }
+
+    fn remove_content(&mut self, key: &str) {
+        self.compiled.contents.remove(key);
+    }
+}

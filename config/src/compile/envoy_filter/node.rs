@@ -1,0 +1,184 @@
+//! Reads Envoy's configuration in protobuf's JSON mapping, and remembers which fields were read.
+
+use std::{cell::RefCell, collections::BTreeSet, str::FromStr, time::Duration};
+
+use isthmus_core::duration;
+use serde_json::Value;
+
+/// A result, or the path of a field with the reason why it is refused.
+pub(super) type Translated<T> = Result<T, (String, String)>;
+
+/// The paths of the fields that were read, and of those whose content does not matter.
+#[derive(Default)]
+pub(super) struct Reading {
+    read: RefCell<BTreeSet<String>>,
+    ignored: RefCell<BTreeSet<String>>,
+}
+
+impl Reading {
+    pub(super) fn root<'a>(&'a self, value: &'a Value, path: String) -> Node<'a> {
+        Node { value, path, reading: self }
+    }
+}
+
+/// A field, which may be absent.
+#[derive(Clone)]
+pub(super) struct Node<'a> {
+    value: &'a Value,
+    path: String,
+    reading: &'a Reading,
+}
+
+impl<'a> Node<'a> {
+    pub(super) fn path(&self) -> &str {
+        &self.path
+    }
+
+    /// Returns a field by its name in snake case. It may be written in camel case too.
+    pub(super) fn get(&self, name: &str) -> Self {
+        let is_named = |own: &str| own.replace('_', "").eq_ignore_ascii_case(&name.replace('_', ""));
+        let found = self.fields().find(|(own, _)| is_named(own));
+        found.map_or_else(|| self.child(name, &Value::Null), |(_, field)| field.marked())
+    }
+
+    /// Returns a field by a path with dots.
+    pub(super) fn at(&self, path: &str) -> Self {
+        path.split('.').fold(self.clone(), |node, name| node.get(name))
+    }
+
+    /// Returns the other field if this one is absent.
+    pub(super) fn or(self, other: Self) -> Self {
+        if self.is_absent() { other } else { self }
+    }
+
+    /// Accepts fields that change nothing for requests, such as names of statistics.
+    pub(super) fn ignore(&self, names: &[&str]) {
+        names.iter().for_each(|name| drop(self.get(name).whole()));
+    }
+
+    /// Returns the value with all that is in it.
+    pub(super) fn whole(&self) -> Value {
+        self.reading.ignored.borrow_mut().insert(self.path.clone());
+        self.value.clone()
+    }
+
+    pub(super) fn is_absent(&self) -> bool {
+        self.value.is_null()
+    }
+
+    pub(super) fn is(&self, text: &str) -> bool {
+        self.value.as_str() == Some(text)
+    }
+
+    pub(super) fn optional<T>(&self, read: impl FnOnce(&Self) -> Translated<T>) -> Translated<Option<T>> {
+        (!self.is_absent()).then(|| read(self)).transpose()
+    }
+
+    pub(super) fn text(&self) -> Translated<String> {
+        match self.value {
+            Value::String(text) => Ok(text.clone()),
+            Value::Number(_) | Value::Bool(_) => Ok(self.value.to_string()),
+            Value::Null => self.refuse("it is missing; Envoy needs it too"),
+            _ => self.refuse("write a single value"),
+        }
+    }
+
+    pub(super) fn text_or(&self, default: &str) -> Translated<String> {
+        Ok(self.optional(Self::text)?.unwrap_or_else(|| default.into()))
+    }
+
+    pub(super) fn number<T: FromStr>(&self) -> Translated<T> {
+        self.text()?.parse().or_else(|_| self.refuse("write a whole number in the range of this field"))
+    }
+
+    pub(super) fn number_or(&self, default: u32) -> Translated<u32> {
+        Ok(self.optional(Self::number)?.unwrap_or(default))
+    }
+
+    pub(super) fn flag_or(&self, default: bool) -> Translated<bool> {
+        Ok(self.optional(|flag| flag.choice(&[("true", true), ("false", false)]))?.unwrap_or(default))
+    }
+
+    pub(super) fn duration(&self) -> Translated<Duration> {
+        let time = duration::parse(&self.text()?).filter(|time| !time.is_zero());
+        time.map_or_else(|| self.refuse("write a time above 0, such as 0.5s"), Ok)
+    }
+
+    /// Returns what a word stands for. The first one is the default.
+    pub(super) fn choice<T: Clone>(&self, choices: &[(&str, T)]) -> Translated<T> {
+        let word = self.optional(Self::text)?;
+        if let Some((_, choice)) = choices.iter().find(|(own, _)| word.as_ref().is_none_or(|word| word == own)) {
+            return Ok(choice.clone());
+        }
+        let words: Vec<_> = choices.iter().map(|(word, _)| *word).collect();
+        self.refuse(format!("{} is not translated; these are: {}", self.value, words.join(", ")))
+    }
+
+    /// Reads each item of a list.
+    pub(super) fn each<T>(&self, mut read: impl FnMut(&Self) -> Translated<T>) -> Translated<Vec<T>> {
+        if !self.is_absent() && !self.value.is_array() {
+            return self.refuse("write a list");
+        }
+        self.items().map(|item| read(&item)).collect()
+    }
+
+    pub(super) fn entries(&self) -> Translated<Vec<(String, Self)>> {
+        if !self.is_absent() && !self.value.is_object() {
+            return self.refuse("write a map");
+        }
+        Ok(self.fields().map(|(name, field)| (name.to_owned(), field.marked())).collect())
+    }
+
+    /// Returns the short name of the type of a `google.protobuf.Any`, and its fields.
+    pub(super) fn typed(&self) -> Translated<(String, Self)> {
+        let name = |field| self.get(field).text_or("").map(|url| url.rsplit('.').next().unwrap_or_default().to_owned());
+        match name("@type")? {
+            kind if kind == "TypedStruct" => Ok((name("type_url")?, self.get("value"))),
+            kind => Ok((kind, self.clone())),
+        }
+    }
+
+    pub(super) fn refuse<T>(&self, reason: impl Into<String>) -> Translated<T> {
+        Err((self.path.clone(), reason.into()))
+    }
+
+    pub(super) fn untranslatable<T>(&self, what: &str) -> Translated<T> {
+        self.refuse(format!(
+            "{what} needs Envoy, so no patch of this object applies; only rate limits, changes of headers and local \
+             replies are translated (docs/traffic/rate-limits.md)"
+        ))
+    }
+
+    /// Refuses the first field below this one that was not read.
+    pub(super) fn refuse_unread(&self) -> Translated<()> {
+        if self.reading.ignored.borrow().contains(&self.path) {
+            return Ok(());
+        }
+        for (name, field) in self.fields().filter(|(_, field)| !field.is_absent()) {
+            if !self.reading.read.borrow().contains(&field.path) {
+                return field.untranslatable(&format!("the field {name} is misspelt or"));
+            }
+            field.refuse_unread()?;
+        }
+        self.items().try_for_each(|item| item.refuse_unread())
+    }
+
+    fn fields(&self) -> impl Iterator<Item = (&'a str, Self)> {
+        self.value.as_object().into_iter().flatten().map(|(name, value)| (name.as_str(), self.child(name, value)))
+    }
+
+    fn items(&self) -> impl Iterator<Item = Self> {
+        let items = self.value.as_array().into_iter().flatten().enumerate();
+        items.map(|(index, value)| self.reading.root(value, format!("{}[{index}]", self.path)))
+    }
+
+    fn child(&self, name: &str, value: &'a Value) -> Self {
+        let path = &self.path;
+        self.reading.root(value, if name.contains('.') { format!("{path}[{name}]") } else { format!("{path}.{name}") })
+    }
+
+    fn marked(self) -> Self {
+        self.reading.read.borrow_mut().insert(self.path.clone());
+        self
+    }
+}

@@ -1,0 +1,281 @@
+//! Finds the failover policy of each service, its tiers of clusters, and the clusters that must not give it transit.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use isthmus_core::{
+    changed_keys::is_same,
+    failover::{
+        operators,
+        precedence::{self, Candidate},
+        tiers::{self, Exporter, TierList, properties},
+    },
+    failover_policy::{BurnRate, Constraints, FailoverPolicy, PublishedPolicy},
+    model::{Endpoints, Group, TransitExclusion},
+    name::{ClusterName, SYSTEM_NAMESPACE, ServiceName},
+    objective::Objective,
+    persistent_map::PersistentMap,
+    statement::Content,
+};
+
+use super::{
+    Inputs,
+    draft::Draft,
+    local_objects::{LocalObjects, Located},
+    locality::ServiceLocality,
+    remote::Exported,
+    statements,
+};
+use crate::resource::{Body, Object};
+
+/// The tiers of a service, and the policies that apply to it.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ServiceFailover {
+    /// The tiers.
+    pub tier_list: Arc<TierList>,
+    /// The policy that applies; the default if there is none.
+    pub policy: Arc<FailoverPolicy>,
+    /// All policies for the service as `namespace/name of cluster`. The first applies. Empty: the default.
+    pub policies: Vec<String>,
+    /// The limit on requests from other clusters to the local one, in requests a second.
+    pub local_limit: Option<f64>,
+    /// The objectives of the local Service, or else of the first export that has any.
+    pub objectives: Vec<Objective>,
+    /// Its locality setting, if it has one.
+    pub locality: Option<Arc<ServiceLocality>>,
+}
+
+impl ServiceFailover {
+    pub(super) fn with_locality(mut self, locality: Option<ServiceLocality>) -> Self {
+        locality.iter().for_each(|locality| locality.order(Arc::make_mut(&mut self.tier_list)));
+        Self { locality: locality.map(Arc::new), ..self }
+    }
+}
+
+/// The tiers and policies of each service.
+pub type FailoverByService = PersistentMap<ServiceName, ServiceFailover>;
+
+/// A policy with the cluster that wrote it.
+#[derive(Clone, Debug, PartialEq)]
+struct Written {
+    cluster: ClusterName,
+    policy: Arc<PublishedPolicy>,
+    /// Its specification alone, as services share it.
+    spec: Arc<FailoverPolicy>,
+}
+
+/// Where policies were read from. Equal sources give equal policies.
+#[derive(Clone, Debug, Default, PartialEq)]
+struct Sources {
+    /// The local policies, each with the time of its creation in Unix milliseconds.
+    local: Vec<(Shared<Object>, u64)>,
+    /// Those of the operators of this cluster.
+    remote: Vec<(ClusterName, Shared<Content>)>,
+    /// The properties of the local cluster, including name and region.
+    properties: Arc<BTreeMap<String, String>>,
+}
+
+/// A shared value that is compared by pointer first.
+#[derive(Clone, Debug)]
+struct Shared<T>(Arc<T>);
+
+impl<T: PartialEq> PartialEq for Shared<T> {
+    fn eq(&self, other: &Self) -> bool {
+        is_same(&self.0, &other.0)
+    }
+}
+
+/// All policies that may apply to the local cluster.
+#[derive(Clone, Debug)]
+pub(super) struct Policies {
+    local_cluster: ClusterName,
+    sources: Sources,
+    written: Vec<Written>,
+    /// Positions in `written` of the policies that select a service by name.
+    by_service: BTreeMap<ServiceName, Vec<usize>>,
+    /// Positions of the other ones, by their namespace.
+    by_namespace: BTreeMap<String, Vec<usize>>,
+    default: Arc<FailoverPolicy>,
+}
+
+impl Policies {
+    /// Reads all policies. Returns the previous ones if nothing differs.
+    pub(super) fn new(inputs: &Inputs<'_>, objects: &LocalObjects, previous: Option<&Arc<Self>>) -> Arc<Self> {
+        let local_cluster = inputs.local_cluster.cluster.clone();
+        let sources = Sources::new(inputs, objects);
+        if let Some(previous) =
+            previous.filter(|previous| previous.local_cluster == local_cluster && previous.sources == sources)
+        {
+            return Arc::clone(previous);
+        }
+        let written = sources.read(&local_cluster);
+        let (mut by_service, mut by_namespace) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::<_, Vec<_>>::new());
+        for (index, Written { policy, .. }) in written.iter().enumerate() {
+            match policy.spec.services.named_services(&policy.namespace) {
+                Some(services) => services.into_iter().for_each(|name| by_service.entry(name).or_default().push(index)),
+                None => by_namespace.entry(policy.namespace.clone()).or_default().push(index),
+            }
+        }
+        Arc::new(Self { local_cluster, sources, written, by_service, by_namespace, default: Arc::default() })
+    }
+
+    /// Returns the policies that may select a service.
+    fn candidates(&self, service: &ServiceName) -> impl Iterator<Item = &Written> {
+        let of_namespaces = [service.namespace(), SYSTEM_NAMESPACE].map(|namespace| self.by_namespace.get(namespace));
+        let positions = self.by_service.get(service).into_iter().chain(of_namespaces.into_iter().flatten());
+        let positions: BTreeSet<usize> = positions.flatten().copied().collect();
+        positions.into_iter().filter_map(|index| self.written.get(index))
+    }
+
+    /// Returns the local policies, to be published to other clusters.
+    pub(super) fn local_policies(&self) -> impl Iterator<Item = &PublishedPolicy> {
+        self.written.iter().filter(|written| written.cluster == self.local_cluster).map(|written| &*written.policy)
+    }
+
+    pub(super) fn resolve(
+        &self,
+        service: &ServiceName,
+        draft: Option<&Draft>,
+        endpoints: &Endpoints,
+        exports: &[Exported<'_>],
+        pins: &[ClusterName],
+    ) -> ServiceFailover {
+        let none = BTreeMap::new();
+        let defined = draft.filter(|draft| draft.defined);
+        let labels = defined.map(|draft| &draft.labels).or(exports.first().map(|exported| &exported.export.labels));
+        let all: Vec<_> = self.candidates(service).collect();
+        let candidates = all.iter().map(|written| Candidate { cluster: &written.cluster, policy: &written.policy });
+        let bound = precedence::by_precedence(&self.local_cluster, service, labels.unwrap_or(&none), candidates);
+        let first = bound.first().and_then(|first| all.iter().find(|one| std::ptr::eq(&*one.policy, first.policy)));
+        let objectives = objectives_of(defined, exports);
+        let policy = with_objectives(first.map_or(&self.default, |first| &first.spec), &objectives);
+        let local = self.local_exporter(defined, endpoints);
+        let local_limit = local.as_ref().and_then(|local| tiers::limit(&policy, local));
+        let exporters: Vec<_> =
+            local.into_iter().chain(exports.iter().map(|exported| remote_exporter(endpoints, exported))).collect();
+        let tier_list = tiers::build(&tiers::Inputs {
+            policy: &policy,
+            importer: &self.local_cluster,
+            properties: &self.sources.properties,
+            exporters: &exporters,
+            pins,
+        });
+        let policies = bound.iter().map(ToString::to_string).collect();
+        ServiceFailover { tier_list: Arc::new(tier_list), policies, policy, local_limit, objectives, locality: None }
+    }
+
+    /// Returns the remote clusters that the constraints of a service's policy rule out. `None` if it has no constraints.
+    pub(super) fn transit_exclusion(
+        &self,
+        service: &ServiceName,
+        policy: &FailoverPolicy,
+        remote_regions: &BTreeMap<ClusterName, Option<String>>,
+    ) -> Option<TransitExclusion> {
+        if policy.constraints == Constraints::default() {
+            return None;
+        }
+        let local_region = tiers::region_of(&self.sources.properties);
+        let excluded = remote_regions.iter().filter(|(cluster, region)| {
+            tiers::exclusion_reason(&policy.constraints, local_region, cluster, region.as_deref()).is_some()
+        });
+        let clusters = excluded.map(|(cluster, _)| cluster.clone()).collect();
+        Some(TransitExclusion { service: service.clone(), clusters })
+    }
+
+    fn local_exporter(&self, defined: Option<&Draft>, endpoints: &Endpoints) -> Option<Exporter> {
+        let draft = defined.filter(|draft| !draft.selector.is_empty() || !endpoints.local.is_empty())?;
+        let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
+        Some(Exporter {
+            name: self.local_cluster.clone(),
+            properties: Arc::clone(&self.sources.properties),
+            rtt_us: 0,
+            healthy: count(endpoints.local.iter().filter(|endpoint| endpoint.state.is_usable()).count()),
+            total: count(endpoints.local.len()),
+            capacity: draft.capacity,
+        })
+    }
+}
+
+impl Sources {
+    fn new(inputs: &Inputs<'_>, objects: &LocalObjects) -> Self {
+        let cluster = &inputs.local_cluster.cluster;
+        let policies = objects.shared().filter(|located| matches!(located.object.body, Body::FailoverPolicy(_)));
+        let with_creation_time = |located: &Located| {
+            let metadata = &located.object.metadata;
+            let first_seen = || inputs.first_seen_ms.get(&format!("{}/{}", metadata.namespace, metadata.name)).copied();
+            let created_ms = metadata.created_ms.or_else(first_seen).unwrap_or_default();
+            (Shared(Arc::clone(&located.object)), created_ms)
+        };
+        let declared = statements::operators(inputs, objects);
+        let operators = operators::effective(cluster, declared.as_deref(), inputs.operators);
+        let remote = inputs.remote_clusters.iter().filter(|(name, _)| operators.contains(name));
+        let remote = remote.flat_map(|(name, other)| {
+            let policies = other.contents.others().filter(|one| matches!(one.as_ref(), Content::FailoverPolicy(_)));
+            policies.map(|content| (name.clone(), Shared(Arc::clone(content))))
+        });
+        let declared = statements::properties(inputs, objects);
+        Self {
+            local: policies.map(with_creation_time).collect(),
+            remote: remote.collect(),
+            properties: properties(cluster, &inputs.local_cluster.region, &declared),
+        }
+    }
+
+    /// Returns all policies. The local ones have been validated. A policy that would be invalid in its own cluster is
+    /// ignored here too.
+    fn read(&self, local_cluster: &ClusterName) -> Vec<Written> {
+        let written = |cluster: &ClusterName, policy: PublishedPolicy| Written {
+            cluster: cluster.clone(),
+            spec: Arc::new(policy.spec.clone()),
+            policy: Arc::new(policy),
+        };
+        let local = self.local.iter().filter_map(|(Shared(object), created_ms)| {
+            let Body::FailoverPolicy(spec) = &object.body else { return None };
+            let (namespace, name) = (object.metadata.namespace.clone(), object.metadata.name.clone());
+            let policy = PublishedPolicy { namespace, name, created_ms: *created_ms, spec: spec.as_ref().clone() };
+            Some(written(local_cluster, policy))
+        });
+        let remote = self.remote.iter().filter_map(|(cluster, Shared(content))| match content.as_ref() {
+            Content::FailoverPolicy(policy) if policy.spec.validation_errors(&policy.namespace).is_empty() => {
+                Some(written(cluster, policy.as_ref().clone()))
+            }
+            _ => None,
+        });
+        local.chain(remote).collect()
+    }
+}
+
+fn objectives_of(defined: Option<&Draft>, exports: &[Exported<'_>]) -> Vec<Objective> {
+    let remote = exports.iter().map(|exported| &exported.export.labels);
+    let labels = defined.map(|draft| &draft.labels).into_iter().chain(remote);
+    labels.map(Objective::all_in).find(|objectives| !objectives.is_empty()).unwrap_or_default()
+}
+
+/// Binds a policy's limit on burn rates to the objectives of a service. Services share every other policy.
+fn with_objectives(policy: &Arc<FailoverPolicy>, objectives: &[Objective]) -> Arc<FailoverPolicy> {
+    let mut bound = Arc::clone(policy);
+    if let Some(limit) = policy.leave.burn_rate.as_ref().filter(|_| !objectives.is_empty()) {
+        Arc::make_mut(&mut bound).leave.burn_rate = Some(BurnRate { objectives: objectives.to_vec(), ..*limit });
+    }
+    bound
+}
+
+/// Returns a local policy's name in the form of [`ServiceFailover::policies`].
+pub(super) fn describe_policy(policy: &Object, local_cluster: &ClusterName) -> String {
+    format!("{}/{} of {local_cluster}", policy.metadata.namespace, policy.metadata.name)
+}
+
+fn remote_exporter(endpoints: &Endpoints, exported: &Exported<'_>) -> Exporter {
+    let groups = endpoints.remote.get(exported.cluster).map_or(&[][..], Vec::as_slice);
+    let sum = |count: fn(&Group) -> u32| groups.iter().map(count).fold(0, u32::saturating_add);
+    Exporter {
+        name: exported.cluster.clone(),
+        properties: Arc::clone(&exported.remote.properties),
+        rtt_us: exported.remote.rtt_us,
+        healthy: sum(|group| group.usable),
+        total: sum(|group| group.total),
+        capacity: exported.export.capacity,
+    }
+}

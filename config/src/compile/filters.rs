@@ -1,0 +1,71 @@
+//! Compiles RateLimits and EnvoyFilters into the filters of each namespace. An object applies whole or not at all.
+
+use std::collections::BTreeMap;
+
+use isthmus_core::{
+    json_size::json_size,
+    model::{Resource, filter::Filters},
+};
+
+use super::{
+    envoy_filter,
+    finding::Kind,
+    local_objects::Located,
+    precedence::precedence,
+    rate_limit,
+    shared_objects::{SharedOutput, SharedSources},
+    telemetry::mesh_config,
+};
+use crate::resource::Body;
+
+/// Bytes of the compiled filters of a namespace. Its proxies get them in one message.
+const MAX_BYTES: usize = 512 * 1024;
+
+pub(super) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
+    let config = mesh_config(sources.objects, &mut vec![]).unwrap_or(&sources.local_cluster.mesh_config);
+    let root = config.root_namespace();
+    let mut objects: Vec<_> = sources.objects.shared().filter(|located| priority(located).is_some()).collect();
+    objects.sort_by_key(|located| (priority(located), precedence(located)));
+    let mut namespaces = BTreeMap::<Option<&str>, (Vec<_>, usize)>::new();
+    for located in objects {
+        let own = located.namespace();
+        let (namespace, compiled) = match &located.object.body {
+            Body::RateLimit(spec) => (Some(own), Ok(rate_limit::filters(located, spec))),
+            Body::EnvoyFilter(spec) => ((own != root).then_some(own), envoy_filter::filters(located, spec)),
+            _ => continue,
+        };
+        let (filters, bytes) = namespaces.entry(namespace).or_default();
+        match compiled.map(|new| (json_size(&new), new)) {
+            Err((field, reason)) => output.findings.push(located.finding(Kind::FullyInvalid, field, reason)),
+            Ok((size, _)) if *bytes + size > MAX_BYTES => {
+                let reason = format!("with it, the filters of {own} exceed {} KiB; use fewer rules", MAX_BYTES / 1024);
+                output.findings.push(located.finding(Kind::FullyInvalid, "spec", reason));
+            }
+            Ok((size, new)) => {
+                *bytes += size;
+                filters.extend(new);
+            }
+        }
+        if own == "istio-system"
+            && config.root_namespace.is_none()
+            && matches!(located.object.body, Body::EnvoyFilter(_))
+        {
+            let remedy =
+                format!("for the whole mesh and its ingress move it to {root}, or set meshConfig.rootNamespace");
+            let reason = format!("it is only for workloads in istio-system; {remedy}");
+            output.findings.push(located.finding(Kind::Unsupported, "metadata.namespace", reason));
+        }
+    }
+    for (namespace, (filters, _)) in namespaces.into_iter().filter(|(_, (filters, _))| !filters.is_empty()) {
+        output.resources.push(Resource::Filters(Filters { namespace: namespace.map(Into::into), filters }));
+    }
+}
+
+/// `None`: the object has no filters.
+fn priority(located: &Located) -> Option<i32> {
+    match &located.object.body {
+        Body::RateLimit(_) => Some(0),
+        Body::EnvoyFilter(spec) => Some(spec.priority),
+        _ => None,
+    }
+}

@@ -1,0 +1,97 @@
+//! Builds what the proxies of a Gateway get: a server for each valid listener, and its certificates.
+
+use std::{cmp::Reverse, collections::BTreeMap};
+
+use isthmus_core::model::{
+    Resource, StreamMatch, StreamRoute,
+    credential::{Credential, Pem},
+    ingress::{
+        Api, ClientValidation, CredentialSource, Ingress, Server, ServerRoutes, ServerTls, Termination, VirtualHost,
+    },
+};
+
+use super::{gateway::Gateway, listener::Listener, proxies::Proxies, route::by_rank};
+use crate::resource::gateway_api::{Hostname, gateway::ValidationMode};
+
+pub(super) fn resources(gateway: &Gateway<'_>) -> Vec<Resource> {
+    let (metadata, Proxies { pods, accounts }) = (&gateway.located.object.metadata, gateway.proxies());
+    let mut resources = vec![];
+    let mut add_credential = |name: String, pem: Pem| {
+        let name = format!("{}/{}/{name}", metadata.namespace, metadata.name);
+        for service_account in accounts.iter().cloned() {
+            let (namespace, name, pem) = (pods.namespace.clone(), name.clone(), pem.clone());
+            resources.push(Resource::Credential(Credential { namespace, service_account, name, pem }.into()));
+        }
+        CredentialSource::Feed(name)
+    };
+    let servers = gateway.served_listeners().map(|listener| Server {
+        port: listener.spec.port,
+        hosts: vec![listener.spec.hostname.as_str().into()],
+        tls: tls(gateway, listener, &mut add_credential),
+        routes: if listener.spec.protocol.starts_with("HTTP") { virtual_hosts(listener) } else { streams(listener) },
+        ..Server::default()
+    });
+    let ingress = Ingress {
+        namespace: metadata.namespace.clone(),
+        name: metadata.name.clone(),
+        api: Api::GatewayApi,
+        created_ms: metadata.created_ms.unwrap_or_default(),
+        selector: pods.selector.clone(),
+        own_namespace_only: gateway.located.is_from_api_server() && pods.namespace == metadata.namespace,
+        servers: servers.collect(),
+        services: Vec::from_iter((!pods.ports.is_empty()).then_some(pods)),
+    };
+    resources.push(Resource::Ingress(ingress.into()));
+    resources
+}
+
+fn tls(
+    gateway: &Gateway<'_>,
+    listener: &Listener<'_>,
+    add: &mut impl FnMut(String, Pem) -> CredentialSource,
+) -> ServerTls {
+    if !listener.terminates_tls() {
+        return if listener.spec.protocol == "TLS" { ServerTls::Passthrough } else { ServerTls::None };
+    }
+    if listener.uses_mesh_tls() {
+        return ServerTls::Mesh { clients: vec![] };
+    }
+    let name = &listener.spec.name;
+    let certificates = listener.certificates.iter().enumerate();
+    let certificates = certificates.map(|(index, pem)| add(format!("{name}/{index}"), pem.clone())).collect();
+    let of_gateway = gateway.spec.client_validation(listener.spec).filter(|_| !listener.has_own_client_roots());
+    let clients = (of_gateway.is_some() || listener.has_own_client_roots()).then(|| {
+        let roots = vec![add(format!("{name}/roots"), Pem { roots: listener.client_roots.clone(), ..Pem::default() })];
+        let accepts_any = of_gateway.is_some_and(|validation| validation.mode == ValidationMode::AllowInsecureFallback);
+        let optional = accepts_any || listener.terminate_mode() == Some("OPTIONAL_MUTUAL");
+        ClientValidation { roots, optional, accepts_any, ..ClientValidation::default() }
+    });
+    ServerTls::Terminate(Termination { certificates, clients, ..Termination::default() }.into())
+}
+
+fn virtual_hosts(listener: &Listener<'_>) -> ServerRoutes {
+    let mut by_host = BTreeMap::<&Hostname, Vec<_>>::new();
+    for (route, hosts) in &listener.routes {
+        hosts.iter().for_each(|host| by_host.entry(host).or_default().extend(route.http.iter().cloned()));
+    }
+    let hosts = by_host.into_iter().map(|(host, rules)| VirtualHost {
+        hosts: vec![host.as_str().into()],
+        routes: by_rank(rules).map(|rule| rule.route).collect(),
+    });
+    ServerRoutes::Http(hosts.collect())
+}
+
+/// Whole names come before wildcards, and longer wildcards before shorter ones.
+fn streams(listener: &Listener<'_>) -> ServerRoutes {
+    let mut routes = vec![];
+    for (route, hosts) in &listener.routes {
+        let Some((stream, _)) = &route.stream else { continue };
+        routes.extend(hosts.iter().map(|host| (host.as_str(), stream)));
+    }
+    routes.sort_by_key(|(host, _)| (host.starts_with('*'), Reverse(host.len())));
+    let routes = routes.into_iter().map(|(host, stream)| {
+        let condition = (host != "*").then(|| StreamMatch { sni_hosts: vec![host.into()], ..StreamMatch::default() });
+        StreamRoute { matches: Vec::from_iter(condition), ..stream.clone() }
+    });
+    ServerRoutes::Stream(routes.collect())
+}

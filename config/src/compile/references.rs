@@ -1,0 +1,198 @@
+//! Checks references between objects: to services, subsets and clusters.
+//!
+//! A missing target is reported, since it may be created later. The rest of the object takes effect.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use isthmus_core::{
+    model::{Subset, WeightedDestination, missing_labels},
+    name::{ClusterName, ServiceName},
+    selector::SAME_AS_IMPORTER,
+};
+
+use super::{
+    context::Context,
+    draft::Draft,
+    finding::{Finding, Kind},
+    local_objects::{LocalObjects, Located},
+    service::CompiledService,
+};
+use crate::resource::{Body, Object, consumer::Consumer};
+
+/// The location of a field.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Location {
+    file: String,
+    position: usize,
+    field: String,
+}
+
+impl Location {
+    pub(super) fn new(located: &Located, field: impl Into<String>) -> Self {
+        Self { file: located.file.to_string(), position: located.index, field: field.into() }
+    }
+
+    pub(super) fn finding(&self, kind: Kind, reason: String) -> Finding {
+        Finding {
+            file: self.file.clone(),
+            position: Some(self.position),
+            line: 0,
+            field: self.field.clone(),
+            kind,
+            reason,
+        }
+    }
+}
+
+/// All services by name.
+pub(super) type Services = BTreeMap<ServiceName, Box<CompiledService>>;
+
+/// Returns true if the service exists: here, or in another cluster that exports it to this one.
+fn exists(services: &Services, name: &ServiceName) -> bool {
+    services.get(name).is_some_and(|service| service.is_imported || service.is_defined())
+}
+
+/// Checks the service, port and subset of a destination for callers in a namespace.
+pub(super) fn check_destination(
+    to: &WeightedDestination,
+    services: &Services,
+    caller: Option<&str>,
+) -> Result<(), (Kind, String)> {
+    let name = &to.service;
+    let service = services.get(name).filter(|_| exists(services, name));
+    let service = service.ok_or_else(|| (Kind::NoService, unknown_service(name)))?;
+    let added = service.routing().map_or(&[][..], |routing| &routing.for_caller(caller).added_ports);
+    let port = to.port.filter(|port| added.iter().all(|added| added.port.port != *port));
+    if let Some(reason) = port.and_then(|port| service.service.missing_port(port)) {
+        return Err((Kind::NoPort, reason));
+    }
+    let Some(subset) = &to.subset else { return Ok(()) };
+    match service.routing().and_then(|routing| routing.for_caller(caller).subset(subset)) {
+        None if subset_owners(to, services).next().is_some() => {
+            let reason = format!(
+                "only callers in the namespace of its DestinationRule have the subset {subset:?} of {name}; for \
+                 others, put that into the namespace of the service"
+            );
+            Err((Kind::NoSubset, reason))
+        }
+        None => Err((Kind::NoSubset, format!("no DestinationRule for these callers gives {name} a subset {subset:?}"))),
+        Some(Subset { labels, .. }) => match missing_labels(labels, service.endpoint_labels.iter()) {
+            Some(reason) => Err((Kind::NoEndpoints, format!("subset {subset} of {name} is empty: {reason}"))),
+            None => Ok(()),
+        },
+    }
+}
+
+/// Returns the namespaces whose callers have the subset of a destination, if other callers lack it.
+pub(super) fn subset_owners<'a>(to: &'a WeightedDestination, services: &'a Services) -> impl Iterator<Item = &'a str> {
+    let found = to.subset.as_ref().and_then(|subset| Some((subset, services.get(&to.service)?.routing()?)));
+    found.filter(|(subset, routing)| routing.general.subset(subset).is_none()).into_iter().flat_map(
+        |(subset, routing)| {
+            routing.by_caller.iter().filter(|(_, rules)| rules.subset(subset).is_some()).map(|(name, _)| name.as_str())
+        },
+    )
+}
+
+/// Checks the objects that apply to a service.
+pub(super) fn check_service(name: &ServiceName, draft: &Draft, is_imported: bool, findings: &mut Vec<Finding>) {
+    if draft.defined {
+        return;
+    }
+    if !is_imported && draft.host.definitions.is_empty() {
+        findings.extend(draft.reference_locations.iter().map(|at| at.finding(Kind::NoService, unknown_service(name))));
+    }
+    let (kind, reason) = if draft.external {
+        (Kind::ExternalService, format!("Service {name} is an ExternalName, which cannot be exported"))
+    } else {
+        (Kind::NoService, format!("there is no Service {name} here that could be exported"))
+    };
+    findings.extend(draft.export_locations.iter().map(|at| at.finding(kind, reason.clone())));
+}
+
+/// Checks the services that policies name.
+pub(super) fn check_policies(objects: &LocalObjects, services: &Services, findings: &mut Vec<Finding>) {
+    for located in objects.shared() {
+        let Body::FailoverPolicy(policy) = &located.object.body else { continue };
+        for (index, name) in policy.services.names.iter().enumerate() {
+            let (namespace, bare) = name.split_once('/').unwrap_or((&located.object.metadata.namespace, name));
+            // An invalid name is reported elsewhere.
+            let Ok(service) = ServiceName::new(namespace, bare) else { continue };
+            if !exists(services, &service) {
+                let field = format!("spec.services.names[{index}]");
+                findings.push(located.finding(Kind::NoService, field, unknown_service(&service)));
+            }
+        }
+    }
+}
+
+fn unknown_service(name: &ServiceName) -> String {
+    if !name.is_kubernetes() {
+        return format!("no ServiceEntry has the host {}.{}; add one", name.name(), name.namespace());
+    }
+    format!("there is no Service {name} here, and no other cluster offers it to this one")
+}
+
+/// Checks the clusters that ServiceExports name.
+pub(super) fn check_consumers(objects: &[Located], context: &Context, findings: &mut Vec<Finding>) {
+    let exports = objects.iter().filter(|located| matches!(located.object.body, Body::ServiceExport(_)));
+    check_clusters(exports, context, findings);
+}
+
+/// Checks names of clusters. While no remote cluster is known, nothing is reported: control has just started.
+pub(super) fn check_clusters<'a>(
+    objects: impl Iterator<Item = &'a Located>,
+    context: &Context,
+    findings: &mut Vec<Finding>,
+) {
+    let Some(members) = &context.members else { return };
+    let is_member = |cluster: &str| members.iter().any(|member| member.as_str() == cluster);
+    for located in objects {
+        for (field, cluster) in referenced_clusters(&located.object, context.local_cluster.as_str()) {
+            if cluster != SAME_AS_IMPORTER && !is_member(cluster) {
+                let names = join_members(members);
+                let reason = format!("no cluster {cluster} is a member of this mesh; its clusters are {names}");
+                findings.push(located.finding(Kind::NoCluster, field, reason));
+            }
+        }
+    }
+}
+
+fn join_members(members: &BTreeSet<ClusterName>) -> String {
+    members.iter().map(ClusterName::as_str).collect::<Vec<_>>().join(", ")
+}
+
+/// Returns the clusters that an object refers to, each with the path of the field.
+fn referenced_clusters<'a>(object: &'a Object, local_cluster: &str) -> Vec<(String, &'a str)> {
+    let mut references = vec![];
+    let mut add = |field: String, cluster: &'a str| references.push((field, cluster));
+    match &object.body {
+        Body::ServiceExport(spec) => {
+            for consumer in spec.consumers.iter().flatten() {
+                if let Consumer::Cluster(cluster) = consumer {
+                    add("spec.consumers".into(), cluster.as_str());
+                }
+            }
+        }
+        Body::MeshCluster(spec) if object.metadata.name == local_cluster => {
+            for (namespace, clusters) in &spec.imports {
+                clusters.iter().for_each(|cluster| add(format!("spec.imports[{namespace}]"), cluster.as_str()));
+            }
+            for (region, clusters) in &spec.regions {
+                clusters.iter().for_each(|cluster| add(format!("spec.regions[{region}]"), cluster.as_str()));
+            }
+            spec.operators.iter().flatten().for_each(|cluster| add("spec.operators".into(), cluster.as_str()));
+        }
+        Body::FailoverPolicy(policy) => {
+            for (index, tier) in policy.tiers.iter().enumerate() {
+                tier.clusters.iter().for_each(|cluster| add(format!("spec.tiers[{index}].clusters"), cluster));
+                tier.weights.keys().for_each(|cluster| add(format!("spec.tiers[{index}].weights"), cluster.as_str()));
+            }
+            for (index, cap) in policy.caps.iter().enumerate() {
+                cap.clusters.iter().for_each(|cluster| add(format!("spec.caps[{index}].clusters"), cluster.as_str()));
+            }
+            policy.constraints.never.iter().for_each(|cluster| add("spec.constraints.never".into(), cluster.as_str()));
+        }
+        _ => {}
+    }
+    references
+}

@@ -1,0 +1,183 @@
+//! Finds the routes, subsets and traffic policy of a service for each caller, by the rule that the Gateway API has for a
+//! mesh (GAMMA): VirtualServices and DestinationRules in the service's own namespace are for all callers, those in
+//! another namespace only for callers there, and those in `isthmus-system` for all. So no team can take the requests of
+//! another one.
+//!
+//! For a caller, the objects of its own namespace come first, then those of the service's, then those of
+//! `isthmus-system`. Of two objects in one namespace the one with the more specific host counts, then the older one, then
+//! the first by name. `exportTo` narrows the callers of an object further.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use isthmus_core::{
+    model::{AddedPort, HostDefinition, Subset, TrafficPolicy},
+    name::{SYSTEM_NAMESPACE, ServiceName},
+    statement::Port,
+};
+
+use super::{
+    added_ports, destination_rules,
+    finding::{Finding, Kind},
+    gateway_api, hosts,
+    local_objects::{LocalObjects, Located},
+    precedence::{Owners, claim, precedence},
+    route_list::Routes,
+    virtual_service,
+};
+use crate::resource::{Body, istio::MESH};
+
+/// What applies to the requests of some callers.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Rules {
+    pub(super) routes: Routes,
+    pub(super) added_ports: Vec<AddedPort>,
+    pub(super) subsets: BTreeMap<String, Subset>,
+    pub(super) policy: TrafficPolicy,
+}
+
+impl Rules {
+    /// Returns a subset that all of the callers have, or some workloads among them.
+    pub(super) fn subset(&self, name: &str) -> Option<&Subset> {
+        self.subsets.get(name).or_else(|| self.policy.workloads.iter().find_map(|own| own.subsets.get(name)))
+    }
+}
+
+/// A VirtualService without effect on one of its hosts, because another one routes that for the same callers.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct LostHost {
+    pub(super) finding: Finding,
+    /// The number of its hosts.
+    pub(super) hosts: usize,
+}
+
+/// The rules of a service for all callers.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Routing {
+    /// For callers in namespaces that are not in `by_caller`.
+    pub(super) general: Rules,
+    /// For callers in other namespaces that have objects for the service.
+    pub(super) by_caller: BTreeMap<String, Rules>,
+    pub(super) findings: Vec<Finding>,
+    pub(super) lost_hosts: Vec<LostHost>,
+}
+
+impl Routing {
+    /// `ports` are those of the local Service.
+    pub(super) fn new(
+        service: &ServiceName,
+        ports: &[Port],
+        definitions: &[HostDefinition],
+        all: &LocalObjects,
+    ) -> Self {
+        let own = all.of_service(service);
+        let mut exact: Vec<_> = own.iter().collect();
+        for route in own.iter().flat_map(|located| all.routes_at(located)) {
+            if !exact.contains(&route) {
+                exact.push(route);
+            }
+        }
+        let exact = exact.into_iter().map(|located| (usize::MAX, located));
+        let mut objects: Vec<_> = exact.chain(all.wildcards_for(service, definitions)).collect();
+        objects.sort_by_key(|(specificity, located)| (std::cmp::Reverse(*specificity), precedence(located)));
+        let home = hosts::home(service, definitions);
+        let candidates = Candidates { service, ports, home, objects, all };
+        let mut routing = Self::default();
+        routing.general = routing.rules(&candidates, None);
+        for namespace in candidates.callers() {
+            let own = routing.rules(&candidates, Some(namespace));
+            if own != routing.general {
+                routing.by_caller.insert(namespace.to_owned(), own);
+            }
+        }
+        if own.iter().any(|located| matches!(located.object.body, Body::Service(_) | Body::ServiceEntry(_))) {
+            routing.findings.extend(own.iter().filter_map(|located| ineffective_export(located, home)));
+        }
+        routing.findings.sort();
+        routing.findings.dedup();
+        routing
+    }
+
+    fn rules(&mut self, candidates: &Candidates<'_>, caller: Option<&str>) -> Rules {
+        let Candidates { service, ports, home, objects, .. } = candidates;
+        let visible = || objects.iter().copied().filter(|(_, located)| hosts::is_exported(&located.object, caller));
+        let namespaces = || caller.into_iter().chain([*home, SYSTEM_NAMESPACE]);
+        let within = |namespace| visible().filter(move |(_, located)| located.namespace() == namespace);
+        let routes = namespaces().find_map(|namespace| self.routes(candidates, &Vec::from_iter(within(namespace))));
+        let (routes, applying) = (routes.unwrap_or_default(), namespaces().flat_map(within).map(|(_, one)| one));
+        let added_ports = added_ports::resolve(ports, applying, &routes, &mut self.findings);
+        let visible: Vec<_> = visible().map(|(_, located)| located.clone()).collect();
+        let (mut subsets, mut policy) = destination_rules::resolve(service, home, &visible, caller, &mut self.findings);
+        gateway_api::add_tls_subset(service, candidates.all, &mut subsets, &mut policy);
+        Rules { routes, added_ports, subsets, policy }
+    }
+
+    /// Returns the routes that the objects of one namespace give. A VirtualService comes before routes of the Gateway API.
+    fn routes(&mut self, candidates: &Candidates<'_>, objects: &[(usize, &Located)]) -> Option<Routes> {
+        let Candidates { service, all, .. } = candidates;
+        let located: Vec<_> = objects.iter().map(|(_, located)| *located).collect();
+        let attached = gateway_api::mesh_routes(service, &located, all.of_service(service));
+        let virtual_services = objects.iter().filter(|(_, one)| matches!(one.object.body, Body::VirtualService(_)));
+        let Some((best, first)) = virtual_services.clone().next() else { return attached };
+        let mut owners = Owners::new();
+        for (_, located) in virtual_services.filter(|(specificity, _)| specificity == best) {
+            let (what, field) = (format!("routes {service}"), "spec.hosts".to_owned());
+            let lost = claim(&mut owners, located, what, field, Kind::Conflicted, &mut self.findings);
+            let lost = lost.map(|finding| LostHost { finding, hosts: hosts::count(&located.object) });
+            self.lost_hosts.extend(lost.filter(|lost| !self.lost_hosts.contains(lost)));
+        }
+        for at in attached.iter().flat_map(Routes::locations) {
+            let reason = format!("{} routes {service} for the same callers, and comes first", first.describe());
+            self.findings.push(at.finding(Kind::Invalid, reason));
+            let reason = format!("a route of the Gateway API is attached to {service} too, without effect");
+            self.findings.push(first.finding(Kind::TakesPrecedence, "spec.hosts", reason));
+        }
+        Some(virtual_service::routes(first, all, MESH, &mut self.findings))
+    }
+
+    /// Returns the rules for callers in a namespace; `None`: for those without rules of their own.
+    pub(super) fn for_caller(&self, namespace: Option<&str>) -> &Rules {
+        namespace.and_then(|namespace| self.by_caller.get(namespace)).unwrap_or(&self.general)
+    }
+
+    /// Returns all rules, with the namespace of the callers; `None`: those of all others.
+    pub(super) fn all(&self) -> impl Iterator<Item = (Option<&str>, &Rules)> {
+        let by_caller = self.by_caller.iter().map(|(namespace, rules)| (Some(namespace.as_str()), rules));
+        std::iter::once((None, &self.general)).chain(by_caller)
+    }
+}
+
+/// Reports an `exportTo` that names callers whom the object's namespace may not route.
+fn ineffective_export(located: &Located, home: &str) -> Option<Finding> {
+    let namespace = located.namespace();
+    let is_rule = matches!(located.object.body, Body::VirtualService(_) | Body::DestinationRule(_));
+    let names_others = hosts::export_to(&located.object).iter().any(|name| name != "." && name != namespace);
+    (is_rule && names_others && ![home, SYSTEM_NAMESPACE].contains(&namespace)).then(|| {
+        let reason = format!(
+            "only sidecars in {namespace} apply it, because its host belongs to {home}; for other callers, \
+             move it there or to {SYSTEM_NAMESPACE}"
+        );
+        located.finding(Kind::Unsupported, "spec.exportTo", reason)
+    })
+}
+
+/// The objects that may apply to a service.
+struct Candidates<'a> {
+    service: &'a ServiceName,
+    ports: &'a [Port],
+    /// The namespace of its Service or ServiceEntry.
+    home: &'a str,
+    /// In the order of precedence, each with the length of its wildcard host; an exact host counts as the longest.
+    objects: Vec<(usize, &'a Located)>,
+    all: &'a LocalObjects,
+}
+
+impl Candidates<'_> {
+    /// Returns the namespaces whose callers may have other rules than the rest.
+    fn callers(&self) -> BTreeSet<&str> {
+        let objects = self.objects.iter().map(|(_, located)| located);
+        let rules = objects.filter(|one| !matches!(one.object.body, Body::Service(_) | Body::EndpointSlice(_)));
+        let named =
+            rules.flat_map(|one| hosts::export_to(&one.object).iter().map(String::as_str).chain([one.namespace()]));
+        named.filter(|namespace| !["*", ".", "~"].contains(namespace)).collect()
+    }
+}

@@ -1,0 +1,139 @@
+//! Compiles the objects of `security.istio.io` into one resource for the mesh and one for each namespace that has any.
+//!
+//! A scope is the mesh (`None`) or a namespace. Its resource is built again only if its policies, their targets or the
+//! settings changed.
+
+mod coverage;
+mod peers;
+mod policies;
+mod targets;
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use isthmus_core::{
+    model::{
+        Resource,
+        security::{Security, Settings},
+    },
+    name::SYSTEM_NAMESPACE,
+    telemetry::MeshConfig,
+};
+
+pub(super) use self::targets::Lookup;
+use self::targets::Resolved;
+use super::{Finding, local_objects::NamespacePolicies, precedence::precedence, shared_objects::Outdated};
+
+/// Istio's default root namespace. Unless one is configured, it counts beside the mesh's own, so that no mesh-wide policy
+/// is lost in a migration.
+const ISTIO_ROOT: &str = "istio-system";
+
+/// The last compilation of all scopes.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Scopes {
+    settings: Settings,
+    scopes: BTreeMap<Option<String>, Scope>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Scope {
+    sources: Vec<Arc<NamespacePolicies>>,
+    /// In the order of their precedence.
+    policies: Vec<Resolved>,
+    /// Its part of the resource of the mesh. A namespace has one if its policies are for the shared ingress.
+    for_mesh: Security,
+    findings: Vec<Finding>,
+    /// The findings that depend on workloads.
+    coverage: Vec<Finding>,
+}
+
+/// Resources by their keys. `None`: it is removed.
+type Changes = Vec<(String, Option<Resource>)>;
+
+impl Scopes {
+    /// Returns the resources that may have changed.
+    pub(super) fn update(&mut self, config: &MeshConfig, lookup: &Lookup<'_>, outdated: &Outdated<'_>) -> Changes {
+        let has_new_settings = std::mem::replace(&mut self.settings, settings(config)) != self.settings;
+        let mut sources: BTreeMap<_, _> = self.scopes.keys().map(|scope| (scope.clone(), vec![])).collect();
+        for (namespace, policies) in lookup.objects.policies() {
+            let scope = (!is_root(config, namespace)).then(|| namespace.clone());
+            sources.entry(scope).or_default().push(Arc::clone(policies));
+        }
+        let (mut changes, mut is_mesh_outdated) = (vec![], has_new_settings);
+        for (name, sources) in sources {
+            let scope = self.scopes.entry(name.clone()).or_default();
+            if !scope.resolve(name.as_deref(), sources, lookup, outdated) && !has_new_settings {
+                continue;
+            }
+            let output = policies::compile(name.as_deref(), &scope.policies, &self.settings);
+            is_mesh_outdated |= scope.for_mesh != output.mesh;
+            (scope.for_mesh, scope.findings) = (output.mesh, output.findings);
+            changes.extend(name.is_some().then(|| change(name, output.own)));
+        }
+        self.scopes.retain(|_, scope| !scope.sources.is_empty());
+        changes.extend(is_mesh_outdated.then(|| change(None, self.of_mesh())));
+        changes
+    }
+
+    fn of_mesh(&self) -> Security {
+        let parts = || self.scopes.values().map(|scope| &scope.for_mesh);
+        Security {
+            namespace: None,
+            settings: Some(self.settings.clone()).filter(|settings| *settings != Settings::default()),
+            peers: parts().flat_map(|part| &part.peers).cloned().collect(),
+            authorization: parts().flat_map(|part| &part.authorization).cloned().collect(),
+            jwt: parts().flat_map(|part| &part.jwt).cloned().collect(),
+        }
+    }
+
+    pub(super) fn findings(&self) -> impl Iterator<Item = &Finding> {
+        self.scopes.values().flat_map(|scope| scope.findings.iter().chain(&scope.coverage))
+    }
+}
+
+impl Scope {
+    /// Brings the policies, their targets and their coverage up to date. Returns true if a policy or a target changed.
+    fn resolve(
+        &mut self,
+        name: Option<&str>,
+        sources: Vec<Arc<NamespacePolicies>>,
+        lookup: &Lookup<'_>,
+        outdated: &Outdated<'_>,
+    ) -> bool {
+        let has_new_workloads = name.map_or(!outdated.workloads.is_empty(), |name| outdated.workloads.contains(name));
+        let may_have_new_targets = has_new_workloads || outdated.shared || !outdated.services.is_empty();
+        let resolve = |located: &_| Resolved::new(located, name.is_none(), lookup);
+        let mut is_changed = sources.iter().map(Arc::as_ptr).ne(self.sources.iter().map(Arc::as_ptr));
+        if is_changed {
+            let mut objects: Vec<_> = sources.iter().flat_map(|policies| policies.values()).collect();
+            objects.sort_by_key(|located| (located.namespace() != SYSTEM_NAMESPACE, precedence(located)));
+            self.policies = objects.into_iter().map(resolve).collect();
+            self.sources = sources;
+        } else if may_have_new_targets {
+            for policy in self.policies.iter_mut().filter(|policy| policy.has_references) {
+                let current = resolve(&policy.located);
+                is_changed |= std::mem::replace(policy, current) != *policy;
+            }
+        }
+        if is_changed || has_new_workloads {
+            self.coverage = coverage::findings(name, &self.policies, lookup.workloads);
+        }
+        is_changed
+    }
+}
+
+fn is_root(config: &MeshConfig, namespace: &str) -> bool {
+    namespace == config.root_namespace() || config.root_namespace.is_none() && namespace == ISTIO_ROOT
+}
+
+fn settings(config: &MeshConfig) -> Settings {
+    Settings {
+        normalization: config.path_normalization.normalization,
+        trust_domain_aliases: config.trust_domain.iter().chain(&config.trust_domain_aliases).cloned().collect(),
+        authorizers: config.authorizers(),
+    }
+}
+
+fn change(namespace: Option<String>, content: Security) -> (String, Option<Resource>) {
+    let (key, exists) = (Security::key(namespace.as_deref()), content != Security::default());
+    (key, exists.then(|| Resource::Security(Box::new(Security { namespace, ..content }))))
+}

@@ -1,0 +1,168 @@
+//! Compiles the policies of a namespace or of the mesh. One that cannot be enforced as written denies what it selects.
+
+use isthmus_core::{
+    json_size::json_size,
+    model::security::{Security, Settings, Target, Targeted, authorization::AuthorizationPolicy},
+};
+use serde::Serialize;
+
+use super::{peers, targets::Resolved};
+use crate::{
+    compile::{
+        authorization::{self, DRY_RUN, is_dry_run},
+        finding::{Finding, Kind},
+        local_objects::Located,
+    },
+    resource::{
+        Body,
+        istio::{
+            authorization_policy::AuthorizationPolicySpec,
+            security::{AUTHORIZATION, SecuritySpec},
+        },
+    },
+};
+
+/// Bytes of the compiled policies of a scope. A proxy gets two scopes in one message of at most 16 MiB.
+const MAX_BYTES: usize = 6 << 20;
+/// The same, with the denials that stand for further policies.
+const MAX_BYTES_WITH_DENIALS: usize = MAX_BYTES + (256 << 10);
+
+/// The compiled policies of a scope.
+#[derive(Default)]
+pub(super) struct Output {
+    /// What the proxies of its namespace get.
+    pub(super) own: Security,
+    /// What all proxies get.
+    pub(super) mesh: Security,
+    pub(super) findings: Vec<Finding>,
+}
+
+struct Compiler<'a> {
+    scope: Option<&'a str>,
+    settings: &'a Settings,
+    bytes: usize,
+    denies_whole_scope: bool,
+    output: Output,
+}
+
+struct TooLarge;
+
+pub(super) fn compile(scope: Option<&str>, policies: &[Resolved], settings: &Settings) -> Output {
+    let mut compiler = Compiler { scope, settings, bytes: 0, denies_whole_scope: false, output: Output::default() };
+    for policy in policies {
+        compiler.output.findings.extend(policy.findings.iter().cloned());
+        if compiler.add(policy).is_err() {
+            compiler.deny(policy, &format!("with it, the policies of its namespace exceed {} MiB", MAX_BYTES >> 20));
+        }
+    }
+    compiler.output
+}
+
+impl Compiler<'_> {
+    fn add(&mut self, resolved @ Resolved { located, targets, .. }: &Resolved) -> Result<(), TooLarge> {
+        let Body::Security(spec) = &located.object.body else { return Ok(()) };
+        if let Some(reason) = dry_run_problem(located) {
+            self.report(located, Kind::Invalid, "metadata.annotations", format!("{DRY_RUN} {reason}"));
+        }
+        match spec {
+            SecuritySpec::Authorization(spec) => {
+                let policy = self.authorization(located, spec);
+                self.reserve(&(targets, &policy), MAX_BYTES)?;
+                self.distribute(targets, &policy, |security| &mut security.authorization);
+            }
+            SecuritySpec::Request(spec) => {
+                for (field, reason) in spec.warnings() {
+                    self.report(located, Kind::Unsupported, &field, reason);
+                }
+                let rules = spec.rules();
+                self.reserve(&(targets, &rules), MAX_BYTES)?;
+                self.distribute(targets, &rules, |security| &mut security.jwt);
+            }
+            SecuritySpec::Peer(spec) => match peers::compile(located, spec, self.scope.is_none(), &self.home().peers) {
+                Ok(peer) => {
+                    self.reserve(&peer, MAX_BYTES)?;
+                    self.home().peers.push(peer);
+                }
+                Err(finding) => self.output.findings.push(finding),
+            },
+            SecuritySpec::Invalid(..) => self.deny(resolved, "it has no valid version"),
+        }
+        Ok(())
+    }
+
+    fn authorization(&mut self, located: &Located, spec: &AuthorizationPolicySpec) -> AuthorizationPolicy {
+        let policy = authorization::policy(&located.object.metadata, spec);
+        if let Some(name) = policy.provider().filter(|name| !self.settings.authorizers.contains_key(*name)) {
+            let reason = format!(
+                "there is no provider {name:?} of the kind envoyExtAuthzHttp or envoyExtAuthzGrpc, so the requests \
+                 that the policy matches are denied; add it to meshConfig.extensionProviders"
+            );
+            self.report(located, Kind::NoProvider, "spec.provider.name", reason);
+        }
+        for (field, reason) in spec.warnings() {
+            self.report(located, Kind::Unsupported, &field, reason);
+        }
+        policy
+    }
+
+    fn deny(&mut self, Resolved { located, targets, .. }: &Resolved, cause: &str) {
+        if located.object.body.kind() == AUTHORIZATION && is_dry_run(&located.object.metadata) {
+            return self.report(located, Kind::FullyInvalid, "spec", format!("{cause}, and a dry run denies nothing"));
+        }
+        let denial = AuthorizationPolicy::deny_all(located.namespace(), &located.object.metadata.name);
+        let fits = self.reserve(&(targets, &denial), MAX_BYTES_WITH_DENIALS).is_ok();
+        if fits {
+            self.distribute(targets, &denial, |security| &mut security.authorization);
+        } else if !std::mem::replace(&mut self.denies_whole_scope, true) {
+            self.distribute(&[Target::default()], &denial, |security| &mut security.authorization);
+        }
+        let workloads = match self.scope {
+            _ if fits && !targets.contains(&Target::default()) => "that it selects",
+            Some(_) => "of its namespace",
+            None => "of the cluster",
+        };
+        let reason =
+            format!("{} denies all requests to the workloads {workloads}, because {cause}", located.describe());
+        self.report(located, Kind::DeniesAll, "spec", reason);
+    }
+
+    fn reserve(&mut self, content: &impl Serialize, limit: usize) -> Result<(), TooLarge> {
+        /// The field names around a policy and its targets.
+        const OVERHEAD: usize = 24;
+        let total = self.bytes + OVERHEAD + json_size(content);
+        (total <= limit).then(|| self.bytes = total).ok_or(TooLarge)
+    }
+
+    /// Adds a policy to the resources that its targets get.
+    fn distribute<T: Clone>(
+        &mut self,
+        targets: &[Target],
+        policy: &T,
+        list: fn(&mut Security) -> &mut Vec<Targeted<T>>,
+    ) {
+        let is_own =
+            |target: &Target| self.scope.is_some_and(|own| target.namespace.as_ref().is_none_or(|other| other == own));
+        let (own, others): (Vec<_>, Vec<_>) = targets.iter().cloned().partition(is_own);
+        for (security, targets) in [(&mut self.output.own, own), (&mut self.output.mesh, others)] {
+            list(security).extend((!targets.is_empty()).then(|| Targeted { targets, policy: policy.clone() }));
+        }
+    }
+
+    fn home(&mut self) -> &mut Security {
+        if self.scope.is_some() { &mut self.output.own } else { &mut self.output.mesh }
+    }
+
+    fn report(&mut self, located: &Located, kind: Kind, field: &str, reason: String) {
+        self.output.findings.push(located.finding(kind, field, reason));
+    }
+}
+
+/// Says why a policy with the annotation is enforced all the same.
+fn dry_run_problem(Located { object, .. }: &Located) -> Option<&'static str> {
+    match object.metadata.annotations.get(DRY_RUN)?.as_str() {
+        "false" | "False" | "FALSE" | "f" | "F" | "0" => None,
+        _ if object.body.kind() != AUTHORIZATION => Some("is only for AuthorizationPolicies; this one is enforced"),
+        _ if is_dry_run(&object.metadata) => None,
+        _ => Some("is neither \"true\" nor \"false\", so the policy is enforced"),
+    }
+}

@@ -1,0 +1,171 @@
+//! Turns the `selector` and `targetRefs` of a policy into labels and ports. A proxy knows these of itself, whereas the
+//! service of a request is only what its caller says.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use isthmus_core::{
+    model::{ingress::INGRESS_ACCOUNT, security::Target},
+    name::{SYSTEM_NAMESPACE, ServiceName},
+};
+
+use crate::{
+    compile::{
+        finding::{Finding, Kind},
+        gateway_api::status::{GATEWAY_LABEL, Status, Statuses},
+        local_objects::{LocalObjects, Located},
+        workloads::Workloads,
+    },
+    resource::{
+        Body,
+        gateway_api::{GROUP, Spec},
+        istio::policy_target::{Selection, TargetKind, TargetRef},
+        kubernetes::{ServiceSpec, TargetPort},
+    },
+};
+
+/// A policy with its workloads.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Resolved {
+    pub(super) located: Located,
+    /// True if `targets` depend on other objects.
+    pub(super) has_references: bool,
+    pub(super) targets: Vec<Target>,
+    pub(super) findings: Vec<Finding>,
+}
+
+/// What a policy may refer to.
+pub(in crate::compile) struct Lookup<'a> {
+    pub(in crate::compile) objects: &'a LocalObjects,
+    pub(in crate::compile) workloads: &'a Workloads,
+    pub(in crate::compile) gateways: &'a Statuses,
+}
+
+type Found = Result<Vec<Target>, (Kind, String)>;
+
+impl Resolved {
+    pub(super) fn new(located: &Located, is_root: bool, lookup: &Lookup<'_>) -> Self {
+        let selection = match &located.object.body {
+            Body::Security(spec) => spec.selection(),
+            _ => Selection::default(),
+        };
+        let (mut targets, mut findings) = (vec![], vec![]);
+        for (field, reference) in selection.targets() {
+            match lookup.find(reference, located.namespace(), is_root) {
+                Ok(found) if reference.kind == "Gateway" && found == [shared_ingress()] => {
+                    let reason = "without Kubernetes one ingress serves all Gateways, so the policy is for all of them";
+                    findings.push(located.finding(Kind::Unsupported, field, reason.into()));
+                    targets.extend(found);
+                }
+                Ok(found) => targets.extend(found),
+                Err((kind, reason)) => findings.push(located.finding(kind, field, reason)),
+            }
+        }
+        let has_references = selection.targets().next().is_some();
+        let labels = selection.selector.match_labels;
+        // An invalid policy may have both.
+        if !has_references || !labels.is_empty() {
+            targets.push(Target { labels, ..Target::default() });
+        }
+        targets.dedup();
+        Self { located: located.clone(), has_references, targets, findings }
+    }
+}
+
+impl Lookup<'_> {
+    fn find(&self, reference: &TargetRef, namespace: &str, is_root: bool) -> Found {
+        let name = reference.name.as_str();
+        match reference.known_kind() {
+            Some(TargetKind::Service) => self.service(namespace, name),
+            Some(TargetKind::ServiceEntry) => self.service_entry(namespace, name),
+            Some(TargetKind::Gateway) => self.gateways(&format!("{namespace}/{name} of {GROUP}"), |gateway, _| {
+                gateway.namespace() == namespace && gateway.object.metadata.name == name
+            }),
+            Some(TargetKind::GatewayClass) if is_root => {
+                self.gateways(&format!("of the class {name}"), |_, class| class == name)
+            }
+            Some(TargetKind::GatewayClass) => {
+                Err((Kind::NotEnforced, "a policy for a GatewayClass must be in the root namespace; move it".into()))
+            }
+            None => Ok(vec![]),
+        }
+    }
+
+    /// Returns the proxies of the mesh's Gateways for which, with their class, `is_wanted` holds.
+    fn gateways(&self, description: &str, is_wanted: impl Fn(&Located, &str) -> bool) -> Found {
+        let wanted = self.objects.shared().filter(|located| match &located.object.body {
+            Body::GatewayApi(Spec::Gateway(spec)) => is_wanted(located, &spec.gateway_class_name),
+            _ => false,
+        });
+        let targets: Vec<_> = wanted.filter_map(|gateway| self.proxies_of(gateway)).collect();
+        if targets.is_empty() {
+            let remedy = "correct the name, or replace the target of a waypoint by a selector";
+            return Err((Kind::NoGateway, format!("the mesh serves no Gateway {description}; {remedy}")));
+        }
+        Ok(targets)
+    }
+
+    fn proxies_of(&self, gateway: &Located) -> Option<Target> {
+        let key = format!("Gateway/{}/{}", gateway.namespace(), gateway.object.metadata.name);
+        let Status::Gateway(status) = self.gateways.get(&key)? else { return None };
+        let labels = [(GATEWAY_LABEL.into(), status.deployment.gateway_label.clone())].into();
+        let own = Target { namespace: Some(gateway.namespace().into()), labels, ports: vec![] };
+        Some(if gateway.is_from_api_server() { own } else { shared_ingress() })
+    }
+
+    fn service(&self, namespace: &str, name: &str) -> Found {
+        let objects = ServiceName::new(namespace, name).map_or(&[][..], |name| self.objects.of_service(&name));
+        let spec = objects.iter().find_map(|located| match &located.object.body {
+            Body::Service(spec) => Some(spec),
+            _ => None,
+        });
+        let spec = spec.ok_or_else(|| missing("Service", namespace, name))?;
+        workloads(namespace, spec.selector.clone(), self.target_ports(namespace, spec).unwrap_or_default())
+    }
+
+    /// `None`: the number of a named port is not known, so it may be any.
+    fn target_ports(&self, namespace: &str, service: &ServiceSpec) -> Option<BTreeSet<u16>> {
+        let mut ports = BTreeSet::new();
+        for port in &service.ports {
+            match &port.target_port {
+                Some(TargetPort::Name(name)) => {
+                    let pods = self.workloads.in_namespace(namespace)?.select(&service.selector);
+                    let mut numbers = pods.filter_map(|pod| pod.ports.get(name)).peekable();
+                    numbers.peek()?;
+                    ports.extend(numbers);
+                }
+                Some(TargetPort::Number(number)) => ports.extend([number]),
+                None => ports.extend([port.port]),
+            }
+        }
+        Some(ports)
+    }
+
+    fn service_entry(&self, namespace: &str, name: &str) -> Found {
+        let mut entries = self.objects.service_entries_named(&format!("{namespace}/{name}"));
+        let spec = entries.find_map(|Located { object, .. }| match &object.body {
+            Body::ServiceEntry(spec) => Some(spec),
+            _ => None,
+        });
+        let spec = spec.ok_or_else(|| missing("ServiceEntry", namespace, name))?;
+        let ports = spec.ports.iter().map(|port| if port.target_port == 0 { port.number } else { port.target_port });
+        workloads(namespace, spec.workload_selector.clone().unwrap_or_default().labels, ports.collect())
+    }
+}
+
+fn workloads(namespace: &str, labels: BTreeMap<String, String>, ports: BTreeSet<u16>) -> Found {
+    if labels.is_empty() {
+        let reason = "the target selects no workloads, and only the proxy of a destination enforces a policy; select \
+                      the workloads, or an egress gateway, by their labels";
+        return Err((Kind::NotEnforced, reason.into()));
+    }
+    Ok(vec![Target { namespace: Some(namespace.into()), labels, ports: ports.into_iter().collect() }])
+}
+
+fn shared_ingress() -> Target {
+    let labels = [("istio".into(), INGRESS_ACCOUNT.into())].into();
+    Target { namespace: Some(SYSTEM_NAMESPACE.into()), labels, ports: vec![] }
+}
+
+fn missing(kind: &str, namespace: &str, name: &str) -> (Kind, String) {
+    (Kind::NoService, format!("there is no {kind} {namespace}/{name} in this cluster; create it or correct the name"))
+}

@@ -1,0 +1,289 @@
+//! Compiles one service.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::Ipv4Addr,
+};
+
+use isthmus_core::{
+    model::{
+        self, ALL_CALLERS, CallerRouting, Endpoint, Endpoints, ExternalService, HostDefinition, Resource, Service,
+        TrafficPolicy, TransitExclusion,
+    },
+    name::ServiceName,
+    statement::Content,
+};
+
+use super::{
+    Inputs, ServiceFailover,
+    context::Context,
+    draft::{self, Draft},
+    endpoints,
+    finding::Finding,
+    local_objects::{LocalObjects, Located},
+    locality::ServiceLocality,
+    references::{self, Services},
+    remote::{Exported, Remotes},
+    routing::{LostHost, Routing, Rules},
+    service_entry::Host,
+    statements, traffic_distribution,
+    workload_entries::{Candidates, WorkloadEntries},
+    workloads::{self, Workloads},
+};
+use crate::resource::Body;
+
+/// All inputs, by service.
+#[derive(Clone, Copy)]
+pub(super) struct Sources<'a> {
+    pub(super) inputs: &'a Inputs<'a>,
+    pub(super) context: &'a Context,
+    pub(super) objects: &'a LocalObjects,
+    pub(super) workloads: &'a Workloads,
+    pub(super) entries: &'a WorkloadEntries,
+    pub(super) remotes: &'a Remotes,
+}
+
+impl<'a> Sources<'a> {
+    pub(super) fn draft(&self, name: &ServiceName) -> Option<Draft> {
+        let in_global_namespace = self.context.global_namespaces.contains(name.namespace());
+        let is_imported = || !self.remotes.accepted_exports(name, self.context).is_empty();
+        let for_wildcards = || {
+            let applies = self.objects.wildcards_for(name, &[]).next().is_some();
+            (applies && is_imported()).then(Draft::default)
+        };
+        let objects = self.objects.of_service(name);
+        let draft = Draft::new(objects, in_global_namespace, &self.context.regions).or_else(for_wildcards)?;
+        let has_service = draft.defined || is_imported();
+        let host = Host::new(name, objects, (has_service, &draft.ports), |namespace| self.candidates(namespace));
+        let mut routing = Routing::new(name, &draft.ports, &host.definitions, self.objects);
+        let service = objects.iter().find(|located| matches!(located.object.body, Body::Service(_)));
+        let entry = || objects.iter().find(|located| matches!(located.object.body, Body::ServiceEntry(_)));
+        if let Some(defining) = service.or_else(|| entry().filter(|_| !host.definitions.is_empty())) {
+            traffic_distribution::apply(&mut routing, defining, &self.context.distributing_namespaces);
+        }
+        Some(Draft { routing, host, ..draft })
+    }
+
+    fn candidates(&self, namespace: &'a str) -> Candidates<'a> {
+        let local = self.inputs.local_cluster;
+        let (workloads, entries) = (self.workloads.in_namespace(namespace), self.entries.in_namespace(namespace));
+        Candidates { namespace, trust_domain: local.cluster.trust_domain(&local.mesh), workloads, entries }
+    }
+}
+
+/// The addresses of a service.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Addresses {
+    pub(super) index: Option<u16>,
+    pub(super) clusterset_ip: Option<Ipv4Addr>,
+}
+
+/// A compiled service, with what other services and the next compilation need.
+#[derive(Clone, Debug)]
+pub(super) struct CompiledService {
+    /// `None`: only other clusters have it.
+    pub(super) draft: Option<Draft>,
+    pub(super) is_imported: bool,
+    /// The service, without its routing.
+    pub(super) service: Service,
+    /// The labels of its endpoints in all clusters, as far as subsets select by them.
+    pub(super) endpoint_labels: BTreeSet<BTreeMap<String, String>>,
+    /// The keys of its export and summaries.
+    pub(super) content_keys: Vec<String>,
+    findings: Vec<Finding>,
+    pub(super) route_findings: Vec<Finding>,
+    /// The namespaces for which the feed has a routing of their own.
+    pub(super) callers: BTreeSet<String>,
+}
+
+/// What is compiled of a service besides the service itself.
+pub(super) struct Outputs {
+    pub(super) endpoints: Endpoints,
+    pub(super) unmeshed: Vec<Endpoint>,
+    pub(super) failover: ServiceFailover,
+    pub(super) transit_exclusion: Option<TransitExclusion>,
+    pub(super) contents: Vec<Content>,
+}
+
+impl CompiledService {
+    pub(super) fn new(
+        name: &ServiceName,
+        draft: Option<Draft>,
+        sources: Sources<'_>,
+        addresses: Addresses,
+    ) -> (Self, Outputs) {
+        let Sources { inputs, context, objects, remotes, .. } = sources;
+        let objects = objects.of_service(name);
+        let exports = remotes.accepted_exports(name, context);
+        let candidates = sources.candidates(name.namespace());
+        let mut endpoints = endpoints::build(name, draft.as_ref(), &draft::slices(objects), &candidates, &exports);
+        let pins = inputs.pins.get(name).map_or(&[][..], Vec::as_slice);
+        let policy = draft.as_ref().map(|draft| &draft.routing.general.policy);
+        let locality =
+            policy.and_then(|policy| ServiceLocality::new(policy, inputs.local_cluster, &endpoints, &exports));
+        let failover =
+            context.policies.resolve(name, draft.as_ref(), &endpoints, &exports, pins).with_locality(locality);
+        let transit_exclusion = context.policies.transit_exclusion(name, &failover.policy, &context.remote_regions);
+        let endpoint_labels = endpoint_labels(draft.as_ref(), &endpoints);
+        let unmeshed = endpoints.local.extract_if(.., |endpoint| !endpoint.has_sidecar()).collect();
+        let is_imported = !exports.is_empty();
+        let mut findings = vec![];
+        let mut contents = vec![];
+        if let Some(draft) = &draft {
+            findings.extend(draft.findings.iter().chain(&draft.routing.findings).chain(&draft.host.findings).cloned());
+            endpoints::check_target_ports(draft, &endpoints.local, &mut findings);
+            references::check_service(name, draft, is_imported, &mut findings);
+            references::check_consumers(objects, context, &mut findings);
+            contents = statements::export_contents(name, draft, &endpoints.local);
+        }
+        let compiled = Self {
+            service: service(name, draft.as_ref(), &exports, addresses),
+            endpoint_labels,
+            draft,
+            is_imported,
+            content_keys: contents.iter().map(Content::key).collect(),
+            findings,
+            route_findings: vec![],
+            callers: BTreeSet::new(),
+        };
+        (compiled, Outputs { endpoints, unmeshed, failover, transit_exclusion, contents })
+    }
+
+    /// Follows objects that have only moved to other lines. Returns false if it has to be compiled again, because
+    /// findings or routes have their lines.
+    pub(super) fn follow_move(&mut self, objects: &[Located]) -> bool {
+        let has_routes = |routing: &Routing| routing.all().any(|(_, rules)| rules.routes.locations().next().is_some());
+        if self.findings().next().is_some() || !self.lost_hosts().is_empty() || self.routing().is_some_and(has_routes) {
+            return false;
+        }
+        self.draft.iter_mut().for_each(|draft| draft.locate(objects));
+        true
+    }
+
+    pub(super) fn is_defined(&self) -> bool {
+        self.draft.as_ref().is_some_and(|draft| draft.defined) || !self.definitions().is_empty()
+    }
+
+    fn definitions(&self) -> &[HostDefinition] {
+        self.draft.as_ref().map_or(&[], |draft| &draft.host.definitions)
+    }
+
+    /// Returns true for a host outside Kubernetes. It has no failover, and no resources that older releases know.
+    pub(super) fn is_external(&self) -> bool {
+        !self.definitions().is_empty() || !self.service.name.is_kubernetes()
+    }
+
+    /// Returns the resource for what [`Self::resolve`] made of the service.
+    pub(super) fn resource(&self, service: Service) -> Resource {
+        if !self.is_external() {
+            return Resource::Service(service);
+        }
+        Resource::ExternalService(Box::new(ExternalService { service, definitions: self.definitions().to_vec() }))
+    }
+
+    pub(super) fn is_exported(&self) -> bool {
+        self.draft.as_ref().is_some_and(|draft| draft.exported.is_some())
+    }
+
+    pub(super) fn address_index(&self) -> Option<u16> {
+        self.service.address_index
+    }
+
+    pub(super) fn routing(&self) -> Option<&Routing> {
+        self.draft.as_ref().map(|draft| &draft.routing)
+    }
+
+    /// Returns the services that its routes lead to.
+    pub(super) fn destinations(&self) -> impl Iterator<Item = &ServiceName> {
+        self.routing().into_iter().flat_map(Routing::all).flat_map(|(_, rules)| rules.routes.services())
+    }
+
+    /// Returns true if workloads that changed may be endpoints of the service, or may have been.
+    pub(super) fn may_select(&self, changed: &BTreeMap<String, workloads::Changed>) -> bool {
+        let Some(draft) = &self.draft else { return false };
+        if !draft.defined {
+            return draft.host.workload_namespaces.iter().any(|namespace| changed.contains_key(namespace));
+        }
+        let Some(changed) = changed.get(self.service.name.namespace()) else { return false };
+        let Some(changed) = changed else { return true };
+        draft.selector.is_empty() || changed.iter().any(|one| workloads::selects(&draft.selector, &one.labels))
+    }
+
+    /// Returns the service and its routings as the feed has them, after checking the destinations of its routes.
+    pub(super) fn resolve(&self, services: &Services, findings: &mut Vec<Finding>) -> (Service, Vec<CallerRouting>) {
+        let (mut service, mut callers) = (self.service.clone(), vec![]);
+        for (namespace, rules) in self.routing().into_iter().flat_map(|routing| with_subset_owners(routing, services)) {
+            let (routes, stream_routes) = rules.routes.resolve(services, namespace, findings);
+            let (added_ports, subsets, policy) =
+                (rules.added_ports.clone(), rules.subsets.clone(), rules.policy.clone());
+            let routing = model::Routing { routes, stream_routes, added_ports, subsets, policy };
+            if namespace.is_none() {
+                service = service.with_routing(routing.reduced());
+            }
+            let routing = CallerRouting::new(namespace.unwrap_or(ALL_CALLERS), service.name.clone(), routing);
+            if namespace.is_some() || routing.complete.is_some() {
+                callers.push(routing);
+            }
+        }
+        (service, callers)
+    }
+
+    pub(super) fn findings(&self) -> impl Iterator<Item = &Finding> {
+        self.findings.iter().chain(&self.route_findings)
+    }
+
+    pub(super) fn lost_hosts(&self) -> &[LostHost] {
+        self.routing().map_or(&[], |routing| &routing.lost_hosts)
+    }
+}
+
+/// Returns all rules with their callers. The general rules come again for each namespace that alone has a subset to which
+/// they lead, as with a DestinationRule for an egress gateway.
+fn with_subset_owners<'a>(routing: &'a Routing, services: &'a Services) -> Vec<(Option<&'a str>, &'a Rules)> {
+    let owners = routing.general.routes.destinations().flat_map(|to| references::subset_owners(to, services));
+    let owners: BTreeSet<_> = owners.filter(|namespace| !routing.by_caller.contains_key(*namespace)).collect();
+    routing.all().chain(owners.into_iter().map(|namespace| (Some(namespace), &routing.general))).collect()
+}
+
+fn endpoint_labels(draft: Option<&Draft>, endpoints: &Endpoints) -> BTreeSet<BTreeMap<String, String>> {
+    let rules = draft.into_iter().flat_map(|draft| draft.routing.all());
+    let subsets = rules
+        .flat_map(|(_, rules)| rules.policy.workloads.iter().map(|own| &own.subsets).chain([&rules.subsets]))
+        .flat_map(BTreeMap::values);
+    let keys: BTreeSet<_> = subsets.flat_map(|subset| subset.labels.keys()).collect();
+    if keys.is_empty() {
+        return BTreeSet::new();
+    }
+    let remote = endpoints.remote.values().flatten().map(|group| &group.labels);
+    let external = draft.into_iter().flat_map(|draft| &draft.host.definitions).flat_map(|one| &one.endpoints);
+    let all = endpoints.local.iter().chain(external).map(|endpoint| &endpoint.labels).chain(remote);
+    all.map(|labels| keys.iter().filter_map(|key| Some(((*key).clone(), labels.get(*key)?.clone()))).collect())
+        .collect()
+}
+
+/// Builds the service for clients. The ports come from the local Service or, if there is none, from the first export.
+fn service(name: &ServiceName, draft: Option<&Draft>, exports: &[Exported<'_>], addresses: Addresses) -> Service {
+    let defined = draft.filter(|draft| draft.defined);
+    let of_host = || draft.map(|draft| draft.host.ports());
+    let ports = match defined {
+        Some(draft) => draft.ports.clone(),
+        None => exports.first().map(|exported| exported.export.ports.clone()).or_else(of_host).unwrap_or_default(),
+    };
+    let exported = defined.and_then(|draft| draft.exported.clone());
+    let clusterset = exported.is_some() || !exports.is_empty();
+    Service {
+        name: name.clone(),
+        global: draft.is_some_and(|draft| draft.global),
+        clusterset,
+        address_index: addresses.index,
+        clusterset_ip: addresses.clusterset_ip.filter(|_| clusterset),
+        cluster_ips: draft.map(|draft| draft.addresses.clone()).unwrap_or_default(),
+        ports,
+        exported,
+        routes: vec![],
+        stream_routes: vec![],
+        added_ports: vec![],
+        subsets: BTreeMap::new(),
+        policy: TrafficPolicy::default(),
+    }
+}

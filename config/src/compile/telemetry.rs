@@ -1,0 +1,183 @@
+//! Compiles Telemetry objects and the mesh configuration into one resource for the mesh and one for each namespace that
+//! has objects. Of two objects for the same workloads the older one counts, as in Istio.
+
+mod targets;
+
+use std::{borrow::Cow, collections::BTreeMap};
+
+use isthmus_core::{
+    model::{Resource, Telemetry},
+    telemetry::{
+        MeshConfig,
+        provider::Signal,
+        spec::{ProviderRef, TelemetrySpec},
+    },
+};
+
+use super::{
+    Inputs,
+    finding::{Finding, Kind},
+    local_objects::{LocalObjects, Located},
+};
+use crate::resource::Body;
+
+/// Objects of one namespace. Its sidecars get them in one message.
+const MAX_OBJECTS: usize = 100;
+
+type Entry<'a> = (&'a Located, Cow<'a, TelemetrySpec>);
+
+/// Returns the resources and the findings.
+pub(super) fn compile(inputs: &Inputs<'_>, objects: &LocalObjects) -> (Vec<Resource>, Vec<Finding>) {
+    let mut findings = vec![];
+    let config = mesh_config(objects, &mut findings).unwrap_or(&inputs.local_cluster.mesh_config);
+    // Older sidecars refuse the field, and newer ones get it with their scope.
+    let config = &MeshConfig { outbound_traffic_policy: None, ..config.clone() };
+    let namespaces = active_objects(objects, &mut findings);
+    findings.extend(overlaps(inputs, &namespaces));
+    let general =
+        |namespace: &str| namespaces.get(namespace)?.iter().map(|(_, spec)| &**spec).find(|spec| is_general(spec));
+    let root = general(config.root_namespace());
+    let mut resources = vec![];
+    if root.is_some() || !config.is_default() {
+        resources.push(Telemetry { config: Some(config.clone()), general: root.cloned(), ..Telemetry::default() });
+    }
+    for (&namespace, entries) in &namespaces {
+        let general = general(namespace).filter(|_| namespace != config.root_namespace());
+        // An object has an entry for each of its targets.
+        for (located, spec) in entries.chunk_by(|(a, _), (b, _)| std::ptr::eq(*a, *b)).filter_map(<[_]>::first) {
+            let problems = provider_problems(config, spec).into_iter().chain(scope_problem(config, namespace, spec));
+            let problems = problems.chain(missing_tracer(config, spec, [root, general]));
+            findings.extend(problems.map(|(field, reason)| located.finding(Kind::Invalid, field, reason)));
+        }
+        let selective = entries.iter().map(|(_, spec)| &**spec).filter(|spec| !is_general(spec)).cloned().collect();
+        resources.push(Telemetry {
+            namespace: Some(namespace.into()),
+            config: None,
+            general: general.cloned(),
+            selective,
+        });
+    }
+    (resources.into_iter().map(|resource| Resource::Telemetry(Box::new(resource))).collect(), findings)
+}
+
+fn is_general(spec: &TelemetrySpec) -> bool {
+    spec.selector.match_labels.is_empty()
+}
+
+/// Returns the first mesh configuration in the files.
+pub(super) fn mesh_config<'a>(objects: &'a LocalObjects, findings: &mut Vec<Finding>) -> Option<&'a MeshConfig> {
+    let mut all = objects.shared().filter_map(|located| match &located.object.body {
+        Body::MeshConfig(config) => Some((located, &**config)),
+        _ => None,
+    });
+    let (first, config) = all.next()?;
+    let reason = format!("{} has the mesh configuration already; merge the two", first.file);
+    findings.extend(all.map(|(other, _)| other.finding(Kind::Conflicted, "spec.meshConfig", reason.clone())));
+    Some(config)
+}
+
+/// Returns the objects that can have an effect, by namespace and oldest first.
+fn active_objects<'a>(objects: &'a LocalObjects, findings: &mut Vec<Finding>) -> BTreeMap<&'a str, Vec<Entry<'a>>> {
+    let all = objects.shared().filter_map(|located| match &located.object.body {
+        Body::Telemetry(spec) => Some((located, &**spec)),
+        _ => None,
+    });
+    let mut all: Vec<_> = all.collect();
+    all.sort_by_key(|(located, _)| (located.object.metadata.created_ms, &located.object.metadata.name));
+    let mut namespaces = BTreeMap::<&str, Vec<Entry<'a>>>::new();
+    let selectors = all.into_iter().flat_map(|(located, spec)| {
+        std::iter::repeat(located).zip(targets::as_selectors((located, spec), objects, findings))
+    });
+    for (located, spec) in selectors.collect::<Vec<_>>() {
+        let earlier = namespaces.entry(&located.object.metadata.namespace).or_default();
+        let covers = |other: &TelemetrySpec| {
+            is_general(other) == is_general(&spec) && other.selector.selects(&spec.selector.match_labels)
+        };
+        if let Some((other, _)) = earlier.iter().find(|(_, other)| covers(other)) {
+            let reason = format!("{} comes first for the same workloads; merge the two", other.describe());
+            let (kind, field) = match spec {
+                Cow::Borrowed(_) => (Kind::Conflicted, "spec.selector"),
+                Cow::Owned(_) => (Kind::TakesPrecedence, "spec.targetRefs"),
+            };
+            findings.push(located.finding(kind, field, reason));
+        } else if earlier.len() >= MAX_OBJECTS {
+            let reason = format!("its namespace has {MAX_OBJECTS} Telemetry objects already, which is the limit");
+            findings.push(located.finding(Kind::FullyInvalid, "metadata.namespace", reason));
+        } else {
+            earlier.push((located, spec));
+        }
+    }
+    namespaces
+}
+
+/// Reports objects that select a workload which an older one selects too.
+fn overlaps(inputs: &Inputs<'_>, namespaces: &BTreeMap<&str, Vec<Entry<'_>>>) -> Vec<Finding> {
+    if namespaces.values().all(|entries| entries.len() < 2) {
+        return vec![];
+    }
+    let mut pairs = BTreeMap::new();
+    for workload in inputs.workloads {
+        let entries = namespaces.get(workload.identity.namespace()).into_iter().flatten();
+        let mut selecting = entries.filter(|(_, spec)| !is_general(spec) && spec.selector.selects(&workload.labels));
+        let Some((first, _)) = selecting.next() else { continue };
+        pairs.extend(selecting.map(|(later, _)| ((&later.file, later.index), (*first, *later))));
+    }
+    let finding = |(first, later): (&Located, &Located)| {
+        let reason = format!("{} comes first for workloads that both select; only it counts there", first.describe());
+        later.finding(Kind::Invalid, "spec.selector", reason)
+    };
+    pairs.into_values().map(finding).collect()
+}
+
+/// Returns the fields that name a provider or metric which does not exist or is not used.
+fn provider_problems(config: &MeshConfig, spec: &TelemetrySpec) -> Vec<(String, String)> {
+    let unknown = |list: &str, index: usize, providers: &[ProviderRef], signal| {
+        let reason = providers.iter().find_map(|provider| config.provider(&provider.name, signal).err())?;
+        Some((format!("spec.{list}[{index}].providers"), reason))
+    };
+    let mut problems = vec![];
+    for (index, rule) in spec.access_logging.iter().enumerate() {
+        problems.extend(unknown("accessLogging", index, &rule.providers, Signal::Logs));
+    }
+    for (index, rule) in spec.tracing.iter().enumerate() {
+        problems.extend(unknown("tracing", index, &rule.providers, Signal::Traces));
+        if rule.providers.len() > 1 {
+            problems.push((format!("spec.tracing[{index}].providers"), "only the first provider gets spans".into()));
+        }
+    }
+    for (index, rule) in spec.metrics.iter().enumerate() {
+        problems.extend(unknown("metrics", index, &rule.providers, Signal::Metrics));
+        if let Some(at) = rule.overrides.iter().position(|change| change.selection.metrics().next().is_none()) {
+            let reason = "there is no such metric; name a standard one without istio_, such as requests_total";
+            problems.push((format!("spec.metrics[{index}].overrides[{at}].match.customMetric"), reason.into()));
+        }
+    }
+    problems
+}
+
+/// Reports an object that looks as if it were for the whole mesh, and is not.
+fn scope_problem(config: &MeshConfig, namespace: &str, spec: &TelemetrySpec) -> Option<(String, String)> {
+    let root = config.root_namespace();
+    if namespace == root && !is_general(spec) && !targets::is_for_gateway(spec) {
+        let reason = format!("it selects only workloads in {root}; move it to the namespace of its workloads");
+        return Some(("spec.selector".into(), reason));
+    }
+    (namespace == "istio-system" && config.root_namespace.is_none() && is_general(spec)).then(|| {
+        let remedy = format!("for the whole mesh move it to {root}, or set meshConfig.rootNamespace");
+        ("metadata.namespace".into(), format!("it is only for workloads in istio-system; {remedy}"))
+    })
+}
+
+/// Reports sampling for which no level names a provider.
+fn missing_tracer(
+    config: &MeshConfig,
+    spec: &TelemetrySpec,
+    parents: [Option<&TelemetrySpec>; 2],
+) -> Option<(String, String)> {
+    let mut rules = parents.into_iter().flatten().chain([spec]).flat_map(|spec| &spec.tracing);
+    let has_provider = !config.default_providers.tracing.is_empty() || rules.any(|rule| !rule.providers.is_empty());
+    let wants_spans =
+        spec.tracing.iter().any(|rule| rule.random_sampling_percentage.is_some() || rule.custom_tags.is_some());
+    let reason = "spans need a provider; name one here or in meshConfig.defaultProviders.tracing";
+    (wants_spans && !has_provider).then(|| ("spec.tracing".into(), reason.into()))
+}

@@ -1,0 +1,85 @@
+//! `targetRefs` of a Telemetry object. A Gateway's pods have its name in a label, so each target becomes a selector.
+
+use std::{borrow::Cow, collections::BTreeMap};
+
+use isthmus_core::telemetry::spec::{TelemetrySpec, WorkloadSelector};
+
+use crate::{
+    compile::{
+        finding::{Finding, Kind},
+        local_objects::{LocalObjects, Located},
+    },
+    resource::Body,
+};
+
+const GROUP: &str = "gateway.networking.k8s.io";
+const GATEWAY_NAME_LABEL: &str = "gateway.networking.k8s.io/gateway-name";
+/// Istio's limit.
+const MAX_TARGETS: usize = 16;
+
+/// Returns the object itself if it has no targets, or else a copy with a selector for each Gateway.
+pub(super) fn as_selectors<'a>(
+    (located, spec): (&Located, &'a TelemetrySpec),
+    objects: &LocalObjects,
+    findings: &mut Vec<Finding>,
+) -> Vec<Cow<'a, TelemetrySpec>> {
+    let listed = spec.target_refs.iter().enumerate().map(|(at, target)| (format!("spec.targetRefs[{at}]"), target));
+    let targets: Vec<_> = listed.chain(spec.target_ref.iter().map(|one| ("spec.targetRef".into(), one))).collect();
+    if targets.is_empty() {
+        return vec![Cow::Borrowed(spec)];
+    }
+    if targets.len() > MAX_TARGETS || !spec.selector.match_labels.is_empty() {
+        let reason = format!("an object has either a selector or up to {MAX_TARGETS} targets; divide it");
+        findings.push(located.finding(Kind::FullyInvalid, "spec.targetRefs", reason));
+        return vec![];
+    }
+    let (namespace, mut specs) = (&located.object.metadata.namespace, vec![]);
+    let invalid = if targets.len() == 1 { Kind::FullyInvalid } else { Kind::Invalid };
+    for (field, target) in targets {
+        match gateway_name(target, namespace) {
+            Err(reason) => findings.push(located.finding(invalid, field, reason)),
+            Ok(name) if !exists(objects, namespace, name) => {
+                let reason =
+                    format!("there is no Gateway {namespace}/{name} of {GROUP}; create it or correct the name");
+                findings.push(located.finding(Kind::NoGateway, field + ".name", reason));
+            }
+            Ok(name) => {
+                let selector = WorkloadSelector { match_labels: [(GATEWAY_NAME_LABEL.into(), name.into())].into() };
+                specs.push(Cow::Owned(TelemetrySpec {
+                    selector,
+                    target_ref: None,
+                    target_refs: vec![],
+                    ..spec.clone()
+                }));
+            }
+        }
+    }
+    specs
+}
+
+/// Returns true if it selects the pods of a Gateway.
+pub(super) fn is_for_gateway(spec: &TelemetrySpec) -> bool {
+    spec.selector.match_labels.contains_key(GATEWAY_NAME_LABEL)
+}
+
+fn gateway_name<'a>(target: &'a BTreeMap<String, String>, own_namespace: &str) -> Result<&'a str, String> {
+    let [group, kind, namespace, name] =
+        ["group", "kind", "namespace", "name"].map(|field| target.get(field).map_or("", String::as_str));
+    match (group, kind) {
+        _ if !namespace.is_empty() && namespace != own_namespace => {
+            Err(format!("a target is in the namespace of its Telemetry object; move the object to {namespace}"))
+        }
+        (GROUP, "Gateway") => Ok(name),
+        (_, "Service" | "ServiceEntry" | "GatewayClass") => {
+            Err(format!("only Istio's waypoints follow a target of kind {kind}, and sidecars do not; use a selector"))
+        }
+        _ => Err(format!("it names no Gateway of the Gateway API; write kind: Gateway and group: {GROUP}")),
+    }
+}
+
+fn exists(objects: &LocalObjects, namespace: &str, name: &str) -> bool {
+    // Istio has a kind of the same name.
+    let is_gateway = |body: &Body| body.kind() == "Gateway" && !matches!(body, Body::Gateway(_));
+    let mut gateways = objects.shared().filter(|located| is_gateway(&located.object.body));
+    gateways.any(|located| located.object.metadata.namespace == namespace && located.object.metadata.name == name)
+}

@@ -1,0 +1,50 @@
+//! Says what a proxy would do with a request, and what it holds, from the resources that it has or would get.
+//!
+//! Routes are chosen by the functions of [`isthmus_core::request`] that the proxy itself calls.
+//!
+//! | module | content |
+//! | --- | --- |
+//! | `call`, `step` | the question, and a line of the answer |
+//! | `view` | the services and Gateways that one proxy knows |
+//! | `sidecar`, `ingress` | from a host name to its routes |
+//! | `explanation` | from routes to the rule, its actions and its destinations |
+//! | `filters` | the rate limits and EnvoyFilters of a request |
+//! | `access`, `destinations` | what the security policies of one workload decide, and of all that a call may reach |
+//! | `policies` | all security policies of a proxy |
+//! | [`tables`] | all routes, clusters, endpoints and listeners |
+//! | `words` | conditions, actions and policies as text |
+
+mod access;
+mod call;
+mod destinations;
+mod explanation;
+mod filters;
+mod ingress;
+mod policies;
+mod sidecar;
+mod step;
+pub mod tables;
+mod view;
+mod words;
+
+pub use self::{
+    access::Access,
+    call::Call,
+    destinations::check_destinations,
+    explanation::{Explanation, Share},
+    policies::{PolicyRow, policies},
+    step::Step,
+    view::{KnownService, ProxyView},
+};
+
+/// Returns what a proxy does with a call.
+#[must_use]
+pub fn explain(view: &ProxyView, call: &Call) -> Explanation {
+    let mut explainer = explanation::Explainer::new(view, call);
+    if view.proxy.ingress_ports.is_some() {
+        ingress::explain(&mut explainer)
+    } else {
+        sidecar::explain(&mut explainer)
+    }
+    explainer.explanation
+}

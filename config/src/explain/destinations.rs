@@ -1,0 +1,108 @@
+//! Checks a call at every workload that it may reach. Each cluster has its own policies.
+
+use isthmus_core::{
+    model::{Endpoint, ingress::INGRESS_ACCOUNT, port_protocol, security::MtlsMode},
+    request::authorization,
+    statement::Protocol,
+};
+
+use super::{
+    access::{Arrival, Check},
+    explanation::{Explanation, Share},
+    step::Step,
+    view::ProxyView,
+    words,
+};
+
+/// Adds what the policies of the destinations decide. `view_of` returns all resources of a cluster, or why it cannot.
+#[must_use]
+pub fn check_destinations<'a>(
+    mut explanation: Explanation,
+    caller: &ProxyView,
+    view_of: impl Fn(&str) -> Result<&'a ProxyView, String>,
+) -> Explanation {
+    let (mut checks, mut unchecked) = (vec![], vec![]);
+    for share in &explanation.destinations {
+        let mut clusters = share.endpoints.iter().filter(|(_, count)| **count > 0).peekable();
+        unchecked.extend(clusters.peek().is_none().then(|| format!("policies of {}: it has no workload", share.host)));
+        for (cluster, _) in clusters {
+            match view_of(cluster).and_then(|view| Hop { caller, share, view }.check_workloads()) {
+                Ok(found) => found.into_iter().for_each(|check| merge(&mut checks, check)),
+                Err(reason) => unchecked.push(format!("policies in {cluster}: {reason}")),
+            }
+        }
+    }
+    for mut check in checks {
+        if let Some(first) = check.steps.first_mut() {
+            first.detail = format!("{}: {}", words::some_of(&check.access.workloads), first.detail);
+        }
+        explanation.add_check(check);
+    }
+    explanation.steps.extend(unchecked.into_iter().map(|detail| Step {
+        step: "unchecked",
+        origin: String::new(),
+        detail,
+    }));
+    explanation
+}
+
+/// Keeps one check for all workloads that decide alike.
+fn merge(checks: &mut Vec<Check>, check: Check) {
+    match checks.iter_mut().find(|known| known.steps == check.steps) {
+        Some(known) => known.access.workloads.extend(check.access.workloads),
+        None => checks.push(check),
+    }
+}
+
+/// The way from a caller to a destination in one cluster.
+struct Hop<'a> {
+    caller: &'a ProxyView,
+    share: &'a Share,
+    view: &'a ProxyView,
+}
+
+impl Hop<'_> {
+    fn check_workloads(&self) -> Result<Vec<Check>, String> {
+        let Share { service, labels, port, call, .. } = self.share;
+        let view = if self.is_local() { self.caller } else { self.view };
+        let known =
+            self.view.service(service).filter(|known| known.definition.is_none()).or_else(|| view.service(service));
+        let known = known.ok_or_else(|| format!("its control plane does not know {service}"))?;
+        let is_opaque = matches!(port_protocol(&known.service, *port), Some(Protocol::Tcp | Protocol::Tls));
+        let is_in_subset = |one: &Endpoint| labels.iter().all(|(name, value)| one.labels.get(name) == Some(value));
+        let reached = known.local.iter().filter(|one| one.has_sidecar() && one.state.is_usable() && is_in_subset(one));
+        reached.map(|endpoint| self.check(endpoint, call.scheme == "http" && !is_opaque)).collect()
+    }
+
+    fn is_local(&self) -> bool {
+        self.caller.cluster() == self.view.cluster()
+    }
+
+    fn check(&self, endpoint: &Endpoint, is_http: bool) -> Result<Check, String> {
+        let identity = self.caller.identity().ok_or("the caller's proxy does not tell its identity; restart it")?;
+        let Share { service, port, .. } = self.share;
+        let port = self.caller.service(service).and_then(|known| known.service.target_of_added(*port)).unwrap_or(*port);
+        let port = endpoint.targets.get(&port).copied().unwrap_or(port);
+        let applied = self.view.policies(endpoint.identity.namespace(), &endpoint.labels);
+        let mtls = applied.mtls(Some(port));
+        let source_ip = self.caller.proxy.address.filter(|_| self.is_local());
+        let names_client = self.is_local() && identity.is_system(INGRESS_ACCOUNT);
+        let connection = authorization::Call {
+            peer: (mtls.mode != MtlsMode::Disable || !self.is_local()).then_some(&identity),
+            source_ip,
+            remote_ip: if names_client { self.share.call.client } else { source_ip },
+            destination_ip: Some(endpoint.address.ip()),
+            port,
+            ..Default::default()
+        };
+        let mut check = Check::default();
+        check.access.workloads.push(format!("{}@{}", endpoint.id, self.view.cluster()));
+        check.access.mtls = Some(mtls.mode);
+        check.step("workload", String::new(), format!("{} on port {port}", if is_http { "HTTP" } else { "TCP" }));
+        let caller = connection.peer.map_or_else(|| "has no identity".into(), |peer| format!("is {peer}"));
+        check.step("mtls", words::peer_authentication(mtls), format!("{}; the caller {caller}", mtls.mode));
+        Arrival { view: self.view, applied: &applied, connection, is_http }
+            .check(&mut self.share.call.clone(), &mut check);
+        Ok(check)
+    }
+}

@@ -1,0 +1,52 @@
+//! The rate limits and other filters of a proxy that apply to a request.
+
+use isthmus_core::{
+    model::{
+        Resource,
+        filter::{Action, Direction, Filter, Filters},
+    },
+    request::{
+        filter::{Arrival, Call, RouteId},
+        route::RequestHead,
+    },
+};
+
+use super::view::ProxyView;
+
+/// Returns the filters for a request. `service` is the host that was called, or `None` at an ingress.
+pub(super) fn applicable<'a>(
+    view: &'a ProxyView,
+    service: Option<&str>,
+    head: RequestHead<'_>,
+    route: RouteId<'_>,
+) -> Vec<&'a Filter> {
+    let direction = if service.is_some() { Direction::Outbound } else { Direction::Ingress };
+    let RequestHead { scheme, port, source, .. } = head;
+    let arrival = Arrival { direction, service, scheme, port, target_port: port, caller: None, client: None };
+    let of_namespace = |namespace| match view.resource(&Filters::key(namespace)) {
+        Some(Resource::Filters(all)) => all.filters.as_slice(),
+        _ => &[],
+    };
+    let applies = |filter: &&Filter| {
+        filter.directions.contains(&direction)
+            && filter.labels.iter().all(|(name, value)| source.labels.get(name) == Some(value))
+            && Call { head, arrival, route }.meets(&filter.conditions)
+    };
+    [None, Some(source.namespace)].into_iter().flat_map(of_namespace).filter(applies).collect()
+}
+
+pub(super) fn describe(action: &Action) -> String {
+    match action {
+        Action::Limit(limit) => {
+            let place = if limit.sharing.is_some() { "in the cluster" } else { "at this proxy" };
+            format!("allows {} requests in {:?} {place}", limit.bucket.requests, limit.bucket.period)
+        }
+        Action::LocalLimit(_) => "sets a local rate limit".into(),
+        Action::GlobalLimit(_) => "sets a global rate limit".into(),
+        Action::Describe(_) => "describes the request to rate limits".into(),
+        Action::RequestHeaders(_) => "changes headers of the request".into(),
+        Action::ResponseHeaders(_) => "changes headers of the response".into(),
+        Action::Respond(response) => format!("answers with {}", response.status),
+        Action::MapReply(_) => "changes the proxy's own responses".into(),
+    }
+}

@@ -1,0 +1,72 @@
+//! All security policies of one proxy, in the order in which it applies them.
+
+use isthmus_core::{
+    jwt::JwtRule,
+    model::security::{
+        Applied,
+        authorization::{Action, AuthorizationPolicy},
+    },
+};
+use serde::Serialize;
+
+use super::{view::ProxyView, words};
+
+/// An mTLS mode, a JWT rule or an authorization rule.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct PolicyRow {
+    /// The port of the workload. `None`: all that have no rows of their own.
+    pub port: Option<u16>,
+    /// `MTLS`, `JWT`, or the action of an AuthorizationPolicy.
+    pub action: &'static str,
+    /// It is not enforced.
+    pub dry_run: bool,
+    /// The object and rule; empty for a default.
+    pub origin: String,
+    /// The mode, or what the rule matches.
+    pub detail: String,
+}
+
+/// Returns the rows of each port that has policies of its own, and then those of all other ports.
+#[must_use]
+pub fn policies(view: &ProxyView) -> Vec<PolicyRow> {
+    let applied = view.own_policies();
+    let of_port = |port| {
+        let mtls = applied.mtls(port);
+        let mtls = row("MTLS", words::peer_authentication(mtls), mtls.mode.to_string());
+        let rows = view.proxy.ingress_ports.is_none().then_some(mtls).into_iter().chain(rules(&applied, port));
+        rows.map(move |row| PolicyRow { port, ..row })
+    };
+    applied.special_ports().into_iter().map(Some).chain([None]).flat_map(of_port).collect()
+}
+
+fn row(action: &'static str, origin: String, detail: String) -> PolicyRow {
+    PolicyRow { action, origin, detail, ..PolicyRow::default() }
+}
+
+fn rules(applied: &Applied<'_>, port: Option<u16>) -> Vec<PolicyRow> {
+    let mut policies: Vec<_> = applied.authorization(port).collect();
+    policies.sort_by_key(|policy| (&policy.action, &policy.namespace, &policy.name));
+    let (custom, others): (Vec<_>, Vec<_>) = policies.into_iter().partition(|policy| policy.provider().is_some());
+    let has_allow = others.iter().any(|policy| policy.action == Action::Allow && !policy.dry_run);
+    let mut rows: Vec<_> = custom.into_iter().flat_map(of_policy).collect();
+    rows.extend(applied.jwt_rules(port).map(of_jwt_rule));
+    rows.extend(others.into_iter().flat_map(of_policy));
+    rows.push(row(if has_allow { "DENY" } else { "ALLOW" }, String::new(), "every other call".into()));
+    rows
+}
+
+fn of_policy(policy: &AuthorizationPolicy) -> impl Iterator<Item = PolicyRow> {
+    (0..policy.rules.len().max(1)).map(|rule| {
+        let is_written = !policy.invalid && !policy.rules.is_empty();
+        let origin = words::authorization_rule(&policy.namespace, &policy.name, is_written.then_some(rule));
+        let provider = policy.provider().map(|provider| format!("asks {provider} about ")).unwrap_or_default();
+        let detail = format!("{provider}{}", words::matched_calls(policy, rule));
+        PolicyRow { dry_run: policy.dry_run, ..row(policy.action.name(), origin, detail) }
+    })
+}
+
+fn of_jwt_rule(JwtRule { issuer, audiences, keys, .. }: &JwtRule) -> PolicyRow {
+    let [issuer, audiences] =
+        [issuer.clone(), audiences.join("|")].map(|text| if text.is_empty() { "*".into() } else { text });
+    row("JWT", "RequestAuthentication".into(), format!("issuer {issuer}, audience {audiences}, keys {keys}"))
+}

@@ -1,0 +1,57 @@
+//! From the name that an application calls to the routes of its sidecar.
+
+use isthmus_core::{model::port_protocol, name::HostScope, request::route::RouteTable, statement::Protocol};
+
+use super::{explanation::Explainer, view::KnownService};
+
+pub(super) fn explain(explainer: &mut Explainer<'_>) {
+    let (view, call) = (explainer.view, explainer.call);
+    let Some((known, scope)) = view.resolve(&call.host, call.port) else {
+        return outside(explainer, "", format!("no Service or ServiceEntry has {}:{}", call.host, call.port));
+    };
+    let mut scope = scope.unwrap_or_else(|| known.nearest_scope(&view.proxy));
+    let host = format!("{}:{}", known.host(scope), call.port);
+    if !view.imports(&known, Some(call.port)) {
+        return outside(explainer, &view.scope.origin, format!("{host} is not among its egress hosts"));
+    }
+    if let Some(reason) = known.service.missing_port(call.port) {
+        return if known.definition.is_some() { outside(explainer, "", reason) } else { explainer.fail("", reason) };
+    }
+    explainer.step("host", &origin(&known), host);
+    let known = view.behind_aliases(known);
+    if known.service.global {
+        scope = HostScope::ClusterSet;
+    }
+    (explainer.scope, explainer.called) = (scope, Some(known.host(HostScope::Cluster)));
+    let is_opaque = matches!(port_protocol(&known.service, call.port), Some(Protocol::Tcp | Protocol::Tls));
+    if is_opaque || call.scheme != "http" {
+        if !explainer.try_streams(&known.service.stream_routes, call.port) {
+            explainer.default_route(&known, "the connection is not read as HTTP, and no tcp or tls rule matches");
+        }
+        return;
+    }
+    let table = RouteTable::new(known.service.routes.clone());
+    match explainer.try_routes(&table, call.port) {
+        true => {}
+        false if table.applies_to(call.port, view.source()) => explainer.fail("", "404: no rule matches".into()),
+        false if !explainer.passes_filters(call.head(call.port, view.source()), "default", "") => {}
+        false => explainer.default_route(&known, "there is no rule for this caller and port"),
+    }
+}
+
+fn origin(known: &KnownService) -> String {
+    match known.definition.as_ref().filter(|definition| definition.alias_of.is_none()) {
+        Some(definition) => format!("ServiceEntry in {}", definition.namespace),
+        None => format!("Service {}", known.service.name),
+    }
+}
+
+fn outside(explainer: &mut Explainer<'_>, origin: &str, reason: String) {
+    explainer.step("host", origin, reason);
+    let scope = &explainer.view.scope;
+    if scope.registry_only {
+        explainer.fail(&scope.origin, "it is refused, because outboundTrafficPolicy is REGISTRY_ONLY".into());
+    } else {
+        explainer.step("passthrough", &scope.origin, "it leaves the mesh as it is, if its name resolves".into());
+    }
+}

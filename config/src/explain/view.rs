@@ -1,0 +1,245 @@
+//! The services and Gateways that one proxy knows, with the routing for its namespace and labels.
+
+use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
+
+use isthmus_core::{
+    model::{
+        ALL_CALLERS, Endpoint, Failover, Group, HostDefinition, Resource, Service, SidecarScope, Sidecars,
+        TrafficPolicy, caller_routing_key,
+        ingress::{Ingress, Settings},
+        proxy::Proxy,
+        security::{Applied, Security},
+    },
+    name::{ClusterName, HostScope, ServiceName, SpiffeId},
+    request::{
+        authorization::TrustDomains,
+        external_hosts::{ExternalHost, ExternalHosts, Naming},
+        route::Source,
+    },
+};
+
+/// The most ExternalName Services that a proxy follows from one to the next.
+const MAX_ALIASES: usize = 4;
+
+/// A service as one proxy sees it.
+#[derive(Clone, Debug)]
+pub struct KnownService {
+    /// The service, with the routes, subsets and policy for this proxy.
+    pub service: Service,
+    pub(super) definition: Option<HostDefinition>,
+    pub(super) local: Vec<Endpoint>,
+    pub(super) remote: BTreeMap<ClusterName, Vec<Group>>,
+}
+
+impl KnownService {
+    /// Returns its full host name.
+    #[must_use]
+    pub fn host(&self, scope: HostScope) -> String {
+        match (&self.definition, scope) {
+            (Some(definition), _) => definition.host.clone(),
+            (None, HostScope::ClusterSet) if self.service.clusterset => self.service.name.clusterset_host(),
+            (None, _) => self.service.name.cluster_host(),
+        }
+    }
+
+    /// Returns the scope of a short name: the cluster, unless only other clusters have the service. On a host, the one
+    /// address of a service leads to all clusters.
+    pub(super) fn nearest_scope(&self, proxy: &Proxy) -> HostScope {
+        let is_imported = self.service.clusterset && self.service.exported.is_none() && self.local.is_empty();
+        if is_imported || proxy.host_address.is_some() { HostScope::ClusterSet } else { HostScope::Cluster }
+    }
+
+    pub(super) fn policy(&self, subset: Option<&str>, port: u16) -> &TrafficPolicy {
+        let own = subset.and_then(|name| self.service.subsets.get(name)?.policy.as_deref());
+        own.unwrap_or(&self.service.policy).for_port(port)
+    }
+
+    pub(super) fn is_in(&self, subset: Option<&str>, labels: &BTreeMap<String, String>) -> bool {
+        let has_all = |wanted: &BTreeMap<_, _>| wanted.iter().all(|(name, value)| labels.get(name) == Some(value));
+        subset.is_none_or(|name| self.service.subsets.get(name).is_some_and(|subset| has_all(&subset.labels)))
+    }
+}
+
+/// What one proxy knows.
+pub struct ProxyView {
+    pub(super) proxy: Proxy,
+    pub(super) scope: SidecarScope,
+    resources: BTreeMap<String, Arc<Resource>>,
+}
+
+impl ProxyView {
+    /// Takes the resources of a proxy, or those of its whole cluster.
+    #[must_use]
+    pub fn new(proxy: Proxy, resources: impl Iterator<Item = Arc<Resource>>) -> Self {
+        let resources: BTreeMap<String, _> = resources.map(|resource| (resource.key(), resource)).collect();
+        let scope = Sidecars::scope_of(&proxy.namespace, &proxy.labels, |key| match &**resources.get(key)? {
+            Resource::Sidecars(sidecars) if proxy.ingress_ports.is_none() => Some(sidecars.clone()),
+            _ => None,
+        });
+        Self { proxy, scope, resources }
+    }
+
+    pub(super) fn resource(&self, key: &str) -> Option<&Resource> {
+        self.resources.get(key).map(AsRef::as_ref)
+    }
+
+    pub(super) fn source(&self) -> Source<'_> {
+        Source { namespace: &self.proxy.namespace, labels: &self.proxy.labels }
+    }
+
+    pub(super) fn cluster(&self) -> &str {
+        if let Some(Resource::Mesh(mesh)) = self.resource("mesh") { mesh.cluster.as_str() } else { "local" }
+    }
+
+    pub(super) fn identity(&self) -> Option<SpiffeId> {
+        let TrustDomains { mesh, cluster, .. } = self.trust_domains(&[])?;
+        let domain = self.proxy.cluster.as_ref().unwrap_or(&cluster).trust_domain(&mesh);
+        SpiffeId::new(domain, &self.proxy.namespace, &self.proxy.service_account).ok()
+    }
+
+    pub(super) fn trust_domains(&self, aliases: &[String]) -> Option<TrustDomains> {
+        let Resource::Mesh(mesh) = self.resource("mesh")? else { return None };
+        Some(TrustDomains { mesh: mesh.domain.clone(), cluster: mesh.cluster.clone(), aliases: aliases.to_vec() })
+    }
+
+    /// Returns the security policies of a workload.
+    pub(super) fn policies(&self, namespace: &str, labels: &BTreeMap<String, String>) -> Applied<'_> {
+        let security = |namespace| match self.resource(&Security::key(namespace))? {
+            Resource::Security(security) => Some(&**security),
+            _ => None,
+        };
+        Applied::new([None, Some(namespace)].into_iter().filter_map(security), namespace, labels)
+    }
+
+    pub(super) fn own_policies(&self) -> Applied<'_> {
+        self.policies(&self.proxy.namespace, self.proxy.current_labels.as_ref().unwrap_or(&self.proxy.labels))
+    }
+
+    pub(super) fn failover(&self, name: &ServiceName) -> Option<&Failover> {
+        if let Resource::Failover(failover) = self.resource(&format!("failover/{name}"))? {
+            Some(failover)
+        } else {
+            None
+        }
+    }
+
+    pub(super) fn ingress_settings(&self) -> Settings {
+        if let Some(Resource::IngressSettings(settings)) = self.resource(Settings::KEY) {
+            *settings
+        } else {
+            Settings::default()
+        }
+    }
+
+    /// Returns the Gateways that it serves.
+    pub(super) fn gateways(&self) -> impl Iterator<Item = &Ingress> {
+        let Proxy { namespace, labels, ingress_ports, .. } = &self.proxy;
+        self.resources.values().filter_map(|resource| match &**resource {
+            Resource::Ingress(gateway) if ingress_ports.is_some() && gateway.selects(namespace, labels) => {
+                Some(&**gateway)
+            }
+            _ => None,
+        })
+    }
+
+    /// Returns the port on which it serves a port of a Gateway.
+    pub(super) fn target_port(&self, gateway: &Ingress, port: u16) -> u16 {
+        let own = || self.proxy.ingress_ports.as_ref()?.get(&port).copied();
+        gateway.target_port(port, &self.proxy.namespace, &self.proxy.labels).or_else(own).unwrap_or(port)
+    }
+
+    /// Returns all services, also those that its Sidecar leaves out.
+    pub(super) fn services(&self) -> impl Iterator<Item = KnownService> {
+        self.resources.values().filter_map(|resource| self.known(resource))
+    }
+
+    pub(super) fn service(&self, name: &ServiceName) -> Option<KnownService> {
+        ["service", "external"].iter().find_map(|kind| self.known(self.resource(&format!("{kind}/{name}"))?))
+    }
+
+    fn known(&self, resource: &Resource) -> Option<KnownService> {
+        let imports = |one: &HostDefinition| self.scope.imports(&one.namespace, &[&one.host], None);
+        let (mut service, definition) = match resource {
+            // A rule for a host that does not exist makes a service without ports.
+            Resource::Service(service) if !service.ports.is_empty() || !service.routes.is_empty() => {
+                (self.routed(service), None)
+            }
+            Resource::ExternalService(one) => {
+                (self.routed(&one.service), Some(one.seen_from(&self.proxy.namespace, imports)?))
+            }
+            _ => return None,
+        };
+        let (mut local, remote) = match self.resource(&format!("endpoints/{}", service.name)) {
+            Some(Resource::Endpoints(endpoints)) => (endpoints.local.clone(), endpoints.remote.clone()),
+            _ => Default::default(),
+        };
+        if let Some(Resource::UnmeshedEndpoints(more)) = self.resource(&format!("unmeshed/{}", service.name)) {
+            local.extend_from_slice(&more.endpoints);
+        }
+        if let Some(definition) = &definition {
+            (service.ports, local) = (definition.ports.clone(), definition.endpoints.clone());
+        }
+        Some(KnownService { service, definition, local, remote })
+    }
+
+    fn routed(&self, service: &Service) -> Service {
+        let keys = [&self.proxy.namespace, ALL_CALLERS].map(|callers| caller_routing_key(callers, &service.name));
+        let mut service = match keys.iter().find_map(|key| self.resource(key)) {
+            Some(Resource::CallerRouting(routing)) => service.clone().with_routing(routing.clone().into_routing()),
+            _ => service.clone(),
+        };
+        if let Some(own) = service.policy.for_workload(&self.proxy.namespace, &self.proxy.labels).cloned() {
+            (service.subsets, service.policy) = (own.subsets, own.policy);
+        }
+        service
+    }
+
+    /// Returns true unless its Sidecar leaves out the service, at this port or at all.
+    pub(super) fn imports(&self, known: &KnownService, port: Option<u16>) -> bool {
+        let namespace = known.definition.as_ref().map_or(known.service.name.namespace(), |one| &one.namespace);
+        self.scope.imports(namespace, &[&known.host(HostScope::Cluster), &known.host(HostScope::ClusterSet)], port)
+    }
+
+    /// Returns the service of a full or short host name or of an address, and the scope if the name gives one.
+    #[must_use]
+    pub fn resolve(&self, host: &str, port: u16) -> Option<(KnownService, Option<HostScope>)> {
+        if let Ok(address) = host.trim_matches(['[', ']']).parse() {
+            return self.resolve_address(address, port);
+        }
+        if let Some((name, scope)) = ServiceName::from_host(host) {
+            let exists = |known: &KnownService| scope == HostScope::Cluster || known.service.clusterset;
+            return Some((self.service(&name).filter(exists)?, Some(scope)));
+        }
+        let short = host.strip_suffix(".svc").unwrap_or(host);
+        let short = if short.contains('.') { short.to_owned() } else { format!("{short}.{}", self.proxy.namespace) };
+        let by_wildcard = || self.service(&self.external_hosts().by_name(host, Some(port), Naming::Connect)?.service);
+        Some((self.service(&ServiceName::of_host(&short).ok()?).or_else(by_wildcard)?, None))
+    }
+
+    /// Returns the service that an ExternalName Service names, if the mesh knows it, and any other service itself.
+    pub(super) fn behind_aliases(&self, mut known: KnownService) -> KnownService {
+        for _ in 0..MAX_ALIASES {
+            let alias = known.definition.as_ref().and_then(|definition| definition.alias_of.as_ref());
+            match alias.and_then(|host| self.resolve(host, 0)) {
+                Some((named, _)) if named.service.name.name() != "*" => known = named,
+                _ => break,
+            }
+        }
+        known
+    }
+
+    fn resolve_address(&self, address: IpAddr, port: u16) -> Option<(KnownService, Option<HostScope>)> {
+        let of_service = self.services().find_map(|known| {
+            let is_of_set = known.service.clusterset_ip.is_some_and(|own| own == address);
+            let scope = if is_of_set { HostScope::ClusterSet } else { HostScope::Cluster };
+            (is_of_set || known.service.cluster_ips.contains(&address)).then_some((known, Some(scope)))
+        });
+        of_service
+            .or_else(|| Some((self.service(&self.external_hosts().find((address, port).into(), None)?.service)?, None)))
+    }
+
+    fn external_hosts(&self) -> ExternalHosts {
+        let host = |known: KnownService| Some(Arc::new(ExternalHost::new(&known.service, &known.definition?)));
+        ExternalHosts::new(&self.services().filter_map(host).collect::<Vec<_>>(), &ExternalHosts::default())
+    }
+}

@@ -1,0 +1,17 @@
+//! From the objects that users write to the model that proxies and gateways run on.
+//!
+//! Only control, the Kubernetes adapter and the command line use this crate. Proxies, gateways and the federation know the
+//! compiled model alone, so they neither contain this code nor are rebuilt when it changes. Like `isthmus-core`, it has no
+//! I/O, no clock and no async code.
+//!
+//! | module | content |
+//! | --- | --- |
+//! | [`resource`] | the objects that users write, and their parser |
+//! | [`compile`](mod@compile) | from objects, workloads, statements and decisions to the model |
+//! | [`analysis`] | the faults of configuration files, without a mesh |
+//! | [`explain`](mod@explain) | what a proxy would do with a request, and why |
+
+pub mod analysis;
+pub mod compile;
+pub mod explain;
+pub mod resource;

@@ -1,0 +1,102 @@
+//! The kinds that the mesh reads. All versions of an API group are read alike.
+
+use isthmus_core::telemetry::mesh_config::OperatorSpec;
+
+use super::reader::Reader;
+use crate::resource::{
+    Body, Object,
+    gateway_api::{GROUP as GATEWAY_API, Spec, route::RouteKind},
+    istio::security::{self, GROUP as SECURITY, SecuritySpec},
+    slice::{EndpointSlice, SERVICE_NAME_LABEL},
+};
+
+type ReadBody = fn(&mut Reader<'_>) -> Option<Body>;
+
+const NETWORKING: &str = "networking.istio.io";
+const ISTHMUS: &str = "isthmus.dev";
+
+/// Each API group and kind, with the function that reads it.
+const KINDS: &[(&str, &str, ReadBody)] = &[
+    ("", "Service", |reader| reader.spec().map(Body::Service)),
+    ("", "ConfigMap", |reader| reader.whole().map(Body::ConfigMap)),
+    ("", "Secret", |reader| reader.whole().map(Body::Secret)),
+    ("", "Namespace", |_| Some(Body::Namespace)),
+    ("discovery.k8s.io", "EndpointSlice", endpoint_slice),
+    ("networking.k8s.io", "Ingress", |reader| reader.optional_spec().map(Body::Ingress)),
+    ("extensions", "Ingress", |reader| reader.optional_spec().map(Body::Ingress)),
+    ("networking.k8s.io", "IngressClass", |reader| reader.optional_spec().map(Body::IngressClass)),
+    ("multicluster.x-k8s.io", "ServiceExport", |reader| reader.optional_spec().map(Body::ServiceExport)),
+    (NETWORKING, "VirtualService", |reader| reader.spec().map(Body::VirtualService)),
+    (NETWORKING, "DestinationRule", |reader| reader.spec().map(Body::DestinationRule)),
+    (NETWORKING, "Gateway", |reader| reader.spec().map(Body::Gateway)),
+    (NETWORKING, "ServiceEntry", |reader| reader.spec().map(Body::ServiceEntry)),
+    (NETWORKING, "WorkloadEntry", |reader| reader.spec().map(Body::WorkloadEntry)),
+    (NETWORKING, "Sidecar", |reader| reader.optional_spec().map(Body::Sidecar)),
+    (NETWORKING, "EnvoyFilter", |reader| reader.spec().map(Body::EnvoyFilter)),
+    (SECURITY, security::AUTHORIZATION, |reader| {
+        reader.optional_spec().map(SecuritySpec::Authorization).map(Body::Security)
+    }),
+    (SECURITY, security::PEER, |reader| reader.optional_spec().map(SecuritySpec::Peer).map(Body::Security)),
+    (SECURITY, security::REQUEST, |reader| reader.optional_spec().map(SecuritySpec::Request).map(Body::Security)),
+    (GATEWAY_API, "GatewayClass", |reader| reader.spec().map(Spec::Class).map(Body::GatewayApi)),
+    (GATEWAY_API, "Gateway", |reader| reader.spec().map(Spec::Gateway).map(Body::GatewayApi)),
+    (GATEWAY_API, "ReferenceGrant", |reader| reader.spec().map(Spec::Grant).map(Body::GatewayApi)),
+    (GATEWAY_API, "BackendTLSPolicy", |reader| reader.spec().map(Spec::BackendTls).map(Body::GatewayApi)),
+    (GATEWAY_API, "HTTPRoute", |reader| route(reader, RouteKind::Http)),
+    (GATEWAY_API, "GRPCRoute", |reader| route(reader, RouteKind::Grpc)),
+    (GATEWAY_API, "TLSRoute", |reader| route(reader, RouteKind::Tls)),
+    (GATEWAY_API, "TCPRoute", |reader| route(reader, RouteKind::Tcp)),
+    ("telemetry.istio.io", "Telemetry", |reader| reader.optional_spec().map(Body::Telemetry)),
+    ("install.istio.io", "IstioOperator", mesh_config),
+    (ISTHMUS, "MeshCluster", |reader| reader.optional_spec().map(Body::MeshCluster)),
+    (ISTHMUS, "FailoverPolicy", |reader| reader.spec().map(Body::FailoverPolicy)),
+    (ISTHMUS, "RateLimit", |reader| reader.spec().map(Body::RateLimit)),
+];
+
+pub(super) fn reader_of(group: &str, kind: &str) -> Option<ReadBody> {
+    KINDS.iter().find(|known| (known.0, known.1) == (group, kind)).map(|known| known.2)
+}
+
+/// Returns all API groups and kinds.
+pub(super) fn supported() -> Vec<(&'static str, &'static str)> {
+    KINDS.iter().map(|(group, kind, _)| (*group, *kind)).collect()
+}
+
+fn endpoint_slice(reader: &mut Reader<'_>) -> Option<Body> {
+    let service = reader.root.text_at(&["metadata", "labels", SERVICE_NAME_LABEL]).map(String::from);
+    Some(Body::EndpointSlice(EndpointSlice { service, ..reader.whole()? }))
+}
+
+fn route(reader: &mut Reader<'_>, kind: RouteKind) -> Option<Body> {
+    Some(Body::GatewayApi(Spec::Route(kind, reader.spec()?)))
+}
+
+fn mesh_config(reader: &mut Reader<'_>) -> Option<Body> {
+    Some(Body::MeshConfig(reader.optional_spec::<OperatorSpec>()?.mesh_config.into()))
+}
+
+/// Returns the faults in combinations of fields: the path of each, and the reason.
+pub(super) fn validation_errors(object: &Object) -> Vec<(String, String)> {
+    match &object.body {
+        Body::VirtualService(spec) => spec.validation_errors(),
+        Body::DestinationRule(spec) => spec.validation_errors(),
+        Body::Gateway(spec) => spec.validation_errors(),
+        Body::ServiceEntry(spec) => spec.validation_errors(),
+        Body::WorkloadEntry(spec) => spec.validation_errors(),
+        Body::Sidecar(spec) => spec.validation_errors(),
+        Body::EnvoyFilter(spec) => spec.validation_errors(),
+        Body::RateLimit(spec) => spec.validation_errors(),
+        Body::GatewayApi(spec) => spec.validation_errors(),
+        Body::Telemetry(spec) => spec.validation_errors(),
+        Body::Security(spec) => {
+            // A misspelt `namespace`, or a selector that slipped into the metadata, changes what is protected.
+            let unknown = object.source.ignored.iter().map(|one| (one.field.clone(), one.reason.clone()));
+            unknown.chain(spec.validation_errors(&object.metadata.namespace)).collect()
+        }
+        Body::MeshConfig(config) => {
+            Vec::from_iter(config.validate().err().map(|(field, reason)| (format!("spec.meshConfig.{field}"), reason)))
+        }
+        Body::FailoverPolicy(policy) => policy.validation_errors(&object.metadata.namespace),
+        _ => vec![],
+    }
+}

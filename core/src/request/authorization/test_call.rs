@@ -1,0 +1,28 @@
+//! Calls for tests, written as words. The tests of `isthmus-config` include this file too.
+
+use std::collections::BTreeMap;
+
+use super::{Call, Claims, RequestHead, Source, TrustDomains};
+
+pub(super) fn domains(aliases: &[&str]) -> TrustDomains {
+    let aliases = aliases.iter().map(ToString::to_string).collect();
+    TrustDomains { mesh: "mesh".parse().unwrap(), cluster: "east".parse().unwrap(), aliases }
+}
+
+/// Makes a call of words such as `path=/a`. Names that begin with `x` are headers, and `tcp=` makes it a connection.
+pub(super) fn with_call<T>(words: &str, use_call: impl FnOnce(&Call<'_>) -> T) -> T {
+    let pairs = words.split(' ').filter_map(|word| word.split_once('='));
+    let get = |name| pairs.clone().find(|(own, _)| *own == name).map(|(_, value)| value);
+    let lines = pairs.clone().filter(|(name, _)| name.starts_with(['x', 'X']));
+    let headers = &lines.map(|(name, value)| (name.to_owned(), value.to_owned())).collect::<Vec<_>>();
+    let [method, authority, target] =
+        [("method", "GET"), ("host", "a"), ("path", "/")].map(|(name, default)| get(name).unwrap_or(default));
+    let port = get("port").map_or(80, |port| port.parse().unwrap());
+    let source = Source { namespace: "shop", labels: &BTreeMap::new() };
+    let head = RequestHead { scheme: "http", method, authority, target, port, headers, source };
+    let peer = get("peer").map(|peer| format!("spiffe://{peer}").parse().unwrap());
+    let claims = get("jwt").map(|json| Claims::new(serde_json::from_str(json).unwrap(), &["a.words".into()]));
+    let [source_ip, remote_ip, destination_ip] = ["ip", "remote", "to"].map(|name| get(name)?.parse().ok());
+    let (peer, claims, http) = (peer.as_ref(), claims.as_ref(), get("tcp").is_none().then_some(&head));
+    use_call(&Call { peer, source_ip, remote_ip, destination_ip, port, sni: get("sni"), http, claims })
+}
