@@ -31,7 +31,9 @@ def texts_of(crate: Crate) -> list[str]:
     if texts:
         return texts
     authors = ", ".join(crate.authors) or f"the authors of {crate.name}"
-    return [f"Copyright {authors}.\nThe crate declares {crate.licence} and has no licence file. The standard text applies."]
+    return [
+        f"Copyright {authors}.\nThe crate declares {crate.licence} and has no licence file. The standard text of that licence applies."
+    ]
 
 
 def dashboard_notices() -> str:
