@@ -15,8 +15,8 @@ mesh:
   domain: mesh.local
 
 image:
-  # The image of all components and sidecars. There is no public image yet: build it (deploy/image), then push it to your
-  # registry or load it on the nodes.
+  # The image of all components and sidecars. release/build makes it as an OCI archive: push that to your
+  # registry, or load it on the nodes.
   repository: localhost/isthmus
   # The default is the version of the chart.
   tag: ""
