@@ -1,0 +1,43 @@
+# Checks the format, the lints and the tests of a pull request. nightly.yml runs the rest of .ci/run.
+name: Pull request
+
+on: pull_request
+
+permissions:
+  contents: read
+
+concurrency:
+  group: pull-request-${{ github.ref }}
+  cancel-in-progress: true
+
+jobs:
+  check:
+    name: ${{ matrix.name }}
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - name: Format and lints
+            sections: format clippy default-run rings python shell workflows links monitoring dashboard rustdoc dependencies
+          # This section runs ./test.sh, and then names the tests that passed only at a second attempt.
+          - name: Tests
+            sections: tests
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    container:
+      # The scripts install their tools from Debian.
+      image: rust:1.95-bookworm
+      # Tests make network namespaces, and need an init process that reaps the daemons that they end.
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/prepare
+      - name: Run the sections
+        env:
+          SECTIONS: ${{ matrix.sections }}
+        shell: bash
+        run: |
+          read -ra sections <<<"$SECTIONS"
+          .ci/run "${sections[@]}"
