@@ -9,7 +9,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
 spec:
   podSelector:
     matchLabels:
@@ -35,7 +35,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: federation
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
 spec:
   podSelector:
     matchLabels:
@@ -64,7 +64,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: gateway
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
 spec:
   podSelector:
     matchLabels:
