@@ -2,7 +2,7 @@
 //!
 //! Validation and the proxies parse with the same code, so a policy that is accepted can be evaluated.
 
-pub(crate) mod pattern;
+pub mod pattern;
 pub(crate) mod template;
 
 use std::fmt;

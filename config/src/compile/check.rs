@@ -6,13 +6,12 @@ use isthmus_core::{name::ServiceName, service_address};
 
 use super::{
     FailoverByService, Finding, Workload,
+    compiled_service::{CompiledService, Services},
     context::Context,
     finding::Kind,
     ineffective_limits,
     local_objects::LocalObjects,
-    overridden,
-    references::{self, Services},
-    service::CompiledService,
+    overridden, references,
     service_index::ServiceIndex,
 };
 
@@ -54,7 +53,7 @@ fn lost_hosts(services: &[&CompiledService]) -> Vec<Finding> {
     let mut by_object = BTreeMap::<(&str, Option<usize>), usize>::new();
     let lost = || services.iter().flat_map(|service| service.lost_hosts());
     lost().for_each(|lost| *by_object.entry((&lost.finding.file, lost.finding.position)).or_default() += 1);
-    let finding = |lost: &super::routing::LostHost| {
+    let finding = |lost: &super::rules::LostHost| {
         let count = by_object.get(&(lost.finding.file.as_str(), lost.finding.position)).copied().unwrap_or_default();
         let kind = if count >= lost.hosts { Kind::Conflicted } else { Kind::Invalid };
         Finding { kind, ..lost.finding.clone() }

@@ -9,10 +9,10 @@ use super::{
     finding::{Finding, Kind},
     global,
     local_objects::Located,
+    location::Location,
     objectives::labels_with_objectives,
     protocol::protocol_of,
-    references::Location,
-    routing::Routing,
+    rules::Routing,
     service_entry::Host,
 };
 use crate::resource::{Body, kubernetes, slice::EndpointSlice};

@@ -13,7 +13,7 @@ use super::{
     local_objects::Located,
     precedence::precedence,
     rate_limit,
-    shared_objects::{SharedOutput, SharedSources},
+    shared_sources::{SharedOutput, SharedSources},
     telemetry::mesh_config,
 };
 use crate::resource::Body;

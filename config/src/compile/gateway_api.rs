@@ -24,17 +24,15 @@ mod route;
 mod server;
 pub mod status;
 
-use std::{collections::BTreeSet, sync::Arc};
-
-use isthmus_core::name::ServiceName;
+use std::sync::Arc;
 
 use self::{attachment::Attachments, catalog::Catalog, gateway::Gateway, problem::Report};
 pub(super) use self::{
     backend_tls::{add_tls_subset, services_with_tls},
     mesh::mesh_routes,
 };
-use super::shared_objects::{SharedOutput, SharedSources};
-use crate::resource::{Object, gateway_api::Spec};
+use super::shared_sources::{SharedOutput, SharedSources};
+use crate::resource::gateway_api::Spec;
 
 pub(super) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
     let catalog = Catalog::new(sources.objects);
@@ -62,17 +60,4 @@ pub(super) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
     }
     output.findings = report.findings;
     output.gateway_statuses = Some(Arc::new(report.statuses));
-}
-
-/// Returns the services that a route or policy is attached to, each once.
-pub(super) fn services_of(object: &Object) -> Vec<ServiceName> {
-    let namespace = &object.metadata.namespace;
-    let services: BTreeSet<_> = match catalog::spec_of(object) {
-        Some(Spec::Route(_, route)) => {
-            route.parent_refs.iter().filter_map(|parent| mesh::parent_service(parent, namespace)).collect()
-        }
-        Some(Spec::BackendTls(policy)) => backend_tls::targets(policy, namespace).map(|(service, _)| service).collect(),
-        _ => return vec![],
-    };
-    services.into_iter().collect()
 }

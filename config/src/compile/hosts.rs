@@ -7,7 +7,7 @@ use isthmus_core::{
     name::{SYSTEM_NAMESPACE, ServiceName},
 };
 
-use super::gateway_api;
+use super::attached;
 use crate::resource::{
     Body, Object,
     istio::{MESH, service_entry::service_of_host},
@@ -35,7 +35,7 @@ pub(super) fn services_of(object: &Object) -> BTreeSet<Named> {
         }
         Body::DestinationRule(_) => hosts("spec.host"),
         Body::VirtualService(_) => hosts("spec.hosts"),
-        _ => gateway_api::services_of(object).into_iter().map(Ok).collect(),
+        _ => attached::services_of(object).into_iter().map(Ok).collect(),
     }
 }
 

@@ -10,10 +10,10 @@ use isthmus_core::{
 };
 
 use super::{
+    compiled_service::Services,
     failover::{FailoverByService, ServiceFailover, describe_policy},
     finding::{Finding, Kind, join_names},
     local_objects::LocalObjects,
-    references::Services,
 };
 use crate::resource::{Body, kubernetes::CAPACITY_ANNOTATION};
 

@@ -19,7 +19,7 @@ use super::{
     finding::Kind,
     local_objects::Located,
     server_tls::TlsCompiler,
-    shared_objects::{SharedOutput, SharedSources},
+    shared_sources::{SharedOutput, SharedSources},
     telemetry,
 };
 use crate::resource::{Body, istio::gateway::GatewaySpec};

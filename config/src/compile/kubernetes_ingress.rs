@@ -21,7 +21,7 @@ use super::{
     local_objects::Located,
     precedence::precedence,
     server_tls::TlsCompiler,
-    shared_objects::{SharedOutput, SharedSources},
+    shared_sources::{SharedOutput, SharedSources},
 };
 use crate::resource::{
     Body,

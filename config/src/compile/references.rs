@@ -2,96 +2,22 @@
 //!
 //! A missing target is reported, since it may be created later. The rest of the object takes effect.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use isthmus_core::{
-    model::{Subset, WeightedDestination, missing_labels},
     name::{ClusterName, ServiceName},
     selector::SAME_AS_IMPORTER,
 };
 
 use super::{
+    compiled_service::Services,
     context::Context,
+    destinations::{exists, unknown_service},
     draft::Draft,
     finding::{Finding, Kind},
     local_objects::{LocalObjects, Located},
-    service::CompiledService,
 };
 use crate::resource::{Body, Object, consumer::Consumer};
-
-/// The location of a field.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Location {
-    file: String,
-    position: usize,
-    field: String,
-}
-
-impl Location {
-    pub(super) fn new(located: &Located, field: impl Into<String>) -> Self {
-        Self { file: located.file.to_string(), position: located.index, field: field.into() }
-    }
-
-    pub(super) fn finding(&self, kind: Kind, reason: String) -> Finding {
-        Finding {
-            file: self.file.clone(),
-            position: Some(self.position),
-            line: 0,
-            field: self.field.clone(),
-            kind,
-            reason,
-        }
-    }
-}
-
-/// All services by name.
-pub(super) type Services = BTreeMap<ServiceName, Box<CompiledService>>;
-
-/// Returns true if the service exists: here, or in another cluster that exports it to this one.
-fn exists(services: &Services, name: &ServiceName) -> bool {
-    services.get(name).is_some_and(|service| service.is_imported || service.is_defined())
-}
-
-/// Checks the service, port and subset of a destination for callers in a namespace.
-pub(super) fn check_destination(
-    to: &WeightedDestination,
-    services: &Services,
-    caller: Option<&str>,
-) -> Result<(), (Kind, String)> {
-    let name = &to.service;
-    let service = services.get(name).filter(|_| exists(services, name));
-    let service = service.ok_or_else(|| (Kind::NoService, unknown_service(name)))?;
-    let added = service.routing().map_or(&[][..], |routing| &routing.for_caller(caller).added_ports);
-    let port = to.port.filter(|port| added.iter().all(|added| added.port.port != *port));
-    if let Some(reason) = port.and_then(|port| service.service.missing_port(port)) {
-        return Err((Kind::NoPort, reason));
-    }
-    let Some(subset) = &to.subset else { return Ok(()) };
-    match service.routing().and_then(|routing| routing.for_caller(caller).subset(subset)) {
-        None if subset_owners(to, services).next().is_some() => {
-            let reason = format!(
-                "only callers in the namespace of its DestinationRule have the subset {subset:?} of {name}; for \
-                 others, put that into the namespace of the service"
-            );
-            Err((Kind::NoSubset, reason))
-        }
-        None => Err((Kind::NoSubset, format!("no DestinationRule for these callers gives {name} a subset {subset:?}"))),
-        Some(Subset { labels, .. }) => match missing_labels(labels, service.endpoint_labels.iter()) {
-            Some(reason) => Err((Kind::NoEndpoints, format!("subset {subset} of {name} is empty: {reason}"))),
-            None => Ok(()),
-        },
-    }
-}
-
-/// Returns the namespaces whose callers have the subset of a destination, if other callers lack it.
-pub(super) fn subset_owners<'a>(to: &'a WeightedDestination, services: &'a Services) -> impl Iterator<Item = &'a str> {
-    let found = to.subset.as_ref().and_then(|subset| Some((subset, services.get(&to.service)?.routing()?)));
-    found.filter(|(subset, routing)| routing.general.subset(subset).is_none()).into_iter().flat_map(
-        |(subset, routing)| {
-            routing.by_caller.iter().filter(|(_, rules)| rules.subset(subset).is_some()).map(|(name, _)| name.as_str())
-        },
-    )
-}
 
 /// Checks the objects that apply to a service.
 pub(super) fn check_service(name: &ServiceName, draft: &Draft, is_imported: bool, findings: &mut Vec<Finding>) {
@@ -123,13 +49,6 @@ pub(super) fn check_policies(objects: &LocalObjects, services: &Services, findin
             }
         }
     }
-}
-
-fn unknown_service(name: &ServiceName) -> String {
-    if !name.is_kubernetes() {
-        return format!("no ServiceEntry has the host {}.{}; add one", name.name(), name.namespace());
-    }
-    format!("there is no Service {name} here, and no other cluster offers it to this one")
 }
 
 /// Checks the clusters that ServiceExports name.

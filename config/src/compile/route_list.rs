@@ -1,14 +1,11 @@
 //! Routes with the places where they were written, before their destinations are checked.
 
 use isthmus_core::{
-    model::{DestinationError, HttpRoute, StreamRoute, WeightedDestination},
+    model::{HttpRoute, StreamRoute, WeightedDestination},
     name::ServiceName,
 };
 
-use super::{
-    finding::{Finding, Kind},
-    references::{Location, Services, check_destination},
-};
+use super::location::Location;
 
 /// The routes for a host, in the order in which they are tried.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -39,56 +36,5 @@ impl Routes {
             route.destinations.iter().chain(mirrors.map(|mirror| &mirror.destination))
         });
         http.chain(self.streams.iter().flat_map(|(route, _)| &route.destinations))
-    }
-
-    /// Moves the finding for a VirtualService's rule to the field of a destination. A mirror has no index.
-    fn at_destination(&self, finding: Finding, index: Option<usize>) -> Finding {
-        let Some(index) = index.filter(|_| !self.is_gateway_api) else { return finding };
-        let part = match finding.kind {
-            Kind::NoPort => "port",
-            Kind::NoSubset | Kind::NoEndpoints => "subset",
-            _ => "host",
-        };
-        Finding { field: format!("{}.route[{index}].destination.{part}", finding.field), ..finding }
-    }
-
-    /// Checks all destinations for callers in a namespace. A route without a usable one stays: its requests fail, and do
-    /// not fall through to the next route.
-    pub(super) fn resolve(
-        &self,
-        services: &Services,
-        caller: Option<&str>,
-        findings: &mut Vec<Finding>,
-    ) -> (Vec<HttpRoute>, Vec<StreamRoute>) {
-        let status = if self.is_gateway_api { 500 } else { 503 };
-        let mut check = |to: &mut WeightedDestination, at: &Location, index: Option<usize>| {
-            if to.error.is_none()
-                && let Err((kind, reason)) = check_destination(to, services, caller)
-            {
-                // The proxy knows the endpoints itself.
-                to.error = (kind != Kind::NoEndpoints).then(|| DestinationError { status, reason: reason.clone() });
-                if to.error.is_some() || to.weight > 0 {
-                    findings.push(self.at_destination(at.finding(kind, reason), index));
-                }
-            }
-            to.error.is_none()
-        };
-        let (mut http, mut streams) = (self.http.clone(), self.streams.clone());
-        for (route, at) in &mut http {
-            if let Some(actions) = &mut route.actions {
-                actions.mirrors.retain_mut(|mirror| check(&mut mirror.destination, at, None));
-            }
-        }
-        let of_streams = streams.iter_mut().map(|(route, at)| (&mut route.destinations, at));
-        for (destinations, at) in http.iter_mut().map(|(route, at)| (&mut route.destinations, at)).chain(of_streams) {
-            let mut has_usable = false;
-            for (index, to) in destinations.iter_mut().enumerate() {
-                has_usable |= check(to, at, Some(index)) && to.weight > 0;
-            }
-            if has_usable && !self.is_gateway_api {
-                destinations.retain(|to| to.error.is_none());
-            }
-        }
-        (http.into_iter().map(|(route, _)| route).collect(), streams.into_iter().map(|(route, _)| route).collect())
     }
 }

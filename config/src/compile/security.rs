@@ -21,7 +21,7 @@ use isthmus_core::{
 
 pub(super) use self::targets::Lookup;
 use self::targets::Resolved;
-use super::{Finding, local_objects::NamespacePolicies, precedence::precedence, shared_objects::Outdated};
+use super::{Finding, local_objects::NamespacePolicies, precedence::precedence, shared_sources::Outdated};
 
 /// Istio's default root namespace. Unless one is configured, it counts beside the mesh's own, so that no mesh-wide policy
 /// is lost in a migration.

@@ -6,25 +6,24 @@ use std::{
 };
 
 use isthmus_core::{
-    model::{
-        self, ALL_CALLERS, CallerRouting, Endpoint, Endpoints, ExternalService, HostDefinition, Resource, Service,
-        TrafficPolicy, TransitExclusion,
-    },
+    model::{self, ALL_CALLERS, CallerRouting, Endpoint, Endpoints, Service, TrafficPolicy, TransitExclusion},
     name::ServiceName,
     statement::Content,
 };
 
 use super::{
     Inputs, ServiceFailover,
+    compiled_service::{CompiledService, Services},
     context::Context,
+    destinations,
     draft::{self, Draft},
     endpoints,
     finding::Finding,
     local_objects::{LocalObjects, Located},
     locality::ServiceLocality,
-    references::{self, Services},
+    references,
     remote::{Exported, Remotes},
-    routing::{LostHost, Routing, Rules},
+    rules::{LostHost, Routing, Rules},
     service_entry::Host,
     statements, traffic_distribution,
     workload_entries::{Candidates, WorkloadEntries},
@@ -76,24 +75,6 @@ impl<'a> Sources<'a> {
 pub(super) struct Addresses {
     pub(super) index: Option<u16>,
     pub(super) clusterset_ip: Option<Ipv4Addr>,
-}
-
-/// A compiled service, with what other services and the next compilation need.
-#[derive(Clone, Debug)]
-pub(super) struct CompiledService {
-    /// `None`: only other clusters have it.
-    pub(super) draft: Option<Draft>,
-    pub(super) is_imported: bool,
-    /// The service, without its routing.
-    pub(super) service: Service,
-    /// The labels of its endpoints in all clusters, as far as subsets select by them.
-    pub(super) endpoint_labels: BTreeSet<BTreeMap<String, String>>,
-    /// The keys of its export and summaries.
-    pub(super) content_keys: Vec<String>,
-    findings: Vec<Finding>,
-    pub(super) route_findings: Vec<Finding>,
-    /// The namespaces for which the feed has a routing of their own.
-    pub(super) callers: BTreeSet<String>,
 }
 
 /// What is compiled of a service besides the service itself.
@@ -160,39 +141,6 @@ impl CompiledService {
         true
     }
 
-    pub(super) fn is_defined(&self) -> bool {
-        self.draft.as_ref().is_some_and(|draft| draft.defined) || !self.definitions().is_empty()
-    }
-
-    fn definitions(&self) -> &[HostDefinition] {
-        self.draft.as_ref().map_or(&[], |draft| &draft.host.definitions)
-    }
-
-    /// Returns true for a host outside Kubernetes. It has no failover, and no resources that older releases know.
-    pub(super) fn is_external(&self) -> bool {
-        !self.definitions().is_empty() || !self.service.name.is_kubernetes()
-    }
-
-    /// Returns the resource for what [`Self::resolve`] made of the service.
-    pub(super) fn resource(&self, service: Service) -> Resource {
-        if !self.is_external() {
-            return Resource::Service(service);
-        }
-        Resource::ExternalService(Box::new(ExternalService { service, definitions: self.definitions().to_vec() }))
-    }
-
-    pub(super) fn is_exported(&self) -> bool {
-        self.draft.as_ref().is_some_and(|draft| draft.exported.is_some())
-    }
-
-    pub(super) fn address_index(&self) -> Option<u16> {
-        self.service.address_index
-    }
-
-    pub(super) fn routing(&self) -> Option<&Routing> {
-        self.draft.as_ref().map(|draft| &draft.routing)
-    }
-
     /// Returns the services that its routes lead to.
     pub(super) fn destinations(&self) -> impl Iterator<Item = &ServiceName> {
         self.routing().into_iter().flat_map(Routing::all).flat_map(|(_, rules)| rules.routes.services())
@@ -240,7 +188,7 @@ impl CompiledService {
 /// Returns all rules with their callers. The general rules come again for each namespace that alone has a subset to which
 /// they lead, as with a DestinationRule for an egress gateway.
 fn with_subset_owners<'a>(routing: &'a Routing, services: &'a Services) -> Vec<(Option<&'a str>, &'a Rules)> {
-    let owners = routing.general.routes.destinations().flat_map(|to| references::subset_owners(to, services));
+    let owners = routing.general.routes.destinations().flat_map(|to| destinations::subset_owners(to, services));
     let owners: BTreeSet<_> = owners.filter(|namespace| !routing.by_caller.contains_key(*namespace)).collect();
     routing.all().chain(owners.into_iter().map(|namespace| (Some(namespace), &routing.general))).collect()
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_core::name::ServiceName;
 
-use super::service::CompiledService;
+use super::compiled_service::CompiledService;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct ServiceIndex {

@@ -12,7 +12,7 @@ use super::{
     finding::{Finding, Kind},
     local_objects::Located,
     precedence::{Owners, claim, precedence},
-    shared_objects::{SharedOutput, SharedSources},
+    shared_sources::{SharedOutput, SharedSources},
     telemetry::mesh_config,
     workloads::selects,
 };

@@ -13,11 +13,14 @@ use isthmus_core::{
     statement::{ClusterInfo, Content, Export, ImportRules, REVOCATION_LIST_PREFIX, StateCount, Summary, TrustBundle},
 };
 
-use super::{Inputs, MAX_GROUPS, draft::Draft, is_ignored_label, local_objects::LocalObjects};
+use super::{Inputs, draft::Draft, local_objects::LocalObjects};
 use crate::resource::{
     Body,
     kubernetes::{Consent, MeshClusterSpec},
 };
+
+/// The maximum number of groups of a service that are published to other clusters. The rest are merged.
+pub const MAX_GROUPS: usize = 16;
 
 /// Returns the specifications of the local cluster's MeshCluster objects.
 pub(super) fn local_specs<'a>(
@@ -146,4 +149,20 @@ fn group_name((_, account, labels): &GroupKey) -> String {
     let texts = labels.iter().flat_map(|(label, value)| [label.as_str(), value.as_str()]);
     let texts = std::iter::once(account.as_str()).chain(texts);
     format!("{:016x}", fnv1a(texts.flat_map(|text| text.bytes().chain([0]))))
+}
+
+/// Returns true for labels that do not separate groups: those that differ by revision or node, and those that the mesh
+/// sets itself. A group has its zone already.
+fn is_ignored_label(label: &str) -> bool {
+    let of_revision = [
+        "pod-template-hash",
+        "controller-revision-hash",
+        "pod-template-generation",
+        "statefulset.kubernetes.io/pod-name",
+    ];
+    of_revision.contains(&label)
+        || label == "apps.kubernetes.io/pod-index"
+        || label == isthmus_core::request::priority::locality::NODE_LABEL
+        || label.starts_with("topology.kubernetes.io/")
+        || label.starts_with("isthmus.dev/")
 }

@@ -10,7 +10,7 @@ use isthmus_core::{
 use super::{
     finding::{Finding, Kind},
     local_objects::Located,
-    routing::Routing,
+    rules::Routing,
 };
 use crate::resource::Body;
 

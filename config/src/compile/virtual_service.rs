@@ -14,7 +14,7 @@ use super::{
     finding::{Finding, Kind},
     hosts::{self, resolve_host},
     local_objects::{LocalObjects, Located},
-    references::Location,
+    location::Location,
     route_list::Routes,
 };
 use crate::resource::{

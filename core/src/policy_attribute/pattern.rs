@@ -16,15 +16,20 @@ pub(crate) enum Value<'a> {
 
 /// A parsed value of a policy.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Pattern {
+pub enum Pattern {
     /// `*`: any text that is not empty.
     Present,
+    /// A text without a wildcard.
     Exact(String),
+    /// `text*`.
     Prefix(String),
+    /// `*text`.
     Suffix(String),
     /// The texts around any number of `*`. There are at least two.
     Glob(Vec<String>),
+    /// A path with `{*}` or `{**}`.
     Template(Template),
+    /// An address or a CIDR block.
     Network(IpNet),
 }
 
@@ -54,7 +59,7 @@ impl Pattern {
     }
 
     /// Returns true if it has a `*` that matches only itself.
-    pub(crate) fn has_literal_asterisk(&self) -> bool {
+    pub fn has_literal_asterisk(&self) -> bool {
         matches!(self, Self::Exact(text) | Self::Prefix(text) | Self::Suffix(text) if text.contains('*'))
     }
 

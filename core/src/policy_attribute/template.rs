@@ -7,7 +7,7 @@ const MAX_SEGMENTS: usize = 64;
 
 /// A path with at least one operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Template {
+pub struct Template {
     /// The segments before `{**}`, from the empty one before the first slash. `None` is `{*}`.
     pub(crate) segments: Vec<Option<String>>,
     /// The text after `{**}`, if the template has that operator.

@@ -9,7 +9,7 @@ use isthmus_core::model::{
 use super::super::{
     credentials::Secrets,
     finding::Kind,
-    shared_objects::{SharedOutput, SharedSources},
+    shared_sources::{SharedOutput, SharedSources},
 };
 use crate::resource::Body;
 

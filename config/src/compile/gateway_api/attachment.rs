@@ -13,7 +13,7 @@ use super::{
     status::{Condition, Parents, Status},
 };
 use crate::{
-    compile::{finding::Kind, local_objects::Located, shared_objects::SharedSources},
+    compile::{finding::Kind, local_objects::Located, shared_sources::SharedSources},
     resource::gateway_api::{GROUP, reference::ParentRef},
 };
 

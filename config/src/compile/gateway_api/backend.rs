@@ -7,7 +7,7 @@ use isthmus_core::{
 
 use super::{backend_tls, catalog::Catalog, problem::Problem};
 use crate::{
-    compile::{finding::Kind, local_objects::Located, shared_objects::SharedSources},
+    compile::{finding::Kind, local_objects::Located, shared_sources::SharedSources},
     resource::gateway_api::reference::Reference,
 };
 

@@ -15,9 +15,10 @@ use super::{
 };
 use crate::{
     compile::{
+        attached::targets,
         finding::Kind,
         local_objects::{LocalObjects, Located},
-        shared_objects::SharedSources,
+        shared_sources::SharedSources,
     },
     resource::gateway_api::{
         Spec,
@@ -37,16 +38,6 @@ type Policy<'a> = (&'a Located, &'a PolicySpec);
 fn as_policy(located: &Located) -> Option<Policy<'_>> {
     let Spec::BackendTls(spec) = spec_of(&located.object)? else { return None };
     Some((located, spec))
-}
-
-/// Returns the services of a policy, each with the name of a port.
-pub(super) fn targets<'a>(
-    spec: &'a PolicySpec,
-    namespace: &'a str,
-) -> impl Iterator<Item = (ServiceName, Option<&'a str>)> {
-    let services = spec.target_refs.iter().filter(|target| target.group.is_empty() && target.kind == "Service");
-    services
-        .filter_map(|target| Some((ServiceName::new(namespace, &target.name).ok()?, target.section_name.as_deref())))
 }
 
 /// Returns the services that have policies. They depend on ConfigMaps and Secrets.

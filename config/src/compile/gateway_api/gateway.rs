@@ -16,7 +16,7 @@ use super::{
     status::{ACCEPTED, CLASS, CONTROLLER, Condition, Deployment, GatewayStatus, INSECURE_FRONTEND, Patches, Status},
 };
 use crate::{
-    compile::{finding::Kind, local_objects::Located, shared_objects::SharedSources},
+    compile::{finding::Kind, local_objects::Located, shared_sources::SharedSources},
     resource::{
         config_map::CLASS_LABEL,
         gateway_api::gateway::{ClassSpec, FromNamespaces, GatewaySpec, Infrastructure, ValidationMode},

@@ -16,7 +16,10 @@ use super::{
     route::{RankedRule, Source, by_rank},
 };
 use crate::{
-    compile::{finding::Kind, local_objects::Located, route_list::Routes, shared_objects::SharedSources},
+    compile::{
+        attached::parent_service, finding::Kind, local_objects::Located, route_list::Routes,
+        shared_sources::SharedSources,
+    },
     resource::{
         Body,
         gateway_api::reference::ParentRef,
@@ -26,11 +29,6 @@ use crate::{
 
 /// Ports of a service; `None` stands for all.
 type Ports = BTreeSet<Option<u16>>;
-
-pub(super) fn parent_service(parent: &ParentRef, namespace: &str) -> Option<ServiceName> {
-    let service = ServiceName::new(parent.namespace.as_deref().unwrap_or(namespace), &parent.name);
-    service.ok().filter(|_| parent.is_service())
-}
 
 /// Merges the routes among `objects`. `of_service` are all objects for the service.
 pub(in crate::compile) fn mesh_routes(

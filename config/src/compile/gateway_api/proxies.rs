@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     compile::{
-        finding::Kind, hosts::resolve_host, local_objects::Located, shared_objects::SharedSources, workloads::selects,
+        finding::Kind, hosts::resolve_host, local_objects::Located, shared_sources::SharedSources, workloads::selects,
     },
     resource::{gateway_api::gateway::GatewaySpec, kubernetes::TargetPort},
 };

@@ -18,7 +18,7 @@ use super::{
     problem::Problem,
 };
 use crate::{
-    compile::{local_objects::Located, references::Location},
+    compile::{local_objects::Located, location::Location},
     resource::gateway_api::{
         Spec,
         route::{BackendRef, Match, RouteKind, RouteSpec, Rule},

@@ -15,7 +15,7 @@ use super::super::{
     hosts::is_exported,
     local_objects::{LocalObjects, Located},
     precedence::precedence,
-    shared_objects::SharedSources,
+    shared_sources::SharedSources,
     virtual_service,
 };
 use crate::resource::{

@@ -8,7 +8,7 @@ use isthmus_core::{
     name::SYSTEM_NAMESPACE,
 };
 
-use super::super::{finding::Kind, shared_objects::SharedSources};
+use super::super::{finding::Kind, shared_sources::SharedSources};
 use crate::resource::{
     Body,
     istio::gateway::GatewaySpec,

@@ -14,7 +14,7 @@ use isthmus_core::{
 use super::super::{
     finding::{Finding, Kind},
     local_objects::Located,
-    shared_objects::SharedSources,
+    shared_sources::SharedSources,
 };
 use crate::resource::{
     ingress::{Backend, IngressSpec, Path},

@@ -7,7 +7,7 @@ use isthmus_core::{
 
 use super::super::{
     credentials::Secrets, finding::Kind, local_objects::Located, protocol::protocol_of_entry, server_tls::TlsCompiler,
-    shared_objects::SharedOutput,
+    shared_sources::SharedOutput,
 };
 use crate::resource::istio::sidecar::{IngressListenerSpec, SidecarSpec};
 

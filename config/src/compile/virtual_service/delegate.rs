@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::{
     compile::{
         finding::Kind,
-        shared_objects::{SharedOutput, SharedSources},
+        shared_sources::{SharedOutput, SharedSources},
     },
     resource::{
         Body,

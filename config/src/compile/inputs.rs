@@ -1,0 +1,118 @@
+//! What a compilation reads, and the indexes by which it finds what has changed.
+
+use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
+
+use isthmus_core::{
+    model::{ClusterHealth, EndpointState},
+    name::{ClusterName, EndpointId, Locality, MeshDomain, ServiceName, SpiffeId, TrustDomain},
+    statement::{GatewayAddresses, content_index::ContentIndex},
+    telemetry::MeshConfig,
+};
+
+use super::AddressIndexes;
+use crate::resource::Files;
+
+/// The inputs of a compilation.
+pub struct Inputs<'a> {
+    /// The settings of the local cluster.
+    pub local_cluster: &'a LocalCluster,
+    /// The local objects.
+    pub files: &'a Arc<Files>,
+    /// Registered workloads.
+    pub workloads: &'a [Arc<Workload>],
+    /// Remote clusters by name.
+    pub remote_clusters: &'a BTreeMap<ClusterName, RemoteInput>,
+    /// Address indexes from earlier compilations. Services keep them.
+    pub address_indexes: &'a AddressIndexes,
+    /// The time in Unix milliseconds.
+    pub now_ms: u64,
+    /// The operators of the mesh.
+    pub operators: &'a [ClusterName],
+    /// When each local policy was first read, in Unix milliseconds, by `namespace/name`.
+    pub first_seen_ms: &'a BTreeMap<String, u64>,
+    /// Clusters that services are pinned to, by service.
+    pub pins: &'a BTreeMap<ServiceName, Vec<ClusterName>>,
+}
+
+/// The settings of the local cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LocalCluster {
+    /// The domain of the mesh.
+    pub mesh: MeshDomain,
+    /// The cluster's name.
+    pub cluster: ClusterName,
+    /// Its region.
+    pub region: String,
+    /// Its zones.
+    pub zones: Vec<String>,
+    /// The locations of its nodes, by name. If a node has no region, the cluster's is used.
+    pub nodes: BTreeMap<String, Locality>,
+    /// The addresses of its gateways for local sidecars (15444).
+    pub gateways: Vec<SocketAddr>,
+    /// The addresses of its gateways for other clusters (15443).
+    pub advertised_gateways: GatewayAddresses,
+    /// The address of its federation member (15050).
+    pub federation_member: Option<SocketAddr>,
+    /// Its root certificates, DER in base64.
+    pub roots: Vec<String>,
+    /// Its certificate revocation lists, DER in base64.
+    pub revocation_lists: Vec<String>,
+    /// Its telemetry providers, unless a file has them.
+    pub mesh_config: MeshConfig,
+}
+
+/// A workload, as its sidecar registered it, or a pod for which no sidecar has.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Workload {
+    /// Its name.
+    pub id: EndpointId,
+    /// Its identity. The namespace is that of the pod.
+    pub identity: SpiffeId,
+    /// Its labels.
+    pub labels: BTreeMap<String, String>,
+    /// The address at which its sidecar accepts mesh connections.
+    pub address: SocketAddr,
+    /// Its region and zone.
+    pub locality: Locality,
+    /// Its state.
+    pub state: EndpointState,
+    /// Relative weight.
+    pub weight: u32,
+    /// The ports of its containers by name, if known. Services may refer to them.
+    pub ports: BTreeMap<String, u16>,
+    /// Whether it has a sidecar.
+    pub sidecar: SidecarState,
+}
+
+/// Whether a workload has a sidecar.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum SidecarState {
+    /// Its sidecar has registered.
+    #[default]
+    Registered,
+    /// Its sidecar has registered, and is of a release that does not enforce security policies.
+    Older,
+    /// Its sidecar has not registered. It is no endpoint, so that nothing reaches it in plaintext.
+    Unregistered,
+    /// It has none. Clients connect to the application itself.
+    Absent,
+}
+
+/// A remote cluster: its verified statements, and the decisions on it.
+#[derive(Clone, Debug, PartialEq)]
+pub struct RemoteInput {
+    /// Its trust domain, from its join entry.
+    pub trust_domain: TrustDomain,
+    /// Its root certificates when it joined, DER in base64.
+    pub roots: Vec<String>,
+    /// Its current statements.
+    pub contents: Arc<ContentIndex>,
+    /// The part of its traffic that it gets, 0 to 1.
+    pub share: f64,
+    /// Its health.
+    pub health: ClusterHealth,
+    /// The estimated round trip, in microseconds.
+    pub rtt_us: u64,
+    /// True if it has been down for so long that its endpoints are removed.
+    pub stale: bool,
+}

@@ -1,0 +1,105 @@
+//! The input and output of a compiler of objects that are not for one service, and the record of what it has read.
+
+use std::{cell::RefCell, collections::BTreeSet, sync::Arc};
+
+use isthmus_core::{
+    model::{HttpRoute, Resource, StreamRoute, WeightedDestination},
+    name::ServiceName,
+};
+
+use super::{
+    Finding, Inputs, LocalCluster, Workload,
+    compiled_service::{CompiledService, Services},
+    destinations,
+    finding::Kind,
+    gateway_api::status::Statuses,
+    local_objects::{LocalObjects, Located},
+    route_list::Routes,
+};
+
+/// What a compiler reads. Services and their objects must be read through the methods, which note that.
+pub(super) struct SharedSources<'a> {
+    pub(super) local_cluster: &'a LocalCluster,
+    pub(super) objects: &'a LocalObjects,
+    workloads: &'a [Arc<Workload>],
+    services: &'a Services,
+    read: RefCell<Read>,
+}
+
+/// What a compiler produces.
+#[derive(Clone, Debug, Default)]
+pub(super) struct SharedOutput {
+    pub(super) resources: Vec<Resource>,
+    pub(super) findings: Vec<Finding>,
+    pub(super) gateway_statuses: Option<Arc<Statuses>>,
+}
+
+/// What has changed since the last compilation.
+pub(super) struct Outdated<'a> {
+    pub(super) shared: bool,
+    /// The namespaces in which workloads changed.
+    pub(super) workloads: &'a BTreeSet<String>,
+    pub(super) services: &'a BTreeSet<ServiceName>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Read {
+    workloads: bool,
+    services: BTreeSet<ServiceName>,
+    namespaces: BTreeSet<String>,
+}
+
+impl<'a> SharedSources<'a> {
+    pub(super) fn new(inputs: &Inputs<'a>, objects: &'a LocalObjects, services: &'a Services) -> Self {
+        let Inputs { local_cluster, workloads, .. } = *inputs;
+        Self { local_cluster, objects, workloads, services, read: RefCell::default() }
+    }
+
+    /// Returns what the compiler has read.
+    pub(super) fn into_read(self) -> Read {
+        self.read.into_inner()
+    }
+
+    pub(super) fn workloads(&self) -> &'a [Arc<Workload>] {
+        self.read.borrow_mut().workloads = true;
+        self.workloads
+    }
+
+    pub(super) fn service(&self, name: &ServiceName) -> Option<&'a CompiledService> {
+        self.read.borrow_mut().services.insert(name.clone());
+        self.services.get(name).map(AsRef::as_ref)
+    }
+
+    pub(super) fn objects_of(&self, name: &ServiceName) -> &'a [Located] {
+        self.read.borrow_mut().services.insert(name.clone());
+        self.objects.of_service(name)
+    }
+
+    pub(super) fn services_in(&self, namespace: &str) -> impl Iterator<Item = &'a CompiledService> {
+        self.read.borrow_mut().namespaces.insert(namespace.to_owned());
+        self.services.iter().filter(move |(name, _)| name.namespace() == namespace).map(|(_, service)| &**service)
+    }
+
+    pub(super) fn check_destination(&self, to: &WeightedDestination) -> Result<(), (Kind, String)> {
+        self.read.borrow_mut().services.insert(to.service.clone());
+        destinations::check_destination(to, self.services, None)
+    }
+
+    /// Checks the destinations of routes, as [`Routes::resolve`] does.
+    pub(super) fn resolve(
+        &self,
+        routes: &Routes,
+        caller: Option<&str>,
+        findings: &mut Vec<Finding>,
+    ) -> (Vec<HttpRoute>, Vec<StreamRoute>) {
+        self.read.borrow_mut().services.extend(routes.services().cloned());
+        routes.resolve(self.services, caller, findings)
+    }
+}
+
+impl Read {
+    pub(super) fn is_outdated(&self, outdated: &Outdated<'_>) -> bool {
+        let was_read = |name: &ServiceName| self.services.contains(name) || self.namespaces.contains(name.namespace());
+        outdated.shared || !outdated.workloads.is_empty() && self.workloads || outdated.services.iter().any(was_read)
+    }
+}
