@@ -56,3 +56,10 @@ debian_packages() {
 markdown_parser() {
     "$tools_dir/bin/python3" -c 'import markdown_it' 2>/dev/null || package markdown-it-py 4.3.0
 }
+
+# trial_release ARGUMENTS... installs what release/build needs to package binaries that exist, and runs it.
+trial_release() {
+    debian_commands readelf:binutils mmdebstrap:mmdebstrap
+    [ -e /usr/share/keyrings/debian-archive-keyring.gpg ] || debian_packages debian-archive-keyring
+    release/build "$@"
+}
