@@ -7,7 +7,7 @@
 
 use std::{collections::BTreeMap, hint::black_box, time::Instant};
 
-use isthmus_config::{compile::authorization::policy, resource::Metadata};
+use isthmus_config::{compile::security::authorization::policy, resource::Metadata};
 use isthmus_core::{
     model::security::{Applied, Security, Target, Targeted},
     name::SpiffeId,

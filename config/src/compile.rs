@@ -13,70 +13,46 @@
 //! rules, policies ► context: changes concern all services             ▼
 //!                   service: draft, endpoints, failover ─► references: routes ─► resources, statements, findings
 //! ```
+//!
+//! | module | content |
+//! | --- | --- |
+//! | `inputs` | the objects, workloads and remote clusters, indexed by what depends on them |
+//! | `service` | one service, with its ports and endpoints |
+//! | [`routing`] | its routes, subsets and traffic policy for each caller, and Sidecar objects |
+//! | `failover` | its failover policy and tiers |
+//! | [`ingress`] | Istio's Gateways, Ingresses and the Gateway API |
+//! | `filters`, [`security`], `telemetry` | the policies that select workloads |
+//! | `shared`, `shared_objects`, `shared_sources` | what belongs to no service, and when it is compiled again |
+//! | `statements` | what the local cluster publishes |
+//! | `check`, [`finding`] | the faults of objects |
+//! | `compilation`, `compiled` | the steps of one run, and its output |
 
-mod added_ports;
-mod address_indexes;
-mod attached;
-pub mod authorization;
 mod check;
 mod compilation;
 mod compiled;
-mod compiled_service;
-mod consumers;
-mod context;
-mod credentials;
-mod destination_rules;
-mod destinations;
-mod draft;
-mod endpoints;
-mod envoy_filter;
 mod failover;
 mod filters;
 pub mod finding;
-pub mod gateway_api;
-mod global;
-mod hosts;
-mod ineffective_limits;
-mod ingress;
+pub mod ingress;
 mod inputs;
-mod kubernetes_ingress;
-mod local_objects;
-pub mod locality;
-mod location;
-mod objectives;
-mod overridden;
-mod precedence;
-mod protocol;
-mod rate_limit;
-mod references;
-mod remote;
-mod route_list;
-mod routing;
-mod rules;
-mod security;
-mod server_tls;
+pub mod routing;
+pub mod security;
 mod service;
-mod service_entry;
-mod service_index;
 mod shared;
 mod shared_objects;
 mod shared_sources;
-mod sidecar;
-mod slices;
 mod statements;
 mod telemetry;
-mod traffic_distribution;
-mod virtual_service;
-mod workload_entries;
-mod workloads;
 
 pub use self::{
-    address_indexes::{AddressIndexes, REUSE_AFTER},
     compilation::Compilation,
     compiled::{Compiled, Contents, Resources},
     failover::{FailoverByService, ServiceFailover},
     finding::Finding,
-    inputs::{Inputs, LocalCluster, RemoteInput, SidecarState, Workload},
+    inputs::{
+        Inputs, LocalCluster, RemoteInput, SidecarState, Workload,
+        address_indexes::{AddressIndexes, REUSE_AFTER},
+    },
     statements::MAX_GROUPS,
 };
 pub use crate::resource::Files;

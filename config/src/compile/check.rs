@@ -6,13 +6,11 @@ use isthmus_core::{name::ServiceName, service_address};
 
 use super::{
     FailoverByService, Finding, Workload,
-    compiled_service::{CompiledService, Services},
-    context::Context,
+    failover::{ineffective_limits, overridden},
     finding::Kind,
-    ineffective_limits,
-    local_objects::LocalObjects,
-    overridden, references,
-    service_index::ServiceIndex,
+    inputs::{context::Context, local_objects::LocalObjects, service_index::ServiceIndex},
+    routing::references,
+    service::compiled_service::{CompiledService, Services},
 };
 
 /// The most services that are reported for having no address. Thousands of equal findings would hide all others.
@@ -53,7 +51,7 @@ fn lost_hosts(services: &[&CompiledService]) -> Vec<Finding> {
     let mut by_object = BTreeMap::<(&str, Option<usize>), usize>::new();
     let lost = || services.iter().flat_map(|service| service.lost_hosts());
     lost().for_each(|lost| *by_object.entry((&lost.finding.file, lost.finding.position)).or_default() += 1);
-    let finding = |lost: &super::rules::LostHost| {
+    let finding = |lost: &super::routing::rules::LostHost| {
         let count = by_object.get(&(lost.finding.file.as_str(), lost.finding.position)).copied().unwrap_or_default();
         let kind = if count >= lost.hosts { Kind::Conflicted } else { Kind::Invalid };
         Finding { kind, ..lost.finding.clone() }

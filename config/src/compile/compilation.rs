@@ -16,21 +16,25 @@ use isthmus_core::{
 
 use super::{
     Compiled, Finding, Inputs, check,
-    compiled_service::{CompiledService, Services},
-    context::Context,
-    draft::Draft,
-    gateway_api,
-    local_objects::{Changes, LocalObjects},
-    remote::Remotes,
+    ingress::gateway_api,
+    inputs::{
+        context::Context,
+        local_objects::{Changes, LocalObjects},
+        remote::Remotes,
+        service_index::ServiceIndex,
+        workloads::Workloads,
+    },
     security,
-    service::{Addresses, Outputs, Sources},
-    service_index::ServiceIndex,
+    service::{
+        Addresses, Outputs, Sources,
+        compiled_service::{CompiledService, Services},
+        draft::Draft,
+        workload_entries::WorkloadEntries,
+    },
     shared,
     shared_objects::SharedObjects,
     shared_sources::Outdated,
     telemetry,
-    workload_entries::WorkloadEntries,
-    workloads::Workloads,
 };
 
 /// A compilation, with what the next one needs. The default is one of nothing.

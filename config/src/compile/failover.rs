@@ -1,5 +1,8 @@
 //! Finds the failover policy of each service, its tiers of clusters, and the clusters that must not give it transit.
 
+pub(super) mod ineffective_limits;
+pub(super) mod overridden;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -22,10 +25,12 @@ use isthmus_core::{
 
 use super::{
     Inputs,
-    draft::Draft,
-    local_objects::{LocalObjects, Located},
-    locality::ServiceLocality,
-    remote::Exported,
+    inputs::{
+        local_objects::{LocalObjects, Located},
+        remote::Exported,
+    },
+    routing::locality::ServiceLocality,
+    service::draft::Draft,
     statements,
 };
 use crate::resource::{Body, Object};

@@ -1,5 +1,8 @@
 //! Compiles RateLimits and EnvoyFilters into the filters of each namespace. An object applies whole or not at all.
 
+pub(super) mod envoy_filter;
+pub(super) mod rate_limit;
+
 use std::collections::BTreeMap;
 
 use isthmus_core::{
@@ -8,11 +11,10 @@ use isthmus_core::{
 };
 
 use super::{
-    envoy_filter,
+    filters::{envoy_filter, rate_limit},
     finding::Kind,
-    local_objects::Located,
-    precedence::precedence,
-    rate_limit,
+    inputs::local_objects::Located,
+    routing::precedence::precedence,
     shared_sources::{SharedOutput, SharedSources},
     telemetry::mesh_config,
 };

@@ -2,7 +2,11 @@
 
 mod binding;
 mod conflicts;
+pub(super) mod credentials;
+pub mod gateway_api;
+pub(super) mod kubernetes_ingress;
 mod proxies;
+pub(super) mod server_tls;
 
 use std::collections::BTreeMap;
 
@@ -15,10 +19,9 @@ use isthmus_core::model::{
 use self::binding::Binding;
 pub(super) use self::proxies::ServicesByNamespace;
 use super::{
-    credentials::Secrets,
     finding::Kind,
-    local_objects::Located,
-    server_tls::TlsCompiler,
+    ingress::{credentials::Secrets, server_tls::TlsCompiler},
+    inputs::local_objects::Located,
     shared_sources::{SharedOutput, SharedSources},
     telemetry,
 };

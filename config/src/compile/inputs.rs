@@ -1,5 +1,17 @@
 //! What a compilation reads, and the indexes by which it finds what has changed.
 
+pub(super) mod address_indexes;
+pub(super) mod attached;
+pub(super) mod consumers;
+pub(super) mod context;
+pub(super) mod global;
+pub(super) mod hosts;
+pub(super) mod local_objects;
+pub(super) mod location;
+pub(super) mod remote;
+pub(super) mod service_index;
+pub(super) mod workloads;
+
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
 
 use isthmus_core::{

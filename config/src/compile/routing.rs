@@ -7,6 +7,17 @@
 //! `isthmus-system`. Of two objects in one namespace the one with the more specific host counts, then the older one, then
 //! the first by name. `exportTo` narrows the callers of an object further.
 
+pub(super) mod destination_rules;
+pub(super) mod destinations;
+pub mod locality;
+pub(super) mod precedence;
+pub(super) mod references;
+pub(super) mod route_list;
+pub(super) mod rules;
+pub(super) mod sidecar;
+pub(super) mod traffic_distribution;
+pub(super) mod virtual_service;
+
 use std::collections::BTreeSet;
 
 use isthmus_core::{
@@ -16,14 +27,20 @@ use isthmus_core::{
 };
 
 use super::{
-    added_ports, destination_rules,
     finding::{Finding, Kind},
-    gateway_api, hosts,
-    local_objects::{LocalObjects, Located},
-    precedence::{Owners, claim, precedence},
-    route_list::Routes,
-    rules::{LostHost, Routing, Rules},
-    virtual_service,
+    ingress::gateway_api,
+    inputs::{
+        hosts,
+        local_objects::{LocalObjects, Located},
+    },
+    routing::{
+        destination_rules,
+        precedence::{Owners, claim, precedence},
+        route_list::Routes,
+        rules::{LostHost, Routing, Rules},
+        virtual_service,
+    },
+    service::added_ports,
 };
 use crate::resource::{Body, istio::MESH};
 

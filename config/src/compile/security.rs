@@ -3,6 +3,7 @@
 //! A scope is the mesh (`None`) or a namespace. Its resource is built again only if its policies, their targets or the
 //! settings changed.
 
+pub mod authorization;
 mod coverage;
 mod peers;
 mod policies;
@@ -21,7 +22,9 @@ use isthmus_core::{
 
 pub(super) use self::targets::Lookup;
 use self::targets::Resolved;
-use super::{Finding, local_objects::NamespacePolicies, precedence::precedence, shared_sources::Outdated};
+use super::{
+    Finding, inputs::local_objects::NamespacePolicies, routing::precedence::precedence, shared_sources::Outdated,
+};
 
 /// Istio's default root namespace. Unless one is configured, it counts beside the mesh's own, so that no mesh-wide policy
 /// is lost in a migration.

@@ -1,5 +1,15 @@
 //! Compiles one service.
 
+pub(super) mod added_ports;
+pub(super) mod compiled_service;
+pub(super) mod draft;
+pub(super) mod endpoints;
+pub(super) mod objectives;
+pub(super) mod protocol;
+pub(super) mod service_entry;
+pub(super) mod slices;
+pub(super) mod workload_entries;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::Ipv4Addr,
@@ -13,21 +23,28 @@ use isthmus_core::{
 
 use super::{
     Inputs, ServiceFailover,
-    compiled_service::{CompiledService, Services},
-    context::Context,
-    destinations,
-    draft::{self, Draft},
-    endpoints,
     finding::Finding,
-    local_objects::{LocalObjects, Located},
-    locality::ServiceLocality,
-    references,
-    remote::{Exported, Remotes},
-    rules::{LostHost, Routing, Rules},
-    service_entry::Host,
-    statements, traffic_distribution,
-    workload_entries::{Candidates, WorkloadEntries},
-    workloads::{self, Workloads},
+    inputs::{
+        context::Context,
+        local_objects::{LocalObjects, Located},
+        remote::{Exported, Remotes},
+        workloads::{self, Workloads},
+    },
+    routing::{
+        destinations,
+        locality::ServiceLocality,
+        references,
+        rules::{LostHost, Routing, Rules},
+        traffic_distribution,
+    },
+    service::{
+        compiled_service::{CompiledService, Services},
+        draft::{self, Draft},
+        endpoints,
+        service_entry::Host,
+        workload_entries::{Candidates, WorkloadEntries},
+    },
+    statements,
 };
 use crate::resource::Body;
 

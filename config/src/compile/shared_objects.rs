@@ -6,15 +6,16 @@ use std::{collections::BTreeSet, sync::Arc};
 use isthmus_core::model::Resource;
 
 use super::{
-    Finding, Inputs, LocalCluster,
-    compiled_service::Services,
-    destination_rules, filters,
-    gateway_api::{self, status::Statuses},
-    ingress, kubernetes_ingress,
-    local_objects::LocalObjects,
+    Finding, Inputs, LocalCluster, filters,
+    ingress::{
+        self,
+        gateway_api::{self, status::Statuses},
+        kubernetes_ingress,
+    },
+    inputs::local_objects::LocalObjects,
+    routing::{destination_rules, sidecar, virtual_service::delegate},
+    service::compiled_service::Services,
     shared_sources::{Outdated, Read, SharedOutput, SharedSources},
-    sidecar,
-    virtual_service::delegate,
 };
 
 const COMPILERS: [fn(&SharedSources<'_>, &mut SharedOutput); 7] = [

@@ -9,12 +9,11 @@ use isthmus_core::{
 
 use super::{
     Finding, Inputs, LocalCluster, Workload,
-    compiled_service::{CompiledService, Services},
-    destinations,
     finding::Kind,
-    gateway_api::status::Statuses,
-    local_objects::{LocalObjects, Located},
-    route_list::Routes,
+    ingress::gateway_api::status::Statuses,
+    inputs::local_objects::{LocalObjects, Located},
+    routing::{destinations, route_list::Routes},
+    service::compiled_service::{CompiledService, Services},
 };
 
 /// What a compiler reads. Services and their objects must be read through the methods, which note that.

@@ -13,7 +13,7 @@ use isthmus_core::{
     statement::{ClusterInfo, Content, Export, ImportRules, REVOCATION_LIST_PREFIX, StateCount, Summary, TrustBundle},
 };
 
-use super::{Inputs, draft::Draft, local_objects::LocalObjects};
+use super::{Inputs, inputs::local_objects::LocalObjects, service::draft::Draft};
 use crate::resource::{
     Body,
     kubernetes::{Consent, MeshClusterSpec},

@@ -17,7 +17,7 @@ use isthmus_core::{
 use super::{
     Inputs,
     finding::{Finding, Kind},
-    local_objects::{LocalObjects, Located},
+    inputs::local_objects::{LocalObjects, Located},
 };
 use crate::resource::Body;
 

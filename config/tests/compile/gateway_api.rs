@@ -3,7 +3,7 @@
 use isthmus_config::{
     compile::{
         Compilation, Compiled,
-        gateway_api::status::{Condition, Status},
+        ingress::gateway_api::status::{Condition, Status},
     },
     resource::parse_documents,
 };

@@ -4,7 +4,7 @@
 mod test_call;
 
 use isthmus_config::{
-    compile::authorization::policy,
+    compile::security::authorization::policy,
     resource::{Metadata, istio::authorization_policy::AuthorizationPolicySpec},
 };
 use isthmus_core::{

@@ -11,7 +11,8 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 pub use isthmus_config::compile::Contents;
 use isthmus_config::{
     compile::{
-        AddressIndexes, Compilation, FailoverByService, Inputs, RemoteInput, Resources, gateway_api::status::Statuses,
+        AddressIndexes, Compilation, FailoverByService, Inputs, RemoteInput, Resources,
+        ingress::gateway_api::status::Statuses,
     },
     resource::Body,
 };

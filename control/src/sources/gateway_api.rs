@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, path::Path, sync::Arc};
 
-use isthmus_config::compile::gateway_api::status::{Status, Statuses};
+use isthmus_config::compile::ingress::gateway_api::status::{Status, Statuses};
 use isthmus_inject::{Values, inject_template};
 use isthmus_kubernetes::{
     Cache, Kind,

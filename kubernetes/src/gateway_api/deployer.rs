@@ -7,7 +7,7 @@ use std::{
 };
 
 use futures_util::StreamExt;
-use isthmus_config::compile::gateway_api::status::Deployment;
+use isthmus_config::compile::ingress::gateway_api::status::Deployment;
 use isthmus_runtime::errors::root_cause;
 use kube::{
     Api, Client, ResourceExt,

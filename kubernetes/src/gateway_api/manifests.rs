@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use isthmus_config::compile::gateway_api::status::{Deployment, GATEWAY_LABEL};
+use isthmus_config::compile::ingress::gateway_api::status::{Deployment, GATEWAY_LABEL};
 use serde_json::{Value, json};
 
 use super::strategic_merge::merge;

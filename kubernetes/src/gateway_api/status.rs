@@ -4,7 +4,7 @@
 use std::net::IpAddr;
 
 use isthmus_config::{
-    compile::gateway_api::status::{
+    compile::ingress::gateway_api::status::{
         CONTROLLER, Condition, GatewayStatus, INSECURE_FRONTEND, PROGRAMMED, Parents, Status,
     },
     resource::gateway_api::GROUP,

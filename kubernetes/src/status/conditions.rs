@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-pub use isthmus_config::compile::gateway_api::status::{ACCEPTED, PROGRAMMED, RESOLVED_REFS};
+pub use isthmus_config::compile::ingress::gateway_api::status::{ACCEPTED, PROGRAMMED, RESOLVED_REFS};
 use k8s_openapi::jiff::Timestamp;
 use kube::core::DynamicObject;
 use serde::Deserialize;

@@ -12,11 +12,12 @@ use isthmus_core::{
 
 use super::super::{
     finding::{Finding, Kind},
-    hosts::is_exported,
-    local_objects::{LocalObjects, Located},
-    precedence::precedence,
+    inputs::{
+        hosts::is_exported,
+        local_objects::{LocalObjects, Located},
+    },
+    routing::{precedence::precedence, virtual_service},
     shared_sources::SharedSources,
-    virtual_service,
 };
 use crate::resource::{
     Body,

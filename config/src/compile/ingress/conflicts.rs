@@ -7,7 +7,7 @@ use isthmus_core::model::ingress::TARGET_PORTS;
 use super::{
     super::{
         finding::{Finding, Kind},
-        local_objects::Located,
+        inputs::local_objects::Located,
     },
     binding::split_host,
     proxies,

@@ -36,12 +36,12 @@ pub(super) fn namespace<'a>(gateway: &GatewaySpec, own: &'a str) -> &'a str {
 
 /// The Services of the namespaces that were read so far.
 #[derive(Default)]
-pub(in crate::compile) struct ServicesByNamespace<'a>(BTreeMap<&'a str, Vec<&'a ServiceSpec>>);
+pub(crate) struct ServicesByNamespace<'a>(BTreeMap<&'a str, Vec<&'a ServiceSpec>>);
 
 impl<'a> ServicesByNamespace<'a> {
     /// Returns the Services that may lead the ports of a Gateway in a namespace to other ones. `report` gets the faults of
     /// its selector.
-    pub(in crate::compile) fn target_ports(
+    pub(crate) fn target_ports(
         &mut self,
         sources: &SharedSources<'a>,
         (namespace, selector): (&'a str, &Labels),

@@ -15,7 +15,7 @@ use crate::{
     compile::{
         SidecarState, Workload,
         finding::{Finding, Kind, join_names},
-        workloads::{NamespaceWorkloads, Workloads, selects},
+        inputs::workloads::{NamespaceWorkloads, Workloads, selects},
     },
     resource::{Body, istio::security::SecuritySpec},
 };

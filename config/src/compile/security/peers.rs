@@ -5,8 +5,7 @@ use isthmus_core::model::security::{MtlsMode, PeerPolicy};
 use crate::{
     compile::{
         finding::{Finding, Kind},
-        local_objects::Located,
-        workloads::selects,
+        inputs::{local_objects::Located, workloads::selects},
     },
     resource::istio::peer_authentication::{Mode, PeerAuthenticationSpec},
 };

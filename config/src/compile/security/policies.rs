@@ -9,9 +9,9 @@ use serde::Serialize;
 use super::{peers, targets::Resolved};
 use crate::{
     compile::{
-        authorization::{self, DRY_RUN, is_dry_run},
         finding::{Finding, Kind},
-        local_objects::Located,
+        inputs::local_objects::Located,
+        security::authorization::{self, DRY_RUN, is_dry_run},
     },
     resource::{
         Body,

@@ -11,9 +11,11 @@ use isthmus_core::{
 use crate::{
     compile::{
         finding::{Finding, Kind},
-        gateway_api::status::{GATEWAY_LABEL, Status, Statuses},
-        local_objects::{LocalObjects, Located},
-        workloads::Workloads,
+        ingress::gateway_api::status::{GATEWAY_LABEL, Status, Statuses},
+        inputs::{
+            local_objects::{LocalObjects, Located},
+            workloads::Workloads,
+        },
     },
     resource::{
         Body,
@@ -34,10 +36,10 @@ pub(super) struct Resolved {
 }
 
 /// What a policy may refer to.
-pub(in crate::compile) struct Lookup<'a> {
-    pub(in crate::compile) objects: &'a LocalObjects,
-    pub(in crate::compile) workloads: &'a Workloads,
-    pub(in crate::compile) gateways: &'a Statuses,
+pub(crate) struct Lookup<'a> {
+    pub(crate) objects: &'a LocalObjects,
+    pub(crate) workloads: &'a Workloads,
+    pub(crate) gateways: &'a Statuses,
 }
 
 type Found = Result<Vec<Target>, (Kind, String)>;

@@ -1,0 +1,111 @@
+//! Translates the `match` of a patch, which names parts of the configuration that Istio generates, and Envoy's own
+//! matchers into conditions on requests.
+
+use isthmus_core::model::{
+    Pattern, StringMatch,
+    filter::{Condition, Direction, Level, Property},
+};
+
+use super::node::{Node, Translated};
+use crate::compile::filters::rate_limit::host;
+
+const CONTEXTS: [(&str, &[Direction]); 4] = [
+    ("ANY", &[Direction::Inbound, Direction::Outbound, Direction::Ingress]),
+    ("SIDECAR_INBOUND", &[Direction::Inbound]),
+    ("SIDECAR_OUTBOUND", &[Direction::Outbound]),
+    ("GATEWAY", &[Direction::Ingress]),
+];
+const CONNECTION_MANAGER: [(&str, ()); 2] =
+    [("envoy.filters.network.http_connection_manager", ()), ("envoy.http_connection_manager", ())];
+
+/// Returns the requests that a patch is for.
+pub(super) fn scope(written: &Node<'_>, level: Level) -> Translated<(Vec<Direction>, Vec<Condition>)> {
+    let mut directions = written.get("context").choice(&CONTEXTS)?.to_vec();
+    let is_ingress = directions == [Direction::Ingress];
+    // Istio's ingress listens for the ports 80 and 443 on 8080 and 8443, and patches name those.
+    let port = |property, number: u16| {
+        let public = (is_ingress && matches!(number, 8080 | 8443)).then(|| number - 8000);
+        Condition::equals(property, public.into_iter().chain([number]))
+    };
+    let part = written.get(if level == Level::Listener { "listener" } else { "route_configuration" });
+    let number = part.get("port_number").optional(Node::number)?.filter(|number| *number != 0);
+    let mut conditions = Vec::from_iter(number.map(|number| port(Property::TargetPort, number)));
+    if level == Level::Listener {
+        part.at("filter_chain.filter.name").choice(&CONNECTION_MANAGER)?;
+        part.at("filter_chain.filter").ignore(&["sub_filter"]);
+        return Ok((directions, conditions));
+    }
+    if let Some((name, number)) = virtual_host(&part.at("vhost.name"))? {
+        directions.retain(|direction| (*direction == Direction::Inbound) == name.is_none());
+        conditions.push(port(Property::Port, number));
+        conditions.extend(name.map(|name| Condition::new(Property::Host, [host(&name)])));
+    }
+    part.at("vhost.route.action").choice(&[("ANY", ()), ("ROUTE", ())])?;
+    let route = part.at("vhost.route.name").text_or("")?;
+    if level == Level::Route && !route.is_empty() && (route != "default" || directions != [Direction::Inbound]) {
+        directions.retain(|direction| *direction != Direction::Inbound || route == "default");
+        conditions.push(Condition::equals(Property::RouteName, [route]));
+    }
+    if directions.is_empty() {
+        return written
+            .refuse("it matches nothing; SIDECAR_INBOUND has the host inbound|http|PORT with the route default");
+    }
+    Ok((directions, conditions))
+}
+
+/// Reads `host:port`, or `inbound|http|port`, which has no host.
+fn virtual_host(written: &Node<'_>) -> Translated<Option<(Option<String>, u16)>> {
+    let name = written.text_or("")?;
+    match name.rsplit_once([':', '|']).map(|(host, port)| (host, port.parse())) {
+        Some((host, Ok(port))) => Ok(Some(((host != "inbound|http").then(|| host.to_owned()), port))),
+        _ if name.is_empty() => Ok(None),
+        _ => written.refuse("no virtual host has such a name; write HOST:PORT or inbound|http|PORT"),
+    }
+}
+
+/// Translates a `RouteMatch`.
+pub(super) fn route(written: &Node<'_>) -> Translated<Vec<Condition>> {
+    let kinds = [("path", "exact"), ("prefix", "prefix"), ("safe_regex", "safe_regex")];
+    let path = kinds.into_iter().find_map(|(field, kind)| comparison(&written.get(field), kind, false).transpose());
+    let path = path.unwrap_or_else(|| written.refuse("write path, prefix or safe_regex"))?;
+    Ok([vec![Condition::new(Property::Path, [path])], headers(&written.get("headers"))?].concat())
+}
+
+/// Translates a list of `HeaderMatcher`.
+pub(super) fn headers(list: &Node<'_>) -> Translated<Vec<Condition>> {
+    Ok(list.each(header)?.concat())
+}
+
+fn header(written: &Node<'_>) -> Translated<Vec<Condition>> {
+    let property = Property::Header(written.get("name").text()?.to_ascii_lowercase());
+    let (is_negated, string) = (written.get("invert_match").flag_or(false)?, written.get("string_match"));
+    let ignores_case = string.get("ignore_case").flag_or(false)?;
+    let value = ["exact", "prefix", "suffix", "contains", "safe_regex"].into_iter().find_map(|kind| {
+        comparison(&string.get(kind).or(written.get(&format!("{kind}_match"))), kind, ignores_case).transpose()
+    });
+    let present = Condition::new(property.clone(), [StringMatch::Present]);
+    Ok(match value.transpose()? {
+        // Even an inverted comparison needs the header.
+        Some(value) => vec![present, Condition { property, any_of: vec![value], is_negated }],
+        None => vec![Condition { is_negated: is_negated == written.get("present_match").flag_or(true)?, ..present }],
+    })
+}
+
+fn comparison(written: &Node<'_>, kind: &str, ignores_case: bool) -> Translated<Option<StringMatch>> {
+    written.optional(|written| {
+        let expression = match kind {
+            "exact" if !ignores_case => return written.text().map(StringMatch::Exact),
+            "prefix" if !ignores_case => return written.text().map(StringMatch::Prefix),
+            "safe_regex" => {
+                written.ignore(&["google_re2"]);
+                written.get("regex").text()?
+            }
+            _ => {
+                let any = |open| if kind == open || kind == "contains" { ".*" } else { "" };
+                let flags = if ignores_case { "(?i)" } else { "" };
+                [flags, any("suffix"), &regex::escape(&written.text()?), any("prefix")].concat()
+            }
+        };
+        Pattern::new(&expression).map(StringMatch::Regex).or_else(|reason| written.refuse(reason))
+    })
+}

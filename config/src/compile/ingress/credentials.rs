@@ -1,0 +1,83 @@
+//! Finds the Secret of a `credentialName`, and the service accounts that may read it.
+//!
+//! As in Istio, the Secret is in the namespace of the proxy. The mesh's own gateways also look where Istio's would, and
+//! beside the object that names it. Any other proxy must be listed in an annotation of the Secret, to which control adds
+//! the service accounts that RBAC allows to list Secrets.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use isthmus_core::{
+    model::{
+        credential::{Credential, Pem, READERS_ANNOTATION, reference},
+        ingress::SHARED_NAMESPACES,
+    },
+    name::SYSTEM_NAMESPACE,
+};
+
+use crate::{compile::inputs::local_objects::LocalObjects, resource::Body};
+
+/// The most service accounts that are read from the annotation.
+const MAX_READERS: usize = 64;
+
+/// The content and the readers of all Secrets, by namespace and name.
+pub(crate) struct Secrets<'a>(BTreeMap<(&'a str, &'a str), (&'a Pem, &'a str)>);
+
+impl<'a> Secrets<'a> {
+    pub(crate) fn new(objects: &'a LocalObjects) -> Self {
+        let secrets = objects.shared().filter_map(|located| {
+            let (Body::Secret(secret), metadata) = (&located.object.body, &located.object.metadata) else {
+                return None;
+            };
+            let readers = metadata.annotations.get(READERS_ANNOTATION).map_or("", String::as_str);
+            Some(((metadata.namespace.as_str(), metadata.name.as_str()), (&secret.pem, readers)))
+        });
+        Self(secrets.filter(|((namespace, name), _)| !is_of_control_plane(namespace, name)).collect())
+    }
+
+    /// Returns a credential for each reader of a `credentialName` in an object of `namespace`. `own_accounts` are those
+    /// of the mesh's gateways that need it.
+    pub(crate) fn resolve(
+        &self,
+        namespace: &str,
+        name: &str,
+        own_accounts: &[&str],
+    ) -> Result<Vec<Credential>, String> {
+        let places = SHARED_NAMESPACES.into_iter().chain([namespace]);
+        let found: Vec<_> = places.filter_map(|place| Some((place, self.find(place, name)?))).collect();
+        let Some((_, (first, _))) = found.first() else {
+            return Err(format!(
+                "there is no Secret {name} with certificates in {SYSTEM_NAMESPACE}, istio-system or {namespace}; create \
+                 it, as with `kubectl create secret tls`"
+            ));
+        };
+        let own = own_accounts.iter().map(|account| (SYSTEM_NAMESPACE, *account, first));
+        let listed = found.iter().flat_map(|(place, (pem, readers))| {
+            let accounts = readers.split(',').map(str::trim).filter(|name| !name.is_empty() && !name.contains('/'));
+            accounts.take(MAX_READERS).map(move |account| (*place, account, pem))
+        });
+        let mut seen = BTreeSet::new();
+        let readers = own.chain(listed).filter(|(place, account, _)| seen.insert((*place, *account)));
+        let credential = |(place, account, pem): (&str, &str, &Pem)| Credential {
+            namespace: place.into(),
+            service_account: account.into(),
+            name: reference(namespace, name),
+            pem: pem.clone(),
+        };
+        Ok(readers.map(credential).collect())
+    }
+
+    /// Returns the content of a Secret, with the roots of `<name>-cacert` if that exists, and its readers.
+    fn find(&self, namespace: &str, name: &str) -> Option<(Pem, String)> {
+        let companion = format!("{name}-cacert");
+        let (own, roots) = (self.0.get(&(namespace, name)), self.0.get(&(namespace, companion.as_str())));
+        let (Pem { roots: certificates, revocations, .. }, _) = roots.or(own)?;
+        let pem = own.map(|(pem, _)| Pem::clone(pem)).unwrap_or_default();
+        Some((Pem { roots: certificates.clone(), revocations: revocations.clone(), ..pem }, own.or(roots)?.1.into()))
+    }
+}
+
+/// Returns true for the Secrets with the keys of a control plane, which no object may hand to a proxy.
+fn is_of_control_plane(namespace: &str, name: &str) -> bool {
+    SHARED_NAMESPACES.contains(&namespace)
+        && (["cacerts", "istio-ca-secret", "istiod-tls"].contains(&name) || name.starts_with("isthmus-"))
+}

@@ -1,0 +1,65 @@
+//! Compiles the Gateway API: each Gateway to an ingress, routes that are attached to a Service to the routes of that
+//! service, and every object to its status.
+//!
+//! ```text
+//! catalog: classes, grants, certificates ─► gateway, listener ─┐
+//! route: matches, filters, backend ─────────► attachment ──────┴─► server: Ingress, Credentials
+//!                          └────────────────► mesh: routes of a Service
+//! backend_tls: a subset of the Service, which the routes of Gateways lead to
+//! ```
+
+mod attachment;
+mod backend;
+mod backend_tls;
+mod catalog;
+mod filters;
+mod gateway;
+mod listener;
+mod matches;
+mod mesh;
+mod parameters;
+mod problem;
+mod proxies;
+mod route;
+mod server;
+pub mod status;
+
+use std::sync::Arc;
+
+use self::{attachment::Attachments, catalog::Catalog, gateway::Gateway, problem::Report};
+pub(crate) use self::{
+    backend_tls::{add_tls_subset, services_with_tls},
+    mesh::mesh_routes,
+};
+use crate::{
+    compile::shared_sources::{SharedOutput, SharedSources},
+    resource::gateway_api::Spec,
+};
+
+pub(crate) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
+    let catalog = Catalog::new(sources.objects);
+    let (mut report, mut attachments) = (Report::default(), Attachments::new(sources, &catalog));
+    for (located, spec) in &catalog.objects {
+        match spec {
+            Spec::Class(class) => gateway::report_class(located, class, &mut report),
+            Spec::Gateway(spec) => {
+                attachments.add_gateway(located, Gateway::new(located, spec, (sources, &catalog), &mut report))
+            }
+            _ => {}
+        }
+    }
+    for route in catalog.objects.iter().filter_map(|(located, _)| route::Source::new(located)) {
+        attachments.add_route(route, &mut report);
+    }
+    for (located, spec) in &catalog.objects {
+        if let Spec::BackendTls(policy) = spec {
+            backend_tls::report(located, policy, sources, &attachments.callers, &mut report);
+        }
+    }
+    for gateway in attachments.into_gateways() {
+        output.resources.extend(server::resources(&gateway));
+        gateway.report(&mut report);
+    }
+    output.findings = report.findings;
+    output.gateway_statuses = Some(Arc::new(report.statuses));
+}

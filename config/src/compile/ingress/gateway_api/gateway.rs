@@ -1,0 +1,220 @@
+//! Decides which Gateways are the mesh's, checks them, and describes the proxies that they need.
+
+use std::net::IpAddr;
+
+use isthmus_core::{
+    hash::fnv1a,
+    name::{SYSTEM_NAMESPACE, ServiceName},
+};
+
+use super::{
+    catalog::Catalog,
+    listener::{Listener, programmed},
+    parameters,
+    problem::{Problem, Report, accepted},
+    proxies::Proxies,
+    status::{ACCEPTED, CLASS, CONTROLLER, Condition, Deployment, GatewayStatus, INSECURE_FRONTEND, Patches, Status},
+};
+use crate::{
+    compile::{finding::Kind, inputs::local_objects::Located, shared_sources::SharedSources},
+    resource::{
+        config_map::CLASS_LABEL,
+        gateway_api::gateway::{ClassSpec, FromNamespaces, GatewaySpec, Infrastructure, ValidationMode},
+    },
+};
+
+/// The classes that are the mesh's unless a GatewayClass gives them to another controller.
+const DEFAULT_CLASSES: [&str; 2] = [CLASS, "istio"];
+/// The longest name of a Service, and the longest value of a label.
+const MAX_LABEL_BYTES: usize = 63;
+
+pub(super) struct Gateway<'a> {
+    pub(super) located: &'a Located,
+    pub(super) spec: &'a GatewaySpec,
+    pub(super) listeners: Vec<Listener<'a>>,
+    /// Why nothing of it is served.
+    rejection: Option<Problem>,
+    /// The Service that its address names, and the pods of that.
+    manual: Option<(ServiceName, Proxies)>,
+    /// If they are invalid, the proxies stay as they are and go on serving.
+    patches: Result<Patches, Problem>,
+}
+
+pub(super) fn report_class(located: &Located, class: &ClassSpec, report: &mut Report) {
+    if class.controller_name == CONTROLLER {
+        let problem = class.parameters_ref.as_ref().map(|_| parameters_problem("spec.parametersRef"));
+        report.add(located, &problem);
+        report.set_status(located, Status::Class(vec![accepted(problem.as_slice(), &[])]));
+    }
+}
+
+fn parameters_problem(field: &str) -> Problem {
+    let message =
+        format!("a class cannot have a parametersRef; give a ConfigMap in {SYSTEM_NAMESPACE} the label {CLASS_LABEL}");
+    Problem::invalid_parameters(field, &message)
+}
+
+impl<'a> Gateway<'a> {
+    /// Returns `None` for a Gateway of another controller.
+    pub(super) fn new(
+        located: &'a Located,
+        spec: &'a GatewaySpec,
+        (sources, catalog): (&SharedSources<'_>, &Catalog<'_>),
+        report: &mut Report,
+    ) -> Option<Self> {
+        let (name, field) = (spec.gateway_class_name.as_str(), "spec.gatewayClassName");
+        let of_class = match catalog.classes.get(name) {
+            Some(class) if class.controller_name != CONTROLLER => return None,
+            Some(class) => class.parameters_ref.as_ref().map(|_| parameters_problem(field)),
+            None if DEFAULT_CLASSES.contains(&name) => None,
+            None => {
+                let message = format!("there is no GatewayClass {name}, so the mesh does not serve it; write {CLASS}");
+                report.add(located, [&Problem::new(Kind::Unsupported, "Pending", field, message)]);
+                return None;
+            }
+        };
+        let listener = |(index, one)| Listener::new(located, spec, one, &format!("spec.listeners[{index}]"), catalog);
+        let listeners = spec.listeners.iter().enumerate().map(listener).collect();
+        let (manual, of_addresses) = match Proxies::manual(sources, located, spec) {
+            Some(Ok(manual)) => (Some(manual), None),
+            Some(Err(problem)) if located.is_from_api_server() => (None, Some(problem)),
+            Some(Err(_)) => (None, None),
+            None => (None, check_addresses(spec)),
+        };
+        let rejection = of_class.or(of_addresses).or_else(|| parameters::check_reference(spec));
+        let patches =
+            if manual.is_none() { parameters::patches(located, spec, catalog) } else { Ok(Patches::default()) };
+        Some(Self { located, spec, listeners, rejection, manual, patches })
+    }
+
+    pub(super) fn served_listeners(&self) -> impl Iterator<Item = &Listener<'a>> {
+        self.listeners.iter().filter(|listener| self.rejection.is_none() && listener.is_served())
+    }
+
+    pub(super) fn proxies(&self) -> Proxies {
+        match &self.manual {
+            Some((_, proxies)) => proxies.clone(),
+            None if self.is_deployed() => Proxies::deployed(self.located.namespace(), self.deployment()),
+            None => Proxies::of_cluster(),
+        }
+    }
+
+    /// Returns why it is not accepted.
+    fn error(&self) -> Option<&Problem> {
+        self.rejection.as_ref().or(self.patches.as_ref().err())
+    }
+
+    /// Returns true if the mesh runs proxies for it alone.
+    fn is_deployed(&self) -> bool {
+        self.located.is_from_api_server() && self.manual.is_none()
+    }
+
+    fn deployment(&self) -> Deployment {
+        let (metadata, Infrastructure { labels, annotations, .. }) =
+            (&self.located.object.metadata, &self.spec.infrastructure);
+        let addresses = self.spec.addresses.iter().filter(|address| !address.value.is_empty() && self.manual.is_none());
+        Deployment {
+            name: service_name(&format!("{}-{}", metadata.name, self.spec.gateway_class_name)),
+            gateway_label: if metadata.name.len() > MAX_LABEL_BYTES {
+                service_name(&metadata.name)
+            } else {
+                metadata.name.clone()
+            },
+            labels: labels.clone(),
+            // As in Istio, whose users configure load balancers by annotations of the Gateway.
+            annotations: if annotations.is_empty() { &metadata.annotations } else { annotations }.clone(),
+            // A port stays while its certificate is missing, so that the load balancer does not change.
+            ports: self
+                .listeners
+                .iter()
+                .filter(|_| self.error().is_none() && self.manual.is_none())
+                .filter_map(Listener::usable_port)
+                .collect(),
+            addresses: addresses.map(|address| address.value.clone()).collect(),
+            manual: self.manual.as_ref().map(|(service, _)| service.clone()),
+            patches: self.patches.clone().unwrap_or_default(),
+        }
+    }
+
+    pub(super) fn report(&self, report: &mut Report) {
+        let warnings = self.warnings();
+        let of_listeners = self.listeners.iter().flat_map(|one| [&one.rejections, &one.unresolved, &one.warnings]);
+        report.add(self.located, of_listeners.flatten().chain(self.error()).chain(&warnings));
+        let mut conditions = vec![self.accepted(&warnings), programmed(self.served_listeners().next().is_some())];
+        let mut validations = self.spec.listeners.iter().filter_map(|listener| self.spec.client_validation(listener));
+        if validations.any(|validation| validation.mode == ValidationMode::AllowInsecureFallback) {
+            let message = "clients without a valid certificate are served";
+            conditions.push(Condition::new(INSECURE_FRONTEND, true, "ConfigurationChanged", message));
+        }
+        let listeners = self.listeners.iter().map(|listener| listener.status(self.rejection.is_none())).collect();
+        let status = GatewayStatus { conditions, listeners, deployment: self.deployment() };
+        report.set_status(self.located, Status::Gateway(status.into()));
+    }
+
+    fn accepted(&self, warnings: &[Problem]) -> Condition {
+        let invalid: Vec<_> = self.listeners.iter().filter(|one| !one.is_served()).map(|one| &*one.spec.name).collect();
+        if self.error().is_some() || invalid.is_empty() {
+            return accepted(self.error().cloned().as_slice(), warnings);
+        }
+        let holds = self.listeners.iter().any(|listener| listener.rejections.is_empty());
+        Condition::new(
+            ACCEPTED,
+            holds,
+            "ListenersNotValid",
+            format!("these listeners are not served: {}", invalid.join(", ")),
+        )
+    }
+
+    fn warnings(&self) -> Vec<Problem> {
+        let GatewaySpec { allowed_listeners, default_scope, tls, addresses, infrastructure, .. } = self.spec;
+        let has_sets = allowed_listeners.namespaces.from.is_some_and(|from| from != FromNamespaces::None);
+        let has_certificate = tls.backend.client_certificate_ref.is_some();
+        let shared =
+            "the mesh deploys no proxies for this Gateway; without Kubernetes, the cluster's ingress serves it";
+        let fields = [
+            (has_sets, "spec.allowedListeners", "ListenerSets are not read; write their listeners here"),
+            (default_scope.as_deref() == Some("All"), "spec.defaultScope", "only routes that name the Gateway attach"),
+            (
+                has_certificate,
+                "spec.tls.backend",
+                "backends get no certificate; a DestinationRule with MUTUAL sends one",
+            ),
+            (!self.is_deployed() && self.manual.is_none() && !addresses.is_empty(), "spec.addresses", shared),
+            (!self.is_deployed() && *infrastructure != Infrastructure::default(), "spec.infrastructure", shared),
+        ];
+        fields.iter().filter(|(is_set, ..)| *is_set).map(|(_, field, then)| Problem::unsupported(field, then)).collect()
+    }
+}
+
+fn check_addresses(spec: &GatewaySpec) -> Option<Problem> {
+    let are_ips = spec.addresses.iter().all(|address| {
+        address.kind.as_deref().is_none_or(|kind| kind == "IPAddress")
+            && (address.value.is_empty() || address.value.parse::<IpAddr>().is_ok())
+    });
+    let message = "write IP addresses, or one Hostname of a Service; without the field, the load balancer chooses one";
+    (!are_ips).then(|| Problem::new(Kind::FullyInvalid, "UnsupportedAddress", "spec.addresses", message))
+}
+
+/// Returns the name of an object if a Service can have it (RFC 1035), and otherwise its beginning with a hash.
+fn service_name(name: &str) -> String {
+    if name.len() <= MAX_LABEL_BYTES && name.starts_with(char::is_alphabetic) && !name.contains('.') {
+        return name.to_owned();
+    }
+    format!("gw-{:.43}-{:016x}", name.replace('.', "-"), fnv1a(name.bytes()))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn every_gateway_gets_a_valid_service_name_of_its_own(name in "[a1][a.-]{0,90}a") {
+            let own = service_name(&name);
+            prop_assert!(ServiceName::new("n", &own).is_ok() && own.starts_with(char::is_alphabetic));
+            prop_assert_ne!(own, service_name(&format!("{name}a")));
+        }
+    }
+}

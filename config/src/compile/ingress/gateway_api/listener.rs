@@ -1,0 +1,271 @@
+//! Checks a listener of a Gateway, loads its certificates, and collects the routes that attach to it.
+
+use std::{collections::BTreeSet, rc::Rc};
+
+use isthmus_core::model::credential::Pem;
+
+use super::{
+    catalog::{self, Catalog},
+    problem::{Problem, accepted, describe, resolved_refs},
+    route::{Route, Source},
+    status::{Condition, ListenerStatus, PROGRAMMED},
+};
+use crate::{
+    compile::inputs::local_objects::Located,
+    resource::gateway_api::{
+        GROUP, Hostname,
+        gateway::{self, ClientValidation, FromNamespaces, GatewaySpec, TlsMode},
+        reference::Reference,
+        route::RouteKind,
+    },
+};
+
+/// The ports at which a proxy has its admin interface, metrics and probes.
+const RESERVED_PORTS: [u16; 4] = [15000, 15020, 15021, 15090];
+/// Istio's option for listeners that verify their clients.
+const TERMINATE_MODE: &str = "gateway.istio.io/tls-terminate-mode";
+
+pub(super) struct Listener<'a> {
+    gateway: &'a Located,
+    pub(super) spec: &'a gateway::Listener,
+    kinds: Vec<RouteKind>,
+    pub(super) certificates: Vec<Pem>,
+    /// The roots for client certificates.
+    pub(super) client_roots: String,
+    /// The attached routes in the order of precedence, with their hosts here.
+    pub(super) routes: Vec<(Rc<Route>, BTreeSet<Hostname>)>,
+    conflict: Option<Problem>,
+    pub(super) rejections: Vec<Problem>,
+    pub(super) unresolved: Vec<Problem>,
+    pub(super) warnings: Vec<Problem>,
+}
+
+/// Returns the kinds of routes for a protocol; none if it is not supported.
+fn kinds_for(protocol: &str) -> &'static [RouteKind] {
+    match protocol {
+        "HTTP" | "HTTPS" => &[RouteKind::Http, RouteKind::Grpc],
+        "TLS" => &[RouteKind::Tls],
+        "TCP" => &[RouteKind::Tcp],
+        _ => &[],
+    }
+}
+
+impl<'a> Listener<'a> {
+    pub(super) fn new(
+        gateway: &'a Located,
+        all: &GatewaySpec,
+        spec: &'a gateway::Listener,
+        path: &str,
+        catalog: &Catalog<'_>,
+    ) -> Self {
+        let conflict = conflict(spec, &all.listeners, path);
+        let mut listener = Self {
+            gateway,
+            spec,
+            kinds: kinds_for(&spec.protocol).to_vec(),
+            certificates: vec![],
+            client_roots: String::new(),
+            routes: vec![],
+            rejections: check_port(spec, path).into_iter().chain(conflict.clone()).collect(),
+            conflict,
+            unresolved: vec![],
+            warnings: vec![],
+        };
+        if listener.terminates_tls() {
+            listener.load_certificates(path, catalog);
+            listener.check_tls_options(path);
+        }
+        if listener.has_own_client_roots() {
+            listener.load_own_client_roots(path, catalog);
+        } else if let Some(validation) = all.client_validation(spec).filter(|_| !listener.uses_mesh_tls()) {
+            listener.load_client_roots(validation, path, catalog);
+        }
+        listener.restrict_kinds(path);
+        listener
+    }
+
+    pub(super) fn terminates_tls(&self) -> bool {
+        expects_tls(self.spec) && self.spec.tls.as_ref().is_none_or(|tls| tls.mode == TlsMode::Terminate)
+    }
+
+    /// Returns true if it has the proxy's own certificate, and admits only workloads of the mesh.
+    pub(super) fn uses_mesh_tls(&self) -> bool {
+        self.terminate_mode() == Some("ISTIO_MUTUAL")
+    }
+
+    /// Returns the mode of an Istio Gateway that it asks for by an option.
+    pub(super) fn terminate_mode(&self) -> Option<&str> {
+        Some(self.spec.tls.as_ref().filter(|_| self.terminates_tls())?.options.get(TERMINATE_MODE)?)
+    }
+
+    /// Returns true if that option has it verify clients by the roots that come with its certificate.
+    pub(super) fn has_own_client_roots(&self) -> bool {
+        matches!(self.terminate_mode(), Some("MUTUAL" | "OPTIONAL_MUTUAL"))
+    }
+
+    /// Returns its port, if a proxy can listen there.
+    pub(super) fn usable_port(&self) -> Option<u16> {
+        check_port(self.spec, "").is_none().then_some(self.spec.port)
+    }
+
+    pub(super) fn is_served(&self) -> bool {
+        self.rejections.is_empty() && (!self.terminates_tls() || self.uses_mesh_tls() || !self.certificates.is_empty())
+    }
+
+    fn load_certificates(&mut self, path: &str, catalog: &Catalog<'_>) {
+        let (tls, field) = (self.spec.tls.clone().unwrap_or_default(), format!("{path}.tls.certificateRefs"));
+        if self.uses_mesh_tls() {
+            let unused = Problem::unsupported(&field, "with ISTIO_MUTUAL the proxy shows its own certificate");
+            self.warnings.extend((!tls.certificate_refs.is_empty()).then_some(unused));
+            return;
+        }
+        if tls.certificate_refs.is_empty() {
+            self.unresolved.push(Problem::invalid("InvalidCertificateRef", &field, "it is empty; name a Secret"));
+        }
+        for (index, to) in tls.certificate_refs.iter().enumerate() {
+            match catalog.key_pair(self.gateway, to, &format!("{field}[{index}]")) {
+                Ok(pair) => self.certificates.push(pair),
+                Err(problem) => self.unresolved.push(problem),
+            }
+        }
+    }
+
+    fn check_tls_options(&mut self, path: &str) {
+        for option in self.spec.tls.iter().flat_map(|tls| tls.options.keys()) {
+            let field = format!("{path}.tls.options[{option}]");
+            if option != TERMINATE_MODE {
+                self.warnings.push(Problem::unsupported(&field, "the defaults of TLS apply"));
+            } else if !self.uses_mesh_tls() && !self.has_own_client_roots() && self.terminate_mode() != Some("SIMPLE") {
+                // Serving the listener without it would admit clients that have no certificate.
+                let message = "the listener is not served; write SIMPLE, MUTUAL, OPTIONAL_MUTUAL or ISTIO_MUTUAL";
+                self.rejections.push(Problem::invalid("UnsupportedValue", &field, message));
+            }
+        }
+    }
+
+    /// As in Istio, they are in the Secret `NAME-cacert`, or else in that of the first certificate.
+    fn load_own_client_roots(&mut self, path: &str, catalog: &Catalog<'_>) {
+        let first = self.spec.tls.iter().flat_map(|tls| tls.certificate_refs.first());
+        let mut places =
+            first.flat_map(|to| [Reference { name: format!("{}-cacert", to.name), ..to.clone() }, to.clone()]);
+        let roots = |to: Reference| catalog::roots(&to, catalog.find(self.gateway, &to, path).ok()?, "", path).ok();
+        match places.find_map(roots) {
+            Some(roots) => self.client_roots = roots,
+            None => {
+                let message = "its Secret has no roots for clients, so it is not served; put them in PEM under ca.crt";
+                self.rejections.push(Problem::invalid("NoValidCACertificate", path, message));
+            }
+        }
+    }
+
+    fn load_client_roots(&mut self, validation: &ClientValidation, path: &str, catalog: &Catalog<'_>) {
+        let field = "spec.tls.frontend";
+        for to in &validation.ca_certificate_refs {
+            let found = catalog.find(self.gateway, to, field);
+            match found.and_then(|found| catalog::roots(to, found, "InvalidCACertificateKind", field)) {
+                Ok(pem) => self.client_roots.push_str(&pem),
+                Err(problem) => self.unresolved.push(problem),
+            }
+        }
+        if self.client_roots.is_empty() {
+            let message = format!("{field} has no valid roots for its clients, so it is not served");
+            self.rejections.push(Problem::invalid("NoValidCACertificate", path, message));
+        }
+    }
+
+    fn restrict_kinds(&mut self, path: &str) {
+        let listed = &self.spec.allowed_routes.kinds;
+        let is = |one: &gateway::GroupKind, kind: &RouteKind| one.group == GROUP && one.kind == kind.as_str();
+        for one in listed.iter().filter(|one| !self.kinds.iter().any(|kind| is(one, kind))) {
+            let message = format!("{} cannot attach to a listener for {}; remove it", one.kind, self.spec.protocol);
+            self.unresolved.push(Problem::invalid(
+                "InvalidRouteKinds",
+                &format!("{path}.allowedRoutes.kinds"),
+                message,
+            ));
+        }
+        self.kinds.retain(|kind| listed.is_empty() || listed.iter().any(|one| is(one, kind)));
+    }
+
+    /// Returns true if it allows the kind and the namespace of a route.
+    pub(super) fn allows(&self, route: Source<'_>, catalog: &Catalog<'_>) -> bool {
+        let (allowed, namespace) = (&self.spec.allowed_routes.namespaces, route.located.namespace());
+        let allows_namespace = match allowed.from.unwrap_or(FromNamespaces::Same) {
+            FromNamespaces::All => true,
+            FromNamespaces::None => false,
+            FromNamespaces::Same => namespace == self.gateway.namespace(),
+            FromNamespaces::Selector => {
+                allowed.selector.as_ref().is_some_and(|selector| selector.selects(&catalog.namespace_labels(namespace)))
+            }
+        };
+        allows_namespace && self.kinds.contains(&route.kind)
+    }
+
+    /// Attaches a route for the hosts that both have. Returns false if there are none.
+    pub(super) fn attach(&mut self, route: &Rc<Route>, hostnames: &[Hostname]) -> bool {
+        let own = &self.spec.hostname;
+        let shared = hostnames.iter().filter_map(|host| own.intersection(host));
+        let hosts: BTreeSet<_> = shared.chain(hostnames.is_empty().then_some(own)).cloned().collect();
+        if hosts.is_empty() {
+            return false;
+        }
+        // Two parents of a route may select one listener.
+        if !self.routes.last().is_some_and(|(last, _)| Rc::ptr_eq(last, route)) {
+            self.routes.push((Rc::clone(route), hosts));
+        }
+        true
+    }
+
+    pub(super) fn status(&self, is_gateway_valid: bool) -> ListenerStatus {
+        let conflicted = match &self.conflict {
+            Some(conflict) => Condition::new("Conflicted", true, conflict.reason, describe(self.conflict.as_slice())),
+            None => Condition::new("Conflicted", false, "NoConflicts", "it is distinct from the other listeners"),
+        };
+        ListenerStatus {
+            name: self.spec.name.clone(),
+            supported_kinds: self.kinds.clone(),
+            attached_routes: self.routes.len(),
+            conditions: vec![
+                accepted(&self.rejections, &self.warnings),
+                resolved_refs(&self.unresolved),
+                programmed(is_gateway_valid && self.is_served()),
+                conflicted,
+            ],
+        }
+    }
+}
+
+pub(super) fn programmed(is_served: bool) -> Condition {
+    let (reason, message) = if is_served {
+        (PROGRAMMED, "the proxies get it")
+    } else {
+        ("Invalid", "it is not served; see the other conditions")
+    };
+    Condition::new(PROGRAMMED, is_served, reason, message)
+}
+
+fn expects_tls(spec: &gateway::Listener) -> bool {
+    matches!(spec.protocol.as_str(), "HTTPS" | "TLS")
+}
+
+fn check_port(spec: &gateway::Listener, path: &str) -> Option<Problem> {
+    if kinds_for(&spec.protocol).is_empty() {
+        let message = format!("{} is not supported; write HTTP, HTTPS, TLS or TCP", spec.protocol);
+        return Some(Problem::invalid("UnsupportedProtocol", &format!("{path}.protocol"), message));
+    }
+    let message = "the proxy needs this port itself; choose another one";
+    RESERVED_PORTS.contains(&spec.port).then(|| Problem::invalid("PortUnavailable", &format!("{path}.port"), message))
+}
+
+/// Finds a listener that a proxy could not tell from this one. Neither of the two is served.
+fn conflict(own: &gateway::Listener, all: &[gateway::Listener], path: &str) -> Option<Problem> {
+    let on_port = all.iter().filter(|other| other.port == own.port && other.name != own.name);
+    on_port.filter(|other| !kinds_for(&other.protocol).is_empty()).find_map(|other| {
+        let (reason, how) = match own.protocol == other.protocol || expects_tls(own) && expects_tls(other) {
+            false => ("ProtocolConflict", "another protocol"),
+            true if own.hostname == other.hostname => ("HostnameConflict", "the same hostname"),
+            true => return None,
+        };
+        Some(Problem::invalid(reason, path, format!("listener {} has {how} on this port; change one", other.name)))
+    })
+}

@@ -1,0 +1,200 @@
+//! The routes of all Ingresses by host: exact paths first, then the longest prefix, then the oldest Ingress.
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
+
+use isthmus_core::{
+    json_size::json_size,
+    model::{DestinationError, HttpMatch, HttpRoute, StringMatch, WeightedDestination, ingress::VirtualHost},
+    name::ServiceName,
+};
+
+use crate::{
+    compile::{
+        finding::{Finding, Kind},
+        inputs::local_objects::Located,
+        shared_sources::SharedSources,
+    },
+    resource::{
+        ingress::{Backend, IngressSpec, Path},
+        kubernetes::TargetPort,
+    },
+};
+
+/// The host of rules that name none.
+pub(super) const ANY_HOST: &str = "*";
+/// The most bytes of routes in all servers. A proxy reads messages of up to 16 MiB.
+const MAX_BYTES: usize = 12 << 20;
+const TOO_LARGE: &str = "the routes of all Ingresses have reached the limit of 12 MiB; move some to a Gateway";
+
+/// A route with the Ingress that has it.
+type Owned<'a> = (HttpRoute, &'a Located);
+
+/// The routes of each host, with their size in the feed.
+pub(super) struct Hosts {
+    routes: BTreeMap<String, (Vec<HttpRoute>, usize)>,
+    /// The size of the routes that servers have got.
+    bytes: usize,
+}
+
+impl Hosts {
+    /// `ingresses` are in the order of precedence.
+    pub(super) fn new(
+        sources: &SharedSources<'_>,
+        ingresses: &[(&Located, &IngressSpec)],
+        findings: &mut Vec<Finding>,
+    ) -> Self {
+        let (mut by_host, mut bytes) = (BTreeMap::<String, Vec<Owned<'_>>>::new(), 0);
+        for (located, spec) in ingresses {
+            let routes = Compiler { sources, located, findings }.routes(spec);
+            let size: usize = routes.iter().map(|(host, route)| 2 * host.len() + json_size(route)).sum();
+            // The other half is for the servers with TLS.
+            if bytes + size > MAX_BYTES / 2 {
+                findings.push(located.finding(Kind::FullyInvalid, "spec.rules", TOO_LARGE.into()));
+                continue;
+            }
+            bytes += size;
+            routes.into_iter().for_each(|(host, route)| by_host.entry(host).or_default().push((route, located)));
+        }
+        let in_order = |(host, routes): (String, Vec<Owned<'_>>)| {
+            let routes = in_order(&host, routes, findings);
+            let size = json_size(&routes);
+            (host, (routes, size))
+        };
+        Self { routes: by_host.into_iter().map(in_order).collect(), bytes }
+    }
+
+    pub(super) fn all(&self) -> Vec<VirtualHost> {
+        self.routes.keys().filter_map(|host| self.virtual_host(host)).collect()
+    }
+
+    /// Returns the hosts that a server for these names needs: those under a name, and the nearest one above it.
+    pub(super) fn for_names(&mut self, names: &[String]) -> Result<Vec<VirtualHost>, &'static str> {
+        let mut hosts = BTreeSet::new();
+        for name in names {
+            let wildcards = name.match_indices('.').filter_map(|(dot, _)| Some(format!("*{}", name.get(dot..)?)));
+            let mut above = [name.clone()].into_iter().chain(wildcards).chain([ANY_HOST.to_owned()]);
+            hosts.extend(above.find(|host| self.routes.contains_key(host)));
+            if let Some(domain) = name.strip_prefix('*') {
+                hosts.extend(self.routes.keys().filter(|host| host.ends_with(domain)).cloned());
+            }
+        }
+        let size: usize = hosts.iter().filter_map(|host| self.routes.get(host)).map(|(_, size)| size).sum();
+        if self.bytes + size > MAX_BYTES {
+            return Err(TOO_LARGE);
+        }
+        self.bytes += size;
+        Ok(hosts.iter().filter_map(|host| self.virtual_host(host)).collect())
+    }
+
+    fn virtual_host(&self, host: &str) -> Option<VirtualHost> {
+        Some(VirtualHost { hosts: vec![host.into()], routes: self.routes.get(host)?.0.clone() })
+    }
+}
+
+/// Sorts the routes of a host, and drops those whose path an earlier one has.
+fn in_order(host: &str, mut routes: Vec<Owned<'_>>, findings: &mut Vec<Finding>) -> Vec<HttpRoute> {
+    routes.sort_by_cached_key(|(route, _)| match route.matches.first().and_then(|rule| rule.uri.clone()) {
+        Some(StringMatch::Exact(path)) => (0, Reverse(0), path),
+        Some(StringMatch::PathPrefix(path)) => (1, Reverse(2 * path.len() + 1), path),
+        Some(StringMatch::Prefix(path)) => (1, Reverse(2 * path.len()), path),
+        _ => (2, Reverse(0), String::new()),
+    });
+    routes.dedup_by(|(later, loser), (first, owner)| {
+        // Each Ingress may have a default backend for its own hosts.
+        if later.matches == first.matches && later.destinations != first.destinations && !later.matches.is_empty() {
+            let field = later.origin.rsplit(' ').next().unwrap_or_default();
+            let reason = format!("{} has this path of {host} too, and comes first; keep it in one", owner.describe());
+            findings.push(loser.finding(Kind::TakesPrecedence, field, reason));
+            let field = first.origin.rsplit(' ').next().unwrap_or_default();
+            let reason = format!("{} has this path of {host} too, without effect", loser.describe());
+            findings.push(owner.finding(Kind::TakesPrecedence, field, reason));
+        }
+        later.matches == first.matches
+    });
+    routes.into_iter().map(|(route, _)| route).collect()
+}
+
+/// Compiles the routes of one Ingress.
+struct Compiler<'a, 'b> {
+    sources: &'a SharedSources<'b>,
+    located: &'a Located,
+    findings: &'a mut Vec<Finding>,
+}
+
+impl Compiler<'_, '_> {
+    /// Returns each route with its host.
+    fn routes(&mut self, spec: &IngressSpec) -> Vec<(String, HttpRoute)> {
+        let (mut routes, mut hosts) = (vec![], BTreeSet::from([ANY_HOST.to_owned()]));
+        for (index, rule) in spec.rules.iter().enumerate() {
+            let host = if rule.host.is_empty() { ANY_HOST.into() } else { rule.host.to_ascii_lowercase() };
+            for (position, path) in rule.http.paths.iter().enumerate() {
+                let field = format!("spec.rules[{index}].http.paths[{position}]");
+                let Some(uri) = self.uri(path, &field) else { continue };
+                let route = self.route(&path.backend, &field, &format!("{field}.backend"));
+                let matches = vec![HttpMatch { uri: Some(uri), ..HttpMatch::default() }];
+                routes.push((host.clone(), HttpRoute { matches, ..route }));
+            }
+            hosts.insert(host);
+        }
+        for (field, backend) in [("spec.defaultBackend", &spec.default_backend), ("spec.backend", &spec.backend)] {
+            let Some(route) = backend.as_ref().map(|backend| self.route(backend, field, field)) else { continue };
+            routes.extend(hosts.iter().map(|host| (host.clone(), route.clone())));
+        }
+        routes
+    }
+
+    /// `ImplementationSpecific` is as in Istio: an exact path, or a prefix if it ends with `/*` or `.*`.
+    fn uri(&mut self, Path { path, path_type, .. }: &Path, field: &str) -> Option<StringMatch> {
+        let prefix = |path: &str| StringMatch::Prefix(if path.is_empty() { "/" } else { path }.into());
+        Some(match (path_type.as_str(), path.trim_end_matches('/')) {
+            ("Exact", _) => StringMatch::Exact(path.clone()),
+            ("Prefix", "") => prefix(""),
+            ("Prefix", path) => StringMatch::PathPrefix(path.into()),
+            ("ImplementationSpecific" | "", _) => {
+                let open = path.strip_suffix("/*").or(path.strip_suffix(".*")).or(path.is_empty().then_some(""));
+                open.map_or_else(|| StringMatch::Exact(path.clone()), prefix)
+            }
+            _ => {
+                let reason = "the path is left out; write Exact, Prefix or ImplementationSpecific";
+                self.findings.push(self.located.finding(Kind::Invalid, format!("{field}.pathType"), reason.into()));
+                return None;
+            }
+        })
+    }
+
+    /// Returns a route for all requests. If its backend is missing, they fail, and do not fall through to another path.
+    fn route(&mut self, backend: &Backend, field: &str, backend_field: &str) -> HttpRoute {
+        let (destination, problem) = self.destination(backend);
+        let error = problem.as_ref().map(|(_, reason)| DestinationError { status: 503, reason: reason.clone() });
+        self.findings.extend(problem.map(|(kind, reason)| self.located.finding(kind, backend_field, reason)));
+        HttpRoute {
+            name: self.located.qualified_name(),
+            origin: format!("{} {field}", self.located.describe()),
+            destinations: Vec::from_iter(destination.map(|to| WeightedDestination { error, ..to })),
+            ..HttpRoute::default()
+        }
+    }
+
+    fn destination(&self, backend: &Backend) -> (Option<WeightedDestination>, Option<(Kind, String)>) {
+        let named = backend
+            .service()
+            .and_then(|(name, port)| Some((ServiceName::new(self.located.namespace(), name).ok()?, port)));
+        let Some((name, port)) = named else {
+            return (None, Some((Kind::Invalid, "only a Service can be a backend; write its name and a port".into())));
+        };
+        let ports = self.sources.service(&name).map_or(&[][..], |compiled| &compiled.service.ports);
+        let (port, missing) = match port {
+            TargetPort::Number(number) => (Some(number), None),
+            TargetPort::Name(wanted) => match ports.iter().find(|port| port.name == wanted) {
+                Some(port) => (Some(port.port), None),
+                None => (None, Some((Kind::NoPort, format!("Service {name} has no port with the name {wanted:?}")))),
+            },
+        };
+        let to = WeightedDestination { port, ..WeightedDestination::new(name) };
+        let problem = self.sources.check_destination(&to).err().or(missing);
+        (Some(to), problem)
+    }
+}

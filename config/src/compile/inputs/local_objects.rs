@@ -1,0 +1,298 @@
+//! The local objects, by the service that each is for. An update reads only the objects that changed.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
+    sync::Arc,
+};
+
+use isthmus_core::{
+    changed_keys::{changed_keys, changed_positions, is_same},
+    model::HostDefinition,
+    name::ServiceName,
+};
+
+use super::{global, hosts};
+use crate::{
+    compile::{
+        Files,
+        finding::{Finding, Kind},
+    },
+    resource::{Body, Object, gateway_api::Spec},
+};
+
+/// An object with the name of its file.
+#[derive(Clone, Debug)]
+pub(crate) struct Located {
+    pub(crate) file: Arc<str>,
+    /// Its position in the file.
+    pub(crate) index: usize,
+    pub(crate) object: Arc<Object>,
+}
+
+impl PartialEq for Located {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.file, self.index) == (&other.file, other.index) && is_same(&self.object, &other.object)
+    }
+}
+
+impl Located {
+    /// Returns true if both differ at most in where they are in their file.
+    fn has_same_content(&self, other: &Self) -> bool {
+        let Object { line: _, metadata, body, source } = &*self.object;
+        let Object { metadata: other_metadata, body: other_body, source: other_source, .. } = &*other.object;
+        let is_equal = || (metadata, body, source) == (other_metadata, other_body, other_source);
+        self.file == other.file && (Arc::ptr_eq(&self.object, &other.object) || is_equal())
+    }
+
+    pub(crate) fn finding(&self, kind: Kind, field: impl Into<String>, reason: String) -> Finding {
+        Finding { file: self.file.to_string(), position: Some(self.index), line: 0, field: field.into(), kind, reason }
+    }
+
+    fn ignored_fields(&self) -> impl Iterator<Item = Finding> {
+        self.object.source.ignored.iter().map(|ignored| {
+            let kind = if ignored.is_published { Kind::Unsupported } else { Kind::Invalid };
+            self.finding(kind, &ignored.field, ignored.reason.clone())
+        })
+    }
+
+    /// Returns kind, namespace and name for messages.
+    pub(crate) fn describe(&self) -> String {
+        format!("{} {}/{}", self.object.body.kind(), self.namespace(), self.object.metadata.name)
+    }
+
+    /// Returns `namespace/name`.
+    pub(crate) fn qualified_name(&self) -> String {
+        format!("{}/{}", self.namespace(), self.object.metadata.name)
+    }
+
+    /// Objects from an API server have no line.
+    pub(crate) fn is_from_api_server(&self) -> bool {
+        self.object.line == 0
+    }
+
+    pub(crate) fn namespace(&self) -> &str {
+        &self.object.metadata.namespace
+    }
+}
+
+/// The security policies of a namespace, by file and position.
+pub(crate) type NamespacePolicies = BTreeMap<(Arc<str>, usize), Located>;
+
+/// The services that a new version of the files concerns.
+#[derive(Default)]
+pub(crate) struct Changes {
+    pub(crate) changed: BTreeSet<ServiceName>,
+    /// Those whose objects are the same, but at other positions.
+    pub(crate) moved: Vec<ServiceName>,
+}
+
+/// All local objects.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LocalObjects {
+    files: Arc<Files>,
+    by_service: BTreeMap<ServiceName, Vec<Located>>,
+    /// Objects that are not for one service, such as Namespaces and FailoverPolicies.
+    shared: BTreeMap<(Arc<str>, usize), Located>,
+    /// Counts the changes of `shared`.
+    shared_version: u64,
+    /// The VirtualServices and DestinationRules with wildcard hosts.
+    wildcards: Arc<Vec<Located>>,
+    /// The VirtualServices without hosts, by `namespace/name`.
+    delegates: Arc<BTreeMap<String, Located>>,
+    /// The security policies by namespace. A change gives the namespace a new allocation, if a reader holds the old one.
+    policies: BTreeMap<String, Arc<NamespacePolicies>>,
+    /// The routes of the Gateway API, by `namespace/name` of each ServiceEntry that they are attached to.
+    entry_routes: BTreeMap<String, Vec<Located>>,
+    /// The ServiceEntries by `namespace/name`, as policies and routes refer to them.
+    service_entries: BTreeMap<String, BTreeMap<(Arc<str>, usize), Located>>,
+    /// Errors of objects that do not depend on others, by file and position.
+    findings: BTreeMap<(Arc<str>, usize), Vec<Finding>>,
+}
+
+impl LocalObjects {
+    /// Takes over a new version of all files.
+    pub(crate) fn update(&mut self, files: &Arc<Files>) -> Changes {
+        if Arc::ptr_eq(&self.files, files) {
+            return Changes::default();
+        }
+        let previous = std::mem::replace(&mut self.files, Arc::clone(files));
+        let (mut before, mut shared_changed) = (BTreeMap::new(), false);
+        for (file, _) in files.changes_since(&previous, Arc::ptr_eq) {
+            let name: Arc<str> = file.as_str().into();
+            let objects = |files: &Files| files.get(file).cloned().unwrap_or_default();
+            let shared_before: Vec<_> = self.shared_in(&name).cloned().collect();
+            for (index, old, new) in changed_positions(&objects(&previous), &objects(files)) {
+                let locate = |object| Located { file: Arc::clone(&name), index, object: Arc::clone(object) };
+                // The status of a route depends on its parent.
+                shared_changed |= old.into_iter().chain(new).any(|one| self.routes_at(&locate(one)).next().is_some());
+                if let Some(old) = old {
+                    self.remove(&locate(old), &mut before);
+                }
+                if let Some(new) = new {
+                    self.insert(locate(new), &mut before);
+                }
+            }
+            shared_changed |= self.shared_in(&name).ne(&shared_before);
+        }
+        let mut changes = Changes::default();
+        if shared_changed {
+            self.index_shared();
+            changes.changed = self.index_entry_routes();
+        }
+        for (name, before) in before {
+            let now = self.of_service(&name);
+            if now.len() != before.len() || !now.iter().zip(&before).all(|(now, before)| now.has_same_content(before)) {
+                changes.changed.insert(name);
+            } else if now != before {
+                changes.moved.push(name);
+            }
+        }
+        changes
+    }
+
+    fn shared_in(&self, file: &Arc<str>) -> impl Iterator<Item = &Located> {
+        self.shared.range((Arc::clone(file), 0)..(Arc::clone(file), usize::MAX)).map(|(_, located)| located)
+    }
+
+    fn index_shared(&mut self) {
+        self.shared_version += 1;
+        let wildcards = self.shared().filter(|located| hosts::wildcard_suffixes(&located.object).next().is_some());
+        self.wildcards = Arc::new(wildcards.cloned().collect());
+        let is_delegate = |one: &&Located| matches!(&one.object.body, Body::VirtualService(spec) if spec.is_delegate());
+        let by_name = |one: &Located| (one.qualified_name(), one.clone());
+        self.delegates = Arc::new(self.shared().filter(is_delegate).map(by_name).collect());
+    }
+
+    /// Returns the hosts of the ServiceEntries whose routes have changed.
+    fn index_entry_routes(&mut self) -> BTreeSet<ServiceName> {
+        let mut routes = BTreeMap::<_, Vec<_>>::new();
+        for located in self.shared() {
+            let Body::GatewayApi(Spec::Route(_, route)) = &located.object.body else { continue };
+            let entries = route.parent_refs.iter().filter_map(|parent| parent.service_entry(located.namespace()));
+            for entry in entries.collect::<BTreeSet<_>>() {
+                routes.entry(entry).or_default().push(located.clone());
+            }
+        }
+        let previous = std::mem::replace(&mut self.entry_routes, routes);
+        let entries = changed_keys(&previous, &self.entry_routes, Vec::eq).into_iter();
+        let entries = entries.flat_map(|name| self.service_entries_named(name));
+        entries.flat_map(|entry| hosts::services_of(&entry.object)).flatten().collect()
+    }
+
+    /// Removes an object. `before` gets the earlier objects of each service that it concerns.
+    fn remove(&mut self, located: &Located, before: &mut BTreeMap<ServiceName, Vec<Located>>) {
+        let Located { file, index, object } = located;
+        let place = (Arc::clone(file), *index);
+        self.findings.remove(&place);
+        self.shared.remove(&place);
+        if let Entry::Occupied(mut entries) = self.service_entries.entry(located.qualified_name()) {
+            entries.get_mut().remove(&place);
+            if entries.get().is_empty() {
+                entries.remove();
+            }
+        }
+        if let (Body::Security(_), Some(policies)) = (&object.body, self.policies.get_mut(&object.metadata.namespace)) {
+            Arc::make_mut(policies).remove(&place);
+            if policies.is_empty() {
+                self.policies.remove(&object.metadata.namespace);
+            }
+        }
+        for service in hosts::services_of(object).into_iter().flatten() {
+            let Some(objects) = self.by_service.get_mut(&service) else { continue };
+            before.entry(service.clone()).or_insert_with(|| objects.clone());
+            objects.retain(|located| (&located.file, located.index) != (file, *index));
+            if objects.is_empty() {
+                self.by_service.remove(&service);
+            }
+        }
+    }
+
+    fn insert(&mut self, located: Located, before: &mut BTreeMap<ServiceName, Vec<Located>>) {
+        let (object, place) = (&located.object, (Arc::clone(&located.file), located.index));
+        let mut findings = global::check_object(&located);
+        findings.extend(located.ignored_fields());
+        let services = hosts::services_of(object);
+        let has_effect = hosts::is_shared(object) || services.iter().any(Result::is_ok);
+        let kind = if has_effect { Kind::Invalid } else { Kind::FullyInvalid };
+        for service in services {
+            match service {
+                Ok(service) => {
+                    let objects = self.by_service.entry(service.clone()).or_default();
+                    before.entry(service).or_insert_with(|| objects.clone());
+                    objects.push(located.clone());
+                    objects.sort_by(|a, b| (&a.file, a.index).cmp(&(&b.file, b.index)));
+                }
+                Err((field, reason)) => findings.push(located.finding(kind, field, reason)),
+            }
+        }
+        let index = match object.body {
+            Body::Security(_) => Some(Arc::make_mut(self.policies.entry(located.namespace().into()).or_default())),
+            Body::ServiceEntry(_) => Some(self.service_entries.entry(located.qualified_name()).or_default()),
+            _ => hosts::is_shared(object).then_some(&mut self.shared),
+        };
+        if let Some(index) = index {
+            index.insert(place.clone(), located);
+        }
+        if !findings.is_empty() {
+            self.findings.insert(place, findings);
+        }
+    }
+
+    /// Returns the objects for a service, in the order of their files.
+    pub(crate) fn of_service(&self, name: &ServiceName) -> &[Located] {
+        self.by_service.get(name).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the objects that are not for one service.
+    pub(crate) fn shared(&self) -> impl Iterator<Item = &Located> {
+        self.shared.values()
+    }
+
+    pub(crate) fn policies(&self) -> &BTreeMap<String, Arc<NamespacePolicies>> {
+        &self.policies
+    }
+
+    /// Returns the ServiceEntries with this `namespace/name`. Only files can have more than one.
+    pub(crate) fn service_entries_named(&self, name: &str) -> impl Iterator<Item = &Located> + use<'_> {
+        self.service_entries.get(name).into_iter().flat_map(BTreeMap::values)
+    }
+
+    /// Returns the routes that are attached to an object, if it is a ServiceEntry.
+    pub(crate) fn routes_at(&self, located: &Located) -> impl Iterator<Item = &Located> + use<'_> {
+        let is_entry = matches!(located.object.body, Body::ServiceEntry(_));
+        is_entry.then(|| self.entry_routes.get(&located.qualified_name())).flatten().into_iter().flatten()
+    }
+
+    pub(crate) fn shared_version(&self) -> u64 {
+        self.shared_version
+    }
+
+    pub(crate) fn wildcards(&self) -> &Arc<Vec<Located>> {
+        &self.wildcards
+    }
+
+    pub(crate) fn delegates(&self) -> &Arc<BTreeMap<String, Located>> {
+        &self.delegates
+    }
+
+    /// Returns the objects that are for a service by a wildcard host, each with the length of that host.
+    pub(crate) fn wildcards_for(
+        &self,
+        service: &ServiceName,
+        definitions: &[HostDefinition],
+    ) -> impl Iterator<Item = (usize, &Located)> {
+        let names = if self.wildcards.is_empty() { vec![] } else { hosts::names(service, definitions) };
+        self.wildcards.iter().filter_map(move |located| {
+            let matches = |suffix: &&str| names.iter().any(|name| name.ends_with(&suffix.to_ascii_lowercase()));
+            Some((hosts::wildcard_suffixes(&located.object).filter(matches).map(str::len).max()?, located))
+        })
+    }
+
+    pub(crate) fn services(&self) -> impl Iterator<Item = &ServiceName> {
+        self.by_service.keys()
+    }
+
+    pub(crate) fn findings(&self) -> impl Iterator<Item = &Finding> {
+        self.findings.values().flatten()
+    }
+}

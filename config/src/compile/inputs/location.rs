@@ -1,0 +1,29 @@
+//! Where a field was written, for a finding that is known only later.
+
+use super::local_objects::Located;
+use crate::compile::finding::{Finding, Kind};
+
+/// The location of a field.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Location {
+    file: String,
+    position: usize,
+    field: String,
+}
+
+impl Location {
+    pub(crate) fn new(located: &Located, field: impl Into<String>) -> Self {
+        Self { file: located.file.to_string(), position: located.index, field: field.into() }
+    }
+
+    pub(crate) fn finding(&self, kind: Kind, reason: String) -> Finding {
+        Finding {
+            file: self.file.clone(),
+            position: Some(self.position),
+            line: 0,
+            field: self.field.clone(),
+            kind,
+            reason,
+        }
+    }
+}

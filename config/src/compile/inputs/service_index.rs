@@ -1,0 +1,54 @@
+//! The services with a property that few have, so that a compilation does not look at all of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use isthmus_core::name::ServiceName;
+
+use crate::compile::service::compiled_service::CompiledService;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ServiceIndex {
+    pub(crate) with_findings: BTreeSet<ServiceName>,
+    pub(crate) without_address: BTreeSet<ServiceName>,
+    /// Those whose routes depend on delegate VirtualServices.
+    pub(crate) delegating: BTreeSet<ServiceName>,
+    referrers: BTreeMap<ServiceName, BTreeSet<ServiceName>>,
+}
+
+impl ServiceIndex {
+    pub(crate) fn insert(&mut self, name: &ServiceName, service: &CompiledService) {
+        if service.address_index().is_none() {
+            self.without_address.insert(name.clone());
+        }
+        if service.routing().is_some_and(|routing| routing.all().any(|(_, rules)| rules.routes.delegates)) {
+            self.delegating.insert(name.clone());
+        }
+        for destination in service.destinations().filter(|destination| *destination != name) {
+            self.referrers.entry(destination.clone()).or_default().insert(name.clone());
+        }
+    }
+
+    pub(crate) fn remove(&mut self, name: &ServiceName, service: &CompiledService) {
+        for names in [&mut self.with_findings, &mut self.without_address, &mut self.delegating] {
+            names.remove(name);
+        }
+        for destination in service.destinations() {
+            if self.referrers.get_mut(destination).is_some_and(|names| names.remove(name) && names.is_empty()) {
+                self.referrers.remove(destination);
+            }
+        }
+    }
+
+    pub(crate) fn update_findings(&mut self, name: &ServiceName, service: &CompiledService) {
+        if service.findings().next().is_none() && service.lost_hosts().is_empty() {
+            self.with_findings.remove(name);
+        } else {
+            self.with_findings.insert(name.clone());
+        }
+    }
+
+    /// Returns the other services whose routes lead to a service.
+    pub(crate) fn referrers(&self, name: &ServiceName) -> impl Iterator<Item = &ServiceName> {
+        self.referrers.get(name).into_iter().flatten()
+    }
+}

@@ -1,0 +1,119 @@
+//! Checks the destinations of routes against the compiled services.
+
+use isthmus_core::{
+    model::{DestinationError, HttpRoute, StreamRoute, Subset, WeightedDestination, missing_labels},
+    name::ServiceName,
+};
+
+use super::route_list::Routes;
+use crate::compile::{
+    finding::{Finding, Kind},
+    inputs::location::Location,
+    service::compiled_service::Services,
+};
+
+impl Routes {
+    /// Moves the finding for a VirtualService's rule to the field of a destination. A mirror has no index.
+    fn at_destination(&self, finding: Finding, index: Option<usize>) -> Finding {
+        let Some(index) = index.filter(|_| !self.is_gateway_api) else { return finding };
+        let part = match finding.kind {
+            Kind::NoPort => "port",
+            Kind::NoSubset | Kind::NoEndpoints => "subset",
+            _ => "host",
+        };
+        Finding { field: format!("{}.route[{index}].destination.{part}", finding.field), ..finding }
+    }
+
+    /// Checks all destinations for callers in a namespace. A route without a usable one stays: its requests fail, and do
+    /// not fall through to the next route.
+    pub(crate) fn resolve(
+        &self,
+        services: &Services,
+        caller: Option<&str>,
+        findings: &mut Vec<Finding>,
+    ) -> (Vec<HttpRoute>, Vec<StreamRoute>) {
+        let status = if self.is_gateway_api { 500 } else { 503 };
+        let mut check = |to: &mut WeightedDestination, at: &Location, index: Option<usize>| {
+            if to.error.is_none()
+                && let Err((kind, reason)) = check_destination(to, services, caller)
+            {
+                // The proxy knows the endpoints itself.
+                to.error = (kind != Kind::NoEndpoints).then(|| DestinationError { status, reason: reason.clone() });
+                if to.error.is_some() || to.weight > 0 {
+                    findings.push(self.at_destination(at.finding(kind, reason), index));
+                }
+            }
+            to.error.is_none()
+        };
+        let (mut http, mut streams) = (self.http.clone(), self.streams.clone());
+        for (route, at) in &mut http {
+            if let Some(actions) = &mut route.actions {
+                actions.mirrors.retain_mut(|mirror| check(&mut mirror.destination, at, None));
+            }
+        }
+        let of_streams = streams.iter_mut().map(|(route, at)| (&mut route.destinations, at));
+        for (destinations, at) in http.iter_mut().map(|(route, at)| (&mut route.destinations, at)).chain(of_streams) {
+            let mut has_usable = false;
+            for (index, to) in destinations.iter_mut().enumerate() {
+                has_usable |= check(to, at, Some(index)) && to.weight > 0;
+            }
+            if has_usable && !self.is_gateway_api {
+                destinations.retain(|to| to.error.is_none());
+            }
+        }
+        (http.into_iter().map(|(route, _)| route).collect(), streams.into_iter().map(|(route, _)| route).collect())
+    }
+}
+
+/// Returns true if the service exists: here, or in another cluster that exports it to this one.
+pub(crate) fn exists(services: &Services, name: &ServiceName) -> bool {
+    services.get(name).is_some_and(|service| service.is_imported || service.is_defined())
+}
+
+/// Checks the service, port and subset of a destination for callers in a namespace.
+pub(crate) fn check_destination(
+    to: &WeightedDestination,
+    services: &Services,
+    caller: Option<&str>,
+) -> Result<(), (Kind, String)> {
+    let name = &to.service;
+    let service = services.get(name).filter(|_| exists(services, name));
+    let service = service.ok_or_else(|| (Kind::NoService, unknown_service(name)))?;
+    let added = service.routing().map_or(&[][..], |routing| &routing.for_caller(caller).added_ports);
+    let port = to.port.filter(|port| added.iter().all(|added| added.port.port != *port));
+    if let Some(reason) = port.and_then(|port| service.service.missing_port(port)) {
+        return Err((Kind::NoPort, reason));
+    }
+    let Some(subset) = &to.subset else { return Ok(()) };
+    match service.routing().and_then(|routing| routing.for_caller(caller).subset(subset)) {
+        None if subset_owners(to, services).next().is_some() => {
+            let reason = format!(
+                "only callers in the namespace of its DestinationRule have the subset {subset:?} of {name}; for \
+                 others, put that into the namespace of the service"
+            );
+            Err((Kind::NoSubset, reason))
+        }
+        None => Err((Kind::NoSubset, format!("no DestinationRule for these callers gives {name} a subset {subset:?}"))),
+        Some(Subset { labels, .. }) => match missing_labels(labels, service.endpoint_labels.iter()) {
+            Some(reason) => Err((Kind::NoEndpoints, format!("subset {subset} of {name} is empty: {reason}"))),
+            None => Ok(()),
+        },
+    }
+}
+
+/// Returns the namespaces whose callers have the subset of a destination, if other callers lack it.
+pub(crate) fn subset_owners<'a>(to: &'a WeightedDestination, services: &'a Services) -> impl Iterator<Item = &'a str> {
+    let found = to.subset.as_ref().and_then(|subset| Some((subset, services.get(&to.service)?.routing()?)));
+    found.filter(|(subset, routing)| routing.general.subset(subset).is_none()).into_iter().flat_map(
+        |(subset, routing)| {
+            routing.by_caller.iter().filter(|(_, rules)| rules.subset(subset).is_some()).map(|(name, _)| name.as_str())
+        },
+    )
+}
+
+pub(crate) fn unknown_service(name: &ServiceName) -> String {
+    if !name.is_kubernetes() {
+        return format!("no ServiceEntry has the host {}.{}; add one", name.name(), name.namespace());
+    }
+    format!("there is no Service {name} here, and no other cluster offers it to this one")
+}

@@ -1,0 +1,67 @@
+//! A service after its compilation, as the compilers of other objects see it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use isthmus_core::{
+    model::{ExternalService, HostDefinition, Resource, Service},
+    name::ServiceName,
+};
+
+use super::draft::Draft;
+use crate::compile::{finding::Finding, routing::rules::Routing};
+
+/// All services by name.
+pub(crate) type Services = BTreeMap<ServiceName, Box<CompiledService>>;
+
+/// A compiled service, with what other services and the next compilation need.
+#[derive(Clone, Debug)]
+pub(crate) struct CompiledService {
+    /// `None`: only other clusters have it.
+    pub(crate) draft: Option<Draft>,
+    pub(crate) is_imported: bool,
+    /// The service, without its routing.
+    pub(crate) service: Service,
+    /// The labels of its endpoints in all clusters, as far as subsets select by them.
+    pub(crate) endpoint_labels: BTreeSet<BTreeMap<String, String>>,
+    /// The keys of its export and summaries.
+    pub(crate) content_keys: Vec<String>,
+    pub(crate) findings: Vec<Finding>,
+    pub(crate) route_findings: Vec<Finding>,
+    /// The namespaces for which the feed has a routing of their own.
+    pub(crate) callers: BTreeSet<String>,
+}
+
+impl CompiledService {
+    pub(crate) fn is_defined(&self) -> bool {
+        self.draft.as_ref().is_some_and(|draft| draft.defined) || !self.definitions().is_empty()
+    }
+
+    pub(crate) fn definitions(&self) -> &[HostDefinition] {
+        self.draft.as_ref().map_or(&[], |draft| &draft.host.definitions)
+    }
+
+    /// Returns true for a host outside Kubernetes. It has no failover, and no resources that older releases know.
+    pub(crate) fn is_external(&self) -> bool {
+        !self.definitions().is_empty() || !self.service.name.is_kubernetes()
+    }
+
+    /// Returns the resource for what [`Self::resolve`] made of the service.
+    pub(crate) fn resource(&self, service: Service) -> Resource {
+        if !self.is_external() {
+            return Resource::Service(service);
+        }
+        Resource::ExternalService(Box::new(ExternalService { service, definitions: self.definitions().to_vec() }))
+    }
+
+    pub(crate) fn is_exported(&self) -> bool {
+        self.draft.as_ref().is_some_and(|draft| draft.exported.is_some())
+    }
+
+    pub(crate) fn address_index(&self) -> Option<u16> {
+        self.service.address_index
+    }
+
+    pub(crate) fn routing(&self) -> Option<&Routing> {
+        self.draft.as_ref().map(|draft| &draft.routing)
+    }
+}

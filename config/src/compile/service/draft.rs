@@ -1,0 +1,132 @@
+//! A service, as the local objects define it.
+
+use std::{collections::BTreeMap, net::IpAddr};
+
+use isthmus_core::statement::{Consumers, Port};
+
+use super::{objectives::labels_with_objectives, protocol::protocol_of, service_entry::Host};
+use crate::{
+    compile::{
+        finding::{Finding, Kind},
+        inputs::{consumers::Regions, global, local_objects::Located, location::Location},
+        routing::rules::Routing,
+    },
+    resource::{Body, kubernetes, slice::EndpointSlice},
+};
+
+/// A service, as the local objects define it.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Draft {
+    pub(crate) defined: bool,
+    pub(crate) global: bool,
+    pub(crate) ports: Vec<Port>,
+    /// The application's port for each port of the service.
+    pub(crate) targets: BTreeMap<u16, kubernetes::TargetPort>,
+    /// If true, endpoints count as ready before they are.
+    pub(crate) publish_not_ready: bool,
+    /// File and position of its Service, for findings.
+    pub(crate) defined_at: (String, Option<usize>),
+    pub(crate) selector: BTreeMap<String, String>,
+    pub(crate) addresses: Vec<IpAddr>,
+    pub(crate) exported: Option<Consumers>,
+    pub(crate) labels: BTreeMap<String, String>,
+    /// Requests a second that one endpoint can handle.
+    pub(crate) capacity: Option<f64>,
+    pub(crate) routing: Routing,
+    /// The locations of the routes and rules for it.
+    pub(crate) reference_locations: Vec<Location>,
+    /// The locations of its ServiceExports.
+    pub(crate) export_locations: Vec<Location>,
+    /// True if its Service is an ExternalName.
+    pub(crate) external: bool,
+    /// What ServiceEntries or an ExternalName define in place of a Service.
+    pub(crate) host: Host,
+    pub(crate) findings: Vec<Finding>,
+}
+
+impl Draft {
+    /// Reads the objects for a service. Returns `None` if there are none but EndpointSlices.
+    pub(crate) fn new(objects: &[Located], in_global_namespace: bool, regions: &Regions) -> Option<Self> {
+        if objects.iter().all(|located| matches!(located.object.body, Body::EndpointSlice(_))) {
+            return None;
+        }
+        let mut draft = Self { global: in_global_namespace, ..Self::default() };
+        let mut unsupported_ports = vec![];
+        for located in objects {
+            match &located.object.body {
+                Body::Service(spec) if spec.is_external() => draft.external = true,
+                Body::Service(spec) => draft.apply_service(located, spec, &mut unsupported_ports),
+                Body::ServiceExport(spec) => {
+                    draft.exported = Some(regions.resolve(located, spec.consumers.as_deref(), &mut draft.findings));
+                }
+                _ => {}
+            }
+        }
+        // Only ports of exported services are reported: every cluster has Services with UDP ports, such as its DNS.
+        draft.findings.extend(unsupported_ports.into_iter().filter(|_| draft.exported.is_some()));
+        draft.locate(objects);
+        Some(draft)
+    }
+
+    /// Takes note of where its objects are.
+    pub(crate) fn locate(&mut self, objects: &[Located]) {
+        self.export_locations.clear();
+        self.reference_locations.clear();
+        for located in objects {
+            match &located.object.body {
+                Body::Service(_) => self.defined_at = (located.file.to_string(), Some(located.index)),
+                Body::ServiceExport(_) => self.export_locations.push(Location::new(located, "metadata.name")),
+                Body::DestinationRule(_) => self.reference_locations.push(Location::new(located, "spec.host")),
+                Body::VirtualService(_) => self.reference_locations.push(Location::new(located, "spec.hosts")),
+                _ => {}
+            }
+        }
+    }
+
+    fn apply_service(
+        &mut self,
+        located: &Located,
+        spec: &kubernetes::ServiceSpec,
+        unsupported_ports: &mut Vec<Finding>,
+    ) {
+        self.labels = labels_with_objectives(located, &mut self.findings);
+        self.capacity = parse_capacity(located, &mut self.findings);
+        self.defined = true;
+        self.publish_not_ready = spec.publish_not_ready_addresses;
+        self.global |= global::is_global(&located.object);
+        self.selector = spec.selector.clone();
+        self.addresses = spec.addresses();
+        for (index, port) in spec.ports.iter().enumerate() {
+            if port.protocol.as_deref().is_some_and(|protocol| protocol != "TCP") {
+                let reason = "only TCP is carried; the port is left out".into();
+                unsupported_ports.push(located.finding(Kind::Invalid, format!("spec.ports[{index}].protocol"), reason));
+                continue;
+            }
+            let target = port.target_port.clone().unwrap_or(kubernetes::TargetPort::Number(port.port));
+            self.targets.insert(port.port, target);
+            self.ports.push(Port { name: port.name.clone(), port: port.port, protocol: protocol_of(port) });
+        }
+    }
+}
+
+fn parse_capacity(located: &Located, findings: &mut Vec<Finding>) -> Option<f64> {
+    let written = located.object.metadata.annotations.get(kubernetes::CAPACITY_ANNOTATION)?;
+    let number = written.parse().ok().filter(|number: &f64| *number > 0.0 && number.is_finite());
+    if number.is_none() {
+        let field = format!("metadata.annotations[{}]", kubernetes::CAPACITY_ANNOTATION);
+        let reason = format!("{written:?} is not a positive number of requests a second; the annotation is ignored");
+        findings.push(located.finding(Kind::Invalid, field, reason));
+    }
+    number
+}
+
+/// Returns the EndpointSlices among the objects for a service.
+pub(crate) fn slices(objects: &[Located]) -> Vec<&EndpointSlice> {
+    objects
+        .iter()
+        .filter_map(|located| match &located.object.body {
+            Body::EndpointSlice(slice) => Some(slice),
+            _ => None,
+        })
+        .collect()
+}

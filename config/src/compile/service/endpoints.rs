@@ -1,0 +1,121 @@
+//! Finds the endpoints of a service: in the local cluster by selector or EndpointSlices, in remote clusters from their
+//! summaries.
+
+use std::collections::BTreeMap;
+
+use isthmus_core::{
+    model::{Endpoint, EndpointState, Endpoints, Group},
+    name::{ServiceName, TrustDomain},
+    statement::Summary,
+};
+
+use super::{
+    draft::Draft,
+    slices,
+    workload_entries::{Candidates, sorted},
+};
+use crate::{
+    compile::{
+        Workload,
+        finding::{Finding, Kind},
+        inputs::remote::Exported,
+    },
+    resource::{istio::workload_entry::WorkloadEntrySpec, kubernetes::TargetPort, slice::EndpointSlice},
+};
+
+/// Returns all endpoints, also the local ones without a sidecar.
+pub(crate) fn build(
+    name: &ServiceName,
+    draft: Option<&Draft>,
+    slices: &[&EndpointSlice],
+    candidates: &Candidates<'_>,
+    exports: &[Exported<'_>],
+) -> Endpoints {
+    let local = match draft.filter(|draft| draft.defined) {
+        None => vec![],
+        // Only EndpointSlices name the endpoints of a Service without a selector.
+        Some(draft) if draft.selector.is_empty() => {
+            slices::endpoints(candidates, &draft.ports, draft.publish_not_ready, slices)
+        }
+        Some(draft) => select(candidates, draft),
+    };
+    let remote = exports.iter().filter(|exported| !exported.remote.stale).filter_map(|exported| {
+        // A cluster may only name identities of its own trust domain.
+        let groups: Vec<_> =
+            exported.summaries().map(|summary| group(summary, &exported.remote.trust_domain)).collect();
+        (!groups.is_empty()).then(|| (exported.cluster.clone(), groups))
+    });
+    Endpoints { service: name.clone(), local, remote: remote.collect() }
+}
+
+fn select(candidates: &Candidates<'_>, draft: &Draft) -> Vec<Endpoint> {
+    let workloads = candidates.workloads.into_iter().flat_map(|all| all.select(&draft.selector));
+    let entries = candidates.select_entries(&draft.selector).into_iter().filter(|entry| entry.ip().is_some());
+    let entries =
+        entries.filter_map(|entry| candidates.endpoint(entry, entry.declares_sidecar(), entry_targets(entry, draft)));
+    sorted(entries.chain(workloads.filter_map(|workload| from_workload(workload, draft))))
+}
+
+/// Returns a WorkloadEntry's port for each port of a Service: its own by the name of the target or of the port, else the
+/// number of the target.
+fn entry_targets(entry: &WorkloadEntrySpec, draft: &Draft) -> BTreeMap<u16, u16> {
+    let targets = draft.ports.iter().filter_map(|port| match draft.targets.get(&port.port)? {
+        TargetPort::Number(number) => Some((port.port, *entry.ports.get(&port.name).unwrap_or(number))),
+        TargetPort::Name(name) => Some((port.port, *entry.ports.get(name).or(entry.ports.get(&port.name))?)),
+    });
+    targets.collect()
+}
+
+fn from_workload(workload: &Workload, draft: &Draft) -> Option<Endpoint> {
+    let number = |target: &TargetPort| match target {
+        TargetPort::Number(number) => Some(*number),
+        TargetPort::Name(name) => workload.ports.get(name).copied(),
+    };
+    let state = if draft.publish_not_ready && workload.state == EndpointState::Unready {
+        EndpointState::Ready
+    } else {
+        workload.state
+    };
+    let targets = draft.targets.iter().filter_map(|(port, target)| Some((*port, number(target)?))).collect();
+    workload.endpoint(state, targets)
+}
+
+/// Reports endpoints without a container port of the name that the Service refers to. They get no requests to that
+/// port.
+pub(crate) fn check_target_ports(draft: &Draft, local: &[Endpoint], findings: &mut Vec<Finding>) {
+    if draft.selector.is_empty() {
+        return;
+    }
+    let named = draft.targets.iter().filter_map(|(port, target)| match target {
+        TargetPort::Name(name) => Some((port, name)),
+        TargetPort::Number(_) => None,
+    });
+    for (port, name) in named {
+        let Some(without) = local.iter().find(|endpoint| !endpoint.targets.contains_key(port)) else { continue };
+        findings.push(Finding {
+            file: draft.defined_at.0.clone(),
+            position: draft.defined_at.1,
+            line: 0,
+            field: format!("spec.ports[port {port}].targetPort"),
+            kind: Kind::Invalid,
+            reason: format!(
+                "{} has no container port that is named {name:?}, so it gets no requests to port {port}; name the \
+                 container's port, or write its number here",
+                without.id
+            ),
+        });
+    }
+}
+
+fn group(summary: &Summary, domain: &TrustDomain) -> Group {
+    let count = summary.count;
+    let usable = count.ready.saturating_add(count.unknown);
+    Group {
+        zone: summary.zone.clone(),
+        labels: summary.labels.clone(),
+        identities: summary.identities.iter().filter(|id| id.trust_domain() == domain).cloned().collect(),
+        usable,
+        total: usable.saturating_add(count.draining).saturating_add(count.unready),
+        weight: summary.weight,
+    }
+}

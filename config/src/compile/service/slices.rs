@@ -1,0 +1,96 @@
+//! Finds the endpoints of Services without a selector from their EndpointSlices.
+//!
+//! An address has a sidecar if it belongs to a workload of the mesh in the Service's namespace. Workloads of other
+//! namespaces count as mere addresses, because an export would otherwise offer them under a foreign name.
+
+use std::collections::{BTreeMap, btree_map::Entry};
+
+use isthmus_core::{
+    model::{Endpoint, EndpointState, Reach},
+    statement::Port,
+};
+
+use super::workload_entries::Candidates;
+use crate::resource::{
+    istio::workload_entry::WorkloadEntrySpec,
+    slice::{Conditions, EndpointSlice},
+};
+
+/// Returns the endpoints of a service from its EndpointSlices.
+pub(crate) fn endpoints(
+    candidates: &Candidates<'_>,
+    ports: &[Port],
+    publishes_not_ready: bool,
+    slices: &[&EndpointSlice],
+) -> Vec<Endpoint> {
+    let mut endpoints = BTreeMap::<_, Endpoint>::new();
+    for slice in slices {
+        let targets = targets(slice, ports);
+        for written in &slice.endpoints {
+            let listed = written.addresses.iter().filter_map(|address| endpoint_at(candidates, address, &targets));
+            for endpoint in listed {
+                let state = state(endpoint.state, &written.conditions, publishes_not_ready);
+                match endpoints.entry(endpoint.id.clone()) {
+                    Entry::Vacant(entry) => drop(entry.insert(Endpoint { state, ..endpoint })),
+                    // An endpoint's ports may be spread over several slices.
+                    Entry::Occupied(mut entry) => entry.get_mut().targets.extend(&targets),
+                }
+            }
+        }
+    }
+    endpoints.into_values().filter(|endpoint| !endpoint.targets.is_empty()).collect()
+}
+
+fn endpoint_at(candidates: &Candidates<'_>, address: &str, targets: &BTreeMap<u16, u16>) -> Option<Endpoint> {
+    let entry = WorkloadEntrySpec { address: address.to_owned(), ..WorkloadEntrySpec::default() };
+    let address = entry.ip()?;
+    match candidates.workloads.and_then(|workloads| workloads.at(address)) {
+        Some(workload) => workload.endpoint(workload.state, targets.clone()),
+        None => candidates.without_sidecar(&entry, Reach::Address, targets.clone()),
+    }
+}
+
+/// Maps each port of the service to the slice's port of the same name.
+fn targets(slice: &EndpointSlice, ports: &[Port]) -> BTreeMap<u16, u16> {
+    let number = |name: &str| slice.ports.iter().find(|port| port.name == name && port.is_tcp())?.port;
+    ports.iter().filter_map(|port| Some((port.port, number(&port.name)?))).collect()
+}
+
+/// Combines the conditions in the slice with the state that the sidecar reports. The slice decides whether the endpoint
+/// is ready, but the sidecar knows first that it drains.
+fn state(workload_state: EndpointState, conditions: &Conditions, publishes_not_ready: bool) -> EndpointState {
+    match workload_state {
+        EndpointState::Draining => EndpointState::Draining,
+        _ if conditions.terminating == Some(true) => EndpointState::Draining,
+        _ if conditions.ready == Some(false) && !publishes_not_ready => EndpointState::Unready,
+        EndpointState::Unknown => EndpointState::Unknown,
+        EndpointState::Ready | EndpointState::Unready => EndpointState::Ready,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_endpoint_is_ready_by_its_slice_and_draining_by_its_sidecar() {
+        use EndpointState::{Draining, Ready, Unknown, Unready};
+        let with = |ready, terminating| Conditions { ready, terminating };
+        let cases = [
+            (Ready, with(None, None), false, Ready),
+            (Unready, with(Some(true), None), false, Ready),
+            (Ready, with(Some(false), None), false, Unready),
+            (Ready, with(Some(false), None), true, Ready),
+            (Ready, with(Some(false), Some(true)), true, Draining),
+            (Draining, with(Some(true), None), false, Draining),
+            (Unknown, with(Some(true), None), false, Unknown),
+        ];
+        for (sidecar_state, conditions, publishes, expected) in cases {
+            assert_eq!(
+                state(sidecar_state, &conditions, publishes),
+                expected,
+                "{sidecar_state:?} {conditions:?} {publishes}"
+            );
+        }
+    }
+}
