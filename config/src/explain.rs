@@ -12,10 +12,11 @@
 //! | `access`, `destinations` | what the security policies of one workload decide, and of all that a call may reach |
 //! | `policies` | all security policies of a proxy |
 //! | [`tables`] | all routes, clusters, endpoints and listeners |
-//! | `words` | conditions, actions and policies as text |
+//! | `describe` | conditions, actions and policies as text |
 
 mod access;
 mod call;
+mod describe;
 mod destinations;
 mod explanation;
 mod filters;
@@ -25,7 +26,6 @@ mod sidecar;
 mod step;
 pub mod tables;
 mod view;
-mod words;
 
 pub use self::{
     access::Access,

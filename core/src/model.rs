@@ -10,13 +10,13 @@ mod failover;
 pub mod filter;
 pub mod ingress;
 pub mod partial;
-mod policy;
 pub mod proxy;
 mod route;
 pub mod security;
 mod service;
 mod sidecar;
 mod telemetry;
+mod traffic_policy;
 
 use std::{collections::BTreeMap, net::SocketAddr};
 
@@ -26,11 +26,11 @@ pub use self::{
     endpoints::{Endpoint, EndpointState, Endpoints, Group, Reach},
     external::{ExternalService, HostDefinition, UnmeshedEndpoints},
     failover::{Failover, FailoverCluster, FailoverTier, ProxyQuotas, TransitExclusion},
-    policy::*,
     route::*,
     service::{ALL_CALLERS, AddedPort, CallerRouting, Routing, Service, missing_labels, port_protocol},
     sidecar::{EgressHost, EgressListener, InboundListener, SidecarScope, Sidecars},
     telemetry::{Telemetry, without_secrets},
+    traffic_policy::*,
 };
 use crate::{
     name::{ClusterName, Locality, MeshDomain, ServiceName, TrustDomain},

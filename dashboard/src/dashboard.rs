@@ -13,7 +13,7 @@ use crate::{
     assessment::Assessment,
     budgets::Budgets,
     diagnosis::{Diagnosis, News},
-    events::{authors, conditions, moments, rollouts::Rollouts},
+    events::{authors, changes, conditions, rollouts::Rollouts},
     journal::Journal,
     rates::Rates,
     series::{self, Record, Recorder, Series},
@@ -141,10 +141,10 @@ impl Dashboard {
         for member in &membership.members {
             let before =
                 old.members.iter().find(|known| known.name == member.name).map_or(&[][..], |known| &known.policies);
-            let events = moments::policy_edits(before, member, self.state.now_ms, &mut self.edits);
+            let events = changes::policy_edits(before, member, self.state.now_ms, &mut self.edits);
             self.record(events);
         }
-        self.record(moments::federation_changes(old.federation.as_ref(), membership.federation.as_ref()));
+        self.record(changes::federation_changes(old.federation.as_ref(), membership.federation.as_ref()));
         self.state.received.retain(|name, _| membership.members.iter().any(|member| member.name == *name));
         self.state.membership = membership;
     }

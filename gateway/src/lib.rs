@@ -2,9 +2,9 @@
 //! nothing else.
 //!
 //! A sidecar connects to its local gateway on 15444/tcp and sends a signed header, followed by its TLS ClientHello. The
-//! gateway verifies the header with the gateway credential ([`egress`]), selects a tunnel to the requested cluster
+//! gateway verifies the header with the gateway credential ([`outbound`]), selects a tunnel to the requested cluster
 //! ([`tunnels`]), and sends header and bytes on a new stream ([`open_stream`]). The remote gateway checks that the
-//! service is exported to the sender's cluster, selects an endpoint, connects to it and answers ([`ingress`]). From
+//! service is exported to the sender's cluster, selects an endpoint, connects to it and answers ([`inbound`]). From
 //! then on both gateways copy bytes that neither can read ([`pipe`]).
 //!
 //! | module | contents |
@@ -13,8 +13,8 @@
 //! | [`drain_gate`], [`shutdown`] | its drain |
 //! | [`workers`] | the threads that carry tunnels and their streams |
 //! | [`context`], [`snapshot`] | what all parts share; the configuration in force |
-//! | [`egress`], [`open_stream`], [`path_updates`] | connections of local sidecars (15444/tcp) |
-//! | [`ingress`], [`connection_counts`], [`transit`] | streams of remote gateways |
+//! | [`outbound`], [`open_stream`], [`path_updates`] | connections of local sidecars (15444/tcp) |
+//! | [`inbound`], [`connection_counts`], [`transit`] | streams of remote gateways |
 //! | [`edge`], [`member`] | 15443/tcp; federation members of other clusters |
 //! | [`transport`] | QUIC, and HTTP/2 over TLS |
 //! | [`peering`] | tunnels: dialling, accepting, control stream |
@@ -38,17 +38,17 @@ pub mod context;
 pub mod dial_failure;
 pub mod drain_gate;
 pub mod edge;
-pub mod egress;
 pub mod error;
 pub mod findings;
 pub mod flow;
 pub mod frame_reader;
-pub mod ingress;
+pub mod inbound;
 pub mod link_test;
 pub mod measurement;
 pub mod member;
 pub mod metrics;
 pub mod open_stream;
+pub mod outbound;
 pub mod path;
 pub mod path_updates;
 pub mod peering;

@@ -24,10 +24,11 @@ use crate::{
     config::Config,
     connection_counts::ConnectionCounts,
     context::{Context, Limits, RelayedTunnel},
-    edge, egress,
+    edge,
     error::Error,
     flow::budget::Budget,
     metrics::{Metrics, gauge_value},
+    outbound,
     peering::{accept, dial},
     reporting, shutdown,
     snapshot::SnapshotStore,
@@ -151,7 +152,7 @@ impl Gateway {
         let first = context.workers.first();
         tasks.spawn_on(accept::accept_relayed(context.clone(), relayed_tunnels), first);
         tasks.spawn_on(edge::accept_all(context.clone(), edge_listener), first);
-        tasks.spawn_on(egress::accept_all(context.clone(), local_listener), first);
+        tasks.spawn_on(outbound::accept_all(context.clone(), local_listener), first);
         tasks.spawn_on(reporting::update_paths(context.clone()), first);
         tasks.spawn_on(comparison::watch_links(context.clone()), first);
         let dialling = dial::maintain_all(context.clone());

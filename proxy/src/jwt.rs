@@ -4,7 +4,7 @@
 //!
 //! | module | purpose |
 //! | --- | --- |
-//! | `place` | finds tokens in headers, query and cookies, and removes them |
+//! | `location` | finds tokens in headers, query and cookies, and removes them |
 //! | `token`, `signature` | parses a token, and checks it against keys |
 //! | `provider` | one rule with its keys: what it accepts, and the headers that it sets |
 //! | `keys` | the key sets, and when they are fetched |
@@ -13,7 +13,7 @@
 
 mod cache;
 mod keys;
-mod place;
+mod location;
 mod provider;
 mod rejection;
 mod signature;
@@ -36,7 +36,7 @@ use parking_lot::Mutex;
 use self::{
     cache::Cache,
     keys::Keys,
-    place::Place,
+    location::Place,
     provider::{Provider, Verified},
     token::Token,
 };

@@ -12,7 +12,7 @@ use isthmus_core::{
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{call::Call, step::Step, view::ProxyView, words};
+use super::{call::Call, describe, step::Step, view::ProxyView};
 
 /// The most ALLOW rules that are listed for not matching.
 const MAX_SKIPPED: usize = 10;
@@ -154,7 +154,7 @@ impl<'a> Arrival<'a> {
     fn matched(&self, id: &RuleId) -> String {
         let policy =
             self.applied.authorization(self.port()).find(|one| one.namespace == id.namespace && one.name == id.policy);
-        format!("matches {}", policy.map(|policy| words::matched_calls(policy, id.rule)).unwrap_or_default())
+        format!("matches {}", policy.map(|policy| describe::matched_calls(policy, id.rule)).unwrap_or_default())
     }
 
     fn list_allow_rules(&self, check: &mut Check) {
@@ -163,7 +163,7 @@ impl<'a> Arrival<'a> {
         let mut rules = policies.flat_map(|policy| (0..policy.rules.len().max(1)).map(move |number| (policy, number)));
         for (policy, number) in rules.by_ref().take(MAX_SKIPPED) {
             let rule = policy.rules.get(number);
-            let origin = words::authorization_rule(&policy.namespace, &policy.name, rule.and(Some(number)));
+            let origin = describe::authorization_rule(&policy.namespace, &policy.name, rule.and(Some(number)));
             check.step("skipped", origin, rule.map_or_else(|| "has no rules".into(), |rule| format!("needs {rule}")));
         }
         if let more @ 1.. = rules.count() {
@@ -173,5 +173,5 @@ impl<'a> Arrival<'a> {
 }
 
 fn origin(id: &RuleId) -> String {
-    words::authorization_rule(&id.namespace, &id.policy, Some(id.rule))
+    describe::authorization_rule(&id.namespace, &id.policy, Some(id.rule))
 }

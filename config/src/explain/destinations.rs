@@ -8,10 +8,10 @@ use isthmus_core::{
 
 use super::{
     access::{Arrival, Check},
+    describe,
     explanation::{Explanation, Share},
     step::Step,
     view::ProxyView,
-    words,
 };
 
 /// Adds what the policies of the destinations decide. `view_of` returns all resources of a cluster, or why it cannot.
@@ -34,7 +34,7 @@ pub fn check_destinations<'a>(
     }
     for mut check in checks {
         if let Some(first) = check.steps.first_mut() {
-            first.detail = format!("{}: {}", words::some_of(&check.access.workloads), first.detail);
+            first.detail = format!("{}: {}", describe::some_of(&check.access.workloads), first.detail);
         }
         explanation.add_check(check);
     }
@@ -100,7 +100,7 @@ impl Hop<'_> {
         check.access.mtls = Some(mtls.mode);
         check.step("workload", String::new(), format!("{} on port {port}", if is_http { "HTTP" } else { "TCP" }));
         let caller = connection.peer.map_or_else(|| "has no identity".into(), |peer| format!("is {peer}"));
-        check.step("mtls", words::peer_authentication(mtls), format!("{}; the caller {caller}", mtls.mode));
+        check.step("mtls", describe::peer_authentication(mtls), format!("{}; the caller {caller}", mtls.mode));
         Arrival { view: self.view, applied: &applied, connection, is_http }
             .check(&mut self.share.call.clone(), &mut check);
         Ok(check)

@@ -15,10 +15,9 @@ use serde::Serialize;
 use super::{
     access::{Access, Check},
     call::Call,
-    filters,
+    describe, filters,
     step::Step,
     view::{KnownService, ProxyView},
-    words,
 };
 
 /// The most rules that are listed for not matching.
@@ -44,7 +43,7 @@ impl Explanation {
         if let Some(last) = steps.last().filter(|_| !access.allowed) {
             let by =
                 access.rule.as_ref().map(|rule| format!(" by {rule}")).unwrap_or_else(|| format!(": {}", last.detail));
-            self.error.get_or_insert(format!("it is denied at {}{by}", words::some_of(&access.workloads)));
+            self.error.get_or_insert(format!("it is denied at {}{by}", describe::some_of(&access.workloads)));
         }
         self.steps.extend(steps);
         self.authorization.push(access);
@@ -131,7 +130,11 @@ impl<'a> Explainer<'a> {
         let matched = table.find(&head);
         let skipped = matched.map_or(table.routes().len(), |matched| matched.index);
         for route in table.routes().iter().take(skipped.min(MAX_SKIPPED)) {
-            self.step("skipped", &route.origin, format!("needs {}", words::any_of(&route.matches, words::http_match)));
+            self.step(
+                "skipped",
+                &route.origin,
+                format!("needs {}", describe::any_of(&route.matches, describe::http_match)),
+            );
         }
         if skipped > MAX_SKIPPED {
             self.step("skipped", "", format!("{} more rules", skipped - MAX_SKIPPED));
@@ -141,12 +144,12 @@ impl<'a> Explainer<'a> {
 
     fn follow(&mut self, matched: &Matched<'_>, head: &RequestHead<'_>) {
         let route = matched.route;
-        self.rule(&route.origin, &words::any_of(matched.condition().cloned().as_slice(), words::http_match));
+        self.rule(&route.origin, &describe::any_of(matched.condition().cloned().as_slice(), describe::http_match));
         if !self.passes_filters(*head, &matched.name(), &route.origin) {
             return;
         }
         let actions = route.actions.as_deref().cloned().unwrap_or_default();
-        words::faults(&actions).for_each(|fault| self.step("fault", "", fault));
+        describe::faults(&actions).for_each(|fault| self.step("fault", "", fault));
         match actions.cors.as_ref().map(|policy| cors::decide(policy, head)) {
             Some(decision) if decision.is_answered => {
                 return self.step("cors", "", "the proxy answers the preflight".into());
@@ -155,7 +158,7 @@ impl<'a> Explainer<'a> {
             Some(_) => self.step("cors", "", "the request has no allowed origin".into()),
             None => {}
         }
-        words::headers(&actions.headers).for_each(|change| self.step("headers", "", change));
+        describe::headers(&actions.headers).for_each(|change| self.step("headers", "", change));
         if let Some((redirect, location)) = actions.redirect.as_ref().zip(matched.location(head)) {
             return self.step("redirect", "", format!("{} to {location}", redirect.status));
         }
@@ -167,10 +170,10 @@ impl<'a> Explainer<'a> {
         let host = actions.rewrite_authority.map(|authority| format!("host {authority}"));
         path.into_iter().chain(host).for_each(|rewrite| self.step("rewrite", "", rewrite));
         for mirror in &actions.mirrors {
-            self.step("mirror", "", format!("{}% to {}", mirror.percent, words::destination(&mirror.destination)));
+            self.step("mirror", "", format!("{}% to {}", mirror.percent, describe::destination(&mirror.destination)));
         }
         route.timeout.into_iter().for_each(|timeout| self.step("timeout", "", format!("{timeout:?}")));
-        self.step("retries", "", words::retries(&route.retries));
+        self.step("retries", "", describe::retries(&route.retries));
         self.destinations(&route.destinations, head.port);
     }
 
@@ -187,7 +190,7 @@ impl<'a> Explainer<'a> {
         let address = host.trim_matches(['[', ']']).parse().ok();
         let connection = Connection { port, address, server_name: self.call.has_tls().then_some(host), source };
         let Some(route) = find_stream(routes, &connection) else { return false };
-        self.rule(&route.origin, &words::any_of(&route.matches, words::stream_match));
+        self.rule(&route.origin, &describe::any_of(&route.matches, describe::stream_match));
         self.destinations(&route.destinations, port);
         true
     }
@@ -201,7 +204,7 @@ impl<'a> Explainer<'a> {
         if destinations.is_empty() {
             self.fail("", "the rule has no destination".into());
         }
-        for (to, percent) in words::shares(destinations) {
+        for (to, percent) in describe::shares(destinations) {
             if let Err(reason) = self.destination(to, percent, port) {
                 let status = to.error.as_ref().map_or(503, |error| error.status);
                 self.fail("", format!("{status} for {percent}%: {reason}"));
@@ -219,23 +222,23 @@ impl<'a> Explainer<'a> {
         self.step("destination", "", format!("{percent}% to {host}:{port}"));
         let (mut call, mut labels) = (self.forwarded.clone(), BTreeMap::new());
         if let Some(changes) = &to.headers {
-            words::headers(changes).for_each(|change| self.step("headers", "", change));
+            describe::headers(changes).for_each(|change| self.step("headers", "", change));
             call.change_headers(&changes.request);
         }
         if let Some((name, subset)) = subset.and_then(|name| known.service.subsets.get_key_value(name)) {
-            self.step("subset", &subset.origin, format!("{name}: {}", words::labels(&subset.labels)));
+            self.step("subset", &subset.origin, format!("{name}: {}", describe::labels(&subset.labels)));
             labels.clone_from(&subset.labels);
             let remote = known.remote.values().flatten().map(|group| &group.labels);
             missing_labels(&subset.labels, known.local.iter().map(|one| &one.labels).chain(remote))
                 .map_or(Ok(()), Err)?;
         }
         let policy = known.policy(subset, port);
-        self.step("policy", &policy.origin, words::policy(policy));
+        self.step("policy", &policy.origin, describe::policy(policy));
         let endpoints = self.endpoints(&known, subset, scope);
         let counts: Vec<_> = endpoints.iter().map(|(cluster, count)| format!("{count} in {cluster}")).collect();
         self.step("endpoints", "", counts.join(", "));
         if let Some(failover) = self.view.failover(&to.service).filter(|_| subset.is_none() && endpoints.len() > 1) {
-            self.step("tiers", "", words::tiers(failover));
+            self.step("tiers", "", describe::tiers(failover));
         }
         // Without any endpoint the configuration is not at fault: files need not have the workloads.
         let is_elsewhere = endpoints.values().all(|count| *count == 0)

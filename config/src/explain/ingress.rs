@@ -9,8 +9,8 @@ use isthmus_core::request::{
 
 use super::{
     access::{Arrival, Check},
+    describe,
     explanation::Explainer,
-    words,
 };
 
 pub(super) fn explain(explainer: &mut Explainer<'_>) {
@@ -29,8 +29,8 @@ pub(super) fn explain(explainer: &mut Explainer<'_>) {
     let by_host: HostTable<_> =
         on_port.flat_map(|one| one.2.hosts.iter().map(move |host| (host.clone(), one))).collect();
     if let Some((_, gateway, server)) = by_host.get(name) {
-        let detail = format!("port {}, {}, for {}", server.port, words::server(server), server.hosts.join(", "));
-        explainer.step("server", &words::gateway(gateway), detail);
+        let detail = format!("port {}, {}, for {}", server.port, describe::server(server), server.hosts.join(", "));
+        explainer.step("server", &describe::gateway(gateway), detail);
     }
     match (listener.protocol, call.has_tls(), listener.server(name)) {
         (Protocol::Http, true, _) => explainer.fail("", format!("port {} has no TLS", call.port)),

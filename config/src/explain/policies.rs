@@ -9,7 +9,7 @@ use isthmus_core::{
 };
 use serde::Serialize;
 
-use super::{view::ProxyView, words};
+use super::{describe, view::ProxyView};
 
 /// An mTLS mode, a JWT rule or an authorization rule.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -32,7 +32,7 @@ pub fn policies(view: &ProxyView) -> Vec<PolicyRow> {
     let applied = view.own_policies();
     let of_port = |port| {
         let mtls = applied.mtls(port);
-        let mtls = row("MTLS", words::peer_authentication(mtls), mtls.mode.to_string());
+        let mtls = row("MTLS", describe::peer_authentication(mtls), mtls.mode.to_string());
         let rows = view.proxy.ingress_ports.is_none().then_some(mtls).into_iter().chain(rules(&applied, port));
         rows.map(move |row| PolicyRow { port, ..row })
     };
@@ -58,9 +58,9 @@ fn rules(applied: &Applied<'_>, port: Option<u16>) -> Vec<PolicyRow> {
 fn of_policy(policy: &AuthorizationPolicy) -> impl Iterator<Item = PolicyRow> {
     (0..policy.rules.len().max(1)).map(|rule| {
         let is_written = !policy.invalid && !policy.rules.is_empty();
-        let origin = words::authorization_rule(&policy.namespace, &policy.name, is_written.then_some(rule));
+        let origin = describe::authorization_rule(&policy.namespace, &policy.name, is_written.then_some(rule));
         let provider = policy.provider().map(|provider| format!("asks {provider} about ")).unwrap_or_default();
-        let detail = format!("{provider}{}", words::matched_calls(policy, rule));
+        let detail = format!("{provider}{}", describe::matched_calls(policy, rule));
         PolicyRow { dry_run: policy.dry_run, ..row(policy.action.name(), origin, detail) }
     })
 }

@@ -7,8 +7,8 @@ use isthmus_core::{
 use serde_json::{Value, json};
 
 use super::{
+    describe,
     view::{KnownService, ProxyView},
-    words,
 };
 
 /// Returns the services that the proxy may call, each with its host name.
@@ -55,15 +55,15 @@ fn http_row(host: &str, port: Option<u16>, route: &HttpRoute) -> Value {
     let action = match route.actions.as_ref().map(|actions| (&actions.redirect, &actions.direct_response)) {
         Some((Some(redirect), _)) => format!("redirect {}", redirect.status),
         Some((_, Some(response))) => format!("response {}", response.status),
-        _ => words::destinations(&route.destinations),
+        _ => describe::destinations(&route.destinations),
     };
-    let condition = words::any_of(&route.matches, words::http_match);
+    let condition = describe::any_of(&route.matches, describe::http_match);
     json!({ "host": host, "port": port, "match": condition, "action": action, "origin": route.origin, "route": route })
 }
 
 fn stream_row(host: &str, port: Option<u16>, route: &StreamRoute) -> Value {
-    let condition = format!("connections: {}", words::any_of(&route.matches, words::stream_match));
-    let action = words::destinations(&route.destinations);
+    let condition = format!("connections: {}", describe::any_of(&route.matches, describe::stream_match));
+    let action = describe::destinations(&route.destinations);
     json!({ "host": host, "port": port, "match": condition, "action": action, "origin": route.origin, "route": route })
 }
 
@@ -78,7 +78,7 @@ pub fn clusters(view: &ProxyView) -> Vec<Value> {
                 let policy = known.policy(name, port.port);
                 rows.push(json!({
                     "host": host, "port": port.port, "protocol": port.protocol, "subset": name,
-                    "labels": subset.map(|(_, subset)| &subset.labels), "summary": words::policy(policy),
+                    "labels": subset.map(|(_, subset)| &subset.labels), "summary": describe::policy(policy),
                     "origin": subset.map_or(&policy.origin, |(_, subset)| &subset.origin), "policy": policy,
                 }));
             }
@@ -129,7 +129,8 @@ pub fn listeners(view: &ProxyView) -> Vec<Value> {
         add(Some(fixed.address.ip().to_string()), fixed.address.port(), "", &fixed.purpose);
     }
     for (gateway, server) in view.gateways().flat_map(|one| one.servers.iter().map(move |server| (one, server))) {
-        let purpose = format!("{} for port {} of {}", words::server(server), server.port, words::gateway(gateway));
+        let purpose =
+            format!("{} for port {} of {}", describe::server(server), server.port, describe::gateway(gateway));
         add(
             server.bind.map(|own| own.to_string()),
             view.target_port(gateway, server.port),

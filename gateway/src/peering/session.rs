@@ -8,7 +8,7 @@ use std::{
 use super::control_stream::ControlStream;
 use crate::{
     context::Context,
-    ingress,
+    inbound,
     transport::connection::{CloseCode, Connection},
     tunnel::{Peer, Tunnel, TunnelInfo},
 };
@@ -55,7 +55,7 @@ impl Session {
     pub async fn run(mut self) -> String {
         let reason = tokio::select! {
             reason = self.control.run(&self.context, &self.tunnel) => reason.to_string(),
-            () = ingress::serve_all(&self.context, &self.tunnel) => "the connection was closed".into(),
+            () = inbound::serve_all(&self.context, &self.tunnel) => "the connection was closed".into(),
         };
         // If the connection was closed, its reason is more precise.
         self.tunnel.connection.close_reason().unwrap_or(reason)
