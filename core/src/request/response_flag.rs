@@ -1,18 +1,5 @@
-//! The reason why a request failed, as one of Envoy's response flags: who caused it, whether a retry is safe, and the
-//! status for the client (docs/architecture/decisions.md, 5).
-
-/// The side that caused a failure.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Blame {
-    /// This process or its host.
-    Local,
-    /// The client.
-    Client,
-    /// The endpoint, or a hop before it.
-    Upstream,
-    /// A resource that an operator wrote.
-    Operator,
-}
+//! The reason why a request failed, as one of Envoy's response flags: whether a retry is safe, and the status for the client
+//! (docs/architecture/decisions.md, 5).
 
 /// Whether a failed request may be sent again to another endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -110,20 +97,6 @@ impl ResponseFlag {
     #[must_use]
     pub fn parse(flag: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|fault| fault.as_str() == flag)
-    }
-
-    /// Returns the side that caused the failure.
-    #[must_use]
-    pub fn blame(self) -> Blame {
-        match self {
-            Self::NoRouteFound | Self::NoClusterFound | Self::DelayInjected | Self::FaultInjected => Blame::Operator,
-            Self::RateLimitServiceError => Blame::Local,
-            Self::DownstreamConnectionTermination
-            | Self::DownstreamProtocolError
-            | Self::RateLimited
-            | Self::UnauthorizedExternalService => Blame::Client,
-            _ => Blame::Upstream,
-        }
     }
 
     /// Returns whether the request may be retried.
