@@ -78,7 +78,7 @@ impl Authenticator {
                 places.entry(place).or_default().entry(prefix.into()).or_default().push(provider.clone());
             }
             let names = rule.payload_header.iter().chain(rule.claim_headers.iter().map(|one| &one.header));
-            outputs.extend(names.map(|name| place::with_hyphens(name)));
+            outputs.extend(names.map(|name| location::with_hyphens(name)));
         }
         (!rules.is_empty()).then(|| Self { places, outputs, cache: Mutex::default() })
     }
@@ -176,7 +176,7 @@ impl Authenticator {
 fn first_accepted<'a>(readers: &'a Readers, value: &[u8], now: Option<u64>) -> Result<Option<Verified>, Failure<'a>> {
     let (mut of_form, mut of_rule, mut outdated) = (None, None, vec![]);
     for (prefix, providers) in readers {
-        let Some(parsed) = place::after_prefix(value, prefix).map(Token::parse) else { continue };
+        let Some(parsed) = location::after_prefix(value, prefix).map(Token::parse) else { continue };
         of_form = Some(parsed.as_ref().err().copied().unwrap_or(Rejection::UnknownIssuer));
         let Ok(token) = parsed else { continue };
         for provider in providers.iter().filter(|provider| provider.is_for(&token)) {

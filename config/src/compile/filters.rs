@@ -11,7 +11,6 @@ use isthmus_core::{
 };
 
 use super::{
-    filters::{envoy_filter, rate_limit},
     finding::Kind,
     inputs::local_objects::Located,
     routing::precedence::precedence,

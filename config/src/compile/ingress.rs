@@ -18,9 +18,9 @@ use isthmus_core::model::{
 
 use self::binding::Binding;
 pub(super) use self::proxies::ServicesByNamespace;
+use self::{credentials::Secrets, server_tls::TlsCompiler};
 use super::{
     finding::Kind,
-    ingress::{credentials::Secrets, server_tls::TlsCompiler},
     inputs::local_objects::Located,
     shared_sources::{SharedOutput, SharedSources},
     telemetry,

@@ -26,19 +26,17 @@ use isthmus_core::{
     statement::Port,
 };
 
+use self::{
+    precedence::{Owners, claim, precedence},
+    route_list::Routes,
+    rules::{LostHost, Routing, Rules},
+};
 use super::{
     finding::{Finding, Kind},
     ingress::gateway_api,
     inputs::{
         hosts,
         local_objects::{LocalObjects, Located},
-    },
-    routing::{
-        destination_rules,
-        precedence::{Owners, claim, precedence},
-        route_list::Routes,
-        rules::{LostHost, Routing, Rules},
-        virtual_service,
     },
     service::added_ports,
 };

@@ -21,6 +21,12 @@ use isthmus_core::{
     statement::Content,
 };
 
+use self::{
+    compiled_service::{CompiledService, Services},
+    draft::Draft,
+    service_entry::Host,
+    workload_entries::{Candidates, WorkloadEntries},
+};
 use super::{
     Inputs, ServiceFailover,
     finding::Finding,
@@ -36,13 +42,6 @@ use super::{
         references,
         rules::{LostHost, Routing, Rules},
         traffic_distribution,
-    },
-    service::{
-        compiled_service::{CompiledService, Services},
-        draft::{self, Draft},
-        endpoints,
-        service_entry::Host,
-        workload_entries::{Candidates, WorkloadEntries},
     },
     statements,
 };
