@@ -1,6 +1,6 @@
 //! Tests that a global service without local endpoints is served by a remote cluster, also by its cluster IP.
 
-#[path = "../../../proxy/tests/support/gateway.rs"]
+#[path = "../../../proxy/tests/it/support/gateway.rs"]
 #[allow(dead_code, reason = "the tests of the proxy use more of it")]
 mod gateway;
 

@@ -1,0 +1,203 @@
+//! A compilation on top of an earlier one equals one from nothing, and keeps what did not change.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use isthmus_config::compile::{Compilation, Compiled};
+use isthmus_core::{model::EndpointState, name::ServiceName};
+use proptest::{prelude::*, sample::select};
+
+use crate::compile::support::{Cluster, workload};
+
+const SERVICES: [&str; 3] = ["details", "ratings", "reviews"];
+const NAMESPACES: [&str; 3] = ["bookinfo", "shop", "isthmus-system"];
+
+/// A change of one input.
+#[derive(Clone, Debug)]
+enum Edit {
+    /// Replaces a file; an empty text removes it.
+    File(usize, String),
+    /// Adds an object or a comment at the top of a file.
+    Prepend(usize, String),
+    /// Replaces what another cluster exports.
+    Remote(&'static str, Vec<String>),
+    RemoteState {
+        stale: bool,
+        rtt_us: u64,
+    },
+    Workload {
+        index: usize,
+        app: &'static str,
+        namespace: &'static str,
+        state: EndpointState,
+    },
+    RemoveWorkloads,
+    Pin(&'static str),
+    Operators(bool),
+    Region(&'static str),
+    Hours(u64),
+}
+
+fn object(kind: &str, namespace: &str, name: &str, spec: &str) -> String {
+    let group = match kind {
+        "Service" | "Namespace" => "v1",
+        "ServiceExport" => "multicluster.x-k8s.io/v1alpha1",
+        "EndpointSlice" => "discovery.k8s.io/v1",
+        "FailoverPolicy" | "MeshCluster" => "isthmus.dev/v1alpha1",
+        "AuthorizationPolicy" | "PeerAuthentication" => "security.istio.io/v1",
+        "HTTPRoute" => "gateway.networking.k8s.io/v1",
+        "IstioOperator" => "install.istio.io/v1alpha1",
+        _ => "networking.istio.io/v1",
+    };
+    format!("{{apiVersion: {group}, kind: {kind}, metadata: {{name: {name}, namespace: {namespace}}}, {spec}}}")
+}
+
+/// Returns objects of all kinds for few services, so that they concern each other.
+fn text() -> impl Strategy<Value = String> {
+    let places = (select(&NAMESPACES[..]), select(&SERVICES[..]), select(&SERVICES[..]), 0..25u8);
+    places.prop_map(|(namespace, name, other, variant)| {
+        let of = |kind: &str, name: &str, spec: String| object(kind, namespace, name, &spec);
+        let labels = "labels: {isthmus.dev/global: 'true'}";
+        match variant {
+            0 | 1 => of("Service", name, format!("spec: {{selector: {{app: {name}}}, ports: [{{port: 80}}]}}")),
+            2 => of("Service", name, "spec: {ports: [{name: http, port: 81, targetPort: web}]}".into()),
+            3 => of("Service", name, "spec: {type: ExternalName, externalName: api.example}".into()),
+            4 | 5 => of("ServiceExport", name, String::new()),
+            6 => of("ServiceExport", name, "spec: {consumers: [north, mars, 'region:west']}".into()),
+            7 => of("VirtualService", name, format!("spec: {{hosts: [{name}.bookinfo, {other}], http: [{{route: [{{destination: {{host: {other}.bookinfo, subset: v1}}}}]}}]}}")),
+            8 => of("VirtualService", other, format!("spec: {{hosts: [{name}.bookinfo], http: [{{route: [{{destination: {{host: {other}}}}}]}}]}}")),
+            9 => of("DestinationRule", other, format!("spec: {{host: {name}.bookinfo, subsets: [{{name: v1, labels: {{version: v1}}}}], trafficPolicy: {{outlierDetection: {{}}}}}}")),
+            10 => object("FailoverPolicy", "bookinfo", other, &format!("spec: {{services: {{names: [{name}]}}, caps: [{{shareOfCapacity: 0.5}}]}}")),
+            11 => object("Namespace", "x", namespace, "").replace("namespace: x", labels),
+            12 => object("MeshCluster", "x", "east", &format!("spec: {{imports: {{{namespace}: [west]}}, operators: [north], regions: {{west: [{other}]}}}}")),
+            13 => of("VirtualService", name, format!("spec: {{hosts: ['*.local'], exportTo: [., shop], tcp: [{{route: [{{destination: {{host: {other}, port: {{number: 81}}}}}}]}}]}}")),
+            14 => of("VirtualService", name, format!("spec: {{hosts: [{name}], gateways: [mesh, shop/edge], http: [{{delegate: {{name: team, namespace: shop}}}}]}}")),
+            15 => object("VirtualService", "shop", "team", &format!("spec: {{http: [{{mirror: {{host: {name}}}, route: [{{destination: {{host: {other}.bookinfo}}}}]}}]}}")),
+            16 => object("Gateway", "shop", "edge", "spec: {selector: {app: details}, servers: [{port: {number: 80, name: http, protocol: HTTP}, hosts: ['*']}]}"),
+            17 => of("AuthorizationPolicy", name, format!("spec: {{targetRefs: [{{kind: Service, name: {other}}}]}}")),
+            18 => of("AuthorizationPolicy", name, format!("spec: {{selector: {{matchLabels: {{app: {other}}}}}}}")),
+            19 => of("PeerAuthentication", name, "spec: {mtls: {mode: STRICT}}".into()),
+            20 => of("IstioOperator", name, format!("spec: {{meshConfig: {{rootNamespace: {namespace}, trustDomain: {other}}}}}")),
+            21 => object("ServiceEntry", "shop", "api", &format!("spec: {{hosts: [{name}.example.com], ports: [{{number: 80, name: http}}]}}")),
+            22 => of("HTTPRoute", name, format!("spec: {{parentRefs: [{{group: networking.istio.io, kind: ServiceEntry, name: api, namespace: shop}}], rules: [{{backendRefs: [{{name: {other}, port: 80}}]}}]}}")),
+            23 => object("FailoverPolicy", namespace, other, "spec: {constraints: {regions: ['@SameAsImporter@'], never: [north]}}"),
+            _ => format!(
+                "{{apiVersion: discovery.k8s.io/v1, kind: EndpointSlice, metadata: {{name: {name}, namespace: {namespace}, \
+                 labels: {{kubernetes.io/service-name: {name}}}}}, addressType: IPv4, \
+                 endpoints: [{{addresses: [127.0.0.1]}}], ports: [{{name: http, port: 8080}}]}}"
+            ),
+        }
+    })
+}
+
+fn edit() -> impl Strategy<Value = Edit> {
+    let states = [EndpointState::Ready, EndpointState::Draining, EndpointState::Unknown];
+    prop_oneof![
+        10 => (0..8usize, text()).prop_map(|(file, text)| Edit::File(file, text)),
+        5 => (0..3usize, prop_oneof![text(), Just("# a comment".into())]).prop_map(|(file, text)| Edit::Prepend(file, text)),
+        2 => (0..8usize).prop_map(|file| Edit::File(file, String::new())),
+        4 => (select(&["west", "north"][..]), proptest::collection::vec(text(), 0..6))
+            .prop_map(|(cluster, files)| Edit::Remote(cluster, files)),
+        1 => (any::<bool>(), select(&[0, 9_000, 9_500, 80_000][..]))
+            .prop_map(|(stale, rtt_us)| Edit::RemoteState { stale, rtt_us }),
+        4 => (0..4usize, select(&SERVICES[..]), select(&NAMESPACES[..]), select(states.to_vec()))
+            .prop_map(|(index, app, namespace, state)| Edit::Workload { index, app, namespace, state }),
+        1 => Just(Edit::RemoveWorkloads),
+        1 => select(&SERVICES[..]).prop_map(Edit::Pin),
+        1 => any::<bool>().prop_map(Edit::Operators),
+        1 => select(&["east", "west"][..]).prop_map(Edit::Region),
+        1 => (0..3u64).prop_map(Edit::Hours),
+    ]
+}
+
+fn apply(cluster: &mut Cluster, edit: Edit) {
+    match edit {
+        Edit::File(file, text) => cluster.set_file(&format!("{file}.yaml"), &text),
+        Edit::Prepend(file, text) => cluster.prepend(&format!("{file}.yaml"), &text),
+        Edit::Remote(name, files) => {
+            let files: Vec<_> = files.iter().map(String::as_str).collect();
+            let mut other = Cluster::new(name, &files, &["a", "b"]);
+            other.workloads[1].labels.insert("app".into(), "ratings".into());
+            cluster.import_from(&other);
+        }
+        Edit::RemoteState { stale, rtt_us } => {
+            cluster.remote_clusters.values_mut().for_each(|other| (other.stale, other.rtt_us) = (stale, rtt_us));
+        }
+        Edit::Workload { index, app, namespace, state } => {
+            let mut new = workload("east", index, "z");
+            new.identity = format!("spiffe://east.mesh.local/ns/{namespace}/sa/{app}").parse().unwrap();
+            new.labels.insert("app".into(), app.into());
+            new.state = state;
+            cluster.workloads.retain(|known| known.id != new.id);
+            cluster.workloads.push(new);
+        }
+        Edit::RemoveWorkloads => cluster.workloads.clear(),
+        Edit::Pin(service) => {
+            let service = ServiceName::new("bookinfo", service).unwrap();
+            if cluster.pins.remove(&service).is_none() {
+                cluster.pins.insert(service, vec!["west".parse().unwrap()]);
+            }
+        }
+        Edit::Operators(is_operator) => {
+            cluster.operators = if is_operator { vec!["north".parse().unwrap()] } else { vec![] };
+        }
+        Edit::Region(region) => cluster.local_cluster.region = region.into(),
+        Edit::Hours(hours) => cluster.now_ms += hours * 3_600_000,
+    }
+}
+
+/// Checks that what does not differ is the same allocation as before.
+fn check_changes(before: &Compiled, next: &Compilation) {
+    for (key, resource) in next.compiled.resources.changes_since(&before.resources, Arc::ptr_eq) {
+        assert_ne!(before.resources.get(key), resource, "{key} was compiled again to the same");
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
+
+    #[test]
+    fn a_compilation_on_top_of_another_equals_one_from_nothing(
+        edits in proptest::collection::vec(proptest::collection::vec(edit(), 1..3), 1..25),
+    ) {
+        let mut cluster = Cluster::new("east", &[], &[]);
+        let mut compilation = Compilation::default();
+        for edits in edits {
+            edits.into_iter().for_each(|edit| apply(&mut cluster, edit));
+            let before = compilation.compiled.clone();
+            compilation = cluster.compile_next(compilation);
+            prop_assert_eq!(&compilation.compiled, &cluster.compile());
+            check_changes(&before, &compilation);
+            cluster.address_indexes = compilation.compiled.address_indexes.clone();
+        }
+    }
+}
+
+#[test]
+fn a_change_of_one_service_leaves_all_others_as_they_are() {
+    let service = |name: &str, port: u16| {
+        object("Service", "bookinfo", name, &format!("spec: {{selector: {{app: {name}}}, ports: [{{port: {port}}}]}}"))
+    };
+    let files: BTreeMap<_, _> = SERVICES.iter().map(|name| (*name, service(name, 80))).collect();
+    let mut cluster = Cluster::new("east", &[], &["a"]);
+    files.iter().for_each(|(name, text)| cluster.set_file(name, text));
+    let first = cluster.compile_next(Compilation::default());
+    cluster.address_indexes = first.compiled.address_indexes.clone();
+    cluster.set_file("ratings", &service("ratings", 81));
+    let before = first.compiled.resources.clone();
+    let after = cluster.compile_next(first).compiled.resources;
+    let changed = after.changes_since(&before, Arc::ptr_eq).map(|(key, _)| &**key);
+    assert_eq!(changed.collect::<Vec<_>>(), ["service/bookinfo/ratings"]);
+}
+
+#[test]
+fn a_finding_follows_the_line_of_its_object() {
+    let mut cluster = Cluster::new("east", &[], &["a"]);
+    cluster.set_file("all", &object("ServiceExport", "bookinfo", "missing", ""));
+    let mut compilation = cluster.compile_next(Compilation::default());
+    let first = compilation.compiled.findings[0].line;
+    for (text, added) in [("# a comment", 2), ("{apiVersion: v1, kind: Namespace, metadata: {name: a}}", 4)] {
+        cluster.prepend("all", text);
+        compilation = cluster.compile_next(compilation);
+        assert_eq!(Vec::from_iter(compilation.compiled.findings.iter().map(|finding| finding.line)), [first + added]);
+    }
+}

@@ -1,0 +1,22 @@
+//! Applications behave behind the mesh as they do without it: what servers and clients do besides plain requests and
+//! responses, in one cluster and across two. `shapes` compares the messages themselves.
+
+mod breaks;
+mod changes;
+mod connections;
+mod egress;
+mod enforcement;
+mod envoy;
+mod envoy_filters;
+mod gateway_api;
+mod grpc;
+mod http1;
+mod ingress;
+mod jwt;
+mod metrics;
+mod rate_limits;
+mod retries;
+mod routes;
+mod telemetry;
+mod traffic_policies;
+mod workload_api;

@@ -1,0 +1,15 @@
+//! The integration tests of this crate. They are one binary, because each binary is linked with all that the crate uses.
+
+#![allow(clippy::indexing_slicing, clippy::panic, clippy::unwrap_used, reason = "a test that fails says so by a panic")]
+
+mod admin;
+mod feed;
+mod floods;
+#[path = "support/frames.rs"]
+mod frames;
+mod grpc;
+mod http2;
+mod metrics_reference;
+mod parsers;
+mod support;
+mod tls;
