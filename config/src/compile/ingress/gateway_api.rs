@@ -36,7 +36,7 @@ use crate::{
     resource::gateway_api::Spec,
 };
 
-pub(crate) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
+pub(in crate::compile) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
     let catalog = Catalog::new(sources.objects);
     let (mut report, mut attachments) = (Report::default(), Attachments::new(sources, &catalog));
     for (located, spec) in &catalog.objects {

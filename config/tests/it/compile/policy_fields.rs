@@ -157,10 +157,3 @@ fn providers_audit_and_dry_run_are_reported_and_decide_nothing() {
     let dry_run: Vec<_> = decision.dry_run.iter().map(|one| (one.action.name(), one.would_deny())).collect();
     assert_eq!(dry_run, [("CUSTOM", false), ("DENY", true), ("ALLOW", true)]);
 }
-
-#[test]
-fn an_alias_for_one_cluster_admits_no_third() {
-    let has = |domain, name: &str| domains(&["west.mesh"]).names_of(domain).contains(&name.into());
-    assert!(has("east.mesh", "west.mesh") && has("west.mesh", "east.mesh"));
-    assert!(!has("north.mesh", "west.mesh") && !has("north.mesh", "east.mesh"));
-}

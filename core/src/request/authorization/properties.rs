@@ -163,3 +163,10 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn an_alias_for_one_cluster_admits_no_third() {
+    let has = |domain, name: &str| domains(&["west.mesh"]).names_of(domain).contains(&name.into());
+    assert!(has("east.mesh", "west.mesh") && has("west.mesh", "east.mesh"));
+    assert!(!has("north.mesh", "west.mesh") && !has("north.mesh", "east.mesh"));
+}

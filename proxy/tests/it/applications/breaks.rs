@@ -9,7 +9,7 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 
-use super::support::{
+use crate::support::{
     TIMEOUT, eventually,
     ways::{Targets, Ways, application_address},
 };

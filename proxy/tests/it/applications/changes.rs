@@ -12,13 +12,11 @@ use std::{
 use isthmus_core::statement::Protocol;
 use tokio::{net::TcpListener, task::JoinSet};
 
-use super::{
-    http1::Client,
-    support::{
-        PORT, eventually,
-        http::Gate,
-        ways::{Targets, Way, Ways, application_address},
-    },
+use super::http1::Client;
+use crate::support::{
+    PORT, eventually,
+    http::Gate,
+    ways::{Targets, Way, Ways, application_address},
 };
 
 /// Requests after a change, none of which may see the state before it.

@@ -8,13 +8,11 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 
-use super::{
-    http1::{Application, PATIENCE, response, status},
-    support::{
-        PORT, eventually, http,
-        ways::{Ways, application_address},
-        wire::Reader,
-    },
+use super::http1::{Application, PATIENCE, response, status};
+use crate::support::{
+    PORT, eventually, http,
+    ways::{Ways, application_address},
+    wire::Reader,
 };
 
 /// Starts an application in the mesh. `number` is that of the first cluster.

@@ -9,8 +9,8 @@ use tokio::net::TcpListener;
 use super::{
     rate_limits::statuses,
     routes::{assert_answer, routes},
-    support::yaml::YamlMesh,
 };
+use crate::support::yaml::YamlMesh;
 
 const ROUTES: &str = "
   http:

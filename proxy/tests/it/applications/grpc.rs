@@ -19,7 +19,7 @@ use tokio::{
     task::JoinSet,
 };
 
-use super::support::{
+use crate::support::{
     PORT, TIMEOUT, eventually, metric,
     ways::{Ways, application_address},
 };

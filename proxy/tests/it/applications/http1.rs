@@ -18,7 +18,7 @@ use tokio::{
     },
 };
 
-use super::support::{
+use crate::support::{
     http,
     wire::{End, Reader},
 };

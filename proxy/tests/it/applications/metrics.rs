@@ -9,7 +9,7 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 
-use super::support::{
+use crate::support::{
     Cluster, PORT, Sidecar, eventually,
     http::{Gate, ok, send},
     metric,

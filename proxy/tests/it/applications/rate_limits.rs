@@ -1,9 +1,7 @@
 //! The kind RateLimit. Periods are so long that no token is added during a test.
 
-use super::{
-    routes::{assert_answer, routes},
-    support::{echo::Client, metric, yaml::YamlMesh},
-};
+use super::routes::{assert_answer, routes};
+use crate::support::{echo::Client, metric, yaml::YamlMesh};
 
 const ROUTES: &str = "
   http:

@@ -5,7 +5,7 @@ use std::{cell::Cell, collections::BTreeSet, sync::Arc};
 use futures_util::future::join_all;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::support::{
+use crate::support::{
     echo::{Client, Reply, Speaks},
     eventually, metric,
     ways::Way,

@@ -24,7 +24,7 @@ use tokio::{
     sync::Notify,
 };
 
-use super::support::{
+use crate::support::{
     PORT, eventually, http, metric,
     ways::{Ways, application_address},
 };

@@ -12,10 +12,8 @@ use tokio::{
     sync::watch,
 };
 
-use super::{
-    http2,
-    support::wire::{Body, End, Head, Reader},
-};
+use super::http2;
+use crate::support::wire::{Body, End, Head, Reader};
 
 /// The target of the request that finds out whether a connection goes on. It belongs to no shape.
 pub const NEXT: &str = "/next";

@@ -4,10 +4,8 @@ use std::{net::SocketAddr, time::Duration};
 
 use tokio::{io::AsyncWriteExt, net::TcpStream, sync::mpsc};
 
-use super::{
-    application::NEXT,
-    support::wire::{Body, End, Framing, Head, Reader},
-};
+use super::application::NEXT;
+use crate::support::wire::{Body, End, Framing, Head, Reader};
 
 /// How long a client waits for the next bytes. Longer than any sidecar needs on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(10);

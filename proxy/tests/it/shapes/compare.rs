@@ -18,8 +18,8 @@ use std::{
 use super::{
     application::Seen,
     client::{Connection, Transcript},
-    support::wire::{Body, End, Framing, Head, split_line},
 };
+use crate::support::wire::{Body, End, Framing, Head, split_line};
 
 const OF_ONE_CONNECTION: [&str; 5] =
     ["x-forwarded-client-cert", "connection", "keep-alive", "proxy-connection", "transfer-encoding"];

@@ -4,12 +4,10 @@ use std::net::SocketAddr;
 
 use isthmus_core::statement::Protocol;
 
-use super::{
-    application::{Application, NEXT},
-    support::{
-        PORT, eventually, http,
-        ways::{Way, Ways, application_address},
-    },
+use super::application::{Application, NEXT};
+use crate::support::{
+    PORT, eventually, http,
+    ways::{Way, Ways, application_address},
 };
 
 /// Applications that are called at the same time.

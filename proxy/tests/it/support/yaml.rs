@@ -235,6 +235,7 @@ fn settings(cluster: &Cluster) -> LocalCluster {
         federation_member: None,
         roots: roots(cluster),
         revocation_lists: vec![],
+        commit: String::new(),
         mesh_config: Default::default(),
     }
 }
