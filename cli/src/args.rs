@@ -57,9 +57,18 @@ use crate::output::OutputArgs;
 /// Heading of the options that every command has.
 const GLOBAL_OPTIONS: &str = "Global options";
 
+#[derive(Debug, Args)]
+pub struct VersionArgs {
+    /// Print only the version of this program, and connect to nothing.
+    #[arg(long)]
+    pub client: bool,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
 /// A service mesh across clusters, in which each cluster keeps its own keys.
 #[derive(Debug, Parser)]
-#[command(name = "isthmus", version, max_term_width = 120)]
+#[command(name = "isthmus", version = crate::program::VERSION, max_term_width = 120)]
 pub struct Cli {
     #[command(flatten)]
     pub contexts: ContextArgs,
@@ -154,8 +163,13 @@ pub enum Command {
         /// Print the script for this shell.
         shell: clap_complete::Shell,
     },
-    /// Print the version of this program.
-    Version,
+    /// Write the man pages into a directory.
+    Man {
+        /// The directory, such as ~/.local/share/man/man1. It is created if it is missing.
+        directory: std::path::PathBuf,
+    },
+    /// Print the version of this program, and of each cluster of the mesh.
+    Version(VersionArgs),
     #[command(flatten)]
     Role(RoleCommand),
 }

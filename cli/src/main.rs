@@ -3,7 +3,7 @@
 //! | module | content |
 //! | --- | --- |
 //! | [`args`] | the command line |
-//! | [`roles`] | runs a component, such as `control` or `gateway` |
+//! | [`roles`], [`sidecar`] | runs a component, such as `control` or `gateway` |
 //! | [`local`] | a mesh on this machine |
 //! | [`kubernetes`] | the mesh in Kubernetes clusters |
 //! | [`target`] | connects to either |
@@ -17,7 +17,8 @@
 //! | [`diagnostics`] | `log-level`, `bug-report` and `link test` |
 //! | [`capture`] | `capture`: redirects a pod's traffic |
 //! | [`settings`] | values of the Helm chart, for `--set` |
-//! | [`output`], [`shutdown`] | standard output, signals |
+//! | [`version`], [`man`] | the versions of this program and of a mesh; the man pages |
+//! | [`program`], [`output`], [`shutdown`] | start and end, standard output, signals |
 
 mod address;
 mod args;
@@ -29,21 +30,24 @@ mod federation;
 mod inspect;
 mod kubernetes;
 mod local;
+mod man;
 mod members;
 mod output;
+mod program;
 mod roles;
 mod settings;
 mod shutdown;
+mod sidecar;
 mod target;
 mod tokens;
 mod trust;
+mod version;
 
-use std::{io::Write, process::ExitCode};
+use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::FromArgMatches;
 use clap_complete::{CompleteEnv, env::Shells};
-use isthmus_runtime::errors;
 
 use crate::{
     args::{
@@ -55,14 +59,8 @@ use crate::{
     inspect::{analyze, authz, explain, listing, proxy_config, trace},
     kubernetes::{check, inject, install, status, uninstall},
     local::{commands, link, up},
-    output::stdout,
     target::MeshTarget,
 };
-
-/// With the system's allocator, half the time of a proxied request is spent on it: the proxy allocates many small,
-/// short-lived buffers on few threads.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Environment variable with the name of the shell that requests completions. The script of [`Command::Completion`]
 /// sets it.
@@ -72,14 +70,7 @@ fn main() -> ExitCode {
     // Prints completions and exits if a shell requests them.
     CompleteEnv::with_factory(args::command).var(COMPLETION_VARIABLE).complete();
     let cli = Cli::from_arg_matches(&args::command().get_matches()).unwrap_or_else(|error| error.exit());
-    match dispatch(cli) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            // `eprintln!` would panic if standard error is closed or its disk full.
-            let _ = writeln!(std::io::stderr(), "isthmus: {}", format_error(&error));
-            ExitCode::FAILURE
-        }
-    }
+    program::run(|| dispatch(cli))
 }
 
 fn dispatch(cli: Cli) -> anyhow::Result<()> {
@@ -96,10 +87,7 @@ fn dispatch(cli: Cli) -> anyhow::Result<()> {
         Command::Analyze(args) => analyze::run(&args),
         Command::Capture(args) => capture::run(&args),
         Command::Completion { shell } => print_completion(shell),
-        Command::Version => {
-            stdout::write_line(format_args!("isthmus {}", env!("CARGO_PKG_VERSION")));
-            Ok(())
-        }
+        Command::Man { directory } => man::write_pages(&directory),
         command => block_on(run(command, contexts, state)),
     }
 }
@@ -132,11 +120,12 @@ async fn run(command: Command, contexts: ContextArgs, state: StateDirArg) -> any
         Command::Diagnostics(command) => diagnostics::run(&MeshTarget::resolve(contexts, state)?, command).await,
         Command::Check(output) => check::run(&MeshTarget::kubernetes(contexts), output).await,
         Command::Inject(command) => inject::run(contexts, &command).await,
+        Command::Version(args) => version::run(contexts, state, &args).await,
         Command::Role(_)
         | Command::Analyze(_)
         | Command::Capture(_)
         | Command::Completion { .. }
-        | Command::Version => Ok(()),
+        | Command::Man { .. } => Ok(()),
     }
 }
 
@@ -173,11 +162,6 @@ fn block_on(command: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(command)
 }
 
-/// Returns an error and its causes on one line.
-fn format_error(error: &anyhow::Error) -> String {
-    errors::chain(error.as_ref()).replace('\n', " ")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -185,11 +169,5 @@ mod tests {
     #[test]
     fn command_line_definition_is_valid() {
         args::command().debug_assert();
-    }
-
-    #[test]
-    fn error_is_one_line_with_each_cause_once() {
-        let error = anyhow::anyhow!("the disk\nis full").context("cannot write x").context("no token");
-        assert_eq!(format_error(&error), "no token: cannot write x: the disk is full");
     }
 }

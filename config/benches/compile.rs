@@ -47,6 +47,7 @@ impl Cluster {
             federation_member: None,
             roots: vec!["root".into()],
             revocation_lists: vec![],
+            commit: String::new(),
             mesh_config: Default::default(),
         };
         let workloads = (0..services).map(|index| workload(name, index, EndpointState::Ready)).collect();

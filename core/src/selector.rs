@@ -14,6 +14,8 @@ pub const CLUSTER_PROPERTY: &str = "cluster.clusterset.k8s.io";
 pub const REGION_PROPERTY: &str = "region.topology.k8s.io";
 /// The property with the Isthmus release of the control plane, such as `1.2.3`.
 pub const RELEASE_PROPERTY: &str = "release.isthmus.dev";
+/// The property with the commit from which the control plane was built. Releases before 0.3.0 do not publish it.
+pub const COMMIT_PROPERTY: &str = "commit.isthmus.dev";
 /// The release of this build.
 pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
 

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     failover_policy::PublishedPolicy,
     name::{ClusterName, ServiceName, SpiffeId, TrustDomain},
-    selector::RELEASE_PROPERTY,
+    selector::{COMMIT_PROPERTY, RELEASE_PROPERTY},
     statement::operation::Operation,
 };
 
@@ -134,6 +134,12 @@ impl ClusterInfo {
     #[must_use]
     pub fn release(&self) -> Option<&str> {
         self.properties.get(RELEASE_PROPERTY).map(String::as_str)
+    }
+
+    /// Returns the commit from which the cluster's control plane was built, if it publishes that.
+    #[must_use]
+    pub fn commit(&self) -> Option<&str> {
+        self.properties.get(COMMIT_PROPERTY).map(String::as_str)
     }
 }
 

@@ -10,7 +10,6 @@
 //! | [`state`] | the state directory: its lock and its files |
 //! | [`config_files`] | writes the files of every process: keys, enrolments, configuration |
 //! | [`supervisor`] | starts processes, restarts them with backoff, and kills them on request |
-//! | [`parent_death`] | ends a role when its supervisor ends |
 //! | [`mesh`] | a running mesh: starts it, joins its clusters, restarts processes |
 //! | [`command_socket`] | the socket through which commands control a running mesh |
 //! | [`status`] | the data that `isthmus status` shows |
@@ -22,7 +21,6 @@ pub mod collector;
 pub mod command_socket;
 pub mod config_files;
 pub mod mesh;
-pub mod parent_death;
 pub mod plan;
 pub mod state;
 pub mod status;

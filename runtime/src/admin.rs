@@ -226,8 +226,13 @@ impl Admin {
 
     fn version_info(&self) -> serde_json::Value {
         let (role, name, cluster) = (&self.role, &self.name, &self.cluster);
-        let mut version =
-            serde_json::json!({ "role": role, "name": name, "cluster": cluster, "version": env!("CARGO_PKG_VERSION") });
+        let mut version = serde_json::json!({
+            "role": role,
+            "name": name,
+            "cluster": cluster,
+            "version": env!("CARGO_PKG_VERSION"),
+            "commit": crate::version::commit(),
+        });
         if let (Commands::Socket(socket), Some(fields)) = (&self.commands, version.as_object_mut()) {
             fields.insert("admin_socket".into(), socket.path.display().to_string().into());
         }

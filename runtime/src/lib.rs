@@ -6,6 +6,7 @@
 //! | --- | --- |
 //! | [`config`] | reads configuration files; errors name file, line and field |
 //! | [`admin`] | the ports for administration, metrics and health, and the socket for commands; the admin port is also the lock of a process |
+//! | [`process`], [`parent_death`], [`version`] | how the process of a role begins; its end with its supervisor; its release and commit |
 //! | [`drain`] | the two steps in which a process stops |
 //! | [`rate_limits`] | takes tokens from the buckets that control keeps |
 //! | [`readiness`], [`metrics`], [`logs`], [`errors`] | readiness, Prometheus metrics, logs, and errors with their causes |
@@ -42,7 +43,9 @@ pub mod listen;
 pub mod logs;
 pub mod metrics;
 pub mod open_files;
+pub mod parent_death;
 pub mod pending;
+pub mod process;
 pub mod process_usage;
 pub mod rate_limits;
 pub mod readiness;
@@ -53,4 +56,5 @@ pub mod tls;
 pub mod trust;
 pub mod trust_report;
 pub mod users;
+pub mod version;
 pub mod wall_clock;

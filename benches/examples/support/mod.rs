@@ -69,7 +69,7 @@ impl Mesh {
         // JSON is YAML.
         let path = self.directory.join(format!("{name}.yaml"));
         std::fs::write(&path, config.to_string())?;
-        let parent = (isthmus_localmesh::parent_death::PARENT_PID_VAR, std::process::id().to_string());
+        let parent = (isthmus_runtime::parent_death::PARENT_PID_VAR, std::process::id().to_string());
         let mut command = Command::new(&self.binary);
         command.args([process.role.subcommand(), "--config"]).arg(&path).env(parent.0, parent.1);
         Process::start(name, &self.directory, &mut command)

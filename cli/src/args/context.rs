@@ -70,7 +70,7 @@ impl ContextArgs {
                  other problems"
             }
             Command::Role(RoleCommand::Federation(FederationArgs { command: Some(_), .. })) => return Ok(()),
-            Command::Capture(_) | Command::Completion { .. } | Command::Version | Command::Role(_) => {
+            Command::Capture(_) | Command::Completion { .. } | Command::Man { .. } | Command::Role(_) => {
                 "it does not connect to a cluster"
             }
             _ => return Ok(()),
@@ -108,8 +108,7 @@ mod tests {
 
     #[test]
     fn local_commands_reject_a_context() {
-        for command in ["up", "down", "link list", "analyze .", "capture", "completion bash", "version", "proxy --pod"]
-        {
+        for command in ["up", "down", "link list", "analyze .", "capture", "completion bash", "man .", "proxy --pod"] {
             assert!(check(&format!("isthmus {command}")).is_ok(), "{command}");
             let error = check(&format!("isthmus {command} --context east")).unwrap_err();
             assert!(error.contains("does not use"), "{command}: {error}");

@@ -32,7 +32,7 @@ const GROUPS: [(&str, &[&str]); 9] = [
     ("Configuration", &["analyze", "explain", "proxy-config", "authz"]),
     ("Traffic and clusters", &["failover", "cluster", "service", "trust"]),
     ("Troubleshooting", &["tap", "log-level", "bug-report"]),
-    ("This program", &["completion", "version", "help"]),
+    ("This program", &["completion", "man", "version", "help"]),
     (
         "Components, which containers and `isthmus up` run by themselves",
         &["control", "federation", "gateway", "proxy", "capture", "app"],

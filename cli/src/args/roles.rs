@@ -6,6 +6,8 @@ use clap::{Args, Subcommand};
 
 use super::MembersCommand;
 
+use crate::sidecar::ProxyArgs;
+
 #[derive(Debug, Subcommand)]
 pub enum RoleCommand {
     /// Run a cluster's control plane, with its certificate authority.
@@ -49,15 +51,4 @@ pub struct ConfigArgs {
     /// Read the configuration from this file.
     #[arg(long, value_name = "FILE")]
     pub config: PathBuf,
-}
-
-#[derive(Debug, Args)]
-#[group(required = true, multiple = false)]
-pub struct ProxyArgs {
-    /// Read the configuration from this file.
-    #[arg(long, value_name = "FILE")]
-    pub config: Option<PathBuf>,
-    /// Read the configuration from the environment and files that injection has added to the pod.
-    #[arg(long)]
-    pub pod: bool,
 }

@@ -29,6 +29,7 @@ pub(super) fn compile(files: Files, workloads: &[Arc<Workload>]) -> Result<Compi
         federation_member: None,
         roots: vec![],
         revocation_lists: vec![],
+        commit: String::new(),
         mesh_config: MeshConfig::default(),
     };
     let by_id: BTreeMap<_, _> = workloads.iter().map(|workload| (&workload.id, Arc::clone(workload))).collect();

@@ -69,6 +69,8 @@ pub struct LocalCluster {
     pub roots: Vec<String>,
     /// Its certificate revocation lists, DER in base64.
     pub revocation_lists: Vec<String>,
+    /// The commit from which its control plane was built. Empty if that is not known.
+    pub commit: String,
     /// Its telemetry providers, unless a file has them.
     pub mesh_config: MeshConfig,
 }

@@ -9,7 +9,7 @@ use isthmus_core::{
     hash::fnv1a,
     model::{Endpoint, EndpointState},
     name::{ClusterName, ServiceName, SpiffeId},
-    selector::{RELEASE, RELEASE_PROPERTY},
+    selector::{COMMIT_PROPERTY, RELEASE, RELEASE_PROPERTY},
     statement::{ClusterInfo, Content, Export, ImportRules, REVOCATION_LIST_PREFIX, StateCount, Summary, TrustBundle},
 };
 
@@ -42,10 +42,16 @@ pub(super) fn import_rules(inputs: &Inputs<'_>, objects: &LocalObjects) -> Impor
     rules
 }
 
-/// Returns the properties from its MeshCluster, and its release.
+/// Returns the properties from its MeshCluster, and its release and commit.
 pub(super) fn properties(inputs: &Inputs<'_>, objects: &LocalObjects) -> BTreeMap<String, String> {
-    let release = (RELEASE_PROPERTY.to_owned(), RELEASE.to_owned());
-    local_specs(inputs, objects).flat_map(|spec| spec.properties.clone()).chain([release]).collect()
+    let mut properties: BTreeMap<_, _> =
+        local_specs(inputs, objects).flat_map(|spec| spec.properties.clone()).collect();
+    properties.insert(RELEASE_PROPERTY.to_owned(), RELEASE.to_owned());
+    let commit = &inputs.local_cluster.commit;
+    if !commit.is_empty() {
+        properties.insert(COMMIT_PROPERTY.to_owned(), commit.clone());
+    }
+    properties
 }
 
 /// Returns the time after which the endpoints of a cluster that is down are removed.

@@ -95,6 +95,8 @@ pub struct ClusterRow {
     pub trust_domain: String,
     /// The release of its control plane; empty: unknown.
     pub release: String,
+    /// The commit from which its control plane was built; empty: unknown.
+    pub commit: String,
     /// The clusters whose policies and operations apply to it, itself first.
     #[serde(rename = "bound_by")]
     pub operators: Vec<ClusterName>,

@@ -69,6 +69,7 @@ impl HealthTracker {
             gateways: cluster.gateways.describe(),
             trust_domain: cluster.trust_domain.to_string(),
             release: info.and_then(ClusterInfo::release).unwrap_or_default().to_owned(),
+            commit: info.and_then(ClusterInfo::commit).unwrap_or_default().to_owned(),
             operators: remote_clusters.map(|remote| remote.operators_of(&cluster.name)).unwrap_or_default(),
             requests: tracked.map(|tracked| tracked.requests.clone()).unwrap_or_default(),
         }

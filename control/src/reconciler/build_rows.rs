@@ -97,6 +97,7 @@ impl Reconciler {
             gateways: self.settings.advertised_gateways.describe(),
             trust_domain: self.settings.cluster.trust_domain(&self.settings.mesh).to_string(),
             release: RELEASE.into(),
+            commit: self.settings.commit.clone(),
             operators: self.effective_operators(),
             requests: RequestOutcomes::default(),
         }

@@ -87,6 +87,7 @@ mod tests {
             federation_member: None,
             roots: vec![],
             revocation_lists: vec![],
+            commit: String::new(),
             mesh_config: Default::default(),
         }
     }

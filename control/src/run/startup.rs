@@ -80,6 +80,7 @@ impl<'a> Startup<'a> {
             federation_member: config.member.as_socket_addr(),
             roots: authority.roots(),
             revocation_lists: vec![],
+            commit: isthmus_runtime::version::commit().into(),
             mesh_config: config.mesh_config.clone(),
         };
         let settings = LocalSettings { core: local_cluster, dns_for: config.dns_for };

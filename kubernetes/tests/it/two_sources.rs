@@ -70,6 +70,7 @@ fn compile_objects(objects: &[Object]) -> Compiled {
         federation_member: None,
         roots: vec!["root".into()],
         revocation_lists: vec![],
+        commit: String::new(),
         mesh_config: Default::default(),
     };
     compile(&Inputs {

@@ -9,6 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use isthmus_runtime::parent_death::PARENT_PID_VAR;
 use tokio::{
     process::{Child, Command},
     sync::{broadcast, watch},
@@ -18,9 +19,7 @@ use super::{
     Event,
     managed_process::{DesiredState, ManagedProcess},
 };
-use crate::{
-    parent_death::PARENT_PID_VAR, plan::process::Process, state::StateDir, status::ProcessState, wan::namespace,
-};
+use crate::{plan::process::Process, state::StateDir, status::ProcessState, wan::namespace};
 
 /// Delay before the first restart; doubled with every further exit.
 const INITIAL_RESTART_DELAY: Duration = Duration::from_millis(200);

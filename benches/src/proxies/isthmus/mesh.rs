@@ -14,7 +14,6 @@ use isthmus_core::{ports, service_address};
 use isthmus_localmesh::{
     address_plan::NetworkMode,
     config_files::{self, process_config},
-    parent_death,
     plan::{
         ClusterPlan, MESH_DOMAIN, Plan, Tuning, WorkloadPlan,
         process::{APPLICATION_PORT, Process as Planned},
@@ -22,6 +21,7 @@ use isthmus_localmesh::{
     },
     state::StateDir,
 };
+use isthmus_runtime::parent_death;
 use serde_json::{Value, json};
 
 use super::Build;

@@ -75,6 +75,7 @@ impl Cluster {
             federation_member: None,
             roots: vec![format!("{name} root")],
             revocation_lists: vec![],
+            commit: String::new(),
             mesh_config: Default::default(),
         };
         let workloads = zones.iter().enumerate().map(|(index, zone)| workload(name, index, zone)).collect();

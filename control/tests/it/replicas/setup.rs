@@ -179,6 +179,7 @@ impl Cluster {
             federation_member: None,
             roots: vec![],
             revocation_lists: vec![],
+            commit: String::new(),
             mesh_config: Default::default(),
         };
         LocalSettings { core, dns_for: None }

@@ -1,0 +1,28 @@
+//! `isthmus-proxy`: the sidecar alone. `isthmus proxy` replaces itself with this program, which needs less memory.
+
+#[path = "../program.rs"]
+mod program;
+#[path = "../sidecar.rs"]
+mod sidecar;
+
+use std::process::ExitCode;
+
+use clap::Parser;
+
+/// Run a workload's sidecar.
+#[derive(Parser)]
+#[command(name = "isthmus-proxy", version = program::VERSION)]
+struct Cli {
+    /// `isthmus proxy` passes its command line on unchanged, so that tools which look for a sidecar's process find it.
+    #[arg(hide = true, value_parser = ["proxy"])]
+    role: Option<String>,
+    /// A global option of `isthmus`, which has no effect on a sidecar.
+    #[arg(long, hide = true)]
+    state_dir: Option<std::ffi::OsString>,
+    #[command(flatten)]
+    proxy: sidecar::ProxyArgs,
+}
+
+fn main() -> ExitCode {
+    program::run(|| sidecar::run(&Cli::parse().proxy))
+}

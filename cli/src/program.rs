@@ -1,0 +1,42 @@
+//! What the programs `isthmus` and `isthmus-proxy` have in common: their version, their allocator, and how they end.
+
+use std::{io::Write, process::ExitCode};
+
+use isthmus_runtime::{errors, version};
+
+/// The release and, if the build knew it, the commit: `1.2.3 (0a1b2c3d4)`.
+pub const VERSION: &str = env!("ISTHMUS_BUILD_VERSION");
+
+/// With the system's allocator, half the time of a proxied request is spent on it: the proxy allocates many small,
+/// short-lived buffers on few threads.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+/// Runs a program, and prints its error.
+pub fn run(program: impl FnOnce() -> anyhow::Result<()>) -> ExitCode {
+    version::set_commit(env!("ISTHMUS_BUILD_COMMIT"));
+    match program() {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            // `eprintln!` would panic if standard error is closed or its disk full.
+            let _ = writeln!(std::io::stderr(), "isthmus: {}", format_error(&error));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Returns an error and its causes on one line.
+pub fn format_error(error: &anyhow::Error) -> String {
+    errors::chain(error.as_ref()).replace('\n', " ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn error_is_one_line_with_each_cause_once() {
+        let error = anyhow::anyhow!("the disk\nis full").context("cannot write x").context("no token");
+        assert_eq!(format_error(&error), "no token: cannot write x: the disk is full");
+    }
+}

@@ -1,0 +1,54 @@
+//! Runs a sidecar. Both programs, `isthmus` and `isthmus-proxy`, contain this module.
+
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, bail};
+use clap::Args;
+use isthmus_core::interception::SIDECAR_ID;
+use isthmus_proxy::pod;
+use isthmus_runtime::{config::load_yaml, process};
+
+#[derive(Debug, Args)]
+#[group(required = true, multiple = false)]
+pub struct ProxyArgs {
+    /// Read the configuration from this file.
+    #[arg(long, value_name = "FILE")]
+    pub config: Option<PathBuf>,
+    /// Read the configuration from the environment and files that injection has added to the pod.
+    #[arg(long)]
+    pub pod: bool,
+}
+
+/// Runs the sidecar until it has drained after a signal.
+///
+/// # Errors
+/// Fails if the configuration is invalid, an address is in use, or the sidecar fails.
+pub fn run(args: &ProxyArgs) -> Result<()> {
+    let config = match &args.config {
+        Some(file) => load_yaml(file).with_context(|| format!("cannot use the configuration {}", file.display()))?,
+        None => config_from_pod()?,
+    };
+    process::prepare("proxy", config.common.log.as_deref())?;
+    Ok(isthmus_proxy::run(config)?)
+}
+
+/// Returns the configuration of the sidecar in this pod.
+fn config_from_pod() -> Result<isthmus_proxy::Config> {
+    let user = rustix::process::geteuid().as_raw();
+    let group = rustix::process::getegid().as_raw();
+    if user != SIDECAR_ID && group != SIDECAR_ID {
+        bail!(
+            "the sidecar runs as user {user} and group {group}, whose traffic is redirected to the sidecar itself; run it as \
+             user or group {SIDECAR_ID}"
+        );
+    }
+    let environment = std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+        .collect();
+    let read = |path: &'static str| Some((path, std::fs::read_to_string(path).ok()?));
+    let files = [pod::TOKEN_PATH, pod::ROOTS_PATH, pod::LABELS_PATH, pod::ANNOTATIONS_PATH]
+        .into_iter()
+        .filter_map(read)
+        .collect();
+    Ok(pod::parse_config(&environment, &files)?)
+}
