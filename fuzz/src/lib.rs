@@ -6,8 +6,10 @@
 #![allow(clippy::unwrap_used, reason = "a target reports a finding by a panic")]
 
 mod certificates;
+mod http1;
 mod jwts;
 mod paths;
+mod proxy_protocol;
 mod sni;
 mod target;
 mod tokens;
@@ -20,8 +22,10 @@ type Constructor = fn() -> Target;
 /// All targets by name.
 pub const TARGETS: &[(&str, Constructor)] = &[
     ("certificates", certificates::target),
+    ("http1", http1::target),
     ("jwts", jwts::target),
     ("paths", paths::target),
+    ("proxy_protocol", proxy_protocol::target),
     ("sni", sni::target),
     ("tokens", tokens::target),
     ("tunnel_headers", tunnel_headers::target),

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use isthmus_core::request::ingress::proxy_protocol;
 use isthmus_http::Rewind;
 use isthmus_proxy::parsers::{parse_server_name, server_name};
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
@@ -15,8 +14,6 @@ const NAME: &str = "9080.cart.shop.svc.clusterset.local";
 pub(crate) fn target() -> Target {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     Target::new(vec![client_hello(), NAME.into()], move |input| {
-        // At an ingress, this header may come before the ClientHello.
-        let _ = proxy_protocol::parse(input);
         let [whole, halves] = [0, input.len() / 2].map(|cut| runtime.block_on(read(input, cut)));
         // Bytes behind a complete ClientHello may be invalid, and only one of the two has seen them.
         assert!(whole.is_none() || whole == halves, "{whole:?}, {halves:?}");
