@@ -20,7 +20,7 @@
 mod hour;
 #[path = "churn/pods.rs"]
 mod pods;
-#[path = "../tests/support/mod.rs"]
+#[path = "../tests/it/support/mod.rs"]
 mod support;
 #[path = "churn/usage.rs"]
 mod usage;

@@ -19,7 +19,7 @@
     reason = "a measurement reports failures by panics"
 )]
 
-#[path = "../tests/support/mod.rs"]
+#[path = "../tests/it/support/mod.rs"]
 mod support;
 
 use std::time::Duration;

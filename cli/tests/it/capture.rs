@@ -1,0 +1,9 @@
+//! Tests of traffic capture with real rules and programs, in pods that are network namespaces. They need root.
+
+mod egress;
+mod mesh;
+mod network;
+mod remote_service;
+mod rules;
+mod security;
+mod traffic;

@@ -1,0 +1,385 @@
+//! Tests of the commands for failover and operations, in a running mesh of three clusters.
+
+mod dashboard;
+
+use crate::support;
+use std::{
+    io::{Read, Write},
+    net::TcpStream,
+    process::Output,
+};
+
+use crate::support::{TestMesh, eventually};
+use rustix::process::Signal;
+use serde_json::Value;
+
+const DRAIN: &[&str] = &["cluster", "drain", "us-west", "--over", "0s", "--for", "2h", "--reason", "a new kernel"];
+
+#[test]
+fn operations_are_started_shown_and_cancelled() {
+    let mesh = TestMesh::new(164);
+    let output = mesh.run_ok(&["up", "--clusters", "3", "--no-ingress", "--detach"]);
+    assert!(output.contains("isthmus failover status"), "{output}");
+    eventually("us-east uses its local reviews and knows the other clusters", || {
+        check_cluster_in_use(&mesh, "us-east", "us-east", 3)
+    });
+    invalid_requests_are_rejected_with_a_remedy(&mesh);
+    simulation_predicts_losses(&mesh);
+    drain_is_active_and_shown_in_every_cluster(&mesh);
+    simulation_matches_a_drain(&mesh);
+    drain_is_cancelled_in_its_origin_cluster(&mesh);
+    service_is_evacuated_pinned_and_restored(&mesh);
+    drill_reports_and_leaves_no_operation(&mesh);
+    dashboard::is_served_and_acts(&mesh, &output);
+    drill_is_aborted_when_an_objective_is_missed(&mesh);
+    drill_is_aborted_when_requests_fail(&mesh);
+    without_quorum_remaining_clusters_are_named(&mesh);
+    operator_cluster_is_preferred(&mesh);
+    unreachable_control_is_named(&mesh);
+}
+
+fn json(mesh: &TestMesh, args: &[&str]) -> Value {
+    let output = mesh.run_ok(&[args, &["-o", "json"]].concat());
+    serde_json::from_str(&output).unwrap_or_else(|error| panic!("{error}: {output}"))
+}
+
+/// Checks that the requests of `importer` for reviews go to `cluster`, and how many clusters may serve them.
+fn check_cluster_in_use(mesh: &TestMesh, importer: &str, cluster: &str, count: usize) -> Result<(), String> {
+    let status = json(mesh, &["failover", "status", "reviews.bookinfo"]);
+    let row = status["rows"].as_array().unwrap().iter().find(|row| row["importer"] == importer).cloned().unwrap();
+    let is_expected = row["in_use"] == cluster && row["places"].as_array().unwrap().len() == count;
+    if is_expected { Ok(()) } else { Err(row.to_string()) }
+}
+
+/// Returns the last event about a subject in the history of a cluster whose change contains this text.
+fn last_event(mesh: &TestMesh, importer: &str, change: &str, subject: &str) -> Result<Value, String> {
+    let history = json(mesh, &["failover", "history"]);
+    let has_change = |event: &Value| event["what"].as_str().is_some_and(|text| text.contains(change));
+    let matches = |event: &&Value| event["importer"] == importer && event["of"] == subject && has_change(event);
+    let last = history["events"].as_array().unwrap().iter().rfind(matches).cloned();
+    last.ok_or_else(|| history.to_string())
+}
+
+/// Runs a command that must fail after it has printed its result. Returns its output and its error.
+fn run_failing(mesh: &TestMesh, args: &[&str]) -> (String, String) {
+    let Output { status, stdout, stderr } = mesh.run(args);
+    assert!(!status.success(), "{args:?}");
+    (String::from_utf8(stdout).unwrap(), String::from_utf8(stderr).unwrap())
+}
+
+/// Checks the output of a cancelled operation. If the Raft log takes longer than two seconds, it has a second line.
+fn assert_cancelled(output: &str, description: &str, origin: &str) {
+    let cancelled = format!("{description} cancelled in {origin}");
+    let uncommitted = format!("{cancelled}\n  replicated  not yet");
+    assert!(output.starts_with(&format!("{cancelled}; ")) || output.starts_with(&uncommitted), "{output}");
+}
+
+fn assert_contains(output: &str, parts: &[&str]) {
+    parts.iter().for_each(|part| assert!(output.contains(part), "{part} is not in:\n{output}"));
+}
+
+fn invalid_requests_are_rejected_with_a_remedy(mesh: &TestMesh) {
+    for (args, part) in [
+        (&["cluster", "drain", "mars"][..], "no cluster mars is a member of this mesh; its clusters are"),
+        (
+            &["cluster", "undrain", "us-west"],
+            "no drain-us-west is in force in us-east; `isthmus failover operations` lists",
+        ),
+        (&["cluster", "undrain", "mars"], "no cluster mars is a member of this mesh; its clusters are"),
+        (
+            &["cluster", "drain", "us-west", "--over", "2h", "--for", "1h"],
+            "takes 2h (--over), but the operation expires after 1h (--for)",
+        ),
+        (&["cluster", "drain", "us-west", "--for", "99999999999d"], "an operation cannot last"),
+        (&["cluster", "drain", "us-west", "--reason", "two\nlines"], "the reason has control characters"),
+        (&["service", "pin", "nobody.bookinfo", "--to", "us-west"], "knows no service bookinfo/nobody"),
+        (&["service", "pin", "reviews", "--to", "us-west"], "is not a service; write it as reviews.bookinfo"),
+        (&["failover", "status", "nobody.bookinfo"], "knows a service bookinfo/nobody"),
+        (
+            &["failover", "simulate", "--down", "mars"],
+            "no cluster mars in this mesh; its clusters are eu-west, us-east, us-west",
+        ),
+        (&["failover", "simulate", "--down", "us-east,us-west,eu-west"], "no cluster with clients is left"),
+    ] {
+        let output = mesh.run_err(args);
+        assert!(output.contains(part), "{args:?}: {part} is not in {output}");
+    }
+    assert_eq!(mesh.run_ok(&["failover", "operations"]), "no active operations\n");
+    // An operation of a cluster that is not an operator applies to that cluster only.
+    let output = mesh.run_ok(&["cluster", "drain", "eu-west", "--at", "us-west"]);
+    assert!(output.contains("\n  applies to  us-west\n"), "{output}");
+    // If it were cancelled earlier, other clusters would not see its start.
+    eventually("us-east has received the operation", || {
+        last_event(mesh, "us-east", "started for 24h, but not here", "drain of eu-west over 1m").map(drop)
+    });
+    mesh.run_ok(&["cluster", "undrain", "eu-west", "--at", "us-west"]);
+}
+
+fn simulation_predicts_losses(mesh: &TestMesh) {
+    let output = mesh.run_ok(&["failover", "simulate", "--down", "us-west"]);
+    assert_contains(&output, &["if us-west were down", "that no cluster could serve", "only us-west can serve it"]);
+    assert_contains(&output, &["! the clients of us-west (", "are not included", "--drained us-west"]);
+    let arguments = ["failover", "simulate", "--down", "us-west", "--fail-on-loss", "-o", "json"];
+    let (output, error) = run_failing(mesh, &arguments);
+    assert!(error.contains("if us-west were down: no cluster could serve bookinfo/details for us-east"), "{error}");
+    let outcome: Value = serde_json::from_str(&output).unwrap();
+    let reviews = |row: &&Value| row["service"] == "bookinfo/reviews" && row["importer"] == "us-east";
+    let row = outcome["services"].as_array().unwrap().iter().find(reviews).unwrap();
+    assert!((row["then"]["us-east"].as_f64().unwrap() - 1.0).abs() < 1e-6, "{row}");
+    // The two other clusters offer everything that eu-west does.
+    let output = mesh.run_ok(&["failover", "simulate", "--down", "eu-west", "--fail-on-loss"]);
+    assert!(output.contains("every service would be served"), "{output}");
+}
+
+fn drain_is_active_and_shown_in_every_cluster(mesh: &TestMesh) {
+    let output = mesh.run_ok(DRAIN);
+    assert_contains(
+        &output,
+        &["drain of us-west over 0s, started in us-east by ", ": a new kernel", "applies to  us-east, ", "in 2h, at "],
+    );
+    assert_contains(&output, &["  replicated  ", "isthmus cluster undrain us-west", "isthmus failover status"]);
+    eventually("us-west uses the reviews of another cluster", || {
+        check_cluster_in_use(mesh, "us-west", "us-east", 3)
+            .or_else(|_| check_cluster_in_use(mesh, "us-west", "eu-west", 3))
+    });
+    eventually("all clusters apply the drain, and it is committed", || {
+        let operations = json(mesh, &["failover", "operations"]);
+        let drain = &operations["verbs"][0];
+        let applies_to_all = drain["binds"].as_array().is_some_and(|clusters| clusters.len() == 3);
+        if applies_to_all && drain["local"] == false { Ok(()) } else { Err(operations.to_string()) }
+    });
+    let status = mesh.run_ok(&["failover", "status", "reviews.bookinfo"]);
+    assert_contains(
+        &status,
+        &[
+            "» drain of us-west over 0s, started in us-east by ",
+            "a new kernel; applies to us-east, us-west, eu-west; remaining share 0 %",
+            "cancel with: isthmus cluster undrain us-west",
+        ],
+    );
+    assert_contains(&status, &["CHANGES WHEN", "bookinfo/reviews from us-west", "HEALTHY"]);
+    assert_contains(
+        &mesh.run_ok(&["failover", "history"]),
+        &["SEEN BY", "drain of us-west over 0s", "for 2h", "bookinfo/reviews"],
+    );
+    eventually("`isthmus status` shows the drain", || {
+        let status = mesh.run_ok(&["status"]);
+        if status.contains("» drain of us-west over 0s") { Ok(()) } else { Err(status) }
+    });
+    let output = mesh.run_ok(&["cluster", "undrain", "us-west", "--reason", "it boots"]);
+    assert_cancelled(&output, "drain of us-west", "us-east");
+    eventually("us-west uses its local reviews again", || check_cluster_in_use(mesh, "us-west", "us-west", 3));
+    for cluster in ["us-east", "us-west", "eu-west"] {
+        eventually("every history has the end with its reason", || {
+            let event = last_event(mesh, cluster, "", "drain of us-west over 0s")?;
+            let has_author = event["by"].as_str().unwrap_or_default().ends_with(" at us-east");
+            if has_author && event["why"] == "it boots" { Ok(()) } else { Err(event.to_string()) }
+        });
+    }
+}
+
+fn simulation_matches_a_drain(mesh: &TestMesh) {
+    let simulation = json(mesh, &["failover", "simulate", "--drained", "us-west"]);
+    let forecasts = simulation["services"].as_array().unwrap();
+    let has_drained_clients = forecasts.iter().any(|forecast| forecast["importer"] == "us-west");
+    assert!(has_drained_clients, "the clients of a drained cluster are included: {simulation}");
+    mesh.run_ok(&["cluster", "drain", "us-west", "--over", "0s"]);
+    eventually("the traffic is as simulated", || {
+        let status = json(mesh, &["failover", "status"]);
+        let is_as_simulated = |row: &Value| {
+            let is_same = |other: &&Value| other["service"] == row["service"] && other["importer"] == row["importer"];
+            let forecast = forecasts.iter().find(is_same).unwrap();
+            row["places"].as_array().unwrap().iter().all(|cluster| {
+                let then = forecast["then"][cluster["cluster"].as_str().unwrap()].as_f64().unwrap_or_default();
+                (cluster["part"].as_f64().unwrap() - then).abs() < 0.01
+            })
+        };
+        let rows = status["rows"].as_array().unwrap();
+        if rows.iter().all(is_as_simulated) { Ok(()) } else { Err(format!("{status}\nsimulated: {simulation}")) }
+    });
+    mesh.run_ok(&["cluster", "undrain", "us-west"]);
+    eventually("us-west uses its local reviews again", || check_cluster_in_use(mesh, "us-west", "us-west", 3));
+}
+
+fn operator_cluster_is_preferred(mesh: &TestMesh) {
+    // Only an operator cluster can change the operators.
+    for (previous, operator) in [("us-east", "eu-west"), ("eu-west", "us-east")] {
+        mesh.run_ok(&["cluster", "operators", operator, "--at", previous]);
+        eventually("the operator cluster starts the drain, and it applies to all clusters", || {
+            let ran = mesh.run(DRAIN);
+            let output = [ran.stdout, ran.stderr].map(|output| String::from_utf8_lossy(&output).into_owned()).concat();
+            let is_started = ran.status.success() && output.contains(&format!("started in {operator} by "));
+            // Until all clusters know the new operators, it applies to some of them only, which is an error.
+            assert!(ran.status.success() || output.contains("it applies only to "), "{output}");
+            if is_started { Ok(()) } else { Err(output) }
+        });
+        mesh.run_ok(&["cluster", "undrain", "us-west"]);
+    }
+    wait_for_no_operations(mesh);
+}
+
+fn drain_is_cancelled_in_its_origin_cluster(mesh: &TestMesh) {
+    let output = mesh.run_ok(&["cluster", "drain", "eu-west", "--at", "eu-west"]);
+    assert_contains(&output, &["started in eu-west by ", "in 24h, at "]);
+    eventually("us-east knows where it was started", || {
+        let ran = mesh.run(&["cluster", "undrain", "eu-west", "--at", "us-east"]);
+        let error = String::from_utf8_lossy(&ran.stderr).into_owned();
+        if error.contains("was started in eu-west; cancel it there with --at eu-west") { Ok(()) } else { Err(error) }
+    });
+    assert_cancelled(&mesh.run_ok(&["cluster", "undrain", "eu-west"]), "drain of eu-west", "eu-west");
+}
+
+fn service_is_evacuated_pinned_and_restored(mesh: &TestMesh) {
+    let output = mesh.run_ok(&["service", "evacuate", "reviews.bookinfo", "--from", "us-east", "--over", "0s"]);
+    assert_contains(
+        &output,
+        &[
+            "evacuation of bookinfo/reviews from us-east over 0s",
+            "isthmus service restore bookinfo/reviews --from us-east",
+        ],
+    );
+    eventually("us-east uses the reviews of another cluster", || {
+        check_cluster_in_use(mesh, "us-east", "us-west", 3)
+            .or_else(|_| check_cluster_in_use(mesh, "us-east", "eu-west", 3))
+    });
+    assert!(mesh.run_ok(&["service", "restore", "bookinfo/reviews", "--from", "us-east"]).contains(" cancelled in "));
+    // If the Raft log takes longer than two seconds, the response says that the change is not committed.
+    eventually("the cancellation is committed", || {
+        let output = mesh.run_ok(&["service", "evacuate", "details.bookinfo", "--from", "us-west", "--for", "2m30s"]);
+        assert!(output.contains("! only us-west can serve bookinfo/details: its requests stay there"), "{output}");
+        let restored = json(mesh, &["service", "restore", "details.bookinfo", "--from", "us-west"]);
+        assert_eq!(restored["taken_back"][0]["cluster"], "us-east", "{restored}");
+        if restored["taken_back"][0]["local"] == false { Ok(()) } else { Err(restored.to_string()) }
+    });
+    eventually("the pin is committed", || {
+        let pin = json(mesh, &["service", "pin", "details.bookinfo", "--to", "us-east"]);
+        let warning = pin["done"]["doubts"][0].as_str().unwrap_or_default();
+        assert!(warning.starts_with("bookinfo/details: us-east does not offer it"), "{pin}");
+        if pin["done"]["local"] == false { Ok(()) } else { Err(pin.to_string()) }
+    });
+    mesh.run_ok(&["service", "unpin", "details.bookinfo"]);
+    assert_contains(
+        &mesh.run_ok(&["service", "pin", "reviews.bookinfo", "--to", "eu-west"]),
+        &["isthmus service unpin bookinfo/reviews"],
+    );
+    eventually("us-east uses the reviews of eu-west", || check_cluster_in_use(mesh, "us-east", "eu-west", 3));
+    assert!(mesh.run_ok(&["service", "unpin", "reviews.bookinfo"]).contains("pin of bookinfo/reviews cancelled in "));
+}
+
+fn drill_reports_and_leaves_no_operation(mesh: &TestMesh) {
+    eventually("us-west uses its local reviews after the pin", || check_cluster_in_use(mesh, "us-west", "us-west", 3));
+    let report = json(mesh, &["failover", "drill", "us-west", "--for", "10s", "--reason", "practice"]);
+    assert_eq!((&report["end"]["how"], &report["cluster"]), (&"over".into(), &"us-west".into()), "{report}");
+    let us_west = report["importers"].as_array().unwrap().iter().find(|row| row["importer"] == "us-west").unwrap();
+    assert!(us_west["move_took_seconds"].as_f64().is_some_and(|seconds| seconds < 10.0), "{report}");
+    eventually("us-west uses its local reviews again", || check_cluster_in_use(mesh, "us-west", "us-west", 3));
+    let mut drill = mesh.start(&["failover", "drill", "us-west", "--for", "1h"]);
+    drill.wait_for_line("services moved");
+    drill.signal(Signal::INT);
+    let (has_succeeded, output) = drill.wait();
+    assert!(has_succeeded, "{output}");
+    assert_contains(
+        &output,
+        &["drill of us-west, started in us-east by ", "press Ctrl-C", "stopped by Ctrl-C", "SLOWEST P90"],
+    );
+    assert_contains(&output, &["bookinfo/details", "did not move"]);
+    wait_for_no_operations(mesh);
+    let mut drill = mesh.start(&["failover", "drill", "us-west", "--for", "1h"]);
+    drill.wait_for_line("services moved");
+    let output = mesh.run_ok(&["cluster", "undrain", "us-west", "--reason", "enough"]);
+    assert_cancelled(&output, "drill of us-west", "us-east");
+    let (has_succeeded, output) = drill.wait();
+    assert!(has_succeeded && output.contains("cancelled by another command"), "{output}");
+    wait_for_no_operations(mesh);
+}
+
+fn wait_for_no_operations(mesh: &TestMesh) {
+    eventually("no operation is active", || {
+        let output = mesh.run_ok(&["failover", "operations"]);
+        if output == "no active operations\n" { Ok(()) } else { Err(output) }
+    });
+}
+
+/// Sends requests from a client in us-west to the service echo, which responds with this status.
+fn send(path: &str, status: u16, count: usize) {
+    for _ in 0..count {
+        let mut proxy = TcpStream::connect("127.165.11.1:15080").unwrap();
+        let host = "echo.bookinfo.svc.clusterset.local:9080";
+        write!(proxy, "GET http://{host}{path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n").unwrap();
+        let mut response = String::new();
+        proxy.read_to_string(&mut response).unwrap();
+        assert!(response.starts_with(&format!("HTTP/1.1 {status} ")), "{response}");
+    }
+}
+
+fn drill_is_aborted_when_an_objective_is_missed(mesh: &TestMesh) {
+    let file = support::config(&mesh.state(), "us-east").join("echo.yaml");
+    let objective = "metadata:\n  annotations: {isthmus.dev/slo-latency: 99% within 1s}\n";
+    std::fs::write(&file, std::fs::read_to_string(&file).unwrap().replacen("metadata:\n", objective, 1)).unwrap();
+    dashboard::wait_for_objective_of_echo();
+    let slow_requests =
+        || std::thread::scope(|scope| (0..20).for_each(|_| drop(scope.spawn(|| send("/delay/1050", 200, 1)))));
+    assert_contains(&aborted_drill(mesh, "2h", slow_requests), &["bookinfo/echo: the burn rate of the objective"]);
+}
+
+fn drill_is_aborted_when_requests_fail(mesh: &TestMesh) {
+    assert_contains(&aborted_drill(mesh, "1h", || send("/status/500", 500, 1)), &["of requests fail, 0.0 % before"]);
+}
+
+/// Repeats `harm` until us-west stops a drill. Returns the output of the command.
+fn aborted_drill(mesh: &TestMesh, duration: &str, harm: fn()) -> String {
+    send("/status/200", 200, 40);
+    let last_stop = || last_event(mesh, "us-west", "stopped", "drill of eu-west").ok();
+    let earlier_stop = last_stop();
+    let drill = mesh.start(&["failover", "drill", "eu-west", "--for", duration]);
+    // Only requests after the start of the drill in us-west count.
+    eventually("the drill has started in us-west", || {
+        last_event(mesh, "us-west", &format!("started for {duration}"), "drill of eu-west").map(drop)
+    });
+    eventually("us-west has stopped the drill", || {
+        harm();
+        if last_stop() == earlier_stop { Err("it goes on".into()) } else { Ok(()) }
+    });
+    let (has_succeeded, output) = drill.wait();
+    assert!(!has_succeeded, "{output}");
+    assert_contains(&output, &["STOPPED because of us-west: ", "the drill of eu-west was stopped"]);
+    wait_for_no_operations(mesh);
+    output
+}
+
+fn without_quorum_remaining_clusters_are_named(mesh: &TestMesh) {
+    for cluster in ["us-west", "eu-west"] {
+        mesh.run_ok(&["cluster", "kill", cluster, "--only", "federation"]);
+    }
+    eventually("us-east knows that there is no quorum", || {
+        // Until then control waits for the Raft log, on a busy machine for longer than the command waits for control.
+        let ran = mesh.run(&["cluster", "drain", "eu-west", "--for", "10m", "--at", "us-east"]);
+        let output = [ran.stdout, ran.stderr].map(|output| String::from_utf8_lossy(&output).into_owned()).concat();
+        if output.contains("  replicated  not yet, because the federation has no quorum") {
+            Ok(())
+        } else {
+            Err(output)
+        }
+    });
+    let output = mesh.run_ok(&["cluster", "undrain", "eu-west"]);
+    assert_contains(
+        &output,
+        &["drain of eu-west cancelled in us-east\n", "  replicated  not yet, because the federation"],
+    );
+    let output = mesh.run_err(&["cluster", "undrain", "eu-west"]);
+    assert!(output.contains(" already "), "{output}");
+    for cluster in ["us-west", "eu-west"] {
+        mesh.run_ok(&["cluster", "start", cluster]);
+    }
+    wait_for_no_operations(mesh);
+}
+
+fn unreachable_control_is_named(mesh: &TestMesh) {
+    mesh.run_ok(&["cluster", "kill", "eu-west", "--only", "control"]);
+    for args in [&["failover", "status"], &["failover", "history"], &["failover", "operations"]] {
+        let output = mesh.run_ok(args);
+        assert!(output.starts_with("! control of eu-west does not answer: "), "{args:?}: {output}");
+    }
+    assert_eq!(json(mesh, &["failover", "status"])["silent"][0]["cluster"], "eu-west");
+    mesh.run_ok(&["cluster", "start", "eu-west"]);
+}

@@ -1,0 +1,17 @@
+//! The integration tests of this crate. They are one binary, because each binary is linked with all that the crate uses.
+
+#![allow(
+    clippy::expect_used,
+    clippy::indexing_slicing,
+    clippy::panic,
+    clippy::unwrap_used,
+    reason = "a test that fails says so by a panic"
+)]
+
+mod capture;
+mod failover;
+mod inject;
+mod install;
+mod link;
+mod support;
+mod up;

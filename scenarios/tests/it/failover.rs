@@ -1,0 +1,195 @@
+//! Fails processes of a cluster under load: no request fails, and traffic moves only if the cluster cannot serve it.
+
+use std::time::Duration;
+
+use crate::support::{
+    RunningMesh, eventually,
+    load::{Load, Sample, Target, count_by, get, max_latency, max_retried_elsewhere},
+    url,
+};
+use isthmus_client::admin;
+use isthmus_core::selector::RELEASE;
+use serde_json::json;
+
+/// Timeout for everything that must happen eventually.
+const TIMEOUT: Duration = Duration::from_secs(90);
+
+/// Requests per second; an unoptimised build cannot handle more on two cores.
+const RATE: u32 = if cfg!(debug_assertions) { 100 } else { 500 };
+
+/// Maximum latency in addition to that of the control load. In an unoptimised build, handshakes and hops take about ten
+/// times as long.
+const MAX_LATENCY: Duration = Duration::from_secs(if cfg!(debug_assertions) { 5 } else { 1 });
+
+/// Load on ratings from us-west, which has none, and a control load on a local service that measures the machine.
+struct LoadWithControl {
+    ratings: Load,
+    control: Load,
+    /// Earlier requests are ignored, because connections are still being set up.
+    measured_from: Duration,
+}
+
+impl LoadWithControl {
+    async fn start(mesh: &RunningMesh) -> Self {
+        let start_load = |service: &str, path: &str, rate| {
+            Load::start(Target { proxy: mesh.client_proxy("us-west"), url: url(service, path), rate })
+        };
+        let (ratings, control) =
+            (start_load("ratings", "/ratings/0", RATE), start_load("details", "/details/0", RATE / 10));
+        wait_for_requests(&ratings, RATE as usize).await;
+        Self { measured_from: ratings.now(), ratings, control }
+    }
+
+    /// Checks that no request failed and that latencies stayed within the limit. Returns the requests and the maximum
+    /// latency of the control load.
+    async fn finish_without_failures(self, scenario: &str) -> (Vec<Sample>, Duration) {
+        let (mut ratings, control) = (self.ratings.finish().await, self.control.finish().await);
+        ratings.retain(|sample| sample.due >= self.measured_from);
+        let failed: Vec<_> = ratings.iter().filter(|sample| sample.is_failure()).collect();
+        let stall = max_latency(&control);
+        println!(
+            "{scenario}: {} requests, {} failed, slowest {:?} (control {stall:?}), {:?}",
+            ratings.len(),
+            failed.len(),
+            max_latency(&ratings),
+            count_by(&ratings, |sample| &sample.cluster),
+        );
+        assert!(
+            failed.is_empty(),
+            "{scenario}: {} of {} failed, such as {:?}",
+            failed.len(),
+            ratings.len(),
+            failed.first()
+        );
+        assert!(max_latency(&ratings) < MAX_LATENCY + stall, "{scenario}: slowest {:?}", max_latency(&ratings));
+        (ratings, stall)
+    }
+}
+
+/// Returns the cluster that currently serves ratings to us-west.
+async fn serving_cluster(mesh: &RunningMesh) -> &'static str {
+    let response = get(mesh.client_proxy("us-west"), &url("ratings", "/ratings/0")).await.expect("ratings answer");
+    match response.cluster.as_str() {
+        "us-east" => "us-east",
+        "eu-west" => "eu-west",
+        other => panic!("ratings answered from {other:?}: {response:?}"),
+    }
+}
+
+async fn wait_for_requests(load: &Load, requests: usize) {
+    let since = load.now();
+    eventually("the load runs", TIMEOUT, || async {
+        let answered = load.since(since).len();
+        anyhow::ensure!(answered >= requests, "{answered} of {requests}");
+        Ok(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_request_fails_when_processes_of_a_cluster_die() {
+    let mesh = RunningMesh::start_demo(40).await;
+    for name in ["us-east", "eu-west"] {
+        mesh.wait_for_health("us-west", name, "alive", TIMEOUT).await;
+        mesh.wait_for_low_rtt("us-west", name, TIMEOUT).await;
+        let status = mesh.cluster_status("us-west", name).await.expect("control responds");
+        assert_eq!(status["release"], RELEASE, "another release is reported: {status}");
+    }
+    federation_member_dies(&mesh).await;
+    gateway_dies(&mesh).await;
+    all_processes_die_and_recover(&mesh).await;
+    two_of_three_members_die(&mesh).await;
+}
+
+/// Returns when the responses came from another cluster than before, in the order in which requests were due.
+fn cluster_changes(samples: &[Sample]) -> Vec<(Duration, &str)> {
+    let mut changes: Vec<_> = samples.iter().map(|sample| (sample.due, sample.cluster.as_str())).collect();
+    changes.sort();
+    changes.dedup_by_key(|(_, cluster)| *cluster);
+    changes
+}
+
+async fn federation_member_dies(mesh: &RunningMesh) {
+    let cluster = serving_cluster(mesh).await;
+    let load = LoadWithControl::start(mesh).await;
+    mesh.kill(cluster, &["federation"]).await;
+    mesh.wait_for_health("us-west", cluster, "memberDown", TIMEOUT).await;
+    wait_for_requests(&load.ratings, RATE as usize).await;
+    mesh.start(cluster, &["federation"]);
+    mesh.wait_for_health("us-west", cluster, "alive", TIMEOUT).await;
+    let (samples, stall) = load.finish_without_failures("only the member dies").await;
+    let elsewhere = samples.iter().filter(|sample| sample.cluster != cluster).count();
+    assert!(
+        elsewhere <= max_retried_elsewhere(stall, RATE),
+        "traffic moved: {elsewhere} requests were answered by another cluster: {:?}",
+        cluster_changes(&samples)
+    );
+}
+
+async fn gateway_dies(mesh: &RunningMesh) {
+    let cluster = serving_cluster(mesh).await;
+    let load = LoadWithControl::start(mesh).await;
+    mesh.kill(cluster, &["gateway"]).await;
+    mesh.wait_for_health("us-west", cluster, "cutOff", TIMEOUT).await;
+    wait_for_requests(&load.ratings, RATE as usize).await;
+    mesh.start(cluster, &["gateway"]);
+    mesh.wait_for_health("us-west", cluster, "alive", TIMEOUT).await;
+    let (samples, _) = load.finish_without_failures("only the gateway dies").await;
+    assert_eq!(count_by(&samples, |sample| &sample.cluster).len(), 2);
+}
+
+async fn all_processes_die_and_recover(mesh: &RunningMesh) {
+    let cluster = serving_cluster(mesh).await;
+    let load = LoadWithControl::start(mesh).await;
+    mesh.kill(cluster, &[]).await;
+    mesh.wait_for_health("us-west", cluster, "dead", TIMEOUT).await;
+    wait_for_requests(&load.ratings, RATE as usize).await;
+    let started_at = load.ratings.now();
+    mesh.start(cluster, &[]);
+    mesh.wait_for_health("us-west", cluster, "returning", TIMEOUT).await;
+    let recovering_at = load.ratings.now();
+    mesh.wait_for_health("us-west", cluster, "alive", TIMEOUT).await;
+    let full_share_at = load.ratings.now();
+    wait_for_requests(&load.ratings, 7 * RATE as usize).await;
+    let (samples, stall) = load.finish_without_failures("every process dies").await;
+    // A response may show the return earlier than polling does.
+    let responses = samples.iter().filter(|sample| sample.cluster == cluster && sample.due >= started_at);
+    let recovering_at =
+        responses.map(|sample| sample.due).min().map_or(recovering_at, |first| first.min(recovering_at));
+    let share = |from: Duration, to: Duration| {
+        let all: Vec<_> = samples.iter().filter(|sample| sample.due >= from && sample.due < to).collect();
+        all.iter().filter(|sample| sample.cluster == cluster).count() as f64 / all.len().max(1) as f64
+    };
+    let second = Duration::from_secs(1);
+    let ramp = (
+        share(recovering_at, recovering_at + 4 * second),
+        share(full_share_at + second, full_share_at + 6 * second),
+        full_share_at - recovering_at,
+    );
+    println!("recovery of {cluster}: first share {:.2}, then {:.2}, full share after {:?}", ramp.0, ramp.1, ramp.2);
+    assert!(ramp.0 <= 0.25, "a recovering cluster gets at most 20 % in the first 5 s: {:.2}", ramp.0);
+    let minimum = 0.9 - max_retried_elsewhere(stall, RATE) as f64 / f64::from(5 * RATE);
+    assert!(ramp.1 > minimum, "the final share is {:.2}, not at least {minimum:.2}", ramp.1);
+    assert!(ramp.2 <= 30 * second, "the recovery took {:?}", ramp.2);
+}
+
+async fn two_of_three_members_die(mesh: &RunningMesh) {
+    let load = LoadWithControl::start(mesh).await;
+    for cluster in ["us-east", "eu-west"] {
+        mesh.kill(cluster, &["federation"]).await;
+    }
+    let token = json!({ "cluster": "ap-south", "ttl_seconds": 60 });
+    let result = admin::post_json(mesh.member("us-west"), "/tokens", &token, Duration::from_secs(20)).await;
+    let error = format!("{:#}", result.expect_err("a write needs a quorum"));
+    println!("without a quorum: {error}");
+    assert!(error.contains("quorum"), "{error}");
+    wait_for_requests(&load.ratings, RATE as usize).await;
+    for cluster in ["us-east", "eu-west"] {
+        mesh.start(cluster, &["federation"]);
+    }
+    eventually("writes are accepted again", TIMEOUT, || async {
+        admin::post_json(mesh.member("us-west"), "/tokens", &token, Duration::from_secs(10)).await.map(drop)
+    })
+    .await;
+    load.finish_without_failures("two of three members die").await;
+}

@@ -1,0 +1,312 @@
+//! Two gateways per cluster, on either side of a link: if one dies, no idempotent request fails; if one is restarted
+//! for an upgrade, no request fails at all. us-west depends on us-east, so there is no other cluster to fail over to.
+
+mod open_connections;
+
+use std::time::Duration;
+
+use crate::support::{
+    RunningMesh, eventually,
+    load::{Load, RESPONSE_TIMEOUT, Sample, Target, disturbed_time, max_latency},
+    url,
+};
+use isthmus_localmesh::plan::bookinfo;
+use open_connections::{OpenConnections, StreamLoad, StreamResult};
+
+/// Timeout for everything that must happen eventually.
+const TIMEOUT: Duration = Duration::from_secs(90);
+/// Requests per second; an unoptimised build cannot handle more on two cores.
+const RATE: u32 = if cfg!(debug_assertions) { 100 } else { 500 };
+/// POST requests and new streams per second.
+const LOW_RATE: u32 = if cfg!(debug_assertions) { 20 } else { 50 };
+/// In an unoptimised build, handshakes and hops take about ten times as long.
+const DEBUG_FACTOR: u32 = if cfg!(debug_assertions) { 3 } else { 1 };
+/// New streams must be established within this time, in addition to the latency of the control load.
+const MAX_STREAM_LATENCY: Duration = Duration::from_millis(500 * DEBUG_FACTOR as u64);
+/// Maximum latency in addition to that of the control load.
+const MAX_LATENCY: Duration = Duration::from_secs(if cfg!(debug_assertions) { 5 } else { 1 });
+/// Open connections survive for this long at a draining gateway.
+const DRAIN_DEADLINE: Duration = Duration::from_secs(5);
+/// Number of open connections of each kind. Each takes either gateway, so none takes the one that is restarted once in
+/// 65,000 times.
+const CONNECTIONS_PER_KIND: usize = 16;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_request_fails_when_one_of_two_gateways_dies_or_restarts() {
+    let mut plan = bookinfo::with_gateways(bookinfo::plan(2, 151).expect("the demo's plan"), 2);
+    plan.tuning.gateway_drain_seconds = Some(u32::try_from(DRAIN_DEADLINE.as_secs()).unwrap());
+    let mesh = RunningMesh::start_plan(plan).await;
+    mesh.wait_for_health("us-west", "us-east", "alive", TIMEOUT).await;
+    mesh.wait_for_low_rtt("us-west", "us-east", TIMEOUT).await;
+    for (cluster, side) in [("us-east", "the other side"), ("us-west", "the own side")] {
+        one_dies(&mesh, cluster, side).await;
+        one_is_restarted(&mesh, cluster, side).await;
+        both_are_restarted(&mesh, cluster, side).await;
+    }
+}
+
+/// GETs, POSTs and new streams from us-west to us-east, and a control load on a local service that measures the
+/// machine.
+struct Traffic {
+    gets: Load,
+    posts: Load,
+    streams: StreamLoad,
+    control: Load,
+    /// Earlier requests are ignored, because connections are still being set up.
+    measured_from: Duration,
+}
+
+struct TrafficResult {
+    gets: Vec<Sample>,
+    posts: Vec<Sample>,
+    streams: Vec<StreamResult>,
+    stall: Duration,
+}
+
+impl Traffic {
+    async fn start(mesh: &RunningMesh) -> Self {
+        let proxy = mesh.client_proxy("us-west");
+        let target = |service: &str, path: &str, rate| Target { proxy, url: url(service, path), rate };
+        let mut traffic = Self {
+            gets: Load::start(target("ratings", "/ratings/0", RATE)),
+            posts: Load::post(target("echo", "/delay/100", LOW_RATE), "some words"),
+            streams: StreamLoad::start(proxy, LOW_RATE),
+            control: Load::start(target("details", "/details/0", RATE / 10)),
+            measured_from: Duration::ZERO,
+        };
+        traffic.wait_for_seconds(2).await;
+        traffic.measured_from = traffic.gets.now();
+        traffic
+    }
+
+    async fn wait_for_seconds(&self, seconds: u32) {
+        let (since, requests) = (self.gets.now(), (RATE * seconds) as usize);
+        eventually("the load runs", TIMEOUT, || async {
+            let answered = self.gets.since(since).len();
+            anyhow::ensure!(answered >= requests, "{answered} of {requests}");
+            Ok(())
+        })
+        .await;
+    }
+
+    async fn finish(self) -> TrafficResult {
+        let (mut gets, mut posts) = (self.gets.finish().await, self.posts.finish().await);
+        let (mut streams, control) = (self.streams.finish().await, self.control.finish().await);
+        [&mut gets, &mut posts].into_iter().for_each(|all| all.retain(|sample| sample.due >= self.measured_from));
+        streams.retain(|(due, _)| *due >= self.measured_from);
+        TrafficResult { gets, posts, streams, stall: max_latency(&control) }
+    }
+}
+
+impl TrafficResult {
+    fn failed_streams(&self) -> Vec<&StreamResult> {
+        self.streams.iter().filter(|(_, duration)| duration.is_err()).collect()
+    }
+
+    fn slowest_stream(&self) -> Duration {
+        self.streams.iter().filter_map(|(_, duration)| duration.as_ref().ok()).max().copied().unwrap_or_default()
+    }
+
+    fn print(&self, scenario: &str) {
+        let disturbed = disturbed_time(&self.gets, self.stall);
+        let failed = |samples: &[Sample]| samples.iter().filter(|sample| sample.is_failure()).count();
+        // In the format of the scenario matrix, for `scenarios/measure`.
+        println!(
+            "ROW|{scenario}|{}|{}|{}|{}|{}|-|-|-|{} POSTs, {} failed; {} new streams, slowest {:.2} s",
+            self.gets.len(),
+            failed(&self.gets),
+            max_latency(&self.gets).as_millis(),
+            self.stall.as_millis(),
+            disturbed.as_millis(),
+            self.posts.len(),
+            failed(&self.posts),
+            self.streams.len(),
+            self.slowest_stream().as_secs_f64(),
+        );
+        println!(
+            "{scenario}: {} GETs, {} failed, slowest {:?}, disturbed for {:?}; {} POSTs, {} failed, slowest {:?}; {} new \
+             streams, {} failed, slowest {:?}; control {:?}",
+            self.gets.len(),
+            failed(&self.gets),
+            max_latency(&self.gets),
+            disturbed,
+            self.posts.len(),
+            failed(&self.posts),
+            max_latency(&self.posts),
+            self.streams.len(),
+            self.failed_streams().len(),
+            self.slowest_stream(),
+            self.stall,
+        );
+    }
+
+    /// Checks that no GET failed, that latencies stayed within the limit, and that every new stream was established in
+    /// time.
+    fn assert_no_failures(&self, scenario: &str) {
+        assert_none_failed(scenario, "GETs", &self.gets);
+        assert!(
+            max_latency(&self.gets) < MAX_LATENCY + self.stall,
+            "{scenario}: slowest {:?}",
+            max_latency(&self.gets)
+        );
+        // If the machine stalls for longer than the response timeout, streams fail regardless of the gateways.
+        let is_stalled = self.stall > RESPONSE_TIMEOUT;
+        assert!(
+            is_stalled || self.failed_streams().is_empty(),
+            "{scenario}: new streams failed: {:?}",
+            self.failed_streams()
+        );
+        assert!(
+            self.slowest_stream() < MAX_STREAM_LATENCY + self.stall,
+            "{scenario}: slowest {:?}",
+            self.slowest_stream()
+        );
+    }
+}
+
+fn assert_none_failed(scenario: &str, what: &str, samples: &[Sample]) {
+    let failed: Vec<_> = samples.iter().filter(|sample| sample.is_failure()).collect();
+    assert!(
+        failed.is_empty(),
+        "{scenario}: {} of {} {what} failed, such as {:?}",
+        failed.len(),
+        samples.len(),
+        failed[0]
+    );
+}
+
+async fn one_dies(mesh: &RunningMesh, cluster: &str, side: &str) {
+    let scenario = format!("a gateway of {side} dies");
+    let traffic = Traffic::start(mesh).await;
+    mesh.kill(cluster, &["gateway-2"]).await;
+    let killed_at = traffic.streams.now();
+    traffic.wait_for_seconds(6).await;
+    mesh.start(cluster, &["gateway-2"]);
+    mesh.wait_ready(cluster, "gateway-2").await;
+    wait_for_all_tunnels(mesh, cluster).await;
+    let mut result = traffic.finish().await;
+    result.print(&scenario);
+    // Streams that were open when the gateway died are lost with it; later ones must succeed.
+    result.streams.retain(|(due, duration)| *due >= killed_at || duration.is_ok());
+    result.assert_no_failures(&scenario);
+}
+
+async fn one_is_restarted(mesh: &RunningMesh, cluster: &str, side: &str) {
+    let scenario = format!("a gateway of {side} is restarted");
+    let connections = OpenConnections::open(mesh.client_proxy("us-west"), CONNECTIONS_PER_KIND).await;
+    let traffic = Traffic::start(mesh).await;
+    let (requested_at, before) = (connections.now(), streams_closed_at_drain(mesh, peer(cluster)).await);
+    mesh.restart(cluster, &["gateway-2"]).await;
+    let duration = connections.now() - requested_at;
+    wait_for_all_tunnels(mesh, cluster).await;
+    traffic.wait_for_seconds(2).await;
+    let (result, connections) = (traffic.finish().await, connections.finish().await);
+    let after = wait_for_closed_streams(mesh, peer(cluster), before + connections.closed.len()).await;
+    result.print(&scenario);
+    let closed_after: Vec<_> = connections.closed.iter().map(|(_, at)| at.saturating_sub(requested_at)).collect();
+    println!(
+        "{scenario}: ready after {duration:?}; {} open connections survived, {} were closed after {:?} to {:?}, {} counted \
+         by peers",
+        connections.survived.len(),
+        connections.closed.len(),
+        closed_after.iter().min().unwrap_or(&Duration::ZERO),
+        closed_after.iter().max().unwrap_or(&Duration::ZERO),
+        after - before,
+    );
+    result.assert_no_failures(&scenario);
+    assert_none_failed(&scenario, "POSTs", &result.posts);
+    assert!(
+        closed_after.iter().all(|at| *at >= DRAIN_DEADLINE),
+        "{scenario}: connections were closed before the deadline: {closed_after:?}"
+    );
+    for kind in ["tcp", "websocket"] {
+        assert!(
+            connections.closed.iter().any(|(closed_kind, _)| *closed_kind == kind),
+            "{scenario}: no {kind} connection was closed: {connections:?}"
+        );
+    }
+    // A larger number would include HTTP connections that were not handed over.
+    assert_eq!(after - before, connections.closed.len(), "{scenario}: counted by the peers");
+    let expected = format!("streams={}", connections.closed.len());
+    assert!(
+        drain_log_line(mesh, cluster).contains(&expected),
+        "{scenario}: {expected} in {}",
+        drain_log_line(mesh, cluster)
+    );
+}
+
+/// Restarts both gateways one after the other, as an upgrade does, without open connections.
+async fn both_are_restarted(mesh: &RunningMesh, cluster: &str, side: &str) {
+    let scenario = format!("both gateways of {side} are restarted, one after the other");
+    let traffic = Traffic::start(mesh).await;
+    let before = streams_closed_at_drain(mesh, peer(cluster)).await;
+    let requested_at = std::time::Instant::now();
+    mesh.restart(cluster, &["gateway", "gateway-2"]).await;
+    let duration = requested_at.elapsed();
+    wait_for_all_tunnels(mesh, cluster).await;
+    let result = traffic.finish().await;
+    result.print(&scenario);
+    println!("{scenario}: ready after {duration:?}");
+    result.assert_no_failures(&scenario);
+    assert_none_failed(&scenario, "POSTs", &result.posts);
+    assert_eq!(
+        streams_closed_at_drain(mesh, peer(cluster)).await,
+        before,
+        "{scenario}: streams were closed by a drain"
+    );
+    assert!(
+        duration < 2 * DRAIN_DEADLINE + result.stall,
+        "{scenario}: an idle gateway stops at once, not after {duration:?}"
+    );
+}
+
+fn peer(cluster: &str) -> &'static str {
+    if cluster == "us-east" { "us-west" } else { "us-east" }
+}
+
+/// Waits until the tunnels between all gateways are up.
+async fn wait_for_all_tunnels(mesh: &RunningMesh, cluster: &str) {
+    for (from, to) in [(cluster, peer(cluster)), (peer(cluster), cluster)] {
+        for gateway in ["gateway", "gateway-2"] {
+            eventually(&format!("{gateway} of {from} has all tunnels"), TIMEOUT, || async {
+                let metrics = mesh.metrics(from, gateway).await;
+                let line = format!("isthmus_gateway_tunnels{{cluster=\"{to}\"}} 4");
+                anyhow::ensure!(metrics.lines().any(|other| other == line), "no line {line}");
+                Ok(())
+            })
+            .await;
+        }
+    }
+}
+
+/// Number of streams that a cluster's gateways saw closed by the drain of a peer.
+async fn streams_closed_at_drain(mesh: &RunningMesh, cluster: &str) -> usize {
+    let mut sum = 0;
+    for gateway in ["gateway", "gateway-2"] {
+        let metrics = mesh.metrics(cluster, gateway).await;
+        let is_counter = |line: &&str| line.starts_with("isthmus_gateway_streams_closed_at_drain_total{");
+        let counts =
+            metrics.lines().filter(is_counter).filter_map(|line| line.rsplit_once(' ')?.1.parse::<usize>().ok());
+        sum += counts.sum::<usize>();
+    }
+    sum
+}
+
+/// Waits until that number reaches `least`. A peer may count a closed stream later than the client notices it.
+async fn wait_for_closed_streams(mesh: &RunningMesh, cluster: &str, minimum: usize) -> usize {
+    eventually(&format!("the gateways of {cluster} have counted"), TIMEOUT, || async {
+        let count = streams_closed_at_drain(mesh, cluster).await;
+        anyhow::ensure!(count >= minimum, "{count} of {minimum}");
+        Ok(())
+    })
+    .await;
+    streams_closed_at_drain(mesh, cluster).await
+}
+
+/// Returns the last log line of a cluster's second gateway about the end of its drain.
+fn drain_log_line(mesh: &RunningMesh, cluster: &str) -> String {
+    let log = mesh.state.log_file(&mesh.cluster(cluster).name, "gateway-2");
+    let text = std::fs::read_to_string(log).expect("the gateway has a log");
+    let line = text.lines().rfind(|line| line.contains("drain deadline reached"));
+    line.unwrap_or("no such line").to_owned()
+}

@@ -1,0 +1,184 @@
+//! Upgrades: this build opens what a released build stored, works beside it in one mesh, and keeps its commands and outputs.
+
+mod mixed;
+mod released;
+mod stored;
+
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+    process::Command,
+    time::Duration,
+};
+
+use crate::support::{binary, eventually};
+use base64::{Engine, prelude::BASE64_STANDARD};
+use released::Release;
+use serde_json::Value;
+use stored::StoredMesh;
+
+const TIMEOUT: Duration = Duration::from_secs(90);
+/// Two cores cannot run two meshes at once.
+static MESH_LOCK: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
+fn read_json(path: &Path) -> Value {
+    let text = std::fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+    serde_json::from_str(&text).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+}
+
+/// Returns the root, trust domain and federation key of each cluster.
+fn identities(state: &Path) -> Vec<(PathBuf, Value, Vec<u8>)> {
+    let directories = ["us-east", "us-west", "eu-west"].map(|name| state.join("clusters").join(name));
+    let identity = |directory: PathBuf| {
+        let authority = read_json(&directory.join("control/ca/authority.json"));
+        let key = std::fs::read(directory.join("federation.key")).expect("the cluster has a federation key");
+        (directory, authority["body"].clone(), key)
+    };
+    directories.into_iter().map(identity).collect()
+}
+
+/// Returns true if the Raft log of us-east has a token for `cluster`. Log entries are JSON, with signed membership
+/// changes in base64.
+fn has_token(state: &Path, cluster: &str) -> bool {
+    let log = std::fs::read(state.join("clusters/us-east/federation/log.redb")).expect("us-east has a log");
+    let text = String::from_utf8_lossy(&log);
+    let changes =
+        text.split("\"deed\":\"").skip(1).filter_map(|rest| BASE64_STANDARD.decode(rest.split('"').next()?).ok());
+    let token = format!("\"cluster\":\"{cluster}\",\"hash\"");
+    changes.into_iter().any(|change| String::from_utf8_lossy(&change).contains(&token))
+}
+
+/// Returns time and subject of each event in a history.
+fn events(rows: &Value) -> BTreeSet<(u64, String)> {
+    let event =
+        |row: &Value| (row["at_ms"].as_u64().unwrap_or_default(), row["of"].as_str().unwrap_or_default().to_owned());
+    rows.as_array().expect("a history is a list").iter().map(event).collect()
+}
+
+/// Returns the number of the first cluster of a stored mesh.
+fn first_number(state: &Path) -> u64 {
+    read_json(&state.join("mesh.json"))["plan"]["clusters"][0]["number"].as_u64().expect("the cluster has a number")
+}
+
+#[test]
+fn the_commands_and_options_of_every_release_are_accepted() {
+    for release in Release::all() {
+        if let Err(error) = check("commands", &[&release.data.join("commands.txt")]) {
+            panic!("{error}\nA renamed command or option keeps its old name as a hidden alias");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_mesh_continues_from_the_state_of_a_released_build() {
+    let _alone = MESH_LOCK.lock().await;
+    for release in Release::all() {
+        println!("from release {}", release.name());
+        let state = release.state();
+        let identities_before = identities(&state);
+        let history_before = stored_history(&state);
+
+        let mesh = StoredMesh::start(&binary(), &state, first_number(&state)).await;
+        wait_for_policies(&mesh).await;
+        assert_history_has(&mesh, &history_before).await;
+        outputs_are_unchanged(&mesh, &release).await;
+        mesh.stop().await;
+        assert!(has_token(&state, "ap-south"), "the unused token of ap-south is gone from the log of us-east");
+        assert!(identities(&state) == identities_before, "the root, key or trust domain of a cluster has changed");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the binaries of earlier releases: ISTHMUS_RELEASES"]
+async fn a_drain_that_a_released_build_started_stays_in_force() {
+    let _alone = MESH_LOCK.lock().await;
+    for release in Release::all() {
+        println!("from release {}", release.name());
+        let state = release.state();
+        let number = first_number(&state);
+        drain_with_released_build(&release, number).await;
+        let history_before = stored_history(&state);
+
+        let mesh = StoredMesh::start(&binary(), &state, number).await;
+        wait_for_policies(&mesh).await;
+        wait_for_drain(&mesh).await;
+        assert_history_has(&mesh, &history_before).await;
+        mesh.stop().await;
+    }
+}
+
+/// Returns the events that the control plane of us-east has stored.
+fn stored_history(state: &Path) -> BTreeSet<(u64, String)> {
+    let stored = read_json(&state.join("clusters/us-east/control/failover.json"));
+    let history = events(&stored["body"]["history"]);
+    assert!(!history.is_empty(), "us-east has stored no history");
+    history
+}
+
+async fn assert_history_has(mesh: &StoredMesh, expected: &BTreeSet<(u64, String)>) {
+    let history = events(&mesh.json("failover history").await.expect("there is a history")["events"]);
+    let lost: Vec<_> = expected.difference(&history).collect();
+    assert!(lost.is_empty(), "the history of us-east has lost {lost:?}");
+}
+
+/// The drain in the stored state ends at a fixed date. So the released build starts another one, and stores it.
+async fn drain_with_released_build(release: &Release, number: u64) {
+    let mesh = StoredMesh::start(&release.binary(), &release.state(), number).await;
+    mesh.json("cluster drain us-west --over 1s --for 5h --reason upgrade").await.expect("the release starts a drain");
+    wait_for_drain(&mesh).await;
+    let file = release.state().join("clusters/us-east/control/failover.json");
+    eventually("the drain is stored", TIMEOUT, || async {
+        anyhow::ensure!(std::fs::read_to_string(&file)?.contains("drain-us-west"));
+        Ok(())
+    })
+    .await;
+    mesh.stop().await;
+}
+
+/// Waits until the drain of [`drain_with_released_build`] is in force, with its duration and reason.
+async fn wait_for_drain(mesh: &StoredMesh) {
+    eventually("the drain is in force", TIMEOUT, || async {
+        let list = mesh.json("failover verbs").await?;
+        let drain = list["verbs"].as_array().into_iter().flatten().find(|row| row["name"] == "drain-us-west");
+        let drain = drain.ok_or_else(|| anyhow::anyhow!("there is no such drain: {list}"))?;
+        let minutes_left = drain["ends_in_seconds"].as_u64().unwrap_or_default() / 60;
+        anyhow::ensure!((280..=300).contains(&minutes_left) && drain["reason"] == "upgrade", "{drain}");
+        anyhow::ensure!(drain["leaves"] == 0.0, "{drain}");
+        Ok(())
+    })
+    .await;
+}
+
+async fn wait_for_policies(mesh: &StoredMesh) {
+    eventually("the stored policies are in force", TIMEOUT, || async {
+        let status = mesh.json("failover status").await?;
+        let rows = status["rows"].as_array().into_iter().flatten();
+        let active: BTreeSet<_> =
+            rows.flat_map(|row| row["policies"].as_array()).flatten().filter_map(Value::as_str).collect();
+        for policy in ["bookinfo/reviews of us-east", "isthmus-system/all of us-east"] {
+            anyhow::ensure!(active.contains(policy), "{policy} is not among {active:?}");
+        }
+        Ok(())
+    })
+    .await;
+}
+
+/// Compares the keys of `-o json` and the metrics with the list of the release, which was recorded during a drain.
+async fn outputs_are_unchanged(mesh: &StoredMesh, release: &Release) {
+    mesh.json("cluster drain eu-west --over 1s --for 1h").await.expect("the drain starts");
+    let state = release.state();
+    let list = release.data.join("outputs.txt");
+    eventually("every key and metric of the release exists", TIMEOUT, || {
+        std::future::ready(check("outputs", &[&state, &list]))
+    })
+    .await;
+}
+
+/// Runs the script `commands` or `outputs` on the binary of this build.
+fn check(script: &str, arguments: &[&Path]) -> anyhow::Result<()> {
+    let mut command = Command::new(Path::new(released::DIRECTORY).join(script));
+    let output = command.arg("check").arg(binary()).args(arguments).output().expect("python3 is installed");
+    let text = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned()).concat();
+    anyhow::ensure!(output.status.success(), "{script}: {text}");
+    Ok(())
+}

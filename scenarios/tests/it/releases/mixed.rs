@@ -1,0 +1,110 @@
+//! One mesh with two releases, as during an upgrade that takes one cluster after the other.
+
+use std::{path::Path, time::Duration};
+
+use isthmus_client::admin;
+use isthmus_localmesh::plan::bookinfo;
+use tokio::process::Command;
+
+use super::{MESH_LOCK, TIMEOUT, released::Release};
+use crate::support::{RunningMesh, binary, eventually, load::get, url};
+
+const CLUSTERS: [&str; 3] = ["us-east", "us-west", "eu-west"];
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the binaries of earlier releases: ISTHMUS_RELEASES"]
+async fn a_cluster_of_a_released_build_works_beside_two_of_this_one() {
+    let _alone = MESH_LOCK.lock().await;
+    for release in Release::all() {
+        works_together(&release, 74, &["us-west"]).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the binaries of earlier releases: ISTHMUS_RELEASES"]
+async fn two_clusters_of_a_released_build_work_beside_one_of_this() {
+    let _alone = MESH_LOCK.lock().await;
+    for release in Release::all() {
+        works_together(&release, 78, &["us-east", "eu-west"]).await;
+    }
+}
+
+/// Starts a mesh in which the clusters `released` run the release, and uses it as operators do.
+async fn works_together(release: &Release, first_number: u8, released: &[&str]) {
+    println!("{released:?} run release {}, the others this build", release.name());
+    let plan = bookinfo::plan(3, first_number).expect("the demo's plan");
+    let mesh = RunningMesh::start_with_binary(plan, release.beside(&binary(), released)).await;
+    let binary_of = |cluster: &str| if released.contains(&cluster) { release.binary() } else { binary() };
+    for cluster in CLUSTERS {
+        assert!(runs(&mesh, cluster, &binary_of(cluster)), "{cluster} runs the wrong build");
+        for other in CLUSTERS.into_iter().filter(|other| *other != cluster) {
+            mesh.wait_for_health(cluster, other, "alive", TIMEOUT).await;
+        }
+    }
+    // Only us-west has details, and it has neither ratings nor echo.
+    wait_until_served_by(&mesh, "us-east", "details", &["us-west"]).await;
+    wait_until_served_by(&mesh, "eu-west", "details", &["us-west"]).await;
+    wait_until_served_by(&mesh, "us-west", "ratings", &["us-east", "eu-west"]).await;
+    drain_applies_everywhere(&mesh, "us-east", "eu-west", &binary_of("us-east")).await;
+    drain_applies_everywhere(&mesh, "us-west", "us-west", &binary_of("us-west")).await;
+    // The remaining two clusters run different builds.
+    mesh.kill("us-east", &[]).await;
+    wait_until_served_by(&mesh, "us-west", "ratings", &["eu-west"]).await;
+    mesh.wait_for_health("us-west", "us-east", "dead", TIMEOUT).await;
+    mesh.wait_for_health("eu-west", "us-east", "dead", TIMEOUT).await;
+    mesh.supervisor.stop().await;
+}
+
+/// Returns true if the control plane of a cluster runs this binary.
+fn runs(mesh: &RunningMesh, cluster: &str, binary: &Path) -> bool {
+    let processes = mesh.supervisor.processes();
+    let control = processes.iter().find(|process| process.cluster.as_str() == cluster && process.name == "control");
+    let pid = control.and_then(|control| control.pid).expect("control runs");
+    let running = std::fs::read_link(format!("/proc/{pid}/exe")).expect("its binary is known");
+    running == binary.canonicalize().expect("the binary is there")
+}
+
+async fn wait_until_served_by(mesh: &RunningMesh, client: &str, service: &str, clusters: &[&str]) {
+    let path = format!("/{service}/0");
+    eventually(&format!("{service} is served to {client} by one of {clusters:?}"), TIMEOUT, || async {
+        let got = get(mesh.client_proxy(client), &url(service, &path)).await?;
+        anyhow::ensure!(got.status == 200 && clusters.contains(&got.cluster.as_str()), "{got:?}");
+        Ok(())
+    })
+    .await;
+}
+
+/// A drain that one cluster starts, with the command of its build, applies in all clusters, and so does its end.
+async fn drain_applies_everywhere(mesh: &RunningMesh, at: &str, drained: &str, binary: &Path) {
+    let run = async |subcommand: &str, rest: &[&str]| {
+        let mut command = Command::new(binary);
+        command.args(["cluster", subcommand, drained, "--at", at, "--state-dir"]).arg(mesh.dir.path()).args(rest);
+        let output = command.output().await.expect("the command runs");
+        assert!(
+            output.status.success(),
+            "{subcommand} of {drained} at {at}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
+    };
+    run("drain", &["--over", "1s", "--for", "1h"]).await;
+    wait_for_drain(mesh, drained, true).await;
+    let others: Vec<_> = CLUSTERS.into_iter().filter(|cluster| *cluster != drained).collect();
+    // The drained cluster has endpoints of reviews, and does not use them either.
+    wait_until_served_by(mesh, drained, "reviews", &others).await;
+    run("undrain", &[]).await;
+    wait_for_drain(mesh, drained, false).await;
+}
+
+async fn wait_for_drain(mesh: &RunningMesh, drained: &str, is_drained: bool) {
+    let name = format!("drain-{drained}");
+    for cluster in CLUSTERS {
+        eventually(&format!("{name} applies in {cluster}: {is_drained}"), Duration::from_secs(30), || async {
+            let rows = admin::get_json(mesh.control(cluster), "/api/verbs").await?;
+            let row = rows.as_array().into_iter().flatten().find(|row| row["name"] == name.as_str());
+            let is_active = row.is_some_and(|row| row["leaves"] == 0.0);
+            anyhow::ensure!(is_active == is_drained, "{rows}");
+            Ok(())
+        })
+        .await;
+    }
+}
