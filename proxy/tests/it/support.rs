@@ -191,7 +191,6 @@ pub struct Sidecar {
     pub address: IpAddr,
     pub config: Config,
     pub drain: Drain,
-    pub task: tokio::task::JoinHandle<()>,
     trigger: DrainTrigger,
 }
 
@@ -199,12 +198,12 @@ impl Sidecar {
     pub fn start(config: Config) -> Self {
         let (trigger, drain) = Drain::pair();
         let (address, running, drained) = (config.common.address, config.clone(), drain.clone());
-        let task = tokio::spawn(async move {
+        tokio::spawn(async move {
             if let Err(error) = isthmus_proxy::serve(running, drained).await {
                 eprintln!("a sidecar ended: {error}");
             }
         });
-        Self { address, config, drain, task, trigger }
+        Self { address, config, drain, trigger }
     }
 
     pub fn port(&self, port: u16) -> SocketAddr {

@@ -5,7 +5,7 @@ use isthmus_core::model::Resource;
 
 use crate::capture::{
     mesh::Mesh,
-    network::{Pod, ROOT, SIDECAR, TestNetwork, eventually, has_requirements},
+    network::{Pod, ROOT, SIDECAR, TestNetwork, assert_requirements, eventually},
 };
 
 const OUTSIDE: &str = "198.51.100.9";
@@ -32,9 +32,7 @@ fn resources() -> Vec<Resource> {
 
 #[test]
 fn service_entries_match_captured_connections_and_the_policy_decides_about_the_rest() {
-    if !has_requirements() {
-        return;
-    }
+    assert_requirements();
     let mut network = TestNetwork::new();
     let out = network.pod("out", OUTSIDE, "fd72::9");
     network.start_application(&out, "out", "80", &["2525", "2526"]);

@@ -20,22 +20,16 @@ pub const SIDECAR: (u32, u32) = (1337, 1337);
 /// User and group of root.
 pub const ROOT: (u32, u32) = (0, 0);
 
-/// Returns true if the tests can run here: as root, with all programs. Otherwise it prints what is missing.
-pub fn has_requirements() -> bool {
-    let programs = ["nft", "iptables-legacy-restore", "ip", "dig", "curl", "python3", "setpriv", "unshare"];
-    let missing = programs.into_iter().filter(|name| {
+/// Fails unless the tests can run here: as root, and with all programs. Without root, `./test.sh` lists them as skipped.
+pub fn assert_requirements() {
+    assert!(rustix::process::geteuid().is_root(), "this test creates network namespaces, so it needs root");
+    for name in ["nft", "iptables-legacy-restore", "ip", "dig", "curl", "python3", "setpriv", "unshare"] {
         let found = Command::new("sh").args(["-c", &format!("command -v {name}")]).stdout(Stdio::null()).status();
-        !found.is_ok_and(|status| status.success())
-    });
-    let missing: Vec<_> = missing.collect();
-    if !rustix::process::geteuid().is_root() {
-        eprintln!("SKIPPED: tests of traffic capture need root, to create network namespaces");
-    } else if !missing.is_empty() {
-        eprintln!("SKIPPED: tests of traffic capture need {}", missing.join(", "));
-    } else {
-        return true;
+        assert!(
+            found.is_ok_and(|status| status.success()),
+            "this test needs the program {name}; ./test.sh installs it"
+        );
     }
-    false
 }
 
 /// A pod, or the node.

@@ -19,7 +19,7 @@ use tokio::sync::oneshot;
 
 use crate::capture::{
     mesh::{Mesh, ServicePort, ServiceResources},
-    network::{SIDECAR, TestNetwork, eventually, has_requirements},
+    network::{SIDECAR, TestNetwork, assert_requirements, eventually},
 };
 
 const GATEWAY: &str = "10.71.0.1:15444";
@@ -109,9 +109,7 @@ fn resources_of_east(east: &Mesh, west: &Mesh, global: bool) -> ServiceResources
 
 #[test]
 fn global_service_is_answered_by_a_remote_cluster() {
-    if !has_requirements() {
-        return;
-    }
+    assert_requirements();
     let mut network = TestNetwork::new();
     let (curl, local) = (network.pod("curl", "10.71.0.11", "fd71::11"), network.pod("local", "10.71.0.12", "fd71::12"));
     let far = network.pod("far", REMOTE_POD, "fd71::13");

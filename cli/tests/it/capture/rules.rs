@@ -1,6 +1,6 @@
 //! Tests the capture rules in a pod without a sidecar: captured connections are refused there, all others succeed.
 
-use crate::capture::network::{NAMESERVERS, Pod, ROOT, SIDECAR, TestNetwork, has_requirements};
+use crate::capture::network::{NAMESERVERS, Pod, ROOT, SIDECAR, TestNetwork, assert_requirements};
 
 const OUTSIDE_V4: &str = "198.51.100.9";
 const OUTSIDE_V6: &str = "fd72::9";
@@ -82,9 +82,7 @@ fn iptables_captures_everything_but_exclusions() {
 }
 
 fn check_all_settings(backend: &str) {
-    if !has_requirements() {
-        return;
-    }
+    assert_requirements();
     let setup = TestSetup::new();
     assert_eq!((setup.captured(ROOT), setup.captured_inbound()), (vec![], vec![]), "nothing is captured without rules");
     let all = ["v4", "v6", "v4:8080", "v6:8080", "dns"];
@@ -132,9 +130,7 @@ fn rules(pod: &Pod) -> String {
 
 #[test]
 fn missing_privilege_or_wrong_user_is_reported_and_nothing_changes() {
-    if !has_requirements() {
-        return;
-    }
+    assert_requirements();
     let mut network = TestNetwork::new();
     let pod = network.pod("a", "10.71.0.11", "fd71::11");
     let script = format!("mkdir /mnt/bin; mount --bind {} /mnt/bin", binary_directory());
@@ -153,9 +149,7 @@ fn missing_privilege_or_wrong_user_is_reported_and_nothing_changes() {
 
 #[test]
 fn two_capabilities_suffice_and_iptables_is_the_fallback() {
-    if !has_requirements() {
-        return;
-    }
+    assert_requirements();
     let mut network = TestNetwork::new();
     let pod = network.pod("a", "10.71.0.11", "fd71::11");
     let script = format!("mkdir /mnt/bin; mount --bind {} /mnt/bin", binary_directory());

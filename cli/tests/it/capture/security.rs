@@ -5,7 +5,7 @@ use isthmus_core::{model::Resource, statement::Protocol};
 
 use crate::capture::{
     mesh::{Mesh, ServicePort},
-    network::{SIDECAR, TestNetwork, has_requirements},
+    network::{SIDECAR, TestNetwork, assert_requirements},
 };
 
 const CURL: &str = "10.71.0.11";
@@ -48,9 +48,7 @@ fn policies() -> Vec<Resource> {
 
 #[test]
 fn policies_hold_for_plaintext_and_mtls_at_every_port_of_a_pod() {
-    if !has_requirements() {
-        return;
-    }
+    assert_requirements();
     let mut network = TestNetwork::new();
     let (curl, details) = (network.pod("curl", CURL, "fd71::11"), network.pod("details", DETAILS, "fd71::12"));
     for (web, greeter) in [("9080", "2525"), ("9081", "2526"), ("9082", "2527")] {

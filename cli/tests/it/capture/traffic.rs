@@ -9,7 +9,7 @@ use isthmus_core::statement::Protocol;
 
 use crate::capture::{
     mesh::{Mesh, ServicePort, ServiceResources, Sidecar},
-    network::{NAMESERVERS, Pod, ROOT, TestNetwork, eventually, has_requirements},
+    network::{NAMESERVERS, Pod, ROOT, TestNetwork, assert_requirements, eventually},
 };
 
 const CURL: &str = "10.71.0.11";
@@ -78,9 +78,7 @@ const AUTHENTICATED: &str = "URI=spiffe://east.mesh.test/ns/bookinfo/sa/curl at 
 
 #[test]
 fn captured_requests_reach_their_destination() {
-    if !has_requirements() {
-        return;
-    }
+    assert_requirements();
     let setup = TestSetup::new(&[], &[]);
     services_are_reached_by_address_and_name(&setup);
     other_names_are_resolved_by_cluster_dns(&setup);
@@ -248,9 +246,7 @@ const PROBES: &str = r#"{
 
 #[test]
 fn kubelet_probes_are_proxied_to_the_application() {
-    if !has_requirements() {
-        return;
-    }
+    assert_requirements();
     let setup = TestSetup::new(&[], &[("ISTHMUS_PROBES", PROBES)]);
     let node = &setup.network.node;
     let probe = |path: &str| node.get(&format!("http://{DETAILS}:15021{path}"));
@@ -272,9 +268,7 @@ fn iptables_tproxy_preserves_the_client_address() {
 }
 
 fn check_tproxy(backend: &str) {
-    if !has_requirements() {
-        return;
-    }
+    assert_requirements();
     let options = ["--interception-mode", "TPROXY", "--with", backend];
     let setup = TestSetup::as_user((0, 1337), &options, &[("ISTHMUS_INTERCEPTION_MODE", "TPROXY")]);
     let node = &setup.network.node;
@@ -290,9 +284,7 @@ fn check_tproxy(backend: &str) {
 
 #[test]
 fn terminating_sidecar_serves_until_its_last_connection_closes() {
-    if !has_requirements() {
-        return;
-    }
+    assert_requirements();
     let mut setup = TestSetup::new(&[], &[]);
     let script = "import socket, sys\ns = socket.create_connection(('198.51.100.9', 2525), 10)\nf = s.makefile('rw')\n\
                   print(f.readline().strip(), flush=True)\nfor line in sys.stdin:\n f.write(line)\n f.flush()\n \

@@ -198,9 +198,4 @@ impl<R: AsyncRead + Unpin> Reader<R> {
             }
         }
     }
-
-    /// Returns the bytes that were read and not used yet, and the connection.
-    pub fn into_parts(self) -> (Vec<u8>, R) {
-        (self.buffer, self.from)
-    }
 }
