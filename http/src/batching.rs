@@ -11,7 +11,7 @@ pub const PIECE_SIZE: usize = 128 << 10;
 /// The bytes that a TLS session may hold encrypted and unsent: one piece, with the headers of its frames and records.
 pub const TLS_SEND_BUFFER: usize = PIECE_SIZE + PIECE_SIZE / 4;
 /// The bytes that one connection may move before the others of its thread get their turn.
-pub const TURN_SIZE: usize = 2 * PIECE_SIZE;
+pub(crate) const TURN_SIZE: usize = 2 * PIECE_SIZE;
 
 /// The unused bytes at the start of a buffer whose content is copied into TLS records.
 ///
@@ -21,6 +21,7 @@ const PAGE_OFFSET: usize = 2048;
 
 thread_local! {
     static READ_BUFFER: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+    static SPARE_BUFFER: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
 /// Lends the thread's buffer of [`PIECE_SIZE`] bytes. Connections read into it, so a quiet one holds no buffer.
@@ -31,6 +32,45 @@ pub fn with_read_buffer<R>(read: impl FnOnce(&mut [u8]) -> R) -> R {
     let result = read(room);
     READ_BUFFER.set(buffer);
     result
+}
+
+/// Returns an empty buffer with room for a piece, for a reader that keeps a large piece. A reader that has got only a few bytes
+/// copies them, and calls [`return_spare_buffer`].
+#[inline]
+#[must_use]
+pub fn take_spare_buffer() -> Vec<u8> {
+    let mut buffer = SPARE_BUFFER.take();
+    buffer.reserve_exact(PIECE_SIZE);
+    buffer
+}
+
+/// Keeps a buffer for the next read of any connection of this thread, if it has room for a piece.
+#[inline]
+pub fn return_spare_buffer(mut buffer: Vec<u8>) {
+    if buffer.capacity() >= PIECE_SIZE {
+        buffer.clear();
+        SPARE_BUFFER.set(buffer);
+    }
+}
+
+/// Counts the bytes that a connection has moved since the others of its thread last had their turn.
+#[derive(Debug, Default)]
+pub struct Turn {
+    bytes: usize,
+}
+
+impl Turn {
+    /// Adds bytes. Returns true if the turn is over, and begins the next one; the caller then yields.
+    #[inline]
+    #[must_use]
+    pub fn is_over_after(&mut self, bytes: usize) -> bool {
+        self.bytes += bytes;
+        let is_over = self.bytes >= TURN_SIZE;
+        if is_over {
+            self.bytes = 0;
+        }
+        is_over
+    }
 }
 
 /// Returns an empty buffer with room for `capacity` bytes, which begins [`PAGE_OFFSET`] after its allocation.

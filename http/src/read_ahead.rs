@@ -4,7 +4,6 @@
 //! stream that has nothing to read holds no buffer.
 
 use std::{
-    cell::Cell,
     io::{self, IoSlice},
     pin::{Pin, pin},
     task::{Context, Poll, ready},
@@ -15,12 +14,10 @@ use tokio::{
     net::TcpStream,
 };
 
-use crate::{TlsParameters, Transport, batching::PIECE_SIZE};
-
-thread_local! {
-    /// An empty buffer for the next read of any stream of this thread.
-    static SPARE: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
-}
+use crate::{
+    TlsParameters, Transport,
+    batching::{PIECE_SIZE, return_spare_buffer, take_spare_buffer},
+};
 
 /// A stream that takes all that has arrived with one read, up to [`PIECE_SIZE`].
 #[derive(Debug)]
@@ -60,12 +57,8 @@ impl<S> ReadAhead<S> {
     }
 
     fn replace_buffer(&mut self, unread: Vec<u8>) {
-        let mut used = std::mem::replace(&mut self.buffer, unread);
+        return_spare_buffer(std::mem::replace(&mut self.buffer, unread));
         self.taken = 0;
-        if used.capacity() >= PIECE_SIZE {
-            used.clear();
-            SPARE.set(used);
-        }
     }
 }
 
@@ -80,8 +73,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for ReadAhead<S> {
         if to.remaining() >= PIECE_SIZE / 2 {
             return Pin::new(&mut this.stream).poll_read(cx, to);
         }
-        this.buffer = SPARE.take();
-        this.buffer.reserve(PIECE_SIZE);
+        this.buffer = take_spare_buffer();
         let polled = pin!(this.stream.read_buf(&mut this.buffer)).poll(cx);
         this.hand_over(to);
         // The reader may stop for good, and a few bytes must not keep a large buffer then.

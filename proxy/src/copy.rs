@@ -15,7 +15,7 @@ use std::{
 use futures_util::future::{Either, select};
 use isthmus_http::{
     Transport,
-    batching::{TURN_SIZE, with_read_buffer},
+    batching::{Turn, with_read_buffer},
 };
 use tokio::io::ReadBuf;
 
@@ -95,7 +95,7 @@ struct Piece {
 
 /// Copies one direction, and then its orderly end.
 async fn pass(from: &Side<'_>, to: &Side<'_>, on_progress: impl Fn(u64)) -> Result<(), Failure> {
-    let mut bytes_in_turn = 0;
+    let mut turn = Turn::default();
     loop {
         // The first flush sends the metadata of a sidecar.
         to.flush().await?;
@@ -111,9 +111,7 @@ async fn pass(from: &Side<'_>, to: &Side<'_>, on_progress: impl Fn(u64)) -> Resu
             on_progress(written as u64);
             unwritten = unwritten.get(written..).unwrap_or_default();
         }
-        bytes_in_turn += piece.length;
-        if bytes_in_turn >= TURN_SIZE {
-            bytes_in_turn = 0;
+        if turn.is_over_after(piece.length) {
             tokio::task::yield_now().await;
         }
     }

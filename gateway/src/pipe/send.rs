@@ -1,7 +1,6 @@
 //! Copies from a local connection into a stream, as far as the stream has credit.
 
 use std::{
-    cell::Cell,
     future::poll_fn,
     io,
     pin::pin,
@@ -9,18 +8,13 @@ use std::{
 };
 
 use bytes::{BufMut, Bytes};
-use isthmus_http::batching::{PIECE_SIZE, TURN_SIZE};
+use isthmus_http::batching::{PIECE_SIZE, Turn, return_spare_buffer, take_spare_buffer};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, DuplexStream, Interest},
     net::tcp,
 };
 
 use crate::{flow::credits::SendCredit, transport::stream::SendHalf, tunnel::Tunnel};
-
-thread_local! {
-    /// An empty buffer for the next read of any stream of this thread, so that a quiet stream holds none.
-    static SPARE: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
-}
 
 /// The reading half of a local connection.
 pub(super) trait Source: AsyncRead + Unpin {
@@ -47,7 +41,7 @@ pub(super) async fn run(
     credit: Option<&SendCredit>,
     tunnel: &Tunnel,
 ) -> io::Result<()> {
-    let mut bytes_in_turn = 0;
+    let mut turn = Turn::default();
     loop {
         if let Some(credit) = credit.filter(|credit| credit.available() == 0) {
             tokio::select! {
@@ -69,10 +63,9 @@ pub(super) async fn run(
         if let Some(credit) = credit {
             credit.spend(piece.len());
         }
-        bytes_in_turn += piece.len();
+        let is_turn_over = turn.is_over_after(piece.len());
         send.write(piece).await?;
-        if bytes_in_turn >= TURN_SIZE {
-            bytes_in_turn = 0;
+        if is_turn_over {
             tokio::task::yield_now().await;
         }
     }
@@ -80,16 +73,14 @@ pub(super) async fn run(
 
 /// Reads up to `allowed` bytes, or none at the orderly end.
 fn poll_piece(context: &mut Context<'_>, from: &mut impl Source, allowed: usize) -> Poll<io::Result<Bytes>> {
-    let mut buffer = SPARE.take();
-    buffer.reserve_exact(PIECE_SIZE);
+    let mut buffer = take_spare_buffer();
     let polled = pin!(from.read_buf(&mut (&mut buffer).limit(allowed))).poll(context);
     if buffer.len() >= PIECE_SIZE / 2 {
         return Poll::Ready(Ok(buffer.into()));
     }
     // The bytes stay until the peer has acknowledged them, and a few must not keep a large buffer so long.
     let piece = Bytes::copy_from_slice(&buffer);
-    buffer.clear();
-    SPARE.set(buffer);
+    return_spare_buffer(buffer);
     polled.map_ok(|_| piece)
 }
 

@@ -91,17 +91,7 @@ impl Quic {
         // ignores all others.
         let cid_key = secret.iter().take(8).fold(0u64, |key, byte| key << 8 | u64::from(*byte));
         let config = self.server_config(&secret)?;
-        // The first socket shares its port only after it is bound, so that it fails if another process has the port.
-        let first = listen::udp_std(address, false)?;
-        socket2::SockRef::from(&first).set_reuse_port(workers.count() > 1)?;
-        let address = first.local_addr()?;
-        let buffers = set_buffer_sizes(&first)?;
-        let mut sockets = vec![first];
-        while sockets.len() < workers.count() {
-            let socket = listen::udp_std(address, true)?;
-            set_buffer_sizes(&socket)?;
-            sockets.push(socket);
-        }
+        let Sockets { sockets, address, buffers } = Sockets::bind(address, workers.count())?;
         let mut endpoints = Vec::new();
         for (socket, steering) in sockets.into_iter().zip(Steering::among(workers.count())) {
             // A socket and the tasks of its endpoint belong to the runtime in which they are created.
@@ -185,6 +175,30 @@ impl Quic {
             .enable_segmentation_offload(self.offload)
             .congestion_controller_factory(Arc::new(BoundedBbr { signals }));
         transport
+    }
+}
+
+/// The sockets that share the port of a [`Listener`].
+struct Sockets {
+    sockets: Vec<UdpSocket>,
+    address: SocketAddr,
+    buffers: BufferSizes,
+}
+
+impl Sockets {
+    fn bind(address: SocketAddr, count: usize) -> Result<Self, Error> {
+        // The first socket shares its port only after it is bound, so that it fails if another process has the port.
+        let first = listen::udp_std(address, false)?;
+        socket2::SockRef::from(&first).set_reuse_port(count > 1)?;
+        let address = first.local_addr()?;
+        let buffers = set_buffer_sizes(&first)?;
+        let mut sockets = vec![first];
+        while sockets.len() < count {
+            let socket = listen::udp_std(address, true)?;
+            set_buffer_sizes(&socket)?;
+            sockets.push(socket);
+        }
+        Ok(Self { sockets, address, buffers })
     }
 }
 
