@@ -28,7 +28,7 @@ use crate::{
 };
 
 /// A request on its way through the filters.
-pub(crate) struct Filtering<'a> {
+pub(crate) struct ActiveFilters<'a> {
     worker: &'a Rc<Worker>,
     chain: &'a Chain,
     arrival: Arrival<'a>,
@@ -46,7 +46,7 @@ enum Denial<'a> {
     Unchecked(&'static str),
 }
 
-impl<'a> Filtering<'a> {
+impl<'a> ActiveFilters<'a> {
     /// Makes the changes that come before routing.
     pub(crate) fn begin(
         worker: &'a Rc<Worker>,
@@ -58,13 +58,13 @@ impl<'a> Filtering<'a> {
         let peer = || record.details.downstream.as_ref()?.remote.parse().ok().map(|peer: SocketAddr| peer.ip());
         arrival.client = arrival.client.or_else(peer);
         let (applicable, quota, additional, rejection) = Default::default();
-        let mut filtering = Box::new(Self { worker, chain, arrival, applicable, quota, additional, rejection });
+        let mut filters = Box::new(Self { worker, chain, arrival, applicable, quota, additional, rejection });
         let text = HeadText::new(&request.head);
         let call = Call { head: text.at(worker, arrival.scheme, arrival.port), arrival, route: RouteId::default() };
         let early = chain.filters.iter().filter(|filter| filter.level == Level::Listener);
-        filtering.applicable.extend(early.filter(|filter| call.meets(&filter.conditions)));
-        filtering.change_request(request, record, |level| level == Level::Listener);
-        filtering
+        filters.applicable.extend(early.filter(|filter| call.meets(&filter.conditions)));
+        filters.change_request(request, record, |level| level == Level::Listener);
+        filters
     }
 
     /// Checks the limits of a request, and makes the other changes. Returns the answer if it is not to be forwarded.

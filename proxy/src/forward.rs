@@ -4,15 +4,15 @@
 //! | module | purpose |
 //! | --- | --- |
 //! | `target` | the service, subset and port, with their policy |
-//! | `attempts`, `retrying` | the loop over priorities and endpoints with its hedges, and its retry rules |
+//! | `attempts`, `retry_state` | the loop over priorities and endpoints with its hedges, and its retry rules |
 //! | `order` | the next priority, and when a silent cluster is left or waited for |
 //! | `candidates`, `affinity`, `outliers` | the endpoint of an attempt: by algorithm or hash, without ejected ones |
 //! | `connect`, `acquire` | the connection to a local endpoint, and to a remote one |
 //! | `local`, `remote` | one attempt at a local endpoint, or at a remote one through the gateways |
 //! | `external` | the address, TLS and HTTP version of an endpoint without a sidecar |
 //! | `plain` | sending without mTLS, to the application and to hosts outside the mesh |
-//! | `open` | the same loop for a TCP stream |
-//! | `open_stream` | opens inner connections through a local gateway |
+//! | `tcp` | the same loop for a TCP stream |
+//! | `stream_opener` | opens inner connections through a local gateway |
 //! | `prewarm`, `wait_for_path` | a connection to the fallback cluster; a short wait if no cluster can be reached |
 //! | `attempt_error`, `outcome`, `refusal` | what failed, the result, and its text |
 //! | `hop` | the steps that `isthmus trace` prints |
@@ -26,8 +26,6 @@ mod connect;
 mod external;
 mod hop;
 mod local;
-pub(crate) mod open;
-mod open_stream;
 mod order;
 mod outcome;
 mod outliers;
@@ -35,8 +33,10 @@ mod plain;
 mod prewarm;
 mod refusal;
 mod remote;
-mod retrying;
+mod retry_state;
+mod stream_opener;
 mod target;
+pub(crate) mod tcp;
 mod wait_for_path;
 
 use std::rc::Rc;
@@ -52,12 +52,12 @@ pub(crate) use self::{
     connect::Connecting,
     external::server_of,
     hop::{Hop, HopRecorder},
-    open_stream::StreamOpener,
     order::{PriorityOrder, Silence},
     outcome::Outcome,
     plain::send_plain,
     refusal::{RateLimited, format_rate, is_failed_over, no_usable_endpoint},
     remote::ORIGINAL_PROTOCOL,
+    stream_opener::StreamOpener,
     target::Target,
 };
 use crate::{body::replay::ReplayableBody, clock::now, worker::Worker};

@@ -72,13 +72,18 @@ pub(crate) async fn serve(worker: Rc<Worker>, acceptor: TlsAcceptor, handshake_s
 }
 
 /// Serves a client without a sidecar that has connected to `to`, unless that port requires mTLS. It may send its first
-/// bytes within `patience`.
-pub(crate) async fn serve_plaintext(worker: Rc<Worker>, stream: TcpStream, to: SocketAddr, patience: Duration) {
+/// bytes within `first_bytes_timeout`.
+pub(crate) async fn serve_plaintext(
+    worker: Rc<Worker>,
+    stream: TcpStream,
+    to: SocketAddr,
+    first_bytes_timeout: Duration,
+) {
     let _ = tokio::time::timeout(HANDSHAKE_TIMEOUT, worker.shared.until_configured()).await;
     let Some(caller) = Caller::unauthenticated(&worker, &stream, to) else { return };
     let refusal = caller.arrival(&caller.application.borrow()).check_peer(&worker).err();
     match refusal {
-        None => serve_bytes(worker, caller, stream, patience).await,
+        None => serve_bytes(worker, caller, stream, first_bytes_timeout).await,
         Some(Reason::WithoutTls) => Box::pin(serve_tls(worker, caller, Box::new(stream))).await,
         Some(reason) => {
             caller.record_refusal(&worker, reason);

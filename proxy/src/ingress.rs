@@ -22,7 +22,7 @@ use tokio_rustls::TlsAcceptor;
 use self::{http::Connection, session::Session};
 use crate::{
     detect,
-    forward::open::OpenWhen,
+    forward::tcp::OpenWhen,
     outbound::stream::{self, ServiceConnection},
     security::{self, Arrival, Client},
     telemetry::details::Downstream,

@@ -13,7 +13,7 @@ use isthmus_http::{Body, Exchange, Headers, Refusal, Request, RequestHead, Respo
 
 pub(crate) use self::passthrough::{StaticUpstream, block_connect, is_mesh_host, real_address};
 use crate::{
-    filter_chain::Filtering,
+    filter_chain::ActiveFilters,
     forward::{HopRecorder, Outcome},
     response::{Guard, Measurement, Pending, error_response, record_at_end, refuse_request, unknown_peer},
     route::{RequestInfo, Routing, SelectedRoute, destination::Called},
@@ -83,14 +83,14 @@ async fn serve_routed(
     let (mut record, measurement) = info.record(worker, service, &worker.shared.no_upstream);
     let arrival = routing.arrival(called);
     let chain = worker.shared.filters.chain(arrival.direction);
-    let mut filtering = chain.as_ref().map(|chain| Filtering::begin(worker, chain, arrival, &mut request, &record));
+    let mut filters = chain.as_ref().map(|chain| ActiveFilters::begin(worker, chain, arrival, &mut request, &record));
     let route = SelectedRoute::new(worker, routing, called, &request.head);
     route.describe(&mut record);
     let pending = Pending::new(worker, &record, measurement.began);
     let outcome = if let Some(denial) = denial {
         *denial
-    } else if let Some(filtering) = &mut filtering
-        && let Some(answer) = Box::pin(filtering.admit(route.id(&record), &mut request, &record)).await
+    } else if let Some(filters) = &mut filters
+        && let Some(answer) = Box::pin(filters.admit(route.id(&record), &mut request, &record)).await
     {
         answer
     } else {
@@ -101,8 +101,8 @@ async fn serve_routed(
     record.upstream = Arc::clone(&outcome.upstream);
     let (mut response, guards) = into_response(&mut record, outcome);
     route.change_response(&mut response, &mut record);
-    if let Some(filtering) = filtering {
-        filtering.change_response(&mut response, is_local, &mut record);
+    if let Some(filters) = filters {
+        filters.change_response(&mut response, is_local, &mut record);
     }
     record_at_end(worker, measurement, record, response, guards)
 }

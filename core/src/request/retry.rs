@@ -11,7 +11,7 @@ const DEFAULT_GRPC_STATUSES: [u8; 2] = [1, 14];
 
 /// What became of an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ending {
+pub enum AttemptEnd {
     /// No application has processed the request.
     Undelivered,
     /// The path to the cluster was lost before the response.
@@ -52,43 +52,43 @@ pub enum Retry {
 
 /// Returns the kind of the next attempt. `is_safe`: the request may be processed twice, by its method.
 #[must_use]
-pub fn decide(retries: &Retries, ending: Ending, is_safe: bool) -> Option<Retry> {
+pub fn decide(retries: &Retries, end: AttemptEnd, is_safe: bool) -> Option<Retry> {
     let is_default = retries.retry_on.is_empty();
-    match ending {
-        Ending::Undelivered => Some(Retry::Free),
-        Ending::PathLost if is_safe => Some(Retry::Free),
-        _ if is_in_policy(retries, ending, is_safe) => {
-            Some(if is_default { Retry::Elsewhere } else { Retry::Requested })
-        }
-        Ending::Reset if is_safe => Some(Retry::Elsewhere),
-        Ending::Response(Answer { status: 503, .. }) if is_safe && is_default => Some(Retry::Elsewhere),
+    match end {
+        AttemptEnd::Undelivered => Some(Retry::Free),
+        AttemptEnd::PathLost if is_safe => Some(Retry::Free),
+        _ if is_in_policy(retries, end, is_safe) => Some(if is_default { Retry::Elsewhere } else { Retry::Requested }),
+        AttemptEnd::Reset if is_safe => Some(Retry::Elsewhere),
+        AttemptEnd::Response(Answer { status: 503, .. }) if is_safe && is_default => Some(Retry::Elsewhere),
         _ => None,
     }
 }
 
-/// Returns true if the route's policy names the ending. Then it is retried also if all upstreams have been tried.
+/// Returns true if the route's policy names the end. Then it is retried also if all upstreams have been tried.
 #[must_use]
-pub fn is_in_policy(retries: &Retries, ending: Ending, is_safe: bool) -> bool {
+pub fn is_in_policy(retries: &Retries, end: AttemptEnd, is_safe: bool) -> bool {
     if retries.attempts == 0 {
         return false;
     }
     if !retries.retry_on.is_empty() {
-        return retries.retry_on.iter().any(|condition| is_met(*condition, ending));
+        return retries.retry_on.iter().any(|condition| is_met(*condition, end));
     }
-    match ending {
-        Ending::Undelivered => true,
-        Ending::TimedOut => is_safe,
-        Ending::Response(answer) => answer.grpc_status.is_some_and(|status| DEFAULT_GRPC_STATUSES.contains(&status)),
-        Ending::PathLost | Ending::Reset => false,
+    match end {
+        AttemptEnd::Undelivered => true,
+        AttemptEnd::TimedOut => is_safe,
+        AttemptEnd::Response(answer) => {
+            answer.grpc_status.is_some_and(|status| DEFAULT_GRPC_STATUSES.contains(&status))
+        }
+        AttemptEnd::PathLost | AttemptEnd::Reset => false,
     }
 }
 
-fn is_met(condition: RetryOn, ending: Ending) -> bool {
-    let Ending::Response(answer) = ending else {
+fn is_met(condition: RetryOn, end: AttemptEnd) -> bool {
+    let AttemptEnd::Response(answer) = end else {
         return match condition {
             RetryOn::ServerError | RetryOn::GatewayError | RetryOn::Reset => true,
             RetryOn::ResetBeforeRequest | RetryOn::ConnectFailure | RetryOn::RefusedStream => {
-                ending == Ending::Undelivered
+                end == AttemptEnd::Undelivered
             }
             _ => false,
         };
@@ -118,19 +118,19 @@ pub fn backoff(retries: &Retries, retry: u32, random: f64) -> Duration {
 mod tests {
     use super::*;
 
-    fn status(status: u16) -> Ending {
-        Ending::Response(Answer { status, ..Answer::default() })
+    fn status(status: u16) -> AttemptEnd {
+        AttemptEnd::Response(Answer { status, ..Answer::default() })
     }
 
-    fn grpc(status: u8) -> Ending {
-        Ending::Response(Answer { status: 200, grpc_status: Some(status), ..Answer::default() })
+    fn grpc(status: u8) -> AttemptEnd {
+        AttemptEnd::Response(Answer { status: 200, grpc_status: Some(status), ..Answer::default() })
     }
 
     #[test]
     fn by_default_a_processed_request_is_sent_again_only_if_it_is_safe_or_grpc_says_so() {
-        let both = |ending| [true, false].map(|is_safe| decide(&Retries::DEFAULT, ending, is_safe));
-        for ending in [Ending::Reset, Ending::TimedOut, status(503)] {
-            assert_eq!(both(ending), [Some(Retry::Elsewhere), None], "{ending:?}");
+        let both = |end| [true, false].map(|is_safe| decide(&Retries::DEFAULT, end, is_safe));
+        for end in [AttemptEnd::Reset, AttemptEnd::TimedOut, status(503)] {
+            assert_eq!(both(end), [Some(Retry::Elsewhere), None], "{end:?}");
         }
         assert_eq!([grpc(1), grpc(14)].map(both), [[Some(Retry::Elsewhere); 2]; 2]);
         assert_eq!([status(500), grpc(13)].map(both), [[None; 2]; 2]);
@@ -138,8 +138,8 @@ mod tests {
 
     #[test]
     fn each_condition_retries_its_own_endings_and_keeps_the_retries_of_failover() {
-        let limited = Ending::Response(Answer { status: 503, is_rate_limited: true, ..Answer::default() });
-        let endings = [Ending::Reset, Ending::TimedOut, status(500), status(503), status(409), grpc(8), limited];
+        let limited = AttemptEnd::Response(Answer { status: 503, is_rate_limited: true, ..Answer::default() });
+        let ends = [AttemptEnd::Reset, AttemptEnd::TimedOut, status(500), status(503), status(409), grpc(8), limited];
         for (condition, expected) in [
             (RetryOn::ServerError, "xxxx---"),
             (RetryOn::GatewayError, "xx-x---"),
@@ -150,10 +150,10 @@ mod tests {
             (RetryOn::RateLimited, "------x"),
         ] {
             let retries = Retries { retry_on: vec![condition], ..Retries::DEFAULT };
-            let marks = endings.map(|ending| decide(&retries, ending, false).map_or("-", |_| "x"));
+            let marks = ends.map(|end| decide(&retries, end, false).map_or("-", |_| "x"));
             assert_eq!(marks.concat(), expected, "{condition:?}");
-            assert_eq!(decide(&retries, Ending::Undelivered, false), Some(Retry::Free));
-            assert_eq!(decide(&retries, Ending::PathLost, true), Some(Retry::Free));
+            assert_eq!(decide(&retries, AttemptEnd::Undelivered, false), Some(Retry::Free));
+            assert_eq!(decide(&retries, AttemptEnd::PathLost, true), Some(Retry::Free));
         }
     }
 

@@ -59,7 +59,7 @@ impl ReplayableBody {
     }
 
     /// Keeps nothing more, because the request will not be sent again.
-    pub(crate) fn settle(&self) {
+    pub(crate) fn stop_buffering(&self) {
         self.0.borrow_mut().is_last = true;
     }
 }
@@ -148,7 +148,7 @@ mod tests {
         let body = ReplayableBody::new(Body::from_stream(Length::Unknown, Box::new(Frames(3))));
         read(&mut body.attempt(), 2);
         let mut last = body.attempt();
-        body.settle();
+        body.stop_buffering();
         assert_eq!(read(&mut last, 9).len(), 3000);
     }
 }

@@ -17,7 +17,7 @@ use isthmus_http::{
 use crate::{
     forward::{
         HopRecorder, Target, forward,
-        open::{OpenWhen, Opening, open},
+        tcp::{OpenWhen, Opening, open},
     },
     route::destination::{Called, Destination},
     snapshot::{self, service_destination},

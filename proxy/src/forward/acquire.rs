@@ -32,7 +32,7 @@ pub(super) async fn connection(
 ) -> Result<Option<Rc<RemoteConnection>>, ConnectError> {
     let Candidates { target, priority, .. } = *candidates;
     let (has_path, ignores_ejections) = (&|| worker.shared.has_path(cluster), target.is_below_min_health());
-    let acquiring = Acquiring {
+    let lookup = RemotePoolLookup {
         worker,
         candidates,
         cluster,
@@ -44,14 +44,14 @@ pub(super) async fn connection(
     };
     let excludes_ejected = target.policy.outlier_detection.rules.is_some() && !ignores_ejections;
     let is_allowed = |connection: &Rc<RemoteConnection>| !excludes_ejected || !connection.endpoint_stats.is_ejected();
-    let mut connection = acquiring.best_connection(head).await?;
+    let mut connection = lookup.best_connection(head).await?;
     if !is_allowed(&connection) && target.state.remote_endpoints.ejected_count(cluster) < priority.usable as usize {
-        connection = acquiring.single_use(head).await?;
+        connection = lookup.single_use(head).await?;
     }
     Ok(Some(connection).filter(is_allowed))
 }
 
-struct Acquiring<'a> {
+struct RemotePoolLookup<'a> {
     worker: &'a Rc<Worker>,
     candidates: &'a Candidates<'a>,
     cluster: &'a ClusterName,
@@ -62,7 +62,7 @@ struct Acquiring<'a> {
     choice: Choice,
 }
 
-impl Acquiring<'_> {
+impl RemotePoolLookup<'_> {
     async fn best_connection(&self, head: &RequestHead) -> Result<Rc<RemoteConnection>, ConnectError> {
         if self.order.turn == Turn::Resend {
             return self.single_use(head).await;

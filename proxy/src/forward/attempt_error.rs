@@ -2,7 +2,7 @@
 
 use std::{rc::Rc, time::Duration};
 
-use isthmus_core::request::{response_flag::ResponseFlag, retry::Ending};
+use isthmus_core::request::{response_flag::ResponseFlag, retry::AttemptEnd};
 use isthmus_http::{Delivery, Reset, Response, SendError};
 
 use super::order::Silence;
@@ -70,13 +70,13 @@ impl AttemptError {
     }
 
     /// Returns what it means for a retry. `None`: there is none under any policy.
-    pub(super) fn ending(&self) -> Option<Ending> {
+    pub(super) fn end(&self) -> Option<AttemptEnd> {
         match self {
             _ if self.is_overflow || self.is_client_gone() => None,
-            Self { is_sent: false, .. } => Some(Ending::Undelivered),
-            Self { path_lost: true, .. } => Some(Ending::PathLost),
-            Self { flag: ResponseFlag::UpstreamRequestTimeout, .. } => Some(Ending::TimedOut),
-            _ => Some(Ending::Reset),
+            Self { is_sent: false, .. } => Some(AttemptEnd::Undelivered),
+            Self { path_lost: true, .. } => Some(AttemptEnd::PathLost),
+            Self { flag: ResponseFlag::UpstreamRequestTimeout, .. } => Some(AttemptEnd::TimedOut),
+            _ => Some(AttemptEnd::Reset),
         }
     }
 

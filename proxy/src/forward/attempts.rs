@@ -21,7 +21,7 @@ use super::{
     order::Turn,
     prewarm,
     remote::RemoteAttempt,
-    retrying::{Retrying, ending_of, sidecar_failure},
+    retry_state::{RetryState, end_of, sidecar_failure},
     wait_for_path::path_recovers,
 };
 use crate::{
@@ -59,7 +59,7 @@ pub(super) struct Attempts<'a> {
     hash: Option<u64>,
     /// True if the request may be sent again after an upstream has processed it: its method is safe, and it has no body.
     is_safe: bool,
-    retrying: Retrying,
+    retry_state: RetryState,
     last_error: Option<AttemptError>,
     /// The response of an application, which the client gets if no further attempt reaches one.
     last_response: Option<Box<Outcome>>,
@@ -76,7 +76,7 @@ impl<'a> Attempts<'a> {
     ) -> Self {
         let is_safe = request.body.is_empty() && is_safe(request.head.method.as_str());
         let call = Call::request(worker.number, target.deadline);
-        let (retrying, last_error, last_response, rate_limited) = Default::default();
+        let (retry_state, last_error, last_response, rate_limited) = Default::default();
         Self {
             worker,
             target,
@@ -85,7 +85,7 @@ impl<'a> Attempts<'a> {
             request,
             hash,
             is_safe,
-            retrying,
+            retry_state,
             last_error,
             last_response,
             rate_limited,
@@ -100,7 +100,7 @@ impl<'a> Attempts<'a> {
         loop {
             let mut order = PriorityOrder::new(&worker.shared, list, chosen, self.hash);
             while let Some(index) = order.advance() {
-                if self.retrying.attempts == 0 && self.rate_limited.blocks_fallback(list, chosen, index) {
+                if self.retry_state.attempts == 0 && self.rate_limited.blocks_fallback(list, chosen, index) {
                     continue;
                 }
                 match self.try_priority(index, &order).await {
@@ -113,7 +113,7 @@ impl<'a> Attempts<'a> {
                 }
             }
             let has_new_path = std::mem::take(&mut may_wait) && path_recovers(worker, list).await;
-            if !has_new_path && !self.retrying.next_round(self.target, self.is_safe) {
+            if !has_new_path && !self.retry_state.next_round(self.target, self.is_safe) {
                 return self.failure();
             }
         }
@@ -138,7 +138,7 @@ impl<'a> Attempts<'a> {
                 tried.local.pop();
             }
             silence = result.as_ref().err().and_then(|error| error.silence);
-            let is_requested = match self.judge(result) {
+            let is_requested = match self.decide_retry(result) {
                 ControlFlow::Break(outcome) => return Tried::Final(outcome),
                 ControlFlow::Continue(retry) => retry == Retry::Requested,
             };
@@ -165,7 +165,7 @@ impl<'a> Attempts<'a> {
             return ControlFlow::Break(Tried::Failed);
         };
         let candidates = Candidates { target, priority, balancer: priorities.balancers.get(index), hash };
-        if let Some(pause) = self.retrying.pause.take() {
+        if let Some(pause) = self.retry_state.pause.take() {
             tokio::time::sleep(pause).await;
         }
         let counted = match upstream_cluster.start_attempt(worker.number, target.deadline) {
@@ -182,7 +182,7 @@ impl<'a> Attempts<'a> {
             Some((counted, self.call.cluster.replace(upstream_cluster)))
         };
         // It counts from its start, because its hedges begin before its end.
-        self.retrying.attempts += 1;
+        self.retry_state.attempts += 1;
         let attempted = match &priority.scope {
             Scope::Remote(cluster) => self.attempt_remote(&candidates, cluster, index, order, tried).await,
             _ => ControlFlow::Continue(local::attempt(worker, &candidates, tried, self.request).await),
@@ -197,7 +197,7 @@ impl<'a> Attempts<'a> {
             record_attempt(counted, &mut result, upstream_cluster, worker.number);
             self.call.cluster = if is_made { self.call.cluster } else { earlier };
         }
-        self.retrying.attempts -= u32::from(!is_made);
+        self.retry_state.attempts -= u32::from(!is_made);
         if is_made { ControlFlow::Continue(result) } else { ControlFlow::Break(Tried::Failed) }
     }
 
@@ -235,37 +235,35 @@ impl<'a> Attempts<'a> {
     }
 
     /// Returns the outcome for the client, or the kind of the next attempt.
-    fn judge(&mut self, result: Result<Outcome, AttemptError>) -> ControlFlow<Outcome, Retry> {
+    fn decide_retry(&mut self, result: Result<Outcome, AttemptError>) -> ControlFlow<Outcome, Retry> {
         let target = self.target;
         let request = self.request;
-        let ending = match &result {
-            Ok(outcome) => outcome
-                .response
-                .as_ref()
-                .ok()
-                .map(|response| ending_of(response, &request.head.headers, target.retries)),
+        let end = match &result {
+            Ok(outcome) => {
+                outcome.response.as_ref().ok().map(|response| end_of(response, &request.head.headers, target.retries))
+            }
             Err(error) if error.is_diverted() => {
                 self.count_hedge("diverted");
-                error.ending()
+                error.end()
             }
             Err(error) => {
                 target.trace().inspect(|trace| trace.fail_attempt(&error.detail));
                 self.worker.telemetry.borrow().metrics.retries.with_label_values(&[error.flag.as_str()]).inc();
-                error.ending()
+                error.end()
             }
         };
-        if let Some(retry) = ending.and_then(|ending| self.retrying.after(target, request, ending, self.is_safe)) {
+        if let Some(retry) = end.and_then(|end| self.retry_state.after(target, request, end, self.is_safe)) {
             match result {
                 Ok(outcome) => self.keep(outcome),
                 Err(error) => self.last_error = Some(error),
             }
             return ControlFlow::Continue(retry);
         }
-        request.body.settle();
+        request.body.stop_buffering();
         let is_error = |outcome: &Outcome| outcome.is_error().unwrap_or_default();
         self.call.set_failed(result.as_ref().map_or_else(|error| !error.is_client_gone(), is_error));
         ControlFlow::Break(
-            result.map_or_else(Outcome::from_error, |outcome| Outcome { flag: self.retrying.denial, ..outcome }),
+            result.map_or_else(Outcome::from_error, |outcome| Outcome { flag: self.retry_state.denial, ..outcome }),
         )
     }
 
@@ -286,11 +284,11 @@ impl<'a> Attempts<'a> {
     /// Returns the outcome for the client when no upstream is left.
     fn failure(&mut self) -> Outcome {
         self.call.set_failed(true);
-        if self.retrying.attempts == 0 {
+        if self.retry_state.attempts == 0 {
             self.target.record_refusal();
         }
         if let Some(outcome) = self.last_response.take() {
-            let flag = (self.retrying.attempts > 1).then_some(ResponseFlag::UpstreamRetryLimitExceeded);
+            let flag = (self.retry_state.attempts > 1).then_some(ResponseFlag::UpstreamRetryLimitExceeded);
             return Outcome { flag, ..*outcome };
         }
         let last_error = self.last_error.as_ref().map(|error| error.detail.as_str());

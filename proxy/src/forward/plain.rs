@@ -42,7 +42,7 @@ pub(crate) async fn send_plain(
         match sent {
             Err(error) if can_retry(&error) && attempts < MAX_ATTEMPTS => attempts += 1,
             sent => {
-                request.body.settle();
+                request.body.stop_buffering();
                 return sent;
             }
         }

@@ -23,11 +23,11 @@ use crate::{
 };
 
 /// How long a client may be silent at an undeclared port whose policies may allow it only requests.
-const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(10);
+const RESTRICTED_FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Serves a client by the protocol of the application's port. If that is not declared, it may send its first bytes within
-/// `patience` before the application is connected. A client without mTLS gets a reset if the application refuses it.
-pub(super) async fn serve_bytes<S>(worker: Rc<Worker>, caller: Caller, mut client: S, patience: Duration)
+/// `first_bytes_timeout` before the application is connected. A client without mTLS gets a reset if the application refuses it.
+pub(super) async fn serve_bytes<S>(worker: Rc<Worker>, caller: Caller, mut client: S, first_bytes_timeout: Duration)
 where
     S: Transport + 'static,
 {
@@ -46,7 +46,9 @@ where
             if !is_open {
                 confirm(&mut client).await;
             }
-            match detect_within(client, if is_open { patience } else { FIRST_BYTES_TIMEOUT }).await {
+            match detect_within(client, if is_open { first_bytes_timeout } else { RESTRICTED_FIRST_BYTES_TIMEOUT })
+                .await
+            {
                 Ok((Detected::Http, client)) => proxy_http(worker, caller, client).await,
                 // A sidecar closes the connection unused if its client turns out to speak HTTP. That is no denied call.
                 Ok((Detected::Opaque, client))

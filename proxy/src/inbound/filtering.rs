@@ -10,7 +10,7 @@ use isthmus_http::{Request, Response};
 
 use super::{Application, Caller};
 use crate::{
-    filter_chain::Filtering,
+    filter_chain::ActiveFilters,
     headers::HeadText,
     response::{Pending, error_response},
     telemetry::Record,
@@ -25,7 +25,7 @@ pub(super) async fn admit<'a>(
     (caller, application): (&'a Caller, &'a Application),
     request: &mut Request,
     record: &mut Record,
-) -> (Option<Box<Filtering<'a>>>, Option<Response>) {
+) -> (Option<Box<ActiveFilters<'a>>>, Option<Response>) {
     let (service, target_port) = (application.cluster_host(), application.address.port());
     let snapshot = worker.shared.snapshot.load_full();
     let (state, port) = match &caller.service {
@@ -37,20 +37,20 @@ pub(super) async fn admit<'a>(
     let (direction, caller) = (Direction::Inbound, caller.client.identity.as_ref());
     let arrival =
         Arrival { direction, scheme: "http", service: Some(service), port, target_port, caller, client: None };
-    let mut filtering = Filtering::begin(worker, chain, arrival, request, record);
+    let mut filters = ActiveFilters::begin(worker, chain, arrival, request, record);
     if record.details.denial().is_some() {
-        return (Some(filtering), None);
+        return (Some(filters), None);
     }
     // The client's sidecar is not trusted to name the route, so it is found again.
     let matched =
         state.as_ref().and_then(|state| state.routes.find(&HeadText::new(&request.head).at(worker, "http", port)));
     let (name, origin) = matched.map_or(("default".into(), ""), |matched| (matched.name(), &matched.route.origin));
     let pending = Pending::new(worker, record, std::time::Instant::now());
-    let answer = filtering.admit(RouteId { name: &name, origin, table: service }, request, record).await;
+    let answer = filters.admit(RouteId { name: &name, origin, table: service }, request, record).await;
     pending.answered();
     let answer = answer.map(|outcome| {
         record.flag = outcome.flag;
         outcome.response.unwrap_or_else(|flag| error_response(record, flag, &outcome.detail))
     });
-    (Some(filtering), answer)
+    (Some(filters), answer)
 }

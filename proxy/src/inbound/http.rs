@@ -114,7 +114,7 @@ async fn respond(
     began: Instant,
 ) -> Response {
     let chain = worker.shared.filters.chain(Direction::Inbound);
-    let (filtering, mut answer) = match &chain {
+    let (filters, mut answer) = match &chain {
         Some(chain) => Box::pin(filtering::admit(worker, chain, (caller, application), &mut request, record)).await,
         None => (None, None),
     };
@@ -128,8 +128,8 @@ async fn respond(
         None => send(worker, caller, (application.dial, version), request, record, began).await,
     };
     (record.source, record.code) = (caller.peer.labels(), response.status.as_u16());
-    if let Some(filtering) = filtering {
-        filtering.change_response(&mut response, is_answered || record.flag.is_some(), record);
+    if let Some(filters) = filters {
+        filters.change_response(&mut response, is_answered || record.flag.is_some(), record);
     }
     response
 }

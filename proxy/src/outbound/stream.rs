@@ -19,7 +19,7 @@ use crate::{
     detect,
     forward::{
         HopRecorder, Target,
-        open::{OpenWhen, OpenedStream, Opening, open, open_direct},
+        tcp::{OpenWhen, OpenedStream, Opening, open, open_direct},
     },
     headers::source,
     response::unknown_peer,

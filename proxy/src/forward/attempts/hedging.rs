@@ -17,7 +17,7 @@ use crate::{
         attempt_error::AttemptResult,
         order::{PriorityOrder, Turn},
         remote::RemoteAttempt,
-        retrying::sidecar_failure,
+        retry_state::sidecar_failure,
     },
     upstream::{
         circuit_breaker::{CircuitBreaker, Counted},
@@ -149,7 +149,7 @@ impl Attempts<'_> {
         // The records of a request describe its last attempt, which is now the first one again.
         if has_first_won {
             self.call.cluster = upstream_cluster;
-            self.retrying.denial = None;
+            self.retry_state.denial = None;
             if let Some((details, attempt)) = details {
                 details.restore_attempt(attempt);
             }
@@ -175,7 +175,7 @@ impl Attempts<'_> {
                 result = &mut sending => return Winner::First(result),
                 index = next => index,
             };
-            if !self.retrying.may_hedge(self.target, self.request) {
+            if !self.retry_state.may_hedge(self.target, self.request) {
                 break;
             }
             self.record_hop(destinations.first.cluster, index);

@@ -6,7 +6,7 @@ use isthmus_core::{
     model::Retries,
     request::{
         response_flag::{ResponseFlag, Retryable},
-        retry::{self, Answer, Ending, Retry},
+        retry::{self, Answer, AttemptEnd, Retry},
     },
 };
 use isthmus_http::{Headers, Response};
@@ -23,13 +23,13 @@ const MAX_FREE_ATTEMPTS: u32 = 10;
 
 /// The retries of one request so far.
 #[derive(Default)]
-pub(super) struct Retrying {
+pub(super) struct RetryState {
     /// All attempts.
     pub(super) attempts: u32,
     /// The retries that count against the route's number.
     counted: u32,
-    /// The ending of the last attempt, until another round of all upstreams begins.
-    last: Option<Ending>,
+    /// The end of the last attempt, until another round of all upstreams begins.
+    last: Option<AttemptEnd>,
     /// The back-off before the next attempt.
     pub(super) pause: Option<Duration>,
     /// Counts the retry that is in flight.
@@ -38,28 +38,29 @@ pub(super) struct Retrying {
     pub(super) denial: Option<ResponseFlag>,
 }
 
-impl Retrying {
+impl RetryState {
     /// Returns the kind of the next attempt. `None`: the result goes to the client.
     pub(super) fn after(
         &mut self,
         target: &Target<'_>,
         request: &OutgoingRequest,
-        ending: Ending,
+        end: AttemptEnd,
         is_safe: bool,
     ) -> Option<Retry> {
         let retries = target.retries;
-        let retry = retry::decide(retries, ending, is_safe)?;
+        let retry = retry::decide(retries, end, is_safe)?;
         // A client that has closed its half may have left.
-        let can_send = request.body.is_whole() && (ending == Ending::Undelivered || !request.exchange.is_half_closed());
+        let can_send =
+            request.body.is_whole() && (end == AttemptEnd::Undelivered || !request.exchange.is_half_closed());
         if !can_send || !self.has_attempts_left(retries) {
             return None;
         }
-        self.last = Some(ending);
+        self.last = Some(end);
         if retry == Retry::Free {
             return Some(retry);
         }
         // The connection that broke may have been an idle one, which no route's policy is about.
-        if self.counted >= retries.attempts.max(u32::from(ending == Ending::Reset)) {
+        if self.counted >= retries.attempts.max(u32::from(end == AttemptEnd::Reset)) {
             self.denial = (self.counted > 0).then_some(ResponseFlag::UpstreamRetryLimitExceeded);
             return None;
         }
@@ -77,10 +78,10 @@ impl Retrying {
 
     /// Returns true if upstreams are tried again, now that each has failed.
     pub(super) fn next_round(&mut self, target: &Target<'_>, is_safe: bool) -> bool {
-        let is_granted = match self.last.take().filter(|ending| retry::is_in_policy(target.retries, *ending, is_safe)) {
-            Some(Ending::Undelivered) => self.attempts <= target.retries.attempts && self.admit(target),
+        let is_granted = match self.last.take().filter(|end| retry::is_in_policy(target.retries, *end, is_safe)) {
+            Some(AttemptEnd::Undelivered) => self.attempts <= target.retries.attempts && self.admit(target),
             // Its retry has been granted, and has found no other upstream.
-            ending => ending.is_some(),
+            end => end.is_some(),
         };
         self.back_off(target.retries);
         is_granted
@@ -117,7 +118,7 @@ pub(super) fn sidecar_failure(response: &Response) -> Option<ResponseFlag> {
 }
 
 /// Returns what a response means for a retry.
-pub(super) fn ending_of(response: &Response, request: &Headers, retries: &Retries) -> Ending {
+pub(super) fn end_of(response: &Response, request: &Headers, retries: &Retries) -> AttemptEnd {
     let (status, headers) = (response.status, &response.headers);
     let grpc_status = headers.text_of("grpc-status").parse().ok();
     let mut answer = Answer { status: status.as_u16(), grpc_status, ..Answer::default() };
@@ -129,11 +130,11 @@ pub(super) fn ending_of(response: &Response, request: &Headers, retries: &Retrie
         answer.has_listed_header = listed("x-envoy-retriable-header-names").any(|name| headers.contains(name));
     }
     // Conditions are written for Envoy, which answers a reset of its application with 503.
-    let as_in_envoy = Ending::Response(Answer { status: 503, ..answer });
+    let as_in_envoy = AttemptEnd::Response(Answer { status: 503, ..answer });
     match sidecar_failure(response) {
-        None => Ending::Response(answer),
-        Some(ResponseFlag::UpstreamConnectionFailure) => Ending::Undelivered,
+        None => AttemptEnd::Response(answer),
+        Some(ResponseFlag::UpstreamConnectionFailure) => AttemptEnd::Undelivered,
         Some(_) if has_conditions && retry::is_in_policy(retries, as_in_envoy, false) => as_in_envoy,
-        Some(_) => Ending::Reset,
+        Some(_) => AttemptEnd::Reset,
     }
 }
