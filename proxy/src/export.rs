@@ -64,6 +64,6 @@ async fn deliver(worker: &Rc<Worker>, collector: &Collector, body: Bytes) -> Res
 
 async fn attempt(worker: &Rc<Worker>, collector: &Collector, body: &Bytes) -> Result<u64, Failure> {
     let request = || message::request(collector, body);
-    let (response, _guard) = request::send(worker, (&collector.host, collector.port), request).await?;
+    let (response, _guard) = request::send(worker, &collector.host, collector.port, request).await?;
     message::read_response(collector.protocol, response).await
 }

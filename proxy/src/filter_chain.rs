@@ -57,8 +57,16 @@ impl<'a> ActiveFilters<'a> {
     ) -> Box<Self> {
         let peer = || record.details.downstream.as_ref()?.remote.parse().ok().map(|peer: SocketAddr| peer.ip());
         arrival.client = arrival.client.or_else(peer);
-        let (applicable, quota, additional, rejection) = Default::default();
-        let mut filters = Box::new(Self { worker, chain, arrival, applicable, quota, additional, rejection });
+
+        let mut filters = Box::new(Self {
+            worker,
+            chain,
+            arrival,
+            applicable: vec![],
+            quota: None,
+            additional: vec![],
+            rejection: None,
+        });
         let text = HeadText::new(&request.head);
         let call = Call { head: text.at(worker, arrival.scheme, arrival.port), arrival, route: RouteId::default() };
         let early = chain.filters.iter().filter(|filter| filter.level == Level::Listener);
@@ -74,7 +82,8 @@ impl<'a> ActiveFilters<'a> {
         request: &mut Request,
         record: &Record,
     ) -> Option<Outcome> {
-        let (head, arrival) = (Rc::clone(&request.head), self.arrival);
+        let head = Rc::clone(&request.head);
+        let arrival = self.arrival;
         let text = HeadText::new(&head);
         let call = Call { head: text.at(self.worker, arrival.scheme, arrival.port), arrival, route };
         self.applicable = self.chain.applicable(&call);
@@ -121,7 +130,9 @@ impl<'a> ActiveFilters<'a> {
             let why = "a rate limit fails closed, and its service does not answer";
             return if limit.fails_closed { Err(Denial::Unchecked(why)) } else { Ok(()) };
         };
-        answer.quotas().for_each(|(bucket, grant)| self.note_quota(&limit.rejection, bucket, grant));
+        for (bucket, grant) in answer.quotas() {
+            self.note_quota(&limit.rejection, bucket, grant);
+        }
         self.additional.extend(answer.headers());
         if answer.is_over_limit() { Err(Denial::OverLimit(&limit.rejection)) } else { Ok(()) }
     }
@@ -151,17 +162,19 @@ impl<'a> ActiveFilters<'a> {
         }
     }
 
-    /// Changes the response. `is_local`: this proxy made it.
+    /// Changes the response. `is_local` is true if this proxy made the response itself.
     pub(crate) fn change_response(&self, response: &mut Response, is_local: bool, record: &mut Record) {
         let formats = &self.chain.formats;
         for (name, value) in self.quota.iter().flat_map(|(style, bucket, grant)| quota_headers(style, *bucket, *grant))
         {
-            // A stricter limit behind this proxy has more to say.
+            // If a stricter limit behind this proxy has refused the request, the client needs the headers of that limit.
             if is_local || response.status != 429 && !response.headers.contains(RESPONSE_FLAGS) {
                 response.headers.set(name, value.as_bytes());
             }
         }
-        self.additional.iter().for_each(|(name, value)| response.headers.append(name, value.as_bytes()));
+        for (name, value) in &self.additional {
+            response.headers.append(name, value.as_bytes());
+        }
         if let Some(rejection) = self.rejection {
             change_response(response, &rejection.headers, formats, record);
         }

@@ -79,8 +79,8 @@ impl From<Request> for OutgoingRequest {
 pub(crate) async fn forward(worker: &Rc<Worker>, target: &Target<'_>, request: Request) -> Outcome {
     let affinity = Affinity::of(worker, target, Some(&request.head));
     let hash = affinity.as_ref().map(|affinity| affinity.hash);
-    let Some((priorities, chosen)) = target.priorities.and_then(|all| Some((all, choose_priority(target, all, hash)?)))
-    else {
+    let choice = target.priorities.and_then(|all| Some((all, choose_priority(target, all, hash)?)));
+    let Some((priorities, chosen)) = choice else {
         target.record_refusal();
         return Outcome::failed(ResponseFlag::NoHealthyUpstream, no_usable_endpoint(target));
     };
@@ -92,11 +92,13 @@ pub(crate) async fn forward(worker: &Rc<Worker>, target: &Target<'_>, request: R
         target.record_refusal();
         return Outcome::from_error(overflow.into());
     }
+    // Each request earns its service a part of a retry. A mirrored copy neither earns nor spends any.
     if !target.is_mirror {
         target.state.retry_budget.lock().deposit(now());
     }
     let request = OutgoingRequest::from(request);
     let mut outcome = Attempts::new(worker, target, priorities, &request, hash).run(chosen).await;
+    // The request counts against the circuit breaker until its response body has passed.
     if admission.is_some() {
         outcome.guard = Some(Box::new((outcome.guard.take(), admission)));
     }

@@ -42,7 +42,7 @@ struct Accepted {
     peer: SocketAddr,
     server_name: String,
     session: Option<Rc<Session>>,
-    /// The server's port and its routes. `None`: it reads HTTP.
+    /// The server's port and its routes. `None` means that it reads HTTP.
     streams: Option<(u16, Arc<[StreamRoute]>)>,
 }
 
@@ -67,21 +67,24 @@ async fn serve_client(worker: &Rc<Worker>, address: Address, slot: &Rc<Slot>, cl
     let identity = session.as_ref().and_then(|session| session.identity(worker));
     let proof = session.as_ref().map(|session| session.proof(worker, address, &server_name)).unwrap_or_default();
     let client = Rc::new(Client { identity, proof, address: Some(source), server_name, ..Client::default() });
-    let (original_client, scheme) = (Some(peer.ip()), if session.is_some() { "https" } else { "http" });
+    let original_client = Some(peer.ip());
+    let scheme = if session.is_some() { "https" } else { "http" };
     let arrival = Arrival { client, original_client, destination, is_tcp_port: streams.is_some(), scheme };
     let Some((port, routes)) = streams else {
-        return Connection::new(worker, (address, peer.ip()), (arrival, downstream), session, slot).serve(stream).await;
+        return Connection::new(worker, address, peer.ip(), arrival, downstream, session, slot).serve(stream).await;
     };
     slot.mark_used();
-    Box::pin(proxy_tcp(worker, (port, &routes), (arrival, downstream), &mut stream)).await;
+    Box::pin(proxy_tcp(worker, port, &routes, arrival, downstream, &mut stream)).await;
     Ok(())
 }
 
 /// Proxies a TCP connection by its routes, for as long as the policies allow it.
 async fn proxy_tcp(
     worker: &Rc<Worker>,
-    (port, routes): (u16, &[StreamRoute]),
-    (arrival, downstream): (Arrival, Rc<Downstream>),
+    port: u16,
+    routes: &[StreamRoute],
+    arrival: Arrival,
+    downstream: Rc<Downstream>,
     client: &mut impl Transport,
 ) {
     client.set_reset_on_close(true);
@@ -98,7 +101,8 @@ async fn proxy_tcp(
 async fn accept(worker: &Worker, address: Address, client: TcpStream) -> Result<Accepted, Reason> {
     let table = worker.shared.servers.table.load_full();
     let port = table.ports.get(&address).ok_or("no_server")?;
-    let (mut peer, mut client) = (client.peer_addr().or(Err("half_open"))?, Rewind::new(client));
+    let mut peer = client.peer_addr().or(Err("half_open"))?;
+    let mut client = Rewind::new(client);
     if table.settings.topology.proxy_protocol.is_some() {
         peer = read_proxy_header(&mut client).await?.unwrap_or(peer);
     }

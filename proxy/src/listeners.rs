@@ -35,6 +35,7 @@ use crate::{
         self, ClientEntry, StaticUpstream,
         stream::{self, ServiceConnection},
     },
+    route::destination::Called,
     security,
     snapshot::ServiceState,
     telemetry::details::Downstream,
@@ -174,7 +175,8 @@ where
             Ok((Detected::Opaque, client)) => stream::proxy_to_service(worker, state, scope, port, client).await,
             Ok((Detected::Silent, client)) => {
                 let connection =
-                    ServiceConnection::open(&worker, (&state, scope), port, worker.downstream(&client)).await;
+                    ServiceConnection::open(&worker, Called { state: &state, scope }, port, worker.downstream(&client))
+                        .await;
                 if let Some(client) = silent::proxy(&worker, connection, client).await {
                     serve_outbound_http(worker, entry(), client).await;
                 }

@@ -44,7 +44,7 @@ pub(crate) async fn serve(
 ) -> Response {
     let info = RequestInfo::begin(&worker, downstream, &mut request);
     if let ClientEntry::Static(upstream) = &*entry {
-        return passthrough::to_address(&worker, info, (upstream, &worker.shared.passthrough), request).await;
+        return passthrough::to_address(&worker, info, upstream, &worker.shared.passthrough, request).await;
     }
     let (host, port) = split_authority(info.head.authority());
     let service = requested_service(&worker, &entry, host, port);
@@ -56,7 +56,7 @@ pub(crate) async fn serve(
         return passthrough::to_unknown(&worker, info, original, request).await;
     };
     let routing = Routing { tables: &[&state.routes], port, scheme: "http", client: None, claims: None };
-    serve_routed(&worker, routing, Some((&state, scope)), info, request).await
+    serve_routed(&worker, routing, Some(Called { state: &state, scope }), info, request).await
 }
 
 /// Serves one request of a client outside the mesh.
@@ -79,14 +79,16 @@ async fn serve_routed(
     mut request: Request,
 ) -> Response {
     let denial = info.denial.take();
-    let service = called.map_or(&worker.shared.passthrough, |(state, scope)| state.destination_service(scope));
+    let service = called.map_or(&worker.shared.passthrough, |called| called.state.destination_service(called.scope));
     let (mut record, measurement) = info.record(worker, service, &worker.shared.no_upstream);
     let arrival = routing.arrival(called);
     let chain = worker.shared.filters.chain(arrival.direction);
+    // The filters of the listener come before routing, so routes match the headers as those filters leave them.
     let mut filters = chain.as_ref().map(|chain| ActiveFilters::begin(worker, chain, arrival, &mut request, &record));
     let route = SelectedRoute::new(worker, routing, called, &request.head);
     route.describe(&mut record);
     let pending = Pending::new(worker, &record, measurement.began);
+    // A request that a policy has denied skips the other filters, so it takes no token of a rate limit.
     let outcome = if let Some(denial) = denial {
         *denial
     } else if let Some(filters) = &mut filters
@@ -99,12 +101,12 @@ async fn serve_routed(
     pending.answered();
     let is_local = outcome.response.is_err() || outcome.upstream.is_empty();
     record.upstream = Arc::clone(&outcome.upstream);
-    let (mut response, guards) = into_response(&mut record, outcome);
+    let (mut response, guard, pending_status) = into_response(&mut record, outcome);
     route.change_response(&mut response, &mut record);
     if let Some(filters) = filters {
         filters.change_response(&mut response, is_local, &mut record);
     }
-    record_at_end(worker, measurement, record, response, guards)
+    record_at_end(worker, measurement, record, response, guard, pending_status)
 }
 
 /// Converts the request of a client that uses the explicit proxy: the target becomes a path, and its authority the field
@@ -115,7 +117,9 @@ pub(crate) fn to_origin_form(request: &mut Request) {
     let mut headers = Headers::new();
     headers.append("Host", authority.as_bytes());
     let others = request.head.headers.iter().filter(|(name, _)| !name.eq_ignore_ascii_case(b"host"));
-    others.for_each(|(name, value)| headers.append_bytes(name, value));
+    for (name, value) in others {
+        headers.append_bytes(name, value);
+    }
     let target = RequestTarget::new(request.head.target.path_and_query());
     request.head =
         Rc::new(RequestHead { target, headers, method: request.head.method.clone(), scheme: None, ..*request.head });
@@ -142,7 +146,8 @@ fn requested_service(
 /// Returns the response to a CONNECT request that cannot be served, and records it.
 pub(crate) fn refuse_connect(
     worker: &Rc<Worker>,
-    (head, downstream): (&Rc<RequestHead>, &Rc<Downstream>),
+    head: &Rc<RequestHead>,
+    downstream: &Rc<Downstream>,
     flag: ResponseFlag,
     detail: &str,
 ) -> Response {
@@ -156,7 +161,8 @@ pub(crate) fn refuse_connect(
 /// Returns the response to a request that cannot be read, and records it.
 pub(crate) fn refuse(worker: &Worker, downstream: &Rc<Downstream>, refusal: &Refusal) -> Response {
     let peers = [Arc::clone(&worker.shared.workload_labels), unknown_peer(worker)];
-    let (service, upstream) = (Arc::clone(&worker.shared.passthrough), Arc::clone(&worker.shared.no_upstream));
+    let service = Arc::clone(&worker.shared.passthrough);
+    let upstream = Arc::clone(&worker.shared.no_upstream);
     let mut record = Record::new(Reporter::Source, peers, service, upstream);
     record.details.downstream = Some(Rc::clone(downstream));
     refuse_request(worker, record, refusal)
@@ -164,25 +170,27 @@ pub(crate) fn refuse(worker: &Worker, downstream: &Rc<Downstream>, refusal: &Ref
 
 /// Returns the response for an outcome, and records the request at its end.
 fn respond(worker: &Rc<Worker>, measurement: Measurement, mut record: Record, outcome: Outcome) -> Response {
-    let (response, guards) = into_response(&mut record, outcome);
-    record_at_end(worker, measurement, record, response, guards)
+    let (response, guard, pending_status) = into_response(&mut record, outcome);
+    record_at_end(worker, measurement, record, response, guard, pending_status)
 }
 
 /// Returns the upstream's response, or an error response of the sidecar if there is none.
-fn into_response(record: &mut Record, outcome: Outcome) -> (Response, (Guard, Option<PendingStatus>)) {
+fn into_response(record: &mut Record, outcome: Outcome) -> (Response, Guard, Option<PendingStatus>) {
     let Outcome { response, flag, detail, reset, peer, guard, pending_status, .. } = outcome;
     if let Some(peer) = &peer {
         record.destination = peer.labels();
         record.details.upstream.clone_from(&peer.upstream);
     } else if let Some(attempted) = record.details.attempted_peer.take() {
+        // No response came, but the request still counts for the workload that it was sent to.
         record.destination = attempted;
     }
     let response = match response {
         Ok(response) => {
-            (record.code, record.flag) = (response.status.as_u16(), flag);
+            record.code = response.status.as_u16();
+            record.flag = flag;
             response
         }
         Err(flag) => Response { reset, ..error_response(record, flag, &detail) },
     };
-    (response, (guard, pending_status))
+    (response, guard, pending_status)
 }

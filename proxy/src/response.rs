@@ -133,7 +133,8 @@ pub(crate) fn record_at_end(
     Measurement { began, received }: Measurement,
     mut record: Record,
     mut response: Response,
-    (guard, pending_status): (Guard, Option<PendingStatus>),
+    guard: Guard,
+    pending_status: Option<PendingStatus>,
 ) -> Response {
     record_head(worker, &mut record, &response, began);
     if record.protocol == "grpc" {

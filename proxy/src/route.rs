@@ -56,7 +56,7 @@ impl<'a> Routing<'a> {
     pub(crate) fn arrival(&self, called: Option<Called<'a>>) -> Arrival<'a> {
         let Self { port, scheme, client, .. } = *self;
         let direction = if called.is_some() { Direction::Outbound } else { Direction::Ingress };
-        let service = called.map(|(state, _)| &*state.destination_service(HostScope::Cluster).host);
+        let service = called.map(|called| &*called.state.destination_service(HostScope::Cluster).host);
         Arrival { direction, scheme, service, port, target_port: port, caller: None, client }
     }
 }
@@ -84,21 +84,28 @@ impl<'a> SelectedRoute<'a> {
     ) -> Self {
         let Routing { tables, port, scheme, .. } = routing;
         let mut cors = cors::Decision::default();
-        let matched = tables.iter().copied().filter(|table| !table.routes().is_empty()).find_map(|table| {
+        let mut matched = None;
+        for &table in tables {
+            if table.routes().is_empty() {
+                continue;
+            }
             let text = HeadText::new(head).with_claims(routing.claims);
             let request = text.at(worker, scheme, port);
-            let matched = table.find(&request)?;
-            if let Some(policy) = matched.route.actions.as_ref().and_then(|actions| actions.cors.as_ref()) {
+            let Some(found) = table.find(&request) else { continue };
+            if let Some(policy) = found.route.actions.as_ref().and_then(|actions| actions.cors.as_ref()) {
                 cors = cors::decide(policy, &request);
             }
-            Some((matched, table))
-        });
+            matched = Some((found, table));
+            break;
+        }
         let to = matched.and_then(|(matched, _)| pick_destination(&matched.route.destinations, fastrand::u64(..)));
         let not_found = |detail| Err((ResponseFlag::NoRouteFound, detail));
         let destination = match (to, matched, called) {
             (Some(to), ..) => Destination::resolve(worker, to, called, port),
             (_, Some((matched, _)), _) => not_found(format!("route {} has no known destination", matched.name())),
-            (.., Some((state, _))) if state.routes.applies_to(port, source(worker)) => {
+            // Routes that apply to this port and workload replace the default route, so a request that matches none of
+            // them has no destination.
+            (.., Some(Called { state, .. })) if state.routes.applies_to(port, source(worker)) => {
                 not_found(format!("no route of {} matches", state.service.name))
             }
             (.., Some(called)) => Ok(Destination::called(called, port)),
@@ -149,6 +156,7 @@ impl<'a> SelectedRoute<'a> {
                 }
             }
         };
+        // An outcome has one flag, so an injected delay shows only if nothing else has set it.
         outcome.flag = outcome.flag.or(delay.map(|_| ResponseFlag::DelayInjected));
         outcome
     }
@@ -159,13 +167,20 @@ impl<'a> SelectedRoute<'a> {
         if !request.head.headers.contains(TIMEOUT_HEADER) {
             return of_route;
         }
-        let own = request.head.headers.text_of(TIMEOUT_HEADER).parse::<u32>().ok().filter(|_| self.called.is_some());
+        let requested = request.head.headers.text_of(TIMEOUT_HEADER).parse::<u32>().ok();
         Rc::make_mut(&mut request.head).headers.remove(TIMEOUT_HEADER);
-        own.map_or(of_route, |own| (own > 0).then(|| Duration::from_millis(own.into())))
+        let is_at_ingress = self.called.is_none();
+        match requested {
+            Some(_) if is_at_ingress => of_route,
+            Some(0) => None,
+            Some(millis) => Some(Duration::from_millis(millis.into())),
+            None => of_route,
+        }
     }
 
     fn actions(&self) -> Option<&'a Actions> {
-        self.matched?.0.route.actions.as_deref()
+        let (matched, _) = self.matched?;
+        matched.route.actions.as_deref()
     }
 
     /// Returns the changes of the route, and then those of its destination.

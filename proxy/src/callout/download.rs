@@ -44,15 +44,19 @@ impl Download<'_> {
             snapshot.callable_host(host, *port).or_else(|| snapshot.service_by_host(host))
         };
         match service.map(|(state, scope)| service_destination(state, scope, *port)) {
-            Some(snapshot::Destination::Service(state, scope)) => self.call_service((&state, scope)).await,
+            Some(snapshot::Destination::Service(state, scope)) => {
+                self.call_service(Called { state: &state, scope }).await
+            }
             _ => self.exchange(self.connect().await.map_err(|error| format!("{host}: {error}"))?).await,
         }
     }
 
     async fn call_service(&self, called: Called<'_>) -> Result<Vec<u8>, String> {
-        let (destination, hops) = (Destination::called(called, self.url.port), HopRecorder::default());
+        let destination = Destination::called(called, self.url.port);
+        let hops = HopRecorder::default();
         let target = Target { refuses_local_addresses: true, ..destination.target(&hops) };
         let originated = target.policy.tls.as_ref().map(|tls| tls.mode);
+        // If the policy does not originate TLS, the download does so itself, over a TCP stream to the service.
         if self.url.has_tls && !matches!(originated, Some(ClientTlsMode::Simple | ClientTlsMode::Mutual)) {
             let opening = Opening { host: &self.url.host, when: OpenWhen::Accepted };
             let opened = open(self.worker, &target, opening).await.map_err(|(_, detail)| detail)?;
@@ -80,7 +84,8 @@ impl Download<'_> {
     /// Sends the request on a connection of its own. The roots of the system verify the server.
     async fn exchange(&self, mut stream: Box<dyn Transport>) -> Result<Vec<u8>, String> {
         if self.url.has_tls {
-            let (connector, credentials) = (&self.worker.shared.connector, &self.worker.shared.credentials);
+            let connector = &self.worker.shared.connector;
+            let credentials = &self.worker.shared.credentials;
             let settings = ClientTls { mode: ClientTlsMode::Simple, ..ClientTls::default() };
             let tls = ServerTls { settings, server_name: self.url.host.clone() };
             let own = (connector.identity(), credentials);
@@ -97,7 +102,8 @@ impl Download<'_> {
         headers.append("host", self.url.authority.as_bytes());
         // Firewalls in front of identity providers refuse requests without it.
         headers.append("user-agent", b"isthmus");
-        let (target, version) = (RequestTarget::new(self.url.target.as_bytes()), Version::Http11);
+        let target = RequestTarget::new(self.url.target.as_bytes());
+        let version = Version::Http11;
         let head = RequestHead { method: Method::GET, target, version, scheme: None, headers, is_upgrade: false };
         Request { head: Rc::new(head), body: Body::empty(), exchange: Exchange::default() }
     }

@@ -32,7 +32,8 @@ pub(crate) fn grpc_message(message: &[u8]) -> Bytes {
 
 /// Returns a POST request, in HTTP/2 if it is gRPC.
 pub(crate) fn post(
-    (host, port): (&str, u16),
+    host: &str,
+    port: u16,
     path: &str,
     content_type: &str,
     mut headers: Headers,
@@ -58,7 +59,8 @@ pub(crate) fn post(
 /// Sends a request to a service, or else to the first address of the host that accepts a connection.
 pub(crate) async fn send(
     worker: &Rc<Worker>,
-    (host, port): (&str, u16),
+    host: &str,
+    port: u16,
     request: impl Fn() -> Request,
 ) -> Result<(Response, Guard), String> {
     let service = worker.shared.snapshot.load().service_by_host(host);
@@ -75,6 +77,7 @@ pub(crate) async fn send(
         let version = request.head.version;
         match send_plain(worker, Dial::external(address), &request.into(), version).await {
             Ok((response, _)) => return Ok((response, None)),
+            // The server may have processed the request, so no other address gets it.
             Err(error) if error.is_sent => return Err(error.detail),
             Err(error) => reason = error.detail,
         }

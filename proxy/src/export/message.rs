@@ -41,7 +41,7 @@ pub(super) fn request(collector: &Collector, body: &Bytes) -> Request {
         let variable = header.env_name.as_ref().and_then(|name| std::env::var(name).ok());
         headers.set(&header.name, variable.as_ref().unwrap_or(&header.value).replace(char::is_control, "").as_bytes());
     }
-    request::post((&collector.host, collector.port), &collector.path, content_type, headers, body)
+    request::post(&collector.host, collector.port, &collector.path, content_type, headers, body)
 }
 
 /// Reads a response. Returns the number of entries that the collector rejected.

@@ -22,7 +22,7 @@ use crate::{
 const PATH: &str = "/envoy.service.ratelimit.v3.RateLimitService/ShouldRateLimit";
 const OVER_LIMIT: u32 = 2;
 
-/// Returns the service's answer. `None`: it gave none in time, which is logged once a minute.
+/// Returns the service's answer. `None` means that it gave none in time, which is logged once a minute.
 pub(super) async fn ask(worker: &Rc<Worker>, limit: &GlobalLimit, descriptors: Vec<Descriptor>) -> Option<Answer> {
     static LOGGED_MINUTE: AtomicU64 = AtomicU64::new(u64::MAX);
     let GlobalLimit { host, port, domain, timeout, .. } = limit;
@@ -30,24 +30,26 @@ pub(super) async fn ask(worker: &Rc<Worker>, limit: &GlobalLimit, descriptors: V
         |pairs: Descriptor| Entries { entries: pairs.into_iter().map(|(key, value)| Pair { key, value }).collect() };
     let question = Question { domain: domain.clone(), descriptors: descriptors.into_iter().map(entries).collect() };
     let calling = call(Rc::clone(worker), host.clone(), *port, question);
+    // The call has a task of its own, so that it can finish connecting after this request has stopped waiting.
     let calling = tokio::task::spawn_local(tokio::time::timeout(timeout.saturating_add(CONNECT_GRACE), calling));
     let answer = match tokio::time::timeout(*timeout, calling).await {
         Ok(Ok(Ok(answer))) => answer,
         _ => Err(format!("no answer within {timeout:?}")),
     };
     let minute = now().as_secs() / 60;
-    if let Err(reason) = &answer
-        && LOGGED_MINUTE.swap(minute, Ordering::Relaxed) != minute
-    {
-        tracing::warn!(host, port, reason, "the rate limit service fails; requests follow failure_mode_deny");
+    if let Err(reason) = &answer {
+        let logged_minute = LOGGED_MINUTE.swap(minute, Ordering::Relaxed);
+        if logged_minute != minute {
+            tracing::warn!(host, port, reason, "the rate limit service fails; requests follow failure_mode_deny");
+        }
     }
     answer.ok()
 }
 
 async fn call(worker: Rc<Worker>, host: String, port: u16, question: Question) -> Result<Answer, String> {
     let body = grpc_message(&question.encode_to_vec());
-    let request = || request::post((&host, port), PATH, GRPC, Headers::new(), &body);
-    let (response, _guard) = request::send(&worker, (&host, port), request).await?;
+    let request = || request::post(&host, port, PATH, GRPC, Headers::new(), &body);
+    let (response, _guard) = request::send(&worker, &host, port, request).await?;
     let (fields, bytes) = request::read(response).await?;
     match (fields.text_of("grpc-status"), bytes.get(GRPC_PREFIX..)) {
         ("0", Some(message)) => Answer::decode(message).map_err(|error| error.to_string()),

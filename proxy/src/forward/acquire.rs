@@ -21,7 +21,7 @@ use crate::{
 /// Time after which a request with a hash takes the best of the endpoints that have been found.
 const MAX_SEARCH_WAIT: Duration = Duration::from_secs(2);
 
-/// Returns a connection, and may open others in the background. `None`: all endpoints are ejected.
+/// Returns a connection, and may open others in the background. Returns `None` if all endpoints are ejected.
 pub(super) async fn connection(
     worker: &Rc<Worker>,
     candidates: &Candidates<'_>,
@@ -31,7 +31,8 @@ pub(super) async fn connection(
     head: &RequestHead,
 ) -> Result<Option<Rc<RemoteConnection>>, ConnectError> {
     let Candidates { target, priority, .. } = *candidates;
-    let (has_path, ignores_ejections) = (&|| worker.shared.has_path(cluster), target.is_below_min_health());
+    let has_path = &|| worker.shared.has_path(cluster);
+    let ignores_ejections = target.is_below_min_health();
     let lookup = RemotePoolLookup {
         worker,
         candidates,
@@ -42,15 +43,20 @@ pub(super) async fn connection(
         ignores_ejections,
         choice: candidates.choice(),
     };
+    // Only the outlier detection of a DestinationRule forbids an ejected endpoint. By default such an endpoint is still
+    // better than none.
     let excludes_ejected = target.policy.outlier_detection.rules.is_some() && !ignores_ejections;
     let is_allowed = |connection: &Rc<RemoteConnection>| !excludes_ejected || !connection.endpoint_stats.is_ejected();
     let mut connection = lookup.best_connection(head).await?;
+    // The pool has offered an ejected endpoint although the cluster has others. A new connection asks the remote
+    // gateway to avoid the ejected endpoints.
     if !is_allowed(&connection) && target.state.remote_endpoints.ejected_count(cluster) < priority.usable as usize {
         connection = lookup.single_use(head).await?;
     }
     Ok(Some(connection).filter(is_allowed))
 }
 
+/// The search for the connection of one attempt in the worker's pool.
 struct RemotePoolLookup<'a> {
     worker: &'a Rc<Worker>,
     candidates: &'a Candidates<'a>,
@@ -64,23 +70,33 @@ struct RemotePoolLookup<'a> {
 
 impl RemotePoolLookup<'_> {
     async fn best_connection(&self, head: &RequestHead) -> Result<Rc<RemoteConnection>, ConnectError> {
+        // A pooled connection may be in the same outage as the first attempt. The answer to a new stream proves that
+        // its tunnel works.
         if self.order.turn == Turn::Resend {
             return self.single_use(head).await;
         }
-        let (target, shared) = (self.candidates.target, self.key(Protocol::Http2));
+        let target = self.candidates.target;
+        let shared_key = self.key(Protocol::Http2);
+        // An HTTP/1.1 request prefers a connection of its own, and shares an HTTP/2 connection if it gets none. A
+        // request with a hash always looks among the shared connections.
         if !target.is_multiplexed(head) {
             let may_share = || target.http2_upgrade() != Some(false) && http2::can_carry(head);
-            let can_share = self.worker.remote_pool.has_connection(&shared) && may_share();
-            if !shared.is_hashed
+            let can_share = self.worker.remote_pool.has_connection(&shared_key) && may_share();
+            if !shared_key.is_hashed
                 && let Some(connection) = self.own_connection(&self.key(Protocol::Http1), can_share).await?
             {
                 return Ok(connection);
             }
+            // The policy or the request itself rules out HTTP/2.
             if !can_share && !may_share() {
                 return self.single_use(head).await;
             }
         }
-        if shared.is_hashed { self.connection_by_hash(&shared).await } else { self.shared_connection(&shared).await }
+        if shared_key.is_hashed {
+            self.connection_by_hash(&shared_key).await
+        } else {
+            self.shared_connection(&shared_key).await
+        }
     }
 
     fn key(&self, protocol: Protocol) -> RemotePoolKey {
@@ -92,6 +108,7 @@ impl RemotePoolLookup<'_> {
         SelectionContext {
             usable_endpoints: priority.usable,
             identities: &priority.identities,
+            // The limit is for the whole sidecar, and each worker has a pool of its own.
             max_connections: (MAX_CONNECTIONS / self.worker.shared.config.workers.max(1)).max(1),
             tried: &self.tried.remote,
             lost_gateways: &self.tried.lost_gateways,
@@ -114,12 +131,17 @@ impl RemotePoolLookup<'_> {
     async fn connection_by_hash(&self, key: &RemotePoolKey) -> Result<Rc<RemoteConnection>, ConnectError> {
         let pool = &self.worker.remote_pool;
         let began = now();
+        // A request that lacks the key of the hash may go to any endpoint.
         let hash = self.candidates.hash.unwrap_or_else(|| fastrand::u64(..));
+        // The remote gateway picks the endpoint of a connection, so the pool may have to open several connections
+        // before it has the endpoint for this hash.
         loop {
             let waited = now().saturating_sub(began);
             let may_wait = waited < MAX_SEARCH_WAIT;
             let selection = pool.select_by_hash(key, hash, may_wait, &self.context(false));
-            selection.open_avoiding.into_iter().for_each(|avoid| self.open_in_background(key, avoid));
+            for avoid in selection.open_avoiding {
+                self.open_in_background(key, avoid);
+            }
             match selection.connection {
                 Some(connection) => return Ok(connection),
                 None if may_wait || self.may_wait_as_last_resort(waited) => {
@@ -150,7 +172,7 @@ impl RemotePoolLookup<'_> {
         });
     }
 
-    /// Returns a connection that no other request uses. `None`: the request shares one.
+    /// Returns a connection that no other request uses. Returns `None` if the request is to share a connection.
     async fn own_connection(
         &self,
         key: &RemotePoolKey,
@@ -158,9 +180,12 @@ impl RemotePoolLookup<'_> {
     ) -> Result<Option<Rc<RemoteConnection>>, ConnectError> {
         let selection = self.worker.remote_pool.select(key, &self.context(can_share));
         match (selection.connection, selection.open_avoiding) {
+            // The request waits for a new connection only if it has no shared connection to use meanwhile.
             (None, Some(avoid)) if !can_share => self.opener(key, avoid).open_pooled(self.worker).await.map(Some),
             (connection, avoid) => {
-                avoid.into_iter().for_each(|avoid| self.open_in_background(key, avoid));
+                if let Some(avoid) = avoid {
+                    self.open_in_background(key, avoid);
+                }
                 Ok(connection)
             }
         }
@@ -171,10 +196,13 @@ impl RemotePoolLookup<'_> {
             let selection = self.worker.remote_pool.select(key, &self.context(false));
             match (selection.connection, selection.open_avoiding) {
                 (Some(connection), avoid) => {
-                    avoid.into_iter().for_each(|avoid| self.open_in_background(key, avoid));
+                    if let Some(avoid) = avoid {
+                        self.open_in_background(key, avoid);
+                    }
                     return Ok(connection);
                 }
                 (None, Some(avoid)) => return self.opener(key, avoid).open_pooled(self.worker).await,
+                // Another request is opening a connection, and this request shares the result.
                 (None, None) => {
                     self.worker.remote_pool.wait_for_opening(key).await.map_err(ConnectError::SharedAttempt)?;
                 }

@@ -19,12 +19,13 @@ pub(crate) struct Affinity {
 }
 
 impl Affinity {
-    /// Hashes a request, or without one a connection. `None`: the policy does not hash, or the key is missing.
+    /// Hashes a request, or without one a connection. `None` means that the policy does not hash, or the key is missing.
     pub(crate) fn of(worker: &Worker, target: &Target<'_>, head: Option<&RequestHead>) -> Option<Self> {
         let Algorithm::Hash(hashing) = &target.policy.load_balancer.algorithm else { return None };
         match &hashing.key {
             HashKey::Header(name) => {
                 let mut values: Vec<_> = head?.headers.values_of(name).collect();
+                // The order of repeated headers must not change the hash.
                 values.sort_unstable();
                 (!values.is_empty()).then(|| Self::new(&values.join(&b',')))
             }
@@ -49,13 +50,15 @@ impl Affinity {
         Self { hash: fnv1a(key.iter().copied()), new_cookie: None }
     }
 
-    fn of_cookie(HashCookie { name, attributes }: &HashCookie, headers: &Headers) -> Option<Self> {
+    fn of_cookie(cookie: &HashCookie, headers: &Headers) -> Option<Self> {
+        let HashCookie { name, attributes } = cookie;
         if let Some(value) = headers.values_of("cookie").find_map(|cookies| value_in(cookies, b';', name)) {
             return Some(Self::new(
                 value.strip_prefix(b"\"").and_then(|rest| rest.strip_suffix(b"\"")).unwrap_or(value),
             ));
         }
-        let (attributes, value) = (attributes.as_ref()?, format!("{:016x}", fastrand::u64(..)));
+        let attributes = attributes.as_ref()?;
+        let value = format!("{:016x}", fastrand::u64(..));
         Some(Self { new_cookie: Some(format!("{name}=\"{value}\"{attributes}")), ..Self::new(value.as_bytes()) })
     }
 }

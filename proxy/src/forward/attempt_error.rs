@@ -69,7 +69,7 @@ impl AttemptError {
         self.flag == ResponseFlag::NoHealthyUpstream
     }
 
-    /// Returns what it means for a retry. `None`: there is none under any policy.
+    /// Returns what it means for a retry. `None` means that there is none under any policy.
     pub(super) fn end(&self) -> Option<AttemptEnd> {
         match self {
             _ if self.is_overflow || self.is_client_gone() => None,

@@ -34,6 +34,9 @@ use crate::{
     worker::Worker,
 };
 
+/// Failed attempts in one priority after which the next priority gets the request.
+const MAX_FAILURES_PER_PRIORITY: u32 = 3;
+
 /// What became of a request in one priority.
 #[expect(clippy::large_enum_variant, reason = "a box would cost each request an allocation")]
 enum Tried {
@@ -76,7 +79,7 @@ impl<'a> Attempts<'a> {
     ) -> Self {
         let is_safe = request.body.is_empty() && is_safe(request.head.method.as_str());
         let call = Call::request(worker.number, target.deadline);
-        let (retry_state, last_error, last_response, rate_limited) = Default::default();
+
         Self {
             worker,
             target,
@@ -85,10 +88,10 @@ impl<'a> Attempts<'a> {
             request,
             hash,
             is_safe,
-            retry_state,
-            last_error,
-            last_response,
-            rate_limited,
+            retry_state: RetryState::default(),
+            last_error: None,
+            last_response: None,
+            rate_limited: RateLimited::default(),
         }
     }
 
@@ -96,10 +99,11 @@ impl<'a> Attempts<'a> {
     pub(super) async fn run(&mut self, chosen: usize) -> Outcome {
         let Self { worker, priorities, .. } = *self;
         let list = &priorities.list;
-        let mut may_wait = true;
+        let mut has_waited = false;
         loop {
             let mut order = PriorityOrder::new(&worker.shared, list, chosen, self.hash);
             while let Some(index) = order.advance() {
+                // A request that has only met a rate limit must not spill into a cluster that was failed over.
                 if self.retry_state.attempts == 0 && self.rate_limited.blocks_fallback(list, chosen, index) {
                     continue;
                 }
@@ -112,8 +116,15 @@ impl<'a> Attempts<'a> {
                     Tried::Failed | Tried::RateLimited => {}
                 }
             }
-            let has_new_path = std::mem::take(&mut may_wait) && path_recovers(worker, list).await;
-            if !has_new_path && !self.retry_state.next_round(self.target, self.is_safe) {
+            // Every priority has failed. A stall of this machine makes all paths look lost for a moment, so a request
+            // waits for a path once before it gives up.
+            if !has_waited {
+                has_waited = true;
+                if path_recovers(worker, list).await {
+                    continue;
+                }
+            }
+            if !self.retry_state.next_round(self.target, self.is_safe) {
                 return self.failure();
             }
         }
@@ -123,8 +134,11 @@ impl<'a> Attempts<'a> {
     async fn try_priority(&mut self, index: usize, order: &PriorityOrder<'_>) -> Tried {
         let Self { target, priorities, .. } = *self;
         let Some((priority, _)) = priorities.get(index) else { return Tried::Failed };
-        let (mut tried, mut was_stale) = (TriedUpstreams::default(), false);
-        let mut remaining = priority.usable.clamp(if matches!(priority.scope, Scope::Remote(_)) { 2 } else { 1 }, 3);
+        let mut tried = TriedUpstreams::default();
+        let mut was_stale = false;
+        // A remote cluster gets two attempts even if it has one endpoint, because the fault may lie with a gateway.
+        let min_attempts = if matches!(priority.scope, Scope::Remote(_)) { 2 } else { 1 };
+        let mut remaining = priority.usable.clamp(min_attempts, MAX_FAILURES_PER_PRIORITY);
         let mut silence = None;
         while remaining > 0 {
             let result = match self.attempt(index, order, &mut tried).await {
@@ -134,7 +148,9 @@ impl<'a> Attempts<'a> {
             // A lost path or a stale connection is not the fault of the endpoints.
             let is_stale = result.as_ref().is_err_and(AttemptError::is_stale_connection);
             let is_excused = is_stale || result.as_ref().is_err_and(|error| error.path_lost);
-            if is_stale && !std::mem::replace(&mut was_stale, true) {
+            // The endpoint of a stale connection may be picked again, but only once, so that it cannot use up all attempts.
+            if is_stale && !was_stale {
+                was_stale = true;
                 tried.local.pop();
             }
             silence = result.as_ref().err().and_then(|error| error.silence);
@@ -142,18 +158,25 @@ impl<'a> Attempts<'a> {
                 ControlFlow::Break(outcome) => return Tried::Final(outcome),
                 ControlFlow::Continue(retry) => retry == Retry::Requested,
             };
-            // After a brief silence, another local gateway may work. A resend has no time for that: other priorities wait.
+            // A silent cluster is left. The exception is a brief silence, after which another local gateway may work.
+            // A resend does not try that gateway, because other priorities are waiting for their turn.
             if silence.is_some_and(|silence| silence != Silence::Brief || order.turn == Turn::Resend) {
                 break;
             }
+            // With `retryRemoteLocalities`, a retry goes to the next priority if there is one.
             if is_requested && target.retries.remote_localities && priorities.list.fallbacks(index).next().is_some() {
                 break;
             }
+            // The retry may return to the same endpoint if the route allows that, or if a hash binds the request to it.
             if is_requested && (target.retries.allow_previous_hosts || self.hash.is_some()) {
-                (tried.local, tried.remote) = Default::default();
+                tried.local.clear();
+                tried.remote.clear();
             }
             tried.may_repeat = is_requested;
-            remaining -= u32::from(!is_excused && !is_requested);
+            // The retries that `retryOn` asks for are limited by the route's `attempts` instead.
+            if !is_excused && !is_requested {
+                remaining -= 1;
+            }
         }
         if matches!(silence, Some(Silence::Overdue | Silence::Brief)) { Tried::Silent } else { Tried::Failed }
     }
@@ -175,13 +198,15 @@ impl<'a> Attempts<'a> {
                 return ControlFlow::Break(Tried::RateLimited);
             }
         };
+        // The results of a mirrored copy are not counted, so that they cannot fail the service over.
         let counted = if target.is_mirror {
             counted.discard();
             None
         } else {
-            Some((counted, self.call.cluster.replace(upstream_cluster)))
+            let earlier_cluster = self.call.cluster.replace(upstream_cluster);
+            Some((counted, earlier_cluster))
         };
-        // It counts from its start, because its hedges begin before its end.
+        // The attempt counts from its start, because its hedges begin before it ends.
         self.retry_state.attempts += 1;
         let attempted = match &priority.scope {
             Scope::Remote(cluster) => self.attempt_remote(&candidates, cluster, index, order, tried).await,
@@ -189,16 +214,24 @@ impl<'a> Attempts<'a> {
         };
         let ControlFlow::Continue(mut result) = attempted else {
             // A hedge has won. The cancelled attempt has neither an error nor a latency.
-            counted.into_iter().for_each(|(counted, _)| counted.discard());
+            if let Some((counted, _)) = counted {
+                counted.discard();
+            }
             return attempted;
         };
+        // If the priority had no endpoint left, nothing was attempted, and what was counted above is taken back.
         let is_made = !result.as_ref().is_err_and(AttemptError::is_without_endpoint);
-        if let Some((counted, earlier)) = counted {
+        if let Some((counted, earlier_cluster)) = counted {
             record_attempt(counted, &mut result, upstream_cluster, worker.number);
-            self.call.cluster = if is_made { self.call.cluster } else { earlier };
+            if !is_made {
+                self.call.cluster = earlier_cluster;
+            }
         }
-        self.retry_state.attempts -= u32::from(!is_made);
-        if is_made { ControlFlow::Continue(result) } else { ControlFlow::Break(Tried::Failed) }
+        if !is_made {
+            self.retry_state.attempts -= 1;
+            return ControlFlow::Break(Tried::Failed);
+        }
+        ControlFlow::Continue(result)
     }
 
     /// Makes an attempt in a remote cluster. A safe request is hedged if its tunnel falls silent.
@@ -242,12 +275,16 @@ impl<'a> Attempts<'a> {
             Ok(outcome) => {
                 outcome.response.as_ref().ok().map(|response| end_of(response, &request.head.headers, target.retries))
             }
+            // The request has left an overdue tunnel before anything failed, so it counts as a hedge and not as a
+            // retry.
             Err(error) if error.is_diverted() => {
                 self.count_hedge("diverted");
                 error.end()
             }
             Err(error) => {
-                target.trace().inspect(|trace| trace.fail_attempt(&error.detail));
+                if let Some(trace) = target.trace() {
+                    trace.fail_attempt(&error.detail);
+                }
                 self.worker.telemetry.borrow().metrics.retries.with_label_values(&[error.flag.as_str()]).inc();
                 error.end()
             }
@@ -260,23 +297,35 @@ impl<'a> Attempts<'a> {
             return ControlFlow::Continue(retry);
         }
         request.body.stop_buffering();
-        let is_error = |outcome: &Outcome| outcome.is_error().unwrap_or_default();
-        self.call.set_failed(result.as_ref().map_or_else(|error| !error.is_client_gone(), is_error));
-        ControlFlow::Break(
-            result.map_or_else(Outcome::from_error, |outcome| Outcome { flag: self.retry_state.denial, ..outcome }),
-        )
+        match result {
+            Ok(outcome) => {
+                self.call.set_failed(outcome.is_error().unwrap_or_default());
+                ControlFlow::Break(Outcome { flag: self.retry_state.denial, ..outcome })
+            }
+            Err(error) => {
+                // A client that has left is no failure of the service.
+                self.call.set_failed(!error.is_client_gone());
+                ControlFlow::Break(Outcome::from_error(error))
+            }
+        }
     }
 
-    /// Keeps a response that is retried: that of an application as it is, that of a sidecar as its reason.
+    /// Keeps a response that is retried, in case no later attempt gets one. The response of an application is kept as it
+    /// is. Of the error response of another sidecar, only the reason is kept.
     fn keep(&mut self, mut outcome: Outcome) {
         let Ok(response) = &outcome.response else { return };
         let failure = sidecar_failure(response);
         let reason = failure.map_or(response.status.as_str(), |flag| flag.as_str());
         let error = AttemptError::retryable_response(&outcome.upstream, reason, error_detail(response));
-        self.target.trace().inspect(|trace| trace.fail_attempt(&error.detail));
+        if let Some(trace) = self.target.trace() {
+            trace.fail_attempt(&error.detail);
+        }
         self.last_error = Some(error);
         if failure.is_none() {
-            outcome.guard.take_if(|_| !response.body.is_stream());
+            // A response that has arrived in full no longer counts as an open request of its endpoint.
+            if !response.body.is_stream() {
+                outcome.guard = None;
+            }
             self.last_response = Some(Box::new(outcome));
         }
     }
@@ -287,6 +336,7 @@ impl<'a> Attempts<'a> {
         if self.retry_state.attempts == 0 {
             self.target.record_refusal();
         }
+        // The client gets the last response of an application rather than an error of the proxy.
         if let Some(outcome) = self.last_response.take() {
             let flag = (self.retry_state.attempts > 1).then_some(ResponseFlag::UpstreamRetryLimitExceeded);
             return Outcome { flag, ..*outcome };
@@ -308,6 +358,7 @@ fn record_attempt(
     worker: usize,
 ) {
     match result {
+        // These errors say nothing about the health of the cluster.
         Err(error) if error.is_stale_connection() || error.is_without_endpoint() || error.is_overflow => {
             attempt.discard()
         }

@@ -37,7 +37,8 @@ pub(crate) struct TriedUpstreams {
 /// Returns the priority of the first attempt; the same for the same hash. `None` if no endpoint is usable.
 pub(crate) fn choose_priority(target: &Target<'_>, priorities: &Priorities, hash: Option<u64>) -> Option<usize> {
     // The hash is inverted, so that this choice does not depend on that of the endpoint.
-    let (list, random) = (&priorities.list, hash.map_or_else(|| fastrand::u64(..), |hash| mix(!hash)));
+    let list = &priorities.list;
+    let random = hash.map_or_else(|| fastrand::u64(..), |hash| mix(!hash));
     let chosen = list.choose(random)?;
     if target.policy.outlier_detection.rules.is_none() || hash.is_some() {
         return Some(chosen);
@@ -51,6 +52,13 @@ pub(crate) fn choose_priority(target: &Target<'_>, priorities: &Priorities, hash
     }
     let has_share = |index: &usize| list.priorities().get(*index).is_some_and(|next| next.share > 0.0);
     Some(list.fallbacks(chosen).next().filter(has_share).unwrap_or(chosen))
+}
+
+/// How well an endpoint suits an attempt. The least rank is the best, so an ejected endpoint comes after a tried one.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    is_ejected: bool,
+    is_tried: bool,
 }
 
 /// The endpoints of one priority, for one request or connection.
@@ -72,7 +80,7 @@ impl Candidates<'_> {
         }
     }
 
-    /// Picks a local endpoint, and returns its index. `None`: all are tried or ejected.
+    /// Picks a local endpoint, and returns its index. `None` means that all are tried or ejected.
     pub(crate) fn pick_local(&self, tried: &TriedUpstreams) -> Option<usize> {
         let eligible = self.eligible(tried)?;
         let Target { state, policy, .. } = self.target;
@@ -87,23 +95,28 @@ impl Candidates<'_> {
 
     /// Returns the endpoints that are neither ejected nor tried, or else the next best ones, in ascending order.
     fn eligible(&self, tried: &TriedUpstreams) -> Option<Cow<'_, [usize]>> {
-        let (all, target) = (&self.priority.endpoints, self.target);
+        let all = &self.priority.endpoints;
+        let target = self.target;
         if tried.local.is_empty() && !all.iter().any(|index| target.is_ejected(*index)) {
             return Some(all.into());
         }
         let ignores_ejections = target.is_below_min_health();
-        let is_last_resort = target.policy.outlier_detection.rules.is_none();
-        let rank = |index: &usize| (!ignores_ejections && target.is_ejected(*index), tried.local.contains(index));
-        let is_allowed =
-            |(is_ejected, is_tried): &(bool, bool)| (is_last_resort || !is_ejected) && (tried.may_repeat || !is_tried);
-        let ranked: Vec<_> = all.iter().map(|index| (rank(index), *index)).collect();
+        // Only the outlier detection of a DestinationRule forbids an ejected endpoint.
+        let may_use_ejected = target.policy.outlier_detection.rules.is_none();
+        let rank_of = |index: usize| Rank {
+            is_ejected: !ignores_ejections && target.is_ejected(index),
+            is_tried: tried.local.contains(&index),
+        };
+        let is_allowed = |rank: &Rank| (may_use_ejected || !rank.is_ejected) && (tried.may_repeat || !rank.is_tried);
+        let ranked: Vec<_> = all.iter().map(|index| (rank_of(*index), *index)).collect();
         let best = ranked.iter().map(|(rank, _)| *rank).filter(is_allowed).min()?;
         Some(ranked.into_iter().filter(|(rank, _)| *rank == best).map(|(_, index)| index).collect())
     }
 
     /// Returns the endpoint that the request itself determines, by its hash or by the address that it called.
     fn determined(&self, eligible: &[usize]) -> Option<usize> {
-        let (members, endpoints) = (&self.priority.endpoints, &self.target.state.endpoints.local);
+        let members = &self.priority.endpoints;
+        let endpoints = &self.target.state.endpoints.local;
         match &self.target.policy.load_balancer.algorithm {
             Algorithm::Hash(hashing) => {
                 let weights =

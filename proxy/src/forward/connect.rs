@@ -49,7 +49,7 @@ pub(crate) struct Connecting {
     host: String,
     timeout: Duration,
     settings: Option<Arc<ConnectionPool>>,
-    /// `None`: the connection is between two sidecars, and nothing more.
+    /// `None` means that the connection is between two sidecars, and nothing more.
     server: Option<Rc<Server>>,
 }
 
@@ -161,7 +161,8 @@ impl Connecting {
 
     /// Connects in plaintext, unless the address turns out to be that of a workload with a sidecar.
     async fn connect_to_address(&self, address: SocketAddr) -> io::Result<Connected> {
-        let (shared, address) = (&self.worker.shared, SocketAddr::new(address.ip().to_canonical(), address.port()));
+        let shared = &self.worker.shared;
+        let address = SocketAddr::new(address.ip().to_canonical(), address.port());
         if shared.config.is_own_port(address) || address.ip().is_unspecified() {
             return Err(io::Error::other(format!("{address} is a port of the proxy itself")));
         }
@@ -179,7 +180,8 @@ impl Connecting {
     }
 
     async fn connect_to_sidecar(&self, protocol: InnerProtocol) -> Result<Connected, String> {
-        let (shared, endpoint) = (&self.worker.shared, &self.endpoint);
+        let shared = &self.worker.shared;
+        let endpoint = &self.endpoint;
         let connected =
             shared.connector.connect_direct(endpoint, &self.service, self.port, protocol, self.timeout).await;
         let (mut stream, preface) = connected.map_err(|error| error.to_string())?;

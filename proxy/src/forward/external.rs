@@ -20,7 +20,7 @@ use crate::{
     worker::Worker,
 };
 
-/// Returns the server of an endpoint for a request, or for a TCP connection if there is no `head`. `None`: the mesh's mutual
+/// Returns the server of an endpoint for a request, or for a TCP connection if there is no `head`. `None` means that the mesh's mutual
 /// TLS is all that is needed. No policy turns that off towards a sidecar.
 pub(crate) fn server_of(
     worker: &Worker,
@@ -105,7 +105,8 @@ impl Call<'_> {
         let captured = shared.config.capture.and(self.target.downstream());
         let captured = captured.and_then(|client| client.local.parse::<SocketAddr>().ok()).map(|to| to.ip());
         captured.filter(|address| !address.is_loopback() && !is_automatic(*address)).or_else(|| {
-            let (address, snapshot) = (self.name.trim_matches(['[', ']']).parse().ok()?, shared.snapshot.load());
+            let address = self.name.trim_matches(['[', ']']).parse().ok()?;
+            let snapshot = shared.snapshot.load();
             let host = snapshot.external_hosts.at(SocketAddr::new(address, self.target.port)).next()?;
             (host.service == self.target.state.service.name).then_some(address)
         })
@@ -117,7 +118,8 @@ impl Call<'_> {
 
     /// Returns the host of the service. The client's name may complete a wildcard, but never leave it.
     fn concrete_host(&self) -> Result<&str, String> {
-        let (host, name) = (self.service_host(), self.name);
+        let host = self.service_host();
+        let name = self.name;
         match host.strip_prefix('*') {
             None => Ok(host),
             Some(domain) if name.to_ascii_lowercase().ends_with(domain) && ServiceName::of_host(name).is_ok() => {

@@ -31,7 +31,8 @@ struct Link {
 
 impl Hop {
     pub(crate) fn new(kind: &'static str, subject: impl Into<String>, detail: impl Into<String>) -> Self {
-        let (subject, detail) = (subject.into(), detail.into());
+        let subject = subject.into();
+        let detail = detail.into();
         Self {
             kind,
             subject,

@@ -25,9 +25,9 @@ pub(super) async fn attempt(
     request: &OutgoingRequest,
 ) -> Result<Outcome, AttemptError> {
     let Candidates { target, priority, .. } = *candidates;
-    let find = |index| Some((index, target.state.endpoints.local.get(index)?, target.state.endpoint_stats.get(index)?));
-    let (index, endpoint, stats): (usize, _, _) =
-        candidates.pick_local(tried).and_then(find).ok_or_else(AttemptError::no_endpoint)?;
+    let index = candidates.pick_local(tried).ok_or_else(AttemptError::no_endpoint)?;
+    let endpoint = target.state.endpoints.local.get(index).ok_or_else(AttemptError::no_endpoint)?;
+    let stats = target.state.endpoint_stats.get(index).ok_or_else(AttemptError::no_endpoint)?;
     tried.local.push(index);
     target.count_attempt(&stats.upstream);
     let guard = stats.start_request();
@@ -71,6 +71,7 @@ async fn send_http2(
         .await?;
     let connection = connection.map_err(AttemptError::not_connected)?;
     target.set_peer(&connection.peer);
+    // Only a sidecar understands the header that names the client's version of HTTP.
     let additional = if server.is_none() { original_protocol(worker, target, head) } else { &[] };
     let sending = connection.send(head, additional, request.body.attempt(), &request.exchange);
     Ok((target.within_per_try_timeout(sending).await??, Rc::clone(&connection.peer)))
@@ -83,7 +84,8 @@ async fn send_http1(
     server: Option<Rc<Server>>,
     request: &OutgoingRequest,
 ) -> AttemptResult {
-    let (head, settings) = (&request.head, target.policy.connection_pool.as_deref());
+    let head = &request.head;
+    let settings = target.policy.connection_pool.as_deref();
     let pool = worker.pools.http1(pool_key(target, endpoint).with_server(server.clone()));
     let mut idle = std::iter::from_fn(|| pool.take(max_idle(settings), is_safe(head.method.as_str())));
     let mut connection = match idle.find(|connection| !connection.peer.usage.is_spent(settings, false)) {

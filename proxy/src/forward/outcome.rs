@@ -32,18 +32,29 @@ pub(crate) struct Outcome {
 
 impl Outcome {
     pub(super) fn success(response: Response, peer: Rc<Peer>, upstream: Arc<str>, guard: Box<dyn Any>) -> Self {
-        let (response, detail, peer, guard) = (Ok(response), String::new(), Some(peer), Some(guard));
-        Self { response, flag: None, detail, reset: None, peer, upstream, guard, pending_status: None }
+        Self {
+            response: Ok(response),
+            flag: None,
+            detail: String::new(),
+            reset: None,
+            peer: Some(peer),
+            upstream,
+            guard: Some(guard),
+            pending_status: None,
+        }
     }
 
     pub(crate) fn failed(flag: ResponseFlag, detail: String) -> Self {
-        let (response, upstream) = (Err(flag), "".into());
+        let response = Err(flag);
+        let upstream = "".into();
         Self { response, flag: None, detail, reset: None, peer: None, upstream, guard: None, pending_status: None }
     }
 
     /// Returns the outcome of a request that the proxy answers itself.
     pub(crate) fn local(response: Response, flag: Option<ResponseFlag>) -> Self {
-        let (response, detail, upstream) = (Ok(response), String::new(), "".into());
+        let response = Ok(response);
+        let detail = String::new();
+        let upstream = "".into();
         Self { response, flag, detail, reset: None, peer: None, upstream, guard: None, pending_status: None }
     }
 
@@ -52,7 +63,7 @@ impl Outcome {
         Self { reset: error.reset, ..Self::failed(error.flag, error.detail) }
     }
 
-    /// Returns true if the application responded with an error. `None`: the gRPC status follows in the trailers.
+    /// Returns true if the application responded with an error. `None` means that the gRPC status follows in the trailers.
     pub(super) fn is_error(&self) -> Option<bool> {
         let Ok(response) = &self.response else { return Some(false) };
         let grpc_status = response.headers.text_of("grpc-status");

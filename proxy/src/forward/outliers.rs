@@ -27,13 +27,17 @@ impl Target<'_> {
     /// Returns the number of usable endpoints in some clusters, and how many of them are ejected. `None` stands for the
     /// local cluster.
     fn count_ejected(&self, counts: impl Fn(Option<&ClusterName>) -> bool) -> (usize, usize) {
-        let (mut total, mut ejected, mut remote) = (0, 0, BTreeMap::<_, usize>::new());
+        let mut total = 0;
+        let mut ejected = 0;
+        let mut remote = BTreeMap::<_, usize>::new();
         for priority in self.priorities.iter().flat_map(|priorities| priorities.list.priorities()) {
             let cluster = if let Scope::Remote(cluster) = &priority.scope { Some(cluster) } else { None };
             if counts(cluster) {
                 total += priority.usable as usize;
                 ejected += priority.endpoints.iter().filter(|index| self.is_ejected(**index)).count();
-                cluster.into_iter().for_each(|cluster| *remote.entry(cluster).or_default() += priority.usable as usize);
+                if let Some(cluster) = cluster {
+                    *remote.entry(cluster).or_default() += priority.usable as usize;
+                }
             }
         }
         let remote =
@@ -48,6 +52,7 @@ impl Target<'_> {
                 let grpc_status = || response.headers.text_of("grpc-status").parse().ok();
                 RequestResult::of_response(response.status.as_u16(), grpc_status, &self.policy.outlier_detection)
             }
+            // These errors are not the fault of the endpoint.
             Err(error) if error.is_stale_connection() || error.is_client_gone() || error.is_overflow => return,
             Err(_) => RequestResult::NoResponse,
         };

@@ -36,6 +36,7 @@ pub(crate) async fn send_plain(
     loop {
         let sent = match version {
             Version::Http2 => send_http2(worker, dial, request).await,
+            // The last attempt takes a new connection, which cannot be stale.
             _ => send_http1(worker, dial, request, attempts < MAX_ATTEMPTS).await,
         };
         let can_retry = |error: &AttemptError| error.is_stale_connection() && request.body.is_whole();

@@ -42,7 +42,8 @@ fn excluded_by_rule(target: &Target<'_>) -> Option<String> {
     let remote = endpoints.remote.values().flatten().filter(|_| target.scope == HostScope::ClusterSet);
     let labels = endpoints.local.iter().map(|endpoint| &endpoint.labels).chain(remote.map(|group| &group.labels));
     labels.clone().next()?;
-    let (name, subset) = (&service.name, target.subset.and_then(|name| service.subsets.get_key_value(name)));
+    let name = &service.name;
+    let subset = target.subset.and_then(|name| service.subsets.get_key_value(name));
     if let Some((subset, reason)) =
         subset.and_then(|(name, subset)| Some((name, missing_labels(&subset.labels, labels)?)))
     {
@@ -96,7 +97,7 @@ impl RateLimited {
         !self.0.is_empty() && is_failed_over(fallback) && !is_failed_over(chosen)
     }
 
-    /// Returns the text for the client, with the last error from another cluster. `None`: no limit was exceeded.
+    /// Returns the text for the client, with the last error from another cluster. `None` means that no limit was exceeded.
     pub(crate) fn describe(&self, service: &ServiceName, last_error: Option<&str>) -> Option<String> {
         let describe = |(cluster, limit): &(ClusterName, f64)| {
             format!("the limit of {} to cluster {cluster}", format_rate(*limit))

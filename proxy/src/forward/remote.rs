@@ -77,6 +77,7 @@ impl<'a> RemoteAttempt<'a> {
         let error = match acquired {
             Ok(None) => return Err(AttemptError::no_endpoint()),
             Ok(Some(connection)) => {
+                // Nothing was sent yet, so the request can still leave a silent connection for another priority.
                 let leaves = connection.is_silent().then(|| order.reason_to_leave(cluster, connection.path.state()));
                 let Some(reason) = leaves.flatten() else {
                     target.hops.record(|| gateway_hop(cluster, &connection).with_duration_since(began));

@@ -39,7 +39,7 @@ pub(super) struct RetryState {
 }
 
 impl RetryState {
-    /// Returns the kind of the next attempt. `None`: the result goes to the client.
+    /// Returns the kind of the next attempt. `None` means that the result goes to the client.
     pub(super) fn after(
         &mut self,
         target: &Target<'_>,
@@ -102,7 +102,8 @@ impl RetryState {
             self.denial = Some(ResponseFlag::UpstreamOverflow);
             return false;
         };
-        (self.in_flight, self.counted) = (in_flight, self.counted + 1);
+        self.in_flight = in_flight;
+        self.counted = self.counted + 1;
         true
     }
 
@@ -119,7 +120,8 @@ pub(super) fn sidecar_failure(response: &Response) -> Option<ResponseFlag> {
 
 /// Returns what a response means for a retry.
 pub(super) fn end_of(response: &Response, request: &Headers, retries: &Retries) -> AttemptEnd {
-    let (status, headers) = (response.status, &response.headers);
+    let status = response.status;
+    let headers = &response.headers;
     let grpc_status = headers.text_of("grpc-status").parse().ok();
     let mut answer = Answer { status: status.as_u16(), grpc_status, ..Answer::default() };
     let has_conditions = !retries.retry_on.is_empty();

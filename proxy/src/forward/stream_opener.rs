@@ -79,7 +79,8 @@ impl StreamOpener {
 
     /// Opens a connection and puts it into the worker's pool.
     pub(super) async fn open_pooled(self, worker: &Rc<Worker>) -> Result<Rc<RemoteConnection>, ConnectError> {
-        let (key, worker) = (self.key.clone(), Rc::clone(worker));
+        let key = self.key.clone();
+        let worker = Rc::clone(worker);
         // In its own task, because the pool must learn of the end also if the request is cancelled.
         let opening = tokio::task::spawn_local(async move {
             let opened = self.connect(&worker).await;
@@ -189,10 +190,12 @@ impl StreamOpener {
         }
         let (stream, preface, accept) = connected?;
         lifetime::set_keepalive(&stream, self.key.settings.as_deref());
-        let (namespace, cluster) = (self.key.service.namespace(), self.key.cluster.to_string());
+        let namespace = self.key.service.namespace();
+        let cluster = self.key.cluster.to_string();
         let assumed = metadata::assumed(&accept.endpoint_id, namespace, cluster, accept.zone.clone());
         let identity = tls::peer_spiffe_id(stream.stream().get_ref().1.peer_certificates());
-        let (here, there) = (&shared.config.common.cluster, &self.key.cluster);
+        let here = &shared.config.common.cluster;
+        let there = &self.key.cluster;
         let gateway_path = format!("{here}/{},{there}/{}", accept.local_gateway, accept.gateway);
         let peer = Peer::new(Some(preface), identity, assumed).reached_by(&stream, gateway_path);
         Ok((stream, peer, accept, gateway))

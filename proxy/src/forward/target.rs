@@ -40,7 +40,7 @@ pub(crate) struct Target<'a> {
     pub(crate) port: u16,
     /// The policy of the subset and port.
     pub(crate) policy: &'a TrafficPolicy,
-    /// `None`: the subset does not exist.
+    /// `None` means that the subset does not exist.
     pub(crate) priorities: Option<&'a Priorities>,
     pub(crate) breaker: Option<&'a CircuitBreaker>,
     pub(crate) retries: &'a Retries,
@@ -122,7 +122,9 @@ impl<'a> Target<'a> {
     }
 
     pub(super) fn count_attempt(&self, upstream: &Arc<str>) {
-        self.details.inspect(|details| details.count_attempt(upstream));
+        if let Some(details) = self.details {
+            details.count_attempt(upstream);
+        }
     }
 
     /// Notes the workload that an attempt goes to, so that a request without a response counts for it too.

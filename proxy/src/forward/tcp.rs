@@ -98,29 +98,41 @@ pub(crate) async fn open(
     };
     let hash = Affinity::of(worker, target, None).map(|affinity| affinity.hash);
     let chosen = target.priorities.and_then(|all| Some((all, choose_priority(target, all, hash)?)));
-    let chosen = chosen.ok_or_else(|| refuse(ResponseFlag::NoHealthyUpstream, no_usable_endpoint(target)))?;
+    let (priorities, chosen) =
+        chosen.ok_or_else(|| refuse(ResponseFlag::NoHealthyUpstream, no_usable_endpoint(target)))?;
     let admitted = target.breaker.map(CircuitBreaker::admit_connection).transpose();
     let permit = admitted.map_err(|overflow| refuse(ResponseFlag::UpstreamOverflow, overflow.to_string()))?;
-    let opened = try_priorities(worker, target, chosen, hash, opening).await?;
+    let opened = try_priorities(worker, target, priorities, chosen, hash, opening).await?;
     Ok(OpenedStream { guard: Some(Box::new((opened.guard, permit))), ..opened })
 }
 
 async fn try_priorities(
     worker: &Rc<Worker>,
     target: &Target<'_>,
-    (priorities, chosen): (&Priorities, usize),
+    priorities: &Priorities,
+    chosen: usize,
     hash: Option<u64>,
     opening: Opening<'_>,
 ) -> Result<OpenedStream, (ResponseFlag, String)> {
-    let (mut last_error, mut rate_limited) = (None, RateLimited::default());
-    let (list, mut call) = (&priorities.list, Call::connection(worker.number));
+    let mut last_error = None;
+    let mut rate_limited = RateLimited::default();
+    let list = &priorities.list;
+    let mut call = Call::connection(worker.number);
     let mut order = PriorityOrder::new(&worker.shared, list, chosen, hash);
     while let Some(index) = order.advance() {
-        let is_blocked = last_error.is_none() && rate_limited.blocks_fallback(list, chosen, index);
-        let Some((priority, upstream)) = priorities.get(index).filter(|_| !is_blocked) else { continue };
+        // A connection that has only met a rate limit must not spill into a cluster that was failed over.
+        if last_error.is_none() && rate_limited.blocks_fallback(list, chosen, index) {
+            continue;
+        }
+        let Some((priority, upstream)) = priorities.get(index) else { continue };
         // A connection counts as one request, which ends when the connection is open.
-        let started = upstream.start_attempt(worker.number, target.deadline);
-        let Ok(attempt) = started.map_err(|limit| rate_limited.add(target, &upstream.cluster, limit)) else { continue };
+        let attempt = match upstream.start_attempt(worker.number, target.deadline) {
+            Ok(attempt) => attempt,
+            Err(limit) => {
+                rate_limited.add(target, &upstream.cluster, limit);
+                continue;
+            }
+        };
         let candidates = Candidates { target, priority, balancer: priorities.balancers.get(index), hash };
         let mut silence = None;
         let opened = match &priority.scope {
@@ -137,6 +149,7 @@ async fn try_priorities(
             _ => open_local(worker, &candidates, opening).await,
         };
         let Some(opened) = opened else {
+            // All endpoints of the priority are ejected, so nothing was attempted.
             attempt.discard();
             continue;
         };
@@ -144,6 +157,7 @@ async fn try_priorities(
             order.postpone(index);
         }
         match silence {
+            // Leaving an overdue tunnel is no failure of the cluster.
             Some(Silence::Overdue) => attempt.discard(),
             _ => attempt.finish(opened.is_err()),
         }
@@ -168,13 +182,14 @@ fn failure(target: &Target<'_>, rate_limited: &RateLimited, last_error: Option<S
     }
 }
 
-/// Tries the local endpoints of a priority in the order of its algorithm. `None`: all are ejected.
+/// Tries the local endpoints of a priority in the order of its algorithm. `None` means that all are ejected.
 async fn open_local(
     worker: &Rc<Worker>,
     candidates: &Candidates<'_>,
     opening: Opening<'_>,
 ) -> Option<Result<OpenedStream, String>> {
-    let (mut tried, mut result) = (TriedUpstreams::default(), None);
+    let mut tried = TriedUpstreams::default();
+    let mut result = None;
     while !matches!(result, Some(Ok(_)))
         && let Some(index) = candidates.pick_local(&tried)
     {

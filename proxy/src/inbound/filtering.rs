@@ -22,11 +22,13 @@ use crate::{
 pub(super) async fn admit<'a>(
     worker: &'a Rc<Worker>,
     chain: &'a Chain,
-    (caller, application): (&'a Caller, &'a Application),
+    caller: &'a Caller,
+    application: &'a Application,
     request: &mut Request,
     record: &mut Record,
 ) -> (Option<Box<ActiveFilters<'a>>>, Option<Response>) {
-    let (service, target_port) = (application.cluster_host(), application.address.port());
+    let service = application.cluster_host();
+    let target_port = application.address.port();
     let snapshot = worker.shared.snapshot.load_full();
     let (state, port) = match &caller.service {
         Some((name, port)) => (snapshot.service(name), *port),
@@ -34,7 +36,8 @@ pub(super) async fn admit<'a>(
             .workload_by_address(application.address)
             .map_or((None, target_port), |(state, _, port)| (Some(state), port)),
     };
-    let (direction, caller) = (Direction::Inbound, caller.client.identity.as_ref());
+    let direction = Direction::Inbound;
+    let caller = caller.client.identity.as_ref();
     let arrival =
         Arrival { direction, scheme: "http", service: Some(service), port, target_port, caller, client: None };
     let mut filters = ActiveFilters::begin(worker, chain, arrival, request, record);

@@ -40,7 +40,8 @@ where
         Err(reason) => return caller.record_refusal(&worker, reason),
     };
     let has_sidecar = caller.has_sidecar();
-    let (drain, mut unready) = (worker.shared.drain.clone(), worker.shared.unready());
+    let drain = worker.shared.drain.clone();
+    let mut unready = worker.shared.unready();
     let shutdown = async move {
         tokio::select! {
             () = drain_announced(&drain) => {}
@@ -76,7 +77,8 @@ async fn handle_request(worker: Rc<Worker>, caller: Rc<Caller>, mut request: Req
     let version = set_caller(&worker, &mut request, &caller, application.address.port());
     let trace = worker.telemetry.borrow_mut().log.start(Reporter::Destination, &mut request.head);
     let headers = &request.head.headers;
-    let (protocol, length) = (head::protocol(headers), head::content_length(headers));
+    let protocol = head::protocol(headers);
+    let length = head::content_length(headers);
     let mut record = caller.record(&worker, &application).with_request(Head::new(&request.head), protocol, length);
     record.details.trace = trace;
     application.set_called_host(&mut record, split_authority(head::authority(&request.head)).0);
@@ -93,10 +95,12 @@ async fn handle_request(worker: Rc<Worker>, caller: Rc<Caller>, mut request: Req
         Err(denial) => (None, Some(denial)),
     };
     pending.answered();
+    // The security checks may have changed the headers, for instance by taking a token out.
     record.head = Some(Head::new(&request.head));
     let responding = pin!(async {
-        let response = respond(&worker, (&caller, &application), (request, version), denial, &mut record, began).await;
-        record_at_end(&worker, Measurement { began, received }, record, response, (None, None))
+        let delivery = Delivery { caller: &caller, application: &application, version };
+        let response = respond(&worker, delivery, request, denial, &mut record, began).await;
+        record_at_end(&worker, Measurement { began, received }, record, response, None, None)
     });
     match &permit {
         Some(permit) => permit.respond(responding).await,
@@ -104,30 +108,41 @@ async fn handle_request(worker: Rc<Worker>, caller: Rc<Caller>, mut request: Req
     }
 }
 
+/// From whom a request comes, and how the application gets it.
+#[derive(Clone, Copy)]
+struct Delivery<'a> {
+    caller: &'a Caller,
+    application: &'a Application,
+    version: Version,
+}
+
 /// Returns the denial, the answer of a filter or that of the application, as the filters change it.
 async fn respond(
     worker: &Rc<Worker>,
-    (caller, application): (&Caller, &Application),
-    (mut request, version): (Request, Version),
+    delivery: Delivery<'_>,
+    mut request: Request,
     denial: Option<Box<Denial>>,
     record: &mut Record,
     began: Instant,
 ) -> Response {
+    let Delivery { caller, application, version } = delivery;
     let chain = worker.shared.filters.chain(Direction::Inbound);
     let (filters, mut answer) = match &chain {
-        Some(chain) => Box::pin(filtering::admit(worker, chain, (caller, application), &mut request, record)).await,
+        Some(chain) => Box::pin(filtering::admit(worker, chain, caller, application, &mut request, record)).await,
         None => (None, None),
     };
     if let Some(denial) = denial {
-        (record.flag, record.upstream) = (denial.flag, Arc::clone(&worker.shared.no_upstream));
+        record.flag = denial.flag;
+        record.upstream = Arc::clone(&worker.shared.no_upstream);
         answer = Some(without_sidecar_headers(denial.response));
     }
     let is_answered = answer.is_some();
     let mut response = match answer {
         Some(answer) => answer,
-        None => send(worker, caller, (application.dial, version), request, record, began).await,
+        None => send(worker, caller, application.dial, version, request, record, began).await,
     };
-    (record.source, record.code) = (caller.peer.labels(), response.status.as_u16());
+    record.source = caller.peer.labels();
+    record.code = response.status.as_u16();
     if let Some(filters) = filters {
         filters.change_response(&mut response, is_answered || record.flag.is_some(), record);
     }
@@ -144,7 +159,8 @@ fn without_sidecar_headers(mut response: Response) -> Response {
 async fn send(
     worker: &Rc<Worker>,
     caller: &Caller,
-    (dial, version): (Dial, Version),
+    dial: Dial,
+    version: Version,
     request: Request,
     record: &mut Record,
     began: Instant,
@@ -169,12 +185,15 @@ async fn send(
 /// Names the client to the application, and returns the version in which the application gets the request.
 fn set_caller(worker: &Worker, request: &mut Request, caller: &Caller, port: u16) -> Version {
     let head = Rc::make_mut(&mut request.head);
-    // Only sidecars say this.
-    let was_http1 = head.headers.remove(ORIGINAL_PROTOCOL) && caller.has_sidecar();
-    let counts = worker.shared.policies.of_port(port).is_some_and(|port| !caller.client.counts_as_plaintext(port.mtls));
-    let own = caller.certificate.as_ref().filter(|_| counts).map(String::as_bytes);
+    // The header is always removed, but it is believed only if a sidecar has sent it.
+    let names_http1 = head.headers.remove(ORIGINAL_PROTOCOL);
+    let was_http1 = names_http1 && caller.has_sidecar();
+    let counts_as_mtls =
+        worker.shared.policies.of_port(port).is_some_and(|port| !caller.client.counts_as_plaintext(port.mtls));
+    let own = caller.certificate.as_ref().filter(|_| counts_as_mtls).map(String::as_bytes);
     let forwarded = is_own_ingress(caller).then(|| head.headers.value_of(CLIENT_CERTIFICATE)).flatten();
     let outside = caller.port_certificate.as_ref().map(String::as_bytes);
+    // If the request also has the certificate of a client outside the mesh, that certificate comes first.
     let both = outside.or(forwarded).zip(own).map(|(first, own)| [first, own].join(&b','));
     // Removed in any case, so that an unauthenticated client cannot claim an identity.
     head.headers.remove_spellings(CLIENT_CERTIFICATE);
@@ -207,5 +226,5 @@ fn not_offered(worker: &Rc<Worker>, caller: &Caller, began: Instant, request: &R
     let response = error_response(&mut record, ResponseFlag::UpstreamConnectionFailure, &detail);
     let mut response = Response { is_last: true, ..response };
     response.headers.append(NOT_OFFERED, b"true");
-    record_at_end(worker, Measurement { began, received: None }, record, response, (None, None))
+    record_at_end(worker, Measurement { began, received: None }, record, response, None, None)
 }

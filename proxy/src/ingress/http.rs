@@ -70,8 +70,10 @@ pub(super) struct Connection {
 impl Connection {
     pub(super) fn new(
         worker: &Rc<Worker>,
-        (address, peer): (Address, IpAddr),
-        (arrival, downstream): (Arrival, Rc<Downstream>),
+        address: Address,
+        peer: IpAddr,
+        arrival: Arrival,
+        downstream: Rc<Downstream>,
         session: Option<Rc<Session>>,
         slot: &Rc<Slot>,
     ) -> Rc<Self> {
@@ -84,7 +86,8 @@ impl Connection {
             is_of_mesh: session.as_ref().is_some_and(|session| session.is_of_mesh),
             certificate: certificate.map(|certificate| certificate.forwarded()),
         };
-        let (worker, slot) = (Rc::clone(worker), Rc::clone(slot));
+        let worker = Rc::clone(worker);
+        let slot = Rc::clone(slot);
         Rc::new(Self { worker, address, peer, arrival, downstream, session, slot, requests: Cell::new(0) })
     }
 
@@ -106,22 +109,27 @@ impl Connection {
         tokio::select! {
             () = serve_http(stream, IngressService(Rc::clone(&self)), shutdown) => Ok(()),
             Some(()) = terminated => Ok(()),
+            // This branch matches only if no request has begun by then. Otherwise the other branches go on.
             0 = requests_in_time => Err("half_open"),
         }
     }
 
     /// Completes when no request has begun for long.
     async fn idle(&self) {
-        let mut seen = None;
-        while seen.replace(self.requests.get()) != Some(self.requests.get()) {
+        loop {
+            let before = self.requests.get();
             sleep(IDLE_TIMEOUT).await;
+            if self.requests.get() == before {
+                return;
+            }
         }
     }
 
     async fn respond(self: Rc<Self>, mut request: Request) -> Response {
-        if self.requests.replace(self.requests.get() + 1) == 0 {
+        if self.requests.get() == 0 {
             self.slot.mark_used();
         }
+        self.requests.set(self.requests.get() + 1);
         let table = self.worker.shared.servers.table.load_full();
         outbound::to_origin_form(&mut request);
         let head = Rc::make_mut(&mut request.head);
@@ -145,6 +153,7 @@ impl Connection {
             let arrival = Arrival { original_client: Some(client), scheme, ..self.arrival.clone() };
             self.admit_and_route(arrival, routing, info, request).await
         } else {
+            // The servers in force would not accept this connection, so the client gets 421 and has to connect again.
             Response { is_last: true, ..outbound::serve_by_routes(&self.worker, routing, info, request).await }
         };
         self.peer.hide_mesh_in(&mut response);
@@ -180,7 +189,7 @@ impl Connection {
         }
     }
 
-    /// Returns the routes for a host. `None`: this connection would not be accepted any more.
+    /// Returns the routes for a host. `None` means that this connection would not be accepted any more.
     fn routes(&self, table: &Table, host: &str) -> Option<Result<Vec<Arc<VirtualHostRoutes>>, Misdirected>> {
         let port = table.ports.get(&self.address)?;
         let Some(session) = &self.session else {

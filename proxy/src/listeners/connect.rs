@@ -28,6 +28,7 @@ use crate::{
         stream::{ServiceConnection, awaits_server_name},
     },
     response::{text_error, unknown_peer},
+    route::destination::Called,
     snapshot::ServiceState,
     telemetry::{
         Record, Reporter,
@@ -43,7 +44,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Serves a CONNECT request.
 pub(super) async fn serve(worker: Rc<Worker>, downstream: Rc<Downstream>, request: Request) -> Response {
     let target = String::from_utf8_lossy(request.head.target.as_bytes()).into_owned();
-    let refuse = |flag, detail: &str| refuse_connect(&worker, (&request.head, &downstream), flag, detail);
+    let refuse = |flag, detail: &str| refuse_connect(&worker, &request.head, &downstream, flag, detail);
     let (host, port) = split_authority(&target);
     let Some(port) = port else {
         return refuse(ResponseFlag::DownstreamProtocolError, "CONNECT needs host:port");
@@ -130,7 +131,7 @@ impl CalledService {
         if is_routed_later {
             return None;
         }
-        Some(ServiceConnection::open_confirmed(worker, (state, *scope), *port, Rc::clone(client)).await)
+        Some(ServiceConnection::open_confirmed(worker, Called { state, scope: *scope }, *port, Rc::clone(client)).await)
     }
 
     async fn serve(self, connection: Option<ServiceConnection>, mut tunnel: Tunnel) {

@@ -23,6 +23,7 @@ use crate::{
     detect::{self, Detected},
     outbound::{ClientEntry, real_address, stream::ServiceConnection},
     response::unknown_peer,
+    route::destination::Called,
     telemetry::{
         DestinationService, Record, Reporter,
         details::{Downstream, Upstream},
@@ -56,8 +57,13 @@ pub(super) async fn serve(worker: Rc<Worker>, client: TcpStream, to: SocketAddr)
     };
     match (state, refusal) {
         (Some(state), _) => {
-            let connection =
-                ServiceConnection::open(&worker, (&state, HostScope::Cluster), to.port(), downstream).await;
+            let connection = ServiceConnection::open(
+                &worker,
+                Called { state: &state, scope: HostScope::Cluster },
+                to.port(),
+                downstream,
+            )
+            .await;
             connection.proxy(&worker, &mut client).await;
         }
         (None, Some(reason)) => {

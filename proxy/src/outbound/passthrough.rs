@@ -54,7 +54,8 @@ pub(crate) fn block_connect(worker: &Rc<Worker>, request: &Request, client: Rc<D
 /// Responds with 502 by the route `block_all`, as Istio does.
 fn block(worker: &Rc<Worker>, info: RequestInfo, reason: &str) -> Response {
     let (mut record, measurement) = info.record(worker, &DestinationService::black_hole(), &worker.shared.no_upstream);
-    (record.route, record.mutual_tls) = ("block_all".into(), false);
+    record.route = "block_all".into();
+    record.mutual_tls = false;
     let mut response = error_response(&mut record, ResponseFlag::NoHealthyUpstream, reason);
     // The error of a gRPC call is in its fields.
     if !response.status.is_success() {
@@ -86,11 +87,12 @@ pub(super) async fn to_unknown(
         Ok(address) => address,
         Err(error) => return refuse(worker, info, ResponseFlag::NoHealthyUpstream, error.to_string()),
     };
+    // The sidecar would send the request to itself.
     if worker.shared.config.is_own_port(address) {
         return refuse(worker, info, ResponseFlag::NoRouteFound, format!("{address} is a port of the sidecar itself"));
     }
     let labels = worker.external_host(info.head.authority());
-    to_address(worker, info, (&StaticUpstream::new(address), &labels), request).await
+    to_address(worker, info, &StaticUpstream::new(address), &labels, request).await
 }
 
 fn refuse(worker: &Rc<Worker>, info: RequestInfo, flag: ResponseFlag, detail: String) -> Response {
@@ -103,7 +105,8 @@ fn refuse(worker: &Rc<Worker>, info: RequestInfo, flag: ResponseFlag, detail: St
 pub(super) async fn to_address(
     worker: &Rc<Worker>,
     info: RequestInfo,
-    (upstream, labels): (&StaticUpstream, &Arc<DestinationService>),
+    upstream: &StaticUpstream,
+    labels: &Arc<DestinationService>,
     request: Request,
 ) -> Response {
     let (mut record, measurement) = info.record(worker, labels, &upstream.name);

@@ -40,7 +40,8 @@ pub(crate) struct ServiceConnection {
 impl ServiceConnection {
     /// Opens a connection for a client that called a service. If no route matches, it goes to that service.
     pub(crate) async fn open(worker: &Rc<Worker>, called: Called<'_>, port: u16, client: Rc<Downstream>) -> Self {
-        Self::by_routes(worker, &called.0.service.stream_routes, Some(called), port, client, OpenWhen::Accepted).await
+        Self::by_routes(worker, &called.state.service.stream_routes, Some(called), port, client, OpenWhen::Accepted)
+            .await
     }
 
     /// As [`Self::open`], but waits until the connection stands, for a client that is told whether it does.
@@ -50,7 +51,8 @@ impl ServiceConnection {
         port: u16,
         client: Rc<Downstream>,
     ) -> Self {
-        Self::by_routes(worker, &called.0.service.stream_routes, Some(called), port, client, OpenWhen::Confirmed).await
+        Self::by_routes(worker, &called.state.service.stream_routes, Some(called), port, client, OpenWhen::Confirmed)
+            .await
     }
 
     /// Opens a connection by these routes. At an ingress no service was called.
@@ -62,7 +64,8 @@ impl ServiceConnection {
         client: Rc<Downstream>,
         when: OpenWhen,
     ) -> Self {
-        let (began, mut record) = (Instant::now(), new_record(worker, called, port, Rc::clone(&client)));
+        let began = Instant::now();
+        let mut record = new_record(worker, called, port, Rc::clone(&client));
         let route = find_stream(routes, &describe(worker, port, &client));
         let destination = match (route.map(|route| pick_destination(&route.destinations, fastrand::u64(..))), called) {
             (Some(Some(to)), _) => Destination::resolve(worker, to, called, port),
@@ -158,14 +161,18 @@ pub(crate) async fn proxy_to_service<S>(
 ) where
     S: Transport,
 {
-    let (mut downstream, mut client) = (worker.downstream(&client), Rewind::new(client));
+    let mut downstream = worker.downstream(&client);
+    let mut client = Rewind::new(client);
     client.set_reset_on_close(true);
     if awaits_server_name(&worker, &state, port, &downstream)
         && let Some(server_name) = detect::server_name(&mut client).await
     {
         downstream = Downstream::new(&worker.shared.outputs.workload, &client, &server_name);
     }
-    ServiceConnection::open(&worker, (&state, scope), port, downstream).await.proxy(&worker, &mut client).await;
+    ServiceConnection::open(&worker, Called { state: &state, scope }, port, downstream)
+        .await
+        .proxy(&worker, &mut client)
+        .await;
 }
 
 /// Returns true if the route of a connection depends on its ClientHello. The server of a port that is declared as TCP may
@@ -196,25 +203,31 @@ pub(crate) async fn proxy_to_endpoint<S>(worker: &Rc<Worker>, target: &EndpointT
 where
     S: Transport,
 {
-    let (began, state) = (Instant::now(), target.state);
-    let (host, hops) = (&state.destination_service(HostScope::Cluster).host, HopRecorder::default());
+    let began = Instant::now();
+    let state = target.state;
+    let host = &state.destination_service(HostScope::Cluster).host;
+    let hops = HopRecorder::default();
     let service = Target::new(state, HostScope::Cluster, None, target.port, &hops);
     let opened = open_direct(worker, &service, target.endpoint, Opening { host, when: OpenWhen::Accepted }).await;
+    // The connection has bypassed the priorities, so it is counted for the local cluster here. A call counts when it is
+    // dropped.
     let local = state.upstream_clusters.iter().find(|upstream| upstream.cluster == worker.shared.config.common.cluster);
     let mut call = Call::connection(worker.number);
     call.cluster = local.map(Arc::as_ref);
     call.set_failed(opened.is_err());
     drop(call);
     let opened = opened.map_err(|detail| (ResponseFlag::UpstreamConnectionFailure, detail));
-    let record = new_record(worker, Some((state, HostScope::Cluster)), target.port, worker.downstream(client));
+    let record =
+        new_record(worker, Some(Called { state, scope: HostScope::Cluster }), target.port, worker.downstream(client));
     ServiceConnection { opened, began, record }.proxy(worker, client).await;
 }
 
 /// Returns the record of a connection that begins.
 pub(crate) fn new_record(worker: &Worker, called: Option<Called<'_>>, port: u16, client: Rc<Downstream>) -> Record {
     let peers = [Arc::clone(&worker.shared.workload_labels), unknown_peer(worker)];
-    let service = called.map_or(&worker.shared.passthrough, |(state, scope)| state.destination_service(scope));
+    let service = called.map_or(&worker.shared.passthrough, |called| called.state.destination_service(called.scope));
     let mut record = Record::new(Reporter::Source, peers, Arc::clone(service), Arc::clone(&worker.shared.no_upstream));
-    (record.details.downstream, record.details.port) = (Some(client), port.into());
+    record.details.downstream = Some(client);
+    record.details.port = port.into();
     record
 }

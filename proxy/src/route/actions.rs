@@ -26,9 +26,10 @@ impl SelectedRoute<'_> {
         is_sampled(delay.percent, fastrand::u32(..)).then_some(delay.duration)
     }
 
-    /// Returns the route's own answer to a request. `None`: the request is forwarded.
+    /// Returns the route's own answer to a request. `None` means that the request is forwarded.
     pub(super) fn answer(&self, head: &RequestHead) -> Option<Outcome> {
-        let (actions, (matched, _)) = (self.actions()?, self.matched?);
+        let actions = self.actions()?;
+        let (matched, _) = self.matched?;
         if let Some(abort) = actions.abort.as_ref().filter(|abort| is_sampled(abort.percent, fastrand::u32(..))) {
             let response = match abort.status {
                 AbortStatus::Http(status) => local_reply(head, status, None, ABORT_TEXT),
@@ -56,11 +57,13 @@ impl SelectedRoute<'_> {
         for (changes, formats) in self.header_changes() {
             headers::change_request(Rc::make_mut(&mut request.head), &changes.request, formats, record);
         }
-        let (Some(actions), Some((matched, _))) = (self.actions(), self.matched) else { return };
+        let Some(actions) = self.actions() else { return };
+        let Some((matched, _)) = self.matched else { return };
         let head = Rc::make_mut(&mut request.head);
         let target =
             matched.rewritten_target(&HeadText::new(head).at(self.worker, self.routing.scheme, self.routing.port));
         if let Some(target) = target {
+            // The new target is only a path, so an authority in the old target has to move to its header first.
             headers::set_authority(head, &String::from(authority(head)));
             head.headers.set("x-envoy-original-path", head.target.path_and_query());
             head.target = Target::new(target.as_bytes());
@@ -69,17 +72,20 @@ impl SelectedRoute<'_> {
             headers::set_authority(head, authority);
         }
         for mirror in actions.mirrors.iter().filter(|mirror| is_sampled(mirror.percent, fastrand::u32(..))) {
-            mirror::send(self.worker, mirror, (self.called, self.routing.port), request);
+            mirror::send(self.worker, mirror, self.called, self.routing.port, request);
         }
     }
 
     /// Changes the response, whoever made it.
     pub(crate) fn change_response(&self, response: &mut Response, record: &mut Record) {
+        // An invalid destination names the status of its requests. A gRPC call keeps its status, because its error is
+        // in the headers.
         if let Some(error) = self.to.and_then(|to| to.error.as_ref())
             && record.flag == Some(ResponseFlag::NoClusterFound)
             && record.protocol != "grpc"
         {
-            (response.status, record.code) = (final_status(error.status), error.status);
+            response.status = final_status(error.status);
+            record.code = error.status;
         }
         for (changes, formats) in self.header_changes() {
             headers::change_response(response, &changes.response, formats, record);

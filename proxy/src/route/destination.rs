@@ -17,7 +17,11 @@ use crate::{
 };
 
 /// The service that a client called, with the scope of the name that it used.
-pub(crate) type Called<'a> = (&'a Arc<ServiceState>, HostScope);
+#[derive(Clone, Copy)]
+pub(crate) struct Called<'a> {
+    pub(crate) state: &'a Arc<ServiceState>,
+    pub(crate) scope: HostScope,
+}
 
 /// Where a request or connection goes.
 pub(crate) struct Destination<'a> {
@@ -34,7 +38,8 @@ pub(crate) type Unroutable = (ResponseFlag, String);
 
 impl<'a> Destination<'a> {
     /// Returns the service itself.
-    pub(crate) fn called((state, named): Called<'a>, port: u16) -> Self {
+    pub(crate) fn called(called: Called<'a>, port: u16) -> Self {
+        let Called { state, scope: named } = called;
         Self { state: Cow::Borrowed(state), named, scope: state.effective_scope(named), subset: None, port }
     }
 
@@ -50,15 +55,17 @@ impl<'a> Destination<'a> {
             return Err(missing(error.reason.clone()));
         }
         let state = match called {
-            Some((state, _)) if state.service.name == to.service => Some(Cow::Borrowed(state)),
+            Some(Called { state, .. }) if state.service.name == to.service => Some(Cow::Borrowed(state)),
             _ => service_of(worker, to).map(Cow::Owned),
         };
         let unknown = || missing(format!("the route leads to {}, which this proxy does not know", to.service));
         let state = state.ok_or_else(unknown)?;
         let port = destination_port(to, &state.service, port).map_err(missing)?;
+        // The destination's own scope comes first, and then that of the name which the client called. At an ingress no
+        // name was called, so the request may reach every cluster that has the service.
         let widest = if state.service.clusterset { HostScope::ClusterSet } else { HostScope::Cluster };
-        let named = to.scope.or(called.map(|(_, scope)| scope)).unwrap_or(widest);
-        let scope = to.scope.or(called.map(|(called, scope)| called.effective_scope(scope))).unwrap_or(widest);
+        let named = to.scope.or(called.map(|called| called.scope)).unwrap_or(widest);
+        let scope = to.scope.or(called.map(|called| called.state.effective_scope(called.scope))).unwrap_or(widest);
         Ok(Self { named, scope: state.effective_scope(scope), state, subset: to.subset.as_deref(), port })
     }
 

@@ -21,22 +21,22 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 static OPEN_COPIES: Semaphore = Semaphore::const_new(256);
 
 /// Starts to send a copy of a request, unless that may switch protocols.
-pub(super) fn send(
-    worker: &Rc<Worker>,
-    mirror: &Mirror,
-    (called, port): (Option<Called<'_>>, u16),
-    request: &mut Request,
-) {
-    let Some(permit) = OPEN_COPIES.try_acquire().ok().filter(|_| !request.head.may_switch()) else { return };
+pub(super) fn send(worker: &Rc<Worker>, mirror: &Mirror, called: Option<Called<'_>>, port: u16, request: &mut Request) {
+    if request.head.may_switch() {
+        return;
+    }
+    let Ok(permit) = OPEN_COPIES.try_acquire() else { return };
     let mut head = Rc::clone(&request.head);
     if mirror.shadow_suffix {
         set_authority(Rc::make_mut(&mut head), &shadow_authority(authority(&request.head)));
     }
     let copy = Request { head, body: tee(&mut request.body), exchange: Exchange::default() };
-    let (worker, to) = (Rc::clone(worker), mirror.destination.clone());
-    let called = called.map(|(state, scope)| (Arc::clone(state), scope));
+    let worker = Rc::clone(worker);
+    let to = mirror.destination.clone();
+    // The copy may outlive the request, so its task owns all that it needs.
+    let called = called.map(|called| (Arc::clone(called.state), called.scope));
     tokio::task::spawn_local(tokio::time::timeout(TIMEOUT, async move {
-        let called = called.as_ref().map(|(state, scope)| (state, *scope));
+        let called = called.as_ref().map(|(state, scope)| Called { state, scope: *scope });
         let Ok(destination) = Destination::resolve(&worker, &to, called, port) else { return };
         let hops = HopRecorder::default();
         let mut outcome = forward(&worker, &Target { is_mirror: true, ..destination.target(&hops) }, copy).await;

@@ -5,7 +5,7 @@ use std::{borrow::Cow, rc::Rc, sync::Arc};
 use isthmus_core::name::HostScope;
 use isthmus_http::Request;
 
-use super::{RequestInfo, Routing, SelectedRoute};
+use super::{RequestInfo, Routing, SelectedRoute, destination::Called};
 use crate::{
     forward::{HopRecorder, Outcome},
     snapshot::ServiceState,
@@ -31,7 +31,7 @@ pub(crate) async fn route_request(
     let info = RequestInfo::new(&request);
     let (mut record, _) = info.record(worker, state.destination_service(scope), &worker.shared.no_upstream);
     let routing = Routing { tables: &[&state.routes], port, scheme: "http", client: None, claims: None };
-    let route = SelectedRoute::new(worker, routing, Some((state, scope)), &request.head);
+    let route = SelectedRoute::new(worker, routing, Some(Called { state, scope }), &request.head);
     route.describe(&mut record);
     RouteOutcome { outcome: route.serve(request, &record, hops).await, route: record.route }
 }

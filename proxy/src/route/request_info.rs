@@ -33,28 +33,42 @@ pub(crate) struct RequestInfo {
 impl RequestInfo {
     pub(crate) fn new(request: &Request) -> Self {
         let headers = &request.head.headers;
-        let (protocol, received) = (head::protocol(headers), head::content_length(headers));
+        let protocol = head::protocol(headers);
+        let received = head::content_length(headers);
         let measurement = Measurement { began: Instant::now(), received: None };
-        let (downstream, trace, decisions, denial) = Default::default();
-        Self { head: Head::new(&request.head), protocol, received, measurement, downstream, trace, decisions, denial }
+
+        Self {
+            head: Head::new(&request.head),
+            protocol,
+            received,
+            measurement,
+            downstream: None,
+            trace: None,
+            decisions: None,
+            denial: None,
+        }
     }
 
     /// Starts to trace and measure the request of a client.
     pub(crate) fn begin(worker: &Worker, downstream: Rc<Downstream>, request: &mut Request) -> Self {
         if request.head.headers.contains(ORIGINAL_PROTOCOL) {
-            // Only sidecars say this.
+            // Only a sidecar may set this header, so that of a client is removed.
             Rc::make_mut(&mut request.head).headers.remove(ORIGINAL_PROTOCOL);
         }
         let trace = worker.telemetry.borrow_mut().log.start(Reporter::Source, &mut request.head);
         let mut info = Self { downstream: Some(downstream), trace, ..Self::new(request) };
         let body = std::mem::replace(&mut request.body, Body::empty());
-        (request.body, info.measurement.received) = count_request(worker, Reporter::Source, body, info.protocol);
+        let (body, received) = count_request(worker, Reporter::Source, body, info.protocol);
+        request.body = body;
+        info.measurement.received = received;
         info
     }
 
     /// Returns a record for the security checks of an ingress. The final record shares their decisions.
     pub(crate) fn record_of_checks(&mut self, worker: &Worker) -> Record {
-        let (head, downstream, trace) = (self.head.clone(), self.downstream.clone(), self.trace.clone());
+        let head = self.head.clone();
+        let downstream = self.downstream.clone();
+        let trace = self.trace.clone();
         let decisions = Some(Rc::clone(self.decisions.get_or_insert_default()));
         let measurement = Measurement { received: None, ..self.measurement };
         let copy = Self { head, measurement, downstream, trace, decisions, denial: None, ..*self };
@@ -70,7 +84,8 @@ impl RequestInfo {
     ) -> (Record, Measurement) {
         let peers = [Arc::clone(&worker.shared.workload_labels), unknown_peer(worker)];
         let mut record = Record::new(Reporter::Source, peers, Arc::clone(destination_service), Arc::clone(upstream));
-        (record.details.downstream, record.details.trace) = (self.downstream, self.trace);
+        record.details.downstream = self.downstream;
+        record.details.trace = self.trace;
         record.details.decisions = self.decisions;
         (record.with_request(self.head, self.protocol, self.received), self.measurement)
     }

@@ -43,7 +43,7 @@ pub(super) enum Winner {
 /// Where the hedges of one attempt can go.
 struct Destinations<'a> {
     first: &'a RemoteAttempt<'a>,
-    /// The priority of the first attempt. `None`: it has failed a hedge.
+    /// The priority of the first attempt. It is `None` once a hedge to that priority has failed.
     own: Option<usize>,
     others: PriorityOrder<'a>,
     /// True if the cluster of the first attempt was out of reach a moment ago.
@@ -124,6 +124,7 @@ impl Attempts<'_> {
         order: &PriorityOrder<'_>,
     ) -> Winner {
         let mut others = order.fork();
+        // A route without retries is hedged only once the tunnel is suspect.
         others.moves_when_overdue &= self.target.retries.attempts > 0;
         let destinations = Destinations {
             first,
@@ -133,6 +134,8 @@ impl Attempts<'_> {
             unavailable: vec![],
             admission: None,
         };
+        // A hedge overwrites what the records know of the first attempt, so that is saved in case the first attempt
+        // wins.
         let upstream_cluster = self.call.cluster;
         let details = self.target.details.map(|details| (details, details.last_attempt()));
         let trace = self.target.trace().map(|trace| (trace, trace.select_attempt(None)));
@@ -140,8 +143,8 @@ impl Attempts<'_> {
         let has_first_won = matches!(winner, Winner::First(_));
         if let Some((trace, spans_of_first)) = trace {
             let spans_of_hedge = trace.select_attempt(spans_of_first);
-            let [won, lost] =
-                if has_first_won { [spans_of_first, spans_of_hedge] } else { [spans_of_hedge, spans_of_first] };
+            let won = if has_first_won { spans_of_first } else { spans_of_hedge };
+            let lost = if has_first_won { spans_of_hedge } else { spans_of_first };
             trace.select_attempt(lost);
             trace.fail_attempt(CANCELLED);
             trace.select_attempt(won);

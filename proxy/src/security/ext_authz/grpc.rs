@@ -48,7 +48,7 @@ pub(super) async fn ask(
     headers.append("grpc-timeout", format!("{}m", authorizer.timeout().as_millis().min(MAX_TIMEOUT_MS)).as_bytes());
     let (host, port) = authorizer.address();
     let host = host.to_owned();
-    let answer = exchange(worker, authorizer, move || post((&host, port), PATH, GRPC, headers.clone(), &body)).await;
+    let answer = exchange(worker, authorizer, move || post(&host, port, PATH, GRPC, headers.clone(), &body)).await;
     answer.and_then(verdict).unwrap_or_else(Verdict::failed)
 }
 

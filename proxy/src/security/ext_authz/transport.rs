@@ -24,7 +24,7 @@ pub(super) async fn exchange(
     let (host, port) = authorizer.address();
     let (worker, host) = (Rc::clone(worker), host.to_owned());
     let mut calling = Box::pin(async move {
-        let (mut response, _guard) = request::send(&worker, (&host, port), request).await?;
+        let (mut response, _guard) = request::send(&worker, &host, port, request).await?;
         let start = buffer::read(&mut response.body, MAX_RESPONSE).await.map_err(|error| error.to_string())?;
         Ok((response, start))
     });
