@@ -36,6 +36,7 @@ use self::{
     http::proxy_http,
 };
 use crate::{
+    refusal_reason::RefusalReason,
     security::{Client, Proof, Reason},
     telemetry::details::Downstream,
     upstream::{
@@ -52,8 +53,6 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// so that message has to outlive an outage of the link between two clusters, as all later bytes do.
 const CLIENT_FINISHED_TIMEOUT: Duration = Duration::from_secs(70);
 
-/// Why a connection is closed, as a label of the metrics.
-type Refusal = &'static str;
 /// The mutual TLS of an inner connection.
 type Session = TlsStream<ReadAhead<TcpStream>>;
 
@@ -67,7 +66,7 @@ pub(crate) async fn serve(worker: Rc<Worker>, acceptor: TlsAcceptor, handshake_s
         // The client's sidecar has waited for its first bytes already.
         Ok((InnerProtocol::Tcp, caller, stream)) => serve_bytes(worker, caller, stream, Duration::ZERO).await,
         Ok((_, caller, stream)) => proxy_http(worker, caller, stream).await,
-        Err(reason) => worker.telemetry.borrow().metrics.refused.with_label_values(&["inbound", reason]).inc(),
+        Err(reason) => reason.count(&worker, "inbound"),
     }
 }
 
@@ -97,7 +96,7 @@ async fn serve_tls(worker: Rc<Worker>, mut caller: Caller, mut stream: Box<dyn T
     confirm(&mut stream).await;
     match port_tls::terminate(&worker, &mut caller, stream).await {
         Ok(stream) => serve_bytes(worker, caller, stream, Duration::ZERO).await,
-        Err(reason) => worker.telemetry.borrow().metrics.refused.with_label_values(&["inbound", reason]).inc(),
+        Err(reason) => reason.count(&worker, "inbound"),
     }
 }
 
@@ -106,8 +105,8 @@ async fn handshake(
     acceptor: TlsAcceptor,
     slots: &Slots,
     stream: TcpStream,
-) -> Result<Session, Refusal> {
-    let client = stream.peer_addr().or(Err("half_open"))?;
+) -> Result<Session, RefusalReason> {
+    let client = stream.peer_addr().or(Err(RefusalReason::HalfOpen))?;
     let slot = slots.acquire(client.ip());
     // Until the handshake is complete, the client's sidecar can still try another endpoint.
     let client_hello = async {
@@ -122,7 +121,7 @@ async fn handshake(
             Err(error) => Ok(Err(error)),
         }
     };
-    match slot.unless_evicted(Box::pin(accepting)).await.ok_or("displaced")? {
+    match slot.unless_evicted(Box::pin(accepting)).await.ok_or(RefusalReason::Displaced)? {
         Ok(Ok(mut stream)) => {
             stream.get_mut().1.set_buffer_limit(Some(TLS_SEND_BUFFER));
             Ok(stream)
@@ -134,19 +133,19 @@ async fn handshake(
                 worker.shared.refusals.record(client.ip(), &reason);
             }
             tracing::debug!(reason = tls::explain(&error), "an inbound connection is refused: its handshake failed");
-            Err("handshake")
+            Err(RefusalReason::Handshake)
         }
-        Err(_) if *worker.shared.configured.borrow() => Err("half_open"),
-        Err(_) => Err(Reason::NotReady.label()),
+        Err(_) if *worker.shared.configured.borrow() => Err(RefusalReason::HalfOpen),
+        Err(_) => Err(RefusalReason::Security(Reason::NotReady)),
     }
 }
 
 /// Finds out who calls which port of the application. The stream is boxed, because each step that serves it would
 /// otherwise reserve room for its TLS state.
-fn identify(worker: &Worker, stream: Session) -> Result<(InnerProtocol, Caller, Box<dyn Transport>), Refusal> {
-    let (protocol, id, service, port) = parse_handshake(&stream).ok_or("unnamed")?;
-    let address = stream.get_ref().0.get_ref().peer_addr().or(Err("half_open"))?.ip();
-    let client = Rc::new(verified_client(worker, &stream, &id, &service).ok_or("unnamed")?);
+fn identify(worker: &Worker, stream: Session) -> Result<(InnerProtocol, Caller, Box<dyn Transport>), RefusalReason> {
+    let (protocol, id, service, port) = parse_handshake(&stream).ok_or(RefusalReason::Unnamed)?;
+    let address = stream.get_ref().0.get_ref().peer_addr().or(Err(RefusalReason::HalfOpen))?.ip();
+    let client = Rc::new(verified_client(worker, &stream, &id, &service).ok_or(RefusalReason::Unnamed)?);
     let generation = Cell::new(worker.shared.snapshot.load().generation);
     let application = application_of_service(worker, &client, (&service, port), address);
     // A client may learn later than this sidecar that the workload has left the service. It cannot retry a request whose
@@ -155,7 +154,7 @@ fn identify(worker: &Worker, stream: Session) -> Result<(InnerProtocol, Caller, 
     let Some(application) = application.filter(|application| application.is_endpoint || is_http) else {
         tracing::debug!(%service, port, "an inbound connection is refused: this workload does not offer the service");
         worker.shared.refusals.record(&id, &format!("{service}:{port} is not offered to this client here"));
-        return Err("not_offered");
+        return Err(RefusalReason::NotOffered);
     };
     let connector = &worker.shared.connector;
     let (stream, preface) = PrefacedStream::new(stream, connector.metadata(), Kind::Metadata, |_| Ok(()));

@@ -24,6 +24,7 @@ use crate::{
     detect,
     forward::tcp::OpenWhen,
     outbound::stream::{self, ServiceConnection},
+    refusal_reason::RefusalReason,
     security::{self, Arrival, Client},
     telemetry::details::Downstream,
     tls_transport::TlsTransport,
@@ -32,9 +33,6 @@ use crate::{
 
 /// Limit for the header of the PROXY protocol and the TLS handshake together.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Why a connection is closed, as a label of the metrics.
-type Reason = &'static str;
 
 /// A connection that has its server.
 struct Accepted {
@@ -50,16 +48,22 @@ struct Accepted {
 pub(crate) async fn serve(worker: Rc<Worker>, address: Address, slot: Slot, client: TcpStream) {
     let slot = Rc::new(slot);
     let served = slot.unless_evicted(serve_client(&worker, address, &slot, client)).await;
-    if let Err(reason) = served.unwrap_or(Err("displaced")) {
-        worker.telemetry.borrow().metrics.refused.with_label_values(&["ingress", reason]).inc();
+    if let Err(reason) = served.unwrap_or(Err(RefusalReason::Displaced)) {
+        reason.count(&worker, "ingress");
     }
 }
 
-async fn serve_client(worker: &Rc<Worker>, address: Address, slot: &Rc<Slot>, client: TcpStream) -> Result<(), Reason> {
-    let (source, destination) = client.peer_addr().ok().zip(client.local_addr().ok()).ok_or("half_open")?;
+async fn serve_client(
+    worker: &Rc<Worker>,
+    address: Address,
+    slot: &Rc<Slot>,
+    client: TcpStream,
+) -> Result<(), RefusalReason> {
+    let (source, destination) = client.peer_addr().ok().zip(client.local_addr().ok()).ok_or(RefusalReason::HalfOpen)?;
     // On the heap, because the task of a connection keeps its largest size.
     let accepting = Box::pin(tokio::time::timeout(HANDSHAKE_TIMEOUT, accept(worker, address, client)));
-    let Accepted { mut stream, peer, server_name, session, streams } = accepting.await.or(Err("half_open"))??;
+    let Accepted { mut stream, peer, server_name, session, streams } =
+        accepting.await.or(Err(RefusalReason::HalfOpen))??;
     let mut downstream = Downstream::new(&worker.shared.outputs.workload, &stream, &server_name);
     if let Some(downstream) = Rc::get_mut(&mut downstream) {
         downstream.remote = peer.to_string();
@@ -98,10 +102,10 @@ async fn proxy_tcp(
     connection.proxy_until(worker, client, permit.terminated()).await;
 }
 
-async fn accept(worker: &Worker, address: Address, client: TcpStream) -> Result<Accepted, Reason> {
+async fn accept(worker: &Worker, address: Address, client: TcpStream) -> Result<Accepted, RefusalReason> {
     let table = worker.shared.servers.table.load_full();
-    let port = table.ports.get(&address).ok_or("no_server")?;
-    let mut peer = client.peer_addr().or(Err("half_open"))?;
+    let port = table.ports.get(&address).ok_or(RefusalReason::NoServer)?;
+    let mut peer = client.peer_addr().or(Err(RefusalReason::HalfOpen))?;
     let mut client = Rewind::new(client);
     if table.settings.topology.proxy_protocol.is_some() {
         peer = read_proxy_header(&mut client).await?.unwrap_or(peer);
@@ -114,32 +118,32 @@ async fn accept(worker: &Worker, address: Address, client: TcpStream) -> Result<
     if port.listener.protocol == Protocol::Http {
         return Ok(accepted);
     }
-    let (index, server) = port.listener.server(&accepted.server_name).ok_or("no_server")?;
+    let (index, server) = port.listener.server(&accepted.server_name).ok_or(RefusalReason::NoServer)?;
     accepted.streams = server.streams.clone().map(|routes| (server.port, routes));
     if matches!(server.tls, ServerTls::None | ServerTls::Passthrough) {
         return Ok(accepted);
     }
-    let acceptor = port.acceptor(index).ok_or("no_certificate")?;
+    let acceptor = port.acceptor(index).ok_or(RefusalReason::NoCertificate)?;
     let stream = TlsAcceptor::from(Arc::clone(&acceptor.config))
         .accept(ReadAhead::new(accepted.stream))
         .await
         .map_err(|error| {
             tracing::debug!(%peer, reason = tls::explain(&error), "a TLS handshake failed");
-            "handshake"
+            RefusalReason::Handshake
         })?;
     let session = Session::new(&server.tls, acceptor, stream.get_ref().1.peer_certificates().unwrap_or_default());
     Ok(Accepted { stream: Box::new(TlsTransport::of_client(stream)), session: Some(session), ..accepted })
 }
 
 /// Takes the header from the connection, and returns the client that it names.
-async fn read_proxy_header(stream: &mut Rewind<TcpStream>) -> Result<Option<SocketAddr>, Reason> {
+async fn read_proxy_header(stream: &mut Rewind<TcpStream>) -> Result<Option<SocketAddr>, RefusalReason> {
     loop {
         match proxy_protocol::parse(stream.buffer()) {
             Header::Incomplete if stream.fill().await.is_ok_and(|count| count > 0) => {}
-            Header::Incomplete => return Err("half_open"),
-            Header::Invalid => return Err("proxy_protocol"),
+            Header::Incomplete => return Err(RefusalReason::HalfOpen),
+            Header::Invalid => return Err(RefusalReason::ProxyProtocol),
             Header::Complete { length, client } => {
-                return stream.read_exact(&mut vec![0; length]).await.map(|_| client).or(Err("half_open"));
+                return stream.read_exact(&mut vec![0; length]).await.map(|_| client).or(Err(RefusalReason::HalfOpen));
             }
         }
     }

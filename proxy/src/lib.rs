@@ -68,6 +68,7 @@ mod listeners;
 mod local_reply;
 mod outbound;
 mod policies;
+mod refusal_reason;
 mod response;
 mod route;
 mod run;

@@ -8,6 +8,7 @@ use tokio_rustls::TlsAcceptor;
 
 use super::Caller;
 use crate::{
+    refusal_reason::RefusalReason,
     servers::{ClientCertificate, Handshake},
     tls_transport::TlsTransport,
     worker::Worker,
@@ -21,20 +22,22 @@ pub(super) fn is_required(worker: &Worker, caller: &Caller) -> bool {
     worker.shared.servers.table.load().inbound_tls(caller.application.borrow().address.port()).is_some()
 }
 
-/// Returns the decrypted connection. The error is a label of the metrics.
+/// Returns the decrypted connection.
 pub(super) async fn terminate(
     worker: &Worker,
     caller: &mut Caller,
     client: Box<dyn Transport>,
-) -> Result<Box<dyn Transport>, &'static str> {
+) -> Result<Box<dyn Transport>, RefusalReason> {
     let port = caller.application.borrow().address.port();
     let acceptor = worker.shared.servers.table.load().inbound_tls(port).and_then(|port| port.acceptor.clone());
-    let acceptor = acceptor.ok_or("no_certificate")?;
+    let acceptor = acceptor.ok_or(RefusalReason::NoCertificate)?;
     let accepting = TlsAcceptor::from(Arc::clone(&acceptor.config)).accept(ReadAhead::new(client));
-    let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, accepting).await.or(Err("half_open"))?.map_err(|error| {
-        tracing::debug!(client = %caller.client, port, reason = tls::explain(&error), "a TLS handshake failed");
-        "handshake"
-    })?;
+    let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, accepting).await.or(Err(RefusalReason::HalfOpen))?.map_err(
+        |error| {
+            tracing::debug!(client = %caller.client, port, reason = tls::explain(&error), "a TLS handshake failed");
+            RefusalReason::Handshake
+        },
+    )?;
     let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
     caller.port_certificate =
         chain.first().and_then(|leaf| ClientCertificate::parse(leaf)).map(|leaf| leaf.forwarded());

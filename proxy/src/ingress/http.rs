@@ -29,6 +29,7 @@ use crate::{
     forward::Outcome,
     http_server::{IDLE_TIMEOUT, drain_announced, serve_http},
     outbound,
+    refusal_reason::RefusalReason,
     response::Pending,
     route::{RequestInfo, Routing},
     security::{self, Arrival, Permit},
@@ -91,10 +92,10 @@ impl Connection {
         Rc::new(Self { worker, address, peer, arrival, downstream, session, slot, requests: Cell::new(0) })
     }
 
-    pub(super) async fn serve(self: Rc<Self>, stream: Box<dyn Transport>) -> Result<(), &'static str> {
+    pub(super) async fn serve(self: Rc<Self>, stream: Box<dyn Transport>) -> Result<(), RefusalReason> {
         // The sidecar of a client whose certificate is revoked must connect again, with its new one.
         let permit = self.peer.is_of_mesh.then(|| security::admit_http_connection(&self.worker, self.arrival.clone()));
-        let permit = permit.transpose().map_err(security::Reason::label)?;
+        let permit = permit.transpose().map_err(RefusalReason::Security)?;
         let terminated = OptionFuture::from(permit.as_ref().map(Permit::terminated));
         let shutdown = async {
             tokio::select! {
@@ -110,7 +111,7 @@ impl Connection {
             () = serve_http(stream, IngressService(Rc::clone(&self)), shutdown) => Ok(()),
             Some(()) = terminated => Ok(()),
             // This branch matches only if no request has begun by then. Otherwise the other branches go on.
-            0 = requests_in_time => Err("half_open"),
+            0 = requests_in_time => Err(RefusalReason::HalfOpen),
         }
     }
 

@@ -11,6 +11,7 @@ use crate::{
     config::Config,
     error::Error,
     http_server::{drain_announced, serve_http},
+    refusal_reason::RefusalReason,
     worker::Worker,
 };
 
@@ -58,7 +59,7 @@ pub(super) fn refuse(worker: &Worker, stream: &TcpStream) {
 }
 
 fn count(worker: &Worker) {
-    worker.telemetry.borrow().metrics.refused.with_label_values(&["outbound", "other_user"]).inc();
+    RefusalReason::OtherUser.count(worker, "outbound");
 }
 
 /// Counts a refused connection, and answers its requests with the reason.

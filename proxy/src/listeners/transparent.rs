@@ -19,6 +19,7 @@ use crate::{
     error::Error,
     inbound,
     outbound::stream::{self, EndpointTarget},
+    refusal_reason::RefusalReason,
     snapshot::Destination,
     telemetry::details::redirected_from,
     worker::Worker,
@@ -60,9 +61,9 @@ async fn serve_inbound(
 ) {
     match original_destination(&stream, mode) {
         Ok(to) if to.port() == ports::INBOUND => inbound::serve(worker, acceptor, handshake_slots, stream).await,
-        Ok(to) if ports::SIDECAR.contains(&to.port()) => refuse(&worker, &stream, "inbound", "own_port"),
+        Ok(to) if ports::SIDECAR.contains(&to.port()) => refuse(&worker, &stream, "inbound", RefusalReason::OwnPort),
         Ok(to) => inbound::serve_plaintext(worker, stream, to, SERVER_FIRST_TIMEOUT).await,
-        Err(_) => refuse(&worker, &stream, "inbound", "half_open"),
+        Err(_) => refuse(&worker, &stream, "inbound", RefusalReason::HalfOpen),
     }
 }
 
@@ -71,8 +72,8 @@ fn original_destination(stream: &TcpStream, mode: InterceptionMode) -> io::Resul
     if mode == InterceptionMode::Tproxy { stream.local_addr() } else { redirected_from(stream) }
 }
 
-fn refuse(worker: &Worker, stream: &TcpStream, port: &str, reason: &str) {
-    worker.telemetry.borrow().metrics.refused.with_label_values(&[port, reason]).inc();
+fn refuse(worker: &Worker, stream: &TcpStream, port: &str, reason: RefusalReason) {
+    reason.count(worker, port);
     // As if no server listened, and not as if it had closed in order.
     stream.reset();
 }
@@ -83,7 +84,7 @@ async fn serve_outbound(worker: Rc<Worker>, client: TcpStream) {
     };
     if to == local {
         // The client connected to the sidecar itself. Passing that through would redirect it here in a loop.
-        return refuse(&worker, &client, "outbound", "loop");
+        return refuse(&worker, &client, "outbound", RefusalReason::Loop);
     }
     let destination = worker.shared.snapshot.load().resolve(to);
     match destination {
@@ -95,7 +96,7 @@ async fn serve_outbound(worker: Rc<Worker>, client: TcpStream) {
             let mut client = client;
             stream::proxy_to_endpoint(&worker, &target, &mut client).await;
         }
-        Destination::Unassigned => refuse(&worker, &client, "outbound", "unknown_address"),
+        Destination::Unassigned => refuse(&worker, &client, "outbound", RefusalReason::UnknownAddress),
         Destination::Passthrough => {
             let downstream = worker.downstream(&client);
             external::pass_through(&worker, client, to, downstream).await;
