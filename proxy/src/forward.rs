@@ -15,7 +15,7 @@
 //! | `stream_opener` | opens inner connections through a local gateway |
 //! | `prewarm`, `wait_for_path` | a connection to the fallback cluster; a short wait if no cluster can be reached |
 //! | `attempt_error`, `outcome`, `refusal` | what failed, the result, and its text |
-//! | `hop` | the steps that `isthmus trace` prints |
+//! | `hop`, `debug_log` | the steps that `isthmus trace` prints, and the events at level `debug` |
 
 mod acquire;
 mod affinity;
@@ -23,6 +23,7 @@ mod attempt_error;
 mod attempts;
 mod candidates;
 mod connect;
+mod debug_log;
 mod external;
 mod hop;
 mod local;

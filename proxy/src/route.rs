@@ -21,7 +21,7 @@ use isthmus_core::{
 };
 use isthmus_http::{Body, Request, RequestHead};
 
-use self::destination::{Called, Destination, Unroutable};
+use self::destination::{Called, Destination, Unroutable, log_route};
 pub(crate) use self::{own_request::route_request, request_info::RequestInfo};
 use crate::{
     body::deadline,
@@ -111,6 +111,8 @@ impl<'a> SelectedRoute<'a> {
             (.., Some(called)) => Ok(Destination::called(called, port)),
             (.., None) => not_found("no route matches".into()),
         };
+        let name = || Some(matched.map_or("default".into(), |(matched, _)| matched.name()));
+        log_route("request", name, &destination);
         Self { worker, routing, called, matched, to, destination, cors }
     }
 

@@ -17,11 +17,11 @@ use self::hedging::Winner;
 use super::{
     Candidates, Outcome, OutgoingRequest, PriorityOrder, RateLimited, Silence, Target, TriedUpstreams,
     attempt_error::AttemptError,
-    local,
+    debug_log, local,
     order::Turn,
     prewarm,
     remote::RemoteAttempt,
-    retry_state::{RetryState, end_of, sidecar_failure},
+    retry_state::{NoRetry, RetryState, end_of, sidecar_failure},
     wait_for_path::path_recovers,
 };
 use crate::{
@@ -263,7 +263,10 @@ impl<'a> Attempts<'a> {
         };
         match winner {
             Winner::First(result) => ControlFlow::Continue(attempt.finish(result, tried)),
-            Winner::Hedge(outcome) => ControlFlow::Break(Tried::Final(*outcome)),
+            Winner::Hedge(outcome) => {
+                attempt.log_cancelled();
+                ControlFlow::Break(Tried::Final(*outcome))
+            }
         }
     }
 
@@ -289,7 +292,12 @@ impl<'a> Attempts<'a> {
                 error.end()
             }
         };
-        if let Some(retry) = end.and_then(|end| self.retry_state.after(target, request, end, self.is_safe)) {
+        let decision = match end {
+            Some(end) => self.retry_state.after(target, request, end, self.is_safe),
+            None => Err(NoRetry::NeverRetried),
+        };
+        debug_log::retry(target, self.retry_state.attempts, end, decision);
+        if let Ok(retry) = decision {
             match result {
                 Ok(outcome) => self.keep(outcome),
                 Err(error) => self.last_error = Some(error),

@@ -8,6 +8,7 @@ use super::{
     Candidates, Connecting, Hop, Outcome, OutgoingRequest, Target, TriedUpstreams,
     attempt_error::{AttemptError, AttemptResult},
     connect::pool_key,
+    debug_log,
     external::{server_of, speaks_http2},
     remote::original_protocol,
 };
@@ -50,6 +51,7 @@ pub(super) async fn attempt(
             .with_duration_since(began)
             .with_result(result.as_ref().err().map(|error| error.detail.as_str()))
     });
+    debug_log::attempt(target, &worker.shared.config.common.cluster, &stats.upstream, &result);
     target.observe_attempt(stats, None, &result);
     let (response, peer) = result?;
     Ok(Outcome::success(response, peer, Arc::clone(&stats.upstream), Box::new(guard)))

@@ -14,6 +14,7 @@ use isthmus_wire::tunnel::{Accept, Reason};
 use super::{
     Candidates, Hop, Outcome, OutgoingRequest, PriorityOrder, Silence, Target, TriedUpstreams, acquire,
     attempt_error::{AttemptError, AttemptResult},
+    debug_log,
     external::speaks_http2,
 };
 use crate::{
@@ -92,6 +93,7 @@ impl<'a> RemoteAttempt<'a> {
         };
         let hop = || Hop::new("gateway", cluster.to_string(), "").with_duration_since(began).with_error(&error);
         target.hops.record(hop);
+        debug_log::attempt_without_stream(target, cluster, &error);
         let silence = Silence::of(&error, began.elapsed(), target);
         let error =
             AttemptError { silence, ..AttemptError::unsent(connect_flag(&error), format!("{cluster}: {error}")) };
@@ -143,6 +145,7 @@ impl<'a> RemoteAttempt<'a> {
         // A timeout on a silent tunnel says nothing about the endpoint.
         let is_excused = is_path_lost || error.is_some() && self.path_state() >= PathState::Overdue;
         let Self { worker, target, cluster, connection, guard, .. } = self;
+        debug_log::attempt(target, cluster, &connection.endpoint_stats.upstream, &result);
         record_load(worker, target, cluster, error);
         if is_path_lost {
             tried.lost_gateways.push(connection.accept.gateway.clone());
@@ -157,6 +160,16 @@ impl<'a> RemoteAttempt<'a> {
             worker.remote_pool.release_endpoint(&target.state.service.name, &connection.endpoint_stats);
         }
         Ok(Outcome::success(response, peer, Arc::clone(&connection.endpoint_stats.upstream), Box::new(guard)))
+    }
+
+    /// Logs that a hedge was answered first.
+    pub(super) fn log_cancelled(&self) {
+        debug_log::attempt_with_result(
+            self.target,
+            self.cluster,
+            &self.connection.endpoint_stats.upstream,
+            "cancelled",
+        );
     }
 
     fn record_hop(&self, error: Option<&str>) {

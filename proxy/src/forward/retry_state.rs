@@ -11,7 +11,7 @@ use isthmus_core::{
 };
 use isthmus_http::{Headers, Response};
 
-use super::{OutgoingRequest, Target};
+use super::{OutgoingRequest, Target, debug_log};
 use crate::{
     clock::now,
     response::RESPONSE_FLAGS,
@@ -20,6 +20,21 @@ use crate::{
 
 /// Attempts of one request beyond its route's retries, including those that sent nothing.
 const MAX_FREE_ATTEMPTS: u32 = 10;
+
+/// Why the result of an attempt goes to the client.
+#[derive(Clone, Copy)]
+pub(super) enum NoRetry {
+    /// No policy retries this error: the client has left, or a limit of this proxy refused the attempt.
+    NeverRetried,
+    NotInPolicy,
+    BodyNotKept,
+    ClientHalfClosed,
+    /// The request has used [`MAX_FREE_ATTEMPTS`] as well as its route's retries.
+    TooManyAttempts,
+    RouteLimit,
+    Budget,
+    CircuitBreaker,
+}
 
 /// The retries of one request so far.
 #[derive(Default)]
@@ -39,41 +54,56 @@ pub(super) struct RetryState {
 }
 
 impl RetryState {
-    /// Returns the kind of the next attempt. `None` means that the result goes to the client.
+    /// Returns the kind of the next attempt, or the reason why there is none.
     pub(super) fn after(
         &mut self,
         target: &Target<'_>,
         request: &OutgoingRequest,
         end: AttemptEnd,
         is_safe: bool,
-    ) -> Option<Retry> {
+    ) -> Result<Retry, NoRetry> {
         let retries = target.retries;
-        let retry = retry::decide(retries, end, is_safe)?;
-        // A client that has closed its half may have left.
-        let can_send =
-            request.body.is_whole() && (end == AttemptEnd::Undelivered || !request.exchange.is_half_closed());
-        if !can_send || !self.has_attempts_left(retries) {
-            return None;
+        let retry = retry::decide(retries, end, is_safe).ok_or(NoRetry::NotInPolicy)?;
+        if !request.body.is_whole() {
+            return Err(NoRetry::BodyNotKept);
+        }
+        // A client that has closed its half may have left, so its request is not processed a second time.
+        if end != AttemptEnd::Undelivered && request.exchange.is_half_closed() {
+            return Err(NoRetry::ClientHalfClosed);
+        }
+        if !self.has_attempts_left(retries) {
+            return Err(NoRetry::TooManyAttempts);
         }
         self.last = Some(end);
         if retry == Retry::Free {
-            return Some(retry);
+            return Ok(retry);
         }
-        // The connection that broke may have been an idle one, which no route's policy is about.
-        if self.counted >= retries.attempts.max(u32::from(end == AttemptEnd::Reset)) {
+        // A reset gets one retry even on a route without retries. The connection that broke may have been an idle one,
+        // which no route's policy is about.
+        let min_retries = u32::from(end == AttemptEnd::Reset);
+        if self.counted >= retries.attempts.max(min_retries) {
             self.denial = (self.counted > 0).then_some(ResponseFlag::UpstreamRetryLimitExceeded);
-            return None;
+            return Err(NoRetry::RouteLimit);
         }
+        // The `retryBudget` of a DestinationRule replaces the budget of the mesh.
         let uses_mesh_budget = retry == Retry::Elsewhere && target.policy.retry_budget.is_none();
-        if uses_mesh_budget && (target.is_mirror || !target.state.retry_budget.lock().withdraw(now()))
-            || !self.admit(target)
-        {
-            return None;
+        if uses_mesh_budget {
+            // A mirrored copy adds nothing to the budget, so it may take nothing from it.
+            if target.is_mirror {
+                return Err(NoRetry::Budget);
+            }
+            let is_within_budget = target.state.retry_budget.lock().withdraw(now());
+            if !is_within_budget {
+                return Err(NoRetry::Budget);
+            }
+        }
+        if !self.admit(target) {
+            return Err(NoRetry::CircuitBreaker);
         }
         if retry == Retry::Requested || retries.backoff.is_some() {
             self.back_off(retries);
         }
-        Some(retry)
+        Ok(retry)
     }
 
     /// Returns true if upstreams are tried again, now that each has failed.
@@ -84,6 +114,7 @@ impl RetryState {
             end => end.is_some(),
         };
         self.back_off(target.retries);
+        debug_log::next_round(target, self.attempts, is_granted);
         is_granted
     }
 
@@ -97,6 +128,7 @@ impl RetryState {
     }
 
     fn admit(&mut self, target: &Target<'_>) -> bool {
+        // The previous retry has ended, and must not count against the limit for this one.
         self.in_flight = None;
         let Ok(in_flight) = target.breaker.map(CircuitBreaker::admit_retry).transpose() else {
             self.denial = Some(ResponseFlag::UpstreamOverflow);

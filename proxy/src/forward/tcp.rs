@@ -18,7 +18,7 @@ use isthmus_http::{Rewind, Transport};
 use crate::{
     forward::{
         ALL_EJECTED, Affinity, Candidates, Connecting, PriorityOrder, RateLimited, Silence, StreamOpener, Target,
-        TriedUpstreams, choose_priority, no_usable_endpoint, server_of,
+        TriedUpstreams, choose_priority, debug_log, no_usable_endpoint, server_of,
     },
     response::Guard,
     snapshot::Priorities,
@@ -143,6 +143,9 @@ async fn try_priorities(
                     reason = order.wait_to_leave(cluster) => Err(reason),
                     opened = open_remote(worker, &candidates, cluster, &order, opening) => opened,
                 };
+                if let Err(error) = &opened {
+                    debug_log::attempt_without_stream(target, cluster, error);
+                }
                 silence = opened.as_ref().err().and_then(|error| Silence::of(error, began.elapsed(), target));
                 Some(opened.map_err(|error| format!("{cluster}: {error}")))
             }
@@ -213,6 +216,8 @@ pub(crate) async fn open_direct(
     let connected =
         Connecting::new(worker, target, endpoint, opening.host).with_server(server).connect(InnerProtocol::Tcp).await;
     target.observe(stats, None, if connected.is_ok() { RequestResult::Success } else { RequestResult::NoResponse });
+    let result = if connected.is_ok() { "connected" } else { "not connected" };
+    debug_log::attempt_with_result(target, &worker.shared.config.common.cluster, &stats.upstream, result);
     let (stream, peer) = connected?;
     let stream = Rewind::new(expiring(stream, target.policy.connection_pool.as_deref()));
     let opened = OpenedStream { stream, peer, upstream: Arc::clone(&stats.upstream), guard: Some(Box::new(guard)) };
@@ -258,6 +263,7 @@ async fn open_through_gateway(
         opened => opened,
     };
     let (stream, peer, accept, _) = opened?;
+    debug_log::attempt_with_result(target, cluster, &accept.endpoint_id, "connected");
     let stream = expiring(Box::new(worker.shared.connector.name_host(stream, host)), key.settings.as_deref());
     Ok(OpenedStream { stream: Rewind::new(stream), peer, upstream: accept.endpoint_id.into(), guard: None })
 }

@@ -111,6 +111,7 @@ pub(super) async fn to_address(
 ) -> Response {
     let (mut record, measurement) = info.record(worker, labels, &upstream.name);
     record.mutual_tls = false;
+    tracing::debug!(kind = "request", address = %upstream.address, "a route was selected: it leaves the mesh");
     let dial = Dial::external(upstream.address);
     // Servers outside the mesh are asked over HTTP/2 only if the client does.
     let version = request.head.version;

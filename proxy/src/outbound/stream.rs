@@ -23,7 +23,7 @@ use crate::{
     },
     headers::source,
     response::unknown_peer,
-    route::destination::{Called, Destination},
+    route::destination::{Called, Destination, log_route},
     snapshot::ServiceState,
     telemetry::{Record, Reporter, details::Downstream},
     upstream::cluster::Call,
@@ -72,6 +72,8 @@ impl ServiceConnection {
             (None, Some(called)) => Ok(Destination::called(called, port)),
             _ => Err((ResponseFlag::NoRouteFound, "no route with a destination matches".into())),
         };
+        // The routes of streams have no names.
+        log_route("stream", || None, &destination);
         let opened = match destination {
             Ok(destination) => {
                 destination.describe(&mut record);

@@ -87,6 +87,26 @@ impl<'a> Destination<'a> {
     }
 }
 
+/// Logs where a request or a TCP stream is routed. `route` names the route, and is called only if the level is on.
+#[inline]
+pub(crate) fn log_route<'a>(
+    kind: &'static str,
+    route: impl Fn() -> Option<Cow<'a, str>>,
+    destination: &Result<Destination<'_>, Unroutable>,
+) {
+    match destination {
+        Ok(to) => tracing::debug!(
+            kind,
+            route = route().as_deref(),
+            service = %to.state.service.name,
+            subset = to.subset,
+            port = to.port,
+            "a route was selected"
+        ),
+        Err((flag, reason)) => tracing::debug!(kind, flag = flag.as_str(), ?reason, "no route has a destination"),
+    }
+}
+
 /// Returns the service of a destination: as it is now or, if that lacks the subset or port, as it was a moment ago.
 fn service_of(worker: &Worker, to: &WeightedDestination) -> Option<Arc<ServiceState>> {
     let fits = |state: &Arc<ServiceState>| {

@@ -2,6 +2,8 @@
 //!
 //! All tests use the clusters 160 to 162, each with workload indexes of its own.
 
+mod debug_log;
+
 use std::{
     net::SocketAddr,
     time::{Duration, Instant},
