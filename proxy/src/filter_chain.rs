@@ -106,7 +106,9 @@ impl<'a> ActiveFilters<'a> {
     async fn check_limits(&mut self, call: &Call<'_>) -> Result<(), Denial<'a>> {
         for charge in charges(&self.applicable, call, || fastrand::u32(..)) {
             let grant = self.worker.shared.tokens.take(&charge).await.map_err(Denial::Unchecked)?;
-            if let (Some(grant), Charge { rejection: Some(rejection), bucket, .. }) = (grant, charge) {
+            if let Some(grant) = grant
+                && let Charge { rejection: Some(rejection), bucket, .. } = charge
+            {
                 self.note_quota(rejection, bucket, grant);
                 if grant.tokens == 0 {
                     return Err(Denial::OverLimit(rejection));
@@ -167,7 +169,8 @@ impl<'a> ActiveFilters<'a> {
         let formats = &self.chain.formats;
         for (name, value) in self.quota.iter().flat_map(|(style, bucket, grant)| quota_headers(style, *bucket, *grant))
         {
-            // If a stricter limit behind this proxy has refused the request, the client needs the headers of that limit.
+            // If a stricter limit behind this proxy has refused the request, the client needs the headers of that
+            // limit.
             if is_local || response.status != 429 && !response.headers.contains(RESPONSE_FLAGS) {
                 response.headers.set(name, value.as_bytes());
             }

@@ -103,7 +103,9 @@ pub(crate) async fn forward(worker: &Rc<Worker>, target: &Target<'_>, request: R
     if admission.is_some() {
         outcome.guard = Some(Box::new((outcome.guard.take(), admission)));
     }
-    if let (Ok(response), Some(cookie)) = (&mut outcome.response, affinity.and_then(|affinity| affinity.new_cookie)) {
+    if let Ok(response) = &mut outcome.response
+        && let Some(cookie) = affinity.and_then(|affinity| affinity.new_cookie)
+    {
         response.headers.append("set-cookie", cookie.as_bytes());
     }
     outcome

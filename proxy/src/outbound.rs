@@ -109,9 +109,9 @@ async fn serve_routed(
     record_at_end(worker, measurement, record, response, guard, pending_status)
 }
 
-/// Converts the request of a client that uses the explicit proxy: the target becomes a path, and its authority the field
-/// `Host` (RFC 9112, 3.2.2). Requests to the address of a service keep their target, because the application may be a proxy
-/// itself.
+/// Converts the request of a client that uses the explicit proxy: the target becomes a path, and its authority the
+/// field `Host` (RFC 9112, 3.2.2). Requests to the address of a service keep their target, because the application may
+/// be a proxy itself.
 pub(crate) fn to_origin_form(request: &mut Request) {
     let Some(authority) = request.head.target.authority() else { return };
     let mut headers = Headers::new();

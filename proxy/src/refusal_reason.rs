@@ -25,7 +25,7 @@ pub(crate) enum RefusalReason {
     OwnPort,
     /// The connection would lead back to the sidecar.
     Loop,
-    /// The address is one for services, and no service has it.
+    /// No service has this ClusterSet IP and port.
     UnknownAddress,
     /// The client runs as a user who may not act as the workload.
     OtherUser,

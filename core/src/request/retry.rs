@@ -64,7 +64,8 @@ pub fn decide(retries: &Retries, end: AttemptEnd, is_safe: bool) -> Option<Retry
     }
 }
 
-/// Returns true if the route's policy names the end. Then it is retried also if all upstreams have been tried.
+/// Returns true if the route's policy names this end of an attempt. Then it is retried also if all upstreams have been
+/// tried.
 #[must_use]
 pub fn is_in_policy(retries: &Retries, end: AttemptEnd, is_safe: bool) -> bool {
     if retries.attempts == 0 {

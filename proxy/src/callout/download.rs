@@ -1,5 +1,5 @@
-//! Gets a document from a URL that the proxy has no reason to trust. It follows no redirect, and dials no address of this
-//! host or its link, except for a sidecar that proves its identity.
+//! Gets a document from a URL that the proxy has no reason to trust. It follows no redirect, and dials no address of
+//! this host or its link, except for a sidecar that proves its identity.
 //!
 //! A service is called with its traffic policy but without its routes, as Envoy calls a cluster.
 

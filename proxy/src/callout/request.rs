@@ -1,5 +1,5 @@
-//! Requests of the proxy itself, to collectors and rate limit services. One in the mesh is called like any service, with
-//! mutual TLS and failover. Others are found by DNS. These requests are not logged, traced or filtered.
+//! Requests of the proxy itself, to collectors and rate limit services. One in the mesh is called like any service,
+//! with mutual TLS and failover. Others are found by DNS. These requests are not logged, traced or filtered.
 
 use std::{rc::Rc, time::Duration};
 

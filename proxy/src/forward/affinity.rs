@@ -19,7 +19,8 @@ pub(crate) struct Affinity {
 }
 
 impl Affinity {
-    /// Hashes a request, or without one a connection. `None` means that the policy does not hash, or the key is missing.
+    /// Hashes a request, or without one a connection. `None` means that the policy does not hash, or the key is
+    /// missing.
     pub(crate) fn of(worker: &Worker, target: &Target<'_>, head: Option<&RequestHead>) -> Option<Self> {
         let Algorithm::Hash(hashing) = &target.policy.load_balancer.algorithm else { return None };
         match &hashing.key {

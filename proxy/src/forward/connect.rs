@@ -25,8 +25,8 @@ use crate::{
 
 type Connected = (Box<dyn Transport>, Peer);
 
-/// How often a connection that is still being opened checks whether its endpoint is gone. It is the time after which TCP
-/// sends its first packet again, so an endpoint that answers is not given up.
+/// How often a connection that is still being opened checks whether its endpoint is gone. It is the time after which
+/// TCP sends its first packet again, so an endpoint that answers is not given up.
 const GONE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns the key under which the connections to an endpoint are pooled.
@@ -72,8 +72,8 @@ impl Connecting {
         Self { server, ..self }
     }
 
-    /// Connects within the policy's timeout. The address of a deleted pod does not answer at all, so this also fails once
-    /// control says that the endpoint is gone.
+    /// Connects within the policy's timeout. The address of a deleted pod does not answer at all, so this also fails
+    /// once control says that the endpoint is gone.
     pub(crate) async fn connect(&self, protocol: InnerProtocol) -> Result<Connected, String> {
         tokio::select! {
             biased;

@@ -1,7 +1,7 @@
 //! The events at level `debug` for attempts and for decisions on retries.
 //!
-//! Their fields are evaluated only if the level is on, and the functions are not `async`, so they add nothing to the future
-//! of a request. The text of an error is left out where it could quote a header of the request.
+//! Their fields are evaluated only if the level is on, and the functions are not `async`, so they add nothing to the
+//! future of a request. The text of an error is left out where it could quote a header of the request.
 
 use isthmus_core::{
     name::ClusterName,

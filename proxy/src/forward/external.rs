@@ -20,8 +20,8 @@ use crate::{
     worker::Worker,
 };
 
-/// Returns the server of an endpoint for a request, or for a TCP connection if there is no `head`. `None` means that the mesh's mutual
-/// TLS is all that is needed. No policy turns that off towards a sidecar.
+/// Returns the server of an endpoint for a request, or for a TCP connection if there is no `head`. `None` means that
+/// the mesh's mutual TLS is all that is needed. No policy turns that off towards a sidecar.
 pub(crate) fn server_of(
     worker: &Worker,
     target: &Target<'_>,
@@ -51,8 +51,8 @@ pub(crate) fn server_of(
     }))
 }
 
-/// Returns true if a server gets a request over HTTP/2. The protocol of the port decides. If it declares none, a sidecar
-/// keeps the version of its client, and a gateway, whose clients negotiate theirs, uses HTTP/1.1.
+/// Returns true if a server gets a request over HTTP/2. The protocol of the port decides. If it declares none, a
+/// sidecar keeps the version of its client, and a gateway, whose clients negotiate theirs, uses HTTP/1.1.
 pub(super) fn speaks_http2(worker: &Worker, target: &Target<'_>, head: &RequestHead) -> bool {
     let protocol = port_protocol(&target.state.service, target.port);
     let is_http2 = head.version == Version::Http2;

@@ -128,7 +128,8 @@ impl<'a> PriorityOrder<'a> {
         }
     }
 
-    /// Returns the priority to use instead of a path to the cluster in this state. `None` means that the path is the best there is.
+    /// Returns the priority to use instead of a path to the cluster in this state. `None` means that the path is the
+    /// best there is.
     pub(super) fn alternative_to(&self, cluster: &ClusterName, state: PathState) -> Option<usize> {
         let mut reachable = self.reachable_besides(cluster);
         let found = match state {

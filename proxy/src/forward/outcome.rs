@@ -63,7 +63,8 @@ impl Outcome {
         Self { reset: error.reset, ..Self::failed(error.flag, error.detail) }
     }
 
-    /// Returns true if the application responded with an error. `None` means that the gRPC status follows in the trailers.
+    /// Returns true if the application responded with an error. `None` means that the gRPC status follows in the
+    /// trailers.
     pub(super) fn is_error(&self) -> Option<bool> {
         let Ok(response) = &self.response else { return Some(false) };
         let grpc_status = response.headers.text_of("grpc-status");

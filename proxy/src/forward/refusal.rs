@@ -97,7 +97,8 @@ impl RateLimited {
         !self.0.is_empty() && is_failed_over(fallback) && !is_failed_over(chosen)
     }
 
-    /// Returns the text for the client, with the last error from another cluster. `None` means that no limit was exceeded.
+    /// Returns the text for the client, with the last error from another cluster. `None` means that no limit was
+    /// exceeded.
     pub(crate) fn describe(&self, service: &ServiceName, last_error: Option<&str>) -> Option<String> {
         let describe = |(cluster, limit): &(ClusterName, f64)| {
             format!("the limit of {} to cluster {cluster}", format_rate(*limit))

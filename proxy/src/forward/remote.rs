@@ -179,8 +179,8 @@ impl<'a> RemoteAttempt<'a> {
         }
     }
 
-    /// Tells a connection that broke with its path from one that broke alone. If a gateway died, the path update arrives
-    /// with the error or within [`PATH_UPDATE_DELAY`].
+    /// Tells a connection that broke with its path from one that broke alone. If a gateway died, the path update
+    /// arrives with the error or within [`PATH_UPDATE_DELAY`].
     async fn classify_broken(&self, error: AttemptError) -> AttemptError {
         if !error.is_sent || error.flag != ResponseFlag::UpstreamConnectionTermination {
             return error;

@@ -135,7 +135,7 @@ impl RetryState {
             return false;
         };
         self.in_flight = in_flight;
-        self.counted = self.counted + 1;
+        self.counted += 1;
         true
     }
 

@@ -103,8 +103,8 @@ impl<'a> Target<'a> {
         self.policy.connection_pool.as_ref()?.http2_upgrade
     }
 
-    /// Returns true if a request travels over HTTP/2. By default it keeps its version: gRPC needs the streams of HTTP/2, and
-    /// HTTP/1.1 passes on more of an HTTP/1.1 message.
+    /// Returns true if a request travels over HTTP/2. By default it keeps its version: gRPC needs the streams of
+    /// HTTP/2, and HTTP/1.1 passes on more of an HTTP/1.1 message.
     pub(super) fn is_multiplexed(&self, head: &RequestHead) -> bool {
         head.version == Version::Http2 || self.http2_upgrade() == Some(true) && http2::can_carry(head)
     }

@@ -64,8 +64,8 @@ pub(crate) struct OpenedStream {
 }
 
 impl OpenedStream {
-    /// Waits for the metadata of the endpoint's sidecar, if `when` asks for it. A sidecar that refuses the stream closes it
-    /// without. What a server sends first stays in the stream.
+    /// Waits for the metadata of the endpoint's sidecar, if `when` asks for it. A sidecar that refuses the stream
+    /// closes it without. What a server sends first stays in the stream.
     async fn confirmed(mut self, when: OpenWhen) -> Result<Self, String> {
         if when == OpenWhen::Accepted || !self.peer.owes_metadata() {
             return Ok(self);

@@ -1,6 +1,6 @@
-//! Inbound connections of clients that did not open them for HTTP. The declared protocol of the application's port decides
-//! what they carry, or else the first bytes. An application that takes requests must not find a caller's name in them that
-//! the caller wrote.
+//! Inbound connections of clients that did not open them for HTTP. The declared protocol of the application's port
+//! decides what they carry, or else the first bytes. An application that takes requests must not find a caller's name
+//! in them that the caller wrote.
 
 use std::{
     io,
@@ -25,8 +25,9 @@ use crate::{
 /// How long a client may be silent at an undeclared port whose policies may allow it only requests.
 const RESTRICTED_FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Serves a client by the protocol of the application's port. If that is not declared, it may send its first bytes within
-/// `first_bytes_timeout` before the application is connected. A client without mTLS gets a reset if the application refuses it.
+/// Serves a client by the protocol of the application's port. If that is not declared, it may send its first bytes
+/// within `first_bytes_timeout` before the application is connected. A client without mTLS gets a reset if the
+/// application refuses it.
 pub(super) async fn serve_bytes<S>(worker: Rc<Worker>, caller: Caller, mut client: S, first_bytes_timeout: Duration)
 where
     S: Transport + 'static,
@@ -46,9 +47,8 @@ where
             if !is_open {
                 confirm(&mut client).await;
             }
-            match detect_within(client, if is_open { first_bytes_timeout } else { RESTRICTED_FIRST_BYTES_TIMEOUT })
-                .await
-            {
+            let timeout = if is_open { first_bytes_timeout } else { RESTRICTED_FIRST_BYTES_TIMEOUT };
+            match detect_within(client, timeout).await {
                 Ok((Detected::Http, client)) => proxy_http(worker, caller, client).await,
                 // A sidecar closes the connection unused if its client turns out to speak HTTP. That is no denied call.
                 Ok((Detected::Opaque, client))

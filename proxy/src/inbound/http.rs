@@ -214,8 +214,8 @@ fn client_of_ingress(caller: &Caller, request: &Request) -> Option<IpAddr> {
     is_own_ingress(caller).then(|| request.head.headers.text_of("x-envoy-external-address").parse().ok())?
 }
 
-/// Answers a request for a service that this workload does not offer any more. The client's sidecar sends it elsewhere, and
-/// uses the connection no more.
+/// Answers a request for a service that this workload does not offer any more. The client's sidecar sends it elsewhere,
+/// and uses the connection no more.
 fn not_offered(worker: &Rc<Worker>, caller: &Caller, began: Instant, request: &Request) -> Response {
     let headers = &request.head.headers;
     let record = caller.record(worker, &caller.application.borrow());

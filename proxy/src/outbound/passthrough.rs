@@ -1,4 +1,5 @@
-//! Requests to destinations outside the mesh: listeners with a fixed upstream, and hosts that are not services of the mesh.
+//! Requests to destinations outside the mesh: listeners with a fixed upstream, and hosts that are not services of the
+//! mesh.
 
 use std::{io, net::SocketAddr, rc::Rc, sync::Arc};
 
@@ -32,8 +33,8 @@ pub(crate) fn is_mesh_host(host: &str) -> bool {
     host.ends_with(".svc.clusterset.local") || host.ends_with(".svc.cluster.local")
 }
 
-/// Returns where a connection to an address is passed to. An automatic address stands for its host, also at the ports that
-/// the ServiceEntry does not have.
+/// Returns where a connection to an address is passed to. An automatic address stands for its host, also at the ports
+/// that the ServiceEntry does not have.
 pub(crate) async fn real_address(worker: &Worker, to: SocketAddr) -> io::Result<SocketAddr> {
     let host = worker.shared.snapshot.load().external_hosts.with_automatic_address(to.ip()).map(|one| one.host.clone());
     match host {

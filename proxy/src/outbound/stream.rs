@@ -1,4 +1,5 @@
-//! TCP connections of clients: selects their route, opens a stream to its destination, copies the bytes and records them.
+//! TCP connections of clients: selects their route, opens a stream to its destination, copies the bytes and records
+//! them.
 
 use std::{net::SocketAddr, rc::Rc, sync::Arc, time::Instant};
 
@@ -75,7 +76,7 @@ impl ServiceConnection {
         // The routes of streams have no names.
         log_route("stream", || None, &destination);
         let opened = match destination {
-            Ok(destination) => {
+            Ok(ref destination) => {
                 destination.describe(&mut record);
                 let hops = HopRecorder::default();
                 let target = Target { details: Some(&record.details), ..destination.target(&hops) };
@@ -177,8 +178,8 @@ pub(crate) async fn proxy_to_service<S>(
         .await;
 }
 
-/// Returns true if the route of a connection depends on its ClientHello. The server of a port that is declared as TCP may
-/// speak first, so none is awaited there.
+/// Returns true if the route of a connection depends on its ClientHello. The server of a port that is declared as TCP
+/// may speak first, so none is awaited there.
 pub(crate) fn awaits_server_name(worker: &Worker, state: &ServiceState, port: u16, client: &Downstream) -> bool {
     port_protocol(&state.service, port) != Some(Protocol::Tcp)
         && needs_server_name(&state.service.stream_routes, &describe(worker, port, client))

@@ -26,7 +26,8 @@ use crate::{
 };
 
 /// The tunnels of a link recover from an outage one after the other. A request gives its own tunnel this time to follow
-/// another, before it is sent to the same cluster again. It is also the pause before a hedge that has failed is repeated.
+/// another, before it is sent to the same cluster again. It is also the pause before a hedge that has failed is
+/// repeated.
 const RECOVERY_TIME: Duration = Duration::from_millis(500);
 /// Limit of the hedges of one attempt, including those that a rate limit refuses.
 const MAX_HEDGES: usize = 10;
