@@ -29,6 +29,9 @@ pub(crate) fn target() -> Target {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     Target::new(SEEDS.map(Vec::from).into(), move |input| {
         let _entered = runtime.enter();
+        // After a switch of protocols our client starts a task for its upload, which need not run either.
+        let tasks = tokio::task::LocalSet::new();
+        let _in_tasks = tasks.enter();
         let input = Bytes::copy_from_slice(input);
         let small_piece = 1 + input.len() % 7;
         let ours = our_parser::parse(&input, usize::MAX);
