@@ -29,3 +29,14 @@ fn is_of_this_build(program: &Path) -> bool {
     let output = Command::new(program).arg("--version").stdin(Stdio::null()).output();
     output.is_ok_and(|output| output.stdout == format!("{NAME} {VERSION}\n").as_bytes())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_file_and_another_program_are_not_of_this_build() {
+        assert!(!is_of_this_build(Path::new("/nonexistent/isthmus-proxy")));
+        assert!(!is_of_this_build(Path::new("/bin/echo")));
+    }
+}

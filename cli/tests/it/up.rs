@@ -32,6 +32,8 @@ fn detached_mesh_answers_commands_and_stops_cleanly() {
     the_ingress_serves_the_page();
     invalid_commands_are_rejected_in_one_line(&mesh);
     every_listing_has_json_output(&mesh);
+    version_names_the_build_of_the_cluster(&mesh);
+    sidecars_run_the_smaller_program(&mesh);
     tap_shows_matching_requests_without_their_query(&mesh);
     crashed_processes_restart_and_killed_ones_stay_down(&mesh);
     rejected_file_is_shown_in_config_and_status(&mesh);
@@ -41,6 +43,7 @@ fn detached_mesh_answers_commands_and_stops_cleanly() {
     // The background process releases the state directory shortly before it exits.
     mesh.wait_until_stopped();
     assert!(mesh.run_err(&["status"]).contains("no mesh is running in"));
+    assert_eq!(mesh.run_ok(&["version"]), mesh.run_ok(&["--version"]), "it succeeds without the mesh");
     diagnostics::a_report_of_a_stopped_mesh_has_its_logs(&mesh);
     state_of_an_earlier_run_is_reported(&mesh);
 }
@@ -52,6 +55,27 @@ fn the_ingress_serves_the_page() {
         let response = std::io::read_to_string(stream).unwrap();
         if response.starts_with("HTTP/1.1 200") { Ok(()) } else { Err(response) }
     });
+}
+
+fn version_names_the_build_of_the_cluster(mesh: &TestMesh) {
+    let release = env!("CARGO_PKG_VERSION");
+    let commit = env!("ISTHMUS_BUILD_COMMIT");
+    let printed: serde_json::Value = serde_json::from_str(&mesh.run_ok(&["version", "-o", "json"])).unwrap();
+    let expected = serde_json::json!({
+        "client": { "version": release, "commit": commit },
+        "clusters": [{ "name": "us-east", "version": release, "commit": commit }],
+    });
+    assert_eq!(printed, expected);
+    let first_line = mesh.run_ok(&["version", "--client"]);
+    assert_eq!(first_line, format!("isthmus {}\n", env!("ISTHMUS_BUILD_VERSION")));
+    let text = mesh.run_ok(&["version"]);
+    assert!(text.starts_with(&first_line) && text.contains(&format!("us-east  {release}")), "{text}");
+}
+
+fn sidecars_run_the_smaller_program(mesh: &TestMesh) {
+    let mut programs =
+        mesh.processes().into_iter().filter_map(|pid| std::fs::read_link(format!("/proc/{pid}/exe")).ok());
+    assert!(programs.any(|program| program.ends_with("isthmus-proxy")));
 }
 
 fn invalid_commands_are_rejected_in_one_line(mesh: &TestMesh) {

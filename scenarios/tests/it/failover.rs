@@ -94,6 +94,7 @@ async fn no_request_fails_when_processes_of_a_cluster_die() {
         mesh.wait_for_low_rtt("us-west", name, TIMEOUT).await;
         let status = mesh.cluster_status("us-west", name).await.expect("control responds");
         assert_eq!(status["release"], RELEASE, "another release is reported: {status}");
+        assert_eq!(status["commit"], commit_of_binary(), "another commit is reported: {status}");
     }
     federation_member_dies(&mesh).await;
     gateway_dies(&mesh).await;
@@ -192,4 +193,10 @@ async fn two_of_three_members_die(mesh: &RunningMesh) {
     })
     .await;
     load.finish_without_failures("two of three members die").await;
+}
+
+fn commit_of_binary() -> serde_json::Value {
+    let output =
+        std::process::Command::new(crate::support::binary()).args(["version", "--client", "-o", "json"]).output();
+    serde_json::from_slice::<serde_json::Value>(&output.unwrap().stdout).unwrap()["client"]["commit"].take()
 }
