@@ -18,7 +18,7 @@ const SEEDS: [&str; 8] = [
     "POST / HTTP/1.1\r\nContent-Length: 3\r\nExpect: 100-continue\r\n\r\nabc\r\nPUT / HTTP/1.1\r\nContent-Length: 1\r\n\r\nd",
     "POST / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n2;a=\"b\"\r\ncd\r\nA \r\n0123456789\r\n0\r\nE: f\r\n\r\nGET / HTTP/1.1\r\n\r\n",
     "POST / HTTP/1.1\r\nTransfer-Encoding: identity, chunked\r\nConnection: close, te\r\nTE: trailers\r\n\r\n0\r\n\r\n",
-    "GET / HTTP/1.1\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\nCONNECT a:1 HTTP/1.1\r\n\r\n",
+    "GET / HTTP/1.1\r\n\r\nGET / HTTP/1.1\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\nCONNECT a:1 HTTP/1.1\r\n\r\n",
     "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 2\r\nContent-Length: 2\r\n\r\nabc",
     "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nContent-Length: 1\r\n\r\n2\r\nab\r\n0\r\nC: d\r\n\r\n",
     "HTTP/1.0 404 Not Found\r\nA: b\r\n\r\nuntil the end",
