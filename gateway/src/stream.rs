@@ -58,6 +58,8 @@ pub(crate) struct Grants {
     stream_id: Option<u64>,
     window: Window,
     activity: Activity,
+    /// The tunnel and the id, while the peer still has to be told that this side reads no more. QUIC tells it by itself.
+    unconfirmed_end: Option<(Arc<Tunnel>, u64)>,
 }
 
 impl Stream {
@@ -65,7 +67,10 @@ impl Stream {
         let mut activity = Activity::default();
         tunnel.budget.count_active(&mut activity);
         let window = Window::new(&tunnel.budget.pressure(), Instant::now());
-        let grants = Grants { stream_id: credit.as_ref().map(SendCredit::id), window, activity };
+        let stream_id = credit.as_ref().map(SendCredit::id);
+        let needs_confirmation = tunnel.info.transport != Transport::Quic;
+        let unconfirmed_end = stream_id.filter(|_| needs_confirmation).map(|id| (Arc::clone(tunnel), id));
+        let grants = Grants { stream_id, window, activity, unconfirmed_end };
         Self { tunnel: Arc::clone(tunnel), halves, credit, grants, unread: BytesMut::new(), _open: open }
     }
 
@@ -160,11 +165,19 @@ impl Grants {
         }
     }
 
-    /// Records that the end of the stream arrived.
-    pub(crate) fn on_end(&self, tunnel: &Tunnel) {
-        if let Some(stream_id) = self.stream_id.filter(|_| tunnel.info.transport != Transport::Quic) {
+    /// Tells the peer that this side reads no more, so that it can stop waiting for the delivery of its end.
+    pub(crate) fn confirm_end(&mut self) {
+        if let Some((tunnel, stream_id)) = self.unconfirmed_end.take() {
             tunnel.outbox.send_credit(Credit { stream_id, bytes: 0, end_received: true });
         }
+    }
+}
+
+impl Drop for Grants {
+    fn drop(&mut self) {
+        // The end may have arrived behind bytes that nobody took. HTTP/2 does not reset a stream that has ended in both
+        // directions, so the peer would wait for as long as the tunnel lives.
+        self.confirm_end();
     }
 }
 

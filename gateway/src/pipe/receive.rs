@@ -79,7 +79,7 @@ impl<W: AsyncWrite + Unpin> Delivery<'_, W> {
         self.unwritten = 0..count.unwrap_or(0);
         if count.is_none() {
             self.has_ended = true;
-            self.grants.on_end(self.tunnel);
+            self.grants.confirm_end();
         }
         if count == Some(FEW_CHUNKS) {
             self.chunks.resize(MANY_CHUNKS, Bytes::new());

@@ -10,7 +10,7 @@ use isthmus_gateway::{
 };
 use isthmus_runtime::tls;
 use tokio::{
-    io::AsyncWriteExt,
+    io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
 };
 
@@ -39,6 +39,25 @@ async fn tcp_alone_carries_streams_in_both_directions_with_their_ends_and_resets
     assert!(path.transport_reason.contains("publishes no UDP address") && path.findings.is_empty(), "{path:?}");
     link.west_gateway.trigger.drain("a test");
     tokio::time::timeout(LIMIT, link.west_gateway.task).await.expect("no stream is left open").unwrap();
+}
+
+#[tokio::test]
+async fn a_stream_ends_at_both_gateways_if_its_last_bytes_reach_nobody() {
+    for transport in [Transport::Tcp, Transport::Quic] {
+        let link = Link::new(&[transport], |_| ()).await;
+        for mut ends in [link.connect().await, link.connect_back().await] {
+            ends.server.shutdown().await.unwrap();
+            assert_eq!(ends.client.read(&mut [0]).await.unwrap(), 0);
+            reset(ends.server);
+            // These bytes and the end travel together, so both directions have ended when their delivery fails.
+            ends.client.write_all(b"late").await.unwrap();
+            ends.client.shutdown().await.unwrap();
+        }
+        for gateway in [&link.east_gateway, &link.west_gateway] {
+            let is_idle = || gateway.context.tunnels.all().iter().all(|tunnel| tunnel.streams() == 0);
+            wait_until("no stream is open", is_idle).await;
+        }
+    }
 }
 
 #[tokio::test]
