@@ -84,3 +84,7 @@ def check_version(binaries: Binaries, release: Release) -> None:
     printed = binaries.run("--version").strip()
     if release.version not in printed.split():
         raise ReleaseError(f"the program prints `{printed}`, but Cargo.toml has version {release.version}. Build it again.")
+    # A trial may package programs of any commit. In a release, the image's label and the SBOM must name the programs' commit.
+    commit = printed.partition("(")[2].removesuffix(")")
+    if not release.is_trial and not (commit and release.commit.startswith(commit)):
+        raise ReleaseError(f"the program prints `{printed}`, but the checkout is at {release.commit}. Unset ISTHMUS_COMMIT.")

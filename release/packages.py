@@ -3,6 +3,7 @@
 import hashlib
 import math
 from dataclasses import dataclass
+from email.utils import formatdate
 from pathlib import Path
 
 import elf
@@ -21,6 +22,16 @@ LIBRARY_PACKAGES = {
     "ld-linux-aarch64.so.1": "libc6",
     "libgcc_s.so.1": "libgcc-s1",
 }
+# zsh loads a file of its completion folders at the first Tab. The script only registers its function, so that Tab would do nothing.
+ZSH_FIRST_CALL = b'\n[[ $funcstack[1] != _isthmus ]] || _clap_dynamic_completer_isthmus "$@"\n'
+CHANGELOG = """\
+isthmus ({version}) unstable; urgency=medium
+
+  * Built from commit {commit}.
+  * docs/administration/upgrade.md in the source lists the changes.
+
+ -- The Isthmus authors <>  {date}
+"""
 CONTROL = """\
 Package: isthmus
 Version: {version}
@@ -56,6 +67,7 @@ def generate_manual(binaries: Binaries, work: Path) -> Manual:
     if "isthmus.1" not in pages:
         raise ReleaseError("`isthmus man` wrote no isthmus.1. Build the program from this checkout.")
     completions = {shell: binaries.run("completion", shell).encode() for shell in ("bash", "zsh", "fish")}
+    completions["zsh"] += ZSH_FIRST_CALL
     return Manual(pages, completions)
 
 
@@ -91,13 +103,17 @@ def write_debian_package(release: Release, binaries: Binaries, manual: Manual, d
     # Debian's zsh searches site-functions only below /usr/local.
     files = tree.below("usr", installed_files(binaries, manual, documents, zsh_folder="vendor-completions"))
     files["usr/share/doc/isthmus/copyright"] = File(
+        b"Copyright The Isthmus authors.\n"
         b"Isthmus is under the Apache License 2.0: see /usr/share/common-licenses/Apache-2.0.\n"
         b"The licences of the software that it contains are in /usr/share/doc/isthmus/THIRD-PARTY-NOTICES.\n"
     )
+    # For dpkg, 1.0.0~rc.1 is older than 1.0.0, but 1.0.0-rc.1 is newer.
+    version = release.version.replace("-", "~")
+    changelog = CHANGELOG.format(version=version, commit=release.commit, date=formatdate(release.epoch))
+    files["usr/share/doc/isthmus/changelog.gz"] = File(tree.compress(changelog.encode(), 9))
     contents = {name: entry.content for name, entry in sorted(files.items()) if isinstance(entry, File)}
     control = CONTROL.format(
-        # For dpkg, 1.0.0~rc.1 is older than 1.0.0, but 1.0.0-rc.1 is newer.
-        version=release.version.replace("-", "~"),
+        version=version,
         architecture=binaries.architecture.name,
         size=sum(math.ceil(len(content) / 1024) for content in contents.values()),
         depends=dependencies(binaries),

@@ -1,8 +1,10 @@
 //! `isthmus man`: a man page for each command, made of the help texts.
 
-use std::path::Path;
+use std::{io, path::Path};
 
 use anyhow::{Context, Result};
+use clap_mangen::Man;
+use isthmus_core::selector::RELEASE;
 
 use crate::args;
 
@@ -11,9 +13,22 @@ use crate::args;
 /// # Errors
 /// Fails if the directory cannot be created or written.
 pub fn write_pages(directory: &Path) -> Result<()> {
+    let mut command = args::command().disable_help_subcommand(true);
+    // This gives each subcommand its full name.
+    command.build();
     std::fs::create_dir_all(directory)
-        .and_then(|()| clap_mangen::generate_to(args::command(), directory))
+        .and_then(|()| write_with_subcommands(&command, directory))
         .with_context(|| format!("cannot write the man pages into {}", directory.display()))
+}
+
+fn write_with_subcommands(command: &clap::Command, directory: &Path) -> io::Result<()> {
+    // The pages have no date, so that they are the same in every build. Without the quotes, the source would take its place.
+    let page = Man::new(command.clone()).date(r#""""#).source(format!("Isthmus {RELEASE}"));
+    page.generate_to(directory)?;
+    for subcommand in command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set()) {
+        write_with_subcommands(subcommand, directory)?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -27,6 +42,7 @@ mod tests {
         write_pages(&directory).unwrap();
         let page = |name| std::fs::read_to_string(directory.join(name)).unwrap();
         assert!(page("isthmus.1").contains("isthmus\\-up(1)"));
+        assert!(page("isthmus-up.1").contains(&format!(r#".TH isthmus-up 1 "" "Isthmus {RELEASE}""#)));
         assert!(page("isthmus-token-create.1").contains("\\-\\-cluster"));
     }
 }
