@@ -1,8 +1,11 @@
-//! What the programs `isthmus` and `isthmus-proxy` have in common: their version, their allocator, and how they end.
+//! What the programs `isthmus` and `isthmus-proxy` have in common: their version, their allocator, how they read a
+//! configuration, and how they end.
 
-use std::{io::Write, process::ExitCode};
+use std::{io::Write, path::Path, process::ExitCode};
 
-use isthmus_runtime::{errors, version};
+use anyhow::Context;
+use isthmus_runtime::{config::load_yaml, errors, version};
+use serde::de::DeserializeOwned;
 
 /// The release and, if the build knew it, the commit: `1.2.3 (0a1b2c3d4)`.
 pub const VERSION: &str = env!("ISTHMUS_BUILD_VERSION");
@@ -23,6 +26,14 @@ pub fn run(program: impl FnOnce() -> anyhow::Result<()>) -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+/// Reads the configuration file of a component.
+///
+/// # Errors
+/// Fails if the file cannot be read, or is invalid.
+pub fn load_config<T: DeserializeOwned>(file: &Path) -> anyhow::Result<T> {
+    load_yaml(file).with_context(|| format!("cannot use the configuration {}", file.display()))
 }
 
 /// Returns an error and its causes on one line.

@@ -2,18 +2,16 @@
 
 mod proxy_program;
 
-use std::{path::Path, time::Duration};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use isthmus_runtime::{
-    config::load_yaml,
     drain::{Drain, GRACE_PERIOD},
     process,
 };
-use serde::de::DeserializeOwned;
 use tokio::runtime::{Builder, Runtime};
 
-use crate::{args::RoleCommand, sidecar};
+use crate::{args::RoleCommand, program::load_config, sidecar};
 
 /// The threads for a gateway's admin port and feed. It starts the workers that carry traffic by itself.
 const GATEWAY_CONTROL_THREADS: usize = 2;
@@ -66,10 +64,6 @@ fn app_config_from_pod() -> Result<isthmus_demo::AppConfig> {
     let name = std::env::var("HOSTNAME").context("HOSTNAME is not set; Kubernetes sets it to the name of the pod")?;
     let cluster = std::env::var("CLUSTER").unwrap_or_else(|_| "here".into());
     Ok(isthmus_demo::AppConfig::from_pod_name(&name, cluster.parse()?)?)
-}
-
-fn load_config<T: DeserializeOwned>(file: &Path) -> Result<T> {
-    load_yaml(file).with_context(|| format!("cannot use the configuration {}", file.display()))
 }
 
 /// Returns a runtime for components that mostly wait.

@@ -2,11 +2,13 @@
 
 use std::path::PathBuf;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use clap::Args;
 use isthmus_core::interception::SIDECAR_ID;
 use isthmus_proxy::pod;
-use isthmus_runtime::{config::load_yaml, process};
+use isthmus_runtime::process;
+
+use crate::program::load_config;
 
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
@@ -24,8 +26,8 @@ pub struct ProxyArgs {
 /// # Errors
 /// Fails if the configuration is invalid, an address is in use, or the sidecar fails.
 pub fn run(args: &ProxyArgs) -> Result<()> {
-    let config = match &args.config {
-        Some(file) => load_yaml(file).with_context(|| format!("cannot use the configuration {}", file.display()))?,
+    let config: isthmus_proxy::Config = match &args.config {
+        Some(file) => load_config(file)?,
         None => config_from_pod()?,
     };
     process::prepare("proxy", config.common.log.as_deref())?;

@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use isthmus_client::admin;
 use isthmus_core::selector::RELEASE;
 use isthmus_kubernetes::kubectl::kubeconfig::current_context;
 use serde_json::{Value, json};
 
 use crate::{
     args::{ContextArgs, ControlSelector, StateDirArg, VersionArgs},
+    inspect::listing,
     kubernetes::json::text_at,
     output::{
         stderr, stdout,
-        table::{self, Column, field, unwrap_list},
+        table::{self, Column, field},
     },
     program::{VERSION, format_error},
     target::MeshTarget,
@@ -72,9 +72,13 @@ async fn clusters_of_unnamed_mesh(state: StateDirArg) -> Result<Vec<Value>> {
 
 /// Every cluster publishes its version to the others, so one control plane knows all.
 async fn clusters_of(target: &MeshTarget) -> Result<Vec<Value>> {
-    let control = target.control_plane_address(&ControlSelector::default()).await?;
-    let response = admin::get_json(control, "/api/clusters").await;
-    let rows = unwrap_list(response.with_context(|| format!("the control plane at {control} did not respond"))?);
-    let version_of = |row: &Value| json!({ "name": text_at(row, "/name"), "version": text_at(row, "/release"), "commit": text_at(row, "/commit") });
+    let rows = listing::fetch(target, &ControlSelector::default(), "/api/clusters").await?;
+    let version_of = |row: &Value| {
+        json!({
+            "name": text_at(row, "/name"),
+            "version": text_at(row, "/release"),
+            "commit": text_at(row, "/commit"),
+        })
+    };
     Ok(rows.as_array().into_iter().flatten().map(version_of).collect())
 }

@@ -5,7 +5,7 @@ use isthmus_client::admin;
 use serde_json::Value;
 
 use crate::{
-    args::{ListCommand, QueryArgs, parse_service},
+    args::{ControlSelector, ListCommand, QueryArgs, parse_service},
     kubernetes::json::{list_at, text_at},
     output::{
         OutputFormat,
@@ -25,7 +25,7 @@ pub async fn run(target: &MeshTarget, command: ListCommand) -> Result<()> {
             print(target, &query, "/api/config", &[]).await
         }
         ListCommand::Config(query) => {
-            let files = fetch(target, &query, "/api/config").await?;
+            let files = fetch(target, &query.selector, "/api/config").await?;
             table::print(&row_per_error(&files), query.output, &CONFIG)
         }
         ListCommand::Endpoints { service, query } => {
@@ -41,11 +41,12 @@ pub async fn run(target: &MeshTarget, command: ListCommand) -> Result<()> {
 }
 
 async fn print(target: &MeshTarget, query: &QueryArgs, path: &str, columns: &[Column]) -> Result<()> {
-    table::print(&fetch(target, query, path).await?, query.output, columns)
+    table::print(&fetch(target, &query.selector, path).await?, query.output, columns)
 }
 
-async fn fetch(target: &MeshTarget, query: &QueryArgs, path: &str) -> Result<Value> {
-    let control = target.control_plane_address(&query.selector).await?;
+/// Returns a list from the selected control plane, or from the first that responds.
+pub async fn fetch(target: &MeshTarget, selector: &ControlSelector, path: &str) -> Result<Value> {
+    let control = target.control_plane_address(selector).await?;
     let response = admin::get_json(control, path).await;
     Ok(unwrap_list(response.with_context(|| format!("the control plane at {control} did not respond"))?))
 }
