@@ -49,7 +49,9 @@ async fn first_address(host: &str, port: u16) -> io::Result<SocketAddr> {
 
 /// Returns the response to a CONNECT request that `REGISTRY_ONLY` refuses.
 pub(crate) fn block_connect(worker: &Rc<Worker>, request: &Request, client: Rc<Downstream>, reason: &str) -> Response {
-    block(worker, RequestInfo { downstream: Some(client), ..RequestInfo::new(request) }, reason)
+    let mut info = RequestInfo::new(request);
+    info.downstream = Some(client);
+    block(worker, info, reason)
 }
 
 /// Responds with 502 by the route `block_all`, as Istio does.

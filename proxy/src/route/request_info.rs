@@ -20,12 +20,12 @@ use crate::{
 /// What the record needs of a request, taken before the request is forwarded.
 pub(crate) struct RequestInfo {
     pub(crate) head: Head,
-    pub(crate) protocol: &'static str,
-    pub(crate) received: u64,
-    pub(crate) measurement: Measurement,
+    protocol: &'static str,
+    received: u64,
+    measurement: Measurement,
     pub(crate) downstream: Option<Rc<Downstream>>,
-    pub(crate) trace: Option<Rc<Trace>>,
-    pub(crate) decisions: Option<Rc<Decisions>>,
+    trace: Option<Rc<Trace>>,
+    decisions: Option<Rc<Decisions>>,
     /// The answer, if the policies of an ingress have denied it.
     pub(crate) denial: Option<Box<Outcome>>,
 }
