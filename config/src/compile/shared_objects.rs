@@ -58,7 +58,8 @@ impl SharedObjects {
         if has_new_settings {
             self.local_cluster = Some(local_cluster.clone());
         }
-        let (mut resources, mut removed) = (vec![], vec![]);
+        let mut resources = vec![];
+        let mut removed = vec![];
         for (run, compile) in self.runs.iter_mut().zip(COMPILERS) {
             if !has_new_settings && !run.read.is_outdated(outdated) {
                 continue;

@@ -45,7 +45,8 @@ impl Routes {
             }
             to.error.is_none()
         };
-        let (mut http, mut streams) = (self.http.clone(), self.streams.clone());
+        let mut http = self.http.clone();
+        let mut streams = self.streams.clone();
         for (route, at) in &mut http {
             if let Some(actions) = &mut route.actions {
                 actions.mirrors.retain_mut(|mirror| check(&mut mirror.destination, at, None));

@@ -23,6 +23,8 @@ pub(super) fn with_call<T>(words: &str, use_call: impl FnOnce(&Call<'_>) -> T) -
     let peer = get("peer").map(|peer| format!("spiffe://{peer}").parse().unwrap());
     let claims = get("jwt").map(|json| Claims::new(serde_json::from_str(json).unwrap(), &["a.words".into()]));
     let [source_ip, remote_ip, destination_ip] = ["ip", "remote", "to"].map(|name| get(name)?.parse().ok());
-    let (peer, claims, http) = (peer.as_ref(), claims.as_ref(), get("tcp").is_none().then_some(&head));
+    let peer = peer.as_ref();
+    let claims = claims.as_ref();
+    let http = get("tcp").is_none().then_some(&head);
     use_call(&Call { peer, source_ip, remote_ip, destination_ip, port, sni: get("sni"), http, claims })
 }
