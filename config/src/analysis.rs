@@ -162,6 +162,7 @@ impl Contents {
             Kind::NoGateway => has("Gateway"),
             Kind::NoSecret => has("Secret"),
             Kind::TakesPrecedence | Kind::Overridden | Kind::Unsupported => false,
+            Kind::NotExported | Kind::ExportConflict(_) => false,
             Kind::NoCluster | Kind::NoCapacity | Kind::NoObjective => false,
             _ => true,
         };

@@ -18,6 +18,7 @@
 //! | --- | --- |
 //! | `inputs` | the objects, workloads and remote clusters, indexed by what depends on them |
 //! | `service` | one service, with its ports and endpoints |
+//! | `service_import`, `cluster_proxy` | what the exports of all clusters make of it, and the proxy for pods without a sidecar |
 //! | [`routing`] | its routes, subsets and traffic policy for each caller, and Sidecar objects |
 //! | `failover` | its failover policy and tiers |
 //! | [`ingress`] | Istio's Gateways, Ingresses and the Gateway API |
@@ -30,6 +31,7 @@
 //! | `compilation`, `compiled` | the steps of one run, and its output |
 
 mod check;
+mod cluster_proxy;
 mod compilation;
 mod compiled;
 mod failover;
@@ -42,6 +44,7 @@ pub mod root_changes;
 pub mod routing;
 pub mod security;
 mod service;
+mod service_import;
 mod shared;
 mod shared_objects;
 mod shared_sources;
@@ -55,9 +58,10 @@ pub use self::{
     failover::{FailoverByService, ServiceFailover},
     finding::Finding,
     inputs::{
-        Inputs, LocalCluster, RemoteInput, SidecarState, Workload,
+        Inputs, LocalCluster, PodDetails, RemoteInput, SidecarState, Workload,
         address_indexes::{AddressIndexes, REUSE_AFTER},
     },
+    service_import::{ExportingCluster, Imports, ServiceImport},
     statements::MAX_GROUPS,
 };
 pub use crate::resource::Files;

@@ -13,6 +13,7 @@ pub mod istio;
 pub mod kubernetes;
 mod parse;
 mod parsed_file;
+pub mod proxy_service;
 pub mod rate_limit;
 pub mod secret;
 pub mod slice;
@@ -89,6 +90,8 @@ impl Object {
 pub enum Body {
     /// `v1` Service.
     Service(kubernetes::ServiceSpec),
+    /// A `v1` Service of the cluster proxy, which stands for an import.
+    ProxyService(Box<proxy_service::ProxyService>),
     /// Any kind of `gateway.networking.k8s.io`.
     GatewayApi(gateway_api::Spec),
     /// `v1` ConfigMap.
@@ -103,7 +106,7 @@ pub enum Body {
     Ingress(Box<ingress::IngressSpec>),
     /// `networking.k8s.io` IngressClass.
     IngressClass(ingress::IngressClassSpec),
-    /// `multicluster.x-k8s.io/v1alpha1` ServiceExport.
+    /// `multicluster.x-k8s.io` ServiceExport.
     ServiceExport(kubernetes::ServiceExportSpec),
     /// `networking.istio.io` VirtualService.
     VirtualService(istio::VirtualServiceSpec),
@@ -138,7 +141,7 @@ impl Body {
     #[must_use]
     pub fn kind(&self) -> &'static str {
         match self {
-            Self::Service(_) => "Service",
+            Self::Service(_) | Self::ProxyService(_) => "Service",
             Self::Namespace => "Namespace",
             Self::EndpointSlice(_) => "EndpointSlice",
             Self::Ingress(_) => "Ingress",

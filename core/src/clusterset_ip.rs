@@ -2,14 +2,52 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::Ipv4Addr,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
 };
 
-use crate::{changed_keys::changed_keys, hash::fnv1a, name::ServiceName};
+use crate::{changed_keys::changed_keys, hash::fnv1a, mcs::PodName, name::ServiceName};
 
 /// The range of all ClusterSet IPs, as network and prefix length. It is reserved (RFC 1112), so nothing else uses it,
 /// and packets to it never leave a workload, because its sidecar redirects them.
 pub const CIDR: (Ipv4Addr, u8) = (Ipv4Addr::new(242, 0, 0, 0), 8);
+
+/// The range of the addresses that a sidecar gives to the pods of headless imports. The pods' own addresses would be
+/// ambiguous where the networks of clusters overlap.
+pub const POD_CIDR: (Ipv4Addr, u8) = (Ipv4Addr::new(243, 0, 0, 0), 8);
+
+/// The range of the IPv6 forms of both ([`to_ipv6`]): unique local addresses (RFC 4193) whose id spells "Isthm".
+pub const IPV6_CIDR: (Ipv6Addr, u8) = (Ipv6Addr::new(0xfd49, 0x7374, 0x686d, 0, 0, 0, 0, 0), 96);
+
+/// Returns the IPv6 form of an address in [`CIDR`] or [`POD_CIDR`], which ends with the IPv4 address.
+#[must_use]
+pub fn to_ipv6(address: Ipv4Addr) -> Ipv6Addr {
+    Ipv6Addr::from_bits(IPV6_CIDR.0.to_bits() | u128::from(address.to_bits()))
+}
+
+/// Returns the IPv4 form of an address in [`IPV6_CIDR`], and any other address unchanged.
+#[must_use]
+pub fn to_ipv4(address: IpAddr) -> IpAddr {
+    let IpAddr::V6(ipv6) = address else { return address };
+    let [.., a, b, c, d] = ipv6.octets();
+    let ipv4 = Ipv4Addr::new(a, b, c, d);
+    if to_ipv6(ipv4) == ipv6 { ipv4.into() } else { address }
+}
+
+/// Returns true if only sidecars give the address a meaning: it is in [`CIDR`], [`POD_CIDR`] or [`IPV6_CIDR`].
+#[must_use]
+pub fn is_virtual(address: IpAddr) -> bool {
+    match address {
+        IpAddr::V4(address) => [CIDR, POD_CIDR].iter().any(|(network, _)| network.octets()[0] == address.octets()[0]),
+        IpAddr::V6(_) => to_ipv4(address) != address,
+    }
+}
+
+/// Returns the addresses in [`POD_CIDR`] that a pod may have, the preferred address first. They are hashes of its name,
+/// so a pod keeps its address when it moves, and all sidecars agree on it unless two names collide.
+pub fn pod_candidates(service: &ServiceName, pod: &PodName) -> impl Iterator<Item = Ipv4Addr> + use<> {
+    let host = pod.host(service);
+    (0..=u8::MAX).map(move |attempt| fold(POD_CIDR.0, fnv1a(host.bytes().chain([attempt]))))
+}
 
 /// Returns the ClusterSet IP of each service. DNS gives it to workloads whose traffic is captured.
 ///
@@ -77,14 +115,29 @@ impl Allocation {
 /// Hashes `namespace/name` and the attempt with FNV-1a, folded to the free bits of [`CIDR`].
 fn hash_address(name: &ServiceName, attempt: u8) -> Ipv4Addr {
     let text = name.namespace().bytes().chain([b'/']).chain(name.name().bytes()).chain([attempt]);
-    let [_, _, a, b, c, d, e, f] = fnv1a(text).to_be_bytes();
-    let [first, ..] = CIDR.0.octets();
+    fold(CIDR.0, fnv1a(text))
+}
+
+/// Folds a hash to the free bits of a network with a prefix of eight bits.
+fn fold(network: Ipv4Addr, hash: u64) -> Ipv4Addr {
+    let [_, _, a, b, c, d, e, f] = hash.to_be_bytes();
+    let [first, ..] = network.octets();
     Ipv4Addr::new(first, a ^ d, b ^ e, c ^ f)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_ipv6_form_ends_with_the_ipv4_address_and_leads_back_to_it() {
+        let ipv4 = Ipv4Addr::new(242, 7, 0, 16);
+        assert_eq!(to_ipv6(ipv4).to_string(), "fd49:7374:686d::f207:10");
+        assert_eq!(to_ipv4(to_ipv6(ipv4).into()), IpAddr::V4(ipv4));
+        let is_virtual = |text: &str| is_virtual(text.parse().unwrap());
+        assert_eq!(["242.0.0.1", "243.9.9.9", "fd49:7374:686d::1"].map(is_virtual), [true; 3]);
+        assert_eq!(["241.0.0.1", "10.0.0.1", "fd49:7374:686d:1::f207:10"].map(is_virtual), [false; 3]);
+    }
 
     #[test]
     fn names_with_the_same_hash_get_the_same_addresses_in_any_order_of_arrival() {

@@ -14,6 +14,7 @@
 //! | [`interception`] | which traffic of a pod is captured, in Istio's notation |
 //! | [`workload_name`] | the workload behind a pod |
 //! | [`clusterset_ip`], [`service_address`] | addresses of services: for the whole mesh, and on the machine of a local mesh |
+//! | [`mcs`] | the terms of the Multi-Cluster Services API, and how exports become an import |
 //! | [`ext_authz`] | the settings of external authorizers |
 //! | [`telemetry`] | what sidecars report about requests: Telemetry objects, CEL, log formats, trace headers |
 //! | [`policy_attribute`] | what an AuthorizationPolicy can test, and the patterns of its values |
@@ -41,6 +42,7 @@ pub mod ingress_settings;
 pub mod interception;
 pub mod json_size;
 pub mod jwt;
+pub mod mcs;
 pub mod model;
 pub mod name;
 pub mod objective;

@@ -3,11 +3,13 @@
 //! Control compiles it and sends it over the feed, one resource at a time, as JSON with [`Resource::key`] as key.
 //! Proxies and gateways keep the last valid version of each resource on disk.
 
+pub mod cluster_proxy;
 pub mod credential;
 mod endpoints;
 mod external;
 mod failover;
 pub mod filter;
+mod import;
 pub mod ingress;
 pub mod partial;
 pub mod proxy;
@@ -27,6 +29,7 @@ pub use self::{
     endpoints::{Endpoint, EndpointState, Endpoints, Group, Reach, TerminatingEndpoints},
     external::{ExternalService, HostDefinition, UnmeshedEndpoints},
     failover::{Failover, FailoverCluster, FailoverTier, ProxyQuotas, TransitExclusion},
+    import::{Import, ImportPort, Pod, Pods, UdpTarget, UdpTargets},
     route::*,
     service::{ALL_CALLERS, AddedPort, CallerRouting, Routing, Service, missing_labels, port_protocol},
     sidecar::{EgressHost, EgressListener, InboundListener, SidecarScope, Sidecars},
@@ -60,6 +63,18 @@ pub enum Resource {
     UnmeshedEndpoints(UnmeshedEndpoints),
     /// The local endpoints of a service whose pods are being deleted and still serve.
     TerminatingEndpoints(TerminatingEndpoints),
+    /// How clients reach a service by its `svc.clusterset.local` name, if that is more than the service says.
+    Import(Box<Import>),
+    /// The pods of a headless import, for the proxies that have asked for them.
+    Pods(Pods),
+    /// The UDP ports of a service that the local cluster exports.
+    UdpTargets(UdpTargets),
+    /// The usable replicas of the cluster proxy. There is at most one.
+    ClusterProxyReplicas(cluster_proxy::Replicas),
+    /// The endpoints of an export that the cluster proxy serves.
+    ClusterProxyEndpoints(cluster_proxy::ServedEndpoints),
+    /// The ports on which the cluster proxy accepts the clients of an import.
+    ClusterProxyListeners(cluster_proxy::Listeners),
     /// A pod with a sidecar, for clients that call its address.
     Workload(Box<Workload>),
     /// A host of ServiceEntries, or an ExternalName Service.
@@ -125,6 +140,12 @@ impl Resource {
             Self::Endpoints(endpoints) => format!("endpoints/{}", endpoints.service),
             Self::UnmeshedEndpoints(endpoints) => format!("unmeshed/{}", endpoints.service),
             Self::TerminatingEndpoints(endpoints) => format!("terminating/{}", endpoints.service),
+            Self::Import(import) => Import::key(&import.service),
+            Self::Pods(pods) => Pods::key(&pods.service),
+            Self::UdpTargets(targets) => UdpTargets::key(&targets.service),
+            Self::ClusterProxyReplicas(_) => cluster_proxy::Replicas::KEY.into(),
+            Self::ClusterProxyEndpoints(served) => cluster_proxy::ServedEndpoints::key(&served.service),
+            Self::ClusterProxyListeners(listeners) => cluster_proxy::Listeners::key(&listeners.service),
             Self::Workload(workload) => Workload::key(workload.identity.namespace(), &workload.id),
             Self::ExternalService(external) => format!("external/{}", external.service.name),
             Self::Sidecars(sidecars) => Sidecars::key(sidecars.namespace.as_deref()),

@@ -112,6 +112,10 @@ text_name!(
     EndpointId, "an endpoint id", check_domain
 );
 text_name!(
+    /// The name of a pod within a headless Service: an RFC 1123 label.
+    Hostname, "a hostname", check_label
+);
+text_name!(
     /// The DNS domain of a cluster, such as `cluster.local`. See [`cluster_domain`].
     ClusterDomain, "a cluster domain", check_domain
 );
@@ -218,6 +222,11 @@ impl ServiceName {
         let (labels, scope) = HostScope::split(&host)?;
         let (name, namespace) = labels.split_once('.')?;
         Some((Self::new(namespace, name).ok()?, scope))
+    }
+    /// Parses a `svc.clusterset.local` name of a service.
+    #[must_use]
+    pub fn from_clusterset_host(host: &str) -> Option<Self> {
+        Self::from_host(host).and_then(|(name, scope)| (scope == HostScope::ClusterSet).then_some(name))
     }
 }
 

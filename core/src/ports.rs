@@ -28,6 +28,8 @@ pub const PROXY_METRICS: u16 = 15090;
 pub const GATEWAY: u16 = 15443;
 /// Gateway: connections from the sidecars of its own cluster.
 pub const GATEWAY_LOCAL: u16 = 15444;
+/// Cluster proxy: connections that the gateways of its cluster pass on for pods without a sidecar.
+pub const CLUSTER_PROXY: u16 = 15445;
 
 /// Every port on which a sidecar listens in its pod.
 pub const SIDECAR: [u16; 8] = [ADMIN, OUTBOUND, INBOUND, METRICS, HEALTH, DNS, EXPLICIT_PROXY, PROXY_METRICS];

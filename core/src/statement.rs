@@ -2,6 +2,7 @@
 //! this module has the content.
 
 pub mod content_index;
+pub mod extension;
 pub mod lww_map;
 pub mod operation;
 
@@ -11,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     failover_policy::PublishedPolicy,
+    mcs::{ExportDetails, ExportedPod},
     name::{ClusterName, ServiceName, SpiffeId, TrustDomain},
     selector::{COMMIT_PROPERTY, RELEASE_PROPERTY},
     statement::operation::Operation,
@@ -218,7 +220,7 @@ impl Consumers {
 pub struct Export {
     /// The service.
     pub service: ServiceName,
-    /// Its ports.
+    /// Its TCP ports.
     pub ports: Vec<Port>,
     /// The clusters that may use it.
     #[serde(default)]
@@ -229,6 +231,9 @@ pub struct Export {
     /// Requests a second that one endpoint can handle (`isthmus.dev/capacity`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub capacity: Option<f64>,
+    /// The rest of what a ServiceImport needs. It travels in the [`extension`]. `None`: an earlier release exports it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub details: Option<Box<ExportDetails>>,
 }
 
 /// A service port.
@@ -284,6 +289,9 @@ pub struct Summary {
     pub count: StateCount,
     /// The sum of the weights of the ready endpoints.
     pub weight: u32,
+    /// The ready endpoints, if the service is headless. They travel in the [`extension`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub pods: Vec<ExportedPod>,
 }
 
 /// The number of endpoints by state (docs/architecture/decisions.md, 22).

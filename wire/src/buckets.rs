@@ -37,10 +37,11 @@ pub fn bucket_of(key: &str) -> Option<usize> {
     usize::try_from((hash ^ (hash >> 32)) % COUNT as u64).ok()
 }
 
-/// Returns true for the resources that a client gets by its identity. It lists those that it has in its hello.
+/// Returns true for the resources that a client gets by its identity, or because it has asked for them. It lists those
+/// that it has in its hello.
 #[must_use]
 pub fn is_scoped(key: &str) -> bool {
-    key.starts_with("ingress/") || key.starts_with("credential/")
+    ["ingress/", "credential/", "pods/", "cluster-proxy/"].iter().any(|kind| key.starts_with(kind))
 }
 
 /// Returns what a resource adds to the digest of its bucket: the digest is the wrapping sum over its resources, 0 if there

@@ -21,7 +21,7 @@ pub const MAX_MESSAGE: usize = 16 * 1024;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Kind {
-    /// `tunnel.Header`, between gateways.
+    /// `tunnel.Header`, between gateways, and from a gateway to the cluster proxy.
     Header = 1,
     /// `tunnel.SignedHeader`, to the local gateway.
     SignedHeader = 2,

@@ -55,9 +55,13 @@ impl FederationKey {
         self.0.public_key().as_ref().to_vec()
     }
 
-    /// Signs a statement.
+    /// Signs a statement, and its extension if it has one.
     pub fn sign(&self, statement: &mut SignedStatement) {
         statement.signature = self.0.sign(&statement_bytes(statement)).as_ref().to_vec();
+        statement.extension_signature.clear();
+        if !statement.extension.is_empty() {
+            statement.extension_signature = self.0.sign(&extension_bytes(statement)).as_ref().to_vec();
+        }
     }
 
     /// Signs a summary.
@@ -86,13 +90,26 @@ impl FederationKey {
     }
 }
 
-/// Verifies a statement with the federation key of its cluster.
+/// Verifies a statement with the federation key of its cluster. [`verify_extension`] verifies its extension.
 ///
 /// # Errors
 /// Returns [`InvalidSignature`] if the signature does not match.
 pub fn verify_statement(statement: &SignedStatement, key: &[u8]) -> Result<(), InvalidSignature> {
     let verified = batch_item(statement, key).and_then(|item| item.verify_single().ok());
     verified.ok_or_else(|| InvalidSignature { what: statement.key.clone(), cluster: statement.cluster.clone() })
+}
+
+/// Verifies the extension of a statement, if it has one, with the federation key of its cluster. An invalid extension
+/// does not make its statement invalid, because members of earlier releases accept that statement.
+///
+/// # Errors
+/// Returns [`InvalidSignature`] if the signature does not match.
+pub fn verify_extension(statement: &SignedStatement, key: &[u8]) -> Result<(), InvalidSignature> {
+    if statement.extension.is_empty() && statement.extension_signature.is_empty() {
+        return Ok(());
+    }
+    let what = format!("the extension of {}", statement.key);
+    verify(key, &extension_bytes(statement), &statement.extension_signature, &what, &statement.cluster)
 }
 
 /// Returns true if [`verify_statement`] accepts each statement with its key. It costs a fraction of verifying them one by
@@ -181,6 +198,10 @@ fn statement_bytes(s: &SignedStatement) -> Vec<u8> {
     let (epoch, number) = (s.epoch.to_be_bytes(), s.number.to_be_bytes());
     let fields = [s.mesh.as_bytes(), s.cluster.as_bytes(), s.key.as_bytes(), &epoch, &number, &s.content];
     length_prefixed("isthmus-statement-v1", fields)
+}
+
+fn extension_bytes(statement: &SignedStatement) -> Vec<u8> {
+    length_prefixed("isthmus-statement-extension-v1", [statement_bytes(statement).as_slice(), &statement.extension])
 }
 
 fn summary_bytes(s: &SignedSummary) -> Vec<u8> {

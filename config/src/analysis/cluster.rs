@@ -41,6 +41,7 @@ pub(super) fn compile(files: Files, workloads: &[Arc<Workload>]) -> Result<Compi
         address_indexes: &AddressIndexes::default(),
         now_ms: 0,
         operators: std::slice::from_ref(&local_cluster.cluster),
+        exports_first_seen_ms: &BTreeMap::new(),
         first_seen_ms: &BTreeMap::new(),
         pins: &BTreeMap::new(),
     }))
@@ -52,6 +53,7 @@ pub(super) fn workload(Document { namespace, name, pods, .. }: &Document) -> Opt
     Some(Workload {
         sidecar: Default::default(),
         captured_ports: None,
+        pod: None,
         id: qualify_pod(name, namespace).parse().ok()?,
         identity: format!("spiffe://{CLUSTER}.{MESH}/ns/{namespace}/sa/{}", pods.service_account).parse().ok()?,
         labels: pods.labels,

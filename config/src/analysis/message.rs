@@ -78,6 +78,8 @@ impl Code {
             Kind::NoSecret => Self::shared("SecretNotFound", NOT_FOUND),
             Kind::NoDelegate => Self::shared("DelegateNotFound", NOT_FOUND),
             Kind::NoProvider => Self::own("ProviderNotFound"),
+            Kind::NotExported => Self::own("NotExported"),
+            Kind::ExportConflict(conflict) => Self::own(conflict.reason()),
             Kind::NotEnforced => Self::own("NotEnforced"),
             Kind::NoEndpoints if security::KINDS.contains(&object) => Self::shared("NoEndpoints", "IST0127"),
             Kind::NoEndpoints if has_selector(field) => Self::shared("NoEndpoints", NOT_FOUND),

@@ -15,7 +15,7 @@ use isthmus_core::{
 };
 
 use super::{
-    Compiled, Finding, Inputs, check,
+    Compiled, Finding, Inputs, check, cluster_proxy,
     ingress::gateway_api,
     inputs::{
         context::Context,
@@ -28,6 +28,7 @@ use super::{
     security,
     service::{
         Addresses, Outputs, Sources,
+        clusterset::{self, ClusterSet},
         compiled_service::{CompiledService, Services},
         draft::Draft,
         workload_entries::WorkloadEntries,
@@ -86,7 +87,8 @@ impl Compilation {
         let namespaces = self.update_workloads(inputs, &mut outdated);
         outdated.extend(changed_keys(&self.pins, inputs.pins, Vec::eq).into_iter().cloned());
         self.pins.clone_from(inputs.pins);
-        let context = Context::new(inputs, &self.objects, self.remotes.regions(), self.context.as_ref());
+        let context =
+            Context::new(inputs, &self.objects, &self.workloads, self.remotes.regions(), self.context.as_ref());
         if !self.context.as_ref().is_some_and(|previous| previous.is_same(&context)) {
             let all = self.services.keys().chain(self.objects.services()).chain(self.remotes.services());
             outdated.extend(all.cloned().collect::<Vec<_>>());
@@ -230,7 +232,7 @@ impl Compilation {
     }
 
     fn replace_service(&mut self, name: ServiceName, mut service: CompiledService, outputs: Outputs) {
-        let Outputs { endpoints, unmeshed, failover, transit_exclusion, contents } = outputs;
+        let Outputs { endpoints, unmeshed, failover, transit_exclusion, clusterset } = outputs;
         match transit_exclusion.filter(|_| !service.is_external()) {
             Some(exclusion) => self.put_resource(Resource::TransitExclusion(exclusion)),
             None => self.remove_resources(&["transit"], &name),
@@ -255,7 +257,7 @@ impl Compilation {
                 self.compiled.failover.insert(name.clone(), failover);
             }
         }
-        contents.into_iter().for_each(|content| self.put_content(content));
+        self.replace_clusterset(&name, clusterset);
         self.services.get(&name).inspect(|previous| self.index.remove(&name, previous));
         self.index.insert(&name, &service);
         // The routings of callers stay until the references are resolved.
@@ -265,10 +267,20 @@ impl Compilation {
         previous.content_keys.iter().filter(|key| !keys.contains(key)).for_each(|key| self.remove_content(key));
     }
 
+    fn replace_clusterset(&mut self, name: &ServiceName, set: ClusterSet) {
+        let keys: Vec<_> = set.resources.iter().map(Resource::key).collect();
+        let possible = clusterset::RESOURCE_KINDS.iter().map(|kind| format!("{kind}/{name}"));
+        possible.filter(|key| !keys.contains(key)).for_each(|key| self.remove_resource(&key));
+        set.resources.into_iter().for_each(|resource| self.put_resource(resource));
+        set.contents.into_iter().for_each(|content| self.put_content(content));
+        self.compiled.imports.set(name.clone(), set.import);
+    }
+
     fn remove_service(&mut self, name: &ServiceName) {
         let Some(service) = self.services.remove(name) else { return };
         self.index.remove(name, &service);
         self.compiled.failover.remove(name);
+        self.replace_clusterset(name, ClusterSet::default());
         service.content_keys.iter().for_each(|key| self.remove_content(key));
         self.remove_resources(&["service", "endpoints", "unmeshed", "terminating", "external", "transit"], name);
         service.callers.iter().for_each(|namespace| self.remove_resource(&caller_routing_key(namespace, name)));
@@ -297,6 +309,7 @@ impl Compilation {
     fn compile_shared(&mut self, inputs: &Inputs<'_>, context: &Context, telemetry: Vec<Resource>) {
         let mut resources = shared::resources(inputs);
         resources.extend(telemetry);
+        resources.extend(cluster_proxy::replicas(&self.workloads).map(Resource::ClusterProxyReplicas));
         let keys: BTreeSet<String> = resources.iter().map(Resource::key).collect();
         std::mem::take(&mut self.shared_keys).difference(&keys).for_each(|key| self.remove_resource(key));
         self.shared_keys = keys;

@@ -1,5 +1,6 @@
 //! Findings: errors in parts of objects. Their kinds become conditions in an object's status; the reason is for people.
 
+use isthmus_core::mcs::merge::ConflictKind;
 use serde::{Deserialize, Serialize};
 
 /// The kind of a finding.
@@ -48,6 +49,11 @@ pub enum Kind {
     NotEnforced,
     /// It is a security policy that cannot be used, so all requests to its workloads are denied.
     DeniesAll,
+    /// It exports a service, of which other clusters cannot reach a port or some pods.
+    NotExported,
+    /// It exports a service that another cluster exports with other properties. The export still takes effect.
+    #[serde(untagged)]
+    ExportConflict(ConflictKind),
 }
 
 impl Kind {

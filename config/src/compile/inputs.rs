@@ -17,11 +17,15 @@ mod unsupported;
 pub(super) mod visibility;
 pub(super) mod workloads;
 
-use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+};
 
 use isthmus_core::{
     model::{ClusterHealth, EndpointState},
-    name::{ClusterName, EndpointId, Locality, MeshDomain, ServiceName, SpiffeId, TrustDomain},
+    name::{ClusterName, EndpointId, Hostname, Locality, MeshDomain, ServiceName, SpiffeId, TrustDomain},
     statement::{GatewayAddresses, content_index::ContentIndex},
     telemetry::MeshConfig,
 };
@@ -47,6 +51,9 @@ pub struct Inputs<'a> {
     pub operators: &'a [ClusterName],
     /// When each local policy was first read, in Unix milliseconds, by `namespace/name`.
     pub first_seen_ms: &'a BTreeMap<String, u64>,
+    /// When each ServiceExport without a `creationTimestamp` was first read, in Unix milliseconds. The time of an export
+    /// must not change while the export exists.
+    pub exports_first_seen_ms: &'a BTreeMap<ServiceName, u64>,
     /// Clusters that services are pinned to, by service.
     pub pins: &'a BTreeMap<ServiceName, Vec<ClusterName>>,
 }
@@ -103,6 +110,21 @@ pub struct Workload {
     pub sidecar: SidecarState,
     /// The ports at which clients that call its address get mutual TLS. `None`: only the target ports of its services.
     pub captured_ports: Option<isthmus_core::model::CapturedPorts>,
+    /// What its pod says beyond that. `None`: it runs on a host.
+    pub pod: Option<PodDetails>,
+}
+
+/// What exports need to know of a pod.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PodDetails {
+    /// `spec.hostname`, if it is a valid one.
+    pub hostname: Option<Hostname>,
+    /// `spec.subdomain`: the headless Service in which the pod has its hostname. Empty if there is none.
+    pub subdomain: String,
+    /// Its addresses, at most one of each family.
+    pub addresses: Vec<IpAddr>,
+    /// The UDP ports of its containers by name.
+    pub udp_ports: BTreeMap<String, u16>,
 }
 
 /// Whether a workload has a sidecar.

@@ -183,7 +183,9 @@ impl Candidates<'_> {
     /// Returns the namespaces whose callers may have other rules than the rest.
     fn callers(&self) -> BTreeSet<&str> {
         let objects = self.objects.iter().map(|(_, located)| located);
-        let rules = objects.filter(|one| !matches!(one.object.body, Body::Service(_) | Body::EndpointSlice(_)));
+        let rules = objects.filter(|one| {
+            !matches!(one.object.body, Body::Service(_) | Body::ProxyService(_) | Body::EndpointSlice(_))
+        });
         let named =
             rules.flat_map(|one| hosts::export_to(&one.object).iter().map(String::as_str).chain([one.namespace()]));
         named.filter(|namespace| !["*", ".", "~"].contains(namespace)).collect()

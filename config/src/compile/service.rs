@@ -2,9 +2,12 @@
 
 pub(super) mod added_ports;
 mod alias;
+pub(super) mod clusterset;
 pub(super) mod compiled_service;
 pub(super) mod draft;
 pub(super) mod endpoints;
+pub(super) mod export;
+mod import;
 pub(super) mod objectives;
 pub(super) mod protocol;
 pub(super) mod routed_host;
@@ -18,14 +21,17 @@ use std::{
 };
 
 use isthmus_core::{
+    mcs::ServiceProperties,
     model::{self, ALL_CALLERS, CallerRouting, Endpoint, Endpoints, Service, TrafficPolicy, TransitExclusion},
     name::ServiceName,
     statement::Content,
 };
 
 use self::{
+    clusterset::ClusterSet,
     compiled_service::{CompiledService, Services},
     draft::Draft,
+    import::Exports,
     routed_host::RoutedHost,
     service_entry::Host,
     workload_entries::{Candidates, WorkloadEntries},
@@ -36,7 +42,7 @@ use super::{
     inputs::{
         context::Context,
         local_objects::{LocalObjects, Located},
-        remote::{Exported, Remotes},
+        remote::Remotes,
         visibility::Visibility,
         workloads::{self, Workloads},
     },
@@ -47,7 +53,6 @@ use super::{
         rules::{LostHost, Routing, Rules},
         service_traffic, traffic_distribution,
     },
-    statements,
 };
 use crate::resource::Body;
 
@@ -66,12 +71,14 @@ impl<'a> Sources<'a> {
     pub(super) fn draft(&self, name: &ServiceName) -> Option<Draft> {
         let in_global_namespace = self.context.global_namespaces.contains(name.namespace());
         let is_imported = || !self.remotes.accepted_exports(name, self.context).is_empty();
-        let for_wildcards = || {
-            let applies = self.objects.wildcards_for(name, &[]).next().is_some();
-            (applies && is_imported()).then(Draft::default)
+        let imported = self.imported_properties(name).unwrap_or_default();
+        let for_import = || {
+            let has_wildcards = self.objects.wildcards_for(name, &[]).next().is_some();
+            let has_settings = imported.affinity_seconds.is_some() || imported.traffic_distribution.is_some();
+            (has_settings || has_wildcards && is_imported()).then(Draft::default)
         };
         let objects = self.objects.of_service(name);
-        let draft = Draft::new(objects, in_global_namespace, self.context).or_else(for_wildcards)?;
+        let draft = Draft::new(objects, in_global_namespace, self.context).or_else(for_import)?;
         let has_service = draft.defined || is_imported();
         let host = Host::new(name, objects, (has_service, &draft.ports), |namespace| self.candidates(namespace));
         let is_known = has_service || !host.definitions.is_empty();
@@ -83,8 +90,18 @@ impl<'a> Sources<'a> {
         if let Some(defining) = service.or_else(|| entry().filter(|_| !host.definitions.is_empty())) {
             traffic_distribution::apply(&mut routing, defining, &self.context.distributing_namespaces);
             service_traffic::apply(&mut routing, defining);
+        } else {
+            traffic_distribution::apply_imported(&mut routing, name, &imported);
+            service_traffic::apply_imported(&mut routing, &imported);
         }
         Some(Draft { routing, host, routed, ..draft })
+    }
+
+    /// Returns what the exports of the other clusters say. It counts for a service that has no Service here.
+    fn imported_properties(&self, name: &ServiceName) -> Option<ServiceProperties> {
+        let remote = self.remotes.accepted_exports(name, self.context);
+        let exports = Exports { local_cluster: &self.context.local_cluster, local: None, remote: &remote };
+        exports.merge().map(|merged| merged.properties)
     }
 
     fn candidates(&self, namespace: &'a str) -> Candidates<'a> {
@@ -107,7 +124,7 @@ pub(super) struct Outputs {
     pub(super) unmeshed: Vec<Endpoint>,
     pub(super) failover: ServiceFailover,
     pub(super) transit_exclusion: Option<TransitExclusion>,
-    pub(super) contents: Vec<Content>,
+    pub(super) clusterset: ClusterSet,
 }
 
 impl CompiledService {
@@ -130,29 +147,28 @@ impl CompiledService {
             context.policies.resolve(name, draft.as_ref(), &endpoints, &exports, pins).with_locality(locality);
         let transit_exclusion = context.policies.transit_exclusion(name, &failover.policy, &context.remote_regions);
         let endpoint_labels = endpoint_labels(draft.as_ref(), &endpoints);
+        let mut clusterset = ClusterSet::new(name, draft.as_ref(), sources, &exports, &endpoints, addresses);
         let unmeshed = endpoints.local.extract_if(.., |endpoint| !endpoint.has_sidecar()).collect();
         let is_imported = !exports.is_empty();
-        let mut findings = vec![];
-        let mut contents = vec![];
+        let mut findings = std::mem::take(&mut clusterset.findings);
         if let Some(draft) = &draft {
             findings.extend(draft.findings.iter().chain(&draft.routing.findings).chain(&draft.host.findings).cloned());
             endpoints::check_target_ports(draft, &endpoints.local, &mut findings);
             references::check_service(name, draft, &mut findings);
             references::check_consumers(objects, context, &mut findings);
-            contents = statements::export_contents(name, draft, &endpoints.local);
         }
         let compiled = Self {
-            service: service(name, draft.as_ref(), &exports, addresses),
+            service: service(name, draft.as_ref(), &clusterset, addresses),
             endpoint_labels,
             draft,
             is_imported,
             shadow_suffix: context.shadow_suffix,
-            content_keys: contents.iter().map(Content::key).collect(),
+            content_keys: clusterset.contents.iter().map(Content::key).collect(),
             findings,
             route_findings: vec![],
             callers: BTreeSet::new(),
         };
-        (compiled, Outputs { endpoints, unmeshed, failover, transit_exclusion, contents })
+        (compiled, Outputs { endpoints, unmeshed, failover, transit_exclusion, clusterset })
     }
 
     /// Follows objects that have only moved to other lines. Returns false if it has to be compiled again, because
@@ -251,16 +267,18 @@ fn endpoint_labels(draft: Option<&Draft>, endpoints: &Endpoints) -> BTreeSet<BTr
         .collect()
 }
 
-/// Builds the service for clients. The ports come from the local Service or, if there is none, from the first export.
-fn service(name: &ServiceName, draft: Option<&Draft>, exports: &[Exported<'_>], addresses: Addresses) -> Service {
+/// Builds the service for clients. It has the ports of the local Service, and then those that only the import has.
+fn service(name: &ServiceName, draft: Option<&Draft>, set: &ClusterSet, addresses: Addresses) -> Service {
     let defined = draft.filter(|draft| draft.defined);
-    let of_host = || draft.map(|draft| draft.host.ports());
-    let ports = match defined {
-        Some(draft) => draft.ports.clone(),
-        None => exports.first().map(|exported| exported.export.ports.clone()).or_else(of_host).unwrap_or_default(),
+    let clusterset = set.import.is_some();
+    let mut ports = match (defined, draft) {
+        (Some(draft), _) => draft.ports.clone(),
+        (None, Some(draft)) if !clusterset => draft.host.ports(),
+        _ => vec![],
     };
+    let local: BTreeSet<_> = ports.iter().map(|port| port.port).collect();
+    ports.extend(set.remote_ports.iter().filter(|port| !local.contains(&port.port)).cloned());
     let exported = defined.and_then(|draft| draft.exported.clone());
-    let clusterset = exported.is_some() || !exports.is_empty();
     Service {
         name: name.clone(),
         global: draft.is_some_and(|draft| draft.global),

@@ -13,7 +13,11 @@ use isthmus_core::{
     statement::{ClusterInfo, Content, Export, ImportRules, REVOCATION_LIST_PREFIX, StateCount, Summary, TrustBundle},
 };
 
-use super::{Inputs, inputs::local_objects::LocalObjects, service::draft::Draft};
+use super::{
+    Inputs,
+    inputs::local_objects::LocalObjects,
+    service::{draft::Draft, export::LocalExport},
+};
 use crate::resource::{
     Body,
     kubernetes::{Consent, MeshClusterSpec},
@@ -90,15 +94,15 @@ pub(super) fn operators(inputs: &Inputs<'_>, objects: &LocalObjects) -> Option<V
     (!declared.is_empty()).then(|| all.into_iter().collect())
 }
 
-/// Returns the export of a service and the summaries of its endpoints; nothing if it is not exported.
-pub(super) fn export_contents(name: &ServiceName, draft: &Draft, local: &[Endpoint]) -> Vec<Content> {
-    let (Some(consumers), true) = (&draft.exported, draft.defined) else { return vec![] };
+/// Returns the export of a service and the summaries of its endpoints.
+pub(super) fn export_contents(name: &ServiceName, draft: &Draft, local: &LocalExport) -> Vec<Content> {
     let export = Export {
         service: name.clone(),
         ports: draft.ports.clone(),
-        consumers: consumers.clone(),
+        consumers: local.consumers.clone(),
         labels: draft.labels.clone(),
         capacity: draft.capacity,
+        details: Some(Box::new(local.details.clone())),
     };
     let mut contents = vec![Content::Export(export)];
     contents.extend(summaries(name, local).into_iter().map(Content::Summary));
@@ -109,9 +113,9 @@ type GroupKey = (String, String, BTreeMap<String, String>);
 
 /// Returns one summary for each combination of zone, service account and labels. If there are more than [`MAX_GROUPS`],
 /// the last ones are merged by zone and have no labels.
-fn summaries(name: &ServiceName, local: &[Endpoint]) -> Vec<Summary> {
+fn summaries(name: &ServiceName, local: &LocalExport) -> Vec<Summary> {
     let mut groups = BTreeMap::<GroupKey, Vec<&Endpoint>>::new();
-    for endpoint in local {
+    for endpoint in &local.published {
         let labels = endpoint.labels.iter().filter(|(label, _)| !is_ignored_label(label));
         let labels = labels.map(|(label, value)| (label.clone(), value.clone())).collect();
         let key = (endpoint.locality.zone.clone(), endpoint.identity.service_account().to_owned(), labels);
@@ -122,10 +126,10 @@ fn summaries(name: &ServiceName, local: &[Endpoint]) -> Vec<Summary> {
         let key = if index + 1 < MAX_GROUPS { key } else { (key.0, String::new(), BTreeMap::new()) };
         merged.entry(key).or_default().extend(members);
     }
-    merged.into_iter().map(|(key, members)| summary(name, &key, &members)).collect()
+    merged.into_iter().map(|(key, members)| summary(name, &key, &members, local)).collect()
 }
 
-fn summary(name: &ServiceName, key: &GroupKey, members: &[&Endpoint]) -> Summary {
+fn summary(name: &ServiceName, key: &GroupKey, members: &[&Endpoint], local: &LocalExport) -> Summary {
     let (zone, _, labels) = key;
     let mut count = StateCount::default();
     for endpoint in members {
@@ -138,6 +142,7 @@ fn summary(name: &ServiceName, key: &GroupKey, members: &[&Endpoint]) -> Summary
         *state += 1;
     }
     let usable = members.iter().filter(|endpoint| endpoint.state.is_usable());
+    let pods = usable.clone().filter_map(|endpoint| local.pods.get(&endpoint.id).cloned()).collect();
     let identities: BTreeSet<SpiffeId> = members.iter().map(|endpoint| endpoint.identity.clone()).collect();
     Summary {
         service: name.clone(),
@@ -147,6 +152,7 @@ fn summary(name: &ServiceName, key: &GroupKey, members: &[&Endpoint]) -> Summary
         identities: identities.into_iter().collect(),
         count,
         weight: usable.map(|endpoint| endpoint.weight).fold(0, u32::saturating_add),
+        pods,
     }
 }
 

@@ -3,7 +3,10 @@
 
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
-use isthmus_core::name::ClusterName;
+use isthmus_core::{
+    mcs::{IpFamily, PortProtocol},
+    name::ClusterName,
+};
 use serde::{Deserialize, Deserializer, de::Error};
 
 use super::consumer::Consumer;
@@ -32,6 +35,9 @@ pub struct ServiceSpec {
     /// `clusterIPs`: one for each IP family.
     #[serde(default, rename = "clusterIPs")]
     pub cluster_ips: Vec<String>,
+    /// `ipFamilies`, the primary family first. The API server fills it in.
+    #[serde(default)]
+    pub ip_families: Vec<IpFamily>,
     /// `ClusterIP`, `NodePort`, `LoadBalancer` or `ExternalName`.
     #[serde(default, rename = "type")]
     pub kind: Option<String>,
@@ -72,7 +78,29 @@ pub struct ClientIpConfig {
     pub timeout_seconds: Option<u32>,
 }
 
+/// The timeout that the API server writes into every Service with session affinity that has none.
+pub const DEFAULT_AFFINITY_SECONDS: u32 = 10_800;
+
 impl ServiceSpec {
+    /// Returns its IP families. A file may have none, and then has those of its cluster IPs, or else IPv4.
+    #[must_use]
+    pub fn families(&self) -> Vec<IpFamily> {
+        let mut families = self.ip_families.clone();
+        if families.is_empty() {
+            families.extend(self.addresses().into_iter().map(IpFamily::of));
+        }
+        families.dedup();
+        if families.is_empty() { vec![IpFamily::V4] } else { families }
+    }
+
+    /// Returns the timeout of `sessionAffinity: ClientIP`. `None`: it has no affinity.
+    #[must_use]
+    pub fn affinity_seconds(&self) -> Option<u32> {
+        let written =
+            self.session_affinity_config.as_ref().and_then(|config| config.client_ip.as_ref()?.timeout_seconds);
+        (self.session_affinity.as_deref() == Some("ClientIP")).then(|| written.unwrap_or(DEFAULT_AFFINITY_SECONDS))
+    }
+
     /// Returns its cluster IPs. Empty for a headless Service, or if none is assigned yet.
     #[must_use]
     pub fn addresses(&self) -> Vec<IpAddr> {
@@ -111,9 +139,23 @@ pub struct ServicePort {
     /// `http`, `kubernetes.io/h2c`, `grpc`, `tcp`, ...
     #[serde(default)]
     pub app_protocol: Option<String>,
-    /// TCP if missing. Other protocols are not supported.
+    /// `TCP` if missing, `UDP` or `SCTP`.
     #[serde(default)]
     pub protocol: Option<String>,
+}
+
+impl ServicePort {
+    /// Returns its protocol. `None`: Kubernetes has no such protocol.
+    #[must_use]
+    pub fn protocol(&self) -> Option<PortProtocol> {
+        PortProtocol::of_field(self.protocol.as_deref())
+    }
+
+    /// Returns the application's port.
+    #[must_use]
+    pub fn target(&self) -> TargetPort {
+        self.target_port.clone().unwrap_or(TargetPort::Number(self.port))
+    }
 }
 
 /// The application's port: a number, or the name of a container port, which may have a different number in each pod.
@@ -150,8 +192,7 @@ fn is_port_name(text: &str) -> bool {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct ServiceExportSpec {
-    /// Labels for the ServiceImports. Implementations of MCS may ignore them and the annotations, and nothing publishes
-    /// them to other clusters yet.
+    /// Labels for the ServiceImports.
     #[serde(default)]
     pub exported_labels: BTreeMap<String, String>,
     /// Annotations for the ServiceImports.

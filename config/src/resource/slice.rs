@@ -1,5 +1,6 @@
 //! EndpointSlice (`discovery.k8s.io/v1`): a list of addresses that serve a Service. It has no `spec`.
 
+use isthmus_core::mcs::PortProtocol;
 use serde::{Deserialize, Deserializer};
 
 /// The label with the name of the Service.
@@ -35,6 +36,9 @@ pub struct Endpoint {
     /// Its conditions.
     #[serde(default, deserialize_with = "or_null")]
     pub conditions: Conditions,
+    /// Its name in a headless Service.
+    #[serde(default)]
+    pub hostname: Option<String>,
     /// Its node.
     #[serde(default)]
     pub node_name: Option<String>,
@@ -71,10 +75,10 @@ pub struct Port {
 }
 
 impl Port {
-    /// Returns true if the protocol is supported.
+    /// Returns true if the port has this protocol.
     #[must_use]
-    pub fn is_tcp(&self) -> bool {
-        self.protocol.as_deref().is_none_or(|protocol| protocol == "TCP")
+    pub fn is(&self, protocol: PortProtocol) -> bool {
+        PortProtocol::of_field(self.protocol.as_deref()) == Some(protocol)
     }
 }
 

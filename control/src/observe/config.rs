@@ -162,7 +162,7 @@ impl ConfigTracker {
 
 /// The objects of Kubernetes itself are listed only with a fault.
 fn is_mesh_object(object: &Object) -> bool {
-    !matches!(object.body, Body::Service(_) | Body::Namespace | Body::EndpointSlice(_))
+    !matches!(object.body, Body::Service(_) | Body::ProxyService(_) | Body::Namespace | Body::EndpointSlice(_))
 }
 
 /// A diagnostic says what is wrong and, after a semicolon, what to do.

@@ -27,6 +27,8 @@ pub fn merge_partial<'a>(
             Some(Resource::TrustBundles(_) | Resource::Cluster(_)) => {}
             // Its policy may be that of an operator, which this control plane does not know yet.
             Some(Resource::TransitExclusion(_)) => {}
+            // These follow from the exports of all clusters.
+            Some(Resource::Import(_) | Resource::Pods(_) | Resource::ClusterProxyListeners(_)) => {}
             Some(Resource::Service(Service { name: service, .. }) | Resource::Failover(Failover { service, .. }))
                 if imported(service) => {}
             Some(Resource::Endpoints(Endpoints { service, remote, .. })) if !remote.is_empty() => {
@@ -66,6 +68,8 @@ fn merge(new: Resource, old: &Resource) -> Resource {
             new.clusters.extend(old.clusters.iter().cloned());
             Resource::TransitExclusion(new)
         }
+        // The local export alone says neither which export is the oldest, nor which pods the other clusters have.
+        (Resource::Import(_), Resource::Import(_)) | (Resource::Pods(_), Resource::Pods(_)) => old.clone(),
         (new, _) => new,
     }
 }

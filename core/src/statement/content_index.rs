@@ -108,7 +108,7 @@ mod tests {
     fn export(name: &str, consumers: Consumers) -> Arc<Content> {
         let (ports, labels, capacity) = Default::default();
         let service = ServiceName::new("shop", name).unwrap();
-        Arc::new(Content::Export(Export { service, ports, consumers, labels, capacity }))
+        Arc::new(Content::Export(Export { service, ports, consumers, labels, capacity, details: None }))
     }
 
     #[test]

@@ -82,6 +82,18 @@ impl<T> LwwMap<T> {
         Outcome::Applied
     }
 
+    /// Replaces the value that a key has at exactly this version. A statement may arrive without its extension first,
+    /// because an earlier release has relayed it.
+    pub fn complete(&mut self, key: &str, version: Version, value: T) -> Outcome {
+        match self.entries.get_mut(key) {
+            Some((known, Some(incomplete))) if *known == version => {
+                *incomplete = value;
+                Outcome::Applied
+            }
+            _ => Outcome::Stale,
+        }
+    }
+
     /// Returns the value of a key.
     #[must_use]
     pub fn get(&self, key: &str) -> Option<&T> {

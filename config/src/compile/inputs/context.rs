@@ -12,9 +12,11 @@ use super::{
     global,
     local_objects::{LocalObjects, Located},
     root_namespaces::RootNamespaces,
+    workloads::Workloads,
 };
 use crate::compile::{
     Inputs,
+    cluster_proxy::ClusterProxy,
     failover::Policies,
     routing::{shadow_suffix::ShadowSuffix, traffic_distribution},
     statements,
@@ -33,6 +35,7 @@ pub(crate) struct Context {
     /// The Namespaces that set the traffic distribution of their services.
     pub(crate) distributing_namespaces: BTreeMap<String, Located>,
     pub(crate) shadow_suffix: ShadowSuffix,
+    pub(crate) cluster_proxy: Option<ClusterProxy>,
     /// The zones of the local cluster.
     zones: Vec<String>,
     /// All clusters of the mesh. `None` while no remote cluster is known, because control has just started.
@@ -47,6 +50,7 @@ impl Context {
     pub(crate) fn new(
         inputs: &Inputs<'_>,
         objects: &LocalObjects,
+        workloads: &Workloads,
         remote_regions: BTreeMap<ClusterName, Option<String>>,
         previous: Option<&Self>,
     ) -> Self {
@@ -61,6 +65,7 @@ impl Context {
             global_namespaces: global::namespaces(objects.shared()),
             distributing_namespaces: traffic_distribution::namespaces(objects.shared()),
             shadow_suffix: ShadowSuffix::new(inputs, objects),
+            cluster_proxy: ClusterProxy::among(workloads),
             zones: inputs.local_cluster.zones.clone(),
             members: (!inputs.remote_clusters.is_empty()).then_some(members),
             policies: Policies::new(inputs, objects, previous.map(|previous| &previous.policies)),
@@ -77,6 +82,7 @@ impl Context {
             && self.distributing_namespaces == other.distributing_namespaces
             && self.regions == other.regions
             && self.shadow_suffix == other.shadow_suffix
+            && self.cluster_proxy == other.cluster_proxy
             && self.roots == other.roots
             && self.gateway_names == other.gateway_names
             && self.zones == other.zones

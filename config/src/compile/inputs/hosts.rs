@@ -29,6 +29,7 @@ pub(crate) fn services_of(object: &Object) -> BTreeSet<Named> {
         Body::Service(_) | Body::ServiceExport(_) => {
             [service_name(&object.metadata.name).map_err(|error| ("metadata", error.to_string()))].into()
         }
+        Body::ProxyService(service) => [Ok(service.import.clone())].into(),
         Body::EndpointSlice(slice) => slice.service.iter().filter_map(|name| service_name(name).ok()).map(Ok).collect(),
         Body::ServiceEntry(spec) => {
             let left_out = |host: &str| {
@@ -80,7 +81,7 @@ pub(crate) fn is_shared(object: &Object) -> bool {
     let has_wildcard = wildcard_suffixes(object).next().is_some();
     match &object.body {
         Body::Service(_) | Body::ServiceExport(_) | Body::EndpointSlice(_) | Body::ServiceEntry(_) => false,
-        Body::Security(_) => false,
+        Body::ProxyService(_) | Body::Security(_) => false,
         Body::DestinationRule(rule) => {
             // A selector may be meant for a gateway of the mesh, and is checked against the namespace of that.
             let is_beside_gateways = SHARED_NAMESPACES.contains(&object.metadata.namespace.as_str());

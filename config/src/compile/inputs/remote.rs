@@ -40,7 +40,7 @@ impl Remote {
     }
 }
 
-/// A service that a remote cluster exports to this one, and that is accepted here.
+/// A service that a remote cluster exports.
 pub(crate) struct Exported<'a> {
     pub(crate) cluster: &'a ClusterName,
     pub(crate) remote: &'a Remote,
@@ -49,6 +49,15 @@ pub(crate) struct Exported<'a> {
 }
 
 impl<'a> Exported<'a> {
+    /// Returns true if it is exported to this cluster, and this cluster accepts it.
+    pub(crate) fn is_accepted(&self, context: &Context) -> bool {
+        let name = &self.export.service;
+        // Another cluster must not take the name of a host outside Kubernetes.
+        name.is_kubernetes()
+            && self.export.consumers.include(&context.local_cluster)
+            && context.import_rules.accept(name.namespace(), self.cluster)
+    }
+
     pub(crate) fn summaries(&self) -> impl Iterator<Item = &'a Summary> + use<'a> {
         self.contents.values().filter_map(|content| match content.as_ref() {
             Content::Summary(summary) => Some(summary),
@@ -101,19 +110,22 @@ impl Remotes {
 
     /// Returns the exports of a service that this cluster may use.
     pub(crate) fn accepted_exports<'a>(&'a self, name: &ServiceName, context: &Context) -> Vec<Exported<'a>> {
-        let accepted = |(cluster, remote): (&'a ClusterName, &'a Remote)| {
+        let mut exports = self.exports(name);
+        exports.retain(|exported| exported.is_accepted(context));
+        exports
+    }
+
+    /// Returns all exports of a service, whomever they are for.
+    pub(crate) fn exports<'a>(&'a self, name: &ServiceName) -> Vec<Exported<'a>> {
+        let exported = |(cluster, remote): (&'a ClusterName, &'a Remote)| {
             let contents = remote.contents.services().get(name)?;
             let export = contents.values().find_map(|content| match content.as_ref() {
                 Content::Export(export) => Some(export),
                 _ => None,
             })?;
-            // Another cluster must not take the name of a host outside Kubernetes.
-            let is_accepted = name.is_kubernetes()
-                && export.consumers.include(&context.local_cluster)
-                && context.import_rules.accept(name.namespace(), cluster);
-            is_accepted.then_some(Exported { cluster, remote, export, contents })
+            Some(Exported { cluster, remote, export, contents })
         };
-        self.0.iter().filter_map(accepted).collect()
+        self.0.iter().filter_map(exported).collect()
     }
 
     /// Returns the region of each cluster; `None` if it has published none.

@@ -8,21 +8,13 @@ use crate::{
 
 pub(super) fn check(located: &Located) -> Vec<Finding> {
     let mut found = metadata_keys::unsupported(&located.object);
-    let mut report =
-        |is_set: bool, field: &str, reason: &str| found.extend(is_set.then(|| (field.into(), reason.into())));
-    match &located.object.body {
-        Body::ServiceExport(spec) => {
-            let reason = "it is not supported, so the ServiceImports of other clusters do not get them; set them there";
-            report(!spec.exported_labels.is_empty(), "spec.exportedLabels", reason);
-            report(!spec.exported_annotations.is_empty(), "spec.exportedAnnotations", reason);
-        }
-        Body::ConfigMap(map) => report(
-            is_mesh_config_of_istio(&located.object.metadata.name, |entry| map.data.contains_key(entry)),
-            "data.mesh",
-            "Istio's mesh configuration is not read from its ConfigMap; copy the fields that you use into the value \
-             meshConfig, and delete the ConfigMap once Istio is gone",
-        ),
-        _ => {}
+    let name = &located.object.metadata.name;
+    if let Body::ConfigMap(map) = &located.object.body
+        && is_mesh_config_of_istio(name, |entry| map.data.contains_key(entry))
+    {
+        let reason = "Istio's mesh configuration is not read from its ConfigMap; copy the fields that you use into the \
+                      value meshConfig, and delete the ConfigMap once Istio is gone";
+        found.push(("data.mesh".into(), reason.into()));
     }
     found.into_iter().map(|(field, reason)| located.finding(Kind::Unsupported, field, reason)).collect()
 }

@@ -33,6 +33,7 @@ pub(crate) struct NamespaceWorkloads {
     /// Positions in `all` by the hash of a label.
     by_label: OnceLock<HashMap<u64, Vec<usize>>>,
     by_address: OnceLock<HashMap<IpAddr, usize>>,
+    by_id: OnceLock<HashMap<EndpointId, usize>>,
 }
 
 /// The workloads of a namespace that are new, gone or different. `None`: too many to list.
@@ -99,11 +100,11 @@ pub(crate) fn selects(selector: &BTreeMap<String, String>, labels: &BTreeMap<Str
 
 impl Workload {
     /// Returns it as an endpoint, unless its sidecar has yet to register. `targets` has the application's port for each
-    /// port of the service.
+    /// TCP port of the service.
     pub(crate) fn endpoint(&self, state: EndpointState, targets: BTreeMap<u16, u16>) -> Option<Endpoint> {
         let (reach, port) = match self.sidecar {
             SidecarState::Registered | SidecarState::Older => (Reach::Sidecar, self.address.port()),
-            SidecarState::Absent => (Reach::Address, *targets.values().next()?),
+            SidecarState::Absent => (Reach::Address, targets.values().next().copied().unwrap_or_default()),
             SidecarState::Unregistered => return None,
         };
         Some(Endpoint {
@@ -148,6 +149,12 @@ impl NamespaceWorkloads {
         let candidates = selector.iter().map(with_label).min_by_key(|with_label| with_label.len()).unwrap_or_default();
         let candidates = candidates.iter().filter_map(|index| self.all.get(*index).map(AsRef::as_ref));
         candidates.filter(|workload| selects(selector, &workload.labels))
+    }
+
+    /// Returns the workload behind an endpoint, unless that is a mere address.
+    pub(crate) fn with_id(&self, id: &EndpointId) -> Option<&Workload> {
+        let index = || self.all.iter().enumerate().map(|(index, workload)| (workload.id.clone(), index)).collect();
+        self.all.get(*self.by_id.get_or_init(index).get(id)?).map(AsRef::as_ref)
     }
 
     /// Returns the workload with an address. If several have it, as on loopback, it is the last one.

@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
-use isthmus_core::statement::{Consumers, Port};
+use isthmus_core::{
+    mcs::PortProtocol,
+    statement::{Consumers, Port},
+};
 
 use super::{
     objectives::labels_with_objectives,
@@ -27,6 +30,7 @@ use crate::{
 pub(crate) struct Draft {
     pub(crate) defined: bool,
     pub(crate) global: bool,
+    /// Its TCP ports.
     pub(crate) ports: Vec<Port>,
     pub(crate) grpc_web_ports: Vec<u16>,
     /// The application's port for each port of the service.
@@ -58,17 +62,16 @@ pub(crate) struct Draft {
 }
 
 impl Draft {
-    /// Reads the objects for a service. Returns `None` if there are none but EndpointSlices.
+    /// Reads the objects for a service. Returns `None` if none of them makes the service known.
     pub(crate) fn new(objects: &[Located], in_global_namespace: bool, context: &Context) -> Option<Self> {
-        if objects.iter().all(|located| matches!(located.object.body, Body::EndpointSlice(_))) {
+        if objects.iter().all(|located| matches!(located.object.body, Body::EndpointSlice(_) | Body::ProxyService(_))) {
             return None;
         }
         let mut draft = Self { global: in_global_namespace, ..Self::default() };
-        let mut unsupported_ports = vec![];
         for located in objects {
             match &located.object.body {
                 Body::Service(spec) if spec.is_external() => draft.external = true,
-                Body::Service(spec) => draft.apply_service(located, spec, &mut unsupported_ports),
+                Body::Service(spec) => draft.apply_service(located, spec),
                 Body::ServiceExport(spec) => {
                     let consumers = context.regions.resolve(located, spec.consumers.as_deref(), &mut draft.findings);
                     draft.exported = Some(consumers);
@@ -80,8 +83,6 @@ impl Draft {
             draft.findings.extend(objects.iter().filter_map(unused_slice));
         }
         draft.visibility = Visibility::of_service(objects, context.gateway_names, &mut draft.findings);
-        // Only ports of exported services are reported: every cluster has Services with UDP ports, such as its DNS.
-        draft.findings.extend(unsupported_ports.into_iter().filter(|_| draft.exported.is_some()));
         draft.locate(objects);
         Some(draft)
     }
@@ -100,12 +101,7 @@ impl Draft {
         }
     }
 
-    fn apply_service(
-        &mut self,
-        located: &Located,
-        spec: &kubernetes::ServiceSpec,
-        unsupported_ports: &mut Vec<Finding>,
-    ) {
+    fn apply_service(&mut self, located: &Located, spec: &kubernetes::ServiceSpec) {
         self.labels = labels_with_objectives(located, &mut self.findings);
         self.capacity = parse_capacity(located, &mut self.findings);
         self.defined = true;
@@ -113,18 +109,9 @@ impl Draft {
         self.global |= global::is_global(&located.object);
         self.selector = spec.selector.clone();
         self.addresses = spec.addresses();
-        for (index, port) in spec.ports.iter().enumerate() {
-            if port.protocol.as_deref().is_some_and(|protocol| protocol != "TCP") {
-                let reason = "only TCP is carried; the port is left out".into();
-                unsupported_ports.push(located.finding(
-                    Kind::Unsupported,
-                    format!("spec.ports[{index}].protocol"),
-                    reason,
-                ));
-                continue;
-            }
-            let target = port.target_port.clone().unwrap_or(kubernetes::TargetPort::Number(port.port));
-            self.targets.insert(port.port, target);
+        let is_tcp = |port: &&kubernetes::ServicePort| port.protocol() == Some(PortProtocol::Tcp);
+        for port in spec.ports.iter().filter(is_tcp) {
+            self.targets.insert(port.port, port.target());
             self.ports.push(Port { name: port.name.clone(), port: port.port, protocol: protocol_of(port) });
             self.grpc_web_ports.extend(is_grpc_web(port).then_some(port.port));
         }

@@ -77,7 +77,9 @@ fn from_workload(workload: &Workload, draft: &Draft) -> Option<Endpoint> {
         workload.state
     };
     let targets = draft.targets.iter().filter_map(|(port, target)| Some((*port, number(target)?))).collect();
-    workload.endpoint(state, targets)
+    // Without a sidecar, a pod that has none of the TCP ports has no address to connect to.
+    let has_address = |endpoint: &Endpoint| endpoint.has_sidecar() || !endpoint.targets.is_empty();
+    workload.endpoint(state, targets).filter(|endpoint| draft.ports.is_empty() || has_address(endpoint))
 }
 
 /// Reports endpoints without a container port of the name that the Service refers to. They get no requests to that

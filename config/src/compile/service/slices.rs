@@ -3,9 +3,13 @@
 //! An address has a sidecar if it belongs to a workload of the mesh in the Service's namespace. Workloads of other
 //! namespaces count as mere addresses, because an export would otherwise offer them under a foreign name.
 
-use std::collections::{BTreeMap, btree_map::Entry};
+use std::{
+    collections::{BTreeMap, btree_map::Entry},
+    net::IpAddr,
+};
 
 use isthmus_core::{
+    mcs::PortProtocol,
     model::{Endpoint, EndpointState, Reach},
     request::priority::locality::NODE_LABEL,
     statement::Port,
@@ -14,8 +18,11 @@ use isthmus_core::{
 use super::workload_entries::Candidates;
 use crate::resource::{
     istio::workload_entry::WorkloadEntrySpec,
-    slice::{Conditions, EndpointSlice},
+    slice::{self, Conditions, EndpointSlice},
 };
+
+/// The entries of EndpointSlices by address. The ports of an address may be spread over several slices.
+pub(crate) type Listed<'a> = BTreeMap<IpAddr, Vec<(&'a EndpointSlice, &'a slice::Endpoint)>>;
 
 /// Returns the endpoints of a service from its EndpointSlices.
 pub(crate) fn endpoints(
@@ -42,7 +49,21 @@ pub(crate) fn endpoints(
             }
         }
     }
-    endpoints.into_values().filter(|endpoint| !endpoint.targets.is_empty()).collect()
+    // A service without TCP ports may still have UDP ports, or name its endpoints in DNS.
+    endpoints.into_values().filter(|endpoint| ports.is_empty() || !endpoint.targets.is_empty()).collect()
+}
+
+/// Returns the entries of the slices by their addresses, each with its slice.
+pub(crate) fn by_address<'a>(slices: &[&'a EndpointSlice]) -> Listed<'a> {
+    let mut listed = Listed::new();
+    for slice in slices {
+        for written in &slice.endpoints {
+            for address in written.addresses.iter().filter_map(|address| address.parse().ok()) {
+                listed.entry(address).or_default().push((*slice, written));
+            }
+        }
+    }
+    listed
 }
 
 fn endpoint_at(candidates: &Candidates<'_>, address: &str, targets: &BTreeMap<u16, u16>) -> Option<Endpoint> {
@@ -56,7 +77,7 @@ fn endpoint_at(candidates: &Candidates<'_>, address: &str, targets: &BTreeMap<u1
 
 /// Maps each port of the service to the slice's port of the same name.
 fn targets(slice: &EndpointSlice, ports: &[Port]) -> BTreeMap<u16, u16> {
-    let number = |name: &str| slice.ports.iter().find(|port| port.name == name && port.is_tcp())?.port;
+    let number = |name: &str| slice.ports.iter().find(|port| port.name == name && port.is(PortProtocol::Tcp))?.port;
     ports.iter().filter_map(|port| Some((port.port, number(&port.name)?))).collect()
 }
 

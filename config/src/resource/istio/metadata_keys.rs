@@ -174,7 +174,7 @@ fn why_unsupported(body: &Body, place: Place, key: &str, value: &str) -> Option<
         ("istio.io/dry-run", Body::Security(_)) if place == Place::Annotations => None,
         // On a Namespace it chooses the injector, and on the other kinds of Kubernetes it only informs.
         (REVISION_LABEL, Body::Namespace | Body::Service(_) | Body::ConfigMap(_) | Body::Secret(_)) => None,
-        (REVISION_LABEL, Body::EndpointSlice(_) | Body::MeshConfig(_)) => None,
+        (REVISION_LABEL, Body::EndpointSlice(_) | Body::ProxyService(_) | Body::MeshConfig(_)) => None,
         (REVISION_LABEL, _) => (value != "default").then(|| {
             "control applies the objects of all revisions, so this object is in force; delete it if it is for another \
              control plane"

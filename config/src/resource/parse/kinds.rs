@@ -1,12 +1,18 @@
 //! The kinds that the mesh reads. All versions of an API group are read alike.
 
-use isthmus_core::telemetry::mesh_config::OperatorSpec;
+use isthmus_core::{
+    model::cluster_proxy::{NAME_LABEL, NAMESPACE_LABEL, POD_ANNOTATION},
+    name::{InvalidName, SYSTEM_NAMESPACE, ServiceName},
+    telemetry::mesh_config::OperatorSpec,
+};
 
 use super::reader::Reader;
 use crate::resource::{
     Body, Object,
     gateway_api::{GROUP as GATEWAY_API, Spec, route::RouteKind},
     istio::security::{self, GROUP as SECURITY, SecuritySpec},
+    kubernetes::ServiceSpec,
+    proxy_service::ProxyService,
     slice::{EndpointSlice, SERVICE_NAME_LABEL},
 };
 
@@ -17,7 +23,7 @@ const ISTHMUS: &str = "isthmus.dev";
 
 /// Each API group and kind, with the function that reads it.
 const KINDS: &[(&str, &str, ReadBody)] = &[
-    ("", "Service", |reader| reader.spec().map(Body::Service)),
+    ("", "Service", service),
     ("", "ConfigMap", |reader| reader.whole().map(Body::ConfigMap)),
     ("", "Secret", |reader| reader.whole().map(Body::Secret)),
     ("", "Namespace", |_| Some(Body::Namespace)),
@@ -62,6 +68,28 @@ pub(super) fn supported() -> Vec<(&'static str, &'static str)> {
     KINDS.iter().map(|(group, kind, _)| (*group, *kind)).collect()
 }
 
+fn service(reader: &mut Reader<'_>) -> Option<Body> {
+    let root = reader.root;
+    let spec: ServiceSpec = reader.spec()?;
+    let label = |name| root.text_at(&["metadata", "labels", name]);
+    // In any other namespace, the labels would let a tenant take the address of another tenant's import.
+    let is_of_mesh = root.text_at(&["metadata", "namespace"]) == Some(SYSTEM_NAMESPACE);
+    let Some((namespace, name)) = label(NAMESPACE_LABEL).zip(label(NAME_LABEL)).filter(|_| is_of_mesh) else {
+        return Some(Body::Service(spec));
+    };
+    let proxy_service = || -> Result<ProxyService, InvalidName> {
+        let pod = root.text_at(&["metadata", "annotations", POD_ANNOTATION]).map(str::parse).transpose()?;
+        Ok(ProxyService { import: ServiceName::new(namespace, name)?, pod, spec })
+    };
+    match proxy_service() {
+        Ok(service) => Some(Body::ProxyService(Box::new(service))),
+        Err(error) => {
+            reader.refuse(root.get("metadata")?, &format!("it names no import for the cluster proxy: {error}"));
+            None
+        }
+    }
+}
+
 fn endpoint_slice(reader: &mut Reader<'_>) -> Option<Body> {
     let service = reader.root.text_at(&["metadata", "labels", SERVICE_NAME_LABEL]).map(String::from);
     Some(Body::EndpointSlice(EndpointSlice { service, ..reader.whole()? }))
@@ -78,6 +106,7 @@ fn mesh_config(reader: &mut Reader<'_>) -> Option<Body> {
 /// Returns the faults in combinations of fields: the path of each, and the reason.
 pub(super) fn validation_errors(object: &Object) -> Vec<(String, String)> {
     match &object.body {
+        Body::ProxyService(service) => service.validation_errors(),
         Body::VirtualService(spec) => spec.validation_errors(),
         Body::DestinationRule(spec) => spec.validation_errors(),
         Body::Gateway(spec) => spec.validation_errors(),

@@ -1,0 +1,262 @@
+//! What the local cluster exports of a service: its properties, the endpoints that other clusters can reach, their UDP
+//! ports, and the names of its pods.
+
+use std::collections::BTreeMap;
+
+use isthmus_core::{
+    mcs::{
+        ExportDetails, ExportedPod, IpFamily, MAX_EXPORTED_METADATA, MAX_PODS, PortProtocol, ServicePort,
+        ServiceProperties,
+    },
+    model::{Endpoint, EndpointState, Reach, UdpTarget, UdpTargets},
+    name::{EndpointId, Hostname, ServiceName},
+    statement::Consumers,
+};
+
+use super::{
+    draft::{self, Draft},
+    slices::{self, Listed},
+    workload_entries::Candidates,
+};
+use crate::{
+    compile::{
+        Inputs, Workload,
+        cluster_proxy::ClusterProxy,
+        finding::{Finding, Kind},
+        inputs::local_objects::Located,
+    },
+    resource::{
+        Body,
+        kubernetes::{self, ServiceExportSpec, ServiceSpec, TargetPort},
+    },
+};
+
+/// The export of a service.
+pub(crate) struct LocalExport {
+    pub(crate) consumers: Consumers,
+    pub(crate) details: ExportDetails,
+    /// The endpoints as other clusters see them: those that the cluster proxy serves have its identity.
+    pub(crate) published: Vec<Endpoint>,
+    /// The endpoints that the cluster proxy serves.
+    pub(crate) served: Vec<Endpoint>,
+    /// The ready pods of a headless Service, also those that only the local cluster can reach.
+    pub(crate) pods: BTreeMap<EndpointId, ExportedPod>,
+    pub(crate) udp_targets: Option<UdpTargets>,
+}
+
+/// The objects that make an export.
+pub(crate) struct Exporter<'a> {
+    name: &'a ServiceName,
+    consumers: &'a Consumers,
+    service: &'a Located,
+    service_spec: &'a ServiceSpec,
+    export: &'a Located,
+    export_spec: &'a ServiceExportSpec,
+    candidates: &'a Candidates<'a>,
+    /// Empty unless the Service has no selector.
+    listed: Listed<'a>,
+}
+
+impl<'a> Exporter<'a> {
+    /// Returns `None` unless the objects have a Service that can be exported, and a ServiceExport.
+    pub(crate) fn new(
+        name: &'a ServiceName,
+        draft: &'a Draft,
+        objects: &'a [Located],
+        candidates: &'a Candidates<'a>,
+    ) -> Option<Self> {
+        let consumers = draft.exported.as_ref().filter(|_| draft.defined)?;
+        // Of two files with the same object, the last one counts.
+        let (service, service_spec) = objects.iter().rev().find_map(|located| match &located.object.body {
+            Body::Service(spec) if !spec.is_external() => Some((located, spec)),
+            _ => None,
+        })?;
+        let (export, export_spec) = objects.iter().rev().find_map(|located| match &located.object.body {
+            Body::ServiceExport(spec) => Some((located, spec)),
+            _ => None,
+        })?;
+        let listed =
+            if draft.selector.is_empty() { slices::by_address(&draft::slices(objects)) } else { Listed::new() };
+        Some(Self { name, consumers, service, service_spec, export, export_spec, candidates, listed })
+    }
+
+    /// Builds the export of these endpoints.
+    pub(crate) fn build(
+        &self,
+        endpoints: &[Endpoint],
+        inputs: &Inputs<'_>,
+        cluster_proxy: Option<&ClusterProxy>,
+        findings: &mut Vec<Finding>,
+    ) -> LocalExport {
+        let first_seen = || inputs.exports_first_seen_ms.get(self.name).copied();
+        // Without either time, as in `isthmus analyze`, the names of the clusters break the tie.
+        let created_ms = self.export.object.metadata.created_ms.or_else(first_seen).unwrap_or_default();
+        let mut published: Vec<_> = endpoints.iter().filter(|endpoint| endpoint.has_sidecar()).cloned().collect();
+        let mut served = vec![];
+        if let Some(proxy) = cluster_proxy {
+            served.extend(endpoints.iter().filter(|endpoint| self.may_be_served(endpoint)).cloned());
+            published.extend(served.iter().map(|endpoint| behind(proxy, endpoint)));
+        } else if published.is_empty() && endpoints.iter().any(|endpoint| self.may_be_served(endpoint)) {
+            let reason = "no endpoint of its Service has a sidecar, so other clusters reach none; inject the pods, or \
+                          set the value clusterProxy.enabled";
+            findings.push(self.export.finding(Kind::NotExported, "metadata.name", reason.into()));
+        }
+        LocalExport {
+            consumers: self.consumers.clone(),
+            details: ExportDetails { created_ms, properties: self.properties(endpoints, findings) },
+            pods: self.pods(endpoints, findings),
+            udp_targets: self.udp_targets(&published),
+            published,
+            served,
+        }
+    }
+
+    /// Returns true if the cluster proxy may connect to an endpoint for other clusters.
+    fn may_be_served(&self, endpoint: &Endpoint) -> bool {
+        // A tenant can write any address into an EndpointSlice or a WorkloadEntry, and would then reach it from the system
+        // namespace (CVE-2021-25740). Files are written by whoever runs the mesh.
+        let is_trusted = self.workload(endpoint).is_some() || !self.service.is_from_api_server();
+        endpoint.reach == Reach::Address && is_trusted
+    }
+
+    fn workload(&self, endpoint: &Endpoint) -> Option<&'a Workload> {
+        self.candidates.workloads?.with_id(&endpoint.id)
+    }
+
+    fn properties(&self, endpoints: &[Endpoint], findings: &mut Vec<Finding>) -> ServiceProperties {
+        let spec = self.service_spec;
+        let mut properties = ServiceProperties {
+            headless: spec.is_headless(),
+            ip_families: spec.families(),
+            ports: spec.ports.iter().filter_map(|port| self.port(port, endpoints, findings)).collect(),
+            affinity_seconds: spec.affinity_seconds(),
+            internal_traffic_policy: spec.internal_traffic_policy.clone(),
+            traffic_distribution: spec.traffic_distribution.clone(),
+            ..ServiceProperties::default()
+        };
+        let ServiceExportSpec { exported_labels, exported_annotations, .. } = self.export_spec;
+        let size: usize =
+            exported_labels.iter().chain(exported_annotations).map(|(name, value)| name.len() + value.len()).sum();
+        if size > MAX_EXPORTED_METADATA {
+            let reason = format!(
+                "exportedLabels and exportedAnnotations have {size} bytes, so the ServiceImports get none of them; \
+                 shorten them to {MAX_EXPORTED_METADATA} bytes"
+            );
+            findings.push(self.export.finding(Kind::NotExported, "spec", reason));
+        } else {
+            properties.labels.clone_from(exported_labels);
+            properties.annotations.clone_from(exported_annotations);
+        }
+        properties
+    }
+
+    fn port(
+        &self,
+        port: &kubernetes::ServicePort,
+        endpoints: &[Endpoint],
+        findings: &mut Vec<Finding>,
+    ) -> Option<ServicePort> {
+        if !matches!(port.protocol(), Some(PortProtocol::Tcp | PortProtocol::Udp)) {
+            let reason = format!(
+                "port {} of its Service has the protocol {:?}, and only TCP and UDP cross clusters; other clusters \
+                 cannot reach that port",
+                port.port,
+                port.protocol.as_deref().unwrap_or_default()
+            );
+            findings.push(self.export.finding(Kind::NotExported, "metadata.name", reason));
+        }
+        let protocol = port.protocol()?;
+        let of_pods = || match protocol {
+            PortProtocol::Tcp => endpoints.iter().find_map(|endpoint| endpoint.targets.get(&port.port).copied()),
+            _ => endpoints.iter().find_map(|endpoint| self.udp_target(port, endpoint)),
+        };
+        // Only clients of single pods need the number, so other exports do not change with their pods.
+        let target = self.service_spec.is_headless().then(|| self.common_target(port).or_else(of_pods)).flatten();
+        Some(ServicePort {
+            name: port.name.clone(),
+            port: port.port,
+            protocol,
+            app_protocol: port.app_protocol.clone(),
+            target_port: target.filter(|target| *target != port.port),
+        })
+    }
+
+    /// Returns the application's port, if the Service gives all endpoints the same number.
+    fn common_target(&self, port: &kubernetes::ServicePort) -> Option<u16> {
+        match port.target() {
+            TargetPort::Number(number) if !self.service_spec.selector.is_empty() => Some(number),
+            _ => None,
+        }
+    }
+
+    /// Returns an endpoint's own port for a UDP port of the Service.
+    fn udp_target(&self, port: &kubernetes::ServicePort, endpoint: &Endpoint) -> Option<u16> {
+        if let Some(entries) = self.listed.get(&endpoint.address.ip()) {
+            let mut ports = entries.iter().flat_map(|(slice, _)| &slice.ports);
+            return ports.find(|listed| listed.name == port.name && listed.is(PortProtocol::Udp))?.port;
+        }
+        let TargetPort::Name(name) = port.target() else { return self.common_target(port) };
+        self.workload(endpoint)?.pod.as_ref()?.udp_ports.get(&name).copied()
+    }
+
+    fn udp_targets(&self, endpoints: &[Endpoint]) -> Option<UdpTargets> {
+        let target = |port: &kubernetes::ServicePort| {
+            let target = self.common_target(port);
+            let own = endpoints.iter().filter(|_| target.is_none());
+            let by_endpoint = own.filter_map(|one| Some((one.id.clone(), self.udp_target(port, one)?))).collect();
+            UdpTarget { port: port.port, target, by_endpoint }
+        };
+        let udp = self.service_spec.ports.iter().filter(|port| port.protocol() == Some(PortProtocol::Udp));
+        let ports: Vec<_> = udp.map(target).collect();
+        (!ports.is_empty()).then(|| UdpTargets { service: self.name.clone(), ports })
+    }
+
+    fn pods(&self, endpoints: &[Endpoint], findings: &mut Vec<Finding>) -> BTreeMap<EndpointId, ExportedPod> {
+        if !self.service_spec.is_headless() {
+            return BTreeMap::new();
+        }
+        let has_address = |endpoint: &&Endpoint| matches!(endpoint.reach, Reach::Sidecar | Reach::Address);
+        let ready = endpoints.iter().filter(|endpoint| endpoint.state.is_usable()).filter(has_address);
+        if ready.clone().count() > MAX_PODS {
+            let reason = format!(
+                "its Service has more than {MAX_PODS} ready pods, and only that many get names; divide the pods among \
+                 several Services, or give the Service a cluster IP"
+            );
+            findings.push(self.export.finding(Kind::NotExported, "metadata.name", reason));
+        }
+        ready.take(MAX_PODS).map(|endpoint| (endpoint.id.clone(), self.pod(endpoint))).collect()
+    }
+
+    fn pod(&self, endpoint: &Endpoint) -> ExportedPod {
+        let pod = self.workload(endpoint).and_then(|workload| workload.pod.as_ref());
+        let mut addresses = pod.map_or_else(|| vec![endpoint.address.ip()], |pod| pod.addresses.clone());
+        let families = self.service_spec.families();
+        let family_rank = |address: &_| families.iter().position(|family| *family == IpFamily::of(*address));
+        // As in Kubernetes, a pod has the addresses of its Service's families, the primary family first.
+        if addresses.iter().any(|address| family_rank(address).is_some()) {
+            addresses.retain(|address| family_rank(address).is_some());
+            addresses.sort_by_key(family_rank);
+        }
+        ExportedPod { id: endpoint.id.clone(), hostname: self.hostname(endpoint), addresses }
+    }
+
+    fn hostname(&self, endpoint: &Endpoint) -> Option<Hostname> {
+        let entries = self.listed.get(&endpoint.address.ip()).into_iter().flatten();
+        if let Some(written) = entries.filter_map(|(_, entry)| entry.hostname.as_ref()).next() {
+            return written.parse().ok();
+        }
+        let workload = self.workload(endpoint)?;
+        match &workload.pod {
+            Some(pod) => pod.hostname.clone().filter(|_| pod.subdomain == self.name.name()),
+            // The name of a workload on a host is as stable as a hostname.
+            None => workload.id.as_str().parse().ok(),
+        }
+    }
+}
+
+/// Returns an endpoint without a sidecar as other clusters reach it: through the cluster proxy, or not at all.
+fn behind(proxy: &ClusterProxy, endpoint: &Endpoint) -> Endpoint {
+    let is_cut_off = endpoint.state.is_usable() && !proxy.is_ready;
+    let state = if is_cut_off { EndpointState::Unready } else { endpoint.state };
+    Endpoint { identity: proxy.identity.clone(), state, ..endpoint.clone() }
+}

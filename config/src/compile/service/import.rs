@@ -1,0 +1,239 @@
+//! Merges the exports of a service from all clusters, and derives what proxies, DNS and the API server get of it.
+
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet, HashMap},
+    net::{IpAddr, Ipv4Addr},
+};
+
+use isthmus_core::{
+    clusterset_ip,
+    mcs::{
+        ExportDetails, ExportedPod, IpFamily, MAX_PODS, PodName, PortProtocol, ServicePort, ServiceProperties,
+        merge::{ClusterExport, Conflict, Merged, merge},
+    },
+    model::{Endpoints, Import, ImportPort, Pod, Pods, Resource, cluster_proxy::Listeners},
+    name::{ClusterName, ServiceName},
+    statement::{Consumers, Export, Port, Protocol},
+};
+
+use super::export::LocalExport;
+use crate::{
+    compile::{
+        ExportingCluster, ServiceImport,
+        inputs::{local_objects::Located, remote::Exported},
+    },
+    resource::{Body, proxy_service::ProxyService},
+};
+
+/// The exports of a service that this cluster imports.
+#[derive(Clone, Copy)]
+pub(crate) struct Exports<'a> {
+    pub(crate) local_cluster: &'a ClusterName,
+    pub(crate) local: Option<&'a LocalExport>,
+    pub(crate) remote: &'a [Exported<'a>],
+}
+
+impl Exports<'_> {
+    /// Merges them. `None`: there are none.
+    pub(crate) fn merge(&self) -> Option<Merged> {
+        let remote: Vec<_> = self.remote.iter().map(|exported| details_of(exported.export)).collect();
+        let remote = self.remote.iter().zip(&remote).map(|(exported, details)| ClusterExport {
+            cluster: exported.cluster,
+            details,
+            is_complete: exported.export.details.is_some(),
+        });
+        let cluster = self.local_cluster;
+        let local = self.local.map(|local| ClusterExport { cluster, details: &local.details, is_complete: true });
+        let exports: Vec<_> = remote.chain(local).collect();
+        (!exports.is_empty()).then(|| merge(&exports))
+    }
+
+    /// Returns the TCP ports of an import as sidecars need them. The protocol is that of the export which names the port.
+    pub(crate) fn tcp_ports(&self, merged: &Merged) -> Vec<Port> {
+        let published = self.remote.iter().rev().flat_map(|exported| &exported.export.ports);
+        let published: HashMap<_, _> = published.map(|port| ((port.name.as_str(), port.port), port)).collect();
+        let tcp = merged.properties.ports.iter().filter(|port| port.protocol == PortProtocol::Tcp);
+        tcp.filter_map(|port| published.get(&(port.name.as_str(), port.port)).copied().cloned()).collect()
+    }
+
+    /// Returns the ready pods of all clusters. Of two pods with the same name, as while one replaces the other, the first
+    /// by id stays.
+    fn pods(&self) -> BTreeMap<PodName, &ExportedPod> {
+        let local = self.local.into_iter().flat_map(|local| local.pods.values());
+        let local = local.map(|pod| (self.local_cluster, pod));
+        let remote = self.remote.iter().filter(|exported| !exported.remote.stale).flat_map(|exported| {
+            let pods = exported.summaries().flat_map(|summary| &summary.pods);
+            pods.take(MAX_PODS).map(|pod| (exported.cluster, pod))
+        });
+        let mut pods = BTreeMap::<_, &ExportedPod>::new();
+        for (cluster, pod) in local.chain(remote) {
+            let Some(hostname) = pod.label() else { continue };
+            let known = pods.entry(PodName { cluster: cluster.clone(), hostname }).or_insert(pod);
+            if pod.id < known.id {
+                *known = pod;
+            }
+        }
+        pods
+    }
+
+    fn clusters(&self, merged: &Merged, endpoints: &Endpoints) -> BTreeMap<ClusterName, ExportingCluster> {
+        let has_usable_group = |cluster| endpoints.remote.get(cluster).into_iter().flatten().any(|it| it.usable > 0);
+        let remote = self.remote.iter().map(|exported| (exported.cluster, has_usable_group(exported.cluster)));
+        let has_usable_endpoint = endpoints.local.iter().any(|endpoint| endpoint.state.is_usable());
+        let local = self.local.map(|_| (self.local_cluster, has_usable_endpoint));
+        let exporting = |(cluster, is_ready): (&ClusterName, bool)| {
+            let ports = merged.properties.ports.iter().zip(&merged.port_clusters);
+            let ports = ports.filter(|(_, clusters)| clusters.contains(cluster)).map(|(port, _)| port.clone());
+            (cluster.clone(), ExportingCluster { ports: ports.collect(), is_ready })
+        };
+        remote.chain(local).map(exporting).collect()
+    }
+
+    /// Builds the import. `endpoints` has all local endpoints, and `objects` may have Services of the cluster proxy.
+    pub(crate) fn import(
+        &self,
+        merged: &Merged,
+        endpoints: &Endpoints,
+        clusterset_ip: Option<Ipv4Addr>,
+        objects: &[Located],
+    ) -> ServiceImport {
+        let properties = merged.properties.clone();
+        let proxy_services: HashMap<_, _> = proxy_services(objects).map(|one| (one.pod.as_ref(), one)).collect();
+        let proxy_ips = |pod: Option<&PodName>| {
+            proxy_services
+                .get(&pod)
+                .map(|one| of_families(one.addresses(), &properties.ip_families))
+                .unwrap_or_default()
+        };
+        let pod = |(name, pod): (PodName, &ExportedPod)| Pod {
+            proxy_ips: proxy_ips(Some(&name)),
+            has_hostname: pod.hostname.is_some(),
+            id: pod.id.clone(),
+            addresses: pod.addresses.clone(),
+            name,
+        };
+        let in_family = |family: &IpFamily| match family {
+            IpFamily::V4 => clusterset_ip.map(IpAddr::V4),
+            IpFamily::V6 => clusterset_ip.map(clusterset_ip::to_ipv6).map(IpAddr::V6),
+        };
+        let clusters = self.clusters(merged, endpoints);
+        let conflicts = merged.conflicts.clone();
+        if properties.headless {
+            let pods = self.pods().into_iter().map(pod).collect();
+            return ServiceImport { clusterset_ips: vec![], proxy_ips: vec![], pods, clusters, conflicts, properties };
+        }
+        ServiceImport {
+            clusterset_ips: properties.ip_families.iter().filter_map(in_family).collect(),
+            proxy_ips: proxy_ips(None),
+            pods: vec![],
+            clusters,
+            conflicts,
+            properties,
+        }
+    }
+}
+
+/// Returns the details of an export, or what an export of an earlier release says in their place.
+fn details_of(export: &Export) -> Cow<'_, ExportDetails> {
+    if let Some(details) = &export.details {
+        return Cow::Borrowed(details);
+    }
+    let port = |port: &Port| {
+        let app_protocol = match port.protocol {
+            Protocol::Http => Some("http"),
+            Protocol::Http2 | Protocol::Grpc => Some("kubernetes.io/h2c"),
+            Protocol::Tcp | Protocol::Tls | Protocol::Detect => None,
+        };
+        let app_protocol = app_protocol.map(String::from);
+        ServicePort { name: port.name.clone(), port: port.port, app_protocol, ..ServicePort::default() }
+    };
+    let ports = export.ports.iter().map(port).collect();
+    let properties = ServiceProperties { ip_families: vec![IpFamily::V4], ports, ..ServiceProperties::default() };
+    Cow::Owned(ExportDetails { created_ms: 0, properties })
+}
+
+/// Returns the addresses of the import's families, in their order. If the cluster has none of those families, its own
+/// addresses serve as well, because the proxy connects to endpoints of any family.
+fn of_families(addresses: Vec<IpAddr>, families: &[IpFamily]) -> Vec<IpAddr> {
+    let of_family = |family: &IpFamily| addresses.iter().find(|address| IpFamily::of(**address) == *family).copied();
+    let selected: Vec<_> = families.iter().filter_map(of_family).collect();
+    if selected.is_empty() { addresses } else { selected }
+}
+
+fn proxy_services(objects: &[Located]) -> impl Iterator<Item = &ProxyService> {
+    objects.iter().filter_map(|located| match &located.object.body {
+        Body::ProxyService(service) => Some(&**service),
+        _ => None,
+    })
+}
+
+/// Returns the conflicts that the local export has in any cluster. `all` has the exports of the other clusters, also
+/// those that this cluster does not import: a third cluster may import both.
+pub(crate) fn conflicts_of(
+    local: &LocalExport,
+    local_cluster: &ClusterName,
+    mut all: Vec<Exported<'_>>,
+) -> Vec<Conflict> {
+    all.retain(|other| match (&local.consumers, &other.export.consumers) {
+        (Consumers::Clusters(own), theirs) => {
+            // An exporter imports its own export.
+            theirs.include(local_cluster) || own.iter().any(|one| one == other.cluster || theirs.include(one))
+        }
+        (Consumers::All, _) => true,
+    });
+    let exports = Exports { local_cluster, local: Some(local), remote: &all };
+    exports.merge().map(|merged| merged.conflicts).unwrap_or_default()
+}
+
+/// Returns the resources of an import for the feed. `local_ports` has the TCP ports of the local Service, if there is one.
+pub(crate) fn resources(
+    name: &ServiceName,
+    import: &ServiceImport,
+    merged: &Merged,
+    local_ports: Option<&[Port]>,
+    objects: &[Located],
+) -> Vec<Resource> {
+    let mut resources =
+        Vec::from_iter(for_proxies(name, import, merged, local_ports).map(Box::new).map(Resource::Import));
+    if import.properties.headless {
+        resources.push(Resource::Pods(Pods { service: name.clone(), pods: import.pods.clone() }));
+    }
+    let listeners: Vec<_> = proxy_services(objects).flat_map(ProxyService::listeners).collect();
+    if !listeners.is_empty() {
+        resources.push(Resource::ClusterProxyListeners(Listeners { service: name.clone(), listeners }));
+    }
+    resources
+}
+
+/// Returns `None` if the service says it all. Every sidecar gets this resource, so it exists only where it is needed.
+fn for_proxies(
+    name: &ServiceName,
+    import: &ServiceImport,
+    merged: &Merged,
+    local_ports: Option<&[Port]>,
+) -> Option<Import> {
+    let all = import.properties.ports.iter().zip(&merged.port_clusters);
+    let carried = all.filter(|(port, _)| port.protocol != PortProtocol::Sctp).map(|(port, clusters)| ImportPort {
+        port: ServicePort { app_protocol: None, ..port.clone() },
+        clusters: (clusters.len() < import.clusters.len()).then(|| clusters.clone()),
+    });
+    let ports: Vec<_> = carried.collect();
+    let tcp = ports.iter().filter(|one| one.port.protocol == PortProtocol::Tcp);
+    let imported: BTreeSet<_> = tcp.map(|one| one.port.port).collect();
+    let local = local_ports.map_or_else(|| imported.clone(), |ports| ports.iter().map(|port| port.port).collect());
+    let has_ipv6 = import.properties.ip_families.contains(&IpFamily::V6);
+    let is_needed = import.properties.headless
+        || has_ipv6
+        || !import.proxy_ips.is_empty()
+        || local != imported
+        || ports.iter().any(|one| one.clusters.is_some() || one.port.protocol == PortProtocol::Udp);
+    is_needed.then(|| Import {
+        service: name.clone(),
+        headless: import.properties.headless,
+        has_ipv6,
+        proxy_ips: import.proxy_ips.clone(),
+        ports,
+        remote_only_ports: &imported - &local,
+    })
+}

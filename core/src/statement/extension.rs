@@ -1,0 +1,129 @@
+//! Divides the content of a statement into the part that every release reads, and an extension.
+//!
+//! Releases 0.1.0 and 0.2.0 refuse a content with a field that they do not know, and a Raft snapshot that contains such
+//! a content. They pass over a new field of the signed envelope, and keep it in their logs and snapshots. So whatever is
+//! newer than these releases travels in that field (docs/architecture/decisions.md, 47).
+
+use serde::{Deserialize, Serialize};
+
+use super::{Content, Export, Summary};
+use crate::mcs::{ExportDetails, ExportedPod};
+
+/// The version of the extensions that this release writes. New fields need no new version, because readers skip them.
+/// An extension of a higher version has changed the meaning of a field, and is not read.
+pub const VERSION: u32 = 1;
+
+/// A content as it is signed and sent.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Encoded {
+    /// The JSON that every release reads.
+    pub content: Vec<u8>,
+    /// The JSON of the extension. Empty if the content has none.
+    pub extension: Vec<u8>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Extension {
+    version: u32,
+    /// [`Export::details`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    export: Option<Box<ExportDetails>>,
+    /// [`Summary::pods`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pods: Vec<ExportedPod>,
+}
+
+#[derive(Deserialize)]
+struct Versioned {
+    version: u32,
+}
+
+impl Content {
+    /// Encodes it for a signed statement.
+    ///
+    /// # Errors
+    /// Fails if the content cannot be written as JSON.
+    pub fn encode(&self) -> serde_json::Result<Encoded> {
+        let empty = Extension { version: VERSION, ..Extension::default() };
+        let (base, extension) = match self {
+            Self::Export(export) if export.details.is_some() => {
+                let mut base = export.clone();
+                let extension = Extension { export: base.details.take(), ..empty };
+                (Self::Export(base), extension)
+            }
+            Self::Summary(summary) if !summary.pods.is_empty() => {
+                let mut base = summary.clone();
+                let extension = Extension { pods: std::mem::take(&mut base.pods), ..empty };
+                (Self::Summary(base), extension)
+            }
+            _ => return Ok(Encoded { content: serde_json::to_vec(self)?, extension: vec![] }),
+        };
+        Ok(Encoded { content: serde_json::to_vec(&base)?, extension: serde_json::to_vec(&extension)? })
+    }
+
+    /// Decodes the part of a statement that every release reads.
+    ///
+    /// # Errors
+    /// Fails if the JSON is no content, or has a field that belongs into the extension. Earlier releases refuse such a
+    /// statement, and all members must judge a statement alike.
+    pub fn decode(content: &[u8]) -> serde_json::Result<Self> {
+        let content: Self = serde_json::from_slice(content)?;
+        let is_extended = match &content {
+            Self::Export(Export { details, .. }) => details.is_some(),
+            Self::Summary(Summary { pods, .. }) => !pods.is_empty(),
+            _ => false,
+        };
+        if is_extended {
+            return Err(serde::de::Error::custom("it has a field that belongs into the extension"));
+        }
+        Ok(content)
+    }
+
+    /// Adds what the extension of its statement says. An empty extension, and one of a later version, add nothing.
+    ///
+    /// # Errors
+    /// Fails if the extension is malformed. The content is unchanged then.
+    pub fn extend(&mut self, extension: &[u8]) -> serde_json::Result<()> {
+        if extension.is_empty() || serde_json::from_slice::<Versioned>(extension)?.version > VERSION {
+            return Ok(());
+        }
+        let extension: Extension = serde_json::from_slice(extension)?;
+        match self {
+            Self::Export(export) => export.details = extension.export,
+            Self::Summary(summary) => summary.pods = extension.pods,
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BASE: &str = r#"{"kind":"export","service":"shop/db","ports":[],"consumers":"all"}"#;
+
+    fn extended(extension: &str) -> Content {
+        let mut content = Content::decode(BASE.as_bytes()).unwrap();
+        content.extend(extension.as_bytes()).unwrap();
+        content
+    }
+
+    #[test]
+    fn the_details_of_an_export_travel_beside_a_content_that_earlier_releases_read() {
+        let extension = concat!(
+            r#"{"version":1,"export":{"createdMs":7,"properties":{"headless":true,"ipFamilies":["IPv6"],"#,
+            r#""ports":[{"name":"dns","port":53,"protocol":"UDP","targetPort":1053}]}}}"#
+        );
+        let content = extended(extension);
+        assert_eq!(content.encode().unwrap(), Encoded { content: BASE.into(), extension: extension.into() });
+        assert!(Content::decode(&serde_json::to_vec(&content).unwrap()).is_err());
+    }
+
+    #[test]
+    fn a_new_field_is_skipped_and_a_later_version_is_not_read() {
+        let known = extended(r#"{"version":1,"new":1,"export":{"createdMs":7,"properties":{"new":1}}}"#);
+        assert!(matches!(known, Content::Export(Export { details: Some(_), .. })));
+        assert_eq!(extended(r#"{"version":2,"export":"changed"}"#), extended(""));
+    }
+}
