@@ -102,7 +102,8 @@ impl MemberService for Service {
         let member = Arc::clone(&self.0);
         let responses = request.into_inner().ready_chunks(MAX_BATCH).flat_map(move |statements| {
             member.store.verify_ahead(statements.iter().flatten());
-            let responses = statements.into_iter().flatten().map(|statement| Ok(publish_statement(&member, statement)));
+            let responses =
+                statements.into_iter().flatten().map(|statement| Ok(publish_statement(&member, &statement)));
             stream::iter(responses.collect::<Vec<_>>())
         });
         Ok(Response::new(Box::pin(responses)))
@@ -118,7 +119,7 @@ impl MemberService for Service {
     }
 }
 
-fn publish_statement(member: &Member, statement: SignedStatement) -> PublishResponse {
+fn publish_statement(member: &Member, statement: &SignedStatement) -> PublishResponse {
     let (key, epoch, number) = (statement.key.clone(), statement.epoch, statement.number);
     let highest = member.store.highest_version(&statement.cluster);
     let outcome = if statement.cluster != member.cluster() {
@@ -127,11 +128,11 @@ fn publish_statement(member: &Member, statement: SignedStatement) -> PublishResp
         Outcome::HigherEpoch(highest.epoch)
     } else {
         match member.publish(statement) {
-            Ingested::Applied | Ingested::Stale => Outcome::Accepted(true),
+            Ingested::Applied | Ingested::Stale | Ingested::Deferred => Outcome::Accepted(true),
             Ingested::Refused => {
                 Outcome::Refused("it is not signed with the federation key in this cluster's join entry".into())
             }
         }
     };
-    PublishResponse { key, epoch, number, outcome: Some(outcome) }
+    PublishResponse { key, epoch, number, outcome: Some(outcome), keeps_extensions: true }
 }

@@ -19,6 +19,7 @@ impl Source for Metrics {
         // Before a cluster has joined, the lack of a quorum is no fault.
         if let Some(member) = member.filter(|member| member.is_joined()) {
             add_status(&mut gauges, &member);
+            add_invalid_extensions(&mut gauges, &member);
             add_roots(&mut gauges, &member.identity.trust());
         }
         Box::pin(std::future::ready(pieces(gauges.families(), format)))
@@ -37,6 +38,13 @@ fn add_status(gauges: &mut Gauges, member: &Member) {
             let (labels, is_up) = ([("cluster", cluster.as_str())], status.sessions.contains(cluster));
             gauges.gauge("isthmus_federation_peer_up", "1 while a member is connected.", &labels, is_up);
         }
+    }
+}
+
+fn add_invalid_extensions(gauges: &mut Gauges, member: &Member) {
+    for (cluster, count) in member.store.invalid_extensions() {
+        let help = "Extensions of statements that were dropped as invalid since the member started.";
+        gauges.gauge("isthmus_federation_invalid_extensions", help, &[("cluster", cluster.as_str())], count as f64);
     }
 }
 

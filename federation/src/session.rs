@@ -31,6 +31,9 @@ const SILENCE_TIMEOUT: Duration = Duration::from_millis(1500);
 /// The number of frames that can wait for a slow session. Statements beyond it are dropped, and arrive later through
 /// the Raft log.
 const SEND_QUEUE: usize = 4096;
+/// A statement is dropped too if the waiting frames would exceed this many bytes with an extension as large as its own.
+/// A full queue of summaries with 1,000 pods would take 600 MB, and heartbeats would wait behind it.
+const MAX_QUEUED_EXTENSION_BYTES: usize = 4 << 20;
 
 type PendingCalls = Arc<Mutex<HashMap<u64, oneshot::Sender<Body>>>>;
 
@@ -44,6 +47,13 @@ struct Session {
     carrier: Carrier,
     /// The highest version of the wire protocol that the other member speaks.
     wire_max: u32,
+}
+
+impl Session {
+    /// Returns the number of frames that wait to be sent.
+    fn queued(&self) -> usize {
+        SEND_QUEUE.saturating_sub(self.outgoing.capacity())
+    }
 }
 
 /// The member of another cluster. There may be several sessions with it, because both sides may dial at once, and the
@@ -178,8 +188,11 @@ impl Sessions {
     }
 
     fn send_all(&self, filter: impl Fn(&str, &Peer) -> bool, body: &Body) {
+        let extension_size = if let Body::Delta(statement) = body { statement.extension.len() } else { 0 };
         for (_, peer) in self.peers.lock().iter().filter(|(cluster, peer)| filter(cluster, peer)) {
-            if let Some(session) = peer.most_recent() {
+            if let Some(session) = peer.most_recent()
+                && session.queued().saturating_mul(extension_size) <= MAX_QUEUED_EXTENSION_BYTES
+            {
                 let _ = session.outgoing.try_send(SessionFrame { id: 0, body: Some(body.clone()) });
             }
         }
@@ -213,6 +226,19 @@ mod tests {
         sessions.relay("from", &statement);
         let receivers = handles.iter_mut().filter_map(|(cluster, _, frames)| frames.try_recv().ok().map(|_| *cluster));
         assert_eq!(receivers.collect::<Vec<_>>(), ["isolated"]);
+    }
+
+    #[test]
+    fn large_extensions_do_not_fill_the_queue_of_a_slow_session() {
+        let sessions = Sessions::default();
+        let (pending, frames) = sessions.prepare("slow");
+        let _handle = pending.open(Carrier::Tcp, 2);
+        let extension = vec![0; MAX_QUEUED_EXTENSION_BYTES / 8];
+        let large = SignedStatement { extension, ..SignedStatement::default() };
+        (0..20).for_each(|_| sessions.broadcast(&large));
+        assert_eq!(frames.len(), 9);
+        sessions.broadcast(&SignedStatement::default());
+        assert_eq!(frames.len(), 10, "a heartbeat still gets through");
     }
 
     #[test]

@@ -4,7 +4,12 @@
 //! Watchers follow the store. A watcher gets every event once and in order, or a snapshot and every event after it.
 //! Revisions count within one run of the process, which the history id identifies.
 
-use std::collections::{BTreeMap, VecDeque};
+pub(crate) mod extension;
+
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, VecDeque},
+};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use isthmus_core::statement::{
@@ -22,7 +27,8 @@ use tokio::sync::broadcast;
 
 use crate::state::{State, verified_write, verify_ahead, version_of};
 
-/// The bytes of events that a watcher may have missed and still continue.
+/// The bytes of events that a watcher may have missed and still continue. An event that is larger by itself empties the
+/// history, and a watcher that has missed it gets a snapshot.
 const MAX_HISTORY_BYTES: usize = 512 << 10;
 /// The number of events that can wait for a slow watcher. If there are more, it gets a new snapshot.
 const WATCHER_QUEUE: usize = 4096;
@@ -63,6 +69,8 @@ struct Inner {
     mesh: String,
     /// Clusters that were ejected here and are not ejected in the log yet, each with its federation key.
     local_ejections: BTreeMap<String, Vec<u8>>,
+    /// The number of extensions that were dropped as invalid, by the cluster that their statements name.
+    invalid_extensions: BTreeMap<String, u64>,
 }
 
 impl Inner {
@@ -75,7 +83,21 @@ impl Inner {
 
     /// Returns true if this very statement is in force.
     fn has(&self, statement: &SignedStatement) -> bool {
-        self.statements.get(&statement.cluster).and_then(|latest| latest.get(&statement.key)) == Some(statement)
+        self.in_force(statement) == Some(statement)
+    }
+
+    /// Returns the statement that is in force under the cluster and key of `statement`.
+    fn in_force(&self, statement: &SignedStatement) -> Option<&SignedStatement> {
+        self.statements.get(&statement.cluster)?.get(&statement.key)
+    }
+
+    /// Returns true if `statement` would replace a statement that has an extension, and may have lost its own.
+    fn would_lose_extension(&self, statement: &SignedStatement) -> bool {
+        self.in_force(statement).is_some_and(|known| {
+            !known.extension.is_empty()
+                && version_of(known) < version_of(statement)
+                && extension::may_be_stripped(statement)
+        })
     }
 
     fn statements(&self) -> Vec<SignedStatement> {
@@ -96,12 +118,23 @@ pub struct StatementStore {
 /// The result of [`StatementStore::ingest`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ingested {
-    /// The statement was new.
+    /// The statement was new, or brought the extension that the known statement of its version lacked.
     Applied,
     /// This or a newer statement was known already.
     Stale,
     /// The statement is not signed by the cluster that it names, or that cluster is not a member.
     Refused,
+    /// The statement is new, but its relay may have dropped its extension. The log brings the whole statement.
+    Deferred,
+}
+
+/// What the path of a statement may have done to it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Delivery {
+    /// It comes from its own cluster, from the log, or through a member that keeps extensions.
+    Whole,
+    /// A member of wire version 1 has relayed it. Such a member drops extensions.
+    Lossy,
 }
 
 impl Default for StatementStore {
@@ -117,6 +150,7 @@ impl Default for StatementStore {
             history_bytes: 0,
             mesh: String::new(),
             local_ejections,
+            invalid_extensions: BTreeMap::new(),
         };
         Self {
             history_id: format!("{:016x}", fastrand::u64(..)),
@@ -187,22 +221,52 @@ impl StatementStore {
         verify_ahead(keyed.iter().map(|(statement, key)| (*statement, key.as_slice())));
     }
 
-    /// Adds a statement after verifying the signature of its cluster. It does not matter who delivered it.
+    /// Adds a statement after verifying the signature of its cluster. It does not matter who delivered it. An invalid
+    /// extension is dropped, and the rest of the statement counts.
     pub fn ingest(&self, statement: &SignedStatement) -> Ingested {
+        self.receive(statement, Delivery::Whole).0
+    }
+
+    /// Does what [`StatementStore::ingest`] does. Also returns the statement as it may be sent on: without an invalid
+    /// extension.
+    pub fn receive<'a>(
+        &self,
+        statement: &'a SignedStatement,
+        delivery: Delivery,
+    ) -> (Ingested, Cow<'a, SignedStatement>) {
         let mut inner = self.inner.lock();
-        let Some(key) = inner.key_of_signer(statement) else { return Ingested::Refused };
+        let mut checked = Cow::Borrowed(statement);
+        let Some(key) = inner.key_of_signer(statement) else { return (Ingested::Refused, checked) };
         // Most statements arrive twice, directly and by the log. They are verified once.
         if inner.has(statement) {
-            return Ingested::Stale;
+            return (Ingested::Stale, checked);
         }
-        let Some(write) = verified_write(statement, key) else { return Ingested::Refused };
+        let Some(write) = verified_write(statement, key) else { return (Ingested::Refused, checked) };
+        if let Err(reason) = extension::check(statement, key) {
+            tracing::warn!(
+                cluster = statement.cluster,
+                key = statement.key,
+                %reason,
+                "the extension of a statement is dropped, so its pods or import details are unknown here"
+            );
+            *inner.invalid_extensions.entry(statement.cluster.clone()).or_default() += 1;
+            checked = Cow::Owned(extension::stripped(statement));
+        }
+        if delivery == Delivery::Lossy && inner.would_lose_extension(&checked) {
+            return (Ingested::Deferred, checked);
+        }
+        (self.apply(&mut inner, &checked, write), checked)
+    }
+
+    /// Stores a verified statement that does `write`, and tells the watchers.
+    fn apply(&self, inner: &mut Inner, statement: &SignedStatement, write: Write<()>) -> Ingested {
         if statement.key == "lease" {
             let last = inner.heartbeats.entry(statement.cluster.clone()).or_default();
             if *last >= version_of(statement) {
                 return Ingested::Stale;
             }
             *last = version_of(statement);
-            self.send(&inner, Event::Heartbeat(statement.clone()));
+            self.send(inner, Event::Heartbeat(statement.clone()));
             return Ingested::Applied;
         }
         let starts_epoch = matches!(write, Write::Epoch(_));
@@ -212,14 +276,26 @@ impl StatementStore {
             Write::Epoch(keys) => Write::Epoch(keys),
         };
         let latest = inner.statements.entry(statement.cluster.clone()).or_default();
-        if latest.write(&statement.key, version_of(statement), write) == Outcome::Stale {
+        let outcome = match write {
+            Write::Value(whole) if latest.get(&whole.key).is_some_and(|known| extension::completes(&whole, known)) => {
+                latest.complete(&statement.key, version_of(statement), whole)
+            }
+            write => latest.write(&statement.key, version_of(statement), write),
+        };
+        if outcome == Outcome::Stale {
             return Ingested::Stale;
         }
         if starts_epoch {
             inner.epoch_statements.insert(statement.cluster.clone(), statement.clone());
         }
-        self.record_event(&mut inner, Event::Statement(statement.clone()));
+        self.record_event(inner, Event::Statement(statement.clone()));
         Ingested::Applied
+    }
+
+    /// Returns how many extensions were dropped as invalid, by the cluster that their statements name.
+    #[must_use]
+    pub fn invalid_extensions(&self) -> BTreeMap<String, u64> {
+        self.inner.lock().invalid_extensions.clone()
     }
 
     /// Returns the highest version among a cluster's statements.
@@ -380,7 +456,7 @@ mod tests {
             epoch: 1,
             number,
             content: serde_json::to_vec(content).unwrap(),
-            signature: vec![],
+            ..SignedStatement::default()
         };
         key.sign(&mut statement);
         statement

@@ -14,7 +14,7 @@ use crate::{
     raft::{forwarded, network},
     session::SessionHandle,
     state::{Command, CommandResponse},
-    store::Ingested,
+    store::{Delivery, Ingested},
 };
 
 fn not_leader() -> ProposeResponse {
@@ -56,7 +56,7 @@ impl Member {
             let Some((id, request)) = session.handle_frame(frame) else { continue };
             let request = match request {
                 Body::Delta(statement) => {
-                    self.handle_delta(cluster, &statement);
+                    self.handle_delta(cluster, &session, &statement);
                     continue;
                 }
                 Body::History(history) => {
@@ -82,18 +82,21 @@ impl Member {
     }
 
     /// Stores a statement and relays it if it is new. Any member may deliver it, because its cluster signed it.
-    fn handle_delta(&self, from: &str, statement: &SignedStatement) {
-        let ingested = self.store.ingest(statement);
+    fn handle_delta(&self, from: &str, session: &SessionHandle, statement: &SignedStatement) {
+        // An old member sends the statements of its own cluster as its log will have them, so waiting gains nothing.
+        let is_lossy = !session.keeps_extensions() && from != statement.cluster;
+        let delivery = if is_lossy { Delivery::Lossy } else { Delivery::Whole };
+        let (ingested, statement) = self.store.receive(statement, delivery);
         if ingested != Ingested::Refused && self.is_of_other_generation(from) {
             // Its own member cannot write it to this generation's log.
-            self.propose_if_missing(statement);
+            self.propose_if_missing(&statement);
         }
         match ingested {
             Ingested::Applied => {
-                self.sessions.relay(from, statement);
-                self.update_trust_from(statement);
+                self.sessions.relay(from, &statement);
+                self.update_trust_from(&statement);
             }
-            Ingested::Stale => {}
+            Ingested::Stale | Ingested::Deferred => {}
             // This member may not have applied the join of that cluster yet. The log brings the statement later.
             Ingested::Refused if self.store.federation_key(&statement.cluster).is_none() => {
                 tracing::debug!(from, cluster = statement.cluster, "a statement is refused: its cluster is no member");

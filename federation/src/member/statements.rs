@@ -10,14 +10,14 @@ use super::Member;
 use crate::{
     raft::state_machine::StateEvent,
     state::{Change, version_of},
-    store::{BUNDLE_KEY, Ingested},
+    store::{BUNDLE_KEY, Delivery, Ingested, extension},
 };
 
 impl Member {
     /// Publishes a statement of this cluster. It is sent to all connected members at once, and goes into the Raft log
     /// with the next batch.
-    pub(crate) fn publish(&self, statement: SignedStatement) -> Ingested {
-        let ingested = self.store.ingest(&statement);
+    pub(crate) fn publish(&self, statement: &SignedStatement) -> Ingested {
+        let (ingested, statement) = self.store.receive(statement, Delivery::Whole);
         if ingested == Ingested::Applied {
             self.sessions.broadcast(&statement);
             if statement.key == "lease" {
@@ -40,7 +40,10 @@ impl Member {
         if statement.key != "lease" && is_missing() {
             let mut pending = self.pending_statements.lock();
             let id = (statement.cluster.clone(), statement.key.clone());
-            if pending.get(&id).is_none_or(|older| version_of(older) < version_of(statement)) {
+            let replaces = |waiting: &SignedStatement| {
+                version_of(waiting) < version_of(statement) || extension::completes(statement, waiting)
+            };
+            if pending.get(&id).is_none_or(replaces) {
                 pending.insert(id, statement.clone());
             }
         }

@@ -85,6 +85,11 @@ impl SessionHandle {
         self.session.carrier
     }
 
+    /// Returns true if the other member relays statements with their extensions, which wire version 1 does not have.
+    pub(crate) fn keeps_extensions(&self) -> bool {
+        self.session.wire_max > 1
+    }
+
     /// Waits until this member closes the session.
     pub(crate) async fn closed(&self) {
         self.session.close.notified().await;

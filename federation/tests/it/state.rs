@@ -1,5 +1,7 @@
 //! The replicated state accepts only what its author signed, and each token admits one key.
 
+mod extensions;
+
 use isthmus_core::statement::{ClusterInfo, Content};
 use isthmus_federation::{
     join,
@@ -58,7 +60,7 @@ impl Cluster {
             epoch: 1,
             number,
             content: serde_json::to_vec(&content).unwrap(),
-            signature: vec![],
+            ..SignedStatement::default()
         };
         signer.key.sign(&mut statement);
         Command::Statements { statements: vec![Blob(statement.encode_to_vec())] }

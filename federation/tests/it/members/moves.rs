@@ -22,7 +22,7 @@ impl Cluster {
             epoch: 1,
             number: self.address.port().into(),
             content: serde_json::to_vec(&content).unwrap(),
-            signature: vec![],
+            ..SignedStatement::default()
         };
         member.key.sign(&mut statement);
         assert_eq!(member.store.ingest(&statement), Ingested::Applied);

@@ -101,7 +101,7 @@ pub fn statement(cluster: &str, content: &Content, version: Version, key: &Feder
         epoch: version.epoch,
         number: version.number,
         content: serde_json::to_vec(content).expect("content is JSON"),
-        signature: vec![],
+        ..SignedStatement::default()
     };
     key.sign(&mut statement);
     statement

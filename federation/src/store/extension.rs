@@ -1,0 +1,59 @@
+//! Judges the extension of a statement (`isthmus_core::statement::extension`) for the store. The Raft state never looks
+//! at an extension, because members of earlier releases do not, and all members must apply the log alike.
+
+use isthmus_core::statement::Content;
+use isthmus_wire::{federation::SignedStatement, signing};
+
+/// The largest extension. A summary of 1,000 pods has about 150 KB, and less than half of this with the longest names.
+/// Control has the same limit.
+pub(super) const MAX_EXTENSION_SIZE: usize = 1 << 20;
+
+/// The reason why an extension is dropped.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum InvalidExtension {
+    #[error("it has {0} bytes, and the limit is {MAX_EXTENSION_SIZE}")]
+    TooLarge(usize),
+    #[error("it is not signed by the cluster that the statement names")]
+    Unsigned,
+    #[error("it is malformed: {0}")]
+    Malformed(serde_json::Error),
+}
+
+/// Checks the extension of a valid statement with the federation key of its cluster. A statement without one passes.
+pub(super) fn check(statement: &SignedStatement, key: &[u8]) -> Result<(), InvalidExtension> {
+    if statement.extension.len() > MAX_EXTENSION_SIZE {
+        return Err(InvalidExtension::TooLarge(statement.extension.len()));
+    }
+    signing::verify_extension(statement, key).map_err(|_| InvalidExtension::Unsigned)?;
+    if statement.extension.is_empty() {
+        return Ok(());
+    }
+    let extended = Content::decode(&statement.content).and_then(|mut content| content.extend(&statement.extension));
+    extended.map_err(InvalidExtension::Malformed)
+}
+
+/// Returns the statement as an earlier release would relay it.
+pub(super) fn stripped(statement: &SignedStatement) -> SignedStatement {
+    SignedStatement { extension: vec![], extension_signature: vec![], ..statement.clone() }
+}
+
+/// Returns true if `statement` is `known` with the extension that `known` lacks. It compares the contents too, because a
+/// faulty cluster may sign two contents under one version.
+pub(crate) fn completes(statement: &SignedStatement, known: &SignedStatement) -> bool {
+    known.extension.is_empty()
+        && !statement.extension.is_empty()
+        && statement.epoch == known.epoch
+        && statement.number == known.number
+        && statement.content == known.content
+}
+
+/// Returns true if a statement has no extension, and may have been published with one. A deletion and the summary of a
+/// group without usable endpoints never have one.
+pub(super) fn may_be_stripped(statement: &SignedStatement) -> bool {
+    statement.extension.is_empty()
+        && match Content::decode(&statement.content) {
+            Ok(Content::Export(_)) => true,
+            Ok(Content::Summary(summary)) => summary.count.ready > 0 || summary.count.unknown > 0,
+            _ => false,
+        }
+}
