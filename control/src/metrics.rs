@@ -21,7 +21,7 @@ pub struct Metrics {
     pub diagnostics: IntGauge,
     /// Responses of the local member to published statements, by outcome: taken, refused, higher-epoch.
     pub statements_published: IntCounterVec,
-    /// Statements of other clusters, by outcome: applied, old, forged, malformed.
+    /// Statements of other clusters, by outcome: applied, old, forged, malformed, too-many, and also invalid-extension.
     pub statements_received: IntCounterVec,
     /// Received heartbeats, by the path that they took: member, tunnel.
     pub heartbeats_received: IntCounterVec,

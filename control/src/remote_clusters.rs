@@ -1,5 +1,7 @@
 //! The other clusters, as their verified statements describe them.
 
+mod extension;
+mod transfer;
 mod verify;
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -12,7 +14,10 @@ use isthmus_core::{
 };
 use serde::{Deserialize, Serialize};
 
-pub use self::verify::{Rejected, read_verified, verify, version_of};
+pub use self::{
+    extension::{InvalidExtension, MAX_EXTENSION_SIZE, extend},
+    verify::{Rejected, read_verified, verify, version_of},
+};
 
 /// The join entry of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,10 +35,9 @@ pub struct Membership {
 }
 
 /// The statements of the other clusters that are in force, without those of the local cluster and of ejected clusters.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct RemoteClusters {
     /// Join entries by cluster.
-    #[serde(rename = "members")]
     pub memberships: BTreeMap<ClusterName, Membership>,
     /// The default operators of the mesh. The local cluster may be one.
     pub operators: Vec<ClusterName>,

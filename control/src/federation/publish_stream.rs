@@ -42,6 +42,9 @@ use crate::{
 pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// Queue length of the stream to the member.
 const IN_FLIGHT: usize = 1024;
+/// A statement waits while the queue would exceed this many bytes with extensions as large as its own. A later version
+/// may then replace it, and heartbeats do not queue behind 1,024 summaries of 1,000 pods.
+const MAX_QUEUED_EXTENSION_BYTES: usize = 4 << 20;
 /// Format version of the state file.
 const DISK_VERSION: u32 = 1;
 
@@ -89,6 +92,8 @@ struct Session {
     responses: Streaming<PublishResponse>,
     /// The highest statement number that was sent on this stream.
     last_sent: u64,
+    /// True once the member has responded, and so has said whether it keeps extensions.
+    has_responded: bool,
 }
 
 /// Returns the saved epoch, or 0 if there is none.
@@ -146,11 +151,15 @@ impl PublishStream {
                     Ok(Some(response)) => {
                         backoff.reset();
                         self.on_response(&response, &mut role, &mut session);
+                        self.track_extensions(&response, &mut session);
                     }
                     ended => {
                         let reason = ended.err().map(|status| grpc::error_chain(&status));
                         tracing::warn!(reason, "publish stream to the local federation member closed; reconnecting");
-                        session = None;
+                        // A member of an earlier release may have logged statements whose responses were lost.
+                        if session.take().is_some_and(|ended| ended.last_sent > 0 && !ended.has_responded) {
+                            self.publisher.suspect_lost_extensions();
+                        }
                         opening = Some(open_session(self.channel.clone(), backoff.next()));
                     }
                 },
@@ -235,6 +244,21 @@ impl PublishStream {
         }
     }
 
+    /// Publishes everything again once the member keeps extensions, if an earlier member did not.
+    fn track_extensions(&mut self, response: &PublishResponse, session: &mut Option<Session>) {
+        if let Some(session) = session {
+            session.has_responded = true;
+        }
+        if !response.keeps_extensions {
+            self.publisher.suspect_lost_extensions();
+        } else if self.publisher.restore_extensions() {
+            tracing::info!(
+                epoch = self.publisher.epoch(),
+                "an earlier federation member may have dropped the extensions of statements; started a new epoch"
+            );
+        }
+    }
+
     /// Writes the epoch to disk. Until that succeeds, nothing of the epoch is sent.
     async fn persist_epoch(&mut self) {
         let active = self.publisher.is_active();
@@ -258,6 +282,11 @@ impl PublishStream {
     fn flush(&self, session: &mut Option<Session>) {
         let Some(session) = session.as_mut().filter(|_| self.may_send()) else { return };
         for statement in self.publisher.outbox_after(session.last_sent) {
+            let queued = IN_FLIGHT.saturating_sub(session.out.capacity());
+            if queued.saturating_mul(statement.extension.len()) > MAX_QUEUED_EXTENSION_BYTES {
+                // The responses to what is queued lead to the next flush.
+                return;
+            }
             let Ok(permit) = session.out.try_reserve() else { return };
             permit.send(statement.clone());
             session.last_sent = statement.number;
@@ -303,7 +332,7 @@ fn open_session(channel: Channel, delay: Duration) -> PendingSession {
         tokio::time::sleep_until(at).await;
         let (out, statements) = mpsc::channel(IN_FLIGHT);
         let responses = MemberClient::new(channel).publish(ReceiverStream::new(statements)).await?.into_inner();
-        Ok(Session { out, responses, last_sent: 0 })
+        Ok(Session { out, responses, last_sent: 0, has_responded: false })
     })
 }
 

@@ -14,14 +14,17 @@ use std::{collections::BTreeMap, sync::Arc};
 use isthmus_core::{
     changed_keys::is_same,
     name::{ClusterName, MeshDomain, ServiceName},
-    statement::{Content, Heartbeat, Version, content_index::service_of_key, operation::Operation},
+    statement::{Content, Heartbeat, Version, content_index::service_of_key, extension::Encoded, operation::Operation},
 };
 use isthmus_wire::{
     federation::{PublishResponse, SignedStatement, publish_response::Outcome},
     signing::FederationKey,
 };
 
-use crate::{reconciler::compiler::Contents, remote_clusters::version_of};
+use crate::{
+    reconciler::compiler::Contents,
+    remote_clusters::{MAX_EXTENSION_SIZE, version_of},
+};
 
 /// The key of the statement that begins an epoch and lists all keys.
 const EPOCH_KEY: &str = "epoch";
@@ -54,6 +57,8 @@ pub struct Publisher {
     /// Keys that the member has not acknowledged, by statement number.
     pending: BTreeMap<u64, String>,
     rejected: BTreeMap<String, String>,
+    /// True if statements may have gone into the log through a member that drops their extensions.
+    may_have_lost_extensions: bool,
 }
 
 impl Publisher {
@@ -71,6 +76,7 @@ impl Publisher {
             signed: BTreeMap::new(),
             pending: BTreeMap::new(),
             rejected: BTreeMap::new(),
+            may_have_lost_extensions: false,
         }
     }
 
@@ -165,6 +171,23 @@ impl Publisher {
             _ => {}
         }
         false
+    }
+
+    /// Records that statements went to a member that does not keep extensions, or that never said whether it does.
+    pub fn suspect_lost_extensions(&mut self) {
+        self.may_have_lost_extensions = true;
+    }
+
+    /// Handles a member that keeps extensions. If an earlier member may have dropped some, it signs everything again in a
+    /// new epoch and returns true. Sending the same versions again would not do, because the log keeps the first form of
+    /// a version.
+    pub fn restore_extensions(&mut self) -> bool {
+        let is_needed = std::mem::take(&mut self.may_have_lost_extensions)
+            && self.signed.values().any(|statement| !statement.extension.is_empty());
+        if is_needed {
+            self.start_epoch_above(self.version.epoch);
+        }
+        is_needed
     }
 
     /// Returns true if `version` is above all that this replica has published.
@@ -287,18 +310,39 @@ impl Publisher {
 
     fn sign_next(&mut self, content: &Content) -> SignedStatement {
         self.version.number += 1;
+        let Encoded { content: base, extension } = encode(content);
         let mut statement = SignedStatement {
             mesh: self.mesh.to_string(),
             cluster: self.cluster.to_string(),
             key: content.key(),
             epoch: self.version.epoch,
             number: self.version.number,
-            content: serde_json::to_vec(content).unwrap_or_default(),
-            signature: vec![],
+            content: base,
+            extension,
+            ..SignedStatement::default()
         };
         self.key.sign(&mut statement);
         statement
     }
+}
+
+/// Encodes a content, without an extension that every member would drop.
+fn encode(content: &Content) -> Encoded {
+    let mut encoded = content.encode().unwrap_or_else(|error| {
+        // The member refuses the empty content, and the status then shows the key as rejected.
+        tracing::error!(key = content.key(), %error, "a statement cannot be written as JSON");
+        Encoded::default()
+    });
+    if encoded.extension.len() > MAX_EXTENSION_SIZE {
+        tracing::error!(
+            key = content.key(),
+            size = encoded.extension.len(),
+            "a statement is published without its pods or import details, because they exceed {MAX_EXTENSION_SIZE} bytes. \
+             Give the Service fewer ports or pods"
+        );
+        encoded.extension = vec![];
+    }
+    encoded
 }
 
 /// Returns the rank of a statement among those that are sent together. The statements of a service follow each other, so

@@ -25,7 +25,7 @@ pub use self::{files::StateFiles, saved::SavedState, statements::MAX_STATEMENTS}
 use crate::{
     federation::publisher::PublishedVersions,
     metrics::Metrics,
-    remote_clusters::{Membership, Rejected, RemoteClusters, read_verified, verify, version_of},
+    remote_clusters::{Membership, Rejected, RemoteClusters, extend, read_verified, verify, version_of},
 };
 
 /// The effect of events.
@@ -73,7 +73,8 @@ impl RemoteState {
         };
         let Some(saved) = saved else { return state };
         state.replace_all(saved.to_snapshot(), metrics);
-        ((state.revision, state.history), state.loaded) = (saved.into_watch_position(), true);
+        (state.revision, state.history) = saved.into_watch_position();
+        state.loaded = true;
         state
     }
 
@@ -188,12 +189,12 @@ impl RemoteState {
     /// Applies a statement with the result of its verification. Returns true if it changes [`RemoteClusters`].
     fn apply_statement(
         &mut self,
-        statement: SignedStatement,
+        mut statement: SignedStatement,
         verified: Result<(ClusterName, Content), Rejected>,
         metrics: &Metrics,
     ) -> bool {
         let count = |outcome: &str| metrics.statements_received.with_label_values(&[outcome]).inc();
-        let (cluster, content) = match verified {
+        let (cluster, mut content) = match verified {
             Ok(verified) => verified,
             Err(error) => {
                 tracing::warn!(%error, "rejected a statement");
@@ -201,7 +202,22 @@ impl RemoteState {
                 return false;
             }
         };
-        let (key, statement) = (statement.key.clone(), Arc::new(statement));
+        if let Some(record) = self.member_records.get(&cluster)
+            && let Err(reason) = extend(&mut content, &statement, &record.federation_key)
+        {
+            tracing::warn!(
+                %cluster,
+                key = statement.key,
+                %reason,
+                "the extension of a statement is dropped, so its pods or import details are unknown here"
+            );
+            count("invalid-extension");
+            // Without it, a valid extension can still complete the statement.
+            statement.extension = vec![];
+            statement.extension_signature = vec![];
+        }
+        let key = statement.key.clone();
+        let statement = Arc::new(statement);
         self.add_recent(&statement);
         let statements = self.statements.entry(cluster.clone()).or_default();
         let applied = statements.apply(statement, content);

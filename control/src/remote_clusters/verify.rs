@@ -45,7 +45,7 @@ pub enum Rejected {
     },
 }
 
-/// Verifies a statement with the federation key `key` of its cluster, and returns its content.
+/// Verifies a statement with the federation key `key` of its cluster, and returns its content without the extension.
 ///
 /// # Errors
 /// [`Rejected`], except [`Rejected::NotAMember`].
@@ -54,7 +54,7 @@ pub fn verify(mesh: &MeshDomain, statement: &SignedStatement, key: &[u8]) -> Res
     read_verified(mesh, statement)
 }
 
-/// Returns the content of a statement whose signature is verified.
+/// Returns the content of a statement whose signature is verified, without the extension.
 ///
 /// # Errors
 /// [`Rejected`], except [`Rejected::NotAMember`] and [`Rejected::InvalidSignature`].
@@ -66,7 +66,7 @@ pub fn read_verified(mesh: &MeshDomain, statement: &SignedStatement) -> Result<C
     }
     let malformed =
         |reason: String| Rejected::Malformed { key: statement.key.clone(), cluster: cluster.clone(), reason };
-    let content: Content = serde_json::from_slice(&statement.content).map_err(|error| malformed(error.to_string()))?;
+    let content = Content::decode(&statement.content).map_err(|error| malformed(error.to_string()))?;
     if content.key() != statement.key {
         return Err(malformed(format!("its content belongs to key {:?}", content.key())));
     }

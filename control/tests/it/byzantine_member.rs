@@ -31,7 +31,7 @@ fn sign_statement(cluster: &str, key: &FederationKey, number: u64, content: &Con
         epoch: 1,
         number,
         content: serde_json::to_vec(content).unwrap(),
-        signature: vec![],
+        ..SignedStatement::default()
     };
     key.sign(&mut statement);
     statement

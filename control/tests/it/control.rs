@@ -48,7 +48,7 @@ impl RemoteCluster {
             epoch: 1,
             number: self.number,
             content: serde_json::to_vec(content).unwrap(),
-            signature: vec![],
+            ..SignedStatement::default()
         };
         self.key.sign(&mut statement);
         statement

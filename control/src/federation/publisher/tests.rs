@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use isthmus_core::{
     failover_policy::PublishedPolicy,
-    statement::{ClusterInfo, Consumers, Export, ImportRules, Summary, lww_map::LwwMap, operation::Action},
+    mcs::{ExportedPod, MAX_PODS},
+    statement::{ClusterInfo, Consumers, Export, ImportRules, StateCount, Summary, lww_map::LwwMap, operation::Action},
 };
-use isthmus_wire::signing::verify_statement;
+use isthmus_wire::signing::{verify_extension, verify_statement};
 
 use super::*;
 
@@ -35,7 +36,8 @@ fn keys(statements: &[SignedStatement]) -> Vec<&str> {
 
 fn accepted(statement: &SignedStatement) -> PublishResponse {
     let outcome = Some(Outcome::Accepted(true));
-    PublishResponse { key: statement.key.clone(), epoch: statement.epoch, number: statement.number, outcome }
+    let key = statement.key.clone();
+    PublishResponse { key, epoch: statement.epoch, number: statement.number, outcome, keeps_extensions: true }
 }
 
 #[test]
@@ -83,9 +85,17 @@ fn no_importer_sees_an_export_without_its_endpoints() {
     let exported = |service: &str, group: &str| {
         let service: ServiceName = service.parse().unwrap();
         let (ports, labels, zone, identities, count) = Default::default();
-        let export = Export { service: service.clone(), ports, consumers: Consumers::All, labels, capacity: None };
+        let export = Export {
+            service: service.clone(),
+            ports,
+            consumers: Consumers::All,
+            labels,
+            capacity: None,
+            details: None,
+        };
         let labels = BTreeMap::new();
-        let summary = Summary { service, zone, group: group.into(), labels, identities, count, weight: 1 };
+        let summary =
+            Summary { service, zone, group: group.into(), labels, identities, count, weight: 1, pods: vec![] };
         [Content::Export(export), Content::Summary(summary)]
     };
     let mut publisher = publisher(0);
@@ -202,4 +212,92 @@ fn ended_keys_are_forgotten_once_they_outnumber_those_in_force() {
     resent.iter().for_each(|statement| assert!(!publisher.on_response(&accepted(statement))));
     publisher.resync(&BTreeMap::new());
     assert_eq!(outbox(&publisher).len(), 3);
+}
+
+fn pod(id: &str) -> ExportedPod {
+    ExportedPod { id: id.parse().unwrap(), hostname: None, addresses: vec!["10.0.0.1".parse().unwrap()] }
+}
+
+fn summary(zone: &str, pods: Vec<ExportedPod>) -> Content {
+    Content::Summary(Summary {
+        service: "shop/db".parse().unwrap(),
+        zone: zone.into(),
+        group: "g".into(),
+        labels: BTreeMap::new(),
+        identities: vec![],
+        count: StateCount::default(),
+        weight: 1,
+        pods,
+    })
+}
+
+/// Returns a headless export with one pod in zone a, and the pod `id` in zone b.
+fn headless(id: &str) -> Arc<Contents> {
+    let export = Export {
+        service: "shop/db".parse().unwrap(),
+        ports: vec![],
+        consumers: Consumers::All,
+        labels: BTreeMap::new(),
+        capacity: None,
+        details: Some(Box::default()),
+    };
+    contents([Content::Export(export), summary("a", vec![pod("db-0.shop")]), summary("b", vec![pod(id)])])
+}
+
+fn accept_all(publisher: &mut Publisher) {
+    outbox(publisher).iter().for_each(|statement| assert!(!publisher.on_response(&accepted(statement))));
+}
+
+#[test]
+fn pods_and_details_travel_in_a_signed_extension_and_one_pod_changes_one_statement() {
+    let mut publisher = publisher(0);
+    let published = headless("db-1.shop");
+    publisher.publish(Arc::clone(&published));
+    let sent = outbox(&publisher);
+    assert_eq!(keys(&sent), ["epoch", "summary/shop/db/a/g", "summary/shop/db/b/g", "export/shop/db"]);
+    for statement in &sent[1..] {
+        verify_extension(statement, &publisher.key.public()).unwrap();
+        let mut content = Content::decode(&statement.content).unwrap();
+        content.extend(&statement.extension).unwrap();
+        assert_eq!(published.get(&statement.key).unwrap().as_ref(), &content);
+    }
+    accept_all(&mut publisher);
+    publisher.publish(headless("db-2.shop"));
+    assert_eq!(keys(&outbox(&publisher)), ["summary/shop/db/b/g"]);
+}
+
+#[test]
+fn everything_is_signed_again_once_after_a_member_that_dropped_extensions() {
+    let mut publisher = publisher(0);
+    publisher.publish(contents([cluster_info("r")]));
+    publisher.suspect_lost_extensions();
+    assert!(!publisher.restore_extensions(), "nothing has an extension");
+    publisher.publish(headless("db-1.shop"));
+    accept_all(&mut publisher);
+    assert!(!publisher.restore_extensions(), "this member has got them all");
+
+    publisher.suspect_lost_extensions();
+    assert!(publisher.restore_extensions());
+    let sent = outbox(&publisher);
+    assert_eq!(keys(&sent), ["epoch", "summary/shop/db/a/g", "summary/shop/db/b/g", "export/shop/db"]);
+    assert!(sent.iter().all(|statement| statement.epoch == 2));
+    assert!(!publisher.restore_extensions());
+
+    publisher.suspect_lost_extensions();
+    publisher.step_down();
+    assert!(!publisher.restore_extensions(), "the next active replica begins an epoch anyway");
+}
+
+#[test]
+fn the_most_pods_with_the_longest_names_fit_into_an_extension() {
+    let label = "x".repeat(63);
+    let longest = ExportedPod {
+        hostname: Some(label.parse().unwrap()),
+        addresses: ["255.255.255.255", "ffff:ffff:ffff:ffff:ffff:ffff:ffff:ffff"].map(|ip| ip.parse().unwrap()).into(),
+        ..pod(&format!("{label}.{label}.{label}.{}", "x".repeat(61)))
+    };
+    let size = encode(&summary("a", vec![longest.clone(); MAX_PODS])).extension.len();
+    assert!((1..MAX_EXTENSION_SIZE / 2).contains(&size), "{size}");
+    let oversized = encode(&summary("a", vec![longest; 3 * MAX_PODS]));
+    assert_eq!(oversized, encode(&summary("a", vec![])));
 }

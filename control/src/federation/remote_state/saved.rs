@@ -15,6 +15,9 @@ pub struct SavedState {
     history: String,
     members: Vec<String>,
     pub(super) statements: Vec<String>,
+    /// False if an earlier release wrote the file. It has dropped the extensions of the statements.
+    #[serde(default, rename = "extensions")]
+    keeps_extensions: bool,
 }
 
 /// The statements that arrived between two positions of the watch.
@@ -45,9 +48,10 @@ impl SavedState {
         Snapshot { statements: decode(&self.statements), members: decode(&self.members) }
     }
 
-    /// Returns where to resume the watch: (revision, history).
+    /// Returns where to resume the watch: (revision, history). If the statements lack their extensions, the watch starts
+    /// over, because only a snapshot brings them.
     pub(super) fn into_watch_position(self) -> (u64, String) {
-        (self.revision, self.history)
+        if self.keeps_extensions { (self.revision, self.history) } else { (0, String::new()) }
     }
 }
 
@@ -68,6 +72,7 @@ impl Unsaved {
             history: self.history.clone(),
             members: self.members.iter().map(encode).collect(),
             statements: self.statements.iter().map(|statement| encode(statement.as_ref())).collect(),
+            keeps_extensions: true,
         }
     }
 }

@@ -61,7 +61,11 @@ impl ClusterStatements {
                 let known = self.contents.get(&key).filter(|known| ***known == content).cloned();
                 let is_known = known.is_some();
                 let content = known.unwrap_or_else(|| Arc::new(content));
-                let outcome = self.latest.write(&key, version, Write::Value(Arc::clone(&content)));
+                let outcome = if self.is_completed_by(&statement) {
+                    self.latest.complete(&key, version, Arc::clone(&content))
+                } else {
+                    self.latest.write(&key, version, Write::Value(Arc::clone(&content)))
+                };
                 let is_new = outcome == Outcome::Applied && !is_known;
                 (outcome, is_new && Arc::make_mut(&mut self.contents).insert(content))
             }
@@ -71,6 +75,17 @@ impl ClusterStatements {
         }
         self.signed.insert(key, statement);
         if has_changed { Applied::Changed } else { Applied::Unchanged }
+    }
+
+    /// Returns true if `statement` is the known one with the extension that an earlier release had dropped. It compares the
+    /// contents too, because a faulty cluster may sign two contents under one version.
+    fn is_completed_by(&self, statement: &SignedStatement) -> bool {
+        self.signed.get(&statement.key).is_some_and(|known| {
+            known.extension.is_empty()
+                && !statement.extension.is_empty()
+                && version_of(known) == version_of(statement)
+                && known.content == statement.content
+        })
     }
 
     /// Forgets the keys that a new epoch ended. Returns true if any of them was in force.

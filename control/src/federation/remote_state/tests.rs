@@ -9,6 +9,7 @@ use isthmus_wire::{
 use prost::Message as _;
 
 use super::*;
+use crate::remote_clusters::MAX_EXTENSION_SIZE;
 
 struct Cluster {
     name: &'static str,
@@ -30,14 +31,16 @@ impl Cluster {
     }
 
     fn sign(&self, number: u64, content: &Content) -> SignedStatement {
+        let encoded = content.encode().unwrap();
         let mut statement = SignedStatement {
             mesh: "mesh.test".into(),
             cluster: self.name.into(),
             key: content.key(),
             epoch: 1,
             number,
-            content: serde_json::to_vec(content).unwrap(),
-            signature: vec![],
+            content: encoded.content,
+            extension: encoded.extension,
+            ..SignedStatement::default()
         };
         self.key.sign(&mut statement);
         statement
@@ -197,7 +200,9 @@ async fn a_change_among_many_exports_is_saved_alone_and_an_ejection_with_everyth
     let (east, west, metrics) = (Cluster::new("east"), Cluster::new("west"), metrics());
     let export = |number| {
         let (service, (ports, labels, capacity)) = (format!("shop/s{number}").parse().unwrap(), Default::default());
-        west.sign(number, &Content::Export(Export { service, ports, consumers: Consumers::All, labels, capacity }))
+        let export =
+            Export { service, ports, consumers: Consumers::All, labels, capacity, details: Some(Box::default()) };
+        west.sign(number, &Content::Export(export))
     };
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("heard.json");
@@ -216,4 +221,81 @@ async fn a_change_among_many_exports_is_saved_alone_and_an_ejection_with_everyth
     let deletion = west.sign(201, &Content::Deleted { key: "export/shop/s1".into() });
     assert_eq!(apply(3, event(Event::Statement(deletion))).await, first);
     assert_ne!(apply(4, event(Event::Member(MemberRecord { ejected: true, ..west.record() }))).await, first);
+}
+
+fn export_with_details() -> Content {
+    let json = r#"{"kind":"export","service":"shop/db","ports":[],"details":{"createdMs":7,"properties":{}}}"#;
+    serde_json::from_str(json).unwrap()
+}
+
+/// Returns a statement as an earlier release passes it on.
+fn stripped(statement: &SignedStatement) -> SignedStatement {
+    SignedStatement { extension: vec![], extension_signature: vec![], ..statement.clone() }
+}
+
+/// Returns true if the export of west has its details. The export itself must be there.
+fn has_details(state: &RemoteState) -> bool {
+    let clusters = state.remote_clusters();
+    let export = clusters.contents.values().find_map(|contents| contents.get("export/shop/db")).unwrap();
+    matches!(export.as_ref(), Content::Export(Export { details: Some(_), .. }))
+}
+
+fn restarted(saved: SavedState) -> RemoteState {
+    RemoteState::new("mesh.test".parse().unwrap(), "east".parse().unwrap(), Some(saved), &metrics())
+}
+
+#[test]
+fn an_invalid_extension_is_dropped_and_a_valid_one_still_completes_the_statement() {
+    let [east, west] = ["east", "west"].map(Cluster::new);
+    let whole = west.sign(1, &export_with_details());
+    let signed_with = |extension: Vec<u8>| {
+        let mut statement = SignedStatement { extension, ..whole.clone() };
+        west.key.sign(&mut statement);
+        statement
+    };
+    for invalid in [
+        SignedStatement { extension: [whole.extension.as_slice(), b" "].concat(), ..whole.clone() },
+        SignedStatement { extension_signature: vec![], ..whole.clone() },
+        signed_with(b"{".to_vec()),
+        signed_with([whole.extension.clone(), vec![b' '; MAX_EXTENSION_SIZE]].concat()),
+    ] {
+        let metrics = metrics();
+        let mut state = remote_state();
+        state.apply(snapshot(&[&east, &west], vec![invalid]), &metrics);
+        assert!(!has_details(&state));
+        assert_eq!(metrics.statements_received.with_label_values(&["invalid-extension"]).get(), 1);
+        assert!(state.apply(event(Event::Statement(whole.clone())), &metrics).changed);
+        assert!(has_details(&state));
+    }
+}
+
+#[test]
+fn a_stripped_statement_never_replaces_the_whole_one_of_its_version() {
+    let [east, west] = ["east", "west"].map(Cluster::new);
+    let whole = west.sign(1, &export_with_details());
+    let mut state = remote_state();
+    state.apply(snapshot(&[&east, &west], vec![whole.clone()]), &metrics());
+    assert!(!state.apply(event(Event::Statement(stripped(&whole))), &metrics()).changed);
+    // The local member was rolled back.
+    state.apply(snapshot(&[&east, &west], vec![stripped(&whole)]), &metrics());
+    assert!(has_details(&state) && has_details(&restarted(state.to_save().encode())));
+    let later = stripped(&west.sign(2, &export_with_details()));
+    assert!(state.apply(event(Event::Statement(later)), &metrics()).changed);
+    assert!(!has_details(&state));
+}
+
+#[test]
+fn the_state_of_an_earlier_release_is_used_until_a_snapshot_completes_it() {
+    let [east, west] = ["east", "west"].map(Cluster::new);
+    let whole = west.sign(1, &export_with_details());
+    let members = [&east, &west].map(|cluster| STANDARD.encode(cluster.record().encode_to_vec()));
+    let statements = [STANDARD.encode(stripped(&whole).encode_to_vec())];
+    let file = serde_json::json!({"revision": 9, "history": "h", "members": members, "statements": statements});
+    let mut state = restarted(serde_json::from_value(file).unwrap());
+    assert!(state.is_loaded() && !has_details(&state));
+    assert_eq!(state.watch_position(), (0, String::new()));
+    assert_eq!(restarted(state.to_save().encode()).watch_position().0, 0, "it has had no snapshot yet");
+    state.apply(snapshot(&[&east, &west], vec![whole]), &metrics());
+    assert!(has_details(&state));
+    assert_eq!(restarted(state.to_save().encode()).watch_position(), (1, "h".to_owned()));
 }

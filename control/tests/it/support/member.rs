@@ -68,10 +68,9 @@ impl FakeMember {
     pub fn last_published(&self, key: &str) -> Option<(Version, Content)> {
         let state = self.0.lock();
         let statement = state.published.iter().rev().find(|statement| statement.key == key)?;
-        Some((
-            Version { epoch: statement.epoch, number: statement.number },
-            serde_json::from_slice(&statement.content).ok()?,
-        ))
+        let mut content = Content::decode(&statement.content).ok()?;
+        content.extend(&statement.extension).ok()?;
+        Some((Version { epoch: statement.epoch, number: statement.number }, content))
     }
 }
 
@@ -117,7 +116,7 @@ impl Member for FakeMember {
             let statement = statement?;
             let (key, epoch, number) = (statement.key.clone(), statement.epoch, statement.number);
             let outcome = Some(state.lock().accept(statement));
-            Ok(PublishResponse { key, epoch, number, outcome })
+            Ok(PublishResponse { key, epoch, number, outcome, keeps_extensions: true })
         });
         Ok(Response::new(Box::pin(responses)))
     }

@@ -73,7 +73,7 @@ impl<'a> ByzantineMember<'a> {
             epoch: 1 << 40,
             number: 1,
             content: serde_json::to_vec(content).unwrap(),
-            signature: vec![],
+            ..SignedStatement::default()
         };
         self.key.sign(&mut statement);
         statement

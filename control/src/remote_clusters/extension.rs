@@ -1,0 +1,37 @@
+//! Verifies the extension of a statement (`isthmus_core::statement::extension`), and adds it to the content.
+
+use isthmus_core::statement::Content;
+use isthmus_wire::{
+    federation::SignedStatement,
+    signing::{InvalidSignature, verify_extension},
+};
+
+/// The largest extension, in bytes. A summary of 1,000 pods has about 150 KB, and less than half of this with the longest
+/// names. Federation members have the same limit.
+pub const MAX_EXTENSION_SIZE: usize = 1 << 20;
+
+/// The reason why an extension is dropped. The rest of its statement stays valid.
+#[derive(Debug, thiserror::Error)]
+pub enum InvalidExtension {
+    /// It has this many bytes, which is more than [`MAX_EXTENSION_SIZE`].
+    #[error("it has {0} bytes, and the limit is {MAX_EXTENSION_SIZE}")]
+    TooLarge(usize),
+    /// Its signature is invalid.
+    #[error(transparent)]
+    InvalidSignature(#[from] InvalidSignature),
+    /// Its signature is valid, but it cannot be read.
+    #[error("it is malformed: {0}")]
+    Malformed(serde_json::Error),
+}
+
+/// Adds the extension of a verified statement to its content. `key` is the federation key of its cluster.
+///
+/// # Errors
+/// [`InvalidExtension`]. The content is unchanged then.
+pub fn extend(content: &mut Content, statement: &SignedStatement, key: &[u8]) -> Result<(), InvalidExtension> {
+    if statement.extension.len() > MAX_EXTENSION_SIZE {
+        return Err(InvalidExtension::TooLarge(statement.extension.len()));
+    }
+    verify_extension(statement, key)?;
+    content.extend(&statement.extension).map_err(InvalidExtension::Malformed)
+}
