@@ -1,4 +1,4 @@
-//! Fuzz targets for what the mesh parses before it knows the sender. `.ci/fuzz` runs them under libFuzzer.
+//! Fuzz targets for what the mesh parses before it knows the sender, or takes from other clusters. `.ci/fuzz` runs them under libFuzzer.
 //!
 //! A target checks more than the absence of panics: what is accepted must be what was signed, or must have the form that
 //! the caller relies on.
@@ -6,11 +6,13 @@
 #![allow(clippy::unwrap_used, reason = "a target reports a finding by a panic")]
 
 mod certificates;
+mod datagrams;
 mod http1;
 mod jwts;
 mod paths;
 mod proxy_protocol;
 mod sni;
+mod statements;
 mod target;
 mod tokens;
 mod tunnel_headers;
@@ -22,11 +24,13 @@ type Constructor = fn() -> Target;
 /// All targets by name.
 pub const TARGETS: &[(&str, Constructor)] = &[
     ("certificates", certificates::target),
+    ("datagrams", datagrams::target),
     ("http1", http1::target),
     ("jwts", jwts::target),
     ("paths", paths::target),
     ("proxy_protocol", proxy_protocol::target),
     ("sni", sni::target),
+    ("statements", statements::target),
     ("tokens", tokens::target),
     ("tunnel_headers", tunnel_headers::target),
 ];

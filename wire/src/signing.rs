@@ -257,7 +257,7 @@ mod tests {
             epoch: 1,
             number: 2,
             content: b"{}".to_vec(),
-            signature: vec![],
+            ..SignedStatement::default()
         };
         key.sign(&mut statement);
         assert!(verify_statement(&statement, &key.public()).is_ok());
@@ -270,6 +270,32 @@ mod tests {
         ] {
             assert!(verify_statement(&change, &key.public()).is_err());
         }
+    }
+
+    #[test]
+    fn an_extension_verifies_only_with_its_statement_which_verifies_without_it() {
+        let key = FederationKey::from_pkcs8(&FederationKey::generate_pkcs8().unwrap()).unwrap();
+        let other = FederationKey::from_pkcs8(&FederationKey::generate_pkcs8().unwrap()).unwrap();
+        let mut whole = SignedStatement { extension: b"{}".to_vec(), ..SignedStatement::default() };
+        key.sign(&mut whole);
+        assert!(verify_extension(&whole, &key.public()).is_ok());
+        assert!(verify_extension(&whole, &other.public()).is_err());
+        for change in [
+            SignedStatement { extension: b"{ }".to_vec(), ..whole.clone() },
+            SignedStatement { extension: vec![], ..whole.clone() },
+            SignedStatement { extension_signature: vec![], ..whole.clone() },
+            SignedStatement { extension_signature: whole.signature.clone(), ..whole.clone() },
+        ] {
+            assert!(verify_extension(&change, &key.public()).is_err());
+            assert!(verify_statement(&change, &key.public()).is_ok());
+        }
+        assert!(verify_extension(&SignedStatement { number: 1, ..whole.clone() }, &key.public()).is_err());
+        assert!(verify_extension(&SignedStatement { content: vec![1], ..whole.clone() }, &key.public()).is_err());
+
+        let mut stripped = SignedStatement { extension: vec![], ..whole.clone() };
+        key.sign(&mut stripped);
+        assert_eq!(stripped.signature, whole.signature, "earlier releases verify the same signature");
+        assert!(stripped.extension_signature.is_empty() && verify_extension(&stripped, &key.public()).is_ok());
     }
 
     #[test]

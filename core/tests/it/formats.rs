@@ -38,6 +38,17 @@ fn statements_keep_their_json_format() {
 }
 
 #[test]
+fn extensions_of_statements_keep_their_json_format() {
+    for golden in serde_json::from_str::<Vec<Value>>(include_str!("../formats/extensions.json")).unwrap() {
+        let mut content = Content::decode(golden["content"].to_string().as_bytes()).unwrap();
+        content.extend(golden["extension"].to_string().as_bytes()).unwrap();
+        let encoded = content.encode().unwrap();
+        assert_eq!(serde_json::from_slice::<Value>(&encoded.content).unwrap(), golden["content"]);
+        assert_eq!(serde_json::from_slice::<Value>(&encoded.extension).unwrap(), golden["extension"]);
+    }
+}
+
+#[test]
 fn compiled_resources_keep_their_json_format() {
     unchanged::<Resource>("resources.json", include_str!("../formats/resources.json"));
 }
