@@ -7,6 +7,7 @@ pub(super) mod compiled_service;
 pub(super) mod draft;
 pub(super) mod endpoints;
 pub(super) mod export;
+mod export_limits;
 mod import;
 pub(super) mod objectives;
 pub(super) mod protocol;
@@ -42,7 +43,7 @@ use super::{
     inputs::{
         context::Context,
         local_objects::{LocalObjects, Located},
-        remote::Remotes,
+        remote::{Exported, Remotes},
         visibility::Visibility,
         workloads::{self, Workloads},
     },
@@ -157,8 +158,10 @@ impl CompiledService {
             references::check_service(name, draft, &mut findings);
             references::check_consumers(objects, context, &mut findings);
         }
+        let service = service(name, draft.as_ref(), &clusterset, addresses);
         let compiled = Self {
-            service: service(name, draft.as_ref(), &clusterset, addresses),
+            sole_port: sole_port(&service, draft.as_ref(), &exports),
+            service,
             endpoint_labels,
             draft,
             is_imported,
@@ -210,7 +213,7 @@ impl CompiledService {
         }
         self.check_alias(services, findings);
         for (namespace, rules) in self.routing().into_iter().flat_map(|routing| with_subset_owners(routing, services)) {
-            let (mut routes, stream_routes) = rules.routes.resolve(services, namespace, findings);
+            let (mut routes, stream_routes) = rules.routes.resolve(services, Some(&service.name), namespace, findings);
             self.shadow_suffix.apply(&mut routes);
             if namespace.is_none_or(|namespace| self.visibility().includes(namespace)) {
                 let callers = namespace.map_or_else(|| self.visibility().clone(), Visibility::only);
@@ -295,4 +298,13 @@ fn service(name: &ServiceName, draft: Option<&Draft>, set: &ClusterSet, addresse
         subsets: BTreeMap::new(),
         policy: TrafficPolicy::default(),
     }
+}
+
+/// Returns the only port of the local Service, or else of the first export, if other clusters have added ports.
+fn sole_port(service: &Service, draft: Option<&Draft>, exports: &[Exported<'_>]) -> Option<u16> {
+    let local = draft.filter(|draft| draft.defined).map(|draft| &draft.ports);
+    let [only] = local.or_else(|| exports.first().map(|exported| &exported.export.ports))?.as_slice() else {
+        return None;
+    };
+    (service.ports.len() > 1 && service.missing_port(only.port).is_none()).then_some(only.port)
 }

@@ -115,7 +115,7 @@ impl<'a> SharedSources<'a> {
         if let Some(namespace) = caller {
             routes.report_hidden(self.services, &Visibility::only(namespace), findings);
         }
-        let (mut http, streams) = routes.resolve(self.services, caller, findings);
+        let (mut http, streams) = routes.resolve(self.services, None, caller, findings);
         self.shadow_suffix.apply(&mut http);
         (http, streams)
     }

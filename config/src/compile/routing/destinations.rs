@@ -26,15 +26,20 @@ impl Routes {
     }
 
     /// Checks all destinations for callers in a namespace. A route without a usable one stays: its requests fail, and do
-    /// not fall through to the next route.
+    /// not fall through to the next route. `called` is the service that the routes are for; an ingress has none.
     pub(crate) fn resolve(
         &self,
         services: &Services,
+        called: Option<&ServiceName>,
         caller: Option<&str>,
         findings: &mut Vec<Finding>,
     ) -> (Vec<HttpRoute>, Vec<StreamRoute>) {
         let status = if self.is_gateway_api { 500 } else { 503 };
         let mut check = |to: &mut WeightedDestination, at: &Location, index: Option<usize>| {
+            // A route to the service that was called keeps the port that was called.
+            if to.port.is_none() && called != Some(&to.service) {
+                to.port = sole_port(services, &to.service, caller);
+            }
             if to.error.is_none()
                 && let Err((kind, reason)) = check_destination(to, services, caller)
             {
@@ -79,6 +84,15 @@ impl Routes {
             }
         }
     }
+}
+
+/// A destination needs no port if its Service has only one. That must stay so when another cluster adds a port, which
+/// proxies cannot tell from the Service's own, so the destination then gets the port here.
+fn sole_port(services: &Services, name: &ServiceName, caller: Option<&str>) -> Option<u16> {
+    let service = services.get(name)?;
+    // Proxies keep the port that was called if it is an added one.
+    let has_added_ports = service.routing().is_some_and(|routing| !routing.for_caller(caller).added_ports.is_empty());
+    service.sole_port.filter(|_| !has_added_ports)
 }
 
 /// Returns true if the service exists: here, or in another cluster that exports it to this one.

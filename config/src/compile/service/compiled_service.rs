@@ -26,6 +26,8 @@ pub(crate) struct CompiledService {
     pub(crate) shadow_suffix: ShadowSuffix,
     /// The service, without its routing.
     pub(crate) service: Service,
+    /// The port for routes that name none, if the service has several ports only because other clusters have added some.
+    pub(crate) sole_port: Option<u16>,
     /// The labels of its endpoints in all clusters, as far as subsets select by them.
     pub(crate) endpoint_labels: BTreeSet<BTreeMap<String, String>>,
     /// The keys of its export and summaries.
@@ -70,7 +72,7 @@ impl CompiledService {
     }
 
     pub(crate) fn is_exported(&self) -> bool {
-        self.draft.as_ref().is_some_and(|draft| draft.exported.is_some())
+        self.service.exported.is_some()
     }
 
     pub(crate) fn visibility(&self) -> &Visibility {

@@ -1,13 +1,10 @@
 //! What the local cluster exports of a service: its properties, the endpoints that other clusters can reach, their UDP
 //! ports, and the names of its pods.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use isthmus_core::{
-    mcs::{
-        ExportDetails, ExportedPod, IpFamily, MAX_EXPORTED_METADATA, MAX_PODS, PortProtocol, ServicePort,
-        ServiceProperties,
-    },
+    mcs::{ExportDetails, ExportedPod, IpFamily, MAX_PODS, PortProtocol, ServicePort, ServiceProperties},
     model::{Endpoint, EndpointState, Reach, UdpTarget, UdpTargets},
     name::{EndpointId, Hostname, ServiceName},
     statement::Consumers,
@@ -15,6 +12,7 @@ use isthmus_core::{
 
 use super::{
     draft::{self, Draft},
+    export_limits::{self, LeftOut, MAX_OTHER_PORTS},
     slices::{self, Listed},
     workload_entries::Candidates,
 };
@@ -48,13 +46,14 @@ pub(crate) struct LocalExport {
 pub(crate) struct Exporter<'a> {
     name: &'a ServiceName,
     consumers: &'a Consumers,
-    service: &'a Located,
     service_spec: &'a ServiceSpec,
     export: &'a Located,
     export_spec: &'a ServiceExportSpec,
     candidates: &'a Candidates<'a>,
     /// Empty unless the Service has no selector.
     listed: Listed<'a>,
+    /// True if only files can have given the service an endpoint that is a mere address.
+    trusts_addresses: bool,
 }
 
 impl<'a> Exporter<'a> {
@@ -77,7 +76,10 @@ impl<'a> Exporter<'a> {
         })?;
         let listed =
             if draft.selector.is_empty() { slices::by_address(&draft::slices(objects)) } else { Listed::new() };
-        Some(Self { name, consumers, service, service_spec, export, export_spec, candidates, listed })
+        let slices = objects.iter().filter(|located| matches!(located.object.body, Body::EndpointSlice(_)));
+        let entries = candidates.entries.iter().map(|(located, _)| located);
+        let trusts_addresses = !slices.chain(entries).chain([service]).any(Located::is_from_api_server);
+        Some(Self { name, consumers, service_spec, export, export_spec, candidates, listed, trusts_addresses })
     }
 
     /// Builds the export of these endpoints.
@@ -96,16 +98,24 @@ impl<'a> Exporter<'a> {
         if let Some(proxy) = cluster_proxy {
             served.extend(endpoints.iter().filter(|endpoint| self.may_be_served(endpoint)).cloned());
             published.extend(served.iter().map(|endpoint| behind(proxy, endpoint)));
-        } else if published.is_empty() && endpoints.iter().any(|endpoint| self.may_be_served(endpoint)) {
-            let reason = "no endpoint of its Service has a sidecar, so other clusters reach none; inject the pods, or \
-                          set the value clusterProxy.enabled";
+        }
+        if published.is_empty() && !endpoints.is_empty() {
+            let reason = if endpoints.iter().any(|endpoint| self.may_be_served(endpoint)) {
+                "no endpoint of its Service has a sidecar, so other clusters reach none; inject the pods, or set the \
+                 value clusterProxy.enabled"
+            } else {
+                "the endpoints of its Service are addresses without a sidecar that belong to no pod of its namespace, \
+                 so other clusters reach none; give them a sidecar, or export pods that forward to them"
+            };
             findings.push(self.export.finding(Kind::NotExported, "metadata.name", reason.into()));
         }
+        let udp_targets = self.udp_targets(&published);
+        findings.extend(udp_targets.as_ref().and_then(|targets| self.missing_udp_target(targets, &published)));
         LocalExport {
             consumers: self.consumers.clone(),
             details: ExportDetails { created_ms, properties: self.properties(endpoints, findings) },
             pods: self.pods(endpoints, findings),
-            udp_targets: self.udp_targets(&published),
+            udp_targets,
             published,
             served,
         }
@@ -115,7 +125,7 @@ impl<'a> Exporter<'a> {
     fn may_be_served(&self, endpoint: &Endpoint) -> bool {
         // A tenant can write any address into an EndpointSlice or a WorkloadEntry, and would then reach it from the system
         // namespace (CVE-2021-25740). Files are written by whoever runs the mesh.
-        let is_trusted = self.workload(endpoint).is_some() || !self.service.is_from_api_server();
+        let is_trusted = self.workload(endpoint).is_some() || self.trusts_addresses;
         endpoint.reach == Reach::Address && is_trusted
     }
 
@@ -128,34 +138,29 @@ impl<'a> Exporter<'a> {
         let mut properties = ServiceProperties {
             headless: spec.is_headless(),
             ip_families: spec.families(),
-            ports: spec.ports.iter().filter_map(|port| self.port(port, endpoints, findings)).collect(),
+            ports: spec.ports.iter().filter_map(|port| self.port(port, findings)).collect(),
             affinity_seconds: spec.affinity_seconds(),
-            internal_traffic_policy: spec.internal_traffic_policy.clone(),
+            // The API server writes the default into a Service, and a file gives the same export.
+            internal_traffic_policy: spec.internal_traffic_policy.clone().or_else(|| Some("Cluster".into())),
             traffic_distribution: spec.traffic_distribution.clone(),
-            ..ServiceProperties::default()
+            labels: self.export_spec.exported_labels.clone(),
+            annotations: self.export_spec.exported_annotations.clone(),
         };
-        let ServiceExportSpec { exported_labels, exported_annotations, .. } = self.export_spec;
-        let size: usize =
-            exported_labels.iter().chain(exported_annotations).map(|(name, value)| name.len() + value.len()).sum();
-        if size > MAX_EXPORTED_METADATA {
-            let reason = format!(
-                "exportedLabels and exportedAnnotations have {size} bytes, so the ServiceImports get none of them; \
-                 shorten them to {MAX_EXPORTED_METADATA} bytes"
-            );
-            findings.push(self.export.finding(Kind::NotExported, "spec", reason));
-        } else {
-            properties.labels.clone_from(exported_labels);
-            properties.annotations.clone_from(exported_annotations);
+        for LeftOut { field, reason } in export_limits::enforce(&mut properties) {
+            findings.push(self.export.finding(Kind::NotExported, field, reason));
+        }
+        // Only clients of single pods need the pods' ports, so other exports do not change with their pods.
+        if properties.headless {
+            let written: HashMap<_, _> = spec.ports.iter().map(|port| ((port.port, port.protocol()), port)).collect();
+            for port in &mut properties.ports {
+                let written = written.get(&(port.port, Some(port.protocol)));
+                port.target_port = written.and_then(|written| self.pod_port(written, endpoints));
+            }
         }
         properties
     }
 
-    fn port(
-        &self,
-        port: &kubernetes::ServicePort,
-        endpoints: &[Endpoint],
-        findings: &mut Vec<Finding>,
-    ) -> Option<ServicePort> {
+    fn port(&self, port: &kubernetes::ServicePort, findings: &mut Vec<Finding>) -> Option<ServicePort> {
         if !matches!(port.protocol(), Some(PortProtocol::Tcp | PortProtocol::Udp)) {
             let reason = format!(
                 "port {} of its Service has the protocol {:?}, and only TCP and UDP cross clusters; other clusters \
@@ -165,20 +170,23 @@ impl<'a> Exporter<'a> {
             );
             findings.push(self.export.finding(Kind::NotExported, "metadata.name", reason));
         }
-        let protocol = port.protocol()?;
-        let of_pods = || match protocol {
-            PortProtocol::Tcp => endpoints.iter().find_map(|endpoint| endpoint.targets.get(&port.port).copied()),
-            _ => endpoints.iter().find_map(|endpoint| self.udp_target(port, endpoint)),
-        };
-        // Only clients of single pods need the number, so other exports do not change with their pods.
-        let target = self.service_spec.is_headless().then(|| self.common_target(port).or_else(of_pods)).flatten();
         Some(ServicePort {
             name: port.name.clone(),
             port: port.port,
-            protocol,
+            protocol: port.protocol()?,
             app_protocol: port.app_protocol.clone(),
-            target_port: target.filter(|target| *target != port.port),
+            target_port: None,
         })
+    }
+
+    /// Returns the port of the pods, if it differs from that of the Service. If the pods disagree, the first one decides.
+    fn pod_port(&self, port: &kubernetes::ServicePort, endpoints: &[Endpoint]) -> Option<u16> {
+        let of_pods = || match port.protocol()? {
+            PortProtocol::Tcp => endpoints.iter().find_map(|endpoint| endpoint.targets.get(&port.port).copied()),
+            PortProtocol::Udp => endpoints.iter().find_map(|endpoint| self.udp_target(port, endpoint)),
+            PortProtocol::Sctp => None,
+        };
+        self.common_target(port).or_else(of_pods).filter(|target| ![0, port.port].contains(target))
     }
 
     /// Returns the application's port, if the Service gives all endpoints the same number.
@@ -196,7 +204,9 @@ impl<'a> Exporter<'a> {
             return ports.find(|listed| listed.name == port.name && listed.is(PortProtocol::Udp))?.port;
         }
         let TargetPort::Name(name) = port.target() else { return self.common_target(port) };
-        self.workload(endpoint)?.pod.as_ref()?.udp_ports.get(&name).copied()
+        let workload = self.workload(endpoint)?;
+        // The named ports of a workload on a host have no protocol.
+        workload.pod.as_ref().map_or(&workload.ports, |pod| &pod.udp_ports).get(&name).copied()
     }
 
     fn udp_targets(&self, endpoints: &[Endpoint]) -> Option<UdpTargets> {
@@ -206,9 +216,25 @@ impl<'a> Exporter<'a> {
             let by_endpoint = own.filter_map(|one| Some((one.id.clone(), self.udp_target(port, one)?))).collect();
             UdpTarget { port: port.port, target, by_endpoint }
         };
-        let udp = self.service_spec.ports.iter().filter(|port| port.protocol() == Some(PortProtocol::Udp));
+        let others =
+            self.service_spec.ports.iter().filter(|port| port.protocol().is_some_and(|one| one != PortProtocol::Tcp));
+        let udp = others.take(MAX_OTHER_PORTS).filter(|port| port.protocol() == Some(PortProtocol::Udp));
         let ports: Vec<_> = udp.map(target).collect();
         (!ports.is_empty()).then(|| UdpTargets { service: self.name.clone(), ports })
+    }
+
+    /// Reports the first pod without a container port of the name that a UDP port of the Service refers to.
+    fn missing_udp_target(&self, targets: &UdpTargets, endpoints: &[Endpoint]) -> Option<Finding> {
+        let by_name =
+            targets.ports.iter().filter(|port| port.target.is_none() && !self.service_spec.selector.is_empty());
+        let mut pairs = by_name.flat_map(|port| endpoints.iter().map(move |endpoint| (port, &endpoint.id)));
+        let (port, id) = pairs.find(|(port, id)| !port.by_endpoint.contains_key(*id))?;
+        let reason = format!(
+            "{id} has no UDP port with the name in the targetPort of port {}, so it gets no datagrams from other \
+             clusters; name the container's port, or write its number into the Service",
+            port.port
+        );
+        Some(self.export.finding(Kind::NotExported, "metadata.name", reason))
     }
 
     fn pods(&self, endpoints: &[Endpoint], findings: &mut Vec<Finding>) -> BTreeMap<EndpointId, ExportedPod> {
@@ -241,8 +267,8 @@ impl<'a> Exporter<'a> {
     }
 
     fn hostname(&self, endpoint: &Endpoint) -> Option<Hostname> {
-        let entries = self.listed.get(&endpoint.address.ip()).into_iter().flatten();
-        if let Some(written) = entries.filter_map(|(_, entry)| entry.hostname.as_ref()).next() {
+        let mut entries = self.listed.get(&endpoint.address.ip()).into_iter().flatten();
+        if let Some(written) = entries.find_map(|(_, entry)| entry.hostname.as_ref()) {
             return written.parse().ok();
         }
         let workload = self.workload(endpoint)?;

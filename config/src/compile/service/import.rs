@@ -1,15 +1,14 @@
 //! Merges the exports of a service from all clusters, and derives what proxies, DNS and the API server get of it.
 
 use std::{
-    borrow::Cow,
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap, btree_map::Entry},
     net::{IpAddr, Ipv4Addr},
 };
 
 use isthmus_core::{
     clusterset_ip,
     mcs::{
-        ExportDetails, ExportedPod, IpFamily, MAX_PODS, PodName, PortProtocol, ServicePort, ServiceProperties,
+        ExportDetails, ExportedPod, IpFamily, MAX_PODS, PodName, PortProtocol, ServicePort,
         merge::{ClusterExport, Conflict, Merged, merge},
     },
     model::{Endpoints, Import, ImportPort, Pod, Pods, Resource, cluster_proxy::Listeners},
@@ -17,7 +16,7 @@ use isthmus_core::{
     statement::{Consumers, Export, Port, Protocol},
 };
 
-use super::export::LocalExport;
+use super::{export::LocalExport, export_limits};
 use crate::{
     compile::{
         ExportingCluster, ServiceImport,
@@ -49,29 +48,37 @@ impl Exports<'_> {
         (!exports.is_empty()).then(|| merge(&exports))
     }
 
-    /// Returns the TCP ports of an import as sidecars need them. The protocol is that of the export which names the port.
+    /// Returns the TCP ports of an import that other clusters export, each as the oldest of their exports declares it.
     pub(crate) fn tcp_ports(&self, merged: &Merged) -> Vec<Port> {
-        let published = self.remote.iter().rev().flat_map(|exported| &exported.export.ports);
-        let published: HashMap<_, _> = published.map(|port| ((port.name.as_str(), port.port), port)).collect();
+        let mut exports: Vec<_> = self.remote.iter().collect();
+        // This is the order of `merge`: an export without details comes first.
+        exports.sort_by_key(|one| (one.export.details.as_ref().map(|details| details.created_ms), one.cluster));
+        let mut published = HashMap::new();
+        for port in exports.iter().flat_map(|exported| &exported.export.ports) {
+            published.entry(port.port).or_insert(port);
+        }
         let tcp = merged.properties.ports.iter().filter(|port| port.protocol == PortProtocol::Tcp);
-        tcp.filter_map(|port| published.get(&(port.name.as_str(), port.port)).copied().cloned()).collect()
+        tcp.filter_map(|port| published.get(&port.port).copied().cloned()).collect()
     }
 
-    /// Returns the ready pods of all clusters. Of two pods with the same name, as while one replaces the other, the first
-    /// by id stays.
-    fn pods(&self) -> BTreeMap<PodName, &ExportedPod> {
+    /// Returns the ready pods of all clusters.
+    fn pods(&self) -> BTreeMap<PodName, ExportedPod> {
         let local = self.local.into_iter().flat_map(|local| local.pods.values());
-        let local = local.map(|pod| (self.local_cluster, pod));
+        let local = local.map(|pod| (self.local_cluster, pod.clone()));
         let remote = self.remote.iter().filter(|exported| !exported.remote.stale).flat_map(|exported| {
-            let pods = exported.summaries().flat_map(|summary| &summary.pods);
-            pods.take(MAX_PODS).map(|pod| (exported.cluster, pod))
+            let pods = exported.summaries().flat_map(|summary| &summary.pods).take(MAX_PODS);
+            pods.filter_map(export_limits::remote_pod).map(|pod| (exported.cluster, pod))
         });
-        let mut pods = BTreeMap::<_, &ExportedPod>::new();
-        for (cluster, pod) in local.chain(remote) {
+        let mut all: Vec<_> = local.chain(remote).collect();
+        all.sort_by(|(_, one), (_, other)| one.id.cmp(&other.id));
+        let mut pods = BTreeMap::new();
+        for (cluster, pod) in all {
             let Some(hostname) = pod.label() else { continue };
-            let known = pods.entry(PodName { cluster: cluster.clone(), hostname }).or_insert(pod);
-            if pod.id < known.id {
-                *known = pod;
+            match pods.entry(PodName { cluster: cluster.clone(), hostname }) {
+                Entry::Vacant(entry) => drop(entry.insert(pod)),
+                // Of two pods with the same name, as while one replaces the other, the first by id stays. EndpointSlices
+                // list a dual-stack endpoint once for each family, so the other may still add a family.
+                Entry::Occupied(mut entry) => add_families(&mut entry.get_mut().addresses, &pod.addresses),
             }
         }
         pods
@@ -106,11 +113,11 @@ impl Exports<'_> {
                 .map(|one| of_families(one.addresses(), &properties.ip_families))
                 .unwrap_or_default()
         };
-        let pod = |(name, pod): (PodName, &ExportedPod)| Pod {
+        let pod = |(name, pod): (PodName, ExportedPod)| Pod {
             proxy_ips: proxy_ips(Some(&name)),
             has_hostname: pod.hostname.is_some(),
-            id: pod.id.clone(),
-            addresses: pod.addresses.clone(),
+            id: pod.id,
+            addresses: pod.addresses,
             name,
         };
         let in_family = |family: &IpFamily| match family {
@@ -134,23 +141,36 @@ impl Exports<'_> {
     }
 }
 
-/// Returns the details of an export, or what an export of an earlier release says in their place.
-fn details_of(export: &Export) -> Cow<'_, ExportDetails> {
-    if let Some(details) = &export.details {
-        return Cow::Borrowed(details);
+/// Adds the addresses of the families that `addresses` lacks.
+fn add_families(addresses: &mut Vec<IpAddr>, others: &[IpAddr]) {
+    for other in others {
+        if addresses.iter().all(|address| IpFamily::of(*address) != IpFamily::of(*other)) {
+            addresses.push(*other);
+        }
     }
-    let port = |port: &Port| {
-        let app_protocol = match port.protocol {
-            Protocol::Http => Some("http"),
-            Protocol::Http2 | Protocol::Grpc => Some("kubernetes.io/h2c"),
-            Protocol::Tcp | Protocol::Tls | Protocol::Detect => None,
-        };
-        let app_protocol = app_protocol.map(String::from);
-        ServicePort { name: port.name.clone(), port: port.port, app_protocol, ..ServicePort::default() }
+}
+
+/// Returns the details of another cluster's export within the limits, or what an earlier release says in their place.
+fn details_of(export: &Export) -> ExportDetails {
+    let mut details = export.details.as_deref().cloned().unwrap_or_default();
+    // Gateways, sidecars and earlier releases go by `Export::ports`, so that list decides which TCP ports exist.
+    let mut undescribed: BTreeSet<_> = export.ports.iter().map(|port| port.port).collect();
+    let ports = &mut details.properties.ports;
+    ports.retain(|port| port.protocol != PortProtocol::Tcp || undescribed.remove(&port.port));
+    ports.extend(export.ports.iter().filter(|port| undescribed.remove(&port.port)).map(service_port));
+    // The exporter has reported what is left out.
+    export_limits::enforce(&mut details.properties);
+    details
+}
+
+fn service_port(port: &Port) -> ServicePort {
+    let app_protocol = match port.protocol {
+        Protocol::Http => Some("http"),
+        Protocol::Http2 | Protocol::Grpc => Some("kubernetes.io/h2c"),
+        Protocol::Tcp | Protocol::Tls | Protocol::Detect => None,
     };
-    let ports = export.ports.iter().map(port).collect();
-    let properties = ServiceProperties { ip_families: vec![IpFamily::V4], ports, ..ServiceProperties::default() };
-    Cow::Owned(ExportDetails { created_ms: 0, properties })
+    let app_protocol = app_protocol.map(String::from);
+    ServicePort { name: port.name.clone(), port: port.port, app_protocol, ..ServicePort::default() }
 }
 
 /// Returns the addresses of the import's families, in their order. If the cluster has none of those families, its own
