@@ -7,6 +7,7 @@
 //! | `call`, `step` | the question, and a line of the answer |
 //! | `view` | the services and Gateways that one proxy knows |
 //! | `sidecar`, `ingress` | from a host name to its routes |
+//! | `headless` | from a name of a headless import to its pods |
 //! | `explanation` | from routes to the rule, its actions and its destinations |
 //! | `filters` | the rate limits and EnvoyFilters of a request |
 //! | `access`, `destinations` | what the security policies of one workload decide, and of all that a call may reach |
@@ -20,6 +21,7 @@ mod describe;
 mod destinations;
 mod explanation;
 mod filters;
+mod headless;
 mod ingress;
 mod policies;
 mod sidecar;

@@ -63,7 +63,7 @@ struct Hop<'a> {
 
 impl Hop<'_> {
     fn check_workloads(&self) -> Result<Vec<Check>, String> {
-        let Share { service, labels, port, call, .. } = self.share;
+        let Share { service, labels, port, pod, call, .. } = self.share;
         let view = if self.is_local() { self.caller } else { self.view };
         let known =
             self.view.service(service).filter(|known| known.definition.is_none()).or_else(|| view.service(service));
@@ -71,6 +71,7 @@ impl Hop<'_> {
         let is_opaque = matches!(port_protocol(&known.service, *port), Some(Protocol::Tcp | Protocol::Tls));
         let is_in_subset = |one: &Endpoint| labels.iter().all(|(name, value)| one.labels.get(name) == Some(value));
         let reached = known.local.iter().filter(|one| one.has_sidecar() && one.state.is_usable() && is_in_subset(one));
+        let reached = reached.filter(|one| pod.as_ref().is_none_or(|id| *id == one.id));
         reached.map(|endpoint| self.check(endpoint, call.scheme == "http" && !is_opaque)).collect()
     }
 

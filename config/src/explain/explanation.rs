@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use isthmus_core::{
     model::{Actions, Group, StreamRoute, WeightedDestination, filter::Action, missing_labels},
-    name::{ClusterName, HostScope, ServiceName},
+    name::{ClusterName, EndpointId, HostScope, ServiceName},
     request::{
         filter::RouteId,
         route::{Connection, Matched, RequestHead, RouteTable, cors, destination_port, find_stream},
@@ -68,6 +68,9 @@ pub struct Share {
     /// The labels of the subset.
     #[serde(skip)]
     pub(super) labels: BTreeMap<String, String>,
+    /// The only endpoint that the call reaches, if it names a pod.
+    #[serde(skip)]
+    pub(super) pod: Option<EndpointId>,
     /// The call as the destination gets it.
     #[serde(skip)]
     pub(super) call: Call,
@@ -235,28 +238,50 @@ impl<'a> Explainer<'a> {
         }
         let policy = known.policy(subset, port);
         self.step("policy", &policy.origin, describe::policy(policy));
-        let endpoints = self.endpoints(&known, subset, scope);
-        let counts: Vec<_> = endpoints.iter().map(|(cluster, count)| format!("{count} in {cluster}")).collect();
-        self.step("endpoints", "", counts.join(", "));
+        let endpoints = self.endpoints(&known, subset, scope, port);
+        self.list_endpoints(&endpoints);
         if let Some(failover) = self.view.failover(&to.service).filter(|_| subset.is_none() && endpoints.len() > 1) {
             self.step("tiers", "", describe::tiers(failover));
         }
         // Without any endpoint the configuration is not at fault: files need not have the workloads.
         let is_elsewhere = endpoints.values().all(|count| *count == 0)
-            && self.endpoints(&known, subset, HostScope::ClusterSet).values().any(|count| *count > 0);
+            && self.endpoints(&known, subset, HostScope::ClusterSet, port).values().any(|count| *count > 0);
         let (subset, service) = (to.subset.clone(), known.service.name.clone());
-        self.explanation.destinations.push(Share { host, port, subset, percent, endpoints, service, labels, call });
+        self.explanation.destinations.push(Share {
+            host,
+            port,
+            subset,
+            percent,
+            endpoints,
+            service,
+            labels,
+            pod: None,
+            call,
+        });
         if is_elsewhere {
             return Err(format!("only other clusters have endpoints; use {}", known.host(HostScope::ClusterSet)));
         }
         Ok(())
     }
 
-    fn endpoints(&self, known: &KnownService, subset: Option<&str>, scope: HostScope) -> BTreeMap<String, u64> {
-        let local = known.local.iter().filter(|one| one.state.is_usable() && known.is_in(subset, &one.labels));
+    pub(super) fn list_endpoints(&mut self, endpoints: &BTreeMap<String, u64>) {
+        let counts: Vec<_> = endpoints.iter().map(|(cluster, count)| format!("{count} in {cluster}")).collect();
+        self.step("endpoints", "", counts.join(", "));
+    }
+
+    pub(super) fn endpoints(
+        &self,
+        known: &KnownService,
+        subset: Option<&str>,
+        scope: HostScope,
+        port: u16,
+    ) -> BTreeMap<String, u64> {
+        let local = if known.leads_to_local(port, scope, &self.view.proxy) { known.local.as_slice() } else { &[] };
+        let local = local.iter().filter(|one| one.state.is_usable() && known.is_in(subset, &one.labels));
         let usable = |group: &Group| if known.is_in(subset, &group.labels) { u64::from(group.usable) } else { 0 };
         let is_reached = |cluster| scope == HostScope::ClusterSet && self.is_in_a_tier(&known.service.name, cluster);
-        let remote = known.remote.iter().filter(|(cluster, _)| is_reached(cluster));
+        let remote =
+            known.remote.iter().filter(|(cluster, _)| is_reached(cluster) && known.port_leads_to(port, cluster));
         let remote = remote.map(|(cluster, groups)| (cluster.to_string(), groups.iter().map(usable).sum()));
         remote.chain([(self.view.cluster().to_owned(), local.count() as u64)]).collect()
     }

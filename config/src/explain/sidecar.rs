@@ -1,17 +1,26 @@
 //! From the name that an application calls to the routes of its sidecar.
 
-use isthmus_core::{model::port_protocol, name::HostScope, request::route::RouteTable, statement::Protocol};
+use isthmus_core::{
+    mcs::PodName,
+    model::port_protocol,
+    name::{HostScope, ServiceName},
+    request::route::RouteTable,
+    statement::Protocol,
+};
 
 use super::{
     call::Call,
     explanation::Explainer,
+    headless,
     view::{KnownService, ProxyView},
 };
 use crate::resource::kubernetes::EXPORT_TO_ANNOTATION;
 
 pub(super) fn explain(explainer: &mut Explainer<'_>) {
     let (view, call) = (explainer.view, explainer.call);
-    let Some((known, scope)) = resolve(view, call) else {
+    let (pod, of_pod) = resolve_pod(view, call).unzip();
+    let of_pod = of_pod.map(|known| (known, Some(HostScope::ClusterSet)));
+    let Some((known, scope)) = of_pod.or_else(|| resolve(view, call)) else {
         return outside(explainer, "", format!("no Service or ServiceEntry has {}:{}", call.host, call.port));
     };
     let mut scope = scope.unwrap_or_else(|| known.nearest_scope(&view.proxy));
@@ -22,6 +31,11 @@ pub(super) fn explain(explainer: &mut Explainer<'_>) {
     }
     if !view.imports(&known, Some(call.port)) {
         return outside(explainer, &view.scope.origin, format!("{host} is not among its egress hosts"));
+    }
+    // The ClusterSet IP that clients may have learned earlier still leads to the service as a whole.
+    let is_name_in_clusterset = pod.is_some() || ServiceName::from_clusterset_host(&call.host).is_some();
+    if let Some(import) = known.import.as_ref().filter(|import| import.headless && is_name_in_clusterset) {
+        return headless::explain(explainer, &known, import, pod.as_ref());
     }
     if let Some(reason) = known.service.missing_port(call.port) {
         return if known.definition.is_some() { outside(explainer, "", reason) } else { explainer.fail("", reason) };
@@ -56,6 +70,13 @@ fn resolve(view: &ProxyView, call: &Call) -> Option<(KnownService, Option<HostSc
         return Some((view.entry_by_name(&call.host, call.port)?, None));
     }
     Some((known, scope))
+}
+
+/// Returns the pod and the headless import of a call to the name of a pod.
+fn resolve_pod(view: &ProxyView, call: &Call) -> Option<(PodName, KnownService)> {
+    let (pod, name) = PodName::from_host(&call.host)?;
+    let known = view.service(&name).filter(|known| known.import.as_ref().is_some_and(|import| import.headless))?;
+    Some((pod, known))
 }
 
 fn origin(known: &KnownService) -> String {

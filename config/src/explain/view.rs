@@ -3,8 +3,10 @@
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
 use isthmus_core::{
+    clusterset_ip,
+    mcs::PortProtocol,
     model::{
-        ALL_CALLERS, Endpoint, Failover, Group, HostDefinition, Resource, Service, SidecarScope, Sidecars,
+        ALL_CALLERS, Endpoint, Failover, Group, HostDefinition, Import, Resource, Service, SidecarScope, Sidecars,
         TrafficPolicy, caller_routing_key,
         ingress::{Ingress, Settings},
         proxy::Proxy,
@@ -29,6 +31,8 @@ pub struct KnownService {
     pub(super) definition: Option<HostDefinition>,
     pub(super) local: Vec<Endpoint>,
     pub(super) remote: BTreeMap<ClusterName, Vec<Group>>,
+    /// `None`: the service says it all.
+    pub(super) import: Option<Import>,
 }
 
 impl KnownService {
@@ -47,6 +51,22 @@ impl KnownService {
     pub(super) fn nearest_scope(&self, proxy: &Proxy) -> HostScope {
         let is_imported = self.service.clusterset && self.service.exported.is_none() && self.local.is_empty();
         if is_imported || proxy.host_address.is_some() { HostScope::ClusterSet } else { HostScope::Cluster }
+    }
+
+    /// Returns true if a port leads to another cluster that exports the service.
+    pub(super) fn port_leads_to(&self, port: u16, cluster: &ClusterName) -> bool {
+        let port = self.service.target_of_added(port).unwrap_or(port);
+        let leads_to = |import: &Import| import.port(PortProtocol::Tcp, port).is_some_and(|one| one.leads_to(cluster));
+        self.import.as_ref().is_none_or(leads_to)
+    }
+
+    /// Returns true if a call to a port may reach the endpoints in the proxy's own cluster.
+    pub(super) fn leads_to_local(&self, port: u16, scope: HostScope, proxy: &Proxy) -> bool {
+        let Service { clusterset, exported, global, .. } = &self.service;
+        let is_in_pod = proxy.host_address.is_none() && proxy.ingress_ports.is_none();
+        // In a pod, the name in the clusterset stands for the local Service only if that is exported or global.
+        let is_left_out = is_in_pod && scope == HostScope::ClusterSet && *clusterset && exported.is_none() && !global;
+        !is_left_out && self.import.as_ref().is_none_or(|import| !import.remote_only_ports.contains(&port))
     }
 
     /// Returns true for a host that has neither a Service nor a ServiceEntry.
@@ -165,8 +185,10 @@ impl ProxyView {
     fn known(&self, resource: &Resource) -> Option<KnownService> {
         let imports = |one: &HostDefinition| self.scope.imports(&one.namespace, &[&one.host], None);
         let (mut service, definition) = match resource {
-            // A rule for a host that does not exist makes a service without ports.
-            Resource::Service(service) if !service.ports.is_empty() || !service.routes.is_empty() => {
+            // A rule for a host that does not exist makes a service without ports. An import may have only UDP ports.
+            Resource::Service(service)
+                if service.clusterset || !service.ports.is_empty() || !service.routes.is_empty() =>
+            {
                 (self.routed(service), None)
             }
             Resource::ExternalService(one) => {
@@ -184,7 +206,11 @@ impl ProxyView {
         if let Some(definition) = &definition {
             (service.ports, local) = (definition.ports.clone(), definition.endpoints.clone());
         }
-        Some(KnownService { service, definition, local, remote })
+        let import = match self.resource(&Import::key(&service.name)) {
+            Some(Resource::Import(import)) => Some(Import::clone(import)),
+            _ => None,
+        };
+        Some(KnownService { service, definition, local, remote, import })
     }
 
     fn routed(&self, service: &Service) -> Service {
@@ -272,7 +298,8 @@ impl ProxyView {
 
     fn resolve_address(&self, address: IpAddr, port: u16) -> Option<(KnownService, Option<HostScope>)> {
         let of_service = self.services().find_map(|known| {
-            let is_of_set = known.service.clusterset_ip.is_some_and(|own| own == address);
+            let is_of_set = known.service.clusterset_ip.is_some_and(|own| own == clusterset_ip::to_ipv4(address))
+                || known.import.as_ref().is_some_and(|import| import.proxy_ips.contains(&address));
             let scope = if is_of_set { HostScope::ClusterSet } else { HostScope::Cluster };
             (is_of_set || known.service.cluster_ips.contains(&address)).then_some((known, Some(scope)))
         });
