@@ -13,6 +13,7 @@ mod filters;
 mod findings;
 mod gateway_api;
 mod gateway_names;
+mod imports;
 mod incremental;
 mod ingress;
 mod kubernetes_ingress;

@@ -56,6 +56,7 @@ fn workload(id: &str, app: &str, port: u16) -> Workload {
         ports: [("web".to_owned(), port)].into(),
         sidecar: Default::default(),
         captured_ports: None,
+        pod: None,
     }
 }
 
@@ -85,6 +86,7 @@ fn compile_objects(objects: &[Object]) -> Compiled {
         now_ms: 0,
         operators: &[],
         first_seen_ms: &BTreeMap::new(),
+        exports_first_seen_ms: &BTreeMap::new(),
         pins: &BTreeMap::new(),
     })
 }
@@ -103,12 +105,7 @@ fn objects_from_files_and_from_the_api_server_compile_to_the_same() {
         compiled
     });
     assert_eq!(files, api);
-    assert_eq!(
-        files.findings.len(),
-        2,
-        "an empty subset, and the UDP port of an exported service: {:?}",
-        files.findings
-    );
+    assert_eq!(files.findings.len(), 1, "an empty subset: {:?}", files.findings);
     let Some(Resource::Endpoints(ledger)) = files.resources.get("endpoints/bookinfo/ledger").map(AsRef::as_ref) else {
         panic!()
     };

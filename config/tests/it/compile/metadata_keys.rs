@@ -76,10 +76,6 @@ fn fields_and_objects_without_effect_are_reported() {
     for (objects, field) in [
         (vec![slice("other", "FQDN")], "addressType"),
         (vec![slice("details", "IPv4")], "endpoints"),
-        (
-            vec![yaml("Service a/a", "", "spec: {}"), yaml("ServiceExport a/a", "", "spec: {exportedLabels: {a: b}}")],
-            "spec.exportedLabels",
-        ),
         (vec![yaml("ConfigMap istio-system/istio", "", "data: {mesh: 'enableAutoMtls: false'}")], "data.mesh"),
         (vec![yaml("ConfigMap a/a", "labels: {gateway.istio.io/defaults-for-class: istio}", "")], "metadata.namespace"),
         (

@@ -52,13 +52,13 @@ fn a_named_target_port_is_resolved_for_each_pod_and_missing_ones_are_reported() 
 }
 
 #[test]
-fn a_udp_port_is_reported_only_if_its_service_is_exported() {
-    let both = DETAILS.replace("port: 9080}", "port: 9080}, {name: dns, port: 53, protocol: UDP}");
+fn a_service_has_only_its_tcp_ports_and_sctp_is_reported_only_if_it_is_exported() {
+    let more = "port: 9080}, {name: dns, port: 53, protocol: UDP}, {name: ran, port: 38412, protocol: SCTP}";
+    let both = DETAILS.replace("port: 9080}", more);
     let (service_only, _) = both.split_once("---").unwrap();
-    for (text, findings) in [(service_only, 0), (both.as_str(), 1)] {
+    for (text, findings) in [(service_only, vec![]), (both.as_str(), vec![(Kind::NotExported, "metadata.name")])] {
         let compiled = Cluster::new("west", &[text], &["a"]).compile();
-        assert_eq!(compiled.findings.len(), findings, "{:?}", compiled.findings);
-        assert!(compiled.findings.iter().all(|finding| finding.kind == Kind::Unsupported), "the Service is valid");
+        assert_eq!(finding_fields(&compiled), findings);
         assert_eq!(service(&compiled).ports.len(), 1);
     }
 }
