@@ -10,7 +10,7 @@ use isthmus_config::{
         policy_documents, recover_policies,
     },
 };
-use isthmus_core::model::Resource;
+use isthmus_core::model::{Resource, Service};
 
 use super::support::{Cluster, DETAILS, finding_fields, service};
 
@@ -143,7 +143,10 @@ fn a_route_beyond_the_limit_has_no_effect_and_other_findings_keep_their_lines() 
     inflate(&mut cluster, "01.yaml", 10 << 20);
     inflate(&mut cluster, "02.yaml", 10 << 20);
     let compiled = cluster.compile();
-    assert_eq!(service(&compiled).routes, []);
+    let without_routes = Cluster::new("east", &[DETAILS], &[]).compile();
+    // The hosts of the other routes take indexes too.
+    let address_index = service(&compiled).address_index;
+    assert_eq!(service(&compiled), &Service { address_index, ..service(&without_routes).clone() });
     let of_second = compiled.findings.iter().filter(|finding| finding.file == "02.yaml");
     let found: Vec<_> = of_second.map(|finding| (finding.line, finding.kind)).collect();
     assert_eq!(found, [(1, Kind::FullyInvalid), (6, Kind::NoService)]);
