@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use isthmus_core::{
+    failover_policy::FailoverPolicy,
     model::ingress::{GatewayNames, OWN_GATEWAYS, SHARED_NAMESPACES, own_labels},
     name::SYSTEM_NAMESPACE,
 };
@@ -114,14 +115,17 @@ fn without_proxies(
     Some(located.finding(Kind::NoEndpoints, field, reason))
 }
 
+/// Returns true for a policy that is meant for all services, but is in another root namespace than the system namespace.
+/// Other clusters read a policy too, and they may have other root namespaces.
+pub(super) fn is_misplaced_default(policy: &FailoverPolicy, namespace: &str, roots: &RootNamespaces) -> bool {
+    policy.services == Default::default() && namespace != SYSTEM_NAMESPACE && roots.contains(namespace)
+}
+
 /// Reports the objects that are for the whole cluster only in fixed namespaces, whatever the root namespaces are.
 fn outside_system_namespace(located: &Located, roots: &RootNamespaces) -> Option<Finding> {
     let namespace = located.namespace();
     let reason = match &located.object.body {
-        // Other clusters read a policy too, and they may have other root namespaces.
-        Body::FailoverPolicy(policy)
-            if policy.services == Default::default() && namespace != SYSTEM_NAMESPACE && roots.contains(namespace) =>
-        {
+        Body::FailoverPolicy(policy) if is_misplaced_default(policy, namespace, roots) => {
             format!("it is only for the services of {namespace}; for all services, move it to {SYSTEM_NAMESPACE}")
         }
         Body::ConfigMap(_)

@@ -12,6 +12,7 @@ use crate::{
             context::Context,
             local_objects::{LocalObjects, Located},
         },
+        misplaced,
     },
     resource::Body,
 };
@@ -56,11 +57,12 @@ pub(crate) fn check(
 fn without_services(located: &Located, context: &Context) -> Option<Finding> {
     let Body::FailoverPolicy(policy) = &located.object.body else { return None };
     let namespace = located.namespace();
-    let is_default = policy.services == Default::default();
-    // A default of the mesh may come before all services. In another root namespace, it is reported as misplaced.
-    let is_for_mesh = is_default && (namespace == SYSTEM_NAMESPACE || context.roots.contains(namespace));
-    // Missing services that the policy names are reported one by one.
-    if is_for_mesh || !policy.services.names.is_empty() {
+    // A default of the mesh may come before all services.
+    let is_for_mesh = policy.services == Default::default() && namespace == SYSTEM_NAMESPACE;
+    // A misplaced default has a finding of its own, and so has each missing service that a policy names.
+    let is_reported =
+        misplaced::is_misplaced_default(policy, namespace, &context.roots) || !policy.services.names.is_empty();
+    if is_for_mesh || is_reported {
         return None;
     }
     let reason = "it selects no service that this cluster knows; a policy belongs in the namespace of its services, not in \
