@@ -42,6 +42,11 @@ class Mesh:
         if not self.options.workloads:
             raise Skipped("needs --workloads")
 
+    def need_clusterset(self) -> None:
+        """Skips a story about the zone clusterset.local and the cluster proxy, unless these stories were asked for."""
+        if not self.options.clusterset:
+            raise Skipped("needs --clusterset")
+
     def domain(self, cluster: Cluster) -> str:
         """Returns the cluster domain, which the kubelet has written into the search list of the client."""
         found = re.search(r"\ssvc\.(\S+)", cluster.exec(SHOP, "deploy/curl", "curl", "cat", "/etc/resolv.conf"))

@@ -7,6 +7,8 @@ import load
 from kube import ROOT, Cluster, Failed, Json, eventually
 from mesh import BOOKINFO, SERVICES, SHOP, SYSTEM, Mesh
 
+from stories import clusterset_setup
+
 
 def volume(cluster: Cluster, folder: Path) -> str:
     """Returns a volume for the federation member, for clusters without a storage class."""
@@ -104,7 +106,15 @@ def exports(mesh: Mesh) -> None:
     def has_imports(cluster: Cluster) -> bool:
         found = cluster.get("-n", SHOP, "serviceimports")["items"]
         imports = {one["metadata"]["name"]: {source["cluster"] for source in one["status"]["clusters"]} for one in found}
+        for spec in (one["spec"] for one in found):
+            if spec["type"] != "ClusterSetIP" or not spec["ipFamilies"] or len(spec["ips"]) != len(spec["ipFamilies"]):
+                raise Failed(f"an import lacks an address for each IP family: {spec}")
         return imports == dict.fromkeys(SERVICES, names)
+
+    def has_slices(cluster: Cluster) -> bool:
+        selector = "multicluster.kubernetes.io/service-name=reviews"
+        found = cluster.get("-n", SHOP, "endpointslices", "-l", selector)["items"]
+        return {one["metadata"]["labels"]["multicluster.kubernetes.io/source-cluster"] for one in found} == names
 
     for cluster in mesh.clusters:
         for service in SERVICES:
@@ -116,6 +126,7 @@ def exports(mesh: Mesh) -> None:
             )
         eventually(f"{cluster.name} knows the reviews of all clusters", lambda: knows_all_endpoints(cluster))
         eventually(f"{cluster.name} has ServiceImports of all clusters", lambda: has_imports(cluster))
+        eventually(f"{cluster.name} has EndpointSlices of the reviews of all clusters", lambda: has_slices(cluster))
 
 
 def trace(mesh: Mesh) -> None:
@@ -139,7 +150,10 @@ def trace(mesh: Mesh) -> None:
 
 
 def uninstall(mesh: Mesh) -> None:
-    """uninstalled with Helm or with our command: only data is left"""
+    """uninstalled with Helm or with our command: only data is left, and CoreDNS has its own Corefile again"""
+    if mesh.options.clusterset:
+        clusterset_setup.turn_on(mesh)
+    with_zone = [cluster for cluster in mesh.clusters if clusterset_setup.saved_corefile(cluster)]
     for cluster in mesh.clusters:
         cluster.kubectl("delete", "namespace", SHOP, "--wait=false")
     for cluster in mesh.clusters:
@@ -161,3 +175,5 @@ def uninstall(mesh: Mesh) -> None:
             found = [one["metadata"]["name"] for one in cluster.get(kind)["items"] if "isthmus" in one["metadata"]["name"]]
             if found:
                 raise Failed(f"{cluster.name} still has {kind}: {found}")
+    for cluster in with_zone:
+        clusterset_setup.check_corefile_restored(cluster)

@@ -80,11 +80,22 @@ def collect_metrics(mesh: Mesh) -> None:
 
 
 def is_for_gateway_api(permission: Permission) -> bool:
-    """Returns true if only clusters with the Gateway API's CRDs need it. .ci/gateway-conformance runs on such a cluster."""
+    """Returns true if only clusters with the Gateway API's CRDs need it. .ci/gateway-conformance runs on such a cluster.
+
+    The cluster proxy needs the same permissions for Services, and is off here."""
     if permission.resource == "services":
         return permission.verb not in ("list", "watch")
     groups = ("gateway.networking.k8s.io", "autoscaling", "policy")
     return permission.group in groups or permission.resource in ("deployments", "serviceaccounts")
+
+
+def check_nothing_forbidden(mesh: Mesh) -> None:
+    """Fails if control has made a request for which it has no permission now."""
+    collect_metrics(mesh)
+    granted = permissions(mesh.first.get("-A", KINDS)["items"], SYSTEM, ACCOUNT)
+    _, forbidden = compare(granted, [request for text in mesh.control_metrics.values() for request in requests(text)])
+    if forbidden:
+        raise Failed("\n".join(report([], forbidden)))
 
 
 def least_privilege(mesh: Mesh) -> None:
@@ -92,7 +103,11 @@ def least_privilege(mesh: Mesh) -> None:
     cluster = mesh.first
     cluster.kubectl("apply", "-f", BOOKINFO / "failoverpolicy.yaml")
     cluster.apply(OBJECTS.replace("NAME", cluster.name))
-    for one in mesh.clusters:
+    mesh.third.kubectl("-n", SHOP, "delete", "serviceexport", "ratings")
+    # While the import exists, control has to delete this slice itself. Later the garbage collector may be faster.
+    selector = f"multicluster.kubernetes.io/service-name=ratings,multicluster.kubernetes.io/source-cluster={mesh.third.name}"
+    eventually("the EndpointSlice is deleted", lambda: not cluster.get("-n", SHOP, "endpointslices", "-l", selector)["items"])
+    for one in mesh.clusters[:2]:
         one.kubectl("-n", SHOP, "delete", "serviceexport", "ratings")
 
     def imports() -> list[str]:

@@ -54,8 +54,8 @@ def harmless(mesh: Mesh) -> None:
     cluster.kubectl("-n", "harmless", "wait", "--for=condition=Complete", "job/once", "--timeout=180s")
 
     def of_port() -> list[Json]:
-        # The Service has no pods, which may be a finding too.
-        return [one for one in findings(mesh, cluster, "harmless/names") if "only TCP" in one["why"]]
+        # Without the cluster proxy, no pod can call the port. The Service has no pods, which may be a finding too.
+        return [one for one in findings(mesh, cluster, "harmless/names") if "UDP" in one["why"]]
 
     expect("its severity", {one["severity"] for one in eventually("the UDP port is reported", of_port)}, {"warning"})
     if found := findings(mesh, cluster, "once-"):

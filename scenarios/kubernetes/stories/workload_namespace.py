@@ -4,7 +4,7 @@ import contextlib
 import json
 from collections.abc import Iterator
 
-from kube import Failed, Json, eventually
+from kube import Cluster, Failed, Json, eventually
 from mesh import Mesh
 
 # The port of the echo application.
@@ -13,12 +13,23 @@ WITHOUT_SIDECAR = {"sidecar.istio.io/inject": "false"}
 
 
 class Namespace:
-    """A namespace of the first cluster that one story has for itself."""
+    """A namespace of one cluster that one story has for itself."""
 
-    def __init__(self, mesh: Mesh, name: str) -> None:
+    def __init__(self, mesh: Mesh, name: str, cluster: Cluster) -> None:
         self.mesh = mesh
-        self.cluster = mesh.first
+        self.cluster = cluster
         self.name = name
+
+    def create(self) -> None:
+        """Creates the namespace with sidecars, in place of one that a failed run has left."""
+        self.delete()
+        # It has its label from the start, so that control cannot know the namespace without it.
+        metadata = {"name": self.name, "labels": {"istio-injection": "enabled"}}
+        self.cluster.apply(json.dumps({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata}))
+        eventually("control knows the namespace", lambda: self.get("serviceaccount/default", "configmap/isthmus-roots"))
+
+    def delete(self) -> None:
+        self.cluster.kubectl("delete", "namespace", self.name, "--ignore-not-found", "--timeout=300s")
 
     def kubectl(self, *arguments: object, text: str | None = None) -> str:
         return self.cluster.kubectl("-n", self.name, *arguments, text=text)
@@ -49,9 +60,9 @@ class Namespace:
         logs = ["logs", "-l", "!absent", "--all-containers", "--prefix", "--ignore-errors", "--tail=15"]
         for what in [events, logs]:
             try:
-                print(f"== {self.name}: {' '.join(what)}\n{self.kubectl(*what)[-8000:]}")
+                print(f"== {self.name} in {self.cluster.name}: {' '.join(what)}\n{self.kubectl(*what)[-8000:]}")
             except Failed as failed:
-                print(f"== {self.name}: {failed}")
+                print(f"== {self.name} in {self.cluster.name}: {failed}")
 
     def client(self, name: str = "client", **container: Json) -> Json:
         """Returns a pod that has curl."""
@@ -83,17 +94,12 @@ def service(name: str, **spec: Json) -> Json:
 def namespace(mesh: Mesh, name: str) -> Iterator[Namespace]:
     """Creates the namespace workloads-NAME for the time of a `with` block. After a failure it stays until the next run."""
     mesh.need_workloads()
-    own = Namespace(mesh, f"workloads-{name}")
-    delete = ["delete", "namespace", own.name, "--ignore-not-found", "--timeout=300s"]
-    own.cluster.kubectl(*delete)
-    # It has its label from the start, so that control cannot know the namespace without it.
-    metadata = {"name": own.name, "labels": {"istio-injection": "enabled"}}
-    own.cluster.apply(json.dumps({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata}))
-    eventually("control knows the namespace", lambda: own.get("serviceaccount/default", "configmap/isthmus-roots"))
+    own = Namespace(mesh, f"workloads-{name}", mesh.first)
+    own.create()
     own.apply(manifest("security.istio.io/v1", "PeerAuthentication", "default", {"mtls": {"mode": "STRICT"}}))
     try:
         yield own
     except Exception:
         own.dump()
         raise
-    own.cluster.kubectl(*delete)
+    own.delete()
