@@ -32,17 +32,25 @@ pub struct Requirements {
     pub include_unready: bool,
 }
 
+impl Requirements {
+    /// Returns true if an endpoint in this state may be used.
+    #[must_use]
+    pub fn allows(&self, state: EndpointState) -> bool {
+        state.is_usable() || self.include_unready && state == EndpointState::Unready
+    }
+}
+
 /// Returns the endpoints that match, best first.
 #[must_use]
 pub fn rank<'a>(
-    endpoints: &'a [Endpoint],
+    endpoints: impl IntoIterator<Item = &'a Endpoint>,
     requirements: &Requirements,
     open_connections: impl Fn(&EndpointId) -> usize,
     mut random: impl FnMut() -> u32,
 ) -> Vec<&'a Endpoint> {
     let is_match = |endpoint: &&Endpoint| matches(endpoint, requirements);
     let mut keyed: Vec<_> = endpoints
-        .iter()
+        .into_iter()
         .filter(is_match)
         .map(|endpoint| {
             let avoided = requirements.avoid.iter().any(|id| id == endpoint.id.as_str());
@@ -59,7 +67,7 @@ pub fn rank<'a>(
 }
 
 fn matches(endpoint: &Endpoint, requirements: &Requirements) -> bool {
-    (endpoint.state.is_usable() || requirements.include_unready && endpoint.state == EndpointState::Unready)
+    requirements.allows(endpoint.state)
         && (requirements.endpoint_id.is_empty() || requirements.endpoint_id == endpoint.id.as_str())
         && (requirements.zone.is_empty() || requirements.zone == endpoint.locality.zone)
         && (requirements.port == 0 || endpoint.targets.is_empty() || endpoint.targets.contains_key(&requirements.port))

@@ -1,10 +1,11 @@
 //! What all parts of a gateway share.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use isthmus_core::name::ClusterName;
 use isthmus_runtime::{drain::Drain, feed::RefusalLog, identity::Identity, slots::Slots};
+use isthmus_wire::datagram::IDLE_TIMEOUT;
 use tokio::{
     io::DuplexStream,
     sync::{Semaphore, mpsc},
@@ -43,6 +44,8 @@ pub struct Context {
     pub tunnels: Tunnels,
     /// Open connections by endpoint.
     pub connection_counts: ConnectionCounts,
+    /// Open UDP flows by endpoint. Most of them only wait to expire, so they do not count as load for TCP.
+    pub flow_counts: ConnectionCounts,
     /// Metric handles.
     pub metrics: Metrics,
     /// The drain of this process.
@@ -98,7 +101,8 @@ impl Context {
 }
 
 /// Limits on what clients and peers can make a gateway hold. Unauthenticated connections have a slot, from which a
-/// newer one may evict them; authenticated ones have a permit that they keep.
+/// newer one may evict them; authenticated ones have a permit that they keep. UDP flows have slots too, because
+/// most of them are finished long before they expire, and a proxy replaces an evicted flow with its next datagram.
 #[derive(Clone, Debug)]
 pub struct Limits {
     /// Connections on 15444/tcp that have not shown a gateway credential yet.
@@ -113,6 +117,12 @@ pub struct Limits {
     pub handshakes: Slots,
     /// Streams that peers opened, on all tunnels together.
     pub streams: Arc<Semaphore>,
+    /// UDP flows of local proxies, by the proxy's address.
+    pub local_flows: Slots,
+    /// UDP flows that peers opened, by their cluster.
+    pub remote_flows: Slots,
+    /// The time without a payload after which a UDP flow ends.
+    pub flow_idle_timeout: Duration,
     /// Streams with which peers measure their links.
     pub measurements: Arc<Semaphore>,
     /// Tests of a link that an operator started here.
@@ -121,6 +131,8 @@ pub struct Limits {
 
 /// The most streams in each direction. More would fill the memory of a gateway.
 const MAX_STREAMS: usize = 32_768;
+/// The most UDP flows in each direction. Even on one tunnel, they leave half of its streams to TCP.
+const MAX_FLOWS: usize = 4_096;
 /// The most connections of other clusters' members, and handshakes over TCP.
 const MAX_EDGE_CONNECTIONS: usize = 1_024;
 
@@ -132,6 +144,7 @@ impl Limits {
         let semaphore = |count| Arc::new(Semaphore::new(count));
         let streams = MAX_STREAMS.min(open_files / 8 * 3);
         let edge = MAX_EDGE_CONNECTIONS.min(open_files / 16);
+        let flows = MAX_FLOWS.min(open_files / 32);
         Self {
             local_pending: Slots::new(edge),
             local: semaphore(streams),
@@ -140,6 +153,9 @@ impl Limits {
             edge: semaphore(edge),
             handshakes: Slots::new(256),
             streams: semaphore(streams),
+            local_flows: Slots::new(flows),
+            remote_flows: Slots::new(flows),
+            flow_idle_timeout: IDLE_TIMEOUT,
             measurements: semaphore(16),
             link_tests: semaphore(1),
         }

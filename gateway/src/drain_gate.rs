@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use tokio::time::Instant;
+use tokio::{sync::Notify, time::Instant};
 
 /// The longest time for which a tunnel to a draining gateway is still used, if there is no other tunnel. Behind a load
 /// balancer all tunnels may lead to the draining gateway, and another one has to be dialled first.
@@ -22,6 +22,7 @@ pub const QUIET_PERIOD: Duration = Duration::from_millis(500);
 pub struct DrainGate {
     closed: AtomicBool,
     attempts: AtomicU64,
+    closing: Notify,
 }
 
 impl DrainGate {
@@ -50,6 +51,16 @@ impl DrainGate {
             tokio::time::sleep(QUIET_PERIOD).await;
         }
         self.closed.store(true, Ordering::Relaxed);
+        self.closing.notify_waiters();
+    }
+
+    /// Ends when the gate is closed.
+    pub async fn closed(&self) {
+        // The future exists before the check, so it gets a notification that comes in between.
+        let closing = self.closing.notified();
+        if !self.is_closed() {
+            closing.await;
+        }
     }
 }
 

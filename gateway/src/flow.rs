@@ -10,9 +10,11 @@
 //! | [`window`] | decides how much credit a stream gets |
 //! | [`credits`] | the credit that the peer has granted to the streams of a tunnel |
 //! | [`backlog`] | the bytes that the reader of a stream has not taken yet |
-//! | [`budget`] | the memory of all backlogs |
+//! | [`payload_queue`] | the payloads of a UDP flow that wait for their next hop |
+//! | [`budget`] | the memory of all backlogs and queues |
 
 pub mod backlog;
 pub mod budget;
 pub mod credits;
+pub mod payload_queue;
 pub mod window;

@@ -4,30 +4,28 @@
 //! A remote gateway can speak for its own cluster only. The source that it names must be in the trust domain that its
 //! certificate proved.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+mod tcp_endpoint;
+mod udp;
+mod udp_endpoint;
+
+use std::sync::Arc;
 
 use bytes::BytesMut;
-use isthmus_core::{
-    model::Endpoint,
-    name::{EndpointId, ServiceName, SpiffeId},
-};
-use isthmus_wire::tunnel::{Accept, Header, Purpose, Reason, Refuse};
-use tokio::{net::TcpStream, time::Instant};
+use isthmus_core::name::{ClusterName, ServiceName, SpiffeId};
+use isthmus_wire::tunnel::{Header, Purpose, Reason, Refuse};
 
+use self::tcp_endpoint::ConnectedEndpoint;
 use crate::{
-    balance::{self, Requirements},
-    connection_counts::Guard,
+    balance::Requirements,
     context::Context,
     measurement, pipe,
     refusal::{reason_name, refuse},
     stream::Stream,
     transit,
-    transport::{stream::Halves, tcp},
+    transport::stream::Halves,
     tunnel::Tunnel,
 };
 
-/// The longest time to connect to an endpoint before the next one is tried.
-const DIAL_TIMEOUT: Duration = Duration::from_millis(250);
 /// The most endpoints that are tried for one stream.
 const MAX_ENDPOINTS_TRIED: usize = 4;
 
@@ -47,12 +45,15 @@ async fn serve(context: Context, tunnel: Arc<Tunnel>, halves: Halves) {
             return count(&context, &tunnel, "malformed");
         }
     };
-    let Ok(_permit) = context.limits.streams.try_acquire() else {
+    let purpose = Purpose::try_from(header.purpose);
+    // UDP flows have a limit of their own, so that they cannot take the places of other streams.
+    let Ok(_permit) = (purpose != Ok(Purpose::Udp)).then(|| context.limits.streams.try_acquire()).transpose() else {
         return turn_away(&context, stream, refuse(Reason::Overloaded, "this gateway is at its stream limit")).await;
     };
     // The other purposes are rare, and a stream to a service should not carry their state.
-    match Purpose::try_from(header.purpose) {
+    match purpose {
         Ok(Purpose::Service) => serve_service(&context, stream, &header).await,
+        Ok(Purpose::Udp) => Box::pin(udp::serve(&context, stream, &header)).await,
         Ok(Purpose::Transit) => Box::pin(transit::pass_on(&context, stream, &header)).await,
         Ok(Purpose::Tunnel) => Box::pin(transit::terminate(&context, stream)).await,
         Ok(purpose @ (Purpose::Echo | Purpose::Source | Purpose::Sink)) => {
@@ -68,27 +69,27 @@ fn count(context: &Context, tunnel: &Tunnel, outcome: &str) {
 
 async fn turn_away(context: &Context, stream: Stream, refused: Refuse) {
     count(context, &stream.tunnel, reason_name(refused.reason()));
-    if matches!(refused.reason(), Reason::Forbidden | Reason::NotExported) {
-        context.refusals.record(format_args!("a gateway of {}", stream.tunnel.info.cluster), &refused.detail);
-    }
+    record_refusal(context, &stream.tunnel, &refused);
     stream.refuse(refused).await;
+}
+
+/// Tells control of a refusal that an operator may have to look at.
+fn record_refusal(context: &Context, tunnel: &Tunnel, refused: &Refuse) {
+    if matches!(refused.reason(), Reason::Forbidden | Reason::NotExported) {
+        context.refusals.record(format_args!("a gateway of {}", tunnel.info.cluster), &refused.detail);
+    }
 }
 
 async fn serve_service(context: &Context, mut stream: Stream, header: &Header) {
     let tunnel = Arc::clone(&stream.tunnel);
     let cluster = &tunnel.info.cluster;
-    let ConnectedEndpoint { service, tcp, accept, guard } = match connect(context, &tunnel, header).await {
+    let (service, ConnectedEndpoint { tcp, accept, guard }) = match connect(context, &tunnel, header).await {
         Ok(connected) => connected,
         Err(refused) => return turn_away(context, stream, refused).await,
     };
     count(context, &tunnel, "accepted");
     stream.accept(accept).await;
-    let withdrawn = async {
-        context.snapshots.export_withdrawn(&service, cluster).await;
-        let reason = format!("{} no longer exports {service} to {cluster}", context.cluster);
-        context.refusals.record(format_args!("a gateway of {cluster}"), &reason);
-        std::io::Error::other(reason)
-    };
+    let withdrawn = async { std::io::Error::other(export_withdrawn(context, &service, cluster).await) };
     let open = context.metrics.open_streams.with_label_values(&["in", cluster.as_str()]);
     open.inc();
     if let Err(error) = pipe::run(tcp, stream, BytesMut::new(), withdrawn).await {
@@ -98,46 +99,22 @@ async fn serve_service(context: &Context, mut stream: Stream, header: &Header) {
     drop(guard);
 }
 
-/// An endpoint that accepted the connection.
-struct ConnectedEndpoint {
-    service: ServiceName,
-    tcp: TcpStream,
-    accept: Accept,
-    guard: Guard,
+/// Ends when a service is no longer exported to a cluster, and returns that as a sentence.
+async fn export_withdrawn(context: &Context, service: &ServiceName, cluster: &ClusterName) -> String {
+    context.snapshots.export_withdrawn(service, cluster).await;
+    let reason = format!("{} no longer exports {service} to {cluster}", context.cluster);
+    context.refusals.record(format_args!("a gateway of {cluster}"), &reason);
+    reason
 }
 
-async fn connect(context: &Context, tunnel: &Tunnel, header: &Header) -> Result<ConnectedEndpoint, Refuse> {
+async fn connect(
+    context: &Context,
+    tunnel: &Tunnel,
+    header: &Header,
+) -> Result<(ServiceName, ConnectedEndpoint), Refuse> {
     let service = authorize(context, tunnel, header)?;
-    let wish = requirements(header)?;
-    let limit = match header.deadline_ms {
-        0 => Duration::MAX,
-        limit => Duration::from_millis(u64::from(limit)),
-    };
-    let (began, mut tried, mut reason) = (Instant::now(), BTreeSet::new(), String::new());
-    while tried.len() < MAX_ENDPOINTS_TRIED && began.elapsed() < limit {
-        let Some((endpoint, guard)) = next_endpoint(context, &service, &wish, &tried) else { break };
-        // Half of the remaining time, so that an endpoint that drops packets leaves time for the next one.
-        let left = (limit.saturating_sub(began.elapsed()) / 2).min(DIAL_TIMEOUT);
-        match dial(&endpoint, left).await {
-            Ok(tcp) => {
-                let accept = Accept {
-                    endpoint_id: endpoint.id.to_string(),
-                    zone: endpoint.locality.zone.clone(),
-                    gateway: context.name.to_string(),
-                    ..Accept::default()
-                };
-                return Ok(ConnectedEndpoint { service, tcp, accept, guard });
-            }
-            Err(error) => reason = format!("; {} at {}: {error}", endpoint.id, endpoint.address),
-        }
-        tried.insert(endpoint.id);
-    }
-    let detail = format!(
-        "no endpoint of {service} in {} accepted the connection ({} tried{reason})",
-        context.cluster,
-        tried.len()
-    );
-    Err(refuse(Reason::NoEndpoint, &detail))
+    let connected = tcp_endpoint::connect(context, &service, &requirements(header)?, header.deadline_ms).await?;
+    Ok((service, connected))
 }
 
 fn authorize(context: &Context, tunnel: &Tunnel, header: &Header) -> Result<ServiceName, Refuse> {
@@ -176,26 +153,4 @@ fn requirements(header: &Header) -> Result<Requirements, Refuse> {
         affinity: header.affinity,
         include_unready: header.include_unready,
     })
-}
-
-fn next_endpoint(
-    context: &Context,
-    service: &ServiceName,
-    requirements: &Requirements,
-    tried: &BTreeSet<EndpointId>,
-) -> Option<(Endpoint, Guard)> {
-    let snapshot = context.snapshots.current();
-    let local = &snapshot.endpoints.get(service)?.local;
-    context.connection_counts.choose(|count| {
-        let order = balance::rank(local, requirements, count, || fastrand::u32(..));
-        let chosen = order.into_iter().find(|endpoint| !tried.contains(&endpoint.id))?;
-        Some((chosen.id.clone(), chosen.clone()))
-    })
-}
-
-async fn dial(endpoint: &Endpoint, timeout: Duration) -> std::io::Result<TcpStream> {
-    let dialled = tokio::time::timeout(timeout, TcpStream::connect(endpoint.address)).await;
-    let socket = dialled.map_err(|_| std::io::Error::from(std::io::ErrorKind::TimedOut))??;
-    tcp::prepare_local(&socket)?;
-    Ok(socket)
 }

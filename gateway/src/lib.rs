@@ -20,6 +20,7 @@
 //! | [`peering`] | tunnels: dialling, accepting, control stream |
 //! | [`tunnel`], [`tunnels`] | one tunnel; all tunnels and the paths that they form |
 //! | [`stream`], [`pipe`], [`flow`] | a stream's header and answer, its bytes, and its credit |
+//! | `udp_flow` | the payloads of a UDP flow, in QUIC datagrams and on its stream |
 //! | [`measurement`], [`comparison`], [`link_test`] | measuring a tunnel, for the choice of a transport and for operators |
 //! | [`reporting`] | probes, heartbeats, and reports to control |
 //! | [`path`], [`probes`], [`selection`], [`throttling`], [`black_hole`], [`balance`], [`alpn`], [`congestion`] | decisions without I/O |
@@ -66,6 +67,7 @@ pub mod transit;
 pub mod transport;
 pub mod tunnel;
 pub mod tunnels;
+mod udp_flow;
 pub mod workers;
 
 pub use config::Config;

@@ -22,6 +22,22 @@ const EVICTABLE_FOR: Duration = Duration::from_secs(40);
 
 /// Passes on the one stream of a QUIC connection.
 pub async fn serve_quic(context: &Context, connection: &quinn::Connection) {
+    // QUIC permits datagrams before it is known who connects. A member sends none, and nothing would read them.
+    let datagram = async {
+        if connection.read_datagram().await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    };
+    tokio::select! {
+        () = pass_on_stream(context, connection) => {}
+        () = datagram => {
+            connection.close(0u32.into(), b"a member sends no datagrams");
+            context.metrics.edge_connections.with_label_values(&["member_broken"]).inc();
+        }
+    }
+}
+
+async fn pass_on_stream(context: &Context, connection: &quinn::Connection) {
     let count = |outcome| context.metrics.edge_connections.with_label_values(&[outcome]).inc();
     let Ok(_permit) = context.limits.edge.try_acquire() else { return count("overloaded") };
     let slot = context.limits.edge_pending.acquire(connection.remote_address().ip());

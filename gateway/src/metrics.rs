@@ -52,6 +52,55 @@ pub struct Metrics {
     pub evicted_streams: IntCounter,
     /// The buffers that the kernel has granted to UDP sockets, `receive` and `send`.
     pub socket_buffer: IntGaugeVec,
+    /// The metrics of UDP flows.
+    pub udp: UdpMetrics,
+}
+
+/// Handles of the `isthmus_gateway_udp_*` metrics.
+#[derive(Clone, Debug)]
+pub struct UdpMetrics {
+    /// Flows, by direction (`out`, `in`), cluster and outcome (`accepted`, or the reason of the refusal).
+    pub flows: IntCounterVec,
+    /// Open flows, by direction and cluster.
+    pub open_flows: IntGaugeVec,
+    /// Accepted flows that have ended, by direction and reason.
+    pub ended_flows: IntCounterVec,
+    /// Payloads that were sent as QUIC datagrams.
+    pub sent_as_datagram: IntCounter,
+    /// Payloads that were sent on the stream of their flow.
+    pub sent_on_stream: IntCounter,
+    /// Payloads that arrived as QUIC datagrams.
+    pub received_as_datagram: IntCounter,
+    /// Payloads that arrived on the stream of their flow.
+    pub received_on_stream: IntCounter,
+    /// Payloads that were dropped, by reason.
+    pub dropped: IntCounterVec,
+}
+
+impl UdpMetrics {
+    fn new(registry: &Registry) -> Result<Self, prometheus::Error> {
+        let datagrams = counters("udp_datagrams_total", "UDP payloads on tunnels", &["way", "carrier"])?;
+        let metrics = Self {
+            flows: counters("udp_flows_total", "UDP flows", &["direction", "cluster", "outcome"])?,
+            open_flows: gauges("udp_flows_open", "Open UDP flows", &["direction", "cluster"])?,
+            ended_flows: counters("udp_flows_ended_total", "UDP flows that have ended", &["direction", "reason"])?,
+            sent_as_datagram: datagrams.with_label_values(&["sent", "quic_datagram"]),
+            sent_on_stream: datagrams.with_label_values(&["sent", "stream"]),
+            received_as_datagram: datagrams.with_label_values(&["received", "quic_datagram"]),
+            received_on_stream: datagrams.with_label_values(&["received", "stream"]),
+            dropped: counters("udp_datagrams_dropped_total", "UDP payloads that were dropped", &["reason"])?,
+        };
+        for counter in [&datagrams, &metrics.flows, &metrics.ended_flows, &metrics.dropped] {
+            registry.register(Box::new(counter.clone()))?;
+        }
+        registry.register(Box::new(metrics.open_flows.clone()))?;
+        Ok(metrics)
+    }
+
+    /// Counts a payload that was dropped.
+    pub fn count_dropped(&self, reason: &'static str) {
+        self.dropped.with_label_values(&[reason]).inc();
+    }
 }
 
 impl Metrics {
@@ -107,6 +156,7 @@ impl Metrics {
                 "Streams reset because the memory for slow readers was used up",
             )?,
             socket_buffer: gauges("socket_buffer_bytes", "The buffers of UDP sockets", &["kind"])?,
+            udp: UdpMetrics::new(registry)?,
         };
         let counters =
             [&metrics.streams, &metrics.closed_at_drain, &metrics.bytes, &metrics.dials, &metrics.edge_connections];

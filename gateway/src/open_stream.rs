@@ -17,7 +17,7 @@ use bytes::BytesMut;
 use isthmus_core::name::{ClusterName, ServiceName, SpiffeId};
 use isthmus_wire::{
     frame::{self, Kind},
-    tunnel::{Accept, Header, OpenResponse, Reason, Refuse, open_response},
+    tunnel::{Accept, Header, OpenResponse, Purpose, Reason, Refuse, open_response},
 };
 
 use crate::{
@@ -111,9 +111,15 @@ impl Opening<'_> {
     fn pick(&self, accepts_suspect: bool) -> Option<Pick> {
         let Destination { cluster, service, .. } = self.destination;
         let is_allowed = |tunnel: &Tunnel| {
-            tunnel.info.via().is_none_or(|via| self.context.snapshots.current().allows_transit(service, via))
+            !self.is_too_old(tunnel)
+                && tunnel.info.via().is_none_or(|via| self.context.snapshots.current().allows_transit(service, via))
         };
         self.context.tunnels.pick(cluster, &self.tried, is_allowed, accepts_suspect)
+    }
+
+    /// Returns true if the stream is a UDP flow, and the peer would take its header for that of a TCP connection.
+    fn is_too_old(&self, tunnel: &Tunnel) -> bool {
+        tunnel.peer.is_version_1() && self.destination.header.purpose == i32::from(Purpose::Udp)
     }
 
     fn no_tunnel(&self) -> Refuse {
@@ -121,6 +127,8 @@ impl Opening<'_> {
         let forbidden = self.context.tunnels.pick(cluster, &[], |_| true, false);
         let state = if let Some(via) = forbidden.as_ref().and_then(|pick| pick.tunnel.info.via()) {
             format!("only {via} gives transit, and the constraints of the policy for {service} rule it out")
+        } else if forbidden.is_some_and(|pick| self.is_too_old(&pick.tunnel)) {
+            format!("its gateways speak protocol version 1, which carries no UDP; upgrade {cluster}")
         } else if self.context.tunnels.connectivity().borrow().contains_key(cluster) {
             "none is usable".to_owned()
         } else {

@@ -1,10 +1,15 @@
 //! Serves the connections of local sidecars on 15444/tcp: a signed header, then the answer, then the bytes of the inner
-//! connection.
+//! connection, or the payloads of a UDP flow.
 //!
 //! The gateway credential proves the identity of the client. The gateway writes that identity into the header, in place
 //! of any that the client wrote.
 
-use std::time::{Duration, Instant, SystemTime};
+mod udp;
+
+use std::{
+    net::IpAddr,
+    time::{Duration, Instant, SystemTime},
+};
 
 use bytes::{Bytes, BytesMut};
 use isthmus_core::name::{ClusterName, ServiceName, SpiffeId};
@@ -39,11 +44,11 @@ pub async fn accept_all(context: Context, listener: TcpListener) {
         let (tcp, from) = listen::accept(&listener).await;
         let slot = context.limits.local_pending.acquire(from.ip());
         let context = context.clone();
-        tokio::spawn(async move { serve(&context, tcp, slot).await });
+        tokio::spawn(async move { serve(&context, tcp, from.ip(), slot).await });
     }
 }
 
-async fn serve(context: &Context, mut tcp: TcpStream, slot: Slot) {
+async fn serve(context: &Context, mut tcp: TcpStream, from: IpAddr, slot: Slot) {
     let count_rejected = |reason| context.metrics.rejected_connections.with_label_values(&[reason]).inc();
     let _ = prepare_local(&tcp);
     let mut buffer = BytesMut::with_capacity(4096);
@@ -66,6 +71,11 @@ async fn serve(context: &Context, mut tcp: TcpStream, slot: Slot) {
         }
     };
     drop(slot);
+    if signed.header.purpose == i32::from(Purpose::Udp) {
+        let slot = context.limits.local_flows.acquire(from);
+        // A TCP connection should not carry the state of a flow.
+        return Box::pin(udp::serve(context, tcp, signed, buffer, slot)).await;
+    }
     let Ok(permit) = context.limits.local.clone().try_acquire_owned() else {
         count_rejected("overloaded");
         return send_refusal(tcp, refuse(Reason::Overloaded, "the local gateway is at its connection limit")).await;
@@ -79,7 +89,7 @@ async fn serve(context: &Context, mut tcp: TcpStream, slot: Slot) {
 /// A header whose sender has proved its identity.
 struct VerifiedHeader {
     source: SpiffeId,
-    bytes: Vec<u8>,
+    header: Header,
     /// The highest protocol version of the sender.
     version: u32,
 }
@@ -97,7 +107,8 @@ fn verify(context: &Context, kind: Kind, bytes: Bytes) -> Result<VerifiedHeader,
     if (kind == Kind::Subscribe) != header.is_empty() {
         return Err(forbidden("a stream needs a header, and a subscription must have none".into()));
     }
-    Ok(VerifiedHeader { source: id, bytes: header, version: signed.wire_max.max(1) })
+    let header = Header::decode(header.as_slice()).map_err(|error| forbidden(error.to_string()))?;
+    Ok(VerifiedHeader { source: id, header, version: signed.wire_max.max(1) })
 }
 
 async fn serve_stream(
@@ -140,11 +151,11 @@ async fn serve_stream(
 /// Reads the destination from the header and sets the verified source. The cluster is one of the snapshot.
 fn destination(context: &Context, signed: VerifiedHeader) -> Result<Destination, Refuse> {
     let forbidden = |detail: String| refuse(Reason::Forbidden, &detail);
-    let mut header = Header::decode(signed.bytes.as_slice()).map_err(|error| forbidden(error.to_string()))?;
+    let mut header = signed.header;
     if !context.drain_gate.admit() {
         return Err(refuse(Reason::Draining, "the local gateway is draining"));
     }
-    if header.purpose != i32::from(Purpose::Service) {
+    if !matches!(Purpose::try_from(header.purpose), Ok(Purpose::Service | Purpose::Udp)) {
         return Err(forbidden("a sidecar can open streams to services only".into()));
     }
     let cluster: ClusterName = header.cluster.parse().map_err(|error| forbidden(format!("cluster: {error}")))?;

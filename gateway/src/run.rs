@@ -127,6 +127,7 @@ impl Gateway {
                 snapshots: SnapshotStore::default(),
                 tunnels: Tunnels::new(config.outage_timeout(), config.transit),
                 connection_counts: ConnectionCounts::default(),
+                flow_counts: ConnectionCounts::default(),
                 metrics,
                 drain,
                 drain_gate: Arc::default(),

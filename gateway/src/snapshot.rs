@@ -1,9 +1,12 @@
 //! The configuration of a gateway: the resources of the feed that it needs, as one immutable snapshot that readers get
 //! without waiting.
 
+mod udp_endpoints;
+
 use std::{
     borrow::Cow,
     collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
     sync::Arc,
 };
 
@@ -11,13 +14,19 @@ use arc_swap::ArcSwap;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use isthmus_core::{
-    model::{Endpoints, RemoteCluster, Resource, Service},
+    model::{
+        Endpoint, Endpoints, RemoteCluster, Resource, Service, UdpTargets,
+        cluster_proxy::{Replicas, ServedEndpoints},
+    },
     name::{ClusterName, ServiceName, TrustDomain},
     persistent_map::PersistentMap,
     statement::Consumers,
 };
 use isthmus_runtime::feed::Update;
+use parking_lot::Mutex;
 use tokio::sync::watch;
+
+pub use self::udp_endpoints::UdpEndpoints;
 
 /// The configuration in force.
 #[derive(Clone, Debug, Default)]
@@ -28,6 +37,12 @@ pub struct Snapshot {
     pub services: PersistentMap<ServiceName, Arc<Service>>,
     /// The endpoints of each service.
     pub endpoints: PersistentMap<ServiceName, Arc<Endpoints>>,
+    /// The endpoints without a sidecar of each exported service, if the cluster has a cluster proxy.
+    pub served_endpoints: PersistentMap<ServiceName, Arc<ServedEndpoints>>,
+    /// The usable replicas of the cluster proxy.
+    pub proxy_replicas: Arc<[SocketAddr]>,
+    /// The UDP ports of each exported service that has any.
+    pub udp_targets: PersistentMap<ServiceName, Arc<UdpTargets>>,
     /// The clusters that must not give transit to connections to a service.
     pub transit_exclusions: PersistentMap<ServiceName, Arc<BTreeSet<ClusterName>>>,
 }
@@ -53,6 +68,25 @@ impl Snapshot {
             && self.transit_exclusions.get(service).is_none_or(|excluded| !excluded.contains(via))
     }
 
+    /// Returns the endpoints of a service in this cluster, with and without a sidecar.
+    pub fn local_endpoints<'a>(&'a self, service: &ServiceName) -> impl Iterator<Item = &'a Endpoint> + use<'a> {
+        let with_sidecar = self.endpoints.get(service).into_iter().flat_map(|all| &all.local);
+        with_sidecar.chain(self.served_endpoints.get(service).into_iter().flat_map(|served| &served.endpoints))
+    }
+
+    fn udp_endpoints(&self, service: &ServiceName) -> UdpEndpoints {
+        UdpEndpoints::new(self.local_endpoints(service), self.udp_targets.get(service).cloned())
+    }
+
+    fn has_same_udp_endpoints(&self, other: &Self, service: &ServiceName) -> bool {
+        fn is_same<T>(one: Option<&Arc<T>>, other: Option<&Arc<T>>) -> bool {
+            one.map(Arc::as_ptr) == other.map(Arc::as_ptr)
+        }
+        is_same(self.endpoints.get(service), other.endpoints.get(service))
+            && is_same(self.served_endpoints.get(service), other.served_endpoints.get(service))
+            && is_same(self.udp_targets.get(service), other.udp_targets.get(service))
+    }
+
     fn consumers(&self, service: &ServiceName) -> Option<&Consumers> {
         self.services.get(service)?.exported.as_ref()
     }
@@ -69,13 +103,15 @@ struct Inner {
     /// Exports or exclusions from transit changed. Open streams wait for this, so it is left alone when only endpoints do.
     permission_changes: watch::Sender<()>,
     heartbeat: watch::Sender<Bytes>,
+    /// The services that have open UDP flows.
+    udp_watchers: Mutex<BTreeMap<ServiceName, watch::Sender<UdpEndpoints>>>,
 }
 
 impl Default for SnapshotStore {
     fn default() -> Self {
         let (current, changes) = (ArcSwap::from_pointee(Snapshot::default()), watch::Sender::new(0));
         let (permission_changes, heartbeat) = Default::default();
-        Self(Arc::new(Inner { current, changes, permission_changes, heartbeat }))
+        Self(Arc::new(Inner { current, changes, permission_changes, heartbeat, udp_watchers: Mutex::default() }))
     }
 }
 
@@ -102,6 +138,14 @@ impl SnapshotStore {
     pub async fn transit_forbidden(&self, service: &ServiceName, via: &ClusterName) {
         let mut changes = self.0.permission_changes.subscribe();
         while self.current().allows_transit(service, via) && changes.changed().await.is_ok() {}
+    }
+
+    /// Returns a receiver that wakes when the endpoints or the UDP ports of one service change.
+    #[must_use]
+    pub fn watch_udp_endpoints(&self, service: &ServiceName) -> watch::Receiver<UdpEndpoints> {
+        let mut watchers = self.0.udp_watchers.lock();
+        let watcher = watchers.entry(service.clone());
+        watcher.or_insert_with(|| watch::Sender::new(self.current().udp_endpoints(service))).subscribe()
     }
 
     /// Returns a receiver of the local cluster's heartbeat, as `SignedStatement` bytes. It is empty until the first one
@@ -133,6 +177,13 @@ impl SnapshotStore {
                     drop(next.to_mut().services.insert(service.name.clone(), Arc::new(service)))
                 }
                 Resource::Endpoints(all) => drop(next.to_mut().endpoints.insert(all.service.clone(), Arc::new(all))),
+                Resource::ClusterProxyEndpoints(served) => {
+                    drop(next.to_mut().served_endpoints.insert(served.service.clone(), Arc::new(served)))
+                }
+                Resource::ClusterProxyReplicas(replicas) => next.to_mut().proxy_replicas = replicas.addresses.into(),
+                Resource::UdpTargets(targets) => {
+                    drop(next.to_mut().udp_targets.insert(targets.service.clone(), Arc::new(targets)))
+                }
                 Resource::TransitExclusion(exclusion) => {
                     drop(next.to_mut().transit_exclusions.insert(exclusion.service, Arc::new(exclusion.clusters)))
                 }
@@ -157,7 +208,14 @@ impl SnapshotStore {
     }
 
     fn replace(&self, old: &Snapshot, new: &Arc<Snapshot>) {
+        // A flow subscribes under this lock, so it never selects an endpoint that its receiver does not know yet.
+        let mut watchers = self.0.udp_watchers.lock();
         self.0.current.store(Arc::clone(new));
+        watchers.retain(|_, watcher| !watcher.is_closed());
+        for (service, watcher) in watchers.iter().filter(|(service, _)| !new.has_same_udp_endpoints(old, service)) {
+            watcher.send_replace(new.udp_endpoints(service));
+        }
+        drop(watchers);
         self.0.changes.send_modify(|count| *count += 1);
         let mut changed = new.services.changes_since(&old.services, Arc::ptr_eq);
         let mut exclusions = new.transit_exclusions.changes_since(&old.transit_exclusions, Arc::ptr_eq);
@@ -168,12 +226,19 @@ impl SnapshotStore {
 }
 
 fn remove(snapshot: &mut Snapshot, key: &str) -> bool {
+    if key == Replicas::KEY {
+        return !std::mem::take(&mut snapshot.proxy_replicas).is_empty();
+    }
+    if let Some(name) = key.strip_prefix(ServedEndpoints::KEY_PREFIX) {
+        return name.parse().is_ok_and(|name: ServiceName| snapshot.served_endpoints.remove(&name).is_some());
+    }
     let Some((kind, name)) = key.split_once('/') else { return false };
     match kind {
         "cluster" => name.parse().is_ok_and(|name: ClusterName| snapshot.clusters.remove(&name).is_some()),
         "service" => name.parse().is_ok_and(|name: ServiceName| snapshot.services.remove(&name).is_some()),
         "endpoints" => name.parse().is_ok_and(|name: ServiceName| snapshot.endpoints.remove(&name).is_some()),
         "transit" => name.parse().is_ok_and(|name: ServiceName| snapshot.transit_exclusions.remove(&name).is_some()),
+        "udp" => name.parse().is_ok_and(|name: ServiceName| snapshot.udp_targets.remove(&name).is_some()),
         _ => false,
     }
 }

@@ -5,7 +5,7 @@ use std::{io, sync::Arc, time::Instant};
 use bytes::BytesMut;
 use isthmus_wire::{
     frame::{self, FrameError, Kind},
-    tunnel::{Accept, Credit, Header, OpenResponse, Refuse, open_response::Outcome},
+    tunnel::{Accept, Credit, Header, OpenResponse, Purpose, Refuse, open_response::Outcome},
 };
 
 use crate::{
@@ -16,7 +16,7 @@ use crate::{
     },
     frame_reader::{self, ReadError},
     transport::{Transport, stream::Halves},
-    tunnel::{StreamGuard, Tunnel},
+    tunnel::{StreamGuard, Tunnel, datagrams::Inbox},
 };
 
 /// The reason for which a stream has no header or no answer.
@@ -44,6 +44,8 @@ pub struct Stream {
     /// The tunnel that carries it.
     pub tunnel: Arc<Tunnel>,
     pub(crate) halves: Halves,
+    /// The datagrams of a UDP flow over QUIC. It is dropped before `credit`, which frees the id for another stream.
+    pub(crate) inbox: Option<Inbox>,
     /// `None` with a peer of version 1, for which the transport's own flow control has to do.
     pub(crate) credit: Option<SendCredit>,
     pub(crate) grants: Grants,
@@ -57,21 +59,34 @@ pub(crate) struct Grants {
     /// The id of the stream, if it has credits.
     stream_id: Option<u64>,
     window: Window,
-    activity: Activity,
+    /// `None` for a UDP flow. It has no backlog, so it must not shrink the windows of other streams.
+    activity: Option<Activity>,
     /// The tunnel and the id, while the peer still has to be told that this side reads no more. QUIC tells it by itself.
     unconfirmed_end: Option<(Arc<Tunnel>, u64)>,
 }
 
 impl Stream {
-    fn new(tunnel: &Arc<Tunnel>, halves: Halves, credit: Option<SendCredit>, open: StreamGuard) -> Self {
-        let mut activity = Activity::default();
-        tunnel.budget.count_active(&mut activity);
+    fn new(
+        tunnel: &Arc<Tunnel>,
+        halves: Halves,
+        credit: Option<SendCredit>,
+        open: StreamGuard,
+        header: &Header,
+    ) -> Self {
+        let is_flow = header.purpose == i32::from(Purpose::Udp);
+        let mut activity = (!is_flow).then(Activity::default);
+        if let Some(activity) = &mut activity {
+            tunnel.budget.count_active(activity);
+        }
         let window = Window::new(&tunnel.budget.pressure(), Instant::now());
         let stream_id = credit.as_ref().map(SendCredit::id);
         let needs_confirmation = tunnel.info.transport != Transport::Quic;
         let unconfirmed_end = stream_id.filter(|_| needs_confirmation).map(|id| (Arc::clone(tunnel), id));
         let grants = Grants { stream_id, window, activity, unconfirmed_end };
-        Self { tunnel: Arc::clone(tunnel), halves, credit, grants, unread: BytesMut::new(), _open: open }
+        // A datagram can overtake the answer, so the inbox exists before the header is sent.
+        let has_datagrams = is_flow && tunnel.info.transport == Transport::Quic;
+        let inbox = stream_id.filter(|_| has_datagrams).map(|id| tunnel.datagrams.register(id, &tunnel.budget));
+        Self { tunnel: Arc::clone(tunnel), halves, inbox, credit, grants, unread: BytesMut::new(), _open: open }
     }
 
     /// Opens a stream, sends the header and `first` in one write, and reads the answer.
@@ -85,7 +100,7 @@ impl Stream {
     ) -> Result<Result<(Self, Accept), Refuse>, StreamError> {
         let open = tunnel.count_opened();
         let credit = (!tunnel.peer.is_version_1()).then(|| tunnel.credits.open());
-        let mut stream = Self::new(tunnel, tunnel.connection.open().await?, credit, open);
+        let mut stream = Self::new(tunnel, tunnel.connection.open().await?, credit, open, &header);
         header.stream_id = stream.grants.stream_id.unwrap_or_default();
         header.window = stream.grants.first_window();
         let mut bytes = BytesMut::with_capacity(first.len() + 512);
@@ -123,7 +138,7 @@ impl Stream {
             let accepted = tunnel.credits.accept(header.stream_id).ok_or(StreamError::Id(header.stream_id))?;
             credit.insert(accepted).grant(header.window);
         }
-        Ok((Self { unread, ..Self::new(tunnel, halves, credit, open) }, header))
+        Ok((Self { unread, ..Self::new(tunnel, halves, credit, open, &header) }, header))
     }
 
     /// Accepts a stream that the peer opened.
@@ -159,7 +174,9 @@ impl Grants {
     pub(crate) fn on_consumed(&mut self, tunnel: &Tunnel, bytes: usize) {
         tunnel.traffic.add_received(bytes);
         let Some(stream_id) = self.stream_id else { return };
-        tunnel.budget.count_active(&mut self.activity);
+        if let Some(activity) = &mut self.activity {
+            tunnel.budget.count_active(activity);
+        }
         if let Some(credit) = self.window.on_consumed(bytes, &tunnel.budget.pressure(), tunnel.rtt(), Instant::now()) {
             tunnel.outbox.send_credit(Credit { stream_id, bytes: to_wire(credit), end_received: false });
         }

@@ -26,6 +26,10 @@ const STREAM_WINDOW: u32 = 8 * 1024 * 1024;
 /// The most bytes that all streams of a tunnel may have in flight together. Streams with credits are read as their bytes
 /// arrive, so slow readers hold nothing of this window.
 const TUNNEL_WINDOW: u32 = 64 * 1024 * 1024;
+/// The most bytes of QUIC datagrams that wait to be sent on a tunnel.
+pub(crate) const DATAGRAM_SEND_BUFFER: usize = 256 * 1024;
+/// The most bytes of QUIC datagrams that wait to be dispatched to their flows. It holds what quinn reads in one turn.
+const DATAGRAM_RECEIVE_BUFFER: usize = 1024 * 1024;
 
 /// A transport. A smaller value is preferred.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, serde::Deserialize)]

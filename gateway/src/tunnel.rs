@@ -1,6 +1,7 @@
 //! A tunnel: one connection between two gateways, with a control stream and then one stream for each inner connection.
 //! Both gateways open streams on it, whichever of them dialled it.
 
+pub mod datagrams;
 mod drain;
 pub mod outbox;
 pub mod traffic;
@@ -20,6 +21,7 @@ use parking_lot::Mutex;
 use tokio::{runtime::Handle, sync::watch};
 
 use self::{
+    datagrams::Datagrams,
     drain::DrainState,
     outbox::Outbox,
     traffic::{Alarm, Traffic},
@@ -102,6 +104,8 @@ pub struct Tunnel {
     pub traffic: Traffic,
     /// The credit that the peer has granted to its streams.
     pub credits: Credits,
+    /// The QUIC datagrams of its UDP flows.
+    pub datagrams: Datagrams,
     /// The memory that its streams share with all others.
     pub budget: Arc<Budget>,
     /// What its control stream has to send.
@@ -157,6 +161,7 @@ impl Tunnel {
             // A peer of version 1 never tells.
             is_peer_loss_free: AtomicBool::new(!peer.is_version_1()),
             credits: Credits::new(info.dialled),
+            datagrams: Datagrams::default(),
             rtt_us: AtomicU64::new(0),
             info,
             peer,

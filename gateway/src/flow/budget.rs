@@ -20,6 +20,8 @@ pub struct Budget {
     active_in_period: AtomicUsize,
     active_in_last_period: AtomicUsize,
     exceeded: Notify,
+    /// The bytes in the queues of UDP flows. They have a limit of their own, so that UDP never causes the reset of a stream.
+    queued_payloads: AtomicUsize,
 }
 
 /// The last period in which a stream was counted as active.
@@ -38,6 +40,7 @@ impl Budget {
             active_in_period: AtomicUsize::new(0),
             active_in_last_period: AtomicUsize::new(0),
             exceeded: Notify::new(),
+            queued_payloads: AtomicUsize::new(0),
         }
     }
 
@@ -74,6 +77,19 @@ impl Budget {
                 return;
             }
         }
+    }
+
+    /// Returns true if the queues of UDP flows stay within a quarter of the limit with `bytes` more.
+    pub(super) fn has_room_for_payload(&self, bytes: usize) -> bool {
+        self.queued_payloads.load(Relaxed) + bytes <= self.limit / 4
+    }
+
+    pub(super) fn add_payload(&self, bytes: usize) {
+        self.queued_payloads.fetch_add(bytes, Relaxed);
+    }
+
+    pub(super) fn remove_payload(&self, bytes: usize) {
+        self.queued_payloads.fetch_sub(bytes, Relaxed);
     }
 
     fn evict_if_exceeded(&self) {

@@ -11,6 +11,7 @@ use crate::{
     inbound,
     transport::connection::{CloseCode, Connection},
     tunnel::{Peer, Tunnel, TunnelInfo},
+    udp_flow,
 };
 
 /// A connection on which the hellos have been exchanged.
@@ -53,6 +54,8 @@ impl Session {
 
     /// Serves the tunnel until it ends, and returns the reason.
     pub async fn run(mut self) -> String {
+        // The task ends with the connection, which is closed when the session is dropped.
+        tokio::spawn(udp_flow::dispatch::run(Arc::clone(&self.tunnel), self.context.metrics.udp.clone()));
         let reason = tokio::select! {
             reason = self.control.run(&self.context, &self.tunnel) => reason.to_string(),
             () = inbound::serve_all(&self.context, &self.tunnel) => "the connection was closed".into(),

@@ -161,6 +161,15 @@ impl Connection {
         }
     }
 
+    /// Returns the QUIC connection, for its datagrams. Other transports have none.
+    #[must_use]
+    pub fn quic(&self) -> Option<&quinn::Connection> {
+        match &self.kind {
+            Kind::Quic { connection, .. } => Some(connection),
+            Kind::Http2 { .. } => None,
+        }
+    }
+
     /// Closes the connection and breaks its streams. If it has ended already, the first reason stays. Only QUIC tells the
     /// peer the reason.
     pub fn close(&self, code: CloseCode, reason: &str) {
@@ -260,7 +269,7 @@ fn quic_stats(stats: &quinn::ConnectionStats, signals: &Signals) -> Stats {
     let frames = stats.frame_tx;
     // The frames that a peer must acknowledge (RFC 9000, 13.2.1) and that an established tunnel sends. PING is left out,
     // because a packet that probes for a larger MTU has one and is often lost.
-    let of_streams = [frames.stream, frames.reset_stream, frames.stop_sending];
+    let of_streams = [frames.stream, frames.reset_stream, frames.stop_sending, frames.datagram];
     let of_flow_control = [frames.max_data, frames.max_stream_data, frames.max_streams_bidi];
     Stats {
         ack_eliciting: of_streams.into_iter().chain(of_flow_control).sum(),

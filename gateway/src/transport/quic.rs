@@ -17,7 +17,7 @@ use quinn::{
 };
 
 use super::{
-    MAX_STREAMS, STREAM_WINDOW, TUNNEL_WINDOW,
+    DATAGRAM_RECEIVE_BUFFER, DATAGRAM_SEND_BUFFER, MAX_STREAMS, STREAM_WINDOW, TUNNEL_WINDOW,
     tls::{self, QUIC_ALPN},
     udp::{Socket, steering::Steering},
 };
@@ -170,7 +170,8 @@ impl Quic {
             .stream_receive_window(STREAM_WINDOW.into())
             .receive_window(TUNNEL_WINDOW.into())
             .send_window(u64::from(TUNNEL_WINDOW))
-            .datagram_receive_buffer_size(None)
+            .datagram_receive_buffer_size(Some(DATAGRAM_RECEIVE_BUFFER))
+            .datagram_send_buffer_size(DATAGRAM_SEND_BUFFER)
             .initial_rtt(INITIAL_RTT)
             .enable_segmentation_offload(self.offload)
             .congestion_controller_factory(Arc::new(BoundedBbr { signals }));

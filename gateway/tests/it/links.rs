@@ -1,7 +1,7 @@
 //! What a link does under stalled readers, outages, blocked transports and without a direct way.
 
 mod isolation;
-mod link;
+pub mod link;
 mod outages;
 mod transit;
 mod transports;

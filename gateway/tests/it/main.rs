@@ -9,6 +9,7 @@
 )]
 
 mod byzantine_gateway;
+mod cluster_proxy;
 mod drains;
 mod links;
 mod migration;
@@ -17,4 +18,5 @@ mod paths;
 mod roots;
 mod streams;
 mod support;
+mod udp;
 mod untrusted_clients;

@@ -11,6 +11,7 @@ use tokio::net::TcpListener;
 use crate::{
     links::link::{Ends, connect, expect_reset, wait_for_transport, wait_until},
     support::{Cluster, LIMIT, NO_MEMBER, Running, cable::Cable, call, call_until, header, reviews, service},
+    udp::mesh::{Flow, Server, expect_end, udp_header, udp_service},
 };
 
 struct Mesh {
@@ -124,6 +125,19 @@ async fn a_constraint_that_rules_out_the_hub_ends_open_streams_and_refuses_new_o
     assert!(answer.contains("only hub gives transit, and the constraints"), "{answer}");
     mesh.east_gateway.context.snapshots.apply([], &[key]);
     mesh.expect_outcome("accepted").await;
+}
+
+#[tokio::test]
+async fn a_udp_flow_passes_through_the_hub_until_the_policy_rules_that_out() {
+    let mesh = Mesh::with_transit().await;
+    let server = Server::at("127.0.0.1:0").await;
+    mesh.west_gateway.apply(udp_service(Consumers::All, &[("reviews-1", server.address())]));
+    let mut flow = Flow::of(call_until(&mesh.east, mesh.east_gateway.local, &udp_header(), "accepted").await);
+    flow.expect_echo(&server, b"query").await;
+    let clusters = ["hub".parse().unwrap()].into();
+    mesh.east_gateway.apply([Resource::TransitExclusion(TransitExclusion { service: service(), clusters })]);
+    assert_eq!(flow.receive().await, None);
+    expect_end(&mesh.east_gateway, "out", "transit_forbidden").await;
 }
 
 #[tokio::test]

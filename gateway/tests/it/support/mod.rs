@@ -17,7 +17,7 @@ use isthmus_core::{
 use isthmus_gateway::{
     Config,
     config::{DRAIN_DEADLINE_SECONDS, OUTAGE_TIMEOUT_SECONDS, STREAM_MEMORY_MIB},
-    context::Context,
+    context::{Context, Limits},
     frame_reader,
     metrics::Metrics,
     run::{Gateway, Ports},
@@ -64,6 +64,8 @@ pub struct Cluster {
     pub own_threads: bool,
     /// Changes the configuration of its gateways.
     pub configure: fn(&mut Config),
+    /// Changes the limits of its gateways.
+    pub set_limits: fn(&mut Limits),
     dir: TempDir,
 }
 
@@ -71,7 +73,7 @@ impl Cluster {
     pub fn new(name: &str) -> Self {
         let (dir, name) = (tempfile::tempdir().unwrap(), name.parse().unwrap());
         let ca = Ca::open_or_create(dir.path(), &mesh(), &name, Settings::default()).unwrap();
-        Self { name, ca, own_threads: false, configure: |_| (), dir }
+        Self { name, ca, own_threads: false, configure: |_| (), set_limits: |_| (), dir }
     }
 
     /// Issues an identity that trusts the roots of `others`.
@@ -165,7 +167,8 @@ impl Cluster {
         let metrics = Metrics::new(&prometheus::Registry::new()).unwrap();
         let identity = self.identity(account, others);
         let threads = if self.own_threads { Threads::start(config.workers()).unwrap() } else { Threads::current() };
-        let gateway = Gateway::bind(&config, ports, identity, metrics, drain, threads)?;
+        let mut gateway = Gateway::bind(&config, ports, identity, metrics, drain, threads)?;
+        (self.set_limits)(&mut gateway.context.limits);
         let (tunnel, edge, local) = (gateway.tunnel, gateway.edge, gateway.local);
         let (context, (reports, received)) = (gateway.context.clone(), mpsc::unbounded_channel());
         let task = tokio::spawn(gateway.serve(move |report| drop(reports.send(report))));

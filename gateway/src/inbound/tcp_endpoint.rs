@@ -1,0 +1,147 @@
+//! Selects the endpoint of a TCP stream and connects to it: to its sidecar, or to a replica of the cluster proxy if it
+//! has no sidecar.
+
+use std::{collections::BTreeSet, io, net::SocketAddr, time::Duration};
+
+use isthmus_core::{
+    model::{Endpoint, Service},
+    name::{EndpointId, ServiceName},
+};
+use isthmus_wire::{
+    frame::{self, Kind},
+    tunnel::{Accept, Header, Reason, Refuse},
+};
+use tokio::{io::AsyncWriteExt, net::TcpStream, time::Instant};
+
+use super::MAX_ENDPOINTS_TRIED;
+use crate::{
+    balance::{self, Requirements},
+    connection_counts::Guard,
+    context::Context,
+    refusal::refuse,
+    snapshot::Snapshot,
+    transport::tcp,
+};
+
+/// The longest time to connect to an address before the next one is tried.
+const DIAL_TIMEOUT: Duration = Duration::from_millis(250);
+/// The most replicas of the cluster proxy that are tried for one stream.
+const MAX_REPLICAS_TRIED: usize = 3;
+
+/// An endpoint that accepted the connection.
+pub(super) struct ConnectedEndpoint {
+    pub(super) tcp: TcpStream,
+    pub(super) accept: Accept,
+    pub(super) guard: Guard,
+}
+
+/// What has not answered.
+#[derive(Default)]
+struct Failed {
+    endpoints: BTreeSet<EndpointId>,
+    replicas: Vec<SocketAddr>,
+}
+
+/// An endpoint, and the address at which it is reached.
+struct Selected {
+    endpoint: Endpoint,
+    address: SocketAddr,
+}
+
+/// Connects to an endpoint within `deadline_ms`, or without a limit if that is 0.
+pub(super) async fn connect(
+    context: &Context,
+    service: &ServiceName,
+    requirements: &Requirements,
+    deadline_ms: u32,
+) -> Result<ConnectedEndpoint, Refuse> {
+    let limit = match deadline_ms {
+        0 => Duration::MAX,
+        limit => Duration::from_millis(u64::from(limit)),
+    };
+    let began = Instant::now();
+    let mut failed = Failed::default();
+    let mut reason = String::new();
+    while failed.endpoints.len() < MAX_ENDPOINTS_TRIED && began.elapsed() < limit {
+        let Some((Selected { endpoint, address }, guard)) = select(context, service, requirements, &failed) else {
+            break;
+        };
+        // Half of the remaining time, so that an endpoint that drops packets leaves time for the next one.
+        let left = (limit.saturating_sub(began.elapsed()) / 2).min(DIAL_TIMEOUT);
+        let dialled = tokio::time::timeout(left, dial(&endpoint, address)).await;
+        match dialled.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
+            Ok(tcp) => {
+                let accept = Accept {
+                    endpoint_id: endpoint.id.to_string(),
+                    zone: endpoint.locality.zone,
+                    gateway: context.name.to_string(),
+                    ..Accept::default()
+                };
+                return Ok(ConnectedEndpoint { tcp, accept, guard });
+            }
+            Err(error) if endpoint.has_sidecar() => {
+                reason = format!("; {} at {address}: {error}", endpoint.id);
+                failed.endpoints.insert(endpoint.id);
+            }
+            // The endpoint is not to blame, so it may be selected again with another replica.
+            Err(error) => {
+                reason = format!("; the cluster proxy at {address}: {error}");
+                failed.replicas.push(address);
+            }
+        }
+    }
+    let tried = failed.endpoints.len() + failed.replicas.len();
+    let detail =
+        format!("no endpoint of {service} in {} accepted the connection ({tried} tried{reason})", context.cluster);
+    Err(refuse(Reason::NoEndpoint, &detail))
+}
+
+fn select(
+    context: &Context,
+    service: &ServiceName,
+    requirements: &Requirements,
+    failed: &Failed,
+) -> Option<(Selected, Guard)> {
+    let snapshot = context.snapshots.current();
+    let replica = select_replica(&snapshot, failed);
+    let has_port = snapshot.services.get(service).is_some_and(|service| has_tcp_port(service, requirements.port));
+    let is_candidate = |endpoint: &&Endpoint| {
+        // To the ranking, no targets mean any port. But the endpoints of a service with only UDP ports have none either.
+        let is_reachable = if endpoint.has_sidecar() {
+            has_port || !endpoint.targets.is_empty()
+        } else {
+            replica.is_some() && !endpoint.targets.is_empty()
+        };
+        is_reachable && !failed.endpoints.contains(&endpoint.id)
+    };
+    context.connection_counts.choose(|count| {
+        let candidates = snapshot.local_endpoints(service).filter(is_candidate);
+        let best = *balance::rank(candidates, requirements, count, || fastrand::u32(..)).first()?;
+        let address = if best.has_sidecar() { best.address } else { replica? };
+        Some((best.id.clone(), Selected { endpoint: best.clone(), address }))
+    })
+}
+
+/// Selects a replica of the cluster proxy at random.
+fn select_replica(snapshot: &Snapshot, failed: &Failed) -> Option<SocketAddr> {
+    if failed.replicas.len() >= MAX_REPLICAS_TRIED {
+        return None;
+    }
+    let untried = snapshot.proxy_replicas.iter().filter(|address| !failed.replicas.contains(address));
+    untried.min_by_key(|_| fastrand::u32(..)).copied()
+}
+
+/// Returns true if a service has this TCP port, or any TCP port if `port` is 0.
+fn has_tcp_port(service: &Service, port: u16) -> bool {
+    service.all_ports().any(|candidate| port == 0 || candidate.port == port)
+}
+
+async fn dial(endpoint: &Endpoint, address: SocketAddr) -> io::Result<TcpStream> {
+    let mut socket = TcpStream::connect(address).await?;
+    tcp::prepare_local(&socket)?;
+    if !endpoint.has_sidecar() {
+        let header = Header { endpoint_id: endpoint.id.to_string(), ..Header::default() };
+        socket.write_all(&frame::encode(Kind::Header, &header).map_err(io::Error::other)?).await?;
+    }
+    Ok(socket)
+}
