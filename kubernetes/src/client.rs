@@ -11,6 +11,7 @@ use kube::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    coredns::CorednsConfig,
     forward_proxy::{self, InvalidProxy},
     request_metrics::CountingLayer,
 };
@@ -36,6 +37,12 @@ pub struct ApiServerConfig {
     pub gateway_namespaces: Option<BTreeSet<String>>,
     /// If true, an operation is refused unless the API server confirms its user.
     pub require_login: bool,
+    /// Where the leader keeps the block for `clusterset.local`; `None`: the configuration of CoreDNS is left alone.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub coredns: Option<CorednsConfig>,
+    /// The settings of the cluster proxy; `None`: it is off, and control writes no Services for it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cluster_proxy: Option<ClusterProxyConfig>,
 }
 
 impl Default for ApiServerConfig {
@@ -48,7 +55,24 @@ impl Default for ApiServerConfig {
             secret_namespaces: None,
             gateway_namespaces: None,
             require_login: false,
+            coredns: None,
+            cluster_proxy: None,
         }
+    }
+}
+
+/// What control does for the cluster proxy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct ClusterProxyConfig {
+    /// The most Services that control writes for imports and their pods.
+    pub max_services: usize,
+}
+
+impl Default for ClusterProxyConfig {
+    /// Each Service takes a cluster IP, and the exports of other clusters must not use up the local range.
+    fn default() -> Self {
+        Self { max_services: 1000 }
     }
 }
 

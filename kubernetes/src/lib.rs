@@ -33,6 +33,7 @@
 //! | [`service_imports`] | ServiceImports, written by the leader |
 //! | [`shared_secret`] | files that all replicas share through a Secret |
 //! | [`roots_configmap`] | the trust roots, in a ConfigMap in every namespace |
+//! | [`coredns`] | the block for `clusterset.local` in the configuration of CoreDNS |
 //! | [`webhook_ca_bundle`] | the CA bundle of the webhook configurations |
 //! | [`token_review`] | validates service account tokens |
 //! | [`login`] | who uses the dashboard, and what RBAC allows that user |
@@ -42,6 +43,7 @@
 mod access_review;
 pub mod cache;
 pub mod client;
+pub mod coredns;
 mod credentials;
 pub mod events;
 pub mod forward_proxy;
@@ -73,7 +75,7 @@ pub mod watch;
 pub mod webhook_ca_bundle;
 
 pub use cache::Cache;
-pub use client::ApiServerConfig;
+pub use client::{ApiServerConfig, ClusterProxyConfig};
 pub use kind::Kind;
 pub use kube::Client;
 pub use topology::Topology;

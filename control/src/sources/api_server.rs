@@ -198,6 +198,11 @@ impl Source {
             leader_status_receiver.clone(),
             drain.clone(),
         ));
+        if let Some(coredns) = self.api_server.coredns.clone() {
+            let namespace = self.api_server.namespace.clone();
+            let leader_status = leader_status_receiver.clone();
+            tasks.spawn(kubernetes::coredns::run(client.clone(), coredns, namespace, leader_status, drain.clone()));
+        }
         let ingress_updates = self.ingress_updates.subscribe();
         tasks.spawn(ingress_status::run(
             client.clone(),
