@@ -149,6 +149,7 @@ mod tests {
 -A ISTHMUS_OUTBOUND -m owner --uid-owner 1337 -j RETURN
 -A ISTHMUS_OUTBOUND -m owner --gid-owner 1337 -j RETURN
 -A ISTHMUS_OUTBOUND -o lo -j RETURN
+-A ISTHMUS_OUTBOUND -d fd49:7374:686d::/96 -p tcp -j REDIRECT --to-ports 15001
 -A ISTHMUS_OUTBOUND -d fd00::a/128 -p udp --dport 53 -j REDIRECT --to-ports 15053
 -A ISTHMUS_OUTBOUND -d fd00::a/128 -p tcp --dport 53 -j REDIRECT --to-ports 15053
 -A ISTHMUS_OUTBOUND -d fd00::/8 -j RETURN
@@ -171,6 +172,7 @@ COMMIT
         assert!(again.contains("-d 10.0.0.0/8 -j RETURN") && !again.contains("fd00"), "{again}");
         assert!(again.contains("-d 10.96.0.10/32 -p udp --dport 53 -j REDIRECT --to-ports 15053"), "{again}");
         assert!(again.contains("-d 242.0.0.0/8 -p tcp -j REDIRECT --to-ports 15001"), "{again}");
+        assert!(again.contains("-d 243.0.0.0/8 -p tcp -j REDIRECT --to-ports 15001"), "{again}");
     }
 
     #[test]

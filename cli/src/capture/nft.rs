@@ -92,7 +92,9 @@ table inet isthmus {
 		meta skgid 1337 return
 		oifname \"lo\" return
 		ip daddr 242.0.0.0/8 meta l4proto tcp redirect to :15001
+		ip daddr 243.0.0.0/8 meta l4proto tcp redirect to :15001
 		ip daddr 240.240.0.0/16 meta l4proto tcp redirect to :15001
+		ip6 daddr fd49:7374:686d::/96 meta l4proto tcp redirect to :15001
 		udp dport 53 redirect to :15053
 		tcp dport 53 redirect to :15053
 		meta l4proto tcp redirect to :15001
@@ -134,7 +136,9 @@ table inet isthmus {
             "meta skuid 1337 return",
             "oifname \"lo\" return",
             "ip daddr 242.0.0.0/8 meta l4proto tcp redirect to :15001",
+            "ip daddr 243.0.0.0/8 meta l4proto tcp redirect to :15001",
             "ip daddr 240.240.0.0/16 meta l4proto tcp redirect to :15001",
+            "ip6 daddr fd49:7374:686d::/96 meta l4proto tcp redirect to :15001",
             "oifname \"eth1\" return",
             "tcp dport 3306 return",
             "udp dport 53 redirect to :15053",
@@ -163,7 +167,9 @@ table inet isthmus {
             "ip daddr 127.0.0.1/32 tcp dport 53 redirect to :15053",
             "oifname \"lo\" return",
             "ip daddr 242.0.0.0/8 meta l4proto tcp redirect to :15001",
+            "ip daddr 243.0.0.0/8 meta l4proto tcp redirect to :15001",
             "ip daddr 240.240.0.0/16 meta l4proto tcp redirect to :15001",
+            "ip6 daddr fd49:7374:686d::/96 meta l4proto tcp redirect to :15001",
             "ip daddr 169.254.20.10/32 udp dport 53 redirect to :15053",
             "ip daddr 169.254.20.10/32 tcp dport 53 redirect to :15053",
             "ip6 daddr fd00::a/128 udp dport 53 redirect to :15053",

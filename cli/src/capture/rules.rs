@@ -5,7 +5,7 @@
 //! but not queries to a nameserver there; inbound, the sidecar's own ports.
 
 use isthmus_core::{
-    clusterset_ip::CIDR,
+    clusterset_ip::{CIDR, IPV6_CIDR, POD_CIDR},
     interception::{Cidr, InterceptionMode, InterfaceName, SIDECAR_ID, Selection},
     ports,
     request::external_hosts::AUTOMATIC_CIDR,
@@ -130,9 +130,11 @@ fn outbound(settings: &Settings) -> Vec<Rule> {
     rules.extend(settings.exclude_groups.0.iter().map(|group| rule([Match::Group(*group)], exclude)));
     rules.extend(dns_queries(settings, true));
     rules.push(rule([Match::Loopback], exclude));
-    // The exclusions below do not apply to clusterset IPs and automatic addresses, because only the sidecar can route them.
-    let virtual_ranges = [CIDR, AUTOMATIC_CIDR].map(|(network, length)| Cidr::new(network.into(), length));
-    rules.extend(virtual_ranges.into_iter().flatten().map(|range| tcp_to(range, capture)));
+    // The exclusions below do not apply to the addresses of imports, of their pods and of external hosts, because only the
+    // sidecar can route them.
+    let ipv4_ranges = [CIDR, POD_CIDR, AUTOMATIC_CIDR].map(|(network, length)| Cidr::new(network.into(), length));
+    let virtual_ranges = ipv4_ranges.into_iter().chain([Cidr::new(IPV6_CIDR.0.into(), IPV6_CIDR.1)]);
+    rules.extend(virtual_ranges.flatten().map(|range| tcp_to(range, capture)));
     rules.extend(settings.exclude_interfaces.0.iter().map(exclude_interface));
     rules.extend(settings.exclude_outbound.0.iter().map(|port| tcp_port(port.get(), exclude)));
     rules.extend(dns_queries(settings, false));
