@@ -168,6 +168,14 @@ pub enum Command {
         /// The directory, such as ~/.local/share/man/man1. It is created if it is missing.
         directory: std::path::PathBuf,
     },
+    /// Remove the mesh's block from the configuration of CoreDNS; the hooks of the Helm chart run it in a pod.
+    #[command(hide = true)]
+    RemoveDnsZone {
+        /// The namespace of CoreDNS.
+        namespace: String,
+        /// The ConfigMap with the block.
+        config_map: String,
+    },
     /// Print the version of this program, and of each cluster of the mesh.
     Version(VersionArgs),
     #[command(flatten)]

@@ -7,6 +7,7 @@
 //! | [`status`] | `isthmus status` on Kubernetes |
 //! | [`check`] | `isthmus check` |
 //! | [`inject`] | `isthmus inject` |
+//! | [`dns_zone`] | removes the mesh's block from the configuration of CoreDNS |
 //! | [`cloud`] | pure: the cloud of a cluster, and the exposure that its load balancers support |
 //! | [`istio_objects`] | the objects whose reach has changed, and those of unsupported kinds |
 //! | [`ownership`] | pure: whether the mesh created an object |
@@ -15,6 +16,7 @@
 
 pub mod check;
 mod cloud;
+pub mod dns_zone;
 pub mod inject;
 pub mod install;
 mod istio_objects;

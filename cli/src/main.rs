@@ -57,7 +57,7 @@ use crate::{
     dashboard::traffic::{self, View},
     diagnostics::link_test,
     inspect::{analyze, authz, explain, listing, proxy_config, trace},
-    kubernetes::{check, inject, install, status, uninstall},
+    kubernetes::{check, dns_zone, inject, install, status, uninstall},
     local::{commands, link, up},
     target::MeshTarget,
 };
@@ -120,6 +120,7 @@ async fn run(command: Command, contexts: ContextArgs, state: StateDirArg) -> any
         Command::Diagnostics(command) => diagnostics::run(&MeshTarget::resolve(contexts, state)?, command).await,
         Command::Check(output) => check::run(&MeshTarget::kubernetes(contexts), output).await,
         Command::Inject(command) => inject::run(contexts, &command).await,
+        Command::RemoveDnsZone { namespace, config_map } => dns_zone::run_in_pod(&namespace, &config_map).await,
         Command::Version(args) => version::run(contexts, state, &args).await,
         Command::Role(_)
         | Command::Analyze(_)

@@ -69,6 +69,9 @@ impl ContextArgs {
                 "it reads files; `isthmus config` lists the errors in a cluster's configuration, and `isthmus check` \
                  other problems"
             }
+            Command::RemoveDnsZone { .. } => {
+                "it uses the service account of its pod; `isthmus uninstall` removes the block too"
+            }
             Command::Role(RoleCommand::Federation(FederationArgs { command: Some(_), .. })) => return Ok(()),
             Command::Capture(_) | Command::Completion { .. } | Command::Man { .. } | Command::Role(_) => {
                 "it does not connect to a cluster"

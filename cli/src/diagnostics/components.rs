@@ -178,7 +178,7 @@ impl Inventory {
             self.components.push(Component {
                 cluster: cluster.clone(),
                 name: format!("{namespace}/{}", text_at(&pod, "/metadata/name")),
-                role: if namespace == SYSTEM_NAMESPACE && !["ingress", "egress"].contains(&role) {
+                role: if namespace == SYSTEM_NAMESPACE && !["ingress", "egress", "cluster-proxy"].contains(&role) {
                     role
                 } else {
                     PROXY

@@ -17,6 +17,7 @@
 //! | [`network_policies`] | NetworkPolicies that block the mesh's ports |
 //! | [`platform`] | Cilium, OpenShift, and policies of network plugins |
 //! | [`components`] | the mesh's own workloads and their release |
+//! | [`clusterset`] | `clusterset.local` in the cluster's DNS, and UDP ports that need the cluster proxy |
 //! | [`exposure`] | the gateways' load balancers and advertised addresses |
 //! | [`trust`] | root certificates, and whether all namespaces and webhooks have them |
 //! | [`certificates`] | certificates that were not renewed, and the authority that signs |
@@ -29,6 +30,7 @@
 mod admission;
 mod certificates;
 mod clock;
+mod clusterset;
 mod collect;
 mod components;
 mod environment;
@@ -80,6 +82,7 @@ pub async fn run(target: &MeshTarget, output: OutputArgs) -> Result<()> {
         Some(installed) => {
             findings.extend(components::findings(installed));
             findings.extend(exposure::findings(&installed.exposure, facts.prerequisites.cloud()));
+            findings.extend(clusterset::findings(&installed.clusterset, &installed.system));
             findings.extend(trust::findings(installed, clock::now()));
             findings.extend(certificates::findings(&installed.certificates, clock::now()));
             findings.extend(injection::findings(installed, &facts.environment));

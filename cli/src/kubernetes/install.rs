@@ -25,19 +25,24 @@ pub mod render;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use isthmus_kubernetes::kubectl::reference::ObjectKind;
+use isthmus_kubernetes::{
+    coredns::{self, CorednsConfig},
+    kubectl::reference::ObjectKind,
+};
+use serde_json::Value;
 
 use crate::{
     args::{InstallArgs, JoinInstallArgs, MemberSelector, RolloutArgs, UpgradeArgs},
     kubernetes::{
         cloud::{Cloud, EXPOSURE},
-        istio_objects,
+        dns_zone, istio_objects,
     },
     output::stdout,
     settings::{self, Setting, merge},
     target::MeshTarget,
 };
 use cluster::KubernetesCluster;
+use manifests::Manifest;
 use progress::Progress;
 use release::{Installation, Release, VERSION};
 
@@ -196,19 +201,38 @@ async fn wait_for_address(target: &MeshTarget) -> Result<()> {
     }
 }
 
+/// Returns where the installed control keeps its block for CoreDNS, unless the new one writes the same ConfigMap.
+fn abandoned_dns_block(installed: &Value, objects: &[Manifest]) -> Option<CorednsConfig> {
+    let config_map = objects.iter().find(|object| object.reference == release::config_map());
+    let new = config_map.and_then(|config_map| dns_zone::configured(&config_map.document));
+    dns_zone::configured(installed).filter(|old| new.is_none_or(|new| new.reference() != old.reference()))
+}
+
 /// Applies all objects of a release, deletes those that only the previous one had, and waits until all workloads are
 /// ready.
 async fn roll_out(cluster: &KubernetesCluster, release: &Release, rollout: &RolloutArgs) -> Result<()> {
     let mut progress = Progress::new(rollout.output, rollout.dry_run);
     let objects = render::manifests(release, cluster.owns_namespace().await?)?;
     istio_namespace::check_names_are_free(&cluster.objects, &objects).await?;
-    let obstacles = match cluster.objects.find(&release::config_map()).await? {
+    let installed = cluster.objects.find(&release::config_map()).await?;
+    let obstacles = match installed {
         Some(_) => obstacles::find(&cluster.objects, &objects).await?,
         None => obstacles::Obstacles::new(),
     };
+    // The block goes first, because the new objects no longer say where it is, and the upgrade may be interrupted.
+    let abandoned = installed.as_ref().and_then(|installed| abandoned_dns_block(installed, &objects));
+    if let Some(config) = &abandoned
+        && dns_zone::revoke_and_remove(&cluster.objects, config, rollout.dry_run).await?
+    {
+        progress.step("deleted", dns_zone::describe(&config.reference()));
+    }
     cluster.apply(&objects, &obstacles, &progress, rollout.dry_run).await?;
     cluster.prune(&objects, &progress, rollout.dry_run).await?;
     if !rollout.dry_run {
+        // API servers learn of a revoked permission a moment late, in which control may have put the block back.
+        if let Some(config) = &abandoned {
+            coredns::remove(&cluster.objects, &config.reference(), false).await?;
+        }
         member::replace_stuck_pod(&cluster.objects, &progress).await?;
     }
     if rollout.dry_run || rollout.no_wait {

@@ -12,17 +12,23 @@ mod plan;
 use std::io::{BufRead, IsTerminal, Write};
 
 use anyhow::{Result, bail};
-use isthmus_core::name::SYSTEM_NAMESPACE;
-use isthmus_kubernetes::kubectl::reference::{ObjectKind, Reference};
+use isthmus_core::{model::cluster_proxy::NAME_LABEL, name::SYSTEM_NAMESPACE};
+use isthmus_kubernetes::{
+    coredns::CorednsConfig,
+    kubectl::reference::{ObjectKind, Reference},
+};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use crate::{
     args::UninstallArgs,
-    kubernetes::install::{
-        cluster::{KubernetesCluster, PART_OF_SELECTOR, POLL_INTERVAL},
-        progress::Progress,
-        release::Installation,
+    kubernetes::{
+        dns_zone,
+        install::{
+            cluster::{KubernetesCluster, PART_OF_SELECTOR, POLL_INTERVAL},
+            progress::Progress,
+            release::{self, Installation},
+        },
     },
     output::stdout,
     target::MeshTarget,
@@ -51,10 +57,11 @@ pub async fn run(target: &MeshTarget, uninstall: &UninstallArgs) -> Result<()> {
     };
     let removal = plan_from_cluster(&cluster, uninstall).await?;
     let progress = Progress::new(uninstall.output, uninstall.dry_run);
-    if removal.is_empty() {
+    let coredns = cluster.objects.find(&release::config_map()).await?.as_ref().and_then(dns_zone::configured);
+    if removal.is_empty() && dns_zone::remove_all(&cluster.objects, coredns.as_ref(), true).await?.is_empty() {
         progress.step("nothing", "to delete");
     } else if uninstall.dry_run || uninstall.yes || confirm(&removal, &name)? {
-        remove(&cluster, &removal, &progress, uninstall.dry_run).await?;
+        remove(&cluster, &removal, coredns.as_ref(), &progress, uninstall.dry_run).await?;
     } else {
         bail!("cancelled; nothing was deleted");
     }
@@ -73,6 +80,7 @@ async fn plan_from_cluster(cluster: &KubernetesCluster, uninstall: &UninstallArg
     };
     objects.extend(list("v1", "ConfigMap", None, CONTROL_SELECTOR).await?);
     let namespace = Some(SYSTEM_NAMESPACE);
+    objects.extend(list("v1", "Service", namespace, &format!("{CONTROL_SELECTOR},{NAME_LABEL}")).await?);
     objects.extend(list("v1", "PersistentVolumeClaim", namespace, "app.kubernetes.io/name=isthmus").await?);
     objects.extend(list("apiextensions.k8s.io/v1", "CustomResourceDefinition", None, PART_OF_SELECTOR).await?);
     for (version, kind, name) in plan::NAMED_OBJECTS {
@@ -105,7 +113,13 @@ fn confirm(removal: &Removal, name: &str) -> Result<bool> {
 }
 
 /// Deletes the objects phase by phase, and waits after each phase that requires it.
-async fn remove(cluster: &KubernetesCluster, removal: &Removal, progress: &Progress, dry_run: bool) -> Result<()> {
+async fn remove(
+    cluster: &KubernetesCluster,
+    removal: &Removal,
+    coredns: Option<&CorednsConfig>,
+    progress: &Progress,
+    dry_run: bool,
+) -> Result<()> {
     for phase in Phase::ALL {
         let objects = removal.in_phase(phase);
         for object in objects {
@@ -115,6 +129,12 @@ async fn remove(cluster: &KubernetesCluster, removal: &Removal, progress: &Progr
         }
         if !dry_run {
             wait_until_deleted(cluster, phase, objects, progress).await?;
+        }
+        // Control has ended and cannot put the block back, and the ConfigMap that says where the block is still exists.
+        if phase == Phase::Workloads {
+            for config_map in dns_zone::remove_all(&cluster.objects, coredns, dry_run).await? {
+                progress.step("deleted", dns_zone::describe(&config_map));
+            }
         }
     }
     Ok(())

@@ -1,7 +1,7 @@
 //! All settings, with their names in the chart, their types and a short description. `values.yaml` of the chart describes
 //! them in detail.
 
-use super::value_type::{SWITCH, Values, is_cidr, is_name};
+use super::value_type::{SWITCH, Values, is_cidr, is_key, is_name};
 
 /// A setting.
 pub struct SettingSpec {
@@ -46,12 +46,13 @@ macro_rules! component {
     };
 }
 
-const COMPONENT_SETTINGS: [[SettingSpec; 8]; 5] = [
+const COMPONENT_SETTINGS: [[SettingSpec; 8]; 6] = [
     component!("control"),
     component!("federation"),
     component!("gateway"),
     component!("ingress"),
     component!("egress"),
+    component!("clusterProxy"),
 ];
 
 static INGRESS_SETTINGS: [SettingSpec; 12] = [
@@ -67,6 +68,31 @@ static INGRESS_SETTINGS: [SettingSpec; 12] = [
     spec("ingress.service.loadBalancerSourceRanges", CIDRS, "client addresses that its load balancer accepts"),
     spec("ingress.service.ports", Values::Objects, "ports of its Service"),
     spec("ingress.service.type", Values::OneOf(&["LoadBalancer", "NodePort", "ClusterIP"]), "type of its Service"),
+];
+
+/// Settings for pods without a sidecar.
+static CLUSTERSET_SETTINGS: [SettingSpec; 8] = [
+    spec("clusterProxy.enabled", SWITCH, "whether pods without a sidecar call imports and serve exports"),
+    // Each Service needs at least one of the proxy's ports.
+    spec("clusterProxy.maxServices", Values::Integer(1, 16_768), "most Services that control creates for it"),
+    spec("clusterProxy.replicas", Values::Integer(1, 1000), "number of its pods"),
+    spec(
+        "dns.clusterIP",
+        Values::Matching(|value| value.parse::<std::net::IpAddr>().is_ok(), "an IP address"),
+        "address of the Service isthmus-dns",
+    ),
+    spec(
+        "dns.coredns.configMap",
+        Values::Matching(|value| value.split('.').all(is_name), "a name of a-z, 0-9, '-' and '.'"),
+        "ConfigMap of CoreDNS",
+    ),
+    spec("dns.coredns.enabled", SWITCH, "whether control adds clusterset.local to the configuration of CoreDNS"),
+    spec(
+        "dns.coredns.key",
+        Values::Matching(is_key, "a name of letters, digits, '-', '_' and '.'"),
+        "entry of the ConfigMap: Corefile, or NAME.server",
+    ),
+    spec("dns.coredns.namespace", NAME, "namespace of CoreDNS"),
 ];
 
 /// Settings for clusters that restrict their network or their pods.
@@ -246,8 +272,8 @@ pub const REPLACEMENTS: [(&str, &str); 6] = [
 
 /// Returns all settings.
 pub fn all() -> impl Iterator<Item = &'static SettingSpec> {
-    static ALL: ([[SettingSpec; 8]; 5], [SettingSpec; 60]) = (COMPONENT_SETTINGS, OTHER_SETTINGS);
-    ALL.0.iter().flatten().chain(&ALL.1).chain(&INGRESS_SETTINGS).chain(&PLATFORM_SETTINGS)
+    static ALL: ([[SettingSpec; 8]; 6], [SettingSpec; 60]) = (COMPONENT_SETTINGS, OTHER_SETTINGS);
+    ALL.0.iter().flatten().chain(&ALL.1).chain(&INGRESS_SETTINGS).chain(&CLUSTERSET_SETTINGS).chain(&PLATFORM_SETTINGS)
 }
 
 /// Finds a setting by its name. For an entry of a map, returns the map and the path of the entry in it. A dot inside a key

@@ -129,6 +129,11 @@ pub fn is_name(text: &str) -> bool {
     (1..=63).contains(&text.len()) && text.chars().all(is_allowed) && !text.starts_with('-') && !text.ends_with('-')
 }
 
+/// Returns true for a valid key of a ConfigMap.
+pub fn is_key(text: &str) -> bool {
+    (1..=253).contains(&text.len()) && text.chars().all(|char| char.is_ascii_alphanumeric() || "-_.".contains(char))
+}
+
 /// Returns true for a CIDR block.
 pub fn is_cidr(text: &str) -> bool {
     let parts = text

@@ -198,6 +198,38 @@ egress:
   podAnnotations: {}
   podLabels: {}
 
+clusterProxy:
+  # A proxy through which pods without a sidecar call imports and serve exports. All pods need it to call UDP ports of imports.
+  # The traffic between it and these pods is plaintext.
+  enabled: false
+  replicas: 2
+  # The most Services that control creates for it in isthmus-system: one for each import, and one for each pod with a hostname
+  # of a headless import in another cluster. Each takes an address from the cluster's range for Services.
+  maxServices: 1000
+  resources:
+    requests: {cpu: 100m, memory: 64Mi}
+    limits: {memory: 1Gi}
+  podDisruptionBudget: {enabled: true}
+  priorityClassName: ""
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+  podAnnotations: {}
+  podLabels: {}
+
+dns:
+  # The address of the Service isthmus-dns, which answers for clusterset.local. By default Kubernetes chooses. Set it if you
+  # write the address into the configuration of the cluster's DNS yourself.
+  clusterIP: ""
+  coredns:
+    # Control keeps a server block for clusterset.local in the ConfigMap of CoreDNS, so that pods without a sidecar resolve
+    # these names. Turning it off and uninstalling remove the block. Without it, `isthmus check` prints the lines to add.
+    enabled: false
+    namespace: kube-system
+    # AKS and k3s revert changes to their Corefile. There, set configMap: coredns-custom and key: isthmus.server.
+    configMap: coredns
+    key: Corefile
+
 injection:
   # Adds sidecars with a webhook. Without it, use `isthmus inject -f`.
   enabled: true

@@ -326,6 +326,10 @@ rules:
   - apiGroups: [multicluster.x-k8s.io]
     resources: [serviceimports]
     verbs: [list, create, patch, delete]
+  # The EndpointSlices of these ServiceImports. The admission policy isthmus-endpointslices allows no others.
+  - apiGroups: [discovery.k8s.io]
+    resources: [endpointslices]
+    verbs: [create, patch, delete]
   # The Gateway API: its objects, their status, the class of the mesh, and the proxies of each Gateway.
   - apiGroups: [gateway.networking.k8s.io]
     resources: [gatewayclasses, gateways, httproutes, grpcroutes, tlsroutes, tcproutes, backendtlspolicies, referencegrants]
@@ -459,6 +463,10 @@ rules:
     resources: [secrets]
     resourceNames: [cacerts]
     verbs: [get]
+  # The Services through which pods reach the cluster proxy. After it is turned off, control still has to delete them.
+  - apiGroups: [""]
+    resources: [services]
+    verbs: [list, create, patch, delete]
   # The Lease of the leader. Here too, one of two concurrent creates must fail.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -502,6 +510,25 @@ spec:
     - {name: dns, port: 15053, targetPort: dns, protocol: UDP}
     - {name: dns-tcp, port: 15053, targetPort: dns-tcp, protocol: TCP}
     - {name: https-dashboard, port: 15070, targetPort: https-dashboard, protocol: TCP, appProtocol: https}
+---
+# The cluster's DNS forwards the zone clusterset.local to this address.
+apiVersion: v1
+kind: Service
+metadata:
+  name: isthmus-dns
+  namespace: isthmus-system
+  labels:
+    app.kubernetes.io/name: isthmus
+    app.kubernetes.io/component: control
+    app.kubernetes.io/part-of: isthmus
+    app.kubernetes.io/version: "0.3.0"
+spec:
+  selector:
+    app.kubernetes.io/name: isthmus
+    app.kubernetes.io/component: control
+  ports:
+    - {name: dns, port: 53, targetPort: dns, protocol: UDP}
+    - {name: dns-tcp, port: 53, targetPort: dns-tcp, protocol: TCP}
 ---
 apiVersion: v1
 kind: Service
@@ -1147,6 +1174,34 @@ spec:
       message: "spec.services.names: in isthmus-system write namespace/name"
 ---
 apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: isthmus-endpointslices
+  labels:
+    app.kubernetes.io/name: isthmus
+    app.kubernetes.io/part-of: isthmus
+    app.kubernetes.io/version: "0.3.0"
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [discovery.k8s.io]
+        apiVersions: ["*"]
+        resources: [endpointslices]
+        operations: [CREATE, UPDATE, DELETE]
+  matchConditions:
+    - name: control
+      expression: "request.userInfo.username == 'system:serviceaccount:isthmus-system:control'"
+  validations:
+    - expression: >-
+        [dyn(object), dyn(oldObject)].all(slice, slice == null || has(slice.metadata.labels)
+        && 'endpointslice.kubernetes.io/managed-by' in slice.metadata.labels
+        && slice.metadata.labels['endpointslice.kubernetes.io/managed-by'] == 'isthmus-control')
+      message: "control may write only the EndpointSlices that it manages"
+    - expression: "object == null || !has(object.metadata.labels) || !('kubernetes.io/service-name' in object.metadata.labels)"
+      message: "control may not write an EndpointSlice with the label kubernetes.io/service-name"
+---
+apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: isthmus-failoverpolicies
@@ -1156,4 +1211,16 @@ metadata:
     app.kubernetes.io/version: "0.3.0"
 spec:
   policyName: isthmus-failoverpolicies
+  validationActions: [Deny]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: isthmus-endpointslices
+  labels:
+    app.kubernetes.io/name: isthmus
+    app.kubernetes.io/part-of: isthmus
+    app.kubernetes.io/version: "0.3.0"
+spec:
+  policyName: isthmus-endpointslices
   validationActions: [Deny]

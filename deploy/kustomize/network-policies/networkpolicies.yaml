@@ -78,3 +78,36 @@ spec:
         - {port: 15443, protocol: TCP}
         - {port: 15443, protocol: UDP}
         - {port: 15444, protocol: TCP}
+---
+# It selects no pod while the cluster proxy is off.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: isthmus-cluster-proxy
+  namespace: isthmus-system
+  labels:
+    app.kubernetes.io/name: isthmus
+    app.kubernetes.io/component: cluster-proxy
+    app.kubernetes.io/part-of: isthmus
+    app.kubernetes.io/version: "0.3.0"
+spec:
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/name: isthmus
+      app.kubernetes.io/component: cluster-proxy
+  policyTypes: [Ingress]
+  ingress:
+    # Any pod calls imports at these ranges.
+    - ports:
+        - {port: 15020, protocol: TCP}
+        - {port: 15021, protocol: TCP}
+        - {port: 16000, endPort: 32767, protocol: TCP}
+        - {port: 16000, endPort: 32767, protocol: UDP}
+    # Gateways pass on the connections of other clusters to exported pods without a sidecar.
+    - from:
+        - podSelector:
+            matchLabels:
+              app.kubernetes.io/name: isthmus
+              app.kubernetes.io/component: gateway
+      ports:
+        - {port: 15445, protocol: TCP}

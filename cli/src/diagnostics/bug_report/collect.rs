@@ -11,7 +11,10 @@ use anyhow::{Result, anyhow};
 use isthmus_client::admin;
 use isthmus_control::sources::search;
 use isthmus_core::name::SYSTEM_NAMESPACE;
-use isthmus_inject::{names::CAPTURE_CONTAINER, status::proxy_container};
+use isthmus_inject::{
+    names::{CAPTURE_CONTAINER, INJECTED_LABEL},
+    status::proxy_container,
+};
 use isthmus_kubernetes::kubectl::{
     dynamic::DynamicClient,
     reference::{ObjectKind, Reference},
@@ -146,11 +149,14 @@ async fn metrics(address: SocketAddr) -> Result<Content> {
 async fn pod_logs(objects: &DynamicClient, pod: &Value, role: &str, lines: u32) -> Files {
     let reference =
         Reference::namespaced("v1", "Pod", text_at(pod, "/metadata/namespace"), text_at(pod, "/metadata/name"));
+    // The pods of the ingress, the egress gateway and the cluster proxy have no application whose log is left out.
+    let is_own_pod = text_at(pod, "/metadata/labels/app.kubernetes.io~1name") == "isthmus"
+        && pod.pointer("/metadata/labels").and_then(|labels| labels.get(INJECTED_LABEL)).is_none();
     let mut files = vec![];
     for status in list_at(pod, "/status/initContainerStatuses").iter().chain(list_at(pod, "/status/containerStatuses"))
     {
         let name = text_at(status, "/name");
-        if role == PROXY && ![CAPTURE_CONTAINER, proxy_container(pod)].contains(&name) {
+        if role == PROXY && !is_own_pod && ![CAPTURE_CONTAINER, proxy_container(pod)].contains(&name) {
             continue;
         }
         let earlier = status.pointer("/lastState/terminated").map(|_| (true, "previous.log"));

@@ -1,5 +1,6 @@
 //! Queries the API server, and the mesh through it. A failed query becomes a finding, and the others continue.
 
+mod clusterset;
 mod environment;
 
 use std::{net::SocketAddr, time::Duration};
@@ -21,6 +22,7 @@ use tokio::time::{Instant, sleep};
 use super::{
     certificates::{Certificates, MAX_SIDECARS, PodCertificates},
     clock::{self, Clocks},
+    clusterset::Clusterset,
     environment::Environment,
     exposure::{self, Exposure},
     finding::Finding,
@@ -75,6 +77,8 @@ pub struct InstalledMesh {
     pub system: SystemObjects,
     /// How other clusters reach the gateways.
     pub exposure: Exposure,
+    /// The cluster's DNS, and its imports.
+    pub clusterset: Clusterset,
     /// The ConfigMaps `isthmus-roots` of all namespaces.
     pub roots: Vec<Value>,
     /// The namespaces.
@@ -200,6 +204,16 @@ async fn collect_prerequisites(collector: &mut Collector<'_>) -> Prerequisites {
     }
 }
 
+/// Returns the API version in which a kind of MCS is served, which depends on who has installed its CRD.
+fn mcs_version(prerequisites: &Prerequisites, plural: &str) -> Option<String> {
+    let name = format!("{plural}.multicluster.x-k8s.io");
+    let mut crds = prerequisites.crds.iter().flatten();
+    let crd = crds.find(|crd| text_at(crd, "/metadata/name") == name)?;
+    let versions = crd.pointer("/spec/versions")?.as_array()?;
+    let served = versions.iter().find(|version| version.get("served") == Some(&Value::Bool(true)))?;
+    Some(format!("multicluster.x-k8s.io/{}", text_at(served, "/name")))
+}
+
 /// Returns the permissions that an installation needs and the user does not have.
 async fn denied_permissions(objects: &DynamicClient) -> Result<Vec<(&'static str, String)>> {
     if is_allowed(objects, "*", "*", "*", None).await? {
@@ -266,6 +280,7 @@ async fn collect_installed(
             .collect(),
         pods,
         exposure: collect_exposure(collector, prerequisites, &status).await,
+        clusterset: clusterset::collect(collector, prerequisites, &config_map).await,
         status,
         config_map,
         system,

@@ -10,7 +10,7 @@ use crate::kubernetes::{
 /// The workloads of every installation.
 const WORKLOADS: [&str; 3] = ["isthmus-control", "isthmus-federation", "isthmus-gateway"];
 /// The workloads that are installed on request.
-const OPTIONAL_WORKLOADS: [&str; 2] = ["isthmus-ingress", "isthmus-egress"];
+const OPTIONAL_WORKLOADS: [&str; 3] = ["isthmus-ingress", "isthmus-egress", "isthmus-cluster-proxy"];
 
 pub fn findings(installed: &InstalledMesh) -> Vec<Finding> {
     let workloads = installed.system.workloads.iter().map(|workload| text_at(workload, "/metadata/name"));

@@ -49,11 +49,14 @@ pub struct Finding {
     /// An object that the remedy asks to apply.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub manifest: Option<Value>,
+    /// Lines that the remedy asks to add to a file.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lines: Option<String>,
 }
 
 impl Finding {
     fn new(severity: Severity, subject: impl Into<String>, message: impl Into<String>) -> Self {
-        Self { severity, subject: subject.into(), message: message.into(), remedy: None, manifest: None }
+        Self { severity, subject: subject.into(), message: message.into(), remedy: None, manifest: None, lines: None }
     }
 
     /// Creates a finding without a problem.
@@ -81,6 +84,11 @@ impl Finding {
         Self { remedy: Some(remedy.into()), ..self }
     }
 
+    /// Adds lines for a file.
+    pub fn lines(self, lines: String) -> Self {
+        Self { lines: Some(lines), ..self }
+    }
+
     /// Adds an object to apply.
     pub fn manifest(self, manifest: Value) -> Self {
         Self { manifest: Some(manifest), ..self }
@@ -96,7 +104,8 @@ pub fn join_some(names: &[impl AsRef<str>]) -> String {
     }
 }
 
-/// Renders a table with one row for each finding, and its remedy in the row below. The objects to apply follow as YAML.
+/// Renders a table with one row for each finding, and its remedy in the row below. Lines to add follow, and then the
+/// objects to apply as YAML.
 pub fn render(findings: &[Finding]) -> String {
     let rows = findings.iter().flat_map(|finding| {
         let row = vec![finding.severity.as_str().to_owned(), finding.subject.clone(), finding.message.clone()];
@@ -104,6 +113,9 @@ pub fn render(findings: &[Finding]) -> String {
         std::iter::once(row).chain(remedy).collect::<Vec<_>>()
     });
     let mut text = table::render_rows(&["", "CHECK", "RESULT"], rows);
+    for lines in findings.iter().filter_map(|finding| finding.lines.as_ref()) {
+        text.push_str(&format!("\n\n{lines}"));
+    }
     for manifest in findings.iter().filter_map(|finding| finding.manifest.as_ref()) {
         // JSON is YAML too.
         let yaml = serde_saphyr::to_string(manifest).unwrap_or_else(|_| manifest.to_string());

@@ -167,8 +167,8 @@ impl KubernetesCluster {
     pub async fn list_labelled(&self, selector: &str) -> Result<Vec<(Reference, Value)>> {
         let mut objects = vec![];
         for (version, kind, is_namespaced) in MANAGED_KINDS {
-            // Control may have RoleBindings in any namespace.
-            let namespace = (is_namespaced && kind != "RoleBinding").then_some(SYSTEM_NAMESPACE);
+            // Control may have RoleBindings in any namespace, and a Role in that of CoreDNS.
+            let namespace = (is_namespaced && !["Role", "RoleBinding"].contains(&kind)).then_some(SYSTEM_NAMESPACE);
             let kind = ObjectKind::new(version, kind);
             let mut found = self.objects.list(&kind, namespace, selector).await?;
             found.extend(istio_namespace::list(&self.objects, &kind, selector).await?);

@@ -80,16 +80,27 @@ pub fn network_policies() -> Result<Vec<Manifest>> {
     parse(&NETWORK_POLICIES)
 }
 
-/// Returns the objects of the ingress or the egress gateway, if this is the setting that enables it.
+/// Returns the objects of the ingress, the egress gateway or the cluster proxy, if this is the setting that enables it.
 ///
 /// # Errors
 /// As [`all`].
-pub fn enabled_gateway(setting: &str) -> Result<Vec<Manifest>> {
+pub fn enabled_proxy(setting: &str) -> Result<Vec<Manifest>> {
     match setting {
         "ingress.enabled" => parse(&[include_str!("../../../../deploy/kustomize/ingress/ingress.yaml")]),
         "egress.enabled" => parse(&[include_str!("../../../../deploy/kustomize/egress/egress.yaml")]),
+        "clusterProxy.enabled" => {
+            parse(&[include_str!("../../../../deploy/kustomize/cluster-proxy/cluster-proxy.yaml")])
+        }
         _ => Ok(vec![]),
     }
+}
+
+/// Returns the Role and the RoleBinding with which control writes the ConfigMap of CoreDNS.
+///
+/// # Errors
+/// As [`all`].
+pub fn coredns_permissions() -> Result<Vec<Manifest>> {
+    parse(&[include_str!("../../../../deploy/kustomize/coredns/coredns.yaml")])
 }
 
 fn parse(texts: &[&str]) -> Result<Vec<Manifest>> {

@@ -34,6 +34,8 @@ pub type Obstacles = BTreeMap<Reference, Obstacle>;
 pub enum Obstacle {
     /// The class of a load balancer changes.
     LoadBalancerClass,
+    /// The fixed address of a Service changes.
+    ClusterIp,
     /// A Service moves to another namespace, and the old Service holds its node ports.
     NodePorts,
     /// The volume claim template of the federation member changes.
@@ -72,10 +74,11 @@ async fn obstacle_of(client: &DynamicClient, object: &Manifest) -> Result<Option
     let obstacle = classify(&reference.kind.kind, &existing, error)?;
     // The old object is deleted only if the new one is valid. The API server validates it before it finds that its name
     // and its node ports are taken.
-    if matches!(obstacle, Some(Obstacle::LoadBalancerClass | Obstacle::VolumeClaim))
+    if matches!(obstacle, Some(Obstacle::LoadBalancerClass | Obstacle::ClusterIp | Obstacle::VolumeClaim))
         && let Err(error) = client.create(reference, document, true).await
         && error.code != Some(409)
-        && !error.message.contains("already allocated")
+        // A new address that is taken belongs to another Service, and stays taken.
+        && (obstacle == Some(Obstacle::ClusterIp) || !error.message.contains("already allocated"))
     {
         return Err(error);
     }
@@ -97,6 +100,9 @@ fn before_move(service: &Reference) -> Reference {
 fn classify(kind: &str, existing: &Value, error: ObjectError) -> Result<Option<Obstacle>, ObjectError> {
     let is_immutable = IMMUTABLE.iter().any(|words| error.message.contains(words));
     match (error.code, kind) {
+        (Some(422), "Service") if is_immutable && error.message.contains("spec.clusterIP") => {
+            Ok(Some(Obstacle::ClusterIp))
+        }
         (Some(422), "Service") if is_immutable => Ok(Some(Obstacle::LoadBalancerClass)),
         (Some(422), "StatefulSet") if is_immutable => Ok(Some(Obstacle::VolumeClaim)),
         (Some(422), "MutatingWebhookConfiguration") if managers_without_control(existing).is_some() => {
@@ -115,7 +121,7 @@ impl Obstacle {
     /// Returns the outcome that is printed for the object.
     pub fn outcome(self) -> &'static str {
         match self {
-            Self::LoadBalancerClass | Self::NodePorts | Self::VolumeClaim => "replaced",
+            Self::LoadBalancerClass | Self::ClusterIp | Self::NodePorts | Self::VolumeClaim => "replaced",
             Self::SharedWebhook => "configured",
         }
     }
@@ -134,6 +140,10 @@ impl Obstacle {
         match self {
             Self::LoadBalancerClass => {
                 progress.step("note", format_args!("{object} gets a new load balancer, so its address may change"));
+                client.delete(object, false).await?;
+                member::wait_until_deleted(client, object).await
+            }
+            Self::ClusterIp => {
                 client.delete(object, false).await?;
                 member::wait_until_deleted(client, object).await
             }

@@ -7,12 +7,16 @@
 //! | [`gateways`] | how other clusters reach the gateways |
 //! | [`ingress`] | the ingress and the egress gateway |
 //! | [`gateway_names`] | the same two under Istio's names |
+//! | [`cluster_proxy`] | the proxy for pods without a sidecar |
+//! | [`dns`] | the zone `clusterset.local` in the cluster's DNS |
 //! | [`sidecars`] | defaults of sidecars |
 //! | [`webhook_selectors`] | which pods the injection webhook matches |
 //! | [`optional`] | objects that can be left out or added |
 //! | [`platform`] | clusters with a private control plane, and OpenShift |
 //! | [`permissions`] | where control may read Secrets and deploy proxies |
 
+mod cluster_proxy;
+mod dns;
 mod federation;
 mod gateway_names;
 mod gateways;
@@ -46,13 +50,15 @@ use crate::settings::Setting;
 pub fn manifests(release: &Release, owns_namespace: bool) -> Result<Vec<Manifest>> {
     federation::check_timing(&release.settings)?;
     let mut objects = manifests::all()?;
-    ingress::add(&mut objects, &release.settings)?;
+    optional::add_proxies(&mut objects, &release.settings)?;
     let config = mesh_config::set(&mut objects, &release.settings)?;
     for setting in release.settings.iter().filter(|setting| setting.name() != mesh_config::NAME) {
         apply_setting(&mut objects, setting)?;
     }
     platform::set(&mut objects, &release.settings)?;
     permissions::set(&mut objects, &release.settings)?;
+    cluster_proxy::configure_control(&mut objects, &release.settings)?;
+    dns::set(&mut objects, &release.settings)?;
     set_names(&mut objects, release)?;
     annotate_config_digest(&mut objects)?;
     let config_map = &find_mut(&mut objects, "ConfigMap", "isthmus")?.document;
@@ -105,8 +111,9 @@ fn apply_setting(objects: &mut Vec<Manifest>, setting: &Setting) -> Result<()> {
             roles::set(objects, role, field, setting)
         }
         (role @ ("ingress" | "egress"), field) => ingress::set(objects, role, field, setting),
-        // `platform` applies them later.
-        ("control", "hostNetwork" | "webhookPort") | ("podSecurity", _) => Ok(()),
+        ("clusterProxy", field) => cluster_proxy::set(objects, field, setting),
+        // `platform` and `dns` apply them later.
+        ("control", "hostNetwork" | "webhookPort") | ("podSecurity" | "dns", _) => Ok(()),
         ("control", "replicas") => roles::set_replicas(objects, "control", value),
         ("control", "leafTtlSeconds") => set_number(objects, "leaf_ttl_seconds: 86400", value),
         ("control", "announceSeconds") => set_number(objects, "announce_seconds: 300", value),

@@ -75,7 +75,7 @@ labels:
   {{- include "isthmus.labels" . | nindent 2 }}
   # These pods get no sidecar, neither of Isthmus nor of Istio.
   sidecar.istio.io/inject: "false"
-  {{- if .proxy }}
+  {{- if and .proxy (ne .component "cluster-proxy") }}
   istio: {{ .component }}gateway
   app: istio-{{ .component }}gateway
   {{- end }}
@@ -160,7 +160,7 @@ env:
   - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
   - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
   - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
-  {{- if and .proxy (include "isthmus.hasIstioGatewayNames" .root) }}
+  {{- if and .proxy (ne .component "cluster-proxy") (include "isthmus.hasIstioGatewayNames" .root) }}
   {{- /* A pod cannot read a ConfigMap of another namespace. */}}
   - {name: ISTHMUS_MESH, value: {{ .root.Values.mesh.domain | quote }}}
   - {name: ISTHMUS_CLUSTER, value: {{ .root.Values.cluster.name | quote }}}
@@ -176,7 +176,7 @@ env:
   - {name: SERVICE_ACCOUNT, valueFrom: {fieldRef: {fieldPath: spec.serviceAccountName}}}
   - {name: ISTHMUS_TRUST_DOMAIN, value: "$(ISTHMUS_CLUSTER).$(ISTHMUS_MESH)"}
   - {name: ISTHMUS_CONTROL, value: "isthmus-control.isthmus-system.svc:15012"}
-  - {name: ISTHMUS_INGRESS, value: "true"}
+  - {name: {{ ternary "ISTHMUS_CLUSTER_PROXY" "ISTHMUS_INGRESS" (eq .component "cluster-proxy") }}, value: "true"}
   - {name: ISTHMUS_WORKLOAD, value: isthmus-{{ .component }}}
   - {name: ISTHMUS_LOG, value: {{ .root.Values.log | quote }}}
   {{- end }}

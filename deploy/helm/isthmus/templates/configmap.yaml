@@ -27,6 +27,8 @@ control.yaml: |
   {{- range $kind := list "secret" "gateway" }}
   {{- with include "isthmus.limitedTo" (list $ $kind) }}, {{ $kind }}_namespaces: {{ . }}{{ end }}
   {{- end }}
+  {{- if dig "clusterProxy" "enabled" false .Values.AsMap }}, cluster_proxy: {max_services: {{ .Values.clusterProxy.maxServices | default 1000 | int }}}{{ end }}
+  {{- with include "isthmus.coredns" . }}, coredns: {{ . }}{{ end }}
   {{- if .Values.rbac.requireLogin }}, require_login: true{{ end }}}
   {{- if not (dig "https" true (.Values.dashboard | default dict)) }}
   dashboard: {https: false}

@@ -42,4 +42,32 @@ spec:
         - {port: 15050, protocol: TCP}
         {{- end }}
 {{- end }}
+---
+# It selects no pod while the cluster proxy is off.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: isthmus-cluster-proxy
+  namespace: {{ include "isthmus.namespace" . }}
+  labels:
+    {{- include "isthmus.labels" (dict "root" . "component" "cluster-proxy") | nindent 4 }}
+spec:
+  podSelector:
+    matchLabels:
+      {{- include "isthmus.selector" (dict "component" "cluster-proxy") | nindent 6 }}
+  policyTypes: [Ingress]
+  ingress:
+    # Any pod calls imports at these ranges.
+    - ports:
+        - {port: 15020, protocol: TCP}
+        - {port: 15021, protocol: TCP}
+        - {port: 16000, endPort: 32767, protocol: TCP}
+        - {port: 16000, endPort: 32767, protocol: UDP}
+    # Gateways pass on the connections of other clusters to exported pods without a sidecar.
+    - from:
+        - podSelector:
+            matchLabels:
+              {{- include "isthmus.selector" (dict "component" "gateway") | nindent 14 }}
+      ports:
+        - {port: 15445, protocol: TCP}
 {{- end }}

@@ -97,6 +97,10 @@ rules:
   - apiGroups: [multicluster.x-k8s.io]
     resources: [serviceimports]
     verbs: [list, create, patch, delete]
+  # The EndpointSlices of these ServiceImports. The admission policy isthmus-endpointslices allows no others.
+  - apiGroups: [discovery.k8s.io]
+    resources: [endpointslices]
+    verbs: [create, patch, delete]
   # The Gateway API: its objects, their status, the class of the mesh, and the proxies of each Gateway.
   - apiGroups: [gateway.networking.k8s.io]
     resources: [gatewayclasses, gateways, httproutes, grpcroutes, tlsroutes, tcproutes, backendtlspolicies, referencegrants]
@@ -175,6 +179,10 @@ rules:
     resources: [secrets]
     resourceNames: [cacerts]
     verbs: [get]
+  # The Services through which pods reach the cluster proxy. After it is turned off, control still has to delete them.
+  - apiGroups: [""]
+    resources: [services]
+    verbs: [list, create, patch, delete]
   # The Lease of the leader. Here too, one of two concurrent creates must fail.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]

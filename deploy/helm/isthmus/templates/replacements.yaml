@@ -1,7 +1,7 @@
 {{- /*
-Kubernetes changes neither the class of a load balancer nor the volume claims of a StatefulSet. If a value changes one, the upgrade
-has to delete the object first, and Helm deletes only hooks. So each such object gets an empty hook of its own name: Helm deletes
-the object to make room for the hook, deletes the hook, and then creates the object as the values say.
+Kubernetes does not change the address of a Service, the class of a load balancer or the volume claims of a StatefulSet. If a value
+changes one, the upgrade has to delete the object first, and Helm deletes only hooks. So each such object gets an empty hook of its
+own name: Helm deletes the object to make room for the hook, deletes the hook, and then creates the object as the values say.
 */ -}}
 {{- define "isthmus.removal" }}
 ---
@@ -23,6 +23,14 @@ spec: {{ toJson .spec }}
 {{- range list "gateway-services" "ingress" "federation" }}
 {{- range include (printf "%s/%s.yaml" $.Template.BasePath .) $ | splitList "\n---\n" }}
 {{- $objects = append $objects (fromYaml .) }}
+{{- end }}
+{{- end }}
+
+{{- with $address := dig "dns" "clusterIP" "" .Values.AsMap }}
+{{- with $old := lookup "v1" "Service" $namespace "isthmus-dns" }}
+{{- if ne $old.spec.clusterIP $address }}
+{{- include "isthmus.removal" (dict "object" $old "order" 0 "spec" (dict "clusterIP" "None")) }}
+{{- end }}
 {{- end }}
 {{- end }}
 

@@ -5,7 +5,7 @@ use isthmus_inject::Values;
 use isthmus_kubernetes::kubectl::reference::Reference;
 use serde_json::Value;
 
-use super::Collector;
+use super::{Collector, mcs_version};
 use crate::kubernetes::{
     check::{
         admission::Admission,
@@ -62,22 +62,13 @@ pub(super) async fn collect(
             environment.other_policies.extend(collector.list(version, kind, None, "").await.unwrap_or_default());
         }
     }
-    if let Some(version) = export_version(prerequisites) {
+    if let Some(version) = mcs_version(prerequisites, "serviceexports") {
         environment.exports = collector.list(&version, "ServiceExport", None, "").await.unwrap_or_default();
     }
     if environment.injector.webhooks.is_some() {
         environment.admission.tests = test_pod::run(collector.objects, &test_pods(&environment, pods)).await;
     }
     Ok(environment)
-}
-
-/// Returns the API version in which ServiceExports are served, which depends on who has installed their CRD.
-fn export_version(prerequisites: &Prerequisites) -> Option<String> {
-    let mut crds = prerequisites.crds.iter().flatten();
-    let crd = crds.find(|crd| text_at(crd, "/metadata/name") == "serviceexports.multicluster.x-k8s.io")?;
-    let versions = crd.pointer("/spec/versions")?.as_array()?;
-    let served = versions.iter().find(|version| version.get("served") == Some(&Value::Bool(true)))?;
-    Some(format!("multicluster.x-k8s.io/{}", text_at(served, "/name")))
 }
 
 /// Returns a pod for each namespace with sidecars. If there is none, one pod elsewhere still tests the webhook.

@@ -4,12 +4,17 @@
 
 use serde_json::{Value, json};
 
-use super::all;
+use super::{all, enabled_proxy};
 
-const ROLES: [(&str, &str); 3] = [("Deployment", "control"), ("StatefulSet", "federation"), ("Deployment", "gateway")];
+const ROLES: [(&str, &str); 4] = [
+    ("Deployment", "cluster-proxy"),
+    ("Deployment", "control"),
+    ("StatefulSet", "federation"),
+    ("Deployment", "gateway"),
+];
 
 fn document(kind: &str, name: &str) -> Value {
-    let objects = all().unwrap();
+    let objects = [all().unwrap(), enabled_proxy("clusterProxy.enabled").unwrap()].concat();
     let found = objects.iter().find(|object| object.matches(kind, name));
     found.unwrap_or_else(|| panic!("the base manifests have no {kind} {name}")).document.clone()
 }
@@ -29,7 +34,7 @@ fn roles() -> Vec<(&'static str, Value, Value, Value)> {
 
 #[test]
 fn pods_meet_the_restricted_standard_with_read_only_root_filesystems() {
-    const VOLUMES: [&str; 5] = ["configMap", "emptyDir", "projected", "secret", "persistentVolumeClaim"];
+    const VOLUMES: [&str; 6] = ["configMap", "downwardAPI", "emptyDir", "projected", "secret", "persistentVolumeClaim"];
     for (role, _, pod, container) in roles() {
         for namespace in ["hostNetwork", "hostPID", "hostIPC"] {
             assert_eq!(pod.get(namespace), None, "{role}");

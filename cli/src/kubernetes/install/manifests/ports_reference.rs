@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::{Manifest, all, network_policies};
+use super::{Manifest, all, enabled_proxy, network_policies};
 
 const REFERENCE: &str = include_str!("../../../../../docs/reference/ports.md");
 
@@ -19,22 +19,27 @@ fn documented(component: &str) -> BTreeSet<String> {
 
 fn port_set(ports: &Value, number: &str) -> BTreeSet<String> {
     let protocol = |port: &Value| port["protocol"].as_str().unwrap_or("TCP").to_lowercase();
-    ports.as_array().into_iter().flatten().map(|port| format!("{}/{}", port[number], protocol(port))).collect()
+    let end = |port: &Value| port.get("endPort").map(|end| format!("-{end}")).unwrap_or_default();
+    let text = |port: &Value| format!("{}{}/{}", port[number], end(port), protocol(port));
+    ports.as_array().into_iter().flatten().map(text).collect()
 }
 
 fn workloads() -> Vec<(String, Value)> {
     let is_workload = |object: &Manifest| ["Deployment", "StatefulSet"].contains(&object.reference.kind.kind.as_str());
-    let workloads = all().unwrap().into_iter().filter(is_workload);
+    let workloads =
+        all().unwrap().into_iter().chain(enabled_proxy("clusterProxy.enabled").unwrap()).filter(is_workload);
     workloads.map(|object| (object.reference.name.replace("isthmus-", ""), object.document)).collect()
 }
 
 #[test]
 fn containers_have_the_documented_ports() {
     let workloads = workloads();
-    assert_eq!(workloads.len(), 3);
+    assert_eq!(workloads.len(), 4);
     for (component, document) in workloads {
         let container = &document["spec"]["template"]["spec"]["containers"][0];
-        assert_eq!(port_set(&container["ports"], "containerPort"), documented(&component), "{component}");
+        // A container cannot declare a range.
+        let single_ports = documented(&component).into_iter().filter(|port| !port.contains('-'));
+        assert_eq!(port_set(&container["ports"], "containerPort"), BTreeSet::from_iter(single_ports), "{component}");
         for probe in ["startupProbe", "livenessProbe", "readinessProbe"] {
             let port = &container[probe]["httpGet"]["port"];
             let ports = container["ports"].as_array().unwrap();
@@ -47,7 +52,7 @@ fn containers_have_the_documented_ports() {
 #[test]
 fn network_policies_allow_the_documented_ports() {
     let policies = network_policies().unwrap();
-    assert_eq!(policies.len(), 3);
+    assert_eq!(policies.len(), 4);
     for policy in policies {
         let component = policy.reference.name.replace("isthmus-", "");
         let rules = policy.document["spec"]["ingress"].as_array().unwrap().clone();

@@ -9,7 +9,7 @@ use super::*;
 use crate::settings;
 
 /// Settings that are tested together. Each setting is in at least one case.
-const CASES: [&[&str]; 14] = [
+const CASES: [&[&str]; 17] = [
     &[],
     &[
         "cluster.region=r1",
@@ -133,9 +133,20 @@ const CASES: [&[&str]; 14] = [
     ],
     &["injection.istioLabels=false", "injection.policy=enabled", "validation.enabled=false", "crds.enabled=false"],
     &["injection.revision=canary", "injection.policy=enabled", "injection.enabled=true"],
+    &["dns.coredns.enabled=true", "dns.clusterIP=10.96.0.53", "dashboard.https=false", "rbac.requireLogin=true"],
+    &[
+        "dns.coredns.enabled=true",
+        "dns.coredns.namespace=dns",
+        "dns.coredns.configMap=coredns-custom",
+        "dns.coredns.key=isthmus.server",
+        "clusterProxy.enabled=true",
+        "clusterProxy.maxServices=50",
+        "injection.proxy.istioNames=true",
+    ],
+    &["dns.coredns.key=isthmus.server", "clusterProxy.maxServices=50", "clusterProxy.replicas=3"],
 ];
 
-/// Settings of both the ingress and the egress gateway.
+/// Settings of the ingress and the egress gateway. The cluster proxy has them too, except those of the Service.
 const PROXY_SETTINGS: [&str; 11] = [
     "enabled=true",
     "replicas=3",
@@ -160,12 +171,14 @@ const INGRESS_SERVICE: [&str; 6] = [
 
 fn cases() -> Vec<Vec<Setting>> {
     let parse = |case: &[&str]| case.iter().map(|text| text.parse().unwrap()).collect::<Vec<Setting>>();
-    let of_proxy = |role| {
-        let own = PROXY_SETTINGS.map(|text| format!("{role}.{text}").parse().unwrap());
-        [own.into(), parse(&INGRESS_SERVICE), parse(CASES[1])].concat()
+    let of_proxy = |role: &str| {
+        let texts = PROXY_SETTINGS.iter().filter(|text| role != "clusterProxy" || !text.starts_with("service."));
+        let own = texts.map(|text| format!("{role}.{text}").parse().unwrap());
+        [own.collect(), parse(&INGRESS_SERVICE), parse(CASES[1])].concat()
     };
     let under_istio_names = |role| [of_proxy(role), parse(&[r#"meshConfig={"istioGatewayNames": true}"#])].concat();
-    let of_proxies = ["ingress", "egress"].into_iter().flat_map(|role| [of_proxy(role), under_istio_names(role)]);
+    let of_proxies =
+        ["ingress", "egress", "clusterProxy"].into_iter().flat_map(|role| [of_proxy(role), under_istio_names(role)]);
     let of_type = |kind: &str| parse(&[&INGRESS_SERVICE[1..], &["ingress.enabled=true", kind]].concat());
     let types = ["ingress.service.type=LoadBalancer", "ingress.service.type=ClusterIP"].map(of_type);
     CASES.map(parse).into_iter().chain(of_proxies).chain(types).collect()
@@ -205,7 +218,9 @@ fn helm_manifests(settings: &[Setting]) -> BTreeMap<String, Value> {
     let output = command.output().unwrap();
     assert!(output.status.success(), "{settings:?}: {}", String::from_utf8_lossy(&output.stderr));
     let documents: Vec<Value> = parse_yaml(&String::from_utf8(output.stdout).unwrap());
-    let is_compared = |document: &Value| !document.is_null() && document["kind"] != "Namespace";
+    // `isthmus uninstall` does the work of the hooks itself.
+    let is_hook = |document: &Value| document["metadata"]["annotations"].get("helm.sh/hook").is_some();
+    let is_compared = |document: &Value| !document.is_null() && document["kind"] != "Namespace" && !is_hook(document);
     documents.into_iter().filter(is_compared).map(without_installer_metadata).collect()
 }
 

@@ -3,17 +3,7 @@
 use anyhow::Result;
 use serde_json::json;
 
-use super::{Manifest, Setting, entry_at, find_mut, is_workload, merge, roles, set_at};
-use crate::kubernetes::install::manifests;
-
-/// Adds those that are enabled, so that the settings of all components apply to them too.
-pub(super) fn add(objects: &mut Vec<Manifest>, settings: &[Setting]) -> Result<()> {
-    for setting in settings.iter().filter(|setting| setting.value == "true") {
-        let position = objects.iter().rposition(is_workload).map_or(0, |last| last + 1);
-        objects.splice(position..position, manifests::enabled_gateway(&setting.key)?);
-    }
-    Ok(())
-}
+use super::{Manifest, Setting, entry_at, find_mut, merge, roles, set_at};
 
 /// Changes one of both. As in the chart, a setting has no effect while it is not enabled.
 pub(super) fn set(objects: &mut Vec<Manifest>, role: &str, field: &str, setting: &Setting) -> Result<()> {

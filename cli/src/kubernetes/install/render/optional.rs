@@ -1,9 +1,9 @@
-//! Pure: adds or removes optional objects: CRDs, webhooks, aggregated ClusterRoles and NetworkPolicies.
+//! Pure: adds or removes optional objects: proxies, CRDs, webhooks, aggregated ClusterRoles and NetworkPolicies.
 
 use anyhow::Result;
 use serde_json::json;
 
-use super::{array_items_mut, is_workload, replace_in_config, set_at};
+use super::{Setting, array_items_mut, is_workload, replace_in_config, set_at};
 use crate::kubernetes::install::manifests::{self, Manifest};
 
 /// The API group of the MCS CRDs.
@@ -12,17 +12,27 @@ const MCS_GROUP: &str = "multicluster.x-k8s.io";
 pub(super) const INJECTION_WEBHOOK: (&str, &str) = ("MutatingWebhookConfiguration", "isthmus-injection");
 /// The configuration of the validation webhooks.
 const VALIDATION_WEBHOOK: (&str, &str) = ("ValidatingWebhookConfiguration", "isthmus-validation");
-/// The kinds of admission policies, which need the CRDs.
-const ADMISSION_POLICY_KINDS: [&str; 2] = ["ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding"];
+/// The name of the admission policy that needs the CRDs, and of its binding.
+const FAILOVER_ADMISSION_POLICY: &str = "isthmus-failoverpolicies";
 /// The ClusterRoles that add permissions for the mesh's objects to `view`, `edit` and `admin` of Kubernetes.
 const AGGREGATED_ROLES: [&str; 2] = ["isthmus-view", "isthmus-edit"];
+
+/// Adds the ingress, the egress gateway and the cluster proxy if they are enabled, so that the settings of all components
+/// apply to them too.
+pub(super) fn add_proxies(objects: &mut Vec<Manifest>, settings: &[Setting]) -> Result<()> {
+    for setting in settings.iter().filter(|setting| setting.value == "true") {
+        let position = objects.iter().rposition(is_workload).map_or(0, |last| last + 1);
+        objects.splice(position..position, manifests::enabled_proxy(&setting.key)?);
+    }
+    Ok(())
+}
 
 /// Removes the CRDs of Isthmus and MCS, if they are installed separately.
 pub(super) fn remove_crds(objects: &mut Vec<Manifest>) -> Result<()> {
     let is_istio = |object: &Manifest| object.reference.name.ends_with(".istio.io");
     objects.retain(|object| {
         let kind = object.reference.kind.kind.as_str();
-        !ADMISSION_POLICY_KINDS.contains(&kind) && (kind != manifests::CRD_KIND || is_istio(object))
+        object.reference.name != FAILOVER_ADMISSION_POLICY && (kind != manifests::CRD_KIND || is_istio(object))
     });
     Ok(())
 }

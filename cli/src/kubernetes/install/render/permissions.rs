@@ -14,7 +14,7 @@ const CONTROL: &str = "isthmus-control";
 /// The start of the section `kubernetes` in `control.yaml`.
 const SECTION: &str = "kubernetes: {namespace: isthmus-system";
 
-/// Applies the settings. It comes after all others, which look for the unchanged line of [`SECTION`].
+/// Applies the settings. It comes after those that look for the unchanged line of [`SECTION`].
 pub(super) fn set(objects: &mut Vec<Manifest>, settings: &[Setting]) -> Result<()> {
     for setting in settings.iter().filter(|setting| setting.value != "*") {
         let namespaces = BTreeSet::from_iter(setting.items());
@@ -31,9 +31,14 @@ pub(super) fn set(objects: &mut Vec<Manifest>, settings: &[Setting]) -> Result<(
             "rbac.requireLogin" if setting.value == "true" => "require_login: true".to_owned(),
             _ => continue,
         };
-        replace_in_config(objects, SECTION, &format!("{SECTION}, {field}"))?;
+        add_to_section(objects, &field)?;
     }
     Ok(())
+}
+
+/// Adds a field to the section `kubernetes` of control's configuration.
+pub(super) fn add_to_section(objects: &mut [Manifest], field: &str) -> Result<()> {
+    replace_in_config(objects, SECTION, &format!("{SECTION}, {field}"))
 }
 
 /// Moves the rules that name one of the resources into a ClusterRole of their own, and binds it in each namespace.

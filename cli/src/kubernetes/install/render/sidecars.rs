@@ -28,7 +28,7 @@ pub(super) fn set(objects: &mut [Manifest], field: &str, setting: &Setting) -> R
         }
         Some((proxy, switch)) => {
             if (switch, value) == ("istioNames", "true") {
-                rename_gateway_containers(objects)?;
+                rename_proxy_containers(objects)?;
             }
             edit_line(objects, proxy, |object| set_at(object, &[switch], json!(value == "true")))
         }
@@ -36,9 +36,9 @@ pub(super) fn set(objects: &mut [Manifest], field: &str, setting: &Setting) -> R
     }
 }
 
-/// Gives the containers of the ingress and the egress gateway the name of Istio's, if they are installed.
-fn rename_gateway_containers(objects: &mut [Manifest]) -> Result<()> {
-    for name in ["isthmus-ingress", "isthmus-egress"] {
+/// Gives the containers of the ingress, the egress gateway and the cluster proxy the name of Istio's, if they are installed.
+fn rename_proxy_containers(objects: &mut [Manifest]) -> Result<()> {
+    for name in ["isthmus-ingress", "isthmus-egress", "isthmus-cluster-proxy"] {
         let Ok(Manifest { document, .. }) = find_mut(objects, "Deployment", name) else { continue };
         for container in array_items_mut(document, "/spec/template/spec/containers") {
             set_at(container, &["name"], json!(ISTIO_PROXY_CONTAINER))?;

@@ -1,0 +1,162 @@
+# Written by deploy/render from the chart deploy/helm/isthmus. Edit that.
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: isthmus-cluster-proxy
+  namespace: isthmus-system
+  labels:
+    app.kubernetes.io/name: isthmus
+    app.kubernetes.io/component: cluster-proxy
+    app.kubernetes.io/part-of: isthmus
+    app.kubernetes.io/version: "0.3.0"
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: isthmus
+      app.kubernetes.io/component: cluster-proxy
+---
+# spiffe://<cluster>.<mesh>/ns/isthmus-system/sa/cluster-proxy
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: cluster-proxy
+  namespace: isthmus-system
+  labels:
+    app.kubernetes.io/name: isthmus
+    app.kubernetes.io/component: cluster-proxy
+    app.kubernetes.io/part-of: isthmus
+    app.kubernetes.io/version: "0.3.0"
+automountServiceAccountToken: false
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: isthmus-cluster-proxy
+  namespace: isthmus-system
+  labels:
+    app.kubernetes.io/name: isthmus
+    app.kubernetes.io/component: cluster-proxy
+    app.kubernetes.io/part-of: isthmus
+    app.kubernetes.io/version: "0.3.0"
+spec:
+  replicas: 2
+  strategy:
+    type: RollingUpdate
+    rollingUpdate: {maxSurge: 1, maxUnavailable: 0}
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: isthmus
+      app.kubernetes.io/component: cluster-proxy
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: isthmus
+        app.kubernetes.io/component: cluster-proxy
+        app.kubernetes.io/part-of: isthmus
+        app.kubernetes.io/version: "0.3.0"
+        # These pods get no sidecar, neither of Isthmus nor of Istio.
+        sidecar.istio.io/inject: "false"
+      annotations:
+        isthmus.dev/configuration: "b7e8a05d12c37d35"
+        prometheus.io/scrape: "true"
+        prometheus.io/port: "15020"
+        prometheus.io/path: /metrics
+    spec:
+      serviceAccountName: cluster-proxy
+      # 5 s before the drain, 25 s for it, and 5 s to close what is left.
+      terminationGracePeriodSeconds: 35
+      # Only control has a token for the API server.
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 1337
+        runAsGroup: 1337
+        fsGroup: 1337
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: isthmus
+              app.kubernetes.io/component: cluster-proxy
+          # During an upgrade only pods of the same release are counted.
+          matchLabelKeys: [pod-template-hash]
+        - topologyKey: kubernetes.io/hostname
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: isthmus
+              app.kubernetes.io/component: cluster-proxy
+          # During an upgrade only pods of the same release are counted.
+          matchLabelKeys: [pod-template-hash]
+      containers:
+        - name: cluster-proxy
+          image: "localhost/isthmus:0.3.0"
+          imagePullPolicy: IfNotPresent
+          args: [proxy, --pod]
+          env:
+            - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+            - {name: ISTHMUS_MESH, valueFrom: {configMapKeyRef: {name: isthmus, key: mesh}}}
+            - {name: ISTHMUS_CLUSTER, valueFrom: {configMapKeyRef: {name: isthmus, key: cluster}}}
+            - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+            - {name: SERVICE_ACCOUNT, valueFrom: {fieldRef: {fieldPath: spec.serviceAccountName}}}
+            - {name: ISTHMUS_TRUST_DOMAIN, value: "$(ISTHMUS_CLUSTER).$(ISTHMUS_MESH)"}
+            - {name: ISTHMUS_CONTROL, value: "isthmus-control.isthmus-system.svc:15012"}
+            - {name: ISTHMUS_CLUSTER_PROXY, value: "true"}
+            - {name: ISTHMUS_WORKLOAD, value: isthmus-cluster-proxy}
+            - {name: ISTHMUS_LOG, value: "info"}
+            - {name: ISTHMUS_REGION, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/region']"}}}
+            - {name: ISTHMUS_ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          resources:
+            limits:
+              memory: 1Gi
+            requests:
+              cpu: 100m
+              memory: 64Mi
+          # Any response is enough: a restart does not help a process that waits for something.
+          startupProbe: {httpGet: {path: /healthz, port: health}, periodSeconds: 1, failureThreshold: 60}
+          livenessProbe: {httpGet: {path: /healthz, port: health}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
+          readinessProbe: {httpGet: {path: /healthz/ready, port: health}, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 3}
+          # Nodes and gateways go on sending connections until they learn that the pod ends.
+          lifecycle: {preStop: {sleep: {seconds: 5}}}
+          # It also listens on one port from 16000 to 32767 for each port of an import.
+          ports:
+            - {name: metrics, containerPort: 15020, protocol: TCP}
+            - {name: health, containerPort: 15021, protocol: TCP}
+            - {name: tcp-exports, containerPort: 15445, protocol: TCP}
+          volumeMounts:
+            - {name: pod, mountPath: /var/run/isthmus/pod, readOnly: true}
+            - {name: state, mountPath: /var/lib/isthmus}
+            - {name: isthmus-token, mountPath: /var/run/secrets/isthmus, readOnly: true}
+            - {name: isthmus-roots, mountPath: /var/run/isthmus/roots, readOnly: true}
+      volumes:
+        - name: pod
+          downwardAPI:
+            items:
+              - {path: labels, fieldRef: {fieldPath: metadata.labels}}
+              - {path: annotations, fieldRef: {fieldPath: metadata.annotations}}
+        # The last valid configuration may have private keys, so it stays off the node's disk.
+        - name: state
+          emptyDir: {medium: Memory}
+        - name: isthmus-token
+          projected:
+            # 0440 in decimal, which all YAML parsers read alike.
+            defaultMode: 288
+            sources:
+              - serviceAccountToken: {audience: isthmus.dev, path: token, expirationSeconds: 3600}
+        # Control creates it. The pod waits until then.
+        - name: isthmus-roots
+          configMap: {name: isthmus-roots}
