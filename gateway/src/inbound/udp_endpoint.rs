@@ -5,16 +5,18 @@
 
 use std::{
     collections::BTreeSet,
-    io,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
+    io::{self, Read},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     time::Duration,
 };
 
 use bytes::Bytes;
 use isthmus_core::name::{EndpointId, ServiceName};
 use isthmus_wire::tunnel::{Accept, Reason, Refuse};
+use socket2::SockRef;
 use tokio::{
-    io::{Interest, unix::AsyncFd},
+    io::Interest,
+    net::UdpSocket,
     sync::watch,
     time::{Instant, sleep_until},
 };
@@ -71,7 +73,7 @@ struct Selected {
 
 struct Connected {
     endpoint: Selected,
-    socket: AsyncFd<UdpSocket>,
+    socket: UdpSocket,
 }
 
 impl UdpEndpoint {
@@ -204,18 +206,19 @@ impl Connected {
     fn open(context: &Context, endpoint: Selected, payloads: &[Bytes]) -> io::Result<Self> {
         let any: IpAddr =
             if endpoint.address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-        let socket = UdpSocket::bind((any, 0))?;
+        let socket = std::net::UdpSocket::bind((any, 0))?;
         socket.set_nonblocking(true)?;
         socket.connect(endpoint.address)?;
-        let connected = Self { endpoint, socket: AsyncFd::new(socket)? };
+        let connected = Self { endpoint, socket: UdpSocket::from_std(socket)? };
         payloads.iter().try_for_each(|payload| connected.send(context, payload))?;
         // The error of an endpoint on this machine is here already. A refusal then lets the proxy try another cluster.
-        connected.socket.get_ref().take_error()?.filter(is_unreachable).map_or(Ok(connected), Err)
+        connected.socket.take_error()?.filter(is_unreachable).map_or(Ok(connected), Err)
     }
 
     /// Sends a payload, or drops it. It fails only if the endpoint is unreachable.
     fn send(&self, context: &Context, payload: &[u8]) -> io::Result<()> {
-        match self.socket.get_ref().send(payload) {
+        // tokio's `try_send` would refuse until its driver has seen that the new socket is writable.
+        match SockRef::from(&self.socket).send(payload) {
             Ok(_) => {}
             Err(error) if is_unreachable(&error) => return Err(error),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => context.metrics.udp.count_dropped("socket_full"),
@@ -225,7 +228,8 @@ impl Connected {
     }
 
     async fn receive(&self) -> io::Result<Bytes> {
-        let read = |socket: &UdpSocket| buffer::read_with(|scratch| socket.recv(scratch));
+        // tokio's `recv` would need a buffer of 64 KiB for as long as the flow waits.
+        let read = || buffer::read_with(|scratch| (&*SockRef::from(&self.socket)).read(scratch));
         self.socket.async_io(Interest::READABLE | Interest::ERROR, read).await
     }
 }
