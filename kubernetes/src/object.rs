@@ -112,7 +112,7 @@ fn to_document(kind: Kind, key: &NamespacedName, object: DynamicObject) -> Resul
     }
     metadata.insert("labels".into(), json!(labels));
     metadata.insert("annotations".into(), json!(annotations));
-    if kind == Kind::Ingress || kind.crd_name().is_some() && !matches!(kind, Kind::ServiceExport | Kind::MeshCluster) {
+    if kind == Kind::Ingress || kind.crd_name().is_some() && kind != Kind::MeshCluster {
         // The age decides between objects that conflict.
         metadata.insert("creationTimestamp".into(), json!(object.metadata.creation_timestamp));
     }
@@ -121,10 +121,10 @@ fn to_document(kind: Kind, key: &NamespacedName, object: DynamicObject) -> Resul
     serde_json::to_string_pretty(&fields)
 }
 
-/// Keeps the addresses and conditions of a slice's endpoints; zone and node come from the pods.
+/// Keeps the addresses, conditions and hostnames of a slice's endpoints; zone and node come from the pods.
 fn retain_addresses(endpoints: &mut Value) {
     for endpoint in endpoints.as_array_mut().into_iter().flatten().filter_map(Value::as_object_mut) {
-        endpoint.retain(|field, _| field == "addresses" || field == "conditions");
+        endpoint.retain(|field, _| matches!(field.as_str(), "addresses" | "conditions" | "hostname"));
     }
 }
 
@@ -182,11 +182,12 @@ mod tests {
     }
 
     #[test]
-    fn only_addresses_conditions_and_ports_of_a_slice_are_kept() {
+    fn only_addresses_conditions_hostnames_and_ports_of_a_slice_are_kept() {
         let slice = |time: &str, node: &str| {
             let labels = json!({slice::SERVICE_NAME_LABEL: "db", "of": node});
             let annotations = json!({"endpoints.kubernetes.io/last-change-trigger-time": time});
-            let endpoint = json!({"addresses": ["10.0.0.1"], "conditions": {"ready": true}, "nodeName": node});
+            let endpoint = json!({"addresses": ["10.0.0.1"], "conditions": {"ready": true}, "nodeName": node,
+                "hostname": "db-0"});
             let metadata = json!({"name": "db-1", "namespace": "shop", "labels": labels, "annotations": annotations});
             let ports = json!([{"name": "sql", "port": 5432}]);
             json!({"metadata": metadata, "addressType": "IPv4", "endpoints": [endpoint], "ports": ports})
@@ -197,7 +198,17 @@ mod tests {
         let object = isthmus_config::resource::parse_documents("f", &text).remove(0).unwrap();
         let isthmus_config::resource::Body::EndpointSlice(read) = object.body else { panic!() };
         assert_eq!(read.service.as_deref(), Some("db"));
+        assert_eq!(read.endpoints[0].hostname.as_deref(), Some("db-0"));
         assert_eq!((read.endpoints[0].conditions.ready, read.ports[0].port), (Some(true), Some(5432)));
+    }
+
+    #[test]
+    fn the_creation_time_of_an_export_is_kept() {
+        let export = json!({"apiVersion": "multicluster.x-k8s.io/v1alpha1", "kind": "ServiceExport",
+            "metadata": {"name": "e", "namespace": "n", "creationTimestamp": "2026-01-02T03:04:05Z"}});
+        let ObjectContent::Document(text) = parse(Kind::ServiceExport, export).content else { panic!() };
+        let object = isthmus_config::resource::parse_documents("f", &text).remove(0).unwrap();
+        assert_eq!(object.metadata.created_ms, Some(1_767_323_045_000));
     }
 
     #[test]
@@ -207,6 +218,18 @@ mod tests {
         let ObjectContent::Document(text) = parse(Kind::FailoverPolicy, policy).content else { panic!() };
         let object = isthmus_config::resource::parse_documents("f", &text).remove(0).unwrap();
         assert_eq!(object.metadata.created_ms, Some(1_767_323_045_000));
+    }
+
+    #[test]
+    fn an_export_keeps_its_age_and_what_it_exports() {
+        let export = json!({"apiVersion": "multicluster.x-k8s.io/v1beta1", "kind": "ServiceExport",
+            "metadata": {"name": "a", "namespace": "n", "creationTimestamp": "2026-01-02T03:04:05Z"},
+            "spec": {"exportedLabels": {"team": "shop"}}});
+        let ObjectContent::Document(text) = parse(Kind::ServiceExport, export).content else { panic!() };
+        let object = isthmus_config::resource::parse_documents("f", &text).remove(0).unwrap();
+        assert_eq!(object.metadata.created_ms, Some(1_767_323_045_000));
+        let isthmus_config::resource::Body::ServiceExport(spec) = object.body else { panic!() };
+        assert_eq!(spec.exported_labels["team"], "shop");
     }
 
     #[test]
