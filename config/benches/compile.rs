@@ -11,7 +11,7 @@ use std::{
 };
 
 use isthmus_config::{
-    compile::{Compilation, Files, Inputs, LocalCluster, RemoteInput, Workload},
+    compile::{Compilation, Files, Inputs, LocalCluster, RemoteInput, Workload, WorkloadSet},
     resource::parse_documents,
 };
 use isthmus_core::{
@@ -28,7 +28,7 @@ const PER_NAMESPACE: usize = 100;
 struct Cluster {
     local: LocalCluster,
     files: Arc<Files>,
-    workloads: Vec<Arc<Workload>>,
+    workloads: WorkloadSet,
     remote: BTreeMap<ClusterName, RemoteInput>,
     compilation: Compilation,
 }
@@ -101,6 +101,7 @@ impl Cluster {
             now_ms: u64::try_from(now.as_millis()).unwrap_or_default(),
             operators: &[],
             first_seen_ms: &BTreeMap::new(),
+            exports_first_seen_ms: &BTreeMap::new(),
             pins: &BTreeMap::new(),
         });
         started.elapsed()
@@ -132,6 +133,7 @@ fn workload(cluster: &str, index: usize, state: EndpointState) -> Arc<Workload> 
         ports: BTreeMap::new(),
         sidecar: Default::default(),
         captured_ports: None,
+        pod: None,
     })
 }
 
@@ -145,7 +147,7 @@ fn local_changes(services: usize) -> [Duration; 3] {
     let first = cluster.compile();
     let edit = cluster.mean(|cluster, round| cluster.write_service(round, 1000 + round));
     let state =
-        cluster.mean(|cluster, round| cluster.workloads[round] = workload("east", round, EndpointState::Draining));
+        cluster.mean(|cluster, round| cluster.workloads.insert(workload("east", round, EndpointState::Draining)));
     [first, edit, state]
 }
 

@@ -60,6 +60,7 @@ pub use self::{
     inputs::{
         Inputs, LocalCluster, PodDetails, RemoteInput, SidecarState, Workload,
         address_indexes::{AddressIndexes, REUSE_AFTER},
+        workload_set::{WorkloadKey, WorkloadSet},
     },
     service_import::{ExportingCluster, Imports, ServiceImport},
     statements::MAX_GROUPS,

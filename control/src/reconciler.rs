@@ -15,6 +15,7 @@ mod compilation;
 pub mod compiler;
 mod dispatch;
 mod finding_log;
+mod first_seen;
 pub mod gauges;
 mod handle;
 mod input;
@@ -53,6 +54,7 @@ pub use self::{
 };
 use self::{
     compiler::{Compiled, Compiler, Contents},
+    first_seen::FirstSeen,
     snapshot_cache::{Snapshot, SnapshotCache},
 };
 use crate::{
@@ -117,6 +119,7 @@ pub struct Reconciler {
     replicated: bool,
     /// True after a start without saved state, until the state of another replica arrived.
     awaits_peer_state: bool,
+    first_seen: FirstSeen,
     compiler: Compiler,
     compiled: Arc<Compiled>,
     address_indexes: AddressIndexes,
@@ -154,6 +157,7 @@ impl Reconciler {
         let failover: Option<failover::SavedFailover> =
             disk::load_versioned(state_files.failover.path(), persist::DISK_VERSION)?;
         let known_addresses = disk::load_versioned(state_files.known_addresses.path(), persist::DISK_VERSION)?;
+        let export_times = disk::load_versioned(state_files.export_times.path(), persist::DISK_VERSION)?;
         Ok(Self {
             known_addresses: KnownAddresses::from_saved(known_addresses.unwrap_or_default()),
             replicated: false,
@@ -172,6 +176,7 @@ impl Reconciler {
             remote_clusters: None,
             registry: Registry::from_saved(registrations, 0),
             clients: Clients::default(),
+            first_seen: FirstSeen::from_saved(export_times.unwrap_or_default()),
             compiler: Compiler::default(),
             compiled: Arc::default(),
             address_indexes,
@@ -215,7 +220,7 @@ impl Reconciler {
                 }
             }
         }
-        self.persist();
+        self.persist_before_stop();
         self.state_files.attempted().await;
     }
 

@@ -4,15 +4,21 @@
 //! No workload can register for another namespace, or under a name that another workload has. An endpoint whose feed is
 //! disconnected becomes *unknown* after [`UNKNOWN_AFTER`] and is still used. After a restart, control starts with the
 //! saved registrations, so that nothing changes. The time is an argument, in milliseconds of any monotonic clock.
+//!
+//! No step passes over the connected workloads: a registration or a disconnect touches its own entry, and a tick the
+//! disconnected ones.
 
 pub mod pods;
 mod registration;
 pub mod unregistered;
 pub mod workloads;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    sync::Arc,
+};
 
-use isthmus_core::{model::EndpointState, name::EndpointId};
+use isthmus_core::{model::EndpointState, name::EndpointId, persistent_map::PersistentMap};
 
 pub use self::registration::{RegisteredWorkload, RegistrationError, check};
 
@@ -22,6 +28,13 @@ pub const UNKNOWN_AFTER: u64 = 10_000;
 /// Time after which a disconnected endpoint is removed, in milliseconds: a host that does not return within a day is
 /// lost.
 pub const EXPIRE_AFTER: u64 = 24 * 3_600_000;
+
+/// The pause between two writes of the state file for each registration in it, in milliseconds. So the writes take the
+/// same share of the time in a cluster of any size. A sidecar that a crash makes control forget registers again.
+const SAVE_PAUSE_BY_WORKLOAD: u64 = 3;
+
+/// The registered workloads with their current state. Those that did not change are the same allocation.
+pub type Endpoints = PersistentMap<EndpointId, Arc<RegisteredWorkload>>;
 
 #[derive(Clone, Debug)]
 struct Entry {
@@ -36,22 +49,28 @@ struct Entry {
 #[derive(Debug, Default)]
 pub struct Registry {
     entries: BTreeMap<EndpointId, Entry>,
+    endpoints: Endpoints,
+    /// The workloads that each connected stream has registered.
+    by_stream: HashMap<u64, BTreeSet<EndpointId>>,
+    /// The workloads without a stream.
+    disconnected: BTreeSet<EndpointId>,
     changed: bool,
-    /// The time of the last tick.
-    ticked_at: u64,
+    /// The time from which the state file may be written again.
+    next_save_at: u64,
 }
 
 impl Registry {
     /// Creates the registry from saved registrations. All feeds count as disconnected since `now`.
     #[must_use]
     pub fn from_saved(saved: Vec<RegisteredWorkload>, now: u64) -> Self {
-        let entries = saved
-            .into_iter()
-            .map(|workload| {
-                (workload.workload.clone(), Entry { workload: Arc::new(workload), stream: None, disconnected_at: now })
-            })
-            .collect();
-        Self { entries, changed: true, ticked_at: now }
+        let mut registry = Self { changed: true, ..Self::default() };
+        for workload in saved.into_iter().map(Arc::new) {
+            let id = workload.workload.clone();
+            registry.disconnected.insert(id.clone());
+            registry.endpoints.insert(id.clone(), Arc::clone(&workload));
+            registry.entries.insert(id, Entry { workload, stream: None, disconnected_at: now });
+        }
+        registry
     }
 
     /// Adds or replaces the registration of a stream. Returns true if this changes an endpoint: a sidecar that comes back
@@ -60,8 +79,7 @@ impl Registry {
     /// # Errors
     /// [`RegistrationError::NameTaken`] if a connected workload of another identity, or any workload of another
     /// namespace, has the name.
-    pub fn register(&mut self, stream: u64, workload: RegisteredWorkload, now: u64) -> Result<bool, RegistrationError> {
-        let mut changes_endpoint = true;
+    pub fn register(&mut self, stream: u64, workload: RegisteredWorkload) -> Result<bool, RegistrationError> {
         if let Some(entry) = self.entries.get(&workload.workload) {
             let has_same_identity = entry.workload.identity == workload.identity;
             let has_same_namespace = entry.workload.identity.namespace() == workload.identity.namespace();
@@ -72,54 +90,84 @@ impl Registry {
                     identity: workload.identity,
                 });
             }
-            changes_endpoint = *entry.workload != workload || entry.is_unknown(now);
-            self.changed |= *entry.workload != workload || entry.stream.is_none();
+            self.changed |= *entry.workload != workload;
+            if let Some(workloads) = entry.stream.and_then(|previous| self.by_stream.get_mut(&previous)) {
+                workloads.remove(&workload.workload);
+            }
         } else {
             self.changed = true;
         }
-        let key = workload.workload.clone();
-        self.entries.insert(key, Entry { workload: Arc::new(workload), stream: Some(stream), disconnected_at: 0 });
+        let id = workload.workload.clone();
+        let workload = Arc::new(workload);
+        let changes_endpoint = self.endpoints.get(&id) != Some(&workload);
+        if changes_endpoint {
+            self.endpoints.insert(id.clone(), Arc::clone(&workload));
+        }
+        self.disconnected.remove(&id);
+        self.by_stream.entry(stream).or_default().insert(id.clone());
+        self.entries.insert(id, Entry { workload, stream: Some(stream), disconnected_at: 0 });
         Ok(changes_endpoint)
     }
 
     /// Marks the workload of a closed stream as disconnected, unless it has a newer stream.
     pub fn disconnected(&mut self, stream: u64, now: u64) {
-        for entry in self.entries.values_mut().filter(|entry| entry.stream == Some(stream)) {
+        for id in self.by_stream.remove(&stream).into_iter().flatten() {
+            let Some(entry) = self.entries.get_mut(&id) else { continue };
             entry.stream = None;
             entry.disconnected_at = now;
+            self.disconnected.insert(id);
         }
     }
 
-    /// Removes workloads that drained and disconnected, and those that have been disconnected for [`EXPIRE_AFTER`].
-    /// Returns true if time has changed an endpoint since the last call.
+    /// Removes workloads that drained and disconnected, and those that have been disconnected for [`EXPIRE_AFTER`]. Ready
+    /// ones that have been disconnected for [`UNKNOWN_AFTER`] become unknown. Returns true if this changes an endpoint.
     pub fn tick(&mut self, now: u64) -> bool {
-        let before = self.entries.len();
-        self.entries.retain(|_, entry| {
+        let mut has_changed = self.remove_disconnected(|entry| {
             let disconnected_for = entry.disconnected_for(now);
             let has_left = entry.workload.state == EndpointState::Draining && disconnected_for >= UNKNOWN_AFTER;
-            !has_left && disconnected_for < EXPIRE_AFTER
+            has_left || disconnected_for >= EXPIRE_AFTER
         });
-        let (has_removed, last) = (before != self.entries.len(), std::mem::replace(&mut self.ticked_at, now));
-        self.changed |= has_removed;
-        has_removed || self.entries.values().any(|entry| entry.is_unknown(now) && !entry.is_unknown(last))
+        for id in &self.disconnected {
+            let Some(entry) = self.entries.get(id).filter(|entry| entry.is_unknown(now)) else { continue };
+            if self.endpoints.get(id).is_some_and(|endpoint| endpoint.state != EndpointState::Unknown) {
+                let unknown = RegisteredWorkload { state: EndpointState::Unknown, ..(*entry.workload).clone() };
+                self.endpoints.insert(id.clone(), Arc::new(unknown));
+                has_changed = true;
+            }
+        }
+        has_changed
     }
 
     /// Removes disconnected workloads for which `exists` returns false.
     pub fn prune(&mut self, exists: impl Fn(&RegisteredWorkload) -> bool) {
-        let before = self.entries.len();
-        self.entries.retain(|_, entry| entry.stream.is_some() || exists(&entry.workload));
-        self.changed |= before != self.entries.len();
+        self.remove_disconnected(|entry| !exists(&entry.workload));
     }
 
-    /// Returns all endpoints with their state at `now`. Ready ones that have been disconnected for [`UNKNOWN_AFTER`]
-    /// are unknown. The others are the same allocation until they register again.
+    /// Returns true if it has removed any workload.
+    fn remove_disconnected(&mut self, is_gone: impl Fn(&Entry) -> bool) -> bool {
+        let gone: Vec<_> = self.disconnected.extract_if(.., |id| self.entries.get(id).is_some_and(&is_gone)).collect();
+        for id in &gone {
+            self.entries.remove(id);
+            self.endpoints.remove(id);
+        }
+        self.changed |= !gone.is_empty();
+        !gone.is_empty()
+    }
+
+    /// Returns all endpoints with their state at the last tick.
     #[must_use]
-    pub fn endpoints(&self, now: u64) -> Vec<Arc<RegisteredWorkload>> {
-        let with_state = |entry: &Entry| match entry.is_unknown(now) {
-            true => Arc::new(RegisteredWorkload { state: EndpointState::Unknown, ..(*entry.workload).clone() }),
-            false => Arc::clone(&entry.workload),
-        };
-        self.entries.values().map(with_state).collect()
+    pub fn endpoints(&self) -> &Endpoints {
+        &self.endpoints
+    }
+
+    /// Returns what [`Self::take_changed`] returns, unless the last write was too recent for a file of this size.
+    pub fn take_changed_if_due(&mut self, now: u64) -> Option<Vec<RegisteredWorkload>> {
+        if now < self.next_save_at {
+            return None;
+        }
+        let registrations = self.take_changed()?;
+        self.next_save_at = now.saturating_add(SAVE_PAUSE_BY_WORKLOAD.saturating_mul(registrations.len() as u64));
+        Some(registrations)
     }
 
     /// Returns the registrations for the state file if they changed since the last call.
@@ -130,8 +178,8 @@ impl Registry {
 
     /// Returns the workloads whose sidecars have disconnected without draining.
     pub fn missing(&self) -> impl Iterator<Item = &str> {
-        let is_missing = |entry: &&Entry| entry.stream.is_none() && entry.workload.state != EndpointState::Draining;
-        self.entries.values().filter(is_missing).map(|entry| entry.workload.workload.as_str())
+        let disconnected = self.disconnected.iter().filter_map(|id| self.entries.get(id)).map(|entry| &entry.workload);
+        disconnected.filter(|one| one.state != EndpointState::Draining).map(|one| one.workload.as_str())
     }
 
     /// Returns true if the sidecar of the workload is connected.
@@ -175,8 +223,9 @@ mod tests {
         format!("spiffe://east.mesh.test/ns/{namespace}/sa/{account}").parse().unwrap()
     }
 
-    fn states(registry: &Registry, now: u64) -> Vec<EndpointState> {
-        registry.endpoints(now).into_iter().map(|registered| registered.state).collect()
+    fn states(registry: &mut Registry, now: u64) -> Vec<EndpointState> {
+        registry.tick(now);
+        registry.endpoints().values().map(|registered| registered.state).collect()
     }
 
     #[test]
@@ -200,43 +249,54 @@ mod tests {
     #[test]
     fn a_taken_name_is_not_given_to_another_workload() {
         let mut registry = Registry::default();
-        registry.register(1, check(&id("shop", "a"), &registration("a-1", "shop")).unwrap(), 0).unwrap();
+        registry.register(1, check(&id("shop", "a"), &registration("a-1", "shop")).unwrap()).unwrap();
         let other = check(&id("shop", "b"), &registration("a-1", "shop")).unwrap();
         let other_namespace = check(&id("bank", "a"), &registration("a-1", "bank")).unwrap();
-        assert!(registry.register(2, other.clone(), 0).is_err());
+        assert!(registry.register(2, other.clone()).is_err());
         registry.disconnected(1, 0);
-        assert!(registry.register(3, other_namespace, 0).is_err(), "also while its workload is disconnected");
-        assert!(registry.register(2, other, 0).is_ok(), "a new service account after a restart");
+        assert!(registry.register(3, other_namespace).is_err(), "also while its workload is disconnected");
+        assert!(registry.register(2, other).is_ok(), "a new service account after a restart");
     }
 
     #[test]
     fn a_disconnected_endpoint_becomes_unknown_after_ten_seconds_and_ready_on_reconnect() {
         let mut registry = Registry::default();
         let a = check(&id("shop", "a"), &registration("a-1", "shop")).unwrap();
-        assert!(registry.register(1, a.clone(), 0).unwrap());
-        assert!(!registry.register(2, a.clone(), 0).unwrap(), "nothing has changed");
+        assert!(registry.register(1, a.clone()).unwrap());
+        assert!(!registry.register(2, a.clone()).unwrap(), "nothing has changed");
         registry.disconnected(1, 1000);
-        assert_eq!(states(&registry, 99_000), [EndpointState::Ready], "the newer stream counts");
+        assert_eq!(states(&mut registry, 99_000), [EndpointState::Ready], "the newer stream counts");
         registry.disconnected(2, 1000);
-        assert_eq!(states(&registry, 10_999), [EndpointState::Ready]);
-        assert_eq!(states(&registry, 11_000), [EndpointState::Unknown]);
+        assert_eq!(states(&mut registry, 10_999), [EndpointState::Ready]);
         assert_eq!([10_999, 11_000, 3_600_000].map(|now| registry.tick(now)), [false, true, false]);
-        assert!(registry.register(3, a, 3_600_000).unwrap(), "it was unknown");
-        assert_eq!(states(&registry, 3_600_000), [EndpointState::Ready]);
+        assert_eq!(states(&mut registry, 3_600_000), [EndpointState::Unknown]);
+        assert!(registry.register(3, a).unwrap(), "it was unknown");
+        assert_eq!(states(&mut registry, 3_600_000), [EndpointState::Ready]);
     }
 
     #[test]
     fn a_restart_changes_nothing_and_a_drained_workload_is_removed() {
         let mut registry = Registry::default();
-        registry.register(1, check(&id("shop", "a"), &registration("a-1", "shop")).unwrap(), 0).unwrap();
+        registry.register(1, check(&id("shop", "a"), &registration("a-1", "shop")).unwrap()).unwrap();
         let saved = registry.take_changed().unwrap();
         assert!(registry.take_changed().is_none());
         let mut restarted = Registry::from_saved(saved, 0);
-        assert_eq!(restarted.endpoints(0), registry.endpoints(0));
+        assert_eq!(restarted.endpoints(), registry.endpoints());
         let draining = isthmus_wire::feed::Registration { state: "draining".into(), ..registration("a-1", "shop") };
-        assert!(restarted.register(2, check(&id("shop", "a"), &draining).unwrap(), 0).unwrap());
+        assert!(restarted.register(2, check(&id("shop", "a"), &draining).unwrap()).unwrap());
         restarted.disconnected(2, 5);
         assert!(restarted.tick(5 + UNKNOWN_AFTER));
-        assert!(restarted.endpoints(5 + UNKNOWN_AFTER).is_empty());
+        assert!(restarted.endpoints().is_empty());
+    }
+
+    #[test]
+    fn many_registrations_are_saved_less_often_than_few() {
+        let mut registry = Registry::default();
+        let workload = |index: u64| check(&id("shop", "a"), &registration(&format!("a-{index}"), "shop")).unwrap();
+        (0..1000).for_each(|index| assert!(registry.register(index, workload(index)).unwrap()));
+        assert!(registry.take_changed_if_due(0).is_some());
+        registry.register(1000, workload(1000)).unwrap();
+        assert!(registry.take_changed_if_due(2999).is_none());
+        assert_eq!(registry.take_changed_if_due(3000).unwrap().len(), 1001);
     }
 }

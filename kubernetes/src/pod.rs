@@ -1,4 +1,4 @@
-//! The fields of a pod that are used: node, addresses, readiness and ports.
+//! The fields of a pod that are used: node, addresses, readiness, ports and its name in DNS.
 
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -22,6 +22,15 @@ pub struct Pod {
     pub state: EndpointState,
     /// Its named TCP ports.
     pub ports: BTreeMap<String, u16>,
+    /// Its named UDP ports.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub udp_ports: BTreeMap<String, u16>,
+    /// Its `spec.hostname`; empty if it has none.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub hostname: String,
+    /// Its `spec.subdomain`, the headless Service in which it has its hostname; empty if it has none.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub subdomain: String,
     /// Host ports that lead to the gateway's tunnel port.
     #[serde(default)]
     pub host_ports: BTreeMap<Transport, u16>,
@@ -39,6 +48,8 @@ struct Raw {
 struct Spec {
     node_name: Option<String>,
     service_account_name: String,
+    hostname: String,
+    subdomain: String,
     containers: Vec<Container>,
     /// Native sidecars are init containers.
     init_containers: Vec<Container>,
@@ -101,8 +112,10 @@ impl Pod {
         }
         let state = status.endpoint_state(is_deleted);
         let addresses = status.addresses();
-        let Spec { node_name, service_account_name, containers, init_containers } = spec;
-        let (mut ports, mut host_ports) = (BTreeMap::new(), BTreeMap::new());
+        let Spec { node_name, service_account_name, hostname, subdomain, containers, init_containers } = spec;
+        let mut ports = BTreeMap::new();
+        let mut udp_ports = BTreeMap::new();
+        let mut host_ports = BTreeMap::new();
         for port in containers.into_iter().chain(init_containers).flat_map(|container| container.ports) {
             let Some(transport) = Transport::from_protocol(port.protocol.as_deref()) else { continue };
             if let Some(on_host) =
@@ -110,12 +123,24 @@ impl Pod {
             {
                 host_ports.insert(transport, on_host);
             }
-            if !port.name.is_empty() && transport == Transport::Tcp {
-                ports.insert(port.name, port.container_port);
+            if !port.name.is_empty() {
+                let named = if transport == Transport::Tcp { &mut ports } else { &mut udp_ports };
+                named.insert(port.name, port.container_port);
             }
         }
         let service_account = service_account_name;
-        Ok(Some(Self { labels, addresses, node: node_name, service_account, state, ports, host_ports }))
+        Ok(Some(Self {
+            labels,
+            addresses,
+            node: node_name,
+            service_account,
+            state,
+            ports,
+            udp_ports,
+            hostname,
+            subdomain,
+            host_ports,
+        }))
     }
 }
 
@@ -179,10 +204,29 @@ mod tests {
     }
 
     #[test]
-    fn only_named_tcp_ports_are_kept_including_those_of_sidecars() {
+    fn only_named_ports_are_kept_including_those_of_sidecars() {
         let pod = read(false, running("True")).unwrap();
         assert_eq!(pod.ports, BTreeMap::from([("http".into(), 9080), ("admin".into(), 15020)]));
+        assert_eq!(pod.udp_ports, BTreeMap::from([("dns".into(), 53)]));
         assert_eq!(pod.addresses, ["10.1.0.7", "fd00::7"].map(|ip| ip.parse::<IpAddr>().unwrap()));
+    }
+
+    #[test]
+    fn a_pod_of_a_stateful_set_keeps_its_name_in_dns_when_it_is_saved() {
+        let mut data = running("True");
+        data["spec"]["hostname"] = "etcd-0".into();
+        data["spec"]["subdomain"] = "etcd".into();
+        let pod = read(false, data).unwrap();
+        assert_eq!([&pod.hostname, &pod.subdomain], ["etcd-0", "etcd"]);
+        assert_eq!(serde_json::from_value::<Pod>(serde_json::to_value(&pod).unwrap()).unwrap(), pod);
+    }
+
+    #[test]
+    fn a_pod_that_an_earlier_release_saved_is_read() {
+        let saved =
+            json!({"labels": {}, "addresses": [], "node": null, "service_account": "a", "state": "ready", "ports": {}});
+        let pod: Pod = serde_json::from_value(saved).unwrap();
+        assert!(pod.hostname.is_empty() && pod.subdomain.is_empty() && pod.udp_ports.is_empty());
     }
 
     #[test]

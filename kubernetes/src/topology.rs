@@ -7,6 +7,7 @@ use std::{
 };
 
 use isthmus_core::{
+    changed_keys::is_same,
     model::EndpointState,
     name::{self, EndpointId, Locality},
     persistent_map::PersistentMap,
@@ -34,7 +35,7 @@ pub struct Topology {
     /// Zones of the nodes.
     pub zones: Vec<String>,
     /// Region and zone of each node.
-    pub node_localities: BTreeMap<String, Locality>,
+    pub node_localities: Arc<BTreeMap<String, Locality>>,
     /// IP addresses of the control replicas, by pod name.
     pub control_replicas: BTreeMap<String, IpAddr>,
 }
@@ -62,6 +63,12 @@ pub struct Workload {
     pub state: EndpointState,
     /// Its named TCP ports.
     pub ports: BTreeMap<String, u16>,
+    /// Its named UDP ports.
+    pub udp_ports: BTreeMap<String, u16>,
+    /// Its `spec.hostname`; empty if it has none.
+    pub hostname: String,
+    /// Its `spec.subdomain`; empty if it has none.
+    pub subdomain: String,
 }
 
 impl Workloads {
@@ -70,8 +77,13 @@ impl Workloads {
     #[must_use]
     pub fn find_registered(&self, namespace: &str, id: &EndpointId) -> Option<&Arc<Workload>> {
         let bare = name::unqualify_pod(id.as_str(), namespace);
-        let named = |name: &str| self.by_name.get(&NamespacedName::new(namespace, name));
-        named(id.as_str()).or_else(|| bare.and_then(named))
+        self.get(namespace, id.as_str()).or_else(|| self.get(namespace, bare?))
+    }
+
+    /// Returns the pod with a name.
+    #[must_use]
+    pub fn get(&self, namespace: &str, name: &str) -> Option<&Arc<Workload>> {
+        self.by_name.get(&NamespacedName::new(namespace, name))
     }
 
     /// Iterates over all pods with their names.
@@ -119,18 +131,35 @@ impl Topology {
     /// Does the same on top of this topology. Pods that did not change stay the same allocation.
     #[must_use]
     pub fn next(&self, cache: &Cache, namespace: &str) -> Self {
-        let node_localities = cache.nodes().map(|(name, node)| (name.to_owned(), node.locality.clone())).collect();
-        let known = if node_localities == self.node_localities { Arc::clone(&self.workloads) } else { Arc::default() };
-        let zones = cache.nodes().map(|(_, node)| node.locality.zone.clone());
-        let zones: BTreeSet<_> = zones.filter(|zone| !zone.is_empty()).collect();
+        let known = self.node_localities.iter().map(|(name, locality)| (name.as_str(), locality));
+        let has_same_nodes = cache.nodes().map(|(name, node)| (name, &node.locality)).eq(known);
+        // Pods have the locality of their nodes, so a change of the nodes derives all pods again.
+        let base = if has_same_nodes { self } else { &Self::of_nodes(cache) };
         Self {
-            workloads: known.next(cache),
+            workloads: base.workloads.next(cache),
             gateways: local_gateways(cache, namespace),
             advertised_gateways: gateway_addresses::advertised(cache, namespace),
-            zones: zones.into_iter().collect(),
-            node_localities,
+            zones: base.zones.clone(),
+            node_localities: Arc::clone(&base.node_localities),
             control_replicas: control_replicas(cache, namespace),
         }
+    }
+
+    /// Returns the topology of a cluster that has the nodes of the cache, and no pods.
+    fn of_nodes(cache: &Cache) -> Self {
+        let localities = cache.nodes().map(|(name, node)| (name.to_owned(), node.locality.clone())).collect();
+        let zones = cache.nodes().map(|(_, node)| node.locality.zone.clone());
+        let zones: BTreeSet<_> = zones.filter(|zone| !zone.is_empty()).collect();
+        Self { zones: zones.into_iter().collect(), node_localities: Arc::new(localities), ..Self::default() }
+    }
+
+    /// Returns true if the gateways, zones and nodes are those of another topology, whatever the workloads are.
+    #[must_use]
+    pub fn has_same_infrastructure(&self, other: &Self) -> bool {
+        self.gateways == other.gateways
+            && self.advertised_gateways == other.advertised_gateways
+            && self.zones == other.zones
+            && is_same(&self.node_localities, &other.node_localities)
     }
 }
 
@@ -148,6 +177,9 @@ fn workload_from_pod(cache: &Cache, pod: &Pod) -> Workload {
         service_account: pod.service_account.clone(),
         state: pod.state,
         ports: pod.ports.clone(),
+        udp_ports: pod.udp_ports.clone(),
+        hostname: pod.hostname.clone(),
+        subdomain: pod.subdomain.clone(),
     }
 }
 

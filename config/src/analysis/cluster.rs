@@ -32,11 +32,10 @@ pub(super) fn compile(files: Files, workloads: &[Arc<Workload>]) -> Result<Compi
         commit: String::new(),
         mesh_config: MeshConfig::default(),
     };
-    let by_id: BTreeMap<_, _> = workloads.iter().map(|workload| (&workload.id, Arc::clone(workload))).collect();
     Ok(compile::compile(&Inputs {
         local_cluster: &local_cluster,
         files: &Arc::new(files),
-        workloads: &by_id.into_values().collect::<Vec<_>>(),
+        workloads: &workloads.iter().cloned().collect(),
         remote_clusters: &BTreeMap::new(),
         address_indexes: &AddressIndexes::default(),
         now_ms: 0,

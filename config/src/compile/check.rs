@@ -1,14 +1,14 @@
 //! Collects the findings of all objects.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
 use isthmus_core::{name::ServiceName, service_address};
 
 use super::{
-    FailoverByService, Finding, Workload,
+    FailoverByService, Finding,
     failover::{ineffective_limits, overridden},
     finding::Kind,
-    inputs::{context::Context, local_objects::LocalObjects, service_index::ServiceIndex},
+    inputs::{context::Context, local_objects::LocalObjects, service_index::ServiceIndex, workloads::Workloads},
     misplaced,
     routing::references,
     service::compiled_service::{CompiledService, Services},
@@ -62,13 +62,9 @@ fn lost_hosts(services: &[&CompiledService]) -> Vec<Finding> {
 }
 
 /// Reports the first services for which the sidecars of a local mesh have no address left. Elsewhere they need none.
-pub(super) fn missing_addresses(
-    workloads: &[Arc<Workload>],
-    services: &Services,
-    index: &ServiceIndex,
-) -> Vec<Finding> {
-    let (first, count) = (*service_address::INDEXES.start(), service_address::INDEXES.count());
-    if !workloads.iter().any(|workload| service_address::on_workload(workload.address.ip(), first).is_some()) {
+pub(super) fn missing_addresses(workloads: &Workloads, services: &Services, index: &ServiceIndex) -> Vec<Finding> {
+    let count = service_address::INDEXES.count();
+    if !workloads.need_service_addresses() {
         return vec![];
     }
     let finding = |name: &ServiceName, service: &CompiledService| {

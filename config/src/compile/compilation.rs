@@ -9,13 +9,13 @@ use isthmus_core::{
     changed_keys::{changed_keys, is_same},
     clusterset_ip,
     model::{Resource, TerminatingEndpoints, UnmeshedEndpoints, caller_routing_key},
-    name::{ClusterName, ServiceName},
+    name::{ClusterName, Locality, ServiceName},
     service_address,
     statement::Content,
 };
 
 use super::{
-    Compiled, Finding, Inputs, check, cluster_proxy,
+    Compiled, Finding, Inputs, LocalCluster, check, cluster_proxy,
     ingress::gateway_api,
     inputs::{
         context::Context,
@@ -23,6 +23,7 @@ use super::{
         namespace_limits::NamespaceLimits,
         remote::Remotes,
         service_index::ServiceIndex,
+        workload_changes::WorkloadChanges,
         workloads::Workloads,
     },
     security,
@@ -44,6 +45,8 @@ use super::{
 pub struct Compilation {
     /// The result. What did not change since the previous compilation is the same allocation.
     pub compiled: Compiled,
+    /// How many services this compilation had to compile. The others are those of the previous compilation.
+    pub compiled_services: usize,
     limits: NamespaceLimits,
     objects: LocalObjects,
     workloads: Workloads,
@@ -56,9 +59,13 @@ pub struct Compilation {
     index: ServiceIndex,
     shared_objects: SharedObjects,
     security: security::Scopes,
+    telemetry_overlaps: telemetry::Overlaps,
+    /// The region of the cluster and the nodes that the resources of nodes were made from.
+    nodes: (String, BTreeMap<String, Locality>),
     /// The keys of the resources and statements that belong to no service.
     shared_keys: BTreeSet<String>,
     shared_content_keys: BTreeSet<String>,
+    node_keys: BTreeSet<String>,
     /// The findings that depend on the failover of all services.
     policy_findings: Vec<Finding>,
 }
@@ -71,6 +78,7 @@ impl Compilation {
         let (shared_version, delegates) = (self.objects.shared_version(), Arc::clone(self.objects.delegates()));
         let oversized_delegations = Arc::clone(self.objects.oversized_delegations());
         let Changes { changed: mut outdated, mut moved } = self.objects.update(&self.limits.admit(inputs.files));
+        let have_objects_changed = !outdated.is_empty() || !moved.is_empty();
         let Self { objects, services, .. } = &mut self;
         let mut follows =
             |name: &ServiceName| services.get_mut(name).is_some_and(|it| it.follow_move(objects.of_service(name)));
@@ -84,7 +92,7 @@ impl Compilation {
             outdated.extend(gateway_api::services_with_tls(&self.objects));
         }
         outdated.extend(self.update_remotes(inputs));
-        let namespaces = self.update_workloads(inputs, &mut outdated);
+        let workloads = self.update_workloads(inputs, &mut outdated);
         outdated.extend(changed_keys(&self.pins, inputs.pins, Vec::eq).into_iter().cloned());
         self.pins.clone_from(inputs.pins);
         let context =
@@ -97,8 +105,11 @@ impl Compilation {
         // The compilers of shared objects may have findings at their positions.
         outdated.append(&mut moved.into_iter().collect());
         let shared = shared_version != self.objects.shared_version();
-        self.compile_shared_objects(inputs, &Outdated { shared, workloads: &namespaces, services: &outdated });
-        let (telemetry, telemetry_findings) = telemetry::compile(inputs, &self.objects);
+        let objects = shared || have_objects_changed;
+        self.compile_shared_objects(inputs, &Outdated { shared, objects, workloads: &workloads, services: &outdated });
+        let (telemetry, telemetry_findings) =
+            telemetry::compile(inputs, &self.objects, &self.workloads, &workloads, &mut self.telemetry_overlaps);
+        self.compile_nodes(inputs.local_cluster);
         self.compile_shared(inputs, &context, telemetry);
         let policies_outdated = shared || failover != self.compiled.failover || contents != self.compiled.contents;
         self.collect_findings(inputs, &context, policies_outdated, telemetry_findings);
@@ -118,7 +129,7 @@ impl Compilation {
             self.policy_findings = check::policies(context, objects, services, &compiled.failover);
         }
         findings.extend(check::findings(context, objects, services, index));
-        findings.extend(check::missing_addresses(inputs.workloads, services, index));
+        findings.extend(check::missing_addresses(&self.workloads, services, index));
         findings.extend(self.policy_findings.iter().chain(self.shared_objects.findings()).cloned());
         findings.extend(self.entries.findings(&self.workloads));
         findings.extend(self.security.findings().cloned());
@@ -134,8 +145,12 @@ impl Compilation {
     }
 
     fn compile_shared_objects(&mut self, inputs: &Inputs<'_>, outdated: &Outdated<'_>) {
-        let (resources, removed) = self.shared_objects.update(inputs, &self.objects, &self.services, outdated);
-        self.compiled.gateway_statuses = self.shared_objects.gateway_statuses();
+        let (resources, removed) =
+            self.shared_objects.update(inputs, &self.objects, &self.workloads, &self.services, outdated);
+        let statuses = std::mem::replace(&mut self.compiled.gateway_statuses, self.shared_objects.gateway_statuses());
+        // A policy for a Gateway finds the Gateway's proxies in its status.
+        let has_new_gateways = !is_same(&statuses, &self.compiled.gateway_statuses);
+        let outdated = &Outdated { objects: outdated.objects || has_new_gateways, ..*outdated };
         removed.iter().for_each(|key| self.remove_resource(key));
         resources.into_iter().for_each(|resource| self.put_resource(resource));
         let Self { objects, workloads, compiled, .. } = self;
@@ -156,18 +171,17 @@ impl Compilation {
         changed
     }
 
-    /// Adds the services that may select the workloads that changed to `outdated`. Returns the workloads' namespaces.
-    fn update_workloads(&mut self, inputs: &Inputs<'_>, outdated: &mut BTreeSet<ServiceName>) -> BTreeSet<String> {
-        let mut changed = self.workloads.update(inputs.workloads);
-        for (namespace, workloads) in &changed {
-            workload_resources::update(&mut self.compiled.resources, &self.workloads, namespace, workloads);
+    /// Adds the services that may select the workloads that changed to `outdated`. Returns the changes that concern the
+    /// selectors of other objects.
+    fn update_workloads(&mut self, inputs: &Inputs<'_>, outdated: &mut BTreeSet<ServiceName>) -> WorkloadChanges {
+        let changes = self.workloads.update(inputs.workloads);
+        changes.iter().for_each(|change| workload_resources::update(&mut self.compiled.resources, change));
+        let WorkloadChanges(mut by_namespace) = changes.iter().collect();
+        self.entries.update(&self.objects, &mut by_namespace);
+        for (namespace, changed) in &by_namespace {
+            outdated.extend(self.index.selecting(namespace, changed).into_iter().cloned());
         }
-        self.entries.update(&self.objects, &mut changed);
-        if !changed.is_empty() {
-            let services = self.services.iter().filter(|(_, service)| service.may_select(&changed));
-            outdated.extend(services.map(|(name, _)| name.clone()));
-        }
-        changed.into_keys().collect()
+        changes.iter().filter(|change| change.concerns_selectors()).collect()
     }
 
     fn compile_services(&mut self, inputs: &Inputs<'_>, context: &Context, outdated: &mut BTreeSet<ServiceName>) {
@@ -197,6 +211,7 @@ impl Compilation {
             drafts.entry(name).or_insert_with_key(|name| sources.draft(name));
         }
         outdated.extend(drafts.keys().cloned());
+        self.compiled_services = drafts.len();
         for (name, draft) in drafts {
             let index = self.compiled.address_indexes.assigned.get(&name).copied();
             let addresses = Addresses { index, clusterset_ip: self.clusterset_ips.get(&name) };
@@ -305,7 +320,21 @@ impl Compilation {
         }
     }
 
-    /// Compiles what belongs to no service.
+    /// Replaces the resources of the nodes, if any node has changed.
+    fn compile_nodes(&mut self, local_cluster: &LocalCluster) {
+        let (region, nodes) = &self.nodes;
+        if *region == local_cluster.region && *nodes == local_cluster.nodes {
+            return;
+        }
+        self.nodes = (local_cluster.region.clone(), local_cluster.nodes.clone());
+        let resources: Vec<_> = shared::nodes(local_cluster).map(Resource::Node).collect();
+        let keys: BTreeSet<String> = resources.iter().map(Resource::key).collect();
+        std::mem::take(&mut self.node_keys).difference(&keys).for_each(|key| self.remove_resource(key));
+        self.node_keys = keys;
+        resources.into_iter().for_each(|resource| self.put_resource(resource));
+    }
+
+    /// Compiles the rest of what belongs to no service.
     fn compile_shared(&mut self, inputs: &Inputs<'_>, context: &Context, telemetry: Vec<Resource>) {
         let mut resources = shared::resources(inputs);
         resources.extend(telemetry);

@@ -12,9 +12,12 @@ pub(super) mod location;
 pub(super) mod namespace_limits;
 pub(super) mod remote;
 pub(super) mod root_namespaces;
+mod selector_index;
 pub(super) mod service_index;
 mod unsupported;
 pub(super) mod visibility;
+pub(super) mod workload_changes;
+pub(super) mod workload_set;
 pub(super) mod workloads;
 
 use std::{
@@ -30,6 +33,7 @@ use isthmus_core::{
     telemetry::MeshConfig,
 };
 
+use self::workload_set::WorkloadSet;
 use super::AddressIndexes;
 use crate::resource::Files;
 
@@ -39,8 +43,8 @@ pub struct Inputs<'a> {
     pub local_cluster: &'a LocalCluster,
     /// The local objects.
     pub files: &'a Arc<Files>,
-    /// Registered workloads.
-    pub workloads: &'a [Arc<Workload>],
+    /// The local workloads. The set should be a changed clone of that of the previous compilation.
+    pub workloads: &'a WorkloadSet,
     /// Remote clusters by name.
     pub remote_clusters: &'a BTreeMap<ClusterName, RemoteInput>,
     /// Address indexes from earlier compilations. Services keep them.

@@ -103,8 +103,7 @@ fn without_proxies(
     if fits_own_gateway && namespace == names.other().namespace() && selects_gateway(labels) {
         return None;
     }
-    let mut neighbours = sources.workloads().iter().filter(|workload| workload.identity.namespace() == namespace);
-    if neighbours.any(|workload| selects(labels, &workload.labels)) {
+    if sources.workloads_with(namespace, labels).next().is_some() {
         return None;
     }
     let remedy = match fits_own_gateway {

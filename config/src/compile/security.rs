@@ -15,14 +15,14 @@ use std::{collections::BTreeMap, sync::Arc};
 use isthmus_core::{
     model::{
         Resource,
-        ingress::{GatewayNames, SHARED_NAMESPACES},
+        ingress::GatewayNames,
         security::{Security, Settings},
     },
     telemetry::MeshConfig,
 };
 
 pub(super) use self::targets::Lookup;
-use self::{mesh_resource::Part, targets::Resolved};
+use self::{coverage::Coverage, mesh_resource::Part, targets::Resolved};
 use super::{
     Finding,
     inputs::{local_objects::NamespacePolicies, root_namespaces::RootNamespaces},
@@ -48,10 +48,7 @@ struct Scope {
     /// Its part of the resource of the mesh. A namespace has one if its policies are for the shared ingress.
     for_mesh: Security,
     findings: Vec<Finding>,
-    /// The findings that depend on workloads.
-    coverage: Vec<Finding>,
-    /// The names of the mesh's own gateways that those findings assume.
-    gateway_names: GatewayNames,
+    coverage: Coverage,
 }
 
 /// Resources by their keys. `None`: it is removed.
@@ -98,7 +95,10 @@ impl Scopes {
     }
 
     pub(super) fn findings(&self) -> impl Iterator<Item = &Finding> {
-        self.scopes.values().flat_map(|scope| scope.findings.iter().chain(&scope.coverage)).chain(&self.overflow)
+        self.scopes
+            .values()
+            .flat_map(|scope| scope.findings.iter().chain(scope.coverage.findings()))
+            .chain(&self.overflow)
     }
 }
 
@@ -113,8 +113,6 @@ impl Scope {
         outdated: &Outdated<'_>,
         gateway_names: GatewayNames,
     ) -> bool {
-        let has_new_workloads = name.map_or(!outdated.workloads.is_empty(), |name| outdated.workloads.contains(name));
-        let may_have_new_targets = has_new_workloads || outdated.shared || !outdated.services.is_empty();
         let resolve = |located: &_| Resolved::new(located, name.is_none(), lookup);
         let mut is_changed = sources.iter().map(Arc::as_ptr).ne(self.sources.iter().map(Arc::as_ptr));
         if is_changed {
@@ -122,18 +120,19 @@ impl Scope {
             objects.sort_by_key(|located| (roots.rank(located.namespace()), precedence(located)));
             self.policies = objects.into_iter().map(resolve).collect();
             self.sources = sources;
-        } else if may_have_new_targets {
-            for policy in self.policies.iter_mut().filter(|policy| policy.has_references) {
+        } else if outdated.objects || outdated.workloads.any(name, |_| true) {
+            // The named target ports of a Service have the numbers that its pods give them.
+            let has_new_pods = |policy: &Resolved| outdated.workloads.any(name, |workload| policy.selects(workload));
+            let is_outdated = |policy: &Resolved| policy.has_references && (outdated.objects || has_new_pods(policy));
+            for policy in self.policies.iter_mut().filter(|policy| is_outdated(policy)) {
                 let current = resolve(&policy.located);
                 is_changed |= std::mem::replace(policy, current) != *policy;
             }
         }
-        let has_new_names = std::mem::replace(&mut self.gateway_names, gateway_names) != gateway_names;
-        // A policy of any namespace may name a gateway as its caller.
-        let has_new_gateways = SHARED_NAMESPACES.iter().any(|namespace| outdated.workloads.contains(*namespace));
-        if is_changed || has_new_workloads || has_new_names || has_new_gateways {
-            self.coverage = coverage::findings(name, &self.policies, lookup.workloads, gateway_names);
+        if is_changed {
+            self.coverage = Coverage::default();
         }
+        self.coverage.update(name, &self.policies, lookup.workloads, outdated.workloads, gateway_names);
         is_changed
     }
 }

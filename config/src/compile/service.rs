@@ -45,7 +45,7 @@ use super::{
         local_objects::{LocalObjects, Located},
         remote::{Exported, Remotes},
         visibility::Visibility,
-        workloads::{self, Workloads},
+        workloads::Workloads,
     },
     routing::{
         destinations,
@@ -192,17 +192,6 @@ impl CompiledService {
             self.routing().into_iter().flat_map(Routing::all).flat_map(|(_, rules)| rules.routes.services());
         let siblings = self.routed_host().into_iter().flat_map(|routed| &routed.siblings);
         destinations.chain(siblings).cloned().chain(self.alias_target())
-    }
-
-    /// Returns true if workloads that changed may be endpoints of the service, or may have been.
-    pub(super) fn may_select(&self, changed: &BTreeMap<String, workloads::Changed>) -> bool {
-        let Some(draft) = &self.draft else { return false };
-        if !draft.defined {
-            return draft.host.workload_namespaces.iter().any(|namespace| changed.contains_key(namespace));
-        }
-        let Some(changed) = changed.get(self.service.name.namespace()) else { return false };
-        let Some(changed) = changed else { return true };
-        draft.selector.is_empty() || changed.iter().any(|one| workloads::selects(&draft.selector, &one.labels))
     }
 
     /// Returns the service and its routings as the feed has them, after checking the destinations of its routes.

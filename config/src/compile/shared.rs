@@ -19,7 +19,6 @@ pub(super) fn resources(inputs: &Inputs<'_>) -> Vec<Resource> {
     let mut resources =
         vec![Resource::Mesh(mesh_settings(inputs.local_cluster)), Resource::TrustBundles(trust_bundles(inputs))];
     resources.extend(inputs.remote_clusters.iter().map(|(name, other)| Resource::Cluster(remote_cluster(name, other))));
-    resources.extend(nodes(inputs.local_cluster).map(Resource::Node));
     resources
 }
 
@@ -34,7 +33,7 @@ pub(super) fn policies(context: &Context) -> Vec<Content> {
 }
 
 /// Returns the nodes whose location is known.
-fn nodes(local_cluster: &LocalCluster) -> impl Iterator<Item = Node> + '_ {
+pub(super) fn nodes(local_cluster: &LocalCluster) -> impl Iterator<Item = Node> + '_ {
     let region = |declared: &String| if declared.is_empty() { local_cluster.region.clone() } else { declared.clone() };
     let node = move |(name, declared): (&String, &Locality)| Node {
         name: name.clone(),

@@ -12,7 +12,7 @@ use super::{
         gateway_api::{self, status::Statuses},
         kubernetes_ingress,
     },
-    inputs::local_objects::LocalObjects,
+    inputs::{local_objects::LocalObjects, workloads::Workloads},
     misplaced,
     routing::{destination_rules, sidecar, virtual_service::delegate},
     service::compiled_service::Services,
@@ -53,6 +53,7 @@ impl SharedObjects {
         &mut self,
         inputs: &Inputs<'_>,
         objects: &LocalObjects,
+        workloads: &Workloads,
         services: &Services,
         outdated: &Outdated<'_>,
     ) -> (Vec<Resource>, Vec<String>) {
@@ -67,7 +68,7 @@ impl SharedObjects {
             if !has_new_settings && !run.read.is_outdated(outdated) {
                 continue;
             }
-            let sources = SharedSources::new(inputs, objects, services);
+            let sources = SharedSources::new(inputs, objects, workloads, services);
             let mut output = SharedOutput::default();
             compile(&sources, &mut output);
             let keys = output.resources.iter().map(Resource::key).collect();

@@ -1,6 +1,10 @@
 //! The input and output of a compiler of objects that are not for one service, and the record of what it has read.
 
-use std::{cell::RefCell, collections::BTreeSet, sync::Arc};
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use isthmus_core::{
     model::{HttpRoute, Resource, StreamRoute, WeightedDestination, ingress::GatewayNames},
@@ -15,17 +19,21 @@ use super::{
     inputs::{
         local_objects::{LocalObjects, Located},
         visibility::Visibility,
+        workload_changes::WorkloadChanges,
+        workloads::{Workloads, is_contested, selects},
     },
     routing::{destinations, route_list::Routes, shadow_suffix::ShadowSuffix},
     service::compiled_service::{CompiledService, Services},
     telemetry,
 };
 
-/// What a compiler reads. Services and their objects must be read through the methods, which note that.
+type Labels = BTreeMap<String, String>;
+
+/// What a compiler reads. Workloads, services and their objects must be read through the methods, which note that.
 pub(super) struct SharedSources<'a> {
     pub(super) local_cluster: &'a LocalCluster,
     pub(super) objects: &'a LocalObjects,
-    workloads: &'a [Arc<Workload>],
+    workloads: &'a Workloads,
     services: &'a Services,
     shadow_suffix: ShadowSuffix,
     read: RefCell<Read>,
@@ -42,21 +50,31 @@ pub(super) struct SharedOutput {
 /// What has changed since the last compilation.
 pub(super) struct Outdated<'a> {
     pub(super) shared: bool,
-    /// The namespaces in which workloads changed.
-    pub(super) workloads: &'a BTreeSet<String>,
+    /// True if any object changed, shared or not.
+    pub(super) objects: bool,
+    /// The workloads that came or went, or that changed in a way that concerns selectors.
+    pub(super) workloads: &'a WorkloadChanges,
     pub(super) services: &'a BTreeSet<ServiceName>,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Read {
-    workloads: bool,
+    /// The selectors whose workloads were read, by namespace.
+    selected: BTreeMap<String, BTreeSet<Labels>>,
+    /// The selectors of which only the common workloads were read, by namespace.
+    contested: BTreeMap<String, Vec<Labels>>,
     services: BTreeSet<ServiceName>,
     namespaces: BTreeSet<String>,
 }
 
 impl<'a> SharedSources<'a> {
-    pub(super) fn new(inputs: &Inputs<'a>, objects: &'a LocalObjects, services: &'a Services) -> Self {
-        let Inputs { local_cluster, workloads, .. } = *inputs;
+    pub(super) fn new(
+        inputs: &Inputs<'a>,
+        objects: &'a LocalObjects,
+        workloads: &'a Workloads,
+        services: &'a Services,
+    ) -> Self {
+        let local_cluster = inputs.local_cluster;
         let shadow_suffix = ShadowSuffix::new(inputs, objects);
         Self { local_cluster, objects, workloads, services, shadow_suffix, read: RefCell::default() }
     }
@@ -74,9 +92,22 @@ impl<'a> SharedSources<'a> {
         GatewayNames::new(self.mesh_config().istio_gateway_names)
     }
 
-    pub(super) fn workloads(&self) -> &'a [Arc<Workload>] {
-        self.read.borrow_mut().workloads = true;
-        self.workloads
+    /// Returns the workloads of a namespace that have some labels. A change of their state runs no compiler again.
+    pub(super) fn workloads_with<'s>(
+        &'s self,
+        namespace: &str,
+        labels: &'s Labels,
+    ) -> impl Iterator<Item = &'s Workload> + use<'s> {
+        self.read.borrow_mut().selected.entry(namespace.to_owned()).or_default().insert(labels.clone());
+        self.workloads.in_namespace(namespace).into_iter().flat_map(move |workloads| workloads.matching(labels))
+    }
+
+    /// Returns the workloads of a namespace that at least two of the selectors select.
+    pub(super) fn contested_workloads(&self, namespace: &str, selectors: Vec<Labels>) -> Vec<&'a Workload> {
+        let all = self.workloads.in_namespace(namespace).into_iter().flat_map(|workloads| workloads.iter());
+        let contested = all.filter(|workload| is_contested(&selectors, &workload.labels)).collect();
+        self.read.borrow_mut().contested.entry(namespace.to_owned()).or_default().extend(selectors);
+        contested
     }
 
     pub(super) fn service(&self, name: &ServiceName) -> Option<&'a CompiledService> {
@@ -124,6 +155,16 @@ impl<'a> SharedSources<'a> {
 impl Read {
     pub(super) fn is_outdated(&self, outdated: &Outdated<'_>) -> bool {
         let was_read = |name: &ServiceName| self.services.contains(name) || self.namespaces.contains(name.namespace());
-        outdated.shared || !outdated.workloads.is_empty() && self.workloads || outdated.services.iter().any(was_read)
+        outdated.shared || self.has_read_any(outdated.workloads) || outdated.services.iter().any(was_read)
+    }
+
+    fn has_read_any(&self, changes: &WorkloadChanges) -> bool {
+        changes.0.keys().any(|namespace| {
+            let selected = self.selected.get(namespace).is_some_and(|selectors| {
+                changes.any(Some(namespace), |one| selectors.iter().any(|selector| selects(selector, &one.labels)))
+            });
+            let contested = self.contested.get(namespace);
+            selected || contested.is_some_and(|all| changes.any(Some(namespace), |one| is_contested(all, &one.labels)))
+        })
     }
 }

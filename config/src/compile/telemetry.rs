@@ -1,6 +1,7 @@
 //! Compiles Telemetry objects and the mesh configuration into one resource for the mesh and one for each namespace that
 //! has objects. Of two objects for the same workloads the older one counts, as in Istio.
 
+mod overlaps;
 mod targets;
 
 use std::{borrow::Cow, collections::BTreeMap};
@@ -14,12 +15,15 @@ use isthmus_core::{
     },
 };
 
+pub(super) use self::overlaps::Overlaps;
 use super::{
     Inputs,
     finding::{Finding, Kind},
     inputs::{
         local_objects::{LocalObjects, Located},
         root_namespaces::{RootNamespaces, why_not_default},
+        workload_changes::WorkloadChanges,
+        workloads::Workloads,
     },
 };
 use crate::resource::Body;
@@ -30,13 +34,20 @@ const MAX_OBJECTS: usize = 100;
 type Entry<'a> = (&'a Located, Cow<'a, TelemetrySpec>);
 
 /// Returns the resources and the findings.
-pub(super) fn compile(inputs: &Inputs<'_>, objects: &LocalObjects) -> (Vec<Resource>, Vec<Finding>) {
+pub(super) fn compile(
+    inputs: &Inputs<'_>,
+    objects: &LocalObjects,
+    workloads: &Workloads,
+    changes: &WorkloadChanges,
+    overlaps: &mut Overlaps,
+) -> (Vec<Resource>, Vec<Finding>) {
     let mut findings = vec![];
     let config = mesh_config(objects, &mut findings).unwrap_or(&inputs.local_cluster.mesh_config);
     // Older sidecars refuse the field, and newer ones get it with their scope.
     let config = &MeshConfig { outbound_traffic_policy: None, ..config.clone() };
     let namespaces = active_objects(objects, &mut findings);
-    findings.extend(overlaps(inputs, &namespaces));
+    let selectors = namespaces.iter().map(|(namespace, entries)| (*namespace, selectors(entries)));
+    findings.extend(overlaps.update(selectors, workloads, changes));
     let general = |namespace: &str| namespaces.get(namespace)?.iter().find(|(_, spec)| is_general(spec));
     let roots = RootNamespaces::new(config);
     let mut defaults = roots.iter().filter_map(general);
@@ -120,23 +131,9 @@ fn active_objects<'a>(objects: &'a LocalObjects, findings: &mut Vec<Finding>) ->
     namespaces
 }
 
-/// Reports objects that select a workload which an older one selects too.
-fn overlaps(inputs: &Inputs<'_>, namespaces: &BTreeMap<&str, Vec<Entry<'_>>>) -> Vec<Finding> {
-    if namespaces.values().all(|entries| entries.len() < 2) {
-        return vec![];
-    }
-    let mut pairs = BTreeMap::new();
-    for workload in inputs.workloads {
-        let entries = namespaces.get(workload.identity.namespace()).into_iter().flatten();
-        let mut selecting = entries.filter(|(_, spec)| !is_general(spec) && spec.selector.selects(&workload.labels));
-        let Some((first, _)) = selecting.next() else { continue };
-        pairs.extend(selecting.map(|(later, _)| ((&later.file, later.index), (*first, *later))));
-    }
-    let finding = |(first, later): (&Located, &Located)| {
-        let reason = format!("{} comes first for workloads that both select; only it counts there", first.describe());
-        later.finding(Kind::Invalid, "spec.selector", reason)
-    };
-    pairs.into_values().map(finding).collect()
+fn selectors(entries: &[Entry<'_>]) -> overlaps::Selectors {
+    let selective = entries.iter().filter(|(_, spec)| !is_general(spec));
+    selective.map(|(located, spec)| (Located::clone(located), spec.selector.match_labels.clone())).collect()
 }
 
 /// Returns the fields that name a provider or metric which does not exist or is not used.

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use super::{Reconciler, STARTUP_GRACE, STARTUP_TIMEOUT, finding_log, unix_ms};
 use crate::{
     objects::Diagnostic,
-    reconciler::compiler::{self, CompileInputs, Compiled},
+    reconciler::compiler::{CompileInputs, Compiled},
     registry::pods,
 };
 
@@ -22,9 +22,8 @@ impl Reconciler {
     /// Returns true once the sidecars of all ready pods have registered here (always, without Kubernetes). Before that,
     /// the endpoint lists would be wrongly empty.
     fn have_sidecars_registered(&self) -> bool {
-        self.topology().is_none_or(|topology| {
-            pods::have_all_ready_pods_registered(&self.registry.endpoints(self.now_ms()), &topology.workloads)
-        })
+        self.topology()
+            .is_none_or(|topology| pods::have_all_ready_pods_registered(self.registry.endpoints(), &topology.workloads))
     }
 
     /// Returns true if the local objects are known, and also the statements of other clusters, or `timeout` has passed.
@@ -73,20 +72,23 @@ impl Reconciler {
     }
 
     fn compile_inputs(&mut self) -> Compiled {
-        let workloads = self.registry.endpoints(self.now_ms());
         let remote_clusters = self.remote_clusters.clone().unwrap_or_default();
         let sources = self.sources.clone().unwrap_or_default();
         let pins = self.failover.operations.pins(Duration::from_millis(self.now_ms()));
-        let policy_names = compiler::failover_policy_names(&sources);
+        if self.first_seen.update(&sources.objects, unix_ms()) {
+            self.persist_export_times();
+        }
+        let policy_names = self.first_seen.policy_names();
         let policies_first_seen = self.failover.track_policies(policy_names, unix_ms()).clone();
         let compiled = self.compiler.compile(&CompileInputs {
             settings: &self.settings,
             sources: &sources,
-            workloads: &workloads,
+            workloads: self.registry.endpoints(),
             remote_clusters: &remote_clusters,
             health_records: &self.health.records(),
             address_indexes: &self.address_indexes,
             policies_first_seen: &policies_first_seen,
+            exports_first_seen: self.first_seen.exports_ms(),
             pins: &pins,
             now_ms: unix_ms(),
         });

@@ -1,20 +1,13 @@
 //! Compiles the inputs of control on top of the previous compilation. What did not change stays the same allocation,
 //! from the objects to the resources, so that everything behind it can compare by pointer.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 pub use isthmus_config::compile::Contents;
-use isthmus_config::{
-    compile::{
-        AddressIndexes, Compilation, FailoverByService, Inputs, RemoteInput, Resources,
-        ingress::gateway_api::status::Statuses,
-    },
-    resource::Body,
+use isthmus_config::compile::{
+    AddressIndexes, Compilation, FailoverByService, Imports, Inputs, RemoteInput, Resources,
+    ingress::gateway_api::status::Statuses,
 };
 use isthmus_core::{
     model::{Resource, Service},
@@ -25,7 +18,7 @@ use super::LocalSettings;
 use crate::{
     health::HealthRecord,
     objects::{Diagnostic, SourceSnapshot, diagnostic_from_finding},
-    registry::{RegisteredWorkload, unregistered::UnregisteredPods, workloads::RegisteredWorkloads},
+    registry::{Endpoints, unregistered::UnregisteredPods, workloads::RegisteredWorkloads},
     remote_clusters::{Membership, RemoteClusters},
 };
 
@@ -38,6 +31,8 @@ pub struct Compiled {
     pub resources: Resources,
     /// The statements for other clusters, without operations.
     pub contents: Contents,
+    /// The services that have a `svc.clusterset.local` name in this cluster.
+    pub imports: Imports,
     /// Problems of objects that are valid by themselves, in order.
     pub diagnostics: Vec<Diagnostic>,
     /// The statuses of the objects of the Gateway API.
@@ -61,16 +56,6 @@ impl Compiled {
         })
     }
 
-    /// Returns the services that have endpoints in the local cluster.
-    #[must_use]
-    pub fn services_with_local_endpoints(&self) -> BTreeSet<&ServiceName> {
-        let local = self.resources.with_prefix("endpoints/").filter_map(|(_, resource)| match resource.as_ref() {
-            Resource::Endpoints(endpoints) if !endpoints.local.is_empty() => Some(&endpoints.service),
-            _ => None,
-        });
-        local.collect()
-    }
-
     /// Returns true if a service without an address can get that of a service that is gone.
     #[must_use]
     pub fn is_address_due(&self, unix_ms: u64) -> bool {
@@ -88,7 +73,7 @@ pub struct CompileInputs<'a> {
     /// The objects in force.
     pub sources: &'a SourceSnapshot,
     /// The registered workloads.
-    pub workloads: &'a [Arc<RegisteredWorkload>],
+    pub workloads: &'a Endpoints,
     /// What other clusters publish.
     pub remote_clusters: &'a RemoteClusters,
     /// The health of other clusters.
@@ -97,6 +82,8 @@ pub struct CompileInputs<'a> {
     pub address_indexes: &'a AddressIndexes,
     /// When each local policy was first read, in Unix milliseconds, by `namespace/name`.
     pub policies_first_seen: &'a BTreeMap<String, u64>,
+    /// When each export without a `creationTimestamp` was first read, in Unix milliseconds.
+    pub exports_first_seen: &'a BTreeMap<ServiceName, u64>,
     /// The clusters to which services are pinned.
     pub pins: &'a BTreeMap<ServiceName, Vec<ClusterName>>,
     /// The time in Unix milliseconds.
@@ -112,24 +99,31 @@ pub struct Compiler {
 }
 
 impl Compiler {
+    /// Returns how many services the last compilation had to compile.
+    #[must_use]
+    pub fn compiled_services(&self) -> usize {
+        self.compilation.compiled_services
+    }
+
     /// Compiles new inputs.
     pub fn compile(&mut self, inputs: &CompileInputs<'_>) -> Compiled {
         let pods = inputs.sources.topology.as_ref().map(|topology| &topology.workloads);
         let mut workloads = self.registered.convert(inputs.workloads, pods);
         if let Some(pods) = pods {
             let trust_domain = inputs.settings.cluster.trust_domain(&inputs.settings.mesh);
-            self.unregistered.add_to(&mut workloads, pods, &trust_domain);
+            workloads = self.unregistered.add_to(workloads, pods, &trust_domain);
         }
         let remote_clusters = remote_inputs(inputs.remote_clusters, inputs.health_records);
         self.compilation = std::mem::take(&mut self.compilation).next(&Inputs {
             local_cluster: &inputs.settings.core,
             files: &inputs.sources.objects,
-            workloads: &workloads,
+            workloads,
             remote_clusters: &remote_clusters,
             address_indexes: inputs.address_indexes,
             now_ms: inputs.now_ms,
             operators: &inputs.remote_clusters.operators,
             first_seen_ms: inputs.policies_first_seen,
+            exports_first_seen_ms: inputs.exports_first_seen,
             pins: inputs.pins,
         });
         let compiled = &self.compilation.compiled;
@@ -137,6 +131,7 @@ impl Compiler {
             revision: inputs.sources.revision,
             resources: compiled.resources.clone(),
             contents: compiled.contents.clone(),
+            imports: compiled.imports.clone(),
             diagnostics: compiled
                 .findings
                 .iter()
@@ -149,13 +144,6 @@ impl Compiler {
             stale_after: compiled.stale_after,
         }
     }
-}
-
-/// Returns `namespace/name` of each local FailoverPolicy.
-pub fn failover_policy_names(sources: &SourceSnapshot) -> impl Iterator<Item = String> {
-    let objects = sources.objects.values().flat_map(|objects| objects.iter());
-    let policies = objects.filter(|object| matches!(object.body, Body::FailoverPolicy(_)));
-    policies.map(|object| format!("{}/{}", object.metadata.namespace, object.metadata.name))
 }
 
 fn remote_inputs(

@@ -9,8 +9,15 @@ impl Reconciler {
     pub(super) fn handle(&mut self, input: Input) {
         match input {
             Input::Sources(sources) => {
+                let topologies = self.topology().zip(sources.topology.as_deref());
+                let has_same_settings = topologies.is_some_and(|(old, new)| old.has_same_infrastructure(new));
                 self.sources = Some(sources);
-                self.refresh_settings();
+                // The settings list all nodes, which a change of a pod should not copy.
+                if has_same_settings {
+                    self.schedule_compile();
+                } else {
+                    self.refresh_settings();
+                }
             }
             Input::ResolvedAddresses(resolved) => {
                 self.resolved_addresses = resolved;
@@ -103,8 +110,8 @@ impl Reconciler {
     }
 
     fn register(&mut self, stream: u64, workload: RegisteredWorkload) -> Result<(), String> {
-        let (zone, now) = (workload.locality.zone.clone(), self.now_ms());
-        let result = self.registry.register(stream, workload, now).map_err(|error| error.to_string());
+        let zone = workload.locality.zone.clone();
+        let result = self.registry.register(stream, workload).map_err(|error| error.to_string());
         self.clients.set_registration(stream, &zone, result.clone().err());
         match result {
             // The first compilation waits for the sidecars.

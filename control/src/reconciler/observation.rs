@@ -2,6 +2,7 @@
 //! built only after a change.
 
 mod catalog;
+mod local_endpoints;
 mod measurements;
 mod processes;
 

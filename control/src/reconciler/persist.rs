@@ -26,6 +26,8 @@ pub struct StateFiles {
     pub failover: StateFile,
     /// The addresses at which other clusters know this one.
     pub known_addresses: StateFile,
+    /// When each ServiceExport without a `creationTimestamp` was first read.
+    pub export_times: StateFile,
 }
 
 impl StateFiles {
@@ -41,8 +43,9 @@ impl StateFiles {
 
     /// Waits until everything is on disk, or could not be written.
     pub(super) async fn attempted(&self) {
-        let Self { registrations, health, address_indexes, gone_services, failover, known_addresses } = self;
-        for file in [registrations, health, address_indexes, gone_services, failover, known_addresses] {
+        let Self { registrations, health, address_indexes, gone_services, failover, known_addresses, export_times } =
+            self;
+        for file in [registrations, health, address_indexes, gone_services, failover, known_addresses, export_times] {
             file.attempted().await;
         }
     }
@@ -69,9 +72,22 @@ impl Reconciler {
         self.update_readiness();
     }
 
+    /// Writes the times of the exports, so that the oldest export is still the oldest after a restart.
+    pub(super) fn persist_export_times(&self) {
+        self.state_files.export_times.write_in_background(DISK_VERSION, self.first_seen.exports_ms());
+    }
+
+    /// Writes everything that has changed, also the registrations whose write is not due yet.
+    pub(super) fn persist_before_stop(&mut self) {
+        if let Some(registrations) = self.registry.take_changed() {
+            self.state_files.registrations.write_in_background(DISK_VERSION, &registrations);
+        }
+        self.persist();
+    }
+
     /// Writes everything that has changed, in the background.
     pub(super) fn persist(&mut self) {
-        if let Some(registrations) = self.registry.take_changed() {
+        if let Some(registrations) = self.registry.take_changed_if_due(self.now_ms()) {
             self.state_files.registrations.write_in_background(DISK_VERSION, &registrations);
         }
         if let Some(state) = self.failover.unsaved_state() {
@@ -111,6 +127,7 @@ mod tests {
             gone_services: file("gone-services.json"),
             failover: file("failover.json"),
             known_addresses: file("known-addresses.json"),
+            export_times: file("export-times.json"),
         };
         let stored = r#"{"version":1,"body":{"bookinfo/details":16,"bookinfo/reviews":17}}"#;
         std::fs::write(files.address_indexes.path(), stored).unwrap();

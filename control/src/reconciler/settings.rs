@@ -64,7 +64,7 @@ pub fn effective_settings(
         gateways: gateways.into_iter().find(|addresses| !addresses.is_empty()).cloned().unwrap_or_default(),
         advertised_gateways: advertised_gateways.clone(),
         zones: zones.clone(),
-        nodes: topology.node_localities.clone(),
+        nodes: (*topology.node_localities).clone(),
         ..configured.clone()
     }
 }
@@ -102,7 +102,7 @@ mod tests {
             gateways: vec![address("10.0.0.1:15444")],
             advertised_gateways: GatewayAddresses::udp_and_tcp(vec!["lb.example:15443".into()]),
             zones: vec!["east-a".into()],
-            node_localities: [("n1".to_owned(), Default::default())].into(),
+            node_localities: std::sync::Arc::new([("n1".to_owned(), Default::default())].into()),
             ..Topology::default()
         };
         let settings = effective_settings(&configured(), &ResolvedAddresses::default(), Some(&topology));
@@ -110,7 +110,7 @@ mod tests {
             (settings.gateways, settings.advertised_gateways),
             (topology.gateways.clone(), topology.advertised_gateways.clone())
         );
-        assert_eq!((settings.zones, settings.nodes), (topology.zones.clone(), topology.node_localities.clone()));
+        assert_eq!((settings.zones, settings.nodes), (topology.zones.clone(), (*topology.node_localities).clone()));
         let edge = GatewayAddresses { udp: vec!["edge:443".into()], tcp: vec![] };
         let configured =
             LocalCluster { advertised_gateways: edge, gateways: vec![address("10.9.9.9:1")], ..configured() };

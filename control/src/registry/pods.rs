@@ -3,11 +3,15 @@
 
 use std::sync::Arc;
 
-use isthmus_core::model::EndpointState;
+use isthmus_config::compile::PodDetails;
+use isthmus_core::{
+    model::{EndpointState, cluster_proxy},
+    name::SYSTEM_NAMESPACE,
+};
 use isthmus_inject::names::INJECTED_LABEL;
 use isthmus_kubernetes::topology::{Workload, Workloads};
 
-use super::RegisteredWorkload;
+use super::{Endpoints, RegisteredWorkload};
 
 /// Returns the pod of a registered workload, if it exists with the same name, service account and address. A recreated
 /// pod of a StatefulSet has the old name and another address.
@@ -22,11 +26,31 @@ pub fn find_pod<'a>(workload: &RegisteredWorkload, workloads: &'a Workloads) -> 
 /// Returns true once the sidecars of all ready pods have registered. Before that, a control that starts without saved
 /// state would publish endpoint lists that are wrongly empty.
 #[must_use]
-pub fn have_all_ready_pods_registered(registered: &[Arc<RegisteredWorkload>], workloads: &Workloads) -> bool {
-    let is_awaited = |pod: &Workload| pod.labels.contains_key(INJECTED_LABEL) && pod.state == EndpointState::Ready;
-    let registered_count =
-        registered.iter().filter_map(|workload| find_pod(workload, workloads)).filter(|pod| is_awaited(pod)).count();
-    registered_count >= workloads.iter().filter(|pod| is_awaited(pod)).count()
+pub fn have_all_ready_pods_registered(registered: &Endpoints, workloads: &Workloads) -> bool {
+    let is_awaited =
+        |namespace: &str, pod: &Workload| will_register(namespace, pod) && pod.state == EndpointState::Ready;
+    let has_awaited_pod = |workload: &RegisteredWorkload| {
+        find_pod(workload, workloads).is_some_and(|pod| is_awaited(workload.identity.namespace(), pod))
+    };
+    let registered_count = registered.values().filter(|workload| has_awaited_pod(workload)).count();
+    registered_count >= workloads.named().filter(|(name, pod)| is_awaited(&name.namespace, pod)).count()
+}
+
+/// Returns true if a pod has a proxy that registers. The cluster proxy does so like a sidecar, but is not injected.
+pub(super) fn will_register(namespace: &str, pod: &Workload) -> bool {
+    let is_cluster_proxy = namespace == SYSTEM_NAMESPACE && pod.service_account == cluster_proxy::SERVICE_ACCOUNT;
+    pod.labels.contains_key(INJECTED_LABEL) || is_cluster_proxy
+}
+
+/// Returns what exports need to know of a pod.
+pub(super) fn details(pod: &Workload) -> PodDetails {
+    PodDetails {
+        // The API server accepts only valid hostnames, so the text that fails here is the empty one.
+        hostname: pod.hostname.parse().ok(),
+        subdomain: pod.subdomain.clone(),
+        addresses: pod.addresses.clone(),
+        udp_ports: pod.udp_ports.clone(),
+    }
 }
 
 /// Returns a workload with the state of its pod.
@@ -49,12 +73,35 @@ pub(super) fn merge_pod(workload: RegisteredWorkload, pod: &Workload) -> Registe
 mod tests {
     use std::collections::BTreeMap;
 
+    use isthmus_config::compile::{self, SidecarState};
     use isthmus_core::name::Locality;
     use isthmus_kubernetes::{Cache, Kind, Topology, cache::ObjectEvent, object::WatchedObject};
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::registry::workloads::RegisteredWorkloads;
+    use crate::registry::{unregistered::UnregisteredPods, workloads::RegisteredWorkloads};
+
+    /// Converts pods and registrations as the compiler does.
+    #[derive(Default)]
+    struct Converter {
+        registered: RegisteredWorkloads,
+        unregistered: UnregisteredPods,
+    }
+
+    impl Converter {
+        fn convert(
+            &mut self,
+            pods: &Arc<Workloads>,
+            registered: &[Arc<RegisteredWorkload>],
+        ) -> Vec<Arc<compile::Workload>> {
+            let registered = self.registered.convert(&endpoints(registered), Some(pods));
+            self.unregistered.add_to(registered, pods, &"east.mesh.test".parse().unwrap()).iter().cloned().collect()
+        }
+    }
+
+    fn endpoints(registered: &[Arc<RegisteredWorkload>]) -> Endpoints {
+        registered.iter().map(|one| (one.workload.clone(), Arc::clone(one))).collect()
+    }
 
     fn topology(pods: &[Value]) -> Topology {
         let parse =
@@ -121,7 +168,7 @@ mod tests {
             pod
         };
         let all_registered = |pods: &[Value], registered: &[Arc<RegisteredWorkload>]| {
-            have_all_ready_pods_registered(registered, &topology(pods).workloads)
+            have_all_ready_pods_registered(&endpoints(registered), &topology(pods).workloads)
         };
         let sidecar = [Arc::new(registered("reviews-1", EndpointState::Ready))];
         let ready = [with_sidecar(reviews_pod("10.0.0.1", "True"))];
@@ -139,19 +186,96 @@ mod tests {
 
     #[test]
     fn only_a_pod_that_was_not_injected_and_has_not_registered_counts_as_without_a_sidecar() {
-        use isthmus_config::compile::SidecarState::{Absent, Unregistered};
-        let mut others = crate::registry::unregistered::UnregisteredPods::default();
-        let mut all = |pod: &Value, mut workloads| {
-            let pods = topology(std::slice::from_ref(pod)).workloads;
-            others.add_to(&mut workloads, &pods, &"east.mesh.test".parse().unwrap());
-            workloads
+        let mut converter = Converter::default();
+        let mut all = |pod: &Value, registered: &[Arc<RegisteredWorkload>]| {
+            let all = converter.convert(&topology(std::slice::from_ref(pod)).workloads, registered);
+            Vec::from_iter(all.iter().map(|one| format!("{} {:?}", one.id, one.sidecar)))
         };
         let mut pod = reviews_pod("10.0.0.1", "True");
-        let plain = all(&pod, vec![]);
-        assert_eq!((plain[0].id.as_str(), plain[0].sidecar), ("reviews-1.shop", Absent));
-        assert_eq!(all(&pod, plain).len(), 1, "a workload has registered at its address");
+        assert_eq!(all(&pod, &[]), ["reviews-1.shop Absent"]);
+        for id in ["reviews-1", "reviews-1.shop"] {
+            assert_eq!(all(&pod, &[Arc::new(registered(id, EndpointState::Ready))]), [format!("{id} Registered")]);
+        }
         pod["metadata"]["labels"][INJECTED_LABEL] = "1.0".into();
-        assert_eq!(all(&pod, vec![])[0].sidecar, Unregistered);
+        assert_eq!(all(&pod, &[]), ["reviews-1.shop Unregistered"]);
+    }
+
+    #[test]
+    fn a_pod_has_its_hostname_and_addresses_with_and_without_a_registration() {
+        let mut pod = reviews_pod("10.0.0.1", "True");
+        pod["spec"]["hostname"] = "reviews-1".into();
+        pod["spec"]["subdomain"] = "reviews".into();
+        pod["spec"]["containers"] = json!([{"ports": [{"name": "dns", "containerPort": 53, "protocol": "UDP"}]}]);
+        pod["status"]["podIPs"] = json!([{"ip": "10.0.0.1"}, {"ip": "fd00::1"}]);
+        let expected = PodDetails {
+            hostname: Some("reviews-1".parse().unwrap()),
+            subdomain: "reviews".into(),
+            addresses: vec!["10.0.0.1".parse().unwrap(), "fd00::1".parse().unwrap()],
+            udp_ports: [("dns".into(), 53)].into(),
+        };
+        let pods = topology(&[pod]).workloads;
+        for registered in [vec![], vec![Arc::new(registered("reviews-1", EndpointState::Ready))]] {
+            assert_eq!(Converter::default().convert(&pods, &registered)[0].pod.as_ref(), Some(&expected));
+        }
+    }
+
+    #[test]
+    fn the_cluster_proxy_is_awaited_and_has_the_readiness_of_its_pod_although_it_is_not_injected() {
+        let pods = |ready| {
+            let mut pod = reviews_pod("10.0.0.1", ready);
+            pod["metadata"]["namespace"] = SYSTEM_NAMESPACE.into();
+            pod["spec"]["serviceAccountName"] = cluster_proxy::SERVICE_ACCOUNT.into();
+            topology(&[pod]).workloads
+        };
+        let identity = "spiffe://east.mesh.test/ns/isthmus-system/sa/cluster-proxy".parse().unwrap();
+        let proxy = [Arc::new(RegisteredWorkload { identity, ..registered("reviews-1", EndpointState::Ready) })];
+        let mut converter = Converter::default();
+        assert_eq!(converter.convert(&pods("True"), &[])[0].sidecar, SidecarState::Unregistered);
+        assert!(!have_all_ready_pods_registered(&Endpoints::default(), &pods("True")));
+        assert!(have_all_ready_pods_registered(&endpoints(&proxy), &pods("True")));
+        for (ready, state) in [("True", EndpointState::Ready), ("False", EndpointState::Unready)] {
+            let all = converter.convert(&pods(ready), &proxy);
+            assert_eq!(
+                Vec::from_iter(all.iter().map(|one| (one.sidecar, one.state))),
+                [(SidecarState::Registered, state)]
+            );
+        }
+    }
+
+    proptest::proptest! {
+        /// Names and addresses are few, so that pods replace each other and share addresses.
+        #[test]
+        fn converting_the_changes_equals_converting_everything(
+            steps in proptest::collection::vec((0..5u8, 0..3u8, 0..2usize, 1..4u8), 1..40),
+        ) {
+            let mut cache = Cache::default();
+            let mut topology = Topology::default();
+            let mut sidecars = BTreeMap::new();
+            let mut converter = Converter::default();
+            for (action, name, namespace, host) in steps {
+                let namespace = ["shop", "bank"][namespace];
+                let mut pod = reviews_pod(&format!("10.0.0.{host}"), "True");
+                pod["metadata"]["name"] = format!("p{name}").into();
+                pod["metadata"]["namespace"] = namespace.into();
+                let pod = WatchedObject::parse(Kind::Pod, serde_json::from_value(pod).unwrap()).unwrap();
+                let id = if action == 2 { format!("p{name}") } else { format!("p{name}.{namespace}") };
+                let sidecar = RegisteredWorkload {
+                    identity: format!("spiffe://east.mesh.test/ns/{namespace}/sa/reviews").parse().unwrap(),
+                    inbound: ([10, 0, 0, host], 15006).into(),
+                    ..registered(&id, EndpointState::Ready)
+                };
+                match action {
+                    0 => _ = cache.apply(ObjectEvent::Applied(Kind::Pod, Box::new(pod))),
+                    1 => _ = cache.apply(ObjectEvent::Deleted(Kind::Pod, pod.key)),
+                    2 | 3 => _ = sidecars.insert(name, Arc::new(sidecar)),
+                    _ => _ = sidecars.remove(&name),
+                }
+                topology = topology.next(&cache, SYSTEM_NAMESPACE);
+                let all: Vec<_> = sidecars.values().cloned().collect();
+                let expected = Converter::default().convert(&topology.workloads, &all);
+                proptest::prop_assert_eq!(converter.convert(&topology.workloads, &all), expected);
+            }
+        }
     }
 
     #[test]
@@ -168,7 +292,7 @@ mod tests {
             cache.apply(ObjectEvent::Listed(Kind::Pod, pods.iter().map(parse).collect()));
             topology = topology.next(&cache, "isthmus-system");
             assert_eq!(topology, Topology::from_cache(&cache, "isthmus-system"));
-            converter.convert(registered, Some(&topology.workloads))
+            Vec::from_iter(converter.convert(&endpoints(registered), Some(&topology.workloads)).iter().cloned())
         };
         let states = |all: &[Arc<isthmus_config::compile::Workload>]| Vec::from_iter(all.iter().map(|one| one.state));
         let mut sidecars = ["a", "b", "c"].map(|name| Arc::new(registered(name, Ready)));

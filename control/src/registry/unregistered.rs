@@ -1,49 +1,105 @@
 //! The pods for which no sidecar has registered. Those without a sidecar are endpoints that clients reach in plaintext.
 
 use std::{
-    collections::HashSet,
+    collections::{BTreeSet, HashMap},
     net::{IpAddr, SocketAddr},
     sync::Arc,
 };
 
-use isthmus_config::compile::{SidecarState, Workload};
-use isthmus_core::{
-    name::{EndpointId, SpiffeId, TrustDomain, qualify_pod},
-    persistent_map::PersistentMap,
-};
-use isthmus_inject::names::INJECTED_LABEL;
+use isthmus_config::compile::{SidecarState, Workload, WorkloadKey, WorkloadSet};
+use isthmus_core::name::{EndpointId, SpiffeId, TrustDomain, qualify_pod, unqualify_pod};
 use isthmus_kubernetes::topology::{Workload as Pod, Workloads as Pods};
 
-/// The pods of the last compilation.
+use super::pods;
+
+/// The workloads of the last compilation, with indexes that lead from a change to the pods that it concerns.
 #[derive(Debug, Default)]
 pub struct UnregisteredPods {
     pods: Arc<Pods>,
-    /// The addresses of the registered workloads.
-    registered: HashSet<IpAddr>,
-    workloads: PersistentMap<EndpointId, Arc<Workload>>,
+    pods_by_address: ByAddress,
+    registered: WorkloadSet,
+    registered_by_address: ByAddress,
+    /// The registered workloads and all other pods.
+    all: WorkloadSet,
 }
 
+/// Several workloads have one address if they use the network of their node.
+#[derive(Debug, Default)]
+struct ByAddress(HashMap<IpAddr, BTreeSet<WorkloadKey>>);
+
 impl UnregisteredPods {
-    /// Adds all other pods to the registered workloads. Those that did not change are the same allocation as before.
-    pub fn add_to(&mut self, workloads: &mut Vec<Arc<Workload>>, pods: &Arc<Pods>, trust_domain: &TrustDomain) {
-        let registered: HashSet<_> = workloads.iter().map(|workload| workload.address.ip()).collect();
-        let concerned =
-            |pod: &Pod| pod.addresses.iter().any(|ip| registered.contains(ip) != self.registered.contains(ip));
-        let by_address = (registered != self.registered).then(|| pods.named().filter(|(_, pod)| concerned(pod)));
-        let by_address = by_address.into_iter().flatten().map(|(name, pod)| (name, Some(pod)));
-        for (name, pod) in pods.changes_since(&self.pods).chain(by_address) {
-            let pod = pod.filter(|pod| pod.addresses.iter().all(|ip| !registered.contains(ip)));
-            let Ok(id) = qualify_pod(&name.name, &name.namespace).parse::<EndpointId>() else { continue };
-            let workload = pod.and_then(|pod| to_workload(&id, &name.namespace, pod, trust_domain));
-            self.workloads.set(id, workload);
+    /// Returns the registered workloads with all other pods. Those that did not change are the same allocation as before.
+    pub fn add_to(&mut self, registered: &WorkloadSet, pods: &Arc<Pods>, trust_domain: &TrustDomain) -> &WorkloadSet {
+        let mut outdated = self.follow_pods(pods);
+        outdated.extend(self.follow_registered(registered));
+        for key in outdated {
+            match registered.get(&key).cloned().or_else(|| self.unregistered(&key, trust_domain).map(Arc::new)) {
+                Some(workload) => self.all.insert(workload),
+                None => self.all.remove(&key),
+            }
         }
-        (self.pods, self.registered) = (Arc::clone(pods), registered);
-        workloads.extend(self.workloads.values().cloned());
+        &self.all
+    }
+
+    /// Returns the keys of the pods that changed.
+    fn follow_pods(&mut self, pods: &Arc<Pods>) -> BTreeSet<WorkloadKey> {
+        let previous = std::mem::replace(&mut self.pods, Arc::clone(pods));
+        let mut changed = BTreeSet::new();
+        for (name, pod) in pods.changes_since(&previous) {
+            let Ok(id) = qualify_pod(&name.name, &name.namespace).parse::<EndpointId>() else { continue };
+            let key = (name.namespace.as_str().into(), id);
+            for address in previous.get(&name.namespace, &name.name).into_iter().flat_map(|old| &old.addresses) {
+                self.pods_by_address.remove(*address, &key);
+            }
+            for address in pod.into_iter().flat_map(|pod| &pod.addresses) {
+                self.pods_by_address.insert(*address, &key);
+            }
+            changed.insert(key);
+        }
+        changed
+    }
+
+    /// Returns the keys of the registered workloads that changed, and of the pods at the addresses that they took or left.
+    fn follow_registered(&mut self, registered: &WorkloadSet) -> BTreeSet<WorkloadKey> {
+        let previous = std::mem::replace(&mut self.registered, registered.clone());
+        let mut changed = BTreeSet::new();
+        let mut addresses = BTreeSet::new();
+        for (key, workload) in registered.changes_since(&previous) {
+            let [old, new] = [previous.get(key), workload].map(|workload| workload.map(|one| one.address.ip()));
+            if old != new {
+                old.into_iter().for_each(|address| self.registered_by_address.remove(address, key));
+                new.into_iter().for_each(|address| self.registered_by_address.insert(address, key));
+                addresses.extend(old.into_iter().chain(new));
+            }
+            changed.insert(key.clone());
+        }
+        changed.extend(addresses.iter().filter_map(|address| self.pods_by_address.0.get(address)).flatten().cloned());
+        changed
+    }
+
+    /// Returns the workload for a pod, unless a sidecar has registered at one of its addresses.
+    fn unregistered(&self, (namespace, id): &WorkloadKey, trust_domain: &TrustDomain) -> Option<Workload> {
+        let pod = self.pods.get(namespace, unqualify_pod(id.as_str(), namespace)?)?;
+        if pod.addresses.iter().any(|address| self.registered_by_address.0.contains_key(address)) {
+            return None;
+        }
+        to_workload(id, namespace, pod, trust_domain)
+    }
+}
+
+impl ByAddress {
+    fn insert(&mut self, address: IpAddr, key: &WorkloadKey) {
+        self.0.entry(address).or_default().insert(key.clone());
+    }
+
+    fn remove(&mut self, address: IpAddr, key: &WorkloadKey) {
+        if self.0.get_mut(&address).is_some_and(|keys| keys.remove(key) && keys.is_empty()) {
+            self.0.remove(&address);
+        }
     }
 }
 
 fn to_workload(id: &EndpointId, namespace: &str, pod: &Pod, trust_domain: &TrustDomain) -> Option<Workload> {
-    let is_injected = pod.labels.contains_key(INJECTED_LABEL);
     let account = if pod.service_account.is_empty() { "default" } else { &pod.service_account };
     Some(Workload {
         id: id.clone(),
@@ -54,7 +110,8 @@ fn to_workload(id: &EndpointId, namespace: &str, pod: &Pod, trust_domain: &Trust
         state: pod.state,
         weight: 1,
         ports: pod.ports.clone(),
-        sidecar: if is_injected { SidecarState::Unregistered } else { SidecarState::Absent },
+        sidecar: if pods::will_register(namespace, pod) { SidecarState::Unregistered } else { SidecarState::Absent },
         captured_ports: None,
+        pod: Some(pods::details(pod)),
     })
 }

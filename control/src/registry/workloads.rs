@@ -1,68 +1,64 @@
-//! Converts registrations and their pods to the workloads of a compilation. Those that did not change stay the same
-//! allocation, and cost a comparison of pointers.
+//! Converts registrations and their pods to the workloads of a compilation. Only the registrations and pods that changed
+//! are looked at, and the other workloads stay the same allocation.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
-use isthmus_config::compile::{SidecarState, Workload};
+use isthmus_config::compile::{SidecarState, Workload, WorkloadSet};
+use isthmus_core::name::{EndpointId, qualify_pod};
 use isthmus_kubernetes::topology::{Workload as Pod, Workloads as Pods};
 
-use super::{RegisteredWorkload, pods};
+use super::{Endpoints, RegisteredWorkload, pods};
 
 /// The registered workloads of the last compilation.
 #[derive(Debug, Default)]
 pub struct RegisteredWorkloads {
-    /// In the order of their names.
-    converted: Vec<Converted>,
+    endpoints: Endpoints,
     pods: Option<Arc<Pods>>,
-}
-
-#[derive(Debug)]
-struct Converted {
-    registered: Arc<RegisteredWorkload>,
-    pod: Option<Arc<Pod>>,
-    /// `None`: its pod does not exist.
-    workload: Option<Arc<Workload>>,
+    /// Without the registrations whose pod does not exist.
+    workloads: WorkloadSet,
 }
 
 impl RegisteredWorkloads {
-    /// Returns the workloads for registrations that are in the order of their names. Without Kubernetes there are no pods.
-    pub fn convert(&mut self, all: &[Arc<RegisteredWorkload>], pods: Option<&Arc<Pods>>) -> Vec<Arc<Workload>> {
-        let has_same_pods = self.pods.as_ref().map(Arc::as_ptr) == pods.map(Arc::as_ptr);
-        let mut previous = std::mem::take(&mut self.converted).into_iter().peekable();
-        for registered in all {
-            let is_same = |known: &Converted| Arc::ptr_eq(&known.registered, registered);
-            let is_gone = |known: &Converted| !is_same(known) && known.registered.workload < registered.workload;
-            while previous.next_if(is_gone).is_some() {}
-            let known = previous.next_if(|known| is_same(known) || known.registered.workload == registered.workload);
-            self.converted.push(match known {
-                Some(known) if has_same_pods && is_same(&known) => known,
-                known => Converted::new(registered, pods.map(AsRef::as_ref), known),
+    /// Returns the workloads for the registrations. Without Kubernetes there are no pods.
+    pub fn convert(&mut self, endpoints: &Endpoints, pods: Option<&Arc<Pods>>) -> &WorkloadSet {
+        // The first topology concerns every registration.
+        if self.pods.is_some() != pods.is_some() {
+            *self = Self::default();
+        }
+        let changed = endpoints.changes_since(&self.endpoints, Arc::ptr_eq);
+        let mut outdated: BTreeSet<EndpointId> = changed.map(|(id, _)| id.clone()).collect();
+        for (name, _) in pods.iter().zip(&self.pods).flat_map(|(new, old)| new.changes_since(old)) {
+            // A sidecar registers under the name of its pod, with or without the namespace.
+            let ids = [name.name.parse::<EndpointId>(), qualify_pod(&name.name, &name.namespace).parse()];
+            outdated.extend(ids.into_iter().flatten());
+        }
+        for id in outdated {
+            let workload = endpoints.get(&id).and_then(|registered| match pods {
+                Some(pods) => pods::find_pod(registered, pods).map(|pod| with_pod(registered, pod)),
+                None => Some(on_host(RegisteredWorkload::clone(registered))),
             });
-        }
-        self.pods = pods.cloned();
-        self.converted.iter().filter_map(|converted| converted.workload.clone()).collect()
-    }
-}
-
-impl Converted {
-    fn new(registered: &Arc<RegisteredWorkload>, pods: Option<&Pods>, mut known: Option<Self>) -> Self {
-        let pod = pods.and_then(|pods| pods::find_pod(registered, pods));
-        let has_same_pod = |known: &Self| known.pod.as_ref().zip(pod).is_some_and(|(old, new)| Arc::ptr_eq(old, new));
-        if let Some(known) = known.take_if(|known| Arc::ptr_eq(&known.registered, registered) && has_same_pod(known)) {
-            return known;
-        }
-        let workload = match (pods, pod) {
-            (None, _) => Some(to_workload((**registered).clone(), BTreeMap::new())),
-            (Some(_), pod) => {
-                pod.map(|pod| to_workload(pods::merge_pod((**registered).clone(), pod), pod.ports.clone()))
+            // The name may have passed to a workload of another namespace.
+            let previous = self.endpoints.get(&id).map(|known| (known.identity.namespace().into(), id.clone()));
+            if let Some(key) = previous.filter(|key| workload.as_ref().is_none_or(|new| new.key() != *key)) {
+                self.workloads.remove(&key);
             }
-        };
-        let known = known.and_then(|known| known.workload).filter(|known| Some(&**known) == workload.as_ref());
-        Self { registered: Arc::clone(registered), pod: pod.cloned(), workload: known.or(workload.map(Arc::new)) }
+            workload.into_iter().for_each(|workload| self.workloads.insert(Arc::new(workload)));
+        }
+        self.endpoints = endpoints.clone();
+        self.pods = pods.cloned();
+        &self.workloads
     }
 }
 
-fn to_workload(registered: RegisteredWorkload, ports: BTreeMap<String, u16>) -> Workload {
+fn with_pod(registered: &RegisteredWorkload, pod: &Pod) -> Workload {
+    let merged = pods::merge_pod(registered.clone(), pod);
+    Workload { ports: pod.ports.clone(), pod: Some(pods::details(pod)), ..on_host(merged) }
+}
+
+fn on_host(registered: RegisteredWorkload) -> Workload {
     let RegisteredWorkload {
         workload: id,
         identity,
@@ -75,5 +71,6 @@ fn to_workload(registered: RegisteredWorkload, ports: BTreeMap<String, u16>) -> 
         captured_ports,
     } = registered;
     let sidecar = if is_older { SidecarState::Older } else { SidecarState::Registered };
-    Workload { id, identity, labels, address, locality, state, weight, ports, sidecar, captured_ports }
+    let ports = BTreeMap::new();
+    Workload { id, identity, labels, address, locality, state, weight, ports, sidecar, captured_ports, pod: None }
 }

@@ -19,6 +19,7 @@ mod formats;
 mod parsers;
 mod plugin_ca;
 mod replicas;
+mod scale;
 mod secrets;
 mod support;
 mod webhook;

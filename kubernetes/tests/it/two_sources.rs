@@ -80,7 +80,9 @@ fn compile_objects(objects: &[Object]) -> Compiled {
         // Findings contain the file name; nothing else does.
         files: &Arc::new([("f".to_owned(), Arc::new(objects.iter().cloned().map(Arc::new).collect()))].into()),
         workloads: &[("reviews-1", 9080), ("reviews-2", 9082)]
-            .map(|(id, port)| Arc::new(workload(id, "reviews", port))),
+            .into_iter()
+            .map(|(id, port)| workload(id, "reviews", port))
+            .collect(),
         remote_clusters: &BTreeMap::new(),
         address_indexes: &AddressIndexes::default(),
         now_ms: 0,
@@ -98,7 +100,10 @@ fn key(object: &Object) -> (String, String, String) {
 
 #[test]
 fn objects_from_files_and_from_the_api_server_compile_to_the_same() {
-    let [files, api] = [objects_of_files(), objects_of_api_server()].map(|objects| {
+    let [files, api] = [objects_of_files(), objects_of_api_server()].map(|mut objects| {
+        // An export publishes its age, which only an API server knows.
+        let exports = objects.iter_mut().filter(|object| matches!(object.body, Body::ServiceExport(_)));
+        exports.for_each(|export| export.metadata.created_ms = None);
         let mut compiled = compile_objects(&objects);
         // The API server lists objects in another order.
         compiled.findings.iter_mut().for_each(|finding| finding.position = None);

@@ -1,7 +1,7 @@
 //! Reports objects that look for the mesh's own ingress or egress gateway under names that it does not have: Istio's names
 //! by default, and the mesh's names if the gateways run under Istio's.
 
-use std::{cell::LazyCell, collections::BTreeMap};
+use std::collections::BTreeMap;
 
 use isthmus_core::{
     model::ingress::{EGRESS_ACCOUNT, GatewayNames, INGRESS_ACCOUNT, ISTIO_NAMES_VALUE, OWN_GATEWAYS, own_labels},
@@ -71,10 +71,6 @@ pub(crate) fn report_selectors(sources: &SharedSources<'_>, output: &mut SharedO
     let names = sources.gateway_names();
     let namespace = names.other().namespace();
     let is_root = RootNamespaces::new(sources.mesh_config()).contains(namespace);
-    // Reading the workloads makes this compiler run at each change of one, so they are read only if an object needs them.
-    let neighbours = LazyCell::new(|| {
-        Vec::from_iter(sources.workloads().iter().filter(|one| one.identity.namespace() == namespace))
-    });
     let of_services = sources.services_in(namespace).flat_map(|one| sources.objects_of(&one.service.name));
     let services = of_services.filter(|located| matches!(located.object.body, Body::Service(_)));
     for located in sources.objects.shared().filter(|located| located.namespace() == namespace).chain(services) {
@@ -82,7 +78,7 @@ pub(crate) fn report_selectors(sources: &SharedSources<'_>, output: &mut SharedO
             continue;
         };
         // A gateway of the user's own may run there.
-        if !neighbours.iter().any(|one| selects(selector, &one.labels)) {
+        if sources.workloads_with(namespace, selector).next().is_none() {
             let reason = format!("{namespace} has no such gateway; {}", remedy(names));
             output.findings.push(located.finding(Kind::NoEndpoints, field, reason));
         }

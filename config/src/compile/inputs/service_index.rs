@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_core::name::ServiceName;
 
+use super::{selector_index::SelectorIndex, workload_changes::Changed};
 use crate::compile::service::compiled_service::CompiledService;
 
 #[derive(Clone, Debug, Default)]
@@ -13,10 +14,12 @@ pub(crate) struct ServiceIndex {
     /// Those whose routes depend on delegate VirtualServices.
     pub(crate) delegating: BTreeSet<ServiceName>,
     referrers: BTreeMap<ServiceName, BTreeSet<ServiceName>>,
+    selectors: SelectorIndex,
 }
 
 impl ServiceIndex {
     pub(crate) fn insert(&mut self, name: &ServiceName, service: &CompiledService) {
+        self.selectors.insert(name, service);
         if service.address_index().is_none() {
             self.without_address.insert(name.clone());
         }
@@ -29,6 +32,7 @@ impl ServiceIndex {
     }
 
     pub(crate) fn remove(&mut self, name: &ServiceName, service: &CompiledService) {
+        self.selectors.remove(name, service);
         for names in [&mut self.with_findings, &mut self.without_address, &mut self.delegating] {
             names.remove(name);
         }
@@ -45,6 +49,11 @@ impl ServiceIndex {
         } else {
             self.with_findings.insert(name.clone());
         }
+    }
+
+    /// Returns the services of which the changed workloads of a namespace may be endpoints, or may have been.
+    pub(crate) fn selecting(&self, namespace: &str, changed: &Changed) -> BTreeSet<&ServiceName> {
+        self.selectors.selecting(namespace, changed)
     }
 
     /// Returns the other services that depend on a service.

@@ -1,92 +1,91 @@
 //! The workloads of the local cluster by namespace, and in each namespace by label and address, so that a service finds
-//! its own without going through all.
+//! its own without going through all. The indexes are updated in place, for the workloads that changed.
 
 use std::{
     collections::{BTreeMap, HashMap},
+    hash::Hash,
     net::{IpAddr, SocketAddr},
-    sync::{Arc, OnceLock},
+    sync::Arc,
 };
 
 use isthmus_core::{
-    changed_keys::{changed_keys, is_same},
     hash::fnv1a,
     model::{Endpoint, EndpointState, Reach},
     name::EndpointId,
+    service_address,
 };
 
-use crate::compile::{SidecarState, Workload};
+use super::workload_changes::WorkloadChange;
+use crate::compile::{SidecarState, Workload, WorkloadSet};
 
-/// If more workloads of a namespace changed, all of its services are compiled again: to ask each service about each
-/// workload would cost more.
-const MAX_CHANGED: usize = 64;
+type ById = BTreeMap<EndpointId, Arc<Workload>>;
 
 /// All workloads, by namespace.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Workloads {
-    by_namespace: BTreeMap<String, Arc<NamespaceWorkloads>>,
+    /// The version that the indexes describe.
+    all: WorkloadSet,
+    /// No namespace is empty.
+    by_namespace: BTreeMap<String, NamespaceWorkloads>,
+    /// How many workloads have addresses for services, as those of a local mesh do.
+    with_service_addresses: usize,
 }
 
 /// The workloads of one namespace.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NamespaceWorkloads {
-    all: Vec<Arc<Workload>>,
-    /// Positions in `all` by the hash of a label.
-    by_label: OnceLock<HashMap<u64, Vec<usize>>>,
-    by_address: OnceLock<HashMap<IpAddr, usize>>,
-    by_id: OnceLock<HashMap<EndpointId, usize>>,
+    by_id: ById,
+    /// By the hash of a label.
+    by_label: HashMap<u64, ById>,
+    by_address: HashMap<IpAddr, ById>,
+    /// Those whose sidecars are of an older release.
+    older: ById,
 }
 
-/// The workloads of a namespace that are new, gone or different. `None`: too many to list.
-pub(crate) type Changed = Option<Vec<Arc<Workload>>>;
-
 impl Workloads {
-    /// Takes over a new version of all workloads. Returns those that changed, by namespace.
-    pub(crate) fn update(&mut self, workloads: &[Arc<Workload>]) -> BTreeMap<String, Changed> {
-        let mut grouped = BTreeMap::<&str, Vec<Arc<Workload>>>::new();
-        for workload in workloads {
-            grouped.entry(workload.identity.namespace()).or_default().push(Arc::clone(workload));
+    /// Takes over a new version of all workloads. Returns those that changed.
+    pub(crate) fn update(&mut self, workloads: &WorkloadSet) -> Vec<WorkloadChange> {
+        let previous = std::mem::replace(&mut self.all, workloads.clone());
+        let mut changes = vec![];
+        for (key, new) in workloads.changes_since(&previous) {
+            let old = previous.get(key);
+            old.into_iter().for_each(|old| self.remove(old));
+            new.into_iter().for_each(|new| self.insert(new));
+            changes.push(WorkloadChange { old: old.cloned(), new: new.cloned() });
         }
-        let keep_same = |(namespace, all): (&str, Vec<Arc<Workload>>)| {
-            let known = self.by_namespace.get(namespace).filter(|known| known.has_only(&all));
-            let workloads =
-                known.cloned().unwrap_or_else(|| Arc::new(NamespaceWorkloads { all, ..Default::default() }));
-            (namespace.to_owned(), workloads)
-        };
-        let new = grouped.into_iter().map(keep_same).collect();
-        let old = std::mem::replace(&mut self.by_namespace, new);
-        let changed = changed_keys(&old, &self.by_namespace, Arc::ptr_eq);
-        changed.into_iter().map(|name| (name.clone(), difference(old.get(name), self.by_namespace.get(name)))).collect()
+        changes
+    }
+
+    fn insert(&mut self, workload: &Arc<Workload>) {
+        self.with_service_addresses += usize::from(has_service_addresses(workload));
+        self.by_namespace.entry(workload.identity.namespace().to_owned()).or_default().insert(workload);
+    }
+
+    fn remove(&mut self, workload: &Workload) {
+        let Some(namespace) = self.by_namespace.get_mut(workload.identity.namespace()) else { return };
+        self.with_service_addresses -= usize::from(has_service_addresses(workload));
+        namespace.remove(workload);
+        if namespace.by_id.is_empty() {
+            self.by_namespace.remove(workload.identity.namespace());
+        }
+    }
+
+    /// Returns true if any workload calls services at the addresses of a local mesh.
+    pub(crate) fn need_service_addresses(&self) -> bool {
+        self.with_service_addresses > 0
     }
 
     pub(crate) fn namespaces(&self) -> impl Iterator<Item = &NamespaceWorkloads> {
-        self.by_namespace.values().map(AsRef::as_ref)
+        self.by_namespace.values()
     }
 
     pub(crate) fn in_namespace(&self, namespace: &str) -> Option<&NamespaceWorkloads> {
-        self.by_namespace.get(namespace).map(AsRef::as_ref)
+        self.by_namespace.get(namespace)
     }
 }
 
-fn difference(old: Option<&Arc<NamespaceWorkloads>>, new: Option<&Arc<NamespaceWorkloads>>) -> Changed {
-    let [mut old, mut new] = [old, new].map(|workloads| workloads.map_or(&[][..], |workloads| &workloads.all));
-    // The order is stable, so few workloads remain between the common beginning and the common end.
-    while let ([one, old_rest @ ..], [other, new_rest @ ..]) = (old, new)
-        && Arc::ptr_eq(one, other)
-    {
-        (old, new) = (old_rest, new_rest);
-    }
-    while let ([old_rest @ .., one], [new_rest @ .., other]) = (old, new)
-        && Arc::ptr_eq(one, other)
-    {
-        (old, new) = (old_rest, new_rest);
-    }
-    let by_id = |workloads: &[Arc<Workload>]| -> BTreeMap<EndpointId, Arc<Workload>> {
-        workloads.iter().map(|workload| (workload.id.clone(), Arc::clone(workload))).collect()
-    };
-    let (old, new) = (by_id(old), by_id(new));
-    let changed = changed_keys(&old, &new, is_same);
-    let versions = |id: &EndpointId| [old.get(id).cloned(), new.get(id).cloned()];
-    (changed.len() <= MAX_CHANGED).then(|| changed.into_iter().flat_map(versions).flatten().collect())
+fn has_service_addresses(workload: &Workload) -> bool {
+    service_address::on_workload(workload.address.ip(), *service_address::INDEXES.start()).is_some()
 }
 
 fn label_hash(label: &str, value: &str) -> u64 {
@@ -96,6 +95,14 @@ fn label_hash(label: &str, value: &str) -> u64 {
 /// Returns true if the labels have all entries of a selector.
 pub(crate) fn selects(selector: &BTreeMap<String, String>, labels: &BTreeMap<String, String>) -> bool {
     selector.iter().all(|(label, value)| labels.get(label) == Some(value))
+}
+
+/// Returns true if at least two of the selectors select the labels, so that their objects compete for the workload.
+pub(crate) fn is_contested<'a>(
+    selectors: impl IntoIterator<Item = &'a BTreeMap<String, String>>,
+    labels: &BTreeMap<String, String>,
+) -> bool {
+    selectors.into_iter().filter(|selector| selects(selector, labels)).nth(1).is_some()
 }
 
 impl Workload {
@@ -122,12 +129,34 @@ impl Workload {
 }
 
 impl NamespaceWorkloads {
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Workload> {
-        self.all.iter().map(AsRef::as_ref)
+    fn insert(&mut self, workload: &Arc<Workload>) {
+        let add = |workloads: &mut ById| drop(workloads.insert(workload.id.clone(), Arc::clone(workload)));
+        add(&mut self.by_id);
+        if workload.sidecar == SidecarState::Older {
+            add(&mut self.older);
+        }
+        add(self.by_address.entry(workload.address.ip()).or_default());
+        for (label, value) in &workload.labels {
+            add(self.by_label.entry(label_hash(label, value)).or_default());
+        }
     }
 
-    fn has_only(&self, all: &[Arc<Workload>]) -> bool {
-        self.all.len() == all.len() && self.all.iter().zip(all).all(|(known, new)| is_same(known, new))
+    fn remove(&mut self, workload: &Workload) {
+        self.by_id.remove(&workload.id);
+        self.older.remove(&workload.id);
+        remove_from(&mut self.by_address, &workload.address.ip(), &workload.id);
+        for (label, value) in &workload.labels {
+            remove_from(&mut self.by_label, &label_hash(label, value), &workload.id);
+        }
+    }
+
+    /// Returns all workloads in the order of their ids.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Workload> {
+        self.by_id.values().map(AsRef::as_ref)
+    }
+
+    pub(crate) fn with_older_sidecars(&self) -> impl Iterator<Item = &Workload> {
+        self.older.values().map(AsRef::as_ref)
     }
 
     /// Returns the workloads that a selector selects. An empty one selects none.
@@ -135,33 +164,35 @@ impl NamespaceWorkloads {
         &'a self,
         selector: &'a BTreeMap<String, String>,
     ) -> impl Iterator<Item = &'a Workload> + use<'a> {
-        let by_label = self.by_label.get_or_init(|| {
-            let mut by_label = HashMap::<u64, Vec<usize>>::new();
-            for (index, workload) in self.all.iter().enumerate() {
-                for (label, value) in &workload.labels {
-                    by_label.entry(label_hash(label, value)).or_default().push(index);
-                }
-            }
-            by_label
-        });
-        let with_label =
-            |(label, value): (&String, &String)| by_label.get(&label_hash(label, value)).map_or(&[][..], Vec::as_slice);
-        let candidates = selector.iter().map(with_label).min_by_key(|with_label| with_label.len()).unwrap_or_default();
-        let candidates = candidates.iter().filter_map(|index| self.all.get(*index).map(AsRef::as_ref));
-        candidates.filter(|workload| selects(selector, &workload.labels))
+        let with_labels = selector.iter().map(|(label, value)| self.by_label.get(&label_hash(label, value)));
+        let fewest = with_labels.min_by_key(|workloads| workloads.map_or(0, BTreeMap::len)).flatten();
+        let candidates = fewest.into_iter().flat_map(BTreeMap::values).map(AsRef::as_ref);
+        candidates.filter(|workload: &&Workload| selects(selector, &workload.labels))
+    }
+
+    /// Returns the workloads that the selector of a policy selects. An empty one selects all.
+    pub(crate) fn matching<'a>(
+        &'a self,
+        selector: &'a BTreeMap<String, String>,
+    ) -> impl Iterator<Item = &'a Workload> + use<'a> {
+        selector.is_empty().then(|| self.iter()).into_iter().flatten().chain(self.select(selector))
     }
 
     /// Returns the workload behind an endpoint, unless that is a mere address.
     pub(crate) fn with_id(&self, id: &EndpointId) -> Option<&Workload> {
-        let index = || self.all.iter().enumerate().map(|(index, workload)| (workload.id.clone(), index)).collect();
-        self.all.get(*self.by_id.get_or_init(index).get(id)?).map(AsRef::as_ref)
+        self.by_id.get(id).map(AsRef::as_ref)
     }
 
-    /// Returns the workload with an address. If several have it, as on loopback, it is the last one.
+    /// Returns the workload with an address. If several have it, as on loopback, it is that with the last id.
     pub(crate) fn at(&self, address: IpAddr) -> Option<&Workload> {
-        let by_address = self.by_address.get_or_init(|| {
-            self.all.iter().enumerate().map(|(index, workload)| (workload.address.ip(), index)).collect()
-        });
-        self.all.get(*by_address.get(&address)?).map(AsRef::as_ref)
+        self.by_address.get(&address)?.values().next_back().map(AsRef::as_ref)
+    }
+}
+
+fn remove_from<K: Eq + Hash>(index: &mut HashMap<K, ById>, key: &K, id: &EndpointId) {
+    let Some(workloads) = index.get_mut(key) else { return };
+    workloads.remove(id);
+    if workloads.is_empty() {
+        index.remove(key);
     }
 }

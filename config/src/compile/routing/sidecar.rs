@@ -110,13 +110,18 @@ fn keep_effective(entries: &mut Vec<Entry<'_>>, findings: &mut Vec<Finding>) {
 
 /// Reports objects with different selectors that select the same workload.
 fn report_overlaps(sources: &SharedSources<'_>, all: &BTreeMap<&str, Vec<Entry<'_>>>, findings: &mut Vec<Finding>) {
-    for workload in sources.workloads() {
-        let entries = all.get(workload.identity.namespace()).into_iter().flatten();
-        let mut owners = Owners::new();
-        for (located, _) in entries.filter(|(_, spec)| selects(&spec.workload_selector.labels, &workload.labels)) {
-            let (what, field) = ("sets the scope".into(), "spec.workloadSelector".into());
-            let lost = claim(&mut owners, located, what, field, Kind::TakesPrecedence, findings);
-            findings.extend(lost);
+    for (namespace, entries) in all {
+        let selectors = entries.iter().map(|(_, spec)| spec.workload_selector.labels.clone()).collect();
+        for workload in sources.contested_workloads(namespace, selectors) {
+            let mut owners = Owners::new();
+            let selecting =
+                entries.iter().filter(|(_, spec)| selects(&spec.workload_selector.labels, &workload.labels));
+            for (located, _) in selecting {
+                let what = "sets the scope".into();
+                let field = "spec.workloadSelector".into();
+                let lost = claim(&mut owners, located, what, field, Kind::TakesPrecedence, findings);
+                findings.extend(lost);
+            }
         }
     }
 }

@@ -1,8 +1,12 @@
 //! Reports policies that protect less than they seem to: they select no workload, or one that cannot enforce them.
+//! A changed workload makes only the policies that select it be examined again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_core::model::{ingress::GatewayNames, security::Target};
+use isthmus_core::model::{
+    ingress::{GatewayNames, SHARED_NAMESPACES},
+    security::Target,
+};
 
 use super::targets::Resolved;
 use crate::{
@@ -10,40 +14,96 @@ use crate::{
         SidecarState, Workload,
         finding::{Finding, Kind, join_names},
         ingress::gateway_names,
-        inputs::workloads::{NamespaceWorkloads, Workloads, selects},
+        inputs::{
+            workload_changes::WorkloadChanges,
+            workloads::{NamespaceWorkloads, Workloads, is_contested, selects},
+        },
     },
     resource::{Body, istio::security::SecuritySpec},
 };
 
 const FIELD: &str = "spec.selector";
 
-/// Returns the findings for the policies of a namespace, or of the mesh.
-pub(super) fn findings(
-    scope: Option<&str>,
-    policies: &[Resolved],
-    workloads: &Workloads,
-    names: GatewayNames,
-) -> Vec<Finding> {
-    let namespaces: Vec<_> = match scope {
-        Some(namespace) => workloads.in_namespace(namespace).into_iter().collect(),
-        None => workloads.namespaces().collect(),
-    };
-    let all = namespaces.iter().flat_map(|namespace| namespace.iter());
-    let older: Vec<_> = all.filter(|workload| workload.sidecar == SidecarState::Older).collect();
-    let (mut findings, mut first_peers) = (vec![], BTreeMap::new());
-    for policy in policies {
-        findings.extend(older_sidecars(policy, &older));
-        findings.extend(misnamed_gateways(policy, names, workloads));
-        let Some(target) = policy.targets.first().filter(|one| !policy.has_references && !one.labels.is_empty()) else {
-            continue;
-        };
-        let selected: Vec<_> = namespaces.iter().flat_map(|namespace| namespace.select(&target.labels)).collect();
-        let problem = selector_problem(scope, target, &selected, &namespaces, names);
-        findings.extend(problem.map(|(kind, reason)| policy.located.finding(kind, FIELD, reason)));
-        if matches!(policy.located.object.body, Body::Security(SecuritySpec::Peer(_))) {
-            let firsts = selected.iter().map(|one| (*one, *first_peers.entry(&one.id).or_insert(policy)));
-            findings.extend(firsts.filter_map(|(workload, first)| overlap(policy, first, workload)).min());
+/// The findings for the policies of a namespace, or of the mesh, that depend on workloads.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Coverage {
+    /// In the order of the policies.
+    by_policy: Vec<Vec<Finding>>,
+    overlaps: Vec<Finding>,
+    /// The names of the mesh's own gateways that the findings assume.
+    gateway_names: GatewayNames,
+    has_workloads: bool,
+}
+
+impl Coverage {
+    /// Brings the findings up to date. After a change of the policies it must be called on the default.
+    pub(super) fn update(
+        &mut self,
+        scope: Option<&str>,
+        policies: &[Resolved],
+        workloads: &Workloads,
+        changes: &WorkloadChanges,
+        gateway_names: GatewayNames,
+    ) {
+        let has_workloads = namespaces(scope, workloads).next().is_some();
+        // A policy of any namespace may name a gateway as its caller.
+        let has_new_gateways = SHARED_NAMESPACES.iter().any(|namespace| changes.is_any_in(namespace));
+        let is_new = self.by_policy.len() != policies.len();
+        let are_all_outdated = is_new || self.gateway_names != gateway_names || self.has_workloads != has_workloads;
+        if !are_all_outdated && !has_new_gateways && !changes.any(scope, |_| true) {
+            return;
         }
+        self.gateway_names = gateway_names;
+        self.has_workloads = has_workloads;
+        self.by_policy.resize(policies.len(), vec![]);
+        let namespaces: Vec<_> = namespaces(scope, workloads).collect();
+        for (policy, findings) in policies.iter().zip(&mut self.by_policy) {
+            if are_all_outdated || has_new_gateways || changes.any(scope, |workload| policy.selects(workload)) {
+                *findings = misnamed_gateways(policy, gateway_names, workloads);
+                findings.extend(older_sidecars(policy, &namespaces));
+                let problem =
+                    selector(policy).and_then(|target| selector_problem(scope, target, &namespaces, gateway_names));
+                findings.extend(problem.map(|(kind, reason)| policy.located.finding(kind, FIELD, reason)));
+            }
+        }
+        let peer_selectors = || peers(policies).map(|(_, target)| &target.labels);
+        if is_new || changes.any(scope, |workload| is_contested(peer_selectors(), &workload.labels)) {
+            self.overlaps = overlaps(policies, &namespaces);
+        }
+    }
+
+    pub(super) fn findings(&self) -> impl Iterator<Item = &Finding> {
+        self.by_policy.iter().flatten().chain(&self.overlaps)
+    }
+}
+
+fn namespaces<'a>(
+    scope: Option<&str>,
+    workloads: &'a Workloads,
+) -> impl Iterator<Item = &'a NamespaceWorkloads> + use<'a> {
+    let all = scope.is_none().then(|| workloads.namespaces()).into_iter().flatten();
+    all.chain(scope.and_then(|namespace| workloads.in_namespace(namespace)))
+}
+
+/// Returns the target of a policy that chooses its workloads by labels.
+fn selector(policy: &Resolved) -> Option<&Target> {
+    policy.targets.first().filter(|target| !policy.has_references && !target.labels.is_empty())
+}
+
+/// Returns the PeerAuthentications that have a selector.
+fn peers(policies: &[Resolved]) -> impl Iterator<Item = (&Resolved, &Target)> {
+    let peers = policies.iter().filter(|one| matches!(one.located.object.body, Body::Security(SecuritySpec::Peer(_))));
+    peers.filter_map(|policy| Some((policy, selector(policy)?)))
+}
+
+fn overlaps(policies: &[Resolved], namespaces: &[&NamespaceWorkloads]) -> Vec<Finding> {
+    let mut findings = vec![];
+    let mut first_peers = BTreeMap::new();
+    for (policy, target) in peers(policies) {
+        let selected = namespaces.iter().flat_map(|namespace| namespace.select(&target.labels));
+        let firsts =
+            selected.map(|one| (one, *first_peers.entry((one.identity.namespace(), &one.id)).or_insert(policy)));
+        findings.extend(firsts.filter_map(|(workload, first)| overlap(policy, first, workload)).min());
     }
     findings
 }
@@ -54,10 +114,12 @@ fn misnamed_gateways(Resolved { located, .. }: &Resolved, names: GatewayNames, w
     faults.map(|(field, reason)| located.finding(Kind::Unsupported, field, reason)).collect()
 }
 
-fn older_sidecars(policy: &Resolved, older: &[&Workload]) -> Option<Finding> {
-    let is_selected =
-        |one: &&&Workload| policy.targets.iter().any(|it| it.selects(one.identity.namespace(), &one.labels));
-    let names: BTreeSet<_> = older.iter().filter(is_selected).map(|workload| workload.id.to_string()).collect();
+fn older_sidecars(policy: &Resolved, namespaces: &[&NamespaceWorkloads]) -> Option<Finding> {
+    let mut names = BTreeSet::new();
+    for namespace in namespaces {
+        let older = namespace.with_older_sidecars().filter(|workload| policy.selects(workload));
+        names.extend(older.map(|workload| workload.id.to_string()));
+    }
     (!names.is_empty()).then(|| {
         let names = join_names(names.iter());
         let reason = format!("the sidecars of {names} are of an older release and do not enforce it; upgrade them");
@@ -68,11 +130,11 @@ fn older_sidecars(policy: &Resolved, older: &[&Workload]) -> Option<Finding> {
 fn selector_problem(
     scope: Option<&str>,
     target: &Target,
-    selected: &[&Workload],
     namespaces: &[&NamespaceWorkloads],
     names: GatewayNames,
 ) -> Option<(Kind, String)> {
-    if selected.iter().any(|workload| workload.sidecar != SidecarState::Absent) {
+    let selected = || namespaces.iter().flat_map(|namespace| namespace.select(&target.labels));
+    if selected().any(|workload| workload.sidecar != SidecarState::Absent) {
         return None;
     }
     if gateway_names::selects_gateway(&target.labels) {
@@ -84,7 +146,7 @@ fn selector_problem(
         }
         return Some((Kind::NoEndpoints, reason));
     }
-    if !selected.is_empty() {
+    if selected().next().is_some() {
         return Some((Kind::NotEnforced, "no pod that it selects has a sidecar; turn injection on for them".into()));
     }
     let reason = "no workload has these labels; correct them, or the namespace of the policy";

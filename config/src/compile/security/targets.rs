@@ -10,6 +10,7 @@ use isthmus_core::{
 
 use crate::{
     compile::{
+        Workload,
         finding::{Finding, Kind},
         ingress::{
             gateway_api::status::{GATEWAY_LABEL, Status, Statuses},
@@ -73,6 +74,11 @@ impl Resolved {
         }
         targets.dedup();
         Self { located: located.clone(), has_references, targets, findings }
+    }
+
+    /// Returns true if a target selects a workload of the policy's scope.
+    pub(super) fn selects(&self, workload: &Workload) -> bool {
+        self.targets.iter().any(|target| target.selects(workload.identity.namespace(), &workload.labels))
     }
 }
 

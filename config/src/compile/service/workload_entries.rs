@@ -18,7 +18,8 @@ use crate::{
         finding::{Finding, Kind},
         inputs::{
             local_objects::{LocalObjects, Located},
-            workloads::{Changed, NamespaceWorkloads, Workloads, selects},
+            workload_changes::Changed,
+            workloads::{NamespaceWorkloads, Workloads, selects},
         },
     },
     resource::{Body, istio::workload_entry::WorkloadEntrySpec},

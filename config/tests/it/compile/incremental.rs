@@ -2,8 +2,11 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use isthmus_config::compile::{Compilation, Compiled};
-use isthmus_core::{model::EndpointState, name::ServiceName};
+use isthmus_config::compile::{Compilation, Compiled, PodDetails, SidecarState, Workload};
+use isthmus_core::{
+    model::EndpointState,
+    name::{Locality, ServiceName},
+};
 use proptest::{prelude::*, sample::select};
 
 use crate::compile::support::{Cluster, workload};
@@ -29,7 +32,16 @@ enum Edit {
         app: &'static str,
         namespace: &'static str,
         state: EndpointState,
+        sidecar: SidecarState,
+        /// The headless Service in which it has a hostname.
+        subdomain: Option<&'static str>,
     },
+    /// Changes only the state of a workload.
+    State(usize, EndpointState),
+    RemoveWorkload(usize),
+    /// Adds or replaces a replica of the cluster proxy.
+    ClusterProxy(usize, EndpointState),
+    Node(&'static str),
     RemoveWorkloads,
     Pin(&'static str),
     Operators(bool),
@@ -44,6 +56,7 @@ fn object(kind: &str, namespace: &str, name: &str, spec: &str) -> String {
         "EndpointSlice" => "discovery.k8s.io/v1",
         "FailoverPolicy" | "MeshCluster" => "isthmus.dev/v1alpha1",
         "AuthorizationPolicy" | "PeerAuthentication" => "security.istio.io/v1",
+        "Telemetry" => "telemetry.istio.io/v1",
         "HTTPRoute" => "gateway.networking.k8s.io/v1",
         "IstioOperator" => "install.istio.io/v1alpha1",
         _ => "networking.istio.io/v1",
@@ -51,9 +64,38 @@ fn object(kind: &str, namespace: &str, name: &str, spec: &str) -> String {
     format!("{{apiVersion: {group}, kind: {kind}, metadata: {{name: {name}, namespace: {namespace}}}, {spec}}}")
 }
 
+fn headless(namespace: &str, name: &str) -> String {
+    let ports = "[{name: peer, port: 2380}, {name: dns, port: 53, protocol: UDP, targetPort: dns}]";
+    object("Service", namespace, name, &format!("spec: {{clusterIP: None, selector: {{app: {name}}}, ports: {ports}}}"))
+}
+
+/// Returns two objects that both select the workloads of an application. `@` in the spec stands for the labels.
+fn pair(kind: &str, namespace: &str, app: &str, spec: &str) -> String {
+    let with =
+        |name: &str, labels: &str| object(kind, namespace, name, &format!("spec: {{{}}}", spec.replace('@', labels)));
+    format!("{}\n---\n{}", with("by-app", &format!("app: {app}")), with("by-version", "version: v1"))
+}
+
+/// Gives a workload a pod, which has a hostname in a headless Service.
+fn name_pod(workload: &mut Workload, index: usize, subdomain: &str) {
+    workload.address = ([10, 0, 0, index as u8], 15006).into();
+    workload.ports = [("web".into(), 8080 + index as u16)].into();
+    workload.pod = Some(PodDetails {
+        hostname: Some(format!("member-{index}").parse().unwrap()),
+        subdomain: subdomain.into(),
+        addresses: vec![workload.address.ip()],
+        udp_ports: [("dns".into(), 5353)].into(),
+    });
+}
+
+fn replace_workload(cluster: &mut Cluster, new: Workload) {
+    cluster.workloads.retain(|known| known.id != new.id);
+    cluster.workloads.push(new);
+}
+
 /// Returns objects of all kinds for few services, so that they concern each other.
 fn text() -> impl Strategy<Value = String> {
-    let places = (select(&NAMESPACES[..]), select(&SERVICES[..]), select(&SERVICES[..]), 0..26u8);
+    let places = (select(&NAMESPACES[..]), select(&SERVICES[..]), select(&SERVICES[..]), 0..33u8);
     places.prop_map(|(namespace, name, other, variant)| {
         let of = |kind: &str, name: &str, spec: String| object(kind, namespace, name, &spec);
         let labels = "labels: {isthmus.dev/global: 'true'}";
@@ -81,6 +123,12 @@ fn text() -> impl Strategy<Value = String> {
             22 => of("HTTPRoute", name, format!("spec: {{parentRefs: [{{group: networking.istio.io, kind: ServiceEntry, name: api, namespace: shop}}], rules: [{{backendRefs: [{{name: {other}, port: 80}}]}}]}}")),
             23 => object("FailoverPolicy", namespace, other, "spec: {constraints: {regions: ['@SameAsImporter@'], never: [north]}}"),
             24 => of("Service", name, "spec: {ports: [{port: 80}]}".into()).replace("metadata: {", "metadata: {annotations: {networking.istio.io/exportTo: .}, "),
+            25 | 26 => format!("{}\n---\n{}", headless(namespace, name), of("ServiceExport", name, String::new())),
+            27 => of("PeerAuthentication", name, format!("spec: {{selector: {{matchLabels: {{app: {other}}}}}, mtls: {{mode: STRICT}}}}")),
+            28 => pair("PeerAuthentication", namespace, other, "selector: {matchLabels: {@}}"),
+            29 => pair("Telemetry", namespace, other, "selector: {matchLabels: {@}}"),
+            30 => pair("Sidecar", namespace, other, "workloadSelector: {labels: {@}}, egress: [{hosts: ['./*']}]"),
+            31 => of("Service", name, format!("spec: {{selector: {{app: {other}, version: v1}}, ports: [{{port: 80, targetPort: web}}]}}")),
             _ => format!(
                 "{{apiVersion: discovery.k8s.io/v1, kind: EndpointSlice, metadata: {{name: {name}, namespace: {namespace}, \
                  labels: {{kubernetes.io/service-name: {name}}}}}, addressType: IPv4, \
@@ -92,6 +140,9 @@ fn text() -> impl Strategy<Value = String> {
 
 fn edit() -> impl Strategy<Value = Edit> {
     let states = [EndpointState::Ready, EndpointState::Draining, EndpointState::Unknown];
+    let sidecars =
+        vec![SidecarState::Registered, SidecarState::Older, SidecarState::Unregistered, SidecarState::Absent];
+    let subdomain = proptest::option::of(select(&SERVICES[..]));
     prop_oneof![
         10 => (0..8usize, text()).prop_map(|(file, text)| Edit::File(file, text)),
         5 => (0..3usize, prop_oneof![text(), Just("# a comment".into())]).prop_map(|(file, text)| Edit::Prepend(file, text)),
@@ -100,8 +151,12 @@ fn edit() -> impl Strategy<Value = Edit> {
             .prop_map(|(cluster, files)| Edit::Remote(cluster, files)),
         1 => (any::<bool>(), select(&[0, 9_000, 9_500, 80_000][..]))
             .prop_map(|(stale, rtt_us)| Edit::RemoteState { stale, rtt_us }),
-        4 => (0..4usize, select(&SERVICES[..]), select(&NAMESPACES[..]), select(states.to_vec()))
-            .prop_map(|(index, app, namespace, state)| Edit::Workload { index, app, namespace, state }),
+        8 => (0..4usize, select(&SERVICES[..]), select(&NAMESPACES[..]), select(states.to_vec()), select(sidecars), subdomain)
+            .prop_map(|(index, app, namespace, state, sidecar, subdomain)| Edit::Workload { index, app, namespace, state, sidecar, subdomain }),
+        2 => (0..4usize, select(states.to_vec())).prop_map(|(index, state)| Edit::State(index, state)),
+        2 => (0..4usize).prop_map(Edit::RemoveWorkload),
+        2 => (0..2usize, select(states.to_vec())).prop_map(|(index, state)| Edit::ClusterProxy(index, state)),
+        1 => select(&["n1", "n2"][..]).prop_map(Edit::Node),
         1 => Just(Edit::RemoveWorkloads),
         1 => select(&SERVICES[..]).prop_map(Edit::Pin),
         1 => any::<bool>().prop_map(Edit::Operators),
@@ -118,18 +173,43 @@ fn apply(cluster: &mut Cluster, edit: Edit) {
             let files: Vec<_> = files.iter().map(String::as_str).collect();
             let mut other = Cluster::new(name, &files, &["a", "b"]);
             other.workloads[1].labels.insert("app".into(), "ratings".into());
+            name_pod(&mut other.workloads[0], 0, "details");
             cluster.import_from(&other);
         }
         Edit::RemoteState { stale, rtt_us } => {
             cluster.remote_clusters.values_mut().for_each(|other| (other.stale, other.rtt_us) = (stale, rtt_us));
         }
-        Edit::Workload { index, app, namespace, state } => {
+        Edit::Workload { index, app, namespace, state, sidecar, subdomain } => {
             let mut new = workload("east", index, "z");
             new.identity = format!("spiffe://east.mesh.local/ns/{namespace}/sa/{app}").parse().unwrap();
             new.labels.insert("app".into(), app.into());
             new.state = state;
-            cluster.workloads.retain(|known| known.id != new.id);
-            cluster.workloads.push(new);
+            new.sidecar = sidecar;
+            subdomain.into_iter().for_each(|subdomain| name_pod(&mut new, index, subdomain));
+            replace_workload(cluster, new);
+        }
+        Edit::State(index, state) => cluster.workloads.iter_mut().skip(index).take(1).for_each(|one| one.state = state),
+        Edit::RemoveWorkload(index) => {
+            if index < cluster.workloads.len() {
+                cluster.workloads.remove(index);
+            }
+        }
+        Edit::ClusterProxy(index, state) => {
+            let replica = Workload {
+                id: format!("cluster-proxy-{index}").parse().unwrap(),
+                identity: "spiffe://east.mesh.local/ns/isthmus-system/sa/cluster-proxy".parse().unwrap(),
+                labels: BTreeMap::new(),
+                address: ([10, 0, 1, index as u8], 15006).into(),
+                state,
+                ..workload("east", index, "z")
+            };
+            replace_workload(cluster, replica);
+        }
+        Edit::Node(name) => {
+            let nodes = &mut cluster.local_cluster.nodes;
+            if nodes.remove(name).is_none() {
+                nodes.insert(name.into(), Locality { region: String::new(), zone: "a".into() });
+            }
         }
         Edit::RemoveWorkloads => cluster.workloads.clear(),
         Edit::Pin(service) => {
@@ -188,6 +268,21 @@ fn a_change_of_one_service_leaves_all_others_as_they_are() {
     let after = cluster.compile_next(first).compiled.resources;
     let changed = after.changes_since(&before, Arc::ptr_eq).map(|(key, _)| &**key);
     assert_eq!(changed.collect::<Vec<_>>(), ["service/bookinfo/ratings"]);
+}
+
+#[test]
+fn a_change_of_more_workloads_than_are_followed_one_by_one_reaches_their_services_and_policies() {
+    let files = [
+        headless("bookinfo", "details"),
+        pair("PeerAuthentication", "bookinfo", "details", "selector: {matchLabels: {@}}"),
+    ];
+    let mut cluster = Cluster::new("east", &[&files[0], &files[1]], &[]);
+    let mut compilation = Compilation::default();
+    for count in [1, 600, 599, 0] {
+        cluster.workloads = (0..count).map(|index| workload("east", index, "a")).collect();
+        compilation = cluster.compile_next(compilation);
+        assert_eq!(compilation.compiled, cluster.compile());
+    }
 }
 
 #[test]

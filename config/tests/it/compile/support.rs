@@ -128,16 +128,16 @@ impl Cluster {
     }
 
     fn with_inputs<T>(&self, compile: impl FnOnce(&Inputs<'_>) -> T) -> T {
-        let workloads: Vec<_> = self.workloads.iter().cloned().map(Arc::new).collect();
         compile(&Inputs {
             local_cluster: &self.local_cluster,
             files: &Arc::new(self.files.clone()),
-            workloads: &workloads,
+            workloads: &self.workloads.iter().cloned().collect(),
             remote_clusters: &self.remote_clusters,
             address_indexes: &self.address_indexes,
             now_ms: self.now_ms,
             operators: &self.operators,
             first_seen_ms: &BTreeMap::new(),
+            exports_first_seen_ms: &BTreeMap::new(),
             pins: &self.pins,
         })
     }
@@ -185,6 +185,7 @@ pub fn workload(cluster: &str, index: usize, zone: &str) -> Workload {
         ports: BTreeMap::new(),
         sidecar: Default::default(),
         captured_ports: None,
+        pod: None,
     }
 }
 

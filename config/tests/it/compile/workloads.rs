@@ -105,7 +105,6 @@ fn terminating_endpoints_are_listed_while_there_are_any() {
 fn each_pod_whose_sidecar_names_its_ports_has_a_resource_also_without_a_service() {
     let mut cluster = Cluster::new("east", &[], &["a"]);
     let mut compilation = Compilation::default();
-    // The steps are both smaller and larger than the changes that the compiler follows one by one.
     for count in [2, 3, 1, 100, 99, 2, 0] {
         cluster.workloads.truncate(1);
         cluster.workloads.extend((1..=count).map(|index| isthmus_config::compile::Workload {

@@ -2,20 +2,18 @@
 
 use std::{
     borrow::Cow,
-    collections::{BTreeSet, HashMap, HashSet},
+    collections::{BTreeSet, HashSet},
     sync::{Arc, Weak},
 };
 
 use isthmus_core::{
-    model::{Endpoint, Resource},
-    name::{ClusterName, ServiceName, SpiffeId},
+    model::Resource,
+    name::{ClusterName, ServiceName},
     statement::Consumers,
 };
-use isthmus_dashboard::{
-    clip,
-    summary::{Catalog, Entry, MAX_SERVICES, RouteState},
-};
+use isthmus_dashboard::summary::{Catalog, Entry, MAX_SERVICES, RouteState};
 
+use super::local_endpoints::{Counts, LocalEndpoints};
 use crate::{
     clients::{Client, Role},
     failover::DecisionInputs,
@@ -36,17 +34,16 @@ pub(super) struct LastCatalog {
     has_trouble: bool,
     /// The clusters whose path was back. That changes their routes, and no decision.
     waiting: Vec<ClusterName>,
-    /// The identity and the service of each local endpoint, by its name.
-    services: HashMap<String, (SpiffeId, String)>,
+    endpoints: LocalEndpoints,
 }
 
 impl LastCatalog {
     /// Returns the service of which a client is an endpoint with its proven identity, or else its service account.
     pub(super) fn name_of<'a>(&'a self, Client { name, role, identity, .. }: &'a Client) -> Cow<'a, str> {
-        match self.services.get(name) {
+        match self.endpoints.service_of(name, identity) {
             _ if *role == Role::Gateway => name.into(),
-            Some((registered, service)) if registered == identity => service.into(),
-            _ => format!("{}/{}", identity.namespace(), identity.service_account()).into(),
+            Some(service) => service.into(),
+            None => format!("{}/{}", identity.namespace(), identity.service_account()).into(),
         }
     }
 }
@@ -64,6 +61,7 @@ impl Reconciler {
         if !(has_changed && age >= last.pause_ms || (last.has_trouble || is_choice) && age >= REFRESH_MS) {
             return None;
         }
+        self.observed.catalog.endpoints.update(&self.compiled.resources);
         let catalog = self.catalog();
         self.observed.catalog = LastCatalog {
             compiled,
@@ -72,7 +70,7 @@ impl Reconciler {
             pause_ms: MAX_PAUSE_MS.min(catalog.entries.iter().map(|entry| entry.places.len() as u64).sum()),
             has_trouble: catalog.entries.iter().any(|entry| entry.state() != RouteState::Normal),
             waiting: self.health.waiting().cloned().collect(),
-            services: services_by_endpoint(&self.compiled),
+            endpoints: std::mem::take(&mut self.observed.catalog.endpoints),
         };
         Some(catalog)
     }
@@ -81,11 +79,11 @@ impl Reconciler {
         let (failover_by_service, proxies) = (&self.compiled.failover_by_service, &BTreeSet::new());
         let inputs = DecisionInputs { at: self.timestamps(), failover_by_service, health: &self.health, proxies };
         let called = self.observed.measurements.called.iter().filter_map(|name| name.parse().ok());
-        let (called, local): (HashSet<ServiceName>, _) =
-            (called.collect(), self.compiled.services_with_local_endpoints());
+        let called: HashSet<ServiceName> = called.collect();
+        let is_local = |name: &ServiceName| self.observed.catalog.endpoints.of_service(name).is_some();
         let mut services: Vec<_> = failover_by_service.iter().collect();
-        services.sort_by_cached_key(|(name, _)| (!called.contains(name), !local.contains(name)));
-        let omitted = services.iter().skip(MAX_SERVICES).filter(|(name, _)| local.contains(name)).count() as u64;
+        services.sort_by_cached_key(|(name, _)| (!called.contains(name), !is_local(name)));
+        let omitted = services.iter().skip(MAX_SERVICES).filter(|(name, _)| is_local(name)).count() as u64;
         let mut catalog = Catalog { omitted, ..Catalog::default() };
         for (name, failover) in services.into_iter().take(MAX_SERVICES) {
             self.failover.add_route(&mut catalog, self.entry(name), (name, failover), &inputs);
@@ -94,10 +92,8 @@ impl Reconciler {
     }
 
     fn entry(&self, service: &ServiceName) -> Entry {
-        let endpoints = match self.resource(&format!("endpoints/{service}")) {
-            Some(Resource::Endpoints(endpoints)) => endpoints.local.as_slice(),
-            _ => &[],
-        };
+        let counts = self.observed.catalog.endpoints.of_service(service);
+        let Counts { healthy, total, versions } = counts.cloned().unwrap_or_default();
         let (exported, ports) = match self.resource(&format!("service/{service}")) {
             Some(Resource::Service(service)) if service.exported.is_some() => {
                 (service.exported.as_ref(), &*service.ports)
@@ -105,12 +101,11 @@ impl Reconciler {
             _ => (None, &[][..]),
         };
         let ports: BTreeSet<u32> = ports.iter().map(|port| port.port.into()).collect();
-        let versions: BTreeSet<_> = endpoints.iter().filter_map(version).collect();
         Entry {
             service: service.to_string(),
-            healthy: endpoints.iter().filter(|endpoint| endpoint.state.is_usable()).count() as u32,
-            total: endpoints.len() as u32,
-            versions: versions.into_iter().take(Entry::MAX_VERSIONS).collect(),
+            healthy,
+            total,
+            versions,
             ports: ports.into_iter().take(Entry::MAX_PORTS).collect(),
             exported_to: match exported {
                 Some(Consumers::All) => "all".into(),
@@ -124,41 +119,19 @@ impl Reconciler {
     }
 }
 
-/// Returns the version in the labels, with the revision of the pod's template, which changes with each rollout.
-fn version(endpoint: &Endpoint) -> Option<String> {
-    let label = |names: &[&str]| names.iter().find_map(|name| endpoint.labels.get(*name)).map(|value| clip(value, 63));
-    let version = label(&["service.istio.io/canonical-revision", "app.kubernetes.io/version", "version"]);
-    match (version, label(&["pod-template-hash", "rollouts-pod-template-hash", "controller-revision-hash"])) {
-        (Some(version), Some(revision)) => Some(format!("{version} ({revision})")),
-        (version, revision) => version.or(revision),
-    }
-}
-
-/// Of several services of an endpoint, the one that is named like its application counts, or else the first.
-fn services_by_endpoint(compiled: &Compiled) -> HashMap<String, (SpiffeId, String)> {
-    let mut services = HashMap::new();
-    for (_, resource) in compiled.resources.with_prefix("endpoints/") {
-        let Resource::Endpoints(endpoints) = resource.as_ref() else { continue };
-        for endpoint in &endpoints.local {
-            let mut apps = ["app.kubernetes.io/name", "app"].into_iter().filter_map(|label| endpoint.labels.get(label));
-            if apps.any(|app| app == endpoints.service.name()) || !services.contains_key(endpoint.id.as_str()) {
-                services.insert(endpoint.id.to_string(), (endpoint.identity.clone(), endpoints.service.to_string()));
-            }
-        }
-    }
-    services
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::clients::Clients;
+    use crate::{
+        clients::Clients,
+        reconciler::observation::local_endpoints::tests::{identity, resources},
+    };
 
     #[test]
     fn a_client_that_takes_the_name_of_another_workload_is_named_after_its_own_identity() {
-        let identity = |account| format!("spiffe://east.mesh.test/ns/shop/sa/{account}").parse::<SpiffeId>().unwrap();
-        let services = [("cart-1".into(), (identity("carts"), "shop/cart".into()))].into();
-        let (catalog, mut clients) = (LastCatalog { services, ..LastCatalog::default() }, Clients::default());
+        let mut catalog = LastCatalog::default();
+        catalog.endpoints.update(&resources(&["shop/cart"]));
+        let mut clients = Clients::default();
         for (account, expected) in [("carts", "shop/cart"), ("batch", "shop/batch")] {
             clients.connect(1, Role::Proxy, "cart-1", identity(account));
             assert_eq!(catalog.name_of(clients.by_stream(1).unwrap()), expected);

@@ -101,6 +101,7 @@ impl Cluster {
             gone_services: state_file("gone-services.json"),
             failover: state_file("failover.json"),
             known_addresses: state_file("known-addresses.json"),
+            export_times: state_file("export-times.json"),
         };
         let (input_sender, inputs) = mpsc::channel(64);
         let (snapshots, snapshot_receiver) = watch::channel(None);

@@ -230,6 +230,7 @@ fn workloads(cluster: &Cluster) -> impl Iterator<Item = Workload> {
             ports: BTreeMap::new(),
             sidecar: Default::default(),
             captured_ports: None,
+            pod: None,
         }
     })
 }
@@ -273,12 +274,13 @@ fn compile_cluster(
     *compiled = compile::compile(&Inputs {
         local_cluster: &settings(cluster),
         files: &Arc::new(files.collect()),
-        workloads,
+        workloads: &workloads.iter().cloned().collect(),
         remote_clusters: &[(other.name.clone(), remote)].into(),
         address_indexes: &compiled.address_indexes,
         now_ms: 0,
         operators: &[],
         first_seen_ms: &BTreeMap::new(),
+        exports_first_seen_ms: &BTreeMap::new(),
         pins: &BTreeMap::new(),
     });
     for service in compiled.failover.keys().cloned() {

@@ -16,7 +16,7 @@ use crate::{
     compile::{
         finding::Kind,
         ingress::gateway_names,
-        inputs::{hosts::resolve_host, local_objects::Located, workloads::selects},
+        inputs::{hosts::resolve_host, local_objects::Located},
         shared_sources::SharedSources,
     },
     resource::{gateway_api::gateway::GatewaySpec, kubernetes::TargetPort},
@@ -75,11 +75,9 @@ impl Proxies {
             TargetPort::Number(target) => Some((*port, *target)),
             TargetPort::Name(_) => None,
         });
-        let (namespace, selector) = (name.namespace().to_owned(), service.selector.clone());
-        let pods = sources
-            .workloads()
-            .iter()
-            .filter(|pod| pod.identity.namespace() == namespace && selects(&selector, &pod.labels));
+        let namespace = name.namespace().to_owned();
+        let selector = service.selector.clone();
+        let pods = sources.workloads_with(name.namespace(), &service.selector);
         let accounts = pods.map(|pod| pod.identity.service_account().to_owned()).collect();
         Some(Self { pods: ServicePorts { namespace, selector, ports: ports.collect() }, accounts })
     }

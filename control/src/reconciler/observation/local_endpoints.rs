@@ -1,0 +1,153 @@
+//! What the catalog says about local endpoints: their numbers and versions for each service, and the service of each
+//! sidecar. Only the services whose endpoints changed are looked at again.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    sync::Arc,
+};
+
+use isthmus_config::compile::Resources;
+use isthmus_core::{
+    model::{Endpoint, Endpoints, Resource},
+    name::{ServiceName, SpiffeId},
+};
+use isthmus_dashboard::{clip, summary::Entry};
+
+/// The local endpoints of all services.
+#[derive(Debug, Default)]
+pub(super) struct LocalEndpoints {
+    /// The resources of the last update.
+    resources: Resources,
+    /// Only the services that have local endpoints.
+    by_service: HashMap<ServiceName, Counts>,
+    /// The services of each endpoint, by the endpoint's name.
+    by_name: HashMap<String, BTreeMap<String, Membership>>,
+}
+
+/// The local endpoints of one service.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Counts {
+    pub(super) healthy: u32,
+    pub(super) total: u32,
+    pub(super) versions: Vec<String>,
+}
+
+/// An endpoint in one of its services.
+#[derive(Debug)]
+struct Membership {
+    identity: SpiffeId,
+    is_named_like_application: bool,
+}
+
+impl LocalEndpoints {
+    /// Takes over the resources of a compilation.
+    pub(super) fn update(&mut self, resources: &Resources) {
+        let previous = std::mem::replace(&mut self.resources, resources.clone());
+        for (key, resource) in resources.changes_since(&previous, Arc::ptr_eq) {
+            if let Some(Resource::Endpoints(old)) = previous.get(key).map(AsRef::as_ref) {
+                self.remove(old);
+            }
+            if let Some(Resource::Endpoints(new)) = resource.map(AsRef::as_ref) {
+                self.insert(new);
+            }
+        }
+    }
+
+    /// Returns the endpoints of a service. `None`: it has none in the local cluster.
+    pub(super) fn of_service(&self, service: &ServiceName) -> Option<&Counts> {
+        self.by_service.get(service)
+    }
+
+    /// Returns the service of the endpoint with a name and an identity. Of several services, the one that is named like
+    /// the endpoint's application counts, or else the first.
+    pub(super) fn service_of(&self, name: &str, identity: &SpiffeId) -> Option<&str> {
+        let mut services = self.by_name.get(name)?.iter().filter(|(_, membership)| membership.identity == *identity);
+        let named = services.clone().rfind(|(_, membership)| membership.is_named_like_application);
+        named.or_else(|| services.next()).map(|(service, _)| service.as_str())
+    }
+
+    fn insert(&mut self, Endpoints { service, local, .. }: &Endpoints) {
+        if local.is_empty() {
+            return;
+        }
+        let versions: BTreeSet<_> = local.iter().filter_map(version).collect();
+        let counts = Counts {
+            healthy: local.iter().filter(|endpoint| endpoint.state.is_usable()).count() as u32,
+            total: local.len() as u32,
+            versions: versions.into_iter().take(Entry::MAX_VERSIONS).collect(),
+        };
+        self.by_service.insert(service.clone(), counts);
+        for endpoint in local {
+            let mut apps = ["app.kubernetes.io/name", "app"].into_iter().filter_map(|label| endpoint.labels.get(label));
+            let is_named_like_application = apps.any(|app| app == service.name());
+            let membership = Membership { identity: endpoint.identity.clone(), is_named_like_application };
+            self.by_name.entry(endpoint.id.to_string()).or_default().insert(service.to_string(), membership);
+        }
+    }
+
+    fn remove(&mut self, Endpoints { service, local, .. }: &Endpoints) {
+        self.by_service.remove(service);
+        let service = service.to_string();
+        for name in local.iter().map(|endpoint| endpoint.id.as_str()) {
+            if self.by_name.get_mut(name).is_some_and(|all| all.remove(&service).is_some() && all.is_empty()) {
+                self.by_name.remove(name);
+            }
+        }
+    }
+}
+
+/// Returns the version in the labels, with the revision of the pod's template, which changes with each rollout.
+fn version(endpoint: &Endpoint) -> Option<String> {
+    let label = |names: &[&str]| names.iter().find_map(|name| endpoint.labels.get(*name)).map(|value| clip(value, 63));
+    let version = label(&["service.istio.io/canonical-revision", "app.kubernetes.io/version", "version"]);
+    match (version, label(&["pod-template-hash", "rollouts-pod-template-hash", "controller-revision-hash"])) {
+        (Some(version), Some(revision)) => Some(format!("{version} ({revision})")),
+        (version, revision) => version.or(revision),
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use isthmus_core::model::{EndpointState, Reach};
+
+    use super::*;
+
+    pub(in crate::reconciler) fn identity(account: &str) -> SpiffeId {
+        format!("spiffe://east.mesh.test/ns/shop/sa/{account}").parse().unwrap()
+    }
+
+    /// Returns the resources of services that all have the endpoint `cart-1`.
+    pub(in crate::reconciler) fn resources(services: &[&str]) -> Resources {
+        let endpoint = Endpoint {
+            id: "cart-1".parse().unwrap(),
+            address: "10.0.0.1:15006".parse().unwrap(),
+            locality: Default::default(),
+            labels: [("app".into(), "cart".into())].into(),
+            identity: identity("carts"),
+            weight: 1,
+            state: EndpointState::Ready,
+            targets: BTreeMap::new(),
+            reach: Reach::Sidecar,
+        };
+        let resources = services.iter().map(|service| {
+            let service = service.parse().unwrap();
+            Resource::Endpoints(Endpoints { service, local: vec![endpoint.clone()], remote: Default::default() })
+        });
+        resources.map(|resource| (resource.key().into(), Arc::new(resource))).collect()
+    }
+
+    #[test]
+    fn the_service_of_an_endpoint_follows_the_services_that_come_and_go() {
+        let mut endpoints = LocalEndpoints::default();
+        for (services, expected) in [
+            (&["shop/all", "shop/web"][..], Some("shop/all")),
+            (&["shop/all", "shop/cart", "shop/web"], Some("shop/cart")),
+            (&["shop/web"], Some("shop/web")),
+            (&[], None),
+        ] {
+            endpoints.update(&resources(services));
+            assert_eq!(endpoints.service_of("cart-1", &identity("carts")), expected);
+        }
+        assert!(endpoints.by_service.is_empty() && endpoints.by_name.is_empty());
+    }
+}
