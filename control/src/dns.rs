@@ -1,27 +1,36 @@
-//! The DNS server of the cluster (port 15053). It resolves service names to the addresses at which the sidecar of one
-//! workload listens for them.
+//! The DNS server of the cluster (port 15053). On Kubernetes it has the zone `clusterset.local`, which the cluster's DNS
+//! forwards to it for pods without a sidecar. On a host it resolves the names of services for one workload.
 
-use std::{
-    net::{IpAddr, SocketAddr},
-    sync::Arc,
-};
+mod host;
+mod imports;
 
-use isthmus_config::compile::Resources;
-use isthmus_core::{
-    model::{Resource, Service},
-    name::{HostScope, ServiceName},
-    ports,
-};
+use std::{net::SocketAddr, sync::Arc};
+
+use isthmus_core::ports;
 use isthmus_runtime::{
-    dns::{self, Host, HostTable, Services, Zone},
+    config::Common,
+    dns::{self, HostTable, Zone},
     drain::Drain,
 };
 use tokio::{sync::watch, task::JoinSet};
 
+use self::{host::WorkloadServices, imports::ImportedServices};
 use crate::{
     error::Error,
     reconciler::{LocalSettings, compiler::Compiled},
 };
+
+/// Who asks the server.
+#[derive(Clone, Copy)]
+pub enum Clients {
+    /// The processes of this machine.
+    Host,
+    /// The DNS of a Kubernetes cluster.
+    ClusterDns {
+        /// True if the cluster proxy gives imports their addresses.
+        has_cluster_proxy: bool,
+    },
+}
 
 /// Starts the DNS server. It responds with SERVFAIL until the first compilation.
 ///
@@ -29,58 +38,55 @@ use crate::{
 /// [`Error::Listen`] if the port is in use.
 pub fn start(
     settings: &LocalSettings,
-    address: IpAddr,
-    mut compiled: watch::Receiver<Option<Arc<Compiled>>>,
+    common: &Common,
+    clients: Clients,
+    compiled: watch::Receiver<Option<Arc<Compiled>>>,
     tasks: &mut JoinSet<()>,
     drain: &Drain,
 ) -> Result<(), Error> {
-    let (zone, address) = (Zone::default(), SocketAddr::new(address, ports::DNS));
-    let serving = dns::serve(address, zone.clone(), drain.clone());
-    tasks.spawn(serving.map_err(|source| Error::Listen { address, source })?);
-    let settings = Arc::new(settings.clone());
-    tasks.spawn(async move {
-        while compiled.changed().await.is_ok() {
-            if let Some(compiled) = &*compiled.borrow_and_update() {
-                zone.set(HostTable::new(CompiledServices {
-                    settings: Arc::clone(&settings),
-                    resources: compiled.resources.clone(),
-                }));
-            }
+    let zone = match clients {
+        Clients::Host => {
+            // The addresses in the answers exist on this machine only.
+            let address = SocketAddr::new(common.local_address(), ports::DNS);
+            let zone = Zone::default();
+            let serving = dns::serve(address, zone.clone(), drain.clone());
+            tasks.spawn(serving.map_err(|source| Error::Listen { address, source })?);
+            zone
         }
-    });
+        Clients::ClusterDns { .. } => {
+            let address = SocketAddr::new(common.address, ports::DNS);
+            let zone = Zone::for_cluster_dns();
+            // Other names are refused. This pod's own resolver is the server that asks, so forwarding could loop.
+            let serving = dns::serve_forwarding(address, zone.clone(), None, drain.clone());
+            tasks.spawn(serving.map_err(|source| Error::Listen { address, source })?);
+            zone
+        }
+    };
+    tasks.spawn(follow(zone, Arc::new(settings.clone()), clients, compiled));
     Ok(())
 }
 
-struct CompiledServices {
+async fn follow(
+    zone: Zone,
     settings: Arc<LocalSettings>,
-    resources: Resources,
-}
-
-impl CompiledServices {
-    /// Returns the service if it has a name in this scope. One that is only imported has no `svc.cluster.local` name.
-    fn named<'a>(&self, resource: &'a Resource, scope: HostScope) -> Option<&'a Service> {
-        let Resource::Service(service) = resource else { return None };
-        let has_name = match scope {
-            HostScope::ClusterSet => service.clusterset,
-            HostScope::Cluster => !service.clusterset || service.exported.is_some() || self.runs_here(&service.name),
-        };
-        has_name.then_some(service)
-    }
-
-    fn runs_here(&self, service: &ServiceName) -> bool {
-        let endpoints = self.resources.get(format!("endpoints/{service}").as_str()).map(AsRef::as_ref);
-        matches!(endpoints, Some(Resource::Endpoints(endpoints)) if !endpoints.local.is_empty())
-    }
-}
-
-impl Services for CompiledServices {
-    fn host(&self, service: &ServiceName, scope: HostScope) -> Option<Host> {
-        let service = self.named(self.resources.get(format!("service/{service}").as_str())?, scope)?;
-        let ports = service.ports.iter().map(|port| (port.name.clone(), port.port)).collect();
-        Some(Host { address: self.settings.service_address(service), ports })
-    }
-
-    fn has_namespace(&self, namespace: &str, scope: HostScope) -> bool {
-        self.resources.with_prefix(&format!("service/{namespace}/")).any(|(_, one)| self.named(one, scope).is_some())
+    clients: Clients,
+    mut compiled: watch::Receiver<Option<Arc<Compiled>>>,
+) {
+    while compiled.changed().await.is_ok() {
+        let Some(compiled) = compiled.borrow_and_update().clone() else { continue };
+        match clients {
+            Clients::Host => {
+                let resources = compiled.resources.clone();
+                zone.set(HostTable::new(WorkloadServices { settings: Arc::clone(&settings), resources }));
+            }
+            // Without the exports of other clusters, their names would get NXDOMAIN. After SERVFAIL, the cluster's DNS
+            // keeps the answers that it has.
+            Clients::ClusterDns { .. } if compiled.partial => {}
+            Clients::ClusterDns { has_cluster_proxy } => {
+                let local_cluster = settings.cluster.clone();
+                let imports = compiled.imports.clone();
+                zone.set(HostTable::new(ImportedServices { imports, local_cluster, has_cluster_proxy }));
+            }
+        }
     }
 }

@@ -13,11 +13,12 @@ use std::{
 
 use isthmus_core::{
     interception::InterceptionMode,
-    model::{CapturedPorts, Endpoint, ingress::Topology},
+    model::{CapturedPorts, Endpoint, cluster_proxy::SERVICE_ACCOUNT, ingress::Topology, is_default},
     name, ports,
 };
 use isthmus_runtime::{
     config::Common,
+    enrolment::EnrolmentSource,
     feed::Role,
     users::{current_user_id, user_id},
 };
@@ -104,6 +105,10 @@ pub struct Config {
     /// If present, the proxy is an ingress or an egress gateway, and serves the Gateways that select its labels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ingress: Option<Ingress>,
+    /// If true, the proxy is the cluster proxy, through which workloads without a sidecar call imports and serve exports.
+    /// It must have the service account `cluster-proxy` of the system namespace.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub cluster_proxy: bool,
 }
 
 /// The settings of an ingress.
@@ -158,6 +163,22 @@ impl Config {
             users.push(user_id(user).map_err(Error::io(format!("cannot use application_users: {user}")))?);
         }
         Ok(Some(users))
+    }
+
+    /// Returns true if the proxy runs beside an application.
+    pub(crate) fn is_sidecar(&self) -> bool {
+        self.ingress.is_none() && !self.cluster_proxy
+    }
+
+    pub(crate) fn is_in_pod(&self) -> bool {
+        matches!(self.common.enrolment, Some(EnrolmentSource::Pod(_)))
+    }
+
+    /// Checks that a cluster proxy is nothing else, and has the identity for which control sends its resources.
+    pub(crate) fn check_cluster_proxy(&self) -> Result<(), Error> {
+        let has_identity = self.namespace == name::SYSTEM_NAMESPACE && self.service_account == SERVICE_ACCOUNT;
+        let is_valid = has_identity && self.ingress.is_none() && self.capture.is_none();
+        if self.cluster_proxy && !is_valid { Err(Error::InvalidClusterProxy) } else { Ok(()) }
     }
 
     pub(crate) fn feed_role(&self) -> Role {

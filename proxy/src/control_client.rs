@@ -27,7 +27,7 @@ use self::readiness::LocalReadiness;
 use crate::{
     clock::now,
     config::Config,
-    snapshot::{Builder, ServiceState, Snapshot},
+    snapshot::{Addressing, Builder, ServiceState, Snapshot},
     telemetry::Metrics,
     upstream::cluster::RequestCounts,
     worker::Shared,
@@ -77,6 +77,7 @@ pub(crate) async fn follow_feed(shared: Arc<Shared>, mut updates: Updates, dump:
     let mut labels = shared.config.labels.clone();
     labels.entry(NODE_LABEL.into()).or_insert_with(|| shared.config.node.clone());
     let mut builder = builder.in_namespace(&shared.config.namespace).selected_by(&labels);
+    builder = builder.with_addressing(Addressing::of(&shared.config));
     if shared.config.automatic_addresses == Some(false) {
         builder = builder.without_automatic_addresses();
     }
@@ -84,7 +85,7 @@ pub(crate) async fn follow_feed(shared: Arc<Shared>, mut updates: Updates, dump:
     let mut releases = tokio::time::interval(RELEASE_INTERVAL);
     let publish = |snapshot: Snapshot| {
         // Before the snapshot, whose new generation makes open connections look at their ports again.
-        if shared.config.ingress.is_none() {
+        if shared.config.is_sidecar() {
             shared.servers.stage_inbound(&snapshot.scope.ingress);
             shared.publish_servers();
         }
@@ -143,7 +144,8 @@ pub(crate) async fn follow_feed(shared: Arc<Shared>, mut updates: Updates, dump:
 /// application is ready, so the sidecar registers only its own state.
 pub(crate) async fn register(config: Config, readiness: Readiness, reporter: Reporter, drain: Drain) {
     let Some(port) = config.readiness_port else {
-        if config.capture.is_some() && drain.unless_draining(readiness.wait()).await.is_some() {
+        let is_endpoint = config.capture.is_some() || config.cluster_proxy;
+        if is_endpoint && drain.unless_draining(readiness.wait()).await.is_some() {
             reporter.register(registration(&config, "ready"));
             drain.draining().await;
             reporter.register(registration(&config, "draining"));

@@ -2,8 +2,8 @@
 //! SERVFAIL, so that resolvers do not cache a wrong NXDOMAIN.
 //!
 //! Without traffic capture, services have loopback addresses at which the sidecar listens. With traffic capture, the
-//! application's queries are redirected here: `*.svc.clusterset.local` names get their ClusterSet IPs, and all other
-//! queries go to the cluster's own DNS. In both cases, hosts of ServiceEntries that have an address are answered too.
+//! application's queries are redirected here: `*.svc.clusterset.local` names, and ExternalName Services that lead to them, get
+//! virtual addresses, and all other queries go to the cluster's own DNS. In both cases, hosts of ServiceEntries that have an address are answered too.
 
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
@@ -11,20 +11,18 @@ use std::{
 };
 
 use isthmus_core::{
+    mcs::PodName,
     name::{HostScope, ServiceName},
     ports,
     request::external_hosts::{ExternalHost, is_automatic},
     service_address,
 };
 use isthmus_runtime::{
-    dns::{self, Host, HostTable, Services, Upstream, Zone},
+    dns::{self, Fetch, Host, HostTable, PodLookup, Services, Upstream, Zone},
     drain::Drain,
 };
 
-use crate::{
-    snapshot::{Snapshot, Summary},
-    worker::Shared,
-};
+use crate::{snapshot::Snapshot, subscription::fetch_pods, worker::Shared};
 
 /// Serves DNS until the process closes. If the port is in use, the sidecar works without DNS, and applications can use
 /// the explicit proxy.
@@ -85,7 +83,7 @@ async fn update_zone(shared: &Arc<Shared>, mode: AnswerMode, zone: &Zone, drain:
         changes.mark_unchanged();
         let snapshot = shared.snapshot.load_full();
         if served_version != Some(snapshot.names_version)
-            && let Some(table) = build_table(mode, &snapshot, CurrentServices(Arc::clone(shared), mode))
+            && let Some(table) = build_table(mode, &snapshot, CurrentServices(Arc::clone(shared)))
         {
             zone.set(table);
             served_version = Some(snapshot.names_version);
@@ -121,33 +119,29 @@ fn addresses(mode: AnswerMode, snapshot: &Snapshot, host: &ExternalHost) -> Vec<
 }
 
 /// The services of the snapshot in force.
-struct CurrentServices(Arc<Shared>, AnswerMode);
+struct CurrentServices(Arc<Shared>);
 
 impl Services for CurrentServices {
     fn host(&self, service: &ServiceName, scope: HostScope) -> Option<Host> {
-        let Self(shared, mode) = self;
-        host(*mode, shared.snapshot.load().summary(service)?, scope)
+        self.0.snapshot.load().resolve_service(service, scope)
     }
 
     fn has_namespace(&self, namespace: &str, scope: HostScope) -> bool {
-        let Self(shared, mode) = self;
-        let snapshot = shared.snapshot.load();
-        snapshot
-            .summaries()
-            .any(|(name, service)| name.namespace() == namespace && host(*mode, service, scope).is_some())
+        let snapshot = self.0.snapshot.load();
+        snapshot.summaries().any(|(name, service)| name.namespace() == namespace && snapshot.has_name(service, scope))
     }
-}
 
-fn host(mode: AnswerMode, service: &Summary, scope: HostScope) -> Option<Host> {
-    let (address, has_cluster_host) = match mode {
-        AnswerMode::SidecarListeners(workload) => (
-            service.address_index.and_then(|index| service_address::on_workload(workload, index)),
-            service.has_cluster_host,
-        ),
-        AnswerMode::ClusterSetIps => (service.clusterset_ip, false),
-    };
-    let has_name = if scope == HostScope::Cluster { has_cluster_host } else { service.clusterset };
-    has_name.then(|| Host { address, ports: service.ports.to_vec() })
+    fn pod(&self, service: &ServiceName, name: &PodName) -> PodLookup {
+        self.0.snapshot.load().resolve_pod(service, name)
+    }
+
+    fn external_name(&self, service: &ServiceName) -> Option<String> {
+        self.0.snapshot.load().external_name(service)
+    }
+
+    fn fetch(&self, service: &ServiceName) -> Option<Fetch> {
+        Some(Box::pin(fetch_pods(&self.0, service)?))
+    }
 }
 
 #[cfg(test)]
@@ -158,7 +152,7 @@ mod tests {
     use isthmus_runtime::feed::Upsert;
 
     use super::*;
-    use crate::snapshot::Builder;
+    use crate::snapshot::{Addressing, Builder};
 
     fn service(name: &str, clusterset: bool, index: u16) -> Upsert {
         let service = Service {
@@ -187,14 +181,19 @@ mod tests {
         let incomplete = builder.apply(vec![service("details", true, 16), service("ratings", false, 17)], &[], false);
         let complete = builder.apply(vec![], &[], true);
         assert!(build_table(workload, &incomplete, []).is_none() && build_table(workload, &complete, []).is_some());
-        let addresses = |mode, name| {
-            let service = complete.summary(&ServiceName::new("bookinfo", name).unwrap()).unwrap();
+        let addresses = |addressing, name| {
+            let mut common = crate::snapshot::tests::common();
+            common.address = "127.2.11.1".parse().unwrap();
+            let services = vec![service("details", true, 16), service("ratings", false, 17)];
+            let snapshot = Builder::new(common, 1).with_addressing(addressing).apply(services, &[], true);
+            let name = ServiceName::new("bookinfo", name).unwrap();
             [HostScope::Cluster, HostScope::ClusterSet]
-                .map(|scope| Some(host(mode, service, scope)?.address.unwrap().octets()))
+                .map(|scope| Some(snapshot.resolve_service(&name, scope)?.target))
         };
-        assert_eq!(addresses(workload, "details"), [None, Some([127, 2, 11, 16])]);
-        assert_eq!(addresses(workload, "ratings"), [Some([127, 2, 11, 17]), None]);
-        assert_eq!(addresses(AnswerMode::ClusterSetIps, "details"), [None, Some([242, 0, 0, 1])]);
-        assert_eq!(addresses(AnswerMode::ClusterSetIps, "ratings"), [None, None]);
+        let at = |octets: [u8; 4]| Some(dns::Target::Addresses(vec![octets.into()]));
+        assert_eq!(addresses(Addressing::Listeners, "details"), [None, at([127, 2, 11, 16])]);
+        assert_eq!(addresses(Addressing::Listeners, "ratings"), [at([127, 2, 11, 17]), None]);
+        assert_eq!(addresses(Addressing::Captured, "details"), [None, at([242, 0, 0, 1])]);
+        assert_eq!(addresses(Addressing::Captured, "ratings"), [None, None]);
     }
 }

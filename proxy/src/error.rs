@@ -3,6 +3,12 @@
 /// The reason why a sidecar cannot start or continue.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
+    /// The settings contradict `cluster_proxy`.
+    #[error(
+        "cluster_proxy needs the namespace isthmus-system and the service account cluster-proxy, and neither ingress nor \
+         capture"
+    )]
+    InvalidClusterProxy,
     /// The admin port is in use, or cannot be opened.
     #[error(transparent)]
     Admin(#[from] isthmus_runtime::admin::AdminError),

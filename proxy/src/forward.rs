@@ -60,7 +60,7 @@ pub(crate) use self::{
     plain::send_plain,
     refusal::{RateLimited, format_rate, is_failed_over, no_usable_endpoint},
     remote::ORIGINAL_PROTOCOL,
-    stream_opener::StreamOpener,
+    stream_opener::{MIN_ANSWER_TIMEOUT, StreamOpener},
     target::Target,
     workload::connect_by_address,
 };

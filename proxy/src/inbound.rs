@@ -8,6 +8,7 @@ mod filtering;
 mod http;
 mod port_tls;
 pub(crate) mod probes;
+mod served_pod;
 mod tunnel;
 
 use std::{
@@ -18,7 +19,7 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::name::{ServiceName, SpiffeId};
+use isthmus_core::name::{EndpointId, SpiffeId};
 use isthmus_http::{ReadAhead, Transport, batching::TLS_SEND_BUFFER};
 use isthmus_runtime::{
     slots::Slots,
@@ -30,7 +31,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::{LazyConfigAcceptor, TlsAcceptor, server::TlsStream};
 
 use self::{
-    application::{Application, application_at, application_of_service},
+    application::{Application, CalledService, application_at, application_of_service},
     bytes::{confirm, serve_bytes},
     caller::Caller,
     http::proxy_http,
@@ -59,15 +60,43 @@ type Session = TlsStream<ReadAhead<TcpStream>>;
 /// What a client names in its TLS handshake.
 enum Called {
     /// A port of a service.
-    Service(ServiceName, u16),
+    Service(CalledService),
     /// A port of the application, by the address of this workload.
     Workload(u16),
 }
 
 /// Serves one inner connection.
-pub(crate) async fn serve(worker: Rc<Worker>, acceptor: TlsAcceptor, handshake_slots: Slots, stream: TcpStream) {
+pub(crate) fn serve(
+    worker: Rc<Worker>,
+    acceptor: TlsAcceptor,
+    handshake_slots: Slots,
+    stream: TcpStream,
+) -> impl Future<Output = ()> {
+    serve_inner(worker, acceptor, handshake_slots, stream, None)
+}
+
+/// Serves an inner connection that a gateway passes on to the cluster proxy, for a pod without a sidecar.
+pub(crate) async fn serve_for_pod(
+    worker: Rc<Worker>,
+    acceptor: TlsAcceptor,
+    handshake_slots: Slots,
+    mut stream: TcpStream,
+) {
+    match served_pod::read_id(&mut stream, &handshake_slots).await {
+        Ok(pod) => serve_inner(worker, acceptor, handshake_slots, stream, Some(pod)).await,
+        Err(reason) => reason.count(&worker, "inbound"),
+    }
+}
+
+async fn serve_inner(
+    worker: Rc<Worker>,
+    acceptor: TlsAcceptor,
+    handshake_slots: Slots,
+    stream: TcpStream,
+    pod: Option<EndpointId>,
+) {
     let accepted = handshake(&worker, acceptor, &handshake_slots, stream).await;
-    match accepted.and_then(|stream| identify(&worker, stream)) {
+    match accepted.and_then(|stream| identify(&worker, stream, pod)) {
         Ok((InnerProtocol::Tcp, caller, stream)) if port_tls::is_required(&worker, &caller) => {
             Box::pin(serve_tls(worker, caller, stream)).await;
         }
@@ -150,8 +179,12 @@ async fn handshake(
 
 /// Finds out who calls which port of the application. The stream is boxed, because each step that serves it would
 /// otherwise reserve room for its TLS state.
-fn identify(worker: &Worker, stream: Session) -> Result<(InnerProtocol, Caller, Box<dyn Transport>), RefusalReason> {
-    let (protocol, id, called) = parse_handshake(&stream).ok_or(RefusalReason::Unnamed)?;
+fn identify(
+    worker: &Worker,
+    stream: Session,
+    pod: Option<EndpointId>,
+) -> Result<(InnerProtocol, Caller, Box<dyn Transport>), RefusalReason> {
+    let (protocol, id, called) = parse_handshake(&stream, pod).ok_or(RefusalReason::Unnamed)?;
     let address = stream.get_ref().0.get_ref().peer_addr().or(Err(RefusalReason::HalfOpen))?.ip();
     let client = Rc::new(verified_client(worker, &stream, &id, &called).ok_or(RefusalReason::Unnamed)?);
     let generation = Cell::new(worker.shared.snapshot.load().generation);
@@ -174,7 +207,7 @@ fn identify(worker: &Worker, stream: Session) -> Result<(InnerProtocol, Caller, 
     let peer = Peer::new(Some(preface), Some(id), assumed);
     let application = RefCell::new(application);
     let service = match called {
-        Called::Service(service, port) => Some((service, port)),
+        Called::Service(service) => Some(service),
         Called::Workload(_) => None,
     };
     let caller = Caller {
@@ -203,9 +236,9 @@ fn offered_application(
     match called {
         // A client may learn later than this sidecar that the workload has left the service. It cannot retry a request
         // whose connection just ends, so HTTP gets an answer.
-        Called::Service(service, port) => application_of_service(worker, client, (service, *port), address)
+        Called::Service(called) => application_of_service(worker, client, called, address)
             .filter(|application| application.is_endpoint || is_http)
-            .ok_or_else(|| format!("{service}:{port} is not offered to this client here")),
+            .ok_or_else(|| format!("{}:{} is not offered to this client here", called.service, called.port)),
         Called::Workload(port) if config.captured_ports.as_ref().is_some_and(|ports| ports.contains(*port)) => {
             Ok(application_at(worker, SocketAddr::new(config.application, *port), address))
         }
@@ -219,7 +252,7 @@ fn verified_client(worker: &Worker, stream: &Session, id: &SpiffeId, called: &Ca
     let is_local = id.trust_domain() == own.spiffe().trust_domain();
     let import = match called {
         _ if is_local => None,
-        Called::Service(service, _) => Some((cluster_of_trust_domain(id).parse().ok()?, service.clone())),
+        Called::Service(called) => Some((cluster_of_trust_domain(id).parse().ok()?, called.service.clone())),
         // Another cluster may call only what is exported to it, and a workload is not.
         Called::Workload(_) => return None,
     };
@@ -240,13 +273,13 @@ fn cluster_of_trust_domain(id: &SpiffeId) -> String {
 }
 
 /// Returns the inner protocol, the client's identity, and what it calls.
-fn parse_handshake(stream: &Session) -> Option<(InnerProtocol, SpiffeId, Called)> {
+fn parse_handshake(stream: &Session, pod: Option<EndpointId>) -> Option<(InnerProtocol, SpiffeId, Called)> {
     let (_, connection) = stream.get_ref();
     let alpn = connection.alpn_protocol()?;
     let protocol = InnerProtocol::ALL.into_iter().find(|protocol| protocol.alpn() == alpn)?;
     let id = tls::peer_spiffe_id(connection.peer_certificates())?;
     let name = connection.server_name()?;
-    let service = parse_server_name(name).map(|(service, port)| Called::Service(service, port));
+    let service = parse_server_name(name).map(|(service, port)| Called::Service(CalledService { service, port, pod }));
     Some((protocol, id, service.or_else(|| parse_workload_port(name).map(Called::Workload))?))
 }
 

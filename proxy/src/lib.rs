@@ -8,7 +8,8 @@
 //! ```
 //! Each worker is a thread with its own listeners, connections and metric handles. Only what must hold for the whole
 //! process, such as the open requests of an endpoint, is shared (docs/architecture/decisions.md, 20). The decisions themselves are
-//! pure functions of `isthmus-core`.
+//! pure functions of `isthmus-core`. Without an application, the same code is an ingress, or the cluster proxy for pods
+//! without a sidecar.
 //!
 //! | module | purpose |
 //! | --- | --- |
@@ -18,6 +19,7 @@
 //! | `outbound` | finds the service that the application calls, and records the call |
 //! | `inbound` | ends mTLS and passes requests to the application; answers the kubelet's probes |
 //! | `ingress` | serves clients from outside the mesh, if the proxy has no application (`docs/traffic/ingress.md`) |
+//! | `udp` | carries the UDP flows of clients to an endpoint, in this or another cluster |
 //! | `security` | authenticates and authorizes the callers of `inbound` and `ingress` |
 //! | `filter_chain` | runs the filters and rate limits of a request, in every direction |
 //! | `grpc_web` | translates calls in gRPC-Web to gRPC |
@@ -31,6 +33,7 @@
 //! | `filters` | the filters of this workload, and the buckets of its rate limits |
 //! | `policies` | the security policies that select this workload |
 //! | `control_client` | receives configuration from control, registers the workload, sends load reports |
+//! | `subscription` | asks control for the pods of a headless import, once the application needs them |
 //! | `gateway_client` | receives path updates from the local gateways |
 //! | `dns` | answers the application's DNS queries for names of the mesh |
 //! | `workload_api` | serves the SPIFFE Workload API to the application |
@@ -78,9 +81,11 @@ mod run;
 mod security;
 mod servers;
 mod snapshot;
+mod subscription;
 mod telemetry;
 mod tls_transport;
 mod trace;
+mod udp;
 mod upstream;
 mod worker;
 mod workload_api;

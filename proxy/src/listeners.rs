@@ -1,11 +1,12 @@
 //! The listeners of a worker: the explicit proxy, the inbound port, listeners with a fixed upstream, and the addresses
-//! of services. With traffic capture, redirected connections take the place of the last.
+//! of services. With traffic capture, redirected connections take the place of the last. The cluster proxy has only
+//! its port for the gateways, and its ports for imports.
 
 mod application_users;
 mod connect;
 mod external;
+mod frontends;
 mod ingress;
-mod services;
 mod silent;
 mod transparent;
 
@@ -58,11 +59,32 @@ const CONFIGURATION_WAIT: Duration = Duration::from_secs(2);
 /// Runs the listeners of a worker. Returns when all are open, or, without traffic capture, when the drain starts.
 pub(crate) async fn run(worker: Rc<Worker>, drain: Drain) -> Result<(), Error> {
     tokio::task::spawn_local(security::review_on_changes(Rc::clone(&worker)));
-    if worker.shared.config.ingress.is_none() {
+    if worker.shared.config.is_sidecar() {
         return run_sidecar(worker, drain).await;
+    }
+    if worker.shared.config.cluster_proxy {
+        return run_cluster_proxy(worker, drain).await;
     }
     ingress::follow(&worker, &drain).await;
     Ok(())
+}
+
+async fn run_cluster_proxy(worker: Rc<Worker>, drain: Drain) -> Result<(), Error> {
+    let acceptor = mesh_acceptor(&worker);
+    let handshake_slots = Slots::new(MAX_HANDSHAKES);
+    let listener = bind(SocketAddr::new(worker.shared.config.common.address, ports::CLUSTER_PROXY))?;
+    accept(&worker, listener, move |worker, stream| {
+        inbound::serve_for_pod(worker, acceptor.clone(), handshake_slots.clone(), stream)
+    });
+    frontends::follow(&worker, Rc::new(ApplicationUsers::all()), &drain).await;
+    Ok(())
+}
+
+/// Returns what ends the mutual TLS of inner connections.
+fn mesh_acceptor(worker: &Worker) -> TlsAcceptor {
+    let identity = worker.shared.connector.identity();
+    let alpn = InnerProtocol::ALL.map(InnerProtocol::alpn);
+    TlsAcceptor::from(tls::server_config(identity, AllowedPeers::Any, &alpn, ClientAuth::Required))
 }
 
 async fn run_sidecar(worker: Rc<Worker>, drain: Drain) -> Result<(), Error> {
@@ -86,9 +108,7 @@ async fn run_sidecar(worker: Rc<Worker>, drain: Drain) -> Result<(), Error> {
             }
         }
     });
-    let identity = worker.shared.connector.identity();
-    let alpn = InnerProtocol::ALL.map(InnerProtocol::alpn);
-    let acceptor = TlsAcceptor::from(tls::server_config(identity, AllowedPeers::Any, &alpn, ClientAuth::Required));
+    let acceptor = mesh_acceptor(&worker);
     let handshake_slots = Slots::new(MAX_HANDSHAKES);
     match capture {
         Some(mode) => transparent::listen(&worker, mode, &acceptor, &handshake_slots)?,
@@ -106,7 +126,7 @@ async fn run_sidecar(worker: Rc<Worker>, drain: Drain) -> Result<(), Error> {
         });
     }
     if capture.is_none() {
-        services::follow(&worker, &users, &drain).await;
+        frontends::follow(&worker, users, &drain).await;
     }
     Ok(())
 }

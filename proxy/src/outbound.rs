@@ -1,6 +1,7 @@
 //! Requests of the application: finds the service, selects a route, forwards the request and records it.
 
 mod passthrough;
+pub(crate) mod pod;
 pub(crate) mod stream;
 
 use std::{net::SocketAddr, rc::Rc, sync::Arc};
@@ -18,8 +19,11 @@ use crate::{
     grpc_web::Translation,
     headers::add_missing_host,
     response::{Guard, Measurement, Pending, error_response, record_at_end, refuse_request, unknown_peer},
-    route::{RequestInfo, Routing, SelectedRoute, destination::Called},
-    snapshot::ServiceState,
+    route::{
+        RequestInfo, Routing, SelectedRoute,
+        destination::{Called, Unroutable},
+    },
+    snapshot::{PodPort, ServiceState},
     telemetry::{Record, Reporter, details::Downstream, head::Head},
     upstream::cluster::PendingStatus,
     worker::Worker,
@@ -54,12 +58,37 @@ pub(crate) async fn serve(
         to_origin_form(&mut request);
     }
     let Some((state, scope, port)) = service else {
+        if matches!(*entry, ClientEntry::ExplicitProxy)
+            && let Some(called) = Box::pin(pod::by_host(&worker, host, port.unwrap_or(80))).await
+        {
+            return Box::pin(serve_pod(&worker, called, info, request)).await;
+        }
         let original = if let ClientEntry::Address(to) = *entry { Some(to) } else { None };
         return passthrough::to_unknown(&worker, info, original, request).await;
     };
     add_missing_host(&mut request.head, || called_authority(&entry, &state, scope, port));
     let routing = Routing { tables: &[&state.routes], port, scheme: "http", client: None, claims: None };
     serve_routed(&worker, routing, Some(Called { state: &state, scope }), None, info, request).await
+}
+
+/// Serves a request for the name of a pod.
+async fn serve_pod(
+    worker: &Rc<Worker>,
+    called: Result<PodPort, Unroutable>,
+    info: RequestInfo,
+    request: Request,
+) -> Response {
+    match called {
+        Ok(PodPort { state, port }) => {
+            let routing = Routing { tables: &[], port, scheme: "http", client: None, claims: None };
+            let called = Called { state: &state, scope: HostScope::ClusterSet };
+            serve_routed(worker, routing, Some(called), None, info, request).await
+        }
+        Err((flag, detail)) => {
+            let (record, measurement) = info.record(worker, &worker.shared.passthrough, &worker.shared.no_upstream);
+            respond(worker, measurement, record, Outcome::failed(flag, detail))
+        }
+    }
 }
 
 /// Returns the name and port of the service that a client has connected to, or else its address.

@@ -9,8 +9,7 @@ use isthmus_core::ports;
 use isthmus_runtime::{
     admin::{Admin, Quit},
     drain::Drain,
-    enrolment::{self, EnrolmentSource},
-    feed, metrics,
+    enrolment, feed, metrics,
     readiness::Readiness,
 };
 use tokio::runtime::Builder;
@@ -54,6 +53,7 @@ pub fn run(config: Config) -> Result<(), Error> {
 /// # Errors
 /// As [`run`].
 pub async fn serve(config: Config, drain: Drain) -> Result<(), Error> {
+    config.check_cluster_proxy()?;
     let admin = Admin::bind(&config.common, "proxy")?;
     let registry = metrics::registry("proxy")?;
     let metrics = Metrics::new(&registry, config.stats_eviction_seconds)?;
@@ -76,11 +76,11 @@ pub async fn serve(config: Config, drain: Drain) -> Result<(), Error> {
     if let Some(scraper) = Scraper::new(&config, &registry)? {
         admin = admin.application_metrics(scraper);
     }
-    let is_in_pod = matches!(config.common.enrolment, Some(EnrolmentSource::Pod(_)));
+    let is_in_pod = config.is_in_pod();
     if is_in_pod {
         admin = admin.own_metrics_at((config.common.address, ports::PROXY_METRICS).into()).also_on_loopback();
     }
-    admin = admin.istio_endpoints(if is_in_pod && config.ingress.is_none() { Quit::Ignore } else { Quit::Drain });
+    admin = admin.istio_endpoints(if is_in_pod && config.is_sidecar() { Quit::Ignore } else { Quit::Drain });
     let certificates = admin.certificates();
     let admin_task = tokio::spawn(admin.serve(registry, readiness.clone(), drain.clone()));
     let identity = enrolment::enrol(&config.common, &drain).await?;
@@ -96,6 +96,7 @@ pub async fn serve(config: Config, drain: Drain) -> Result<(), Error> {
     let hello = feed::Hello { role: config.feed_role(), name, node };
     let cache = config.common.state_dir.join("feed");
     let (updates, reporter) = feed::subscribe(&identity, &config.control, hello, cache, drain.clone());
+    shared.reporter.get_or_init(|| reporter.clone());
     tokio::spawn(control_client::follow_feed(Arc::clone(&shared), updates, dump, has_feed));
     tokio::spawn(trace::serve_control(reporter.trace_calls(), trace_sender));
     tokio::spawn(control_client::register(config, readiness, reporter.clone(), drain.clone()));
@@ -117,7 +118,7 @@ pub async fn serve(config: Config, drain: Drain) -> Result<(), Error> {
 
 /// Answers the DNS queries of a sidecar's application.
 async fn serve_dns(shared: Arc<Shared>) {
-    if shared.config.ingress.is_none() {
+    if shared.config.is_sidecar() {
         dns::serve(Arc::clone(&shared), shared.drain.clone()).await;
     }
 }
@@ -131,7 +132,7 @@ async fn follow_certificate_files(shared: Arc<Shared>) {
 }
 
 async fn follow_pod_labels(shared: Arc<Shared>) {
-    if matches!(shared.config.common.enrolment, Some(EnrolmentSource::Pod(_))) {
+    if shared.config.is_in_pod() {
         let select_policies = |labels| shared.policies.set_labels(labels, &shared.config, &shared.jwt_keys);
         pod_labels::follow(Arc::clone(&shared.outputs), select_policies).await;
     }

@@ -6,12 +6,20 @@
 //! update changes.
 
 mod addresses;
+mod addressing;
 mod build;
 mod builder;
 mod declared_ports;
 mod entry;
+mod exporters;
+mod frontends;
+#[cfg(test)]
+mod import_tests;
 mod inputs;
+mod names;
 mod original_dst;
+mod pod_addresses;
+mod pods;
 mod priorities;
 mod replaced;
 mod routed_names;
@@ -30,21 +38,24 @@ use std::{
 
 use isthmus_core::{
     failover_policy::WhenNothingHealthy,
-    model::{Endpoints, Mesh, Service, SidecarScope, Workload},
-    name::{HostScope, ServiceName},
+    model::{Endpoints, Mesh, Service, SidecarScope, UdpTargets, Workload},
+    name::{EndpointId, HostScope, ServiceName},
     request::{external_hosts::ExternalHosts, retry_budget::RetryBudget, route::RouteTable},
 };
 use isthmus_runtime::feed::Body;
 use parking_lot::Mutex;
 
 use self::{
-    addresses::AddressIndex, build::Context, declared_ports::DeclaredPorts, routed_names::RoutedNames,
-    services::Services, workloads::Workloads,
+    addresses::AddressIndex, build::Context, declared_ports::DeclaredPorts, pod_addresses::PodAddresses,
+    pods::HeadlessPods, routed_names::RoutedNames, services::Services, workloads::Workloads,
 };
 pub(crate) use self::{
+    addressing::Addressing,
     builder::Builder,
+    frontends::{Frontend, Frontends, ListenAddress},
     inputs::Summary,
     original_dst::{Destination, service_destination},
+    pods::PodPort,
     priorities::{Balancer, Priorities, ServicePriorities},
     replaced::Replaced,
 };
@@ -83,6 +94,28 @@ pub(crate) struct ServiceState {
     pub(crate) decision: Option<FailoverDecision>,
     all_endpoints: ServicePriorities,
     subsets: BTreeMap<String, ServicePriorities>,
+    /// The TCP ports that only other clusters have, although this cluster has the Service too.
+    remote_only_ports: Vec<u16>,
+    /// `None`: it has no UDP ports.
+    pub(crate) udp: Option<Box<UdpPorts>>,
+    /// `None`: it is not headless, or its pods have not been fetched.
+    pods: Option<Box<HeadlessPods>>,
+    /// The only endpoint that may be used, if the state is that of one pod ([`pods`]).
+    pub(crate) pinned: Option<EndpointId>,
+}
+
+/// The UDP ports of an import.
+pub(crate) struct UdpPorts {
+    /// The priorities of each port.
+    priorities: Vec<(u16, Priorities)>,
+    /// The ports of the local endpoints. `None`: the local cluster exports no UDP port.
+    pub(crate) targets: Option<Arc<UdpTargets>>,
+}
+
+impl UdpPorts {
+    pub(crate) fn priorities(&self, port: u16) -> Option<&Priorities> {
+        self.priorities.iter().find(|(own, _)| *own == port).map(|(_, priorities)| priorities)
+    }
 }
 
 impl ServiceState {
@@ -121,6 +154,9 @@ pub(crate) struct Snapshot {
     services: Services,
     addresses: AddressIndex,
     workloads: Workloads,
+    pod_addresses: PodAddresses,
+    /// The addresses at which the proxy listens for services and pods.
+    pub(crate) frontends: Frontends,
     pub(crate) declared_ports: DeclaredPorts,
     /// The hosts of ServiceEntries that the workload may call.
     pub(crate) external_hosts: Arc<ExternalHosts>,

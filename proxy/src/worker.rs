@@ -6,7 +6,7 @@ use std::{
     net::SocketAddr,
     rc::Rc,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
     },
 };
@@ -14,7 +14,10 @@ use std::{
 use arc_swap::ArcSwap;
 use isthmus_core::name::ClusterName;
 use isthmus_http::Transport;
-use isthmus_runtime::{drain::Drain, feed::RefusalLog};
+use isthmus_runtime::{
+    drain::Drain,
+    feed::{RefusalLog, Reporter},
+};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -72,6 +75,10 @@ pub(crate) struct Shared {
     pub(crate) in_flight: InFlight,
     /// True once the policies and services of a complete feed are in force.
     pub(crate) configured: watch::Sender<bool>,
+    /// The way to control. It is set before any client is served.
+    pub(crate) reporter: OnceLock<Reporter>,
+    /// The last generation for which a worker has opened the listeners of services and pods.
+    pub(crate) listening: watch::Sender<u64>,
     /// The generation of the snapshot in force.
     generation: watch::Sender<u64>,
     /// Counts how often this workload became unready.
@@ -114,6 +121,8 @@ impl Shared {
             drain,
             in_flight: InFlight::default(),
             configured: watch::Sender::new(false),
+            reporter: OnceLock::new(),
+            listening: watch::Sender::new(0),
             generation: watch::Sender::new(0),
             unready: watch::Sender::new(0),
             next_gateway: AtomicU64::new(0),

@@ -33,7 +33,7 @@ pub(crate) fn start(config: &Config, identity: &Identity, drain: &Drain) -> Resu
     let is_pod = matches!(config.common.enrolment, Some(EnrolmentSource::Pod(_)));
     let (path, mode) = match &config.workload_api_socket {
         Some(path) => (path.clone(), 0o666),
-        None if is_pod || config.ingress.is_some() => return Ok(()),
+        None if is_pod || !config.is_sidecar() => return Ok(()),
         None => (config.common.state_dir.join(DEFAULT_SOCKET), 0o600),
     };
     let users = if is_pod { None } else { config.application_user_ids()? };

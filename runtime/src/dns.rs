@@ -10,4 +10,4 @@ pub mod zone;
 
 pub use server::{Zone, serve, serve_forwarding, serve_sockets};
 pub use upstream::{Upstream, nameservers};
-pub use zone::{Host, HostTable, Services};
+pub use zone::{Fetch, Host, HostTable, PodHost, PodLookup, Port, Services, Target};

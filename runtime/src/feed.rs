@@ -10,7 +10,7 @@ mod cache;
 mod refusals;
 mod stream;
 
-use std::{path::PathBuf, sync::Arc};
+use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 
 use isthmus_core::model;
 use isthmus_wire::feed as wire;
@@ -123,9 +123,16 @@ pub struct Reporter {
     reports: mpsc::Sender<Report>,
     connected: watch::Receiver<bool>,
     traces: broadcast::Sender<TraceCall>,
+    subscriptions: watch::Sender<BTreeSet<String>>,
 }
 
 impl Reporter {
+    /// Asks control for a resource that it sends on request only, now and on each new stream. A subscription has no end,
+    /// because an application may keep an address from the resource for as long as it runs.
+    pub fn subscribe_to(&self, key: String) {
+        self.subscriptions.send_if_modified(|keys| keys.insert(key));
+    }
+
     /// Sets the registration of this workload. It is sent again on each new stream.
     pub fn register(&self, registration: Registration) {
         self.registration.send_if_modified(|current| {
@@ -170,7 +177,9 @@ pub fn subscribe(
     let (connected, is_connected) = watch::channel(false);
     let registration = watch::Sender::new(None);
     let traces = broadcast::Sender::new(TRACE_QUEUE);
+    let subscriptions = watch::Sender::default();
     let links = stream::Channels {
+        subscriptions: subscriptions.subscribe(),
         updates,
         reports: outgoing,
         registrations: registration.subscribe(),
@@ -179,5 +188,5 @@ pub fn subscribe(
     };
     let subscriber = stream::Subscriber::new(identity.clone(), control.to_string(), hello, cache_dir, links);
     tokio::spawn(subscriber.run(drain));
-    (Updates(received), Reporter { registration, reports, connected: is_connected, traces })
+    (Updates(received), Reporter { registration, reports, connected: is_connected, traces, subscriptions })
 }

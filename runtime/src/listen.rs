@@ -76,6 +76,26 @@ pub fn udp_shared(address: SocketAddr) -> io::Result<UdpSocket> {
     udp_socket(address, true).and_then(UdpSocket::from_std).map_err(|error| explain(address, "udp", error))
 }
 
+/// Opens UDP sockets on all addresses of the network namespace, as [`tcp_all_interfaces`] does for TCP.
+///
+/// # Errors
+/// As [`tcp`].
+pub fn udp_all_interfaces(port: u16) -> io::Result<Vec<UdpSocket>> {
+    let mut sockets = vec![udp_shared(SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), port))?];
+    let six = SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), port);
+    let open_six = || {
+        let socket = Socket::new(Domain::IPV6, Type::DGRAM, Some(Protocol::UDP))?;
+        socket.set_only_v6(true)?;
+        UdpSocket::from_std(bind_udp(socket, six, true)?)
+    };
+    match open_six() {
+        Ok(socket) => sockets.push(socket),
+        Err(error) if error.kind() == io::ErrorKind::AddrInUse => return Err(explain(six, "udp", error)),
+        Err(error) => tracing::debug!(%error, "no IPv6"),
+    }
+    Ok(sockets)
+}
+
 /// As [`udp`] and [`udp_shared`], but returns the standard library's type, which quinn needs. The socket is
 /// non-blocking.
 ///
@@ -143,7 +163,10 @@ fn listen(socket: Socket, address: SocketAddr) -> io::Result<TcpListener> {
 }
 
 fn udp_socket(address: SocketAddr, shared: bool) -> io::Result<std::net::UdpSocket> {
-    let socket = Socket::new(Domain::for_address(address), Type::DGRAM, Some(Protocol::UDP))?;
+    bind_udp(Socket::new(Domain::for_address(address), Type::DGRAM, Some(Protocol::UDP))?, address, shared)
+}
+
+fn bind_udp(socket: Socket, address: SocketAddr, shared: bool) -> io::Result<std::net::UdpSocket> {
     socket.set_reuse_port(shared)?;
     socket.set_nonblocking(true)?;
     socket.bind(&address.into())?;

@@ -142,7 +142,9 @@ impl Progress {
                 (audience, Scoped::new(identity, hello.role() == WireRole::Ingress, known))
             }
             Role::Proxy => (Audience::OlderSidecars, Scoped::default()),
-            Role::Gateway if hello.wire_max >= TRANSIT_VERSION => (Audience::Gateways, Scoped::default()),
+            Role::Gateway if hello.wire_max >= TRANSIT_VERSION => {
+                (Audience::Gateways, Scoped::of_gateway(std::mem::take(&mut hello.scoped_versions)))
+            }
             Role::Gateway => (Audience::OlderGateways, Scoped::default()),
         };
         let namespace = identity.namespace();
@@ -167,6 +169,13 @@ impl Progress {
         Self { audience, scoped, own, replaces_buckets, keys, known: Known::Digests(known), pass, partial }
     }
 
+    /// Adds resources that the client asks for.
+    pub(super) fn subscribe(&mut self, keys: Vec<String>) {
+        if self.audience == Audience::Proxies {
+            self.scoped.subscribe(keys);
+        }
+    }
+
     /// Returns true if the client reads security policies.
     pub(super) fn gets_policies(&self) -> bool {
         self.audience.has_policies()
@@ -189,6 +198,7 @@ impl Progress {
             }
             self.known = Known::Digests(vec![UNKNOWN; buckets::COUNT]);
             self.own.iter_mut().for_each(|(_, version)| *version = None);
+            self.scoped.forget_versions();
             self.pass = None;
         }
         Ok(())
@@ -199,7 +209,8 @@ impl Progress {
     /// # Errors
     /// [`NeedsHello`].
     pub(super) fn next_part(&mut self, snapshot: &Snapshot) -> Result<Option<Part>, NeedsHello> {
-        if self.pass.is_none() && matches!(&self.known, Known::Versions(known) if known.first == snapshot.version) {
+        let has_version = matches!(&self.known, Known::Versions(known) if known.first == snapshot.version);
+        if self.pass.is_none() && has_version && !self.scoped.has_new_subscription() {
             return Ok(None);
         }
         let first = self.pass.is_none();
@@ -254,7 +265,7 @@ impl Progress {
         difference
     }
 
-    /// Adds the Gateways and credentials that have changed. Returns false if the message is full.
+    /// Adds the scoped resources that have changed. Returns false if the message is full.
     fn add_scoped(&mut self, snapshot: &Snapshot, part: &mut Part) -> bool {
         for resource in self.scoped.upserts(snapshot) {
             if part.bytes > MAX_MESSAGE_BYTES {

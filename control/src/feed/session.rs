@@ -229,6 +229,10 @@ impl Session {
                 self.reconciler.tracers().complete(self.stream, result);
                 Ok(())
             }
+            feed_request::Request::Subscription(subscription) => {
+                self.progress.subscribe(subscription.keys);
+                Ok(())
+            }
             feed_request::Request::Registration(registration) => self.register(registration).await,
         }
     }

@@ -142,7 +142,9 @@ impl ConfigTracker {
     fn accepted(&self, file: &str, object: &Object, findings: &[&Diagnostic]) -> ConfigObject {
         let judge = |finding: &Diagnostic| match finding.kind {
             Kind::FullyInvalid | Kind::DeniesAll => (ConfigState::Rejected, FaultLevel::Error),
-            Kind::TakesPrecedence | Kind::Unsupported => (ConfigState::InForce, FaultLevel::Warning),
+            Kind::TakesPrecedence | Kind::Unsupported | Kind::NotExported | Kind::ExportConflict(_) => {
+                (ConfigState::InForce, FaultLevel::Warning)
+            }
             _ => (ConfigState::Waiting, FaultLevel::Warning),
         };
         ConfigObject {

@@ -119,6 +119,8 @@ pub fn parse_config(
     let stats_eviction_seconds = inputs.optional("ISTHMUS_STATS_EVICTION_SECONDS");
     let captured_ports = inputs.optional::<InboundPorts>("ISTHMUS_CAPTURED_PORTS");
     let automatic_addresses = inputs.optional("ISTHMUS_AUTOMATIC_ADDRESSES");
+    let cluster_proxy = inputs.optional("ISTHMUS_CLUSTER_PROXY").unwrap_or(false);
+    let is_sidecar = ingress.is_none() && !cluster_proxy;
     let parts = (common, address, control, enrolment, namespace, account);
     match parts {
         (Some(common), Some(application), Some(control), Some(enrolment), Some(namespace), Some(service_account))
@@ -137,8 +139,8 @@ pub fn parse_config(
                 application,
                 readiness_port: None,
                 access_log: AccessLog { format: Format::Text, path: None },
-                capture: ingress.is_none().then_some(mode),
-                captured_ports: captured_ports.filter(|_| ingress.is_none()).map(|ports| ports.0),
+                capture: is_sidecar.then_some(mode),
+                captured_ports: captured_ports.filter(|_| is_sidecar).map(|ports| ports.0),
                 automatic_addresses,
                 resolv_conf: RESOLV_CONF.into(),
                 probes: probes.unwrap_or_default().0,
@@ -149,6 +151,7 @@ pub fn parse_config(
                 stats_eviction_seconds,
                 listeners: vec![],
                 ingress,
+                cluster_proxy,
             })
         }
         _ => Err(ConfigError(inputs.errors)),

@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// Lower limit for the time in which the gateways must answer a new stream (docs/architecture/decisions.md, 26).
-const MIN_ANSWER_TIMEOUT: Duration = Duration::from_millis(250);
+pub(crate) const MIN_ANSWER_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// An accepted inner connection, its peer, the gateways' answer, and the local gateway.
 pub(crate) type AcceptedStream = (TunnelledStream, Peer, Accept, SocketAddr);
@@ -50,6 +50,7 @@ impl StreamOpener {
             port: u32::from(key.port),
             labels: selector.labels.into_iter().collect(),
             zone: selector.zone,
+            endpoint_id: key.endpoint.as_ref().map(ToString::to_string).unwrap_or_default(),
             avoid,
             cluster: key.cluster.to_string(),
             include_unready: priority.include_unready,

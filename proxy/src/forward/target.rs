@@ -150,6 +150,7 @@ impl<'a> Target<'a> {
             service: self.state.service.name.clone(),
             port: self.port,
             selector: priority.selector.clone(),
+            endpoint: self.state.pinned.clone(),
             settings: self.pool_settings(),
             is_hashed: matches!(self.policy.load_balancer.algorithm, Algorithm::Hash(_)),
             cluster: cluster.clone(),

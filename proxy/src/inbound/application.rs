@@ -7,18 +7,26 @@ use std::{
 
 use isthmus_core::{
     model::port_protocol,
-    name::{HostScope, ServiceName},
+    name::{EndpointId, HostScope, ServiceName},
     statement::Protocol,
 };
 
 use crate::{
     security::Client,
     servers::Table,
-    snapshot::Snapshot,
+    snapshot::{ServiceState, Snapshot},
     telemetry::{DestinationService, Record},
     upstream::dial::Dial,
     worker::Worker,
 };
+
+/// The port of a service that a client has named in its handshake.
+pub(super) struct CalledService {
+    pub(super) service: ServiceName,
+    pub(super) port: u16,
+    /// At the cluster proxy, the endpoint without a sidecar that the gateway has picked.
+    pub(super) pod: Option<EndpointId>,
+}
 
 /// The application, and how it is named in the access log and in metrics.
 #[derive(Clone)]
@@ -100,12 +108,17 @@ pub(super) fn application_at(worker: &Worker, address: SocketAddr, client: IpAdd
 pub(super) fn application_of_service(
     worker: &Worker,
     client: &Client,
-    (service, port): (&ServiceName, u16),
+    called: &CalledService,
     address: IpAddr,
 ) -> Option<Application> {
     let config = &worker.shared.config;
     let snapshot = worker.shared.snapshot.load();
-    let state = snapshot.service(service).filter(|_| !client.lacks_export(&snapshot))?;
+    let port = called.port;
+    let state = snapshot.service(&called.service).filter(|_| !client.lacks_export(&snapshot))?;
+    if let Some(pod) = &called.pod {
+        // Clients of this cluster reach the pod themselves, and must not pass its NetworkPolicies by way of the proxy.
+        return client.import.as_ref().and_then(|_| application_of_pod(worker, &state, pod, port, address));
+    }
     // The name by which a client usually calls a service: on hosts, and from other clusters, it is that of the ClusterSet.
     let is_clusterset = config.capture.is_none() || client.import.is_some();
     let (scope, other_scope) = if is_clusterset {
@@ -126,6 +139,29 @@ pub(super) fn application_of_service(
         is_endpoint: target.is_some(),
         ..application
     })
+}
+
+/// Returns the application of a pod without a sidecar, which the cluster proxy reaches in plaintext.
+fn application_of_pod(
+    worker: &Worker,
+    state: &ServiceState,
+    pod: &EndpointId,
+    port: u16,
+    client: IpAddr,
+) -> Option<Application> {
+    let protocol = http_or_tcp(port_protocol(&state.service, port)?);
+    let endpoints = &state.endpoints.local;
+    let has_usable = endpoints.iter().any(|endpoint| endpoint.state.is_usable());
+    // A sidecar closes its connections when its pod becomes unready. Here the next request is refused instead, so that the
+    // client moves on, unless it has asked for unready endpoints because there are no others.
+    let endpoint = endpoints.iter().find(|endpoint| endpoint.id == *pod && !endpoint.has_sidecar());
+    let endpoint = endpoint.filter(|endpoint| endpoint.state.is_usable() || !has_usable);
+    let target =
+        endpoint.and_then(|endpoint| Some(SocketAddr::new(endpoint.address.ip(), *endpoint.targets.get(&port)?)));
+    let to = target.unwrap_or(SocketAddr::new(worker.shared.config.application, 0));
+    let labels = Arc::clone(state.destination_service(HostScope::ClusterSet));
+    let application = Application::new(worker, to, client, labels, state.service.translates_grpc_web(port));
+    Some(Application { protocol, is_endpoint: target.is_some(), ..application })
 }
 
 /// Returns what is declared for the port `target` of the application, for a client that connected to `called`. A

@@ -7,11 +7,11 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::{name::ServiceName, statement::Protocol};
+use isthmus_core::statement::Protocol;
 use isthmus_wire::tunnel::Metadata;
 use tokio::net::TcpStream;
 
-use super::application::{Application, application_at, application_of_service};
+use super::application::{Application, CalledService, application_at, application_of_service};
 use crate::{
     security::{Arrival, Client, Reason},
     telemetry::{Record, Reporter, details::Downstream},
@@ -31,7 +31,7 @@ pub(super) struct Caller {
     /// The other end of the socket, which may be a gateway.
     pub(super) address: IpAddr,
     /// The service and its port. `None`: the client called an address of the application.
-    pub(super) service: Option<(ServiceName, u16)>,
+    pub(super) service: Option<CalledService>,
     /// The application at the last request.
     pub(super) application: RefCell<Application>,
     /// The generation of the snapshot that it is from.
@@ -94,7 +94,7 @@ impl Caller {
         let generation = worker.shared.snapshot.load().generation;
         if generation != self.generation.get() {
             let current = match &self.service {
-                Some((service, port)) => application_of_service(worker, &self.client, (service, *port), self.address)?,
+                Some(called) => application_of_service(worker, &self.client, called, self.address)?,
                 None => application_at(worker, self.application.borrow().address, self.address),
             };
             self.application.replace(current);

@@ -40,7 +40,7 @@ impl<'a> Filtering<'a> {
         let target_port = application.address.port();
         let snapshot = worker.shared.snapshot.load();
         let (service, port) = match &caller.service {
-            Some((name, port)) => (snapshot.service(name), *port),
+            Some(called) => (snapshot.service(&called.service), called.port),
             None => snapshot
                 .workload_by_address(application.address)
                 .map_or((None, target_port), |(state, _, port)| (Some(state), port)),

@@ -253,7 +253,7 @@ fn not_offered(worker: &Rc<Worker>, caller: &Caller, began: Instant, request: &R
     let record = caller.record(worker, &caller.application.borrow());
     let mut record = record.with_request(Head::new(&request.head), head::protocol(headers), 0);
     let name = &worker.shared.config.common.name;
-    let service = caller.service.as_ref().map(|(service, _)| service.to_string()).unwrap_or_default();
+    let service = caller.service.as_ref().map(|called| called.service.to_string()).unwrap_or_default();
     let detail = format!("{name} does not offer {service} any more");
     let response = error_response(&mut record, ResponseFlag::UpstreamConnectionFailure, &detail);
     let mut response = Response { is_last: true, ..response };

@@ -1,18 +1,18 @@
-//! The drain of an ingress. Nodes and load balancers learn only seconds later that a pod ends, so the ingress reports that
-//! it is not ready, and goes on serving new connections for a minimal time.
+//! The drain of an ingress or a cluster proxy. Nodes and load balancers learn only seconds later that a pod ends, so the
+//! proxy reports that it is not ready, and goes on serving new connections for a minimal time.
 
 use std::time::Duration;
 
-use isthmus_runtime::{drain::Drain, enrolment::EnrolmentSource, readiness::Readiness};
+use isthmus_runtime::{drain::Drain, readiness::Readiness};
 
 use crate::{config::Config, http_server::drain_announced, worker::Shared};
 
 /// The minimal time in a pod, which is Istio's default. A process on a host has none.
 const POD_DRAIN_DURATION: Duration = Duration::from_secs(5);
 
-/// Makes an ingress unready from the start of its drain. A sidecar stays ready, because its application decides that.
+/// Makes the proxy unready from the start of its drain. A sidecar stays ready, because its application decides that.
 pub(crate) fn fail_readiness_on_drain(config: &Config, readiness: &Readiness, drain: &Drain) {
-    if config.ingress.is_none() {
+    if config.is_sidecar() {
         return;
     }
     let condition = readiness.require("not draining");
@@ -26,10 +26,12 @@ pub(crate) fn fail_readiness_on_drain(config: &Config, readiness: &Readiness, dr
 
 /// Returns how long a drain lasts at least, even without connections. The deadline of the drain cuts it short.
 pub(crate) fn minimal_duration(shared: &Shared) -> Duration {
-    let Some(own) = &shared.config.ingress else { return Duration::ZERO };
+    let of_pod = shared.config.is_in_pod().then_some(POD_DRAIN_DURATION);
+    let Some(own) = &shared.config.ingress else {
+        return of_pod.filter(|_| shared.config.cluster_proxy).unwrap_or_default();
+    };
     let of_mesh = shared.servers.table.load().settings.termination_drain_duration;
-    let is_pod = matches!(shared.config.common.enrolment, Some(EnrolmentSource::Pod(_)));
-    own.termination_drain_duration.or(of_mesh).or(is_pod.then_some(POD_DRAIN_DURATION)).unwrap_or_default()
+    own.termination_drain_duration.or(of_mesh).or(of_pod).unwrap_or_default()
 }
 
 /// Completes when the connection of a client is to take no more requests.

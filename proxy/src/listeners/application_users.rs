@@ -32,6 +32,11 @@ impl ApplicationUsers {
         Ok(Self { allowed, owners: RefCell::default() })
     }
 
+    /// Allows everybody.
+    pub(super) fn all() -> Self {
+        Self { allowed: None, owners: RefCell::default() }
+    }
+
     /// Returns true if the connection comes from an allowed user. Asks the kernel once for each connection.
     pub(super) fn allow(&self, stream: &TcpStream) -> bool {
         let Some(allowed) = &self.allowed else { return true };

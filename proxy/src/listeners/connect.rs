@@ -24,12 +24,12 @@ use super::{serve_client, serve_outbound_http, silent};
 use crate::{
     copy::{copy_until_idle, idle_timer},
     outbound::{
-        ClientEntry, block_connect, is_mesh_host, refuse_connect,
+        ClientEntry, block_connect, is_mesh_host, pod, refuse_connect,
         stream::{ServiceConnection, awaits_server_name},
     },
     response::{text_error, unknown_peer},
     route::destination::Called,
-    snapshot::ServiceState,
+    snapshot::{PodPort, ServiceState},
     telemetry::{
         Record, Reporter,
         details::{Downstream, Upstream},
@@ -49,6 +49,11 @@ pub(super) async fn serve(worker: Rc<Worker>, downstream: Rc<Downstream>, reques
     let Some(port) = port else {
         return refuse(ResponseFlag::DownstreamProtocolError, "CONNECT needs host:port");
     };
+    match pod::by_host(&worker, host, port).await {
+        Some(Ok(pod)) => return Box::pin(connect_to_pod(worker, pod, &target, downstream, request.body)).await,
+        Some(Err((flag, detail))) => return refuse(flag, &detail),
+        None => {}
+    }
     let service = worker.shared.snapshot.load().callable_host(host, port);
     if service.is_none() {
         let snapshot = worker.shared.snapshot.load();
@@ -72,6 +77,29 @@ pub(super) async fn serve(worker: Rc<Worker>, downstream: Rc<Downstream>, reques
     };
     let (tunnel, response) = Tunnel::open(request.body);
     tokio::task::spawn_local(downstream.carry(serve_external(worker, target, tunnel, server)));
+    response
+}
+
+/// Opens a connection to one pod, and returns the response: 200 with the tunnel, or the reason why there is none.
+async fn connect_to_pod(
+    worker: Rc<Worker>,
+    pod: PodPort,
+    target: &str,
+    downstream: Rc<Downstream>,
+    upload: Body,
+) -> Response {
+    let called = Called { state: &pod.state, scope: HostScope::ClusterSet };
+    let connection = ServiceConnection::open_confirmed(&worker, called, pod.port, Rc::clone(&downstream)).await;
+    if let Some((flag, detail)) = connection.failure() {
+        let response = text_error(flag, format!("{target}: {detail} ({})", flag.as_str()));
+        connection.record_failure(&worker);
+        return response;
+    }
+    let (mut tunnel, response) = Tunnel::open(upload);
+    tokio::task::spawn_local(downstream.carry(async move {
+        let _in_flight = worker.shared.in_flight.enter();
+        connection.proxy(&worker, &mut tunnel).await;
+    }));
     response
 }
 

@@ -1,7 +1,7 @@
 //! Listeners for the connections that traffic capture redirects. Each connection is served by its original destination.
 //!
-//! Outbound: a service gets the connection as if its client had used the service's address. A workload with a sidecar
-//! gets the bytes over mTLS, because the client chose that workload. A Service without sidecars, routes and rules is
+//! Outbound: a service gets the connection as if its client had used the service's address. A workload with a sidecar,
+//! or a pod of a headless import, gets the bytes over mTLS, because the client chose it. A Service without sidecars, routes and rules is
 //! passed through unread. [`external`] has everything else, including the ports of pods that no Service lists.
 //!
 //! Inbound: connections to the sidecar's port 15006 carry mTLS. All others are plaintext for the application.
@@ -18,7 +18,10 @@ use super::{SERVER_FIRST_TIMEOUT, accept, external, serve_client};
 use crate::{
     error::Error,
     inbound,
-    outbound::stream::{self, EndpointTarget},
+    outbound::{
+        pod,
+        stream::{self, EndpointTarget},
+    },
     refusal_reason::RefusalReason,
     snapshot::Destination,
     telemetry::details::redirected_from,
@@ -96,6 +99,7 @@ async fn serve_outbound(worker: Rc<Worker>, client: TcpStream) {
             let mut client = client;
             stream::proxy_to_endpoint(&worker, &target, &mut client).await;
         }
+        Destination::Pod(service, name) => Box::pin(pod::proxy(&worker, &service, &name, to.port(), client)).await,
         Destination::Unassigned => refuse(&worker, &client, "outbound", RefusalReason::UnknownAddress),
         Destination::Passthrough => {
             let downstream = worker.downstream(&client);

@@ -24,7 +24,7 @@ use crate::{
     },
     headers::source,
     response::unknown_peer,
-    route::destination::{Called, Destination, log_route},
+    route::destination::{Called, Destination, Unroutable, log_route},
     snapshot::ServiceState,
     telemetry::{Record, Reporter, details::Downstream},
     upstream::cluster::Call,
@@ -85,6 +85,17 @@ impl ServiceConnection {
             Err(unroutable) => Err(unroutable),
         };
         Self { opened, began, record }
+    }
+
+    /// Returns a connection that has nowhere to go.
+    pub(super) fn unroutable(
+        worker: &Worker,
+        called: Option<Called<'_>>,
+        port: u16,
+        client: Rc<Downstream>,
+        reason: Unroutable,
+    ) -> Self {
+        Self { opened: Err(reason), began: Instant::now(), record: new_record(worker, called, port, client) }
     }
 
     pub(crate) fn stream(&mut self) -> Option<&mut Rewind<Box<dyn Transport>>> {

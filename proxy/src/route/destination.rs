@@ -64,6 +64,15 @@ impl<'a> Destination<'a> {
         };
         let unknown = || missing(format!("the route leads to {}, which this proxy does not know", to.service));
         let state = state.ok_or_else(unknown)?;
+        // Anybody may use the cluster proxy, so a route must not lend its way into a namespace that has exported nothing.
+        let is_beside_called =
+            called.is_some_and(|called| called.state.service.name.namespace() == to.service.namespace());
+        if worker.shared.config.cluster_proxy && !is_beside_called && !state.service.clusterset {
+            return Err(missing(format!(
+                "the cluster proxy follows a route to {} only if that is exported",
+                to.service
+            )));
+        }
         let port = destination_port(to, &state.service, port).map_err(missing)?;
         // The destination's own scope comes first, and then that of the name which the client called. At an ingress no
         // name was called, so the request may reach every cluster that has the service.

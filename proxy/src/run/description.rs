@@ -20,7 +20,7 @@ pub(super) fn routes(config: &Config, outputs: Arc<Outputs>) -> Router {
         namespace: config.namespace.clone(),
         labels: config.labels.clone(),
         ingress_ports: config.ingress.as_ref().map(|ingress| ingress.target_ports.iter().copied().collect()),
-        listeners: if config.ingress.is_some() { vec![] } else { sidecar_listeners(config) },
+        listeners: if config.is_sidecar() { sidecar_listeners(config) } else { vec![] },
         host_address: config.capture.is_none().then_some(config.common.address),
         service_account: config.service_account.clone(),
         address: Some(config.common.address),

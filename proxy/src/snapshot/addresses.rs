@@ -49,7 +49,10 @@ impl AddressIndex {
 
 fn service_addresses(service: &Summary) -> impl Iterator<Item = (IpAddr, HostScope)> {
     let clusterset = service.clusterset_ip.map(|address| (address.into(), HostScope::ClusterSet));
-    service.cluster_ips.iter().map(|address| (*address, HostScope::Cluster)).chain(clusterset)
+    // A client with a sidecar keeps its own identity, also if it has learned the address for pods without one.
+    let of_proxy = service.import.iter().flat_map(|import| &import.proxy_ips);
+    let of_proxy = of_proxy.map(|address| (*address, HostScope::ClusterSet));
+    service.cluster_ips.iter().map(|address| (*address, HostScope::Cluster)).chain(clusterset).chain(of_proxy)
 }
 
 fn find<T: Copy>(map: &ByAddress<T>, address: IpAddr) -> impl Iterator<Item = (&ServiceName, T)> {

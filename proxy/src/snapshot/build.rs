@@ -1,12 +1,13 @@
 //! Builds the state of one service for requests.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::{Arc, atomic::AtomicU64},
 };
 
 use isthmus_core::{
-    model::{Endpoint, Endpoints, Failover, RemoteCluster, Service, Subset, TrafficPolicy},
+    mcs::PortProtocol,
+    model::{Endpoint, Endpoints, Failover, Import, Pods, RemoteCluster, Service, Subset, TrafficPolicy, UdpTargets},
     name::{ClusterName, EndpointId, HostScope, Locality, ServiceName},
     request::{
         priority::{Inputs, PriorityList, Scope},
@@ -17,7 +18,12 @@ use isthmus_core::{
 use isthmus_runtime::config::Common;
 use parking_lot::Mutex;
 
-use super::{FailoverDecision, Priorities, ServicePriorities, ServiceState, priorities::PolicyState};
+use super::{
+    Addressing, FailoverDecision, Priorities, ServicePriorities, ServiceState, UdpPorts,
+    exporters::{CalledPort, Exporters},
+    pods::HeadlessPods,
+    priorities::PolicyState,
+};
 use crate::{
     clock::now,
     telemetry::DestinationService,
@@ -42,11 +48,19 @@ pub(super) struct Context {
     /// Returns true for the endpoints that are this workload.
     pub(super) is_own: Arc<dyn Fn(&Endpoint) -> bool + Send + Sync>,
     pub(super) workers: usize,
+    pub(super) addressing: Addressing,
     /// False if the pod has turned off the automatic addresses of ServiceEntries.
     pub(super) has_automatic_addresses: bool,
     pub(super) clusters: BTreeMap<ClusterName, RemoteCluster>,
     /// The services that were called lately. All snapshots share it. Building the state of one locks that one alone.
     pub(super) called: Arc<Mutex<BTreeMap<ServiceName, Arc<Mutex<Retained>>>>>,
+}
+
+/// The resources that only some imports have.
+pub(super) struct Imported<'a> {
+    pub(super) import: Option<&'a Import>,
+    pub(super) pods: Option<Pods>,
+    pub(super) udp_targets: Option<UdpTargets>,
 }
 
 /// The state of a service that all its snapshots share.
@@ -111,6 +125,7 @@ impl Context {
             is_own: Arc::new(|_| false),
             common: Arc::new(common),
             workers,
+            addressing: Addressing::default(),
             has_automatic_addresses: true,
             clusters,
             called,
@@ -131,15 +146,15 @@ impl Context {
     pub(super) fn service_state(
         &self,
         mut service: Service,
-        endpoints: Option<Endpoints>,
+        endpoints: Endpoints,
         failover: Option<&Failover>,
+        imported: Imported<'_>,
         retained: &mut Retained,
     ) -> ServiceState {
         if let Some(own) = service.policy.for_workload(&self.namespace, &self.labels).cloned() {
             (service.subsets, service.policy) = (own.subsets, own.policy);
         }
-        let none = || Endpoints { service: service.name.clone(), local: vec![], remote: BTreeMap::new() };
-        let endpoints = endpoints.unwrap_or_else(none);
+        let Imported { import, pods, udp_targets } = imported;
         retained.endpoint_stats.retain(|id, _| endpoints.local.iter().any(|endpoint| endpoint.id == *id));
         let is_initial = retained.endpoint_stats.is_empty();
         let endpoint_stats = endpoints.local.iter().map(|endpoint| retained.stats_of(endpoint, is_initial)).collect();
@@ -148,12 +163,14 @@ impl Context {
             service: &service,
             endpoints: &endpoints,
             failover,
+            exporters: Exporters::new(self, &service, import),
             retained,
             used: vec![],
         };
         let all_endpoints = builder.subset("", &Subset::default());
         let subsets =
             service.subsets.iter().map(|(name, subset)| (name.clone(), builder.subset(name, subset))).collect();
+        let udp = import.and_then(|import| builder.udp_ports(import, udp_targets));
         let used = builder.used;
         retained.upstream_clusters.retain(|cluster| used.contains(cluster));
         retained.policy_state.remove_unused();
@@ -171,6 +188,10 @@ impl Context {
             endpoints,
             all_endpoints,
             subsets,
+            remote_only_ports: import.into_iter().flat_map(|import| &import.remote_only_ports).copied().collect(),
+            udp: udp.map(Box::new),
+            pods: pods.map(|pods| Box::new(HeadlessPods::new(pods, failover))),
+            pinned: None,
         }
     }
 }
@@ -181,6 +202,7 @@ struct PriorityBuilder<'a> {
     service: &'a Service,
     endpoints: &'a Endpoints,
     failover: Option<&'a Failover>,
+    exporters: Exporters<'a>,
     retained: &'a mut Retained,
     /// The clusters of the priorities so far.
     used: Vec<ClusterName>,
@@ -192,23 +214,47 @@ impl PriorityBuilder<'_> {
         let (ports, state) = (self.service.all_ports().map(|port| port.port), &mut self.retained.policy_state);
         let breakers =
             ports.filter_map(|port| Some((port, state.breaker(name, port, policy.for_port(port))?))).collect();
-        ServicePriorities { breakers, ..self.level(&subset.labels, policy) }
+        let with_policy = policy.ports.iter().map(|(port, _)| *port);
+        let own_ports: BTreeSet<_> = with_policy.chain(self.exporters.partial_ports()).collect();
+        let level = |port: u16| (port, self.level(&subset.labels, policy.for_port(port), Some(port)));
+        let ports = own_ports.into_iter().map(level).collect();
+        ServicePriorities { breakers, ports, ..self.level(&subset.labels, policy, None) }
     }
 
-    fn level(&mut self, labels: &BTreeMap<String, String>, policy: &TrafficPolicy) -> ServicePriorities {
+    /// Returns the priorities of one TCP port, or of all that need none of their own.
+    fn level(
+        &mut self,
+        labels: &BTreeMap<String, String>,
+        policy: &TrafficPolicy,
+        port: Option<u16>,
+    ) -> ServicePriorities {
+        let port = port.map(|port| (PortProtocol::Tcp, port));
         let [clusterset, local_cluster] =
-            [true, false].map(|allow_remote| self.priorities(labels, policy, allow_remote));
-        let ports = policy.ports.iter().map(|(port, policy)| (*port, self.level(labels, policy))).collect();
-        ServicePriorities { clusterset, local_cluster, ports, breakers: vec![] }
+            [HostScope::ClusterSet, HostScope::Cluster].map(|scope| self.priorities(labels, policy, port, scope));
+        ServicePriorities { clusterset, local_cluster, ports: vec![], breakers: vec![] }
+    }
+
+    fn udp_ports(&mut self, import: &Import, targets: Option<UdpTargets>) -> Option<UdpPorts> {
+        let policy = &self.service.policy;
+        let of_port = |port: u16| {
+            let called = Some((PortProtocol::Udp, port));
+            (port, self.priorities(&BTreeMap::new(), policy, called, HostScope::ClusterSet))
+        };
+        let priorities: Vec<_> = import.ports_of(PortProtocol::Udp).map(|one| one.port.port).map(of_port).collect();
+        (!priorities.is_empty()).then(|| UdpPorts { priorities, targets: targets.map(Arc::new) })
     }
 
     fn priorities(
         &mut self,
         labels: &BTreeMap<String, String>,
         policy: &TrafficPolicy,
-        allow_remote: bool,
+        port: CalledPort,
+        scope: HostScope,
     ) -> Priorities {
-        let Self { context, endpoints, failover, .. } = *self;
+        let Self { context, endpoints, .. } = *self;
+        let restricted = self.exporters.restrict(self.failover, port, scope);
+        let failover = restricted.as_deref();
+        let allow_remote = scope == HostScope::ClusterSet;
         let Common { cluster: local_cluster, name: client, .. } = &*context.common;
         let (locality, remote_clusters) = (&context.locality, &context.clusters);
         let inputs =

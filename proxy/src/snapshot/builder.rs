@@ -16,9 +16,10 @@ use isthmus_runtime::{
 };
 
 use super::{
-    ServiceState, Snapshot,
+    Addressing, ServiceState, Snapshot,
     build::Context,
     entry::Entry,
+    frontends::{self, FrontendIndex},
     inputs::{Inputs, Kind, Parsed, parse},
 };
 
@@ -33,6 +34,7 @@ pub(crate) struct Builder {
     has_new_external: bool,
     /// The labels by which Sidecars and DestinationRules select the workload.
     labels: BTreeMap<String, String>,
+    frontends: FrontendIndex,
 }
 
 /// What an update changes.
@@ -60,6 +62,8 @@ impl Snapshot {
             services,
             addresses,
             workloads: Default::default(),
+            pod_addresses: Default::default(),
+            frontends: Default::default(),
             declared_ports,
             external_hosts,
             routed_names: Arc::default(),
@@ -75,8 +79,20 @@ impl Snapshot {
 
 impl Builder {
     pub(crate) fn new(common: Common, workers: usize) -> Self {
-        let (has_new_names, external, has_new_external, labels) = Default::default();
-        Self { snapshot: Snapshot::empty(common, workers), has_new_names, external, has_new_external, labels }
+        Self {
+            snapshot: Snapshot::empty(common, workers),
+            has_new_names: false,
+            external: BTreeSet::new(),
+            has_new_external: false,
+            labels: BTreeMap::new(),
+            frontends: FrontendIndex::default(),
+        }
+    }
+
+    /// Sets how clients name their destination.
+    pub(crate) fn with_addressing(mut self, addressing: Addressing) -> Self {
+        Arc::make_mut(&mut self.snapshot.context).addressing = addressing;
+        self
     }
 
     /// Sets the labels by which Sidecar objects select the workload.
@@ -119,13 +135,15 @@ impl Builder {
     /// Applies an update that a later snapshot will have. It costs nothing for the services that it is not about.
     pub(crate) fn stage(&mut self, upserts: Vec<Upsert>, removals: &[String], synced: bool) {
         let mut changes = Changes { generation: synced && !self.snapshot.synced, ..Changes::default() };
-        for Upsert { key, resource, body, .. } in upserts {
+        let addressing = self.snapshot.context.addressing;
+        for Upsert { key, resource, body, .. } in upserts.into_iter().filter(|upsert| is_used(&upsert.key, addressing))
+        {
             match self.service_of(&key) {
                 Some((kind, name)) => self.set(&mut changes, name, kind, Some((resource, body))),
                 None => self.set_other(&mut changes, key, Some((resource, body))),
             }
         }
-        for key in removals {
+        for key in removals.iter().filter(|key| is_used(key, addressing)) {
             match self.service_of(key) {
                 Some((kind, name)) => self.set(&mut changes, name, kind, None),
                 None => self.set_other(&mut changes, key.as_str().into(), None),
@@ -153,6 +171,14 @@ impl Builder {
             "terminating" => (Kind::Terminating, name),
             "external" => (Kind::External, name),
             "failover" => (Kind::Failover, name),
+            "import" => (Kind::Import, name),
+            "pods" => (Kind::Pods, name),
+            "udp" => (Kind::UdpTargets, name),
+            "cluster-proxy" => match name.split_once('/')? {
+                ("endpoints", name) => (Kind::Unmeshed, name),
+                ("listeners", name) => (Kind::Listeners, name),
+                _ => return None,
+            },
             "caller-routing" => match name.split_once('/')? {
                 (ALL_CALLERS, name) => (Kind::GeneralRouting, name),
                 (callers, name) if *callers == *self.snapshot.context.namespace => (Kind::CallerRouting, name),
@@ -249,16 +275,43 @@ impl Builder {
         addresses.replace(&name, old.map(|old| &old.summary), &entry.summary);
         declared_ports.replace(old.map_or(&[], |old| &old.summary.own_ports), &entry.summary.own_ports);
         let is_external = entry.inputs.get(Kind::External).is_some();
+        let has_same_addresses = old.is_some_and(|old| {
+            let is_same = |kind: &Kind| old.inputs.get(*kind) == entry.inputs.get(*kind);
+            old.summary == entry.summary && [Kind::Pods, Kind::Listeners].iter().all(is_same)
+        });
         if entry.inputs == Inputs::default() {
             services.remove(name.namespace(), name.name());
             context.called.lock().remove(&name);
         } else {
             services.insert(Arc::new(entry));
         }
+        if !has_same_addresses {
+            self.update_addresses(&name);
+        }
         if is_external {
             self.external.insert(name);
         } else {
             self.external.remove(&name);
+        }
+    }
+
+    /// Gives the pods of a service their addresses, and finds where the proxy listens for the service and its pods.
+    fn update_addresses(&mut self, name: &ServiceName) {
+        let Snapshot { services, context, pod_addresses, frontends: all, .. } = &mut self.snapshot;
+        let entry = services.get(name.namespace(), name.name());
+        let on_host = entry.filter(|entry| entry.exists() && context.addressing == Addressing::Listeners);
+        let own_address = on_host.and_then(|entry| frontends::address_on_host(context, &entry.summary));
+        let displaced = own_address.and_then(|address| pod_addresses.reserve(address));
+        let pods = entry.and_then(|entry| entry.inputs.pods());
+        pod_addresses.update(name, pods.as_ref(), context);
+        let new = match (on_host, entry.and_then(|entry| entry.inputs.listeners())) {
+            (Some(entry), _) => frontends::of_host(context, name, &entry.summary, pods.as_ref(), pod_addresses),
+            (None, Some(listeners)) => frontends::of_cluster_proxy(context, listeners),
+            (None, None) => BTreeMap::new(),
+        };
+        self.frontends.replace(all, name, new);
+        if let Some(displaced) = displaced {
+            self.update_addresses(&displaced);
         }
     }
 
@@ -301,6 +354,13 @@ impl Builder {
             )));
         }
     }
+}
+
+/// Returns false for the resources that the cluster proxy must not follow. Of the endpoints without a sidecar it reaches
+/// only those that control has checked, and a Sidecar object of the root namespace would hide imports from all its clients.
+fn is_used(key: &str, addressing: Addressing) -> bool {
+    addressing != Addressing::ClusterProxy
+        || !["unmeshed/", "external/", "sidecar/"].iter().any(|kind| key.starts_with(kind))
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use isthmus_core::{
 
 use super::{
     ServiceState,
-    build::Context,
+    build::{Context, Imported},
     inputs::{Inputs, Kind, Parsed, Summary},
 };
 use crate::telemetry::DestinationService;
@@ -50,7 +50,7 @@ impl Entry {
         scope: &SidecarScope,
     ) -> Self {
         let is_same = old.is_some_and(|old| {
-            [Kind::Service, Kind::Endpoints, Kind::Unmeshed]
+            [Kind::Service, Kind::Endpoints, Kind::Unmeshed, Kind::Import]
                 .iter()
                 .all(|kind| old.inputs.get(*kind) == inputs.get(*kind))
         });
@@ -98,7 +98,13 @@ impl Entry {
         let external = self.summary.external.as_ref();
         let is_chosen = |one: &HostDefinition| external.is_some_and(|chosen| chosen.namespace == one.namespace);
         let (service, endpoints, definition) = self.inputs.read(&context.namespace, is_chosen, Parsed::default())?;
-        let mut state = context.service_state(service, Some(endpoints), self.inputs.failover().as_ref(), &mut retained);
+        let imported = Imported {
+            import: self.summary.import.as_deref(),
+            pods: self.inputs.pods(),
+            udp_targets: self.inputs.udp_targets(),
+        };
+        let mut state =
+            context.service_state(service, endpoints, self.inputs.failover().as_ref(), imported, &mut retained);
         if let Some(HostDefinition { host, namespace, alias_of, .. }) = definition {
             state.is_alias = alias_of.is_some();
             state.destination_services.fill(Arc::new(DestinationService::service_entry(&host, &namespace)));

@@ -7,7 +7,10 @@ use std::{
 };
 
 use isthmus_core::{
-    model::{Endpoints, Failover, HostDefinition, Resource, Service, SidecarScope, TrafficPolicy, port_protocol},
+    model::{
+        Endpoints, Failover, HostDefinition, Import, Pods, Resource, Service, SidecarScope, TrafficPolicy, UdpTargets,
+        cluster_proxy::Listeners, port_protocol,
+    },
     request::external_hosts::ExternalHost,
     statement::Protocol,
 };
@@ -30,6 +33,7 @@ pub(super) struct Inputs {
 pub(super) enum Kind {
     Service,
     Endpoints,
+    /// For the cluster proxy, these are the endpoints that it serves.
     Unmeshed,
     /// It takes the place of the three above.
     External,
@@ -39,6 +43,11 @@ pub(super) enum Kind {
     CallerRouting,
     /// The same for all other callers, if the service has only a part of it.
     GeneralRouting,
+    Import,
+    Pods,
+    UdpTargets,
+    /// The ports on which the cluster proxy listens for it.
+    Listeners,
 }
 
 /// What is needed of every service, called or not: its names, addresses and ports.
@@ -57,6 +66,8 @@ pub(crate) struct Summary {
     /// Its target ports at this workload, if that is an endpoint, with their protocols.
     pub(super) own_ports: Box<[(u16, Protocol)]>,
     pub(crate) external: Option<Arc<ExternalSummary>>,
+    /// `None`: its `svc.clusterset.local` name needs no more than the fields above.
+    pub(super) import: Option<Arc<Import>>,
 }
 
 /// A host of ServiceEntries or an ExternalName, as the workload sees it. [`HostDefinition`] describes the fields.
@@ -141,8 +152,10 @@ impl Inputs {
             Some(Resource::Endpoints(endpoints)) => endpoints,
             _ => Endpoints { service: service.name.clone(), local: vec![], remote: BTreeMap::new() },
         };
-        if let Some(Resource::UnmeshedEndpoints(unmeshed)) = parse(self.get(Kind::Unmeshed)) {
-            endpoints.local.extend(unmeshed.endpoints);
+        match parse(self.get(Kind::Unmeshed)) {
+            Some(Resource::UnmeshedEndpoints(unmeshed)) => endpoints.local.extend(unmeshed.endpoints),
+            Some(Resource::ClusterProxyEndpoints(served)) => endpoints.local.extend(served.endpoints),
+            _ => {}
         }
         if let Some(Resource::TerminatingEndpoints(terminating)) = parse(self.get(Kind::Terminating)) {
             terminating.mark(&mut endpoints.local);
@@ -169,6 +182,34 @@ impl Inputs {
     pub(super) fn failover(&self) -> Option<Failover> {
         match parse(self.failover.as_ref())? {
             Resource::Failover(failover) => Some(failover),
+            _ => None,
+        }
+    }
+
+    pub(super) fn pods(&self) -> Option<Pods> {
+        match parse(self.get(Kind::Pods))? {
+            Resource::Pods(pods) => Some(pods),
+            _ => None,
+        }
+    }
+
+    pub(super) fn udp_targets(&self) -> Option<UdpTargets> {
+        match parse(self.get(Kind::UdpTargets))? {
+            Resource::UdpTargets(targets) => Some(targets),
+            _ => None,
+        }
+    }
+
+    pub(super) fn listeners(&self) -> Option<Listeners> {
+        match parse(self.get(Kind::Listeners))? {
+            Resource::ClusterProxyListeners(listeners) => Some(listeners),
+            _ => None,
+        }
+    }
+
+    fn import(&self) -> Option<Arc<Import>> {
+        match parse(self.get(Kind::Import))? {
+            Resource::Import(import) => Some(import.into()),
             _ => None,
         }
     }
@@ -220,6 +261,7 @@ impl Inputs {
             ports: service.ports.into_iter().map(|port| (port.name, port.port)).collect(),
             cluster_ips: service.cluster_ips.into(),
             workload_ips: workload_ips.into(),
+            import: self.import(),
             external,
         }
     }

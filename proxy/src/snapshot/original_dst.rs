@@ -1,12 +1,10 @@
 //! Resolves the original destination of captured connections, which name no host.
 
-use std::{
-    net::{IpAddr, SocketAddr},
-    sync::Arc,
-};
+use std::{net::SocketAddr, sync::Arc};
 
 use isthmus_core::{
     clusterset_ip,
+    mcs::PodName,
     model::{Endpoint, port_protocol},
     name::{HostScope, ServiceName},
     statement::Protocol,
@@ -24,6 +22,8 @@ pub(crate) enum Destination {
     /// A workload, by its pod IP: a service that has it as an endpoint, the index of the endpoint, and the service's
     /// port.
     Workload(Arc<ServiceState>, usize, u16),
+    /// A pod of a headless import, by the address that this sidecar has given it.
+    Pod(ServiceName, PodName),
     /// A ClusterSet IP or port that no service has.
     Unassigned,
     /// A Service or its pod without a sidecar.
@@ -35,7 +35,11 @@ pub(crate) enum Destination {
 impl Snapshot {
     /// Returns the destination of a connection to this address.
     pub(crate) fn resolve(&self, to: SocketAddr) -> Destination {
-        if let Some((name, scope)) = self.addresses.service_at(to.ip())
+        let address = clusterset_ip::to_ipv4(to.ip());
+        if let Some((service, pod)) = self.pod_addresses.owner(address) {
+            return Destination::Pod(service.clone(), pod.clone());
+        }
+        if let Some((name, scope)) = self.addresses.service_at(address)
             && let Some(state) = self.callable(name, to.port())
         {
             return match service_destination(Arc::clone(&state), scope, to.port()) {
@@ -47,7 +51,8 @@ impl Snapshot {
             };
         }
         let is_imported = |name, port| self.entry(name).is_some_and(|entry| self.imports(entry, port));
-        let mut destination = if is_clusterset_ip(to.ip()) { Destination::Unassigned } else { Destination::Unknown };
+        let mut destination =
+            if clusterset_ip::is_virtual(to.ip()) { Destination::Unassigned } else { Destination::Unknown };
         for (name, (state, index, port), has_sidecar) in self.endpoints_at(to) {
             match (is_imported(name, port), has_sidecar) {
                 (true, true) => return Destination::Workload(state, index, port),
@@ -98,18 +103,12 @@ pub(crate) fn service_destination(state: Arc<ServiceState>, scope: HostScope, po
         HostScope::ClusterSet if has_port => Destination::Service(state, scope),
         HostScope::ClusterSet => Destination::Unassigned,
         HostScope::Cluster if !has_port => Destination::Unknown,
+        HostScope::Cluster if state.remote_only_ports.contains(&port) && !state.service.global => Destination::Unknown,
         HostScope::Cluster if is_served_by_mesh(&state) || state.service.target_of_added(port).is_some() => {
             Destination::Service(state, scope)
         }
         HostScope::Cluster => Destination::Passthrough,
     }
-}
-
-/// Returns true if the address is in the range of ClusterSet IPs.
-fn is_clusterset_ip(address: IpAddr) -> bool {
-    let (network, length) = clusterset_ip::CIDR;
-    let shift = u32::BITS - u32::from(length);
-    matches!(address, IpAddr::V4(address) if address.to_bits() >> shift == network.to_bits() >> shift)
 }
 
 #[cfg(test)]
@@ -170,6 +169,7 @@ mod tests {
         match snapshot.resolve(to.parse().unwrap()) {
             Destination::Service(state, scope) => format!("{} {scope:?}", state.service.name),
             Destination::Workload(state, index, port) => format!("{} [{index}] {port}", state.service.name),
+            Destination::Pod(service, pod) => pod.host(&service),
             Destination::Unassigned => "unassigned".into(),
             Destination::Unknown => "unknown".into(),
             Destination::Passthrough => "passthrough".into(),

@@ -35,6 +35,9 @@ pub(crate) struct Metrics {
     pub(crate) limited: IntCounterVec,
     pub(crate) authorization: DecisionCounter,
     pub(crate) terminated: IntCounterVec,
+    pub(crate) udp_flows: IntCounterVec,
+    pub(crate) udp_datagrams: IntCounterVec,
+    pub(crate) udp_dropped: IntCounterVec,
 }
 
 impl Metrics {
@@ -70,6 +73,21 @@ impl Metrics {
             terminated: counter(
                 "isthmus_proxy_terminated_total",
                 "Open requests and connections that a change of policies or trust has ended.",
+                &["reason"],
+            )?,
+            udp_flows: counter(
+                "isthmus_proxy_udp_flows_total",
+                "UDP flows that were opened, by the cluster of their endpoint.",
+                &["destination_service", "destination_cluster"],
+            )?,
+            udp_datagrams: counter(
+                "isthmus_proxy_udp_datagrams_total",
+                "UDP datagrams that were passed on, by direction.",
+                &["destination_service", "direction"],
+            )?,
+            udp_dropped: counter(
+                "isthmus_proxy_udp_dropped_total",
+                "UDP datagrams that were dropped, by reason.",
                 &["reason"],
             )?,
             retries: counter("isthmus_proxy_retries_total", "Failed attempts, by response flag.", &["why"])?,

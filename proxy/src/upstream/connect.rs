@@ -81,13 +81,15 @@ pub(crate) enum ConnectError {
     Overdue,
     #[error("the path through the local gateway {0} is silent")]
     SilentPath(SocketAddr),
+    #[error("the local gateway {0} is of a release that carries no UDP; upgrade it")]
+    NoUdp(SocketAddr),
 }
 
 impl ConnectError {
     /// Returns true if the local gateway failed, so that another one may work.
     pub(crate) fn is_gateway_failure(&self) -> bool {
         match self {
-            Self::Unreachable { .. } | Self::SilentPath(_) => true,
+            Self::Unreachable { .. } | Self::SilentPath(_) | Self::NoUdp(_) => true,
             Self::Refused(refuse) => matches!(refuse.reason(), Reason::Draining | Reason::NoTunnel),
             _ => false,
         }
@@ -98,7 +100,7 @@ impl ConnectError {
         match self {
             Self::Unreachable { source, .. } => source.kind() == io::ErrorKind::TimedOut,
             Self::Refused(refuse) => matches!(refuse.reason(), Reason::Timeout | Reason::NoTunnel),
-            Self::HandshakeTimeout { .. } | Self::WrongIdentity { .. } | Self::Unconfirmed(_) => false,
+            Self::HandshakeTimeout { .. } | Self::WrongIdentity { .. } | Self::Unconfirmed(_) | Self::NoUdp(_) => false,
             Self::Timeout { .. } | Self::SharedAttempt(_) | Self::NoGateway | Self::Overdue | Self::SilentPath(_) => {
                 true
             }
@@ -145,7 +147,7 @@ pub(crate) struct TunnelTarget<'a> {
 }
 
 /// Limit for connecting to a local gateway. After it another gateway is tried.
-const GATEWAY_CONNECT_TIMEOUT: Duration = Duration::from_millis(250);
+pub(crate) const GATEWAY_CONNECT_TIMEOUT: Duration = Duration::from_millis(250);
 /// Limit for the TLS handshake once the gateways have accepted the stream, beyond [`HANDSHAKE_RTTS`].
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_millis(1250);
 /// The round trips in which a lost packet of the handshake is sent again.
@@ -293,7 +295,7 @@ impl Connector {
         }
     }
 
-    fn sign_header(&self, header: &Header) -> Option<Bytes> {
+    pub(crate) fn sign_header(&self, header: &Header) -> Option<Bytes> {
         let leaf = self.identity.leaf();
         let signed = gateway_credential::sign_header(leaf.credential.as_ref()?, header.encode_to_vec());
         frame::encode(Kind::SignedHeader, &signed).ok()

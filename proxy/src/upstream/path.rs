@@ -76,6 +76,11 @@ impl PathUpdates {
         self.gateways.lock().get(&gateway).is_some_and(GatewayEntry::outlives_outages)
     }
 
+    /// Returns true if the gateway has stated a version that carries UDP.
+    pub(crate) fn carries_udp(&self, gateway: SocketAddr) -> bool {
+        self.gateways.lock().get(&gateway).is_some_and(GatewayEntry::carries_udp)
+    }
+
     /// Returns the smoothed round trip time to the cluster through this gateway; zero if it is unknown.
     pub(crate) fn rtt(&self, gateway: SocketAddr, cluster: &ClusterName) -> Duration {
         self.gateways.lock().get(&gateway).map_or(Duration::ZERO, |entry| entry.rtt(cluster))

@@ -174,6 +174,7 @@ impl Cluster {
             captured_ports: None,
             automatic_addresses: None,
             ingress: None,
+            cluster_proxy: false,
             listeners: vec![],
             capture: None,
             workload: None,

@@ -100,12 +100,21 @@ impl Question {
             edns.set_max_payload(MAX_UDP_RESPONSE);
             message.set_edns(edns);
         }
-        let bytes = message.to_vec().ok()?;
         let limit = match self.max_payload {
             _ if !udp => u16::MAX,
             max_payload => max_payload.unwrap_or(MIN_UDP_RESPONSE).clamp(MIN_UDP_RESPONSE, MAX_UDP_RESPONSE),
         };
-        if bytes.len() <= usize::from(limit) { Some(bytes) } else { message.truncate().to_vec().ok() }
+        let limit = usize::from(limit);
+        loop {
+            let bytes = message.to_vec().ok()?;
+            if bytes.len() <= limit {
+                return Some(bytes);
+            }
+            let Some(fewer) = message.answers.len().checked_sub(1) else { return message.truncate().to_vec().ok() };
+            // Older versions of musl never ask again over TCP, so the response keeps the records that fit.
+            message.answers.truncate(fewer.min(message.answers.len() * limit / bytes.len()));
+            message.metadata.truncation = true;
+        }
     }
 }
 
@@ -146,7 +155,8 @@ mod tests {
         assert!(complete.answers.len() == 1 && complete.metadata.id == 7 && complete.edns.is_none());
         for (edns, most) in [(None, 512), (Some(100), 512), (Some(65_000), 1232)] {
             let (length, cut) = respond(&question(edns), 200, true);
-            assert!(length <= most && cut.metadata.truncation && cut.answers.is_empty(), "{edns:?}: {length}");
+            assert!(length <= most && cut.metadata.truncation, "{edns:?}: {length}");
+            assert!(length > most * 3 / 4, "the records that fit are kept: {length} of {most}");
             assert_eq!(cut.edns.is_some(), edns.is_some());
         }
         assert_eq!(respond(&question(None), 200, false).1.answers.len(), 200);

@@ -24,7 +24,7 @@ use tokio::{
 use super::{
     message::{Parsed, Question, Response, parse},
     upstream::Upstream,
-    zone::{self, Answer, HostTable},
+    zone::{self, Answer, Fetch, HostTable},
 };
 use crate::{drain::Drain, listen, slots::Slots};
 
@@ -32,7 +32,7 @@ use crate::{drain::Drain, listen, slots::Slots};
 const TCP_IDLE: Duration = Duration::from_secs(10);
 /// The most open TCP connections.
 const MAX_CONNECTIONS: usize = 256;
-/// The most queries that are forwarded at once. Further ones are answered with SERVFAIL, so that clients retry.
+/// The most queries that are forwarded or wait for control at once. Further ones are answered with SERVFAIL, so that clients retry.
 const MAX_FORWARDED: usize = 512;
 /// The largest UDP query that is read, in bytes. Queries have a few hundred.
 const MAX_UDP_REQUEST: usize = 4096;
@@ -58,6 +58,12 @@ impl Zone {
     #[must_use]
     pub fn clusterset_only() -> Self {
         Self { hosts: Arc::default(), domains: [zone::CLUSTERSET_DOMAIN].into() }
+    }
+
+    /// Creates the zone `clusterset.local`, which the DNS of a cluster forwards here as a whole.
+    #[must_use]
+    pub fn for_cluster_dns() -> Self {
+        Self { hosts: Arc::default(), domains: [zone::CLUSTERSET_ZONE].into() }
     }
 
     /// Replaces the names.
@@ -131,8 +137,15 @@ struct Server {
 enum Action {
     Ignore,
     Respond(Vec<u8>),
+    Defer(Deferred),
+}
+
+/// A query whose response has to wait.
+enum Deferred {
     /// A name outside the mesh. `None` if the message could not be decoded.
     Forward(Option<Box<Question>>),
+    /// A name of the mesh whose records are on their way from control.
+    Fetch(Box<Question>, Fetch),
 }
 
 impl Server {
@@ -144,19 +157,48 @@ impl Server {
         match (parse(message), &self.fallback) {
             (Parsed::Ignored, _) => Action::Ignore,
             // A nameserver may understand what this server does not.
-            (Parsed::ErrorResponse(_), Fallback::Upstream(_)) => Action::Forward(None),
+            (Parsed::ErrorResponse(_), Fallback::Upstream(_)) => Action::Defer(Deferred::Forward(None)),
             (Parsed::ErrorResponse(response), _) => Action::Respond(response),
-            (Parsed::Question(question), _) => match self.lookup(&question) {
-                Some(response) => Action::Respond(self.encode(&question, response, udp)),
-                None => Action::Forward(Some(question)),
-            },
+            (Parsed::Question(question), _) => self.handle_question(question, udp),
+        }
+    }
+
+    fn handle_question(&self, question: Box<Question>, udp: bool) -> Action {
+        if let Some(fetching) = self.zone.hosts.load().as_deref().and_then(|table| table.fetch(question.name())) {
+            return Action::Defer(Deferred::Fetch(question, fetching));
+        }
+        match self.lookup(&question) {
+            Some(response) => Action::Respond(self.encode(&question, response, udp)),
+            None => Action::Defer(Deferred::Forward(Some(question))),
+        }
+    }
+
+    /// Returns the response to a query that has to wait. It is empty if there is none.
+    async fn deferred_response(&self, message: &[u8], deferred: Deferred, udp: bool) -> Vec<u8> {
+        let Ok(_permit) = self.forward_permits.try_acquire() else { return self.overloaded(&deferred, udp) };
+        match deferred {
+            Deferred::Forward(question) => self.fallback_response(message, question.as_deref(), udp).await,
+            Deferred::Fetch(question, fetching) => {
+                fetching.await;
+                let response = self.lookup(&question).unwrap_or_else(|| Response::code(ResponseCode::ServFail));
+                self.encode(&question, response, udp)
+            }
+        }
+    }
+
+    /// Returns the response to a query that cannot wait, because too many others do.
+    fn overloaded(&self, deferred: &Deferred, udp: bool) -> Vec<u8> {
+        match deferred {
+            Deferred::Forward(Some(question)) | Deferred::Fetch(question, _) => {
+                self.encode(question, Response::code(ResponseCode::ServFail), udp)
+            }
+            Deferred::Forward(None) => vec![],
         }
     }
 
     /// Returns the response of the fallback. It is empty if there is none.
     async fn fallback_response(&self, message: &[u8], question: Option<&Question>, udp: bool) -> Vec<u8> {
         let code = |code| question.map(|question| self.encode(question, Response::code(code), udp)).unwrap_or_default();
-        let Ok(_permit) = self.forward_permits.try_acquire() else { return code(ResponseCode::ServFail) };
         match (&self.fallback, question) {
             (Fallback::Upstream(upstream), _) => {
                 let answer = if udp { upstream.query_udp(message).await } else { upstream.query_tcp(message).await };
@@ -214,14 +256,13 @@ async fn serve_udp(server: Arc<Server>, socket: Arc<UdpSocket>) {
         let answer = match server.handle(message, true) {
             Action::Ignore => continue,
             Action::Respond(response) => response,
-            Action::Forward(question) if server.forward_permits.available_permits() == 0 => {
-                let response = || Response::code(ResponseCode::ServFail);
-                question.map(|question| server.encode(&question, response(), true)).unwrap_or_default()
+            Action::Defer(deferred) if server.forward_permits.available_permits() == 0 => {
+                server.overloaded(&deferred, true)
             }
-            Action::Forward(question) => {
+            Action::Defer(deferred) => {
                 let (server, socket, message) = (Arc::clone(&server), Arc::clone(&socket), message.to_vec());
                 tokio::spawn(async move {
-                    send(&socket, from, &server.fallback_response(&message, question.as_deref(), true).await).await;
+                    send(&socket, from, &server.deferred_response(&message, deferred, true).await).await;
                 });
                 continue;
             }
@@ -264,7 +305,7 @@ async fn serve_connection(server: &Server, mut stream: TcpStream) -> io::Result<
         let answer = match server.handle(&bytes, false) {
             Action::Ignore => return Ok(()),
             Action::Respond(response) => response,
-            Action::Forward(question) => server.fallback_response(&bytes, question.as_deref(), false).await,
+            Action::Defer(deferred) => server.deferred_response(&bytes, deferred, false).await,
         };
         if answer.is_empty() {
             return Ok(());

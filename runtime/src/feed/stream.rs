@@ -4,7 +4,7 @@ mod decode;
 mod hello;
 mod trust_reports;
 
-use std::{path::PathBuf, time::Duration};
+use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
 use isthmus_core::{model::Resource, name::SpiffeId};
 use isthmus_wire::{
@@ -40,6 +40,7 @@ pub(super) struct Channels {
     pub(super) updates: mpsc::Sender<Update>,
     pub(super) reports: mpsc::Receiver<Report>,
     pub(super) registrations: watch::Receiver<Option<Registration>>,
+    pub(super) subscriptions: watch::Receiver<BTreeSet<String>>,
     pub(super) connected: watch::Sender<bool>,
     pub(super) traces: broadcast::Sender<TraceCall>,
 }
@@ -56,6 +57,8 @@ pub(super) struct Subscriber {
     /// The local roots from the cache. They may be from before a rotation, so those with which the process started are
     /// trusted as well until control answers.
     cached_roots: Option<Vec<CertificateDer<'static>>>,
+    /// The subscriptions that were sent on the current stream.
+    subscribed: BTreeSet<String>,
 }
 
 /// An update that the receiver has not acknowledged yet.
@@ -84,6 +87,7 @@ impl Subscriber {
             channels,
             control_is_older: false,
             cached_roots: None,
+            subscribed: BTreeSet::new(),
         }
     }
 
@@ -155,6 +159,8 @@ impl Subscriber {
         if let Some(registration) = registration {
             send(&sender, Request::Registration(registration)).await?;
         }
+        self.subscribed.clear();
+        self.send_subscriptions(&sender).await?;
         let mut client = FeedClient::new(channel).max_decoding_message_size(MAX_MESSAGE);
         let mut responses = client.stream(ReceiverStream::new(requests)).await?.into_inner();
         while self.channels.reports.try_recv().is_ok() {}
@@ -202,6 +208,7 @@ impl Subscriber {
                     send(sender, Request::Registration(registration)).await?;
                 }
             }
+            Ok(()) = self.channels.subscriptions.changed() => self.send_subscriptions(sender).await?,
             report = trust.next() => send(sender, Request::Report(report)).await?,
             Some(report) = self.channels.reports.recv() => {
                 let _ = sender.try_send(FeedRequest { request: Some(Request::Report(report)) });
@@ -209,6 +216,17 @@ impl Subscriber {
             () = self.channels.updates.closed() => return Ok(None),
         }
         Ok(Some(()))
+    }
+
+    /// Sends the subscriptions that this stream has not sent yet.
+    async fn send_subscriptions(&mut self, sender: &mpsc::Sender<FeedRequest>) -> Result<(), Status> {
+        let keys: Vec<_> =
+            self.channels.subscriptions.borrow_and_update().difference(&self.subscribed).cloned().collect();
+        if keys.is_empty() {
+            return Ok(());
+        }
+        self.subscribed.extend(keys.iter().cloned());
+        send(sender, Request::Subscription(wire::Subscription { keys })).await
     }
 
     /// Ends the stream if control is older than the last one, and did not understand what this client has. The next hello

@@ -52,7 +52,8 @@ impl Difference {
 pub enum Audience {
     /// Sidecars and ingresses, which get all but the exclusions of transit.
     Proxies,
-    /// Sidecars and ingresses of releases that would reject the resources of single pods and of terminating endpoints.
+    /// Sidecars and ingresses of releases that would reject the resources of single pods, of terminating endpoints and of
+    /// imports.
     ProxiesWithoutWorkloads,
     /// Sidecars of releases that know only services of the mesh, and would reject the rest.
     OlderSidecars,
@@ -85,7 +86,8 @@ impl Audience {
         // The names of hosts outside the mesh may have characters that no Service has.
         let is_service = |name: &str| !name.bytes().any(|byte| matches!(byte, b'.' | b'*' | b'_'));
         match (self, kind) {
-            (Self::ProxiesWithoutWorkloads, kind) => !matches!(kind, "workload" | "terminating"),
+            (Self::ProxiesWithoutWorkloads, kind) => !matches!(kind, "workload" | "terminating" | "import" | "udp"),
+            (Self::Gateways, "udp") => true,
             (_, "mesh" | "trust" | "cluster") => true,
             (_, "service" | "endpoints") | (Self::OlderSidecars, "failover") => is_service(name),
             (Self::OlderSidecars, "caller-routing") => name.split_once('/').is_some_and(|(_, name)| is_service(name)),

@@ -1,7 +1,8 @@
 //! All resources in force, as an immutable value.
 
-use std::{collections::BTreeMap, ops::Bound, sync::Arc};
+use std::sync::Arc;
 
+use isthmus_core::persistent_map::PersistentMap;
 use isthmus_wire::buckets;
 
 use super::{Bucket, VersionedResource};
@@ -15,7 +16,7 @@ pub struct Snapshot {
     pub partial: bool,
     buckets: Vec<Bucket>,
     /// The resources that only some proxies get, such as nodes, by key.
-    unbucketed: Arc<BTreeMap<Arc<str>, Arc<VersionedResource>>>,
+    unbucketed: PersistentMap<Arc<str>, Arc<VersionedResource>>,
 }
 
 impl Default for Snapshot {
@@ -42,9 +43,8 @@ impl Snapshot {
     }
 
     /// Returns the resources outside the buckets whose keys begin with `prefix`.
-    pub fn unbucketed_with(&self, prefix: &str) -> impl Iterator<Item = &Arc<VersionedResource>> {
-        let from = self.unbucketed.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
-        from.map_while(move |(key, resource)| key.starts_with(prefix).then_some(resource))
+    pub fn unbucketed_with<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Arc<VersionedResource>> {
+        self.unbucketed.with_prefix(prefix).map(|(_, resource)| resource)
     }
 
     /// Returns all resources, in no particular order.
@@ -67,14 +67,14 @@ impl Snapshot {
     pub(super) fn insert(&mut self, resource: Arc<VersionedResource>) {
         match buckets::bucket_of(&resource.key).and_then(|index| self.buckets.get_mut(index)) {
             Some(bucket) => bucket.insert(resource),
-            None => drop(Arc::make_mut(&mut self.unbucketed).insert(Arc::clone(&resource.key), resource)),
+            None => drop(self.unbucketed.insert(Arc::clone(&resource.key), resource)),
         }
     }
 
     pub(super) fn remove(&mut self, key: &str) {
         match buckets::bucket_of(key).and_then(|index| self.buckets.get_mut(index)) {
             Some(bucket) => bucket.remove(key, self.version),
-            None => drop(Arc::make_mut(&mut self.unbucketed).remove(key)),
+            None => drop(self.unbucketed.remove(key)),
         }
     }
 }

@@ -14,6 +14,8 @@ use tokio::sync::watch;
 
 /// The first protocol version whose gateways keep a silent tunnel open.
 const OUTLIVES_OUTAGES_SINCE: u32 = 2;
+/// The first protocol version whose gateways carry UDP.
+const UDP_SINCE: u32 = 2;
 
 /// The state of a gateway, a path or a tunnel. Of several, the worst counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -138,6 +140,10 @@ impl GatewayEntry {
 
     pub(super) fn outlives_outages(&self) -> bool {
         self.version >= OUTLIVES_OUTAGES_SINCE
+    }
+
+    pub(super) fn carries_udp(&self) -> bool {
+        self.version >= UDP_SINCE
     }
 
     pub(super) fn rtt(&self, cluster: &ClusterName) -> Duration {

@@ -22,7 +22,7 @@ use std::{cell::RefCell, collections::HashMap, rc::Rc, sync::Arc, time::Duration
 
 use isthmus_core::{
     model::ConnectionPool,
-    name::{ClusterName, ServiceName},
+    name::{ClusterName, EndpointId, ServiceName},
     request::priority::RemoteSelector,
 };
 use tokio::sync::Notify;
@@ -65,6 +65,8 @@ pub(crate) struct RemotePoolKey {
     pub(crate) is_hashed: bool,
     pub(crate) cluster: ClusterName,
     pub(crate) protocol: Protocol,
+    /// The pod that the client has chosen. `None`: the remote gateway picks an endpoint.
+    pub(crate) endpoint: Option<EndpointId>,
 }
 
 /// The connections with one key.

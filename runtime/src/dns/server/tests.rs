@@ -54,7 +54,7 @@ async fn queries_are_answered_over_udp_and_tcp_and_fail_until_the_table_is_set()
     let serving = tokio::spawn(serve_sockets(udp, tcp, zone.clone(), drain));
     assert_eq!(query_udp(at_udp, NAME).await.0, ResponseCode::ServFail);
     let address = Ipv4Addr::new(127, 1, 11, 16);
-    let host = Host { address: Some(address), ports: vec![] };
+    let host = Host { target: zone::Target::Addresses(vec![address.into()]), ports: vec![] };
     zone.set(HostTable::new([(NAME.trim_end_matches('.').to_owned(), host)]));
     assert_eq!(query_udp(at_udp, NAME).await, (ResponseCode::NoError, vec![address]));
     assert_eq!(query_tcp(at_tcp, NAME).await, (ResponseCode::NoError, vec![address]));

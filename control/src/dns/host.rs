@@ -1,0 +1,48 @@
+//! The names on a host: each service resolves to the address at which the sidecar of one workload listens for it. Only
+//! that sidecar's own DNS has the names of pods, because it chooses their addresses.
+
+use std::{net::IpAddr, sync::Arc};
+
+use isthmus_config::compile::Resources;
+use isthmus_core::{
+    model::{Resource, Service},
+    name::{HostScope, ServiceName},
+};
+use isthmus_runtime::dns::{Host, Port, Services, Target};
+
+use crate::reconciler::LocalSettings;
+
+pub(super) struct WorkloadServices {
+    pub(super) settings: Arc<LocalSettings>,
+    pub(super) resources: Resources,
+}
+
+impl WorkloadServices {
+    /// Returns the service if it has a name in this scope. One that is only imported has no `svc.cluster.local` name.
+    fn named<'a>(&self, resource: &'a Resource, scope: HostScope) -> Option<&'a Service> {
+        let Resource::Service(service) = resource else { return None };
+        let has_name = match scope {
+            HostScope::ClusterSet => service.clusterset,
+            HostScope::Cluster => !service.clusterset || service.exported.is_some() || self.runs_here(&service.name),
+        };
+        has_name.then_some(service)
+    }
+
+    fn runs_here(&self, service: &ServiceName) -> bool {
+        let endpoints = self.resources.get(format!("endpoints/{service}").as_str()).map(AsRef::as_ref);
+        matches!(endpoints, Some(Resource::Endpoints(endpoints)) if !endpoints.local.is_empty())
+    }
+}
+
+impl Services for WorkloadServices {
+    fn host(&self, service: &ServiceName, scope: HostScope) -> Option<Host> {
+        let service = self.named(self.resources.get(format!("service/{service}").as_str())?, scope)?;
+        let ports = service.ports.iter().map(|port| Port::tcp(&port.name, port.port)).collect();
+        let address = self.settings.service_address(service).map(IpAddr::V4);
+        Some(Host { target: Target::Addresses(Vec::from_iter(address)), ports })
+    }
+
+    fn has_namespace(&self, namespace: &str, scope: HostScope) -> bool {
+        self.resources.with_prefix(&format!("service/{namespace}/")).any(|(_, one)| self.named(one, scope).is_some())
+    }
+}

@@ -1,0 +1,150 @@
+//! The listeners for single ports of services and pods: on loopback addresses for the sidecar of a host, and on the ports
+//! that control assigns for the cluster proxy. They follow the snapshot.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    rc::Rc,
+};
+
+use isthmus_core::{mcs::PortProtocol, name::HostScope};
+use isthmus_http::Transport;
+use isthmus_runtime::{drain::Drain, listen};
+use tokio::{net::TcpStream, task::JoinHandle};
+
+use super::{
+    accept,
+    application_users::{self, ApplicationUsers},
+    serve_client,
+};
+use crate::{
+    outbound::pod,
+    refusal_reason::RefusalReason,
+    snapshot::{Frontend, Frontends, ListenAddress},
+    udp,
+    worker::Worker,
+};
+
+/// Opens and closes listeners as services and pods come and go, until the drain starts.
+pub(super) async fn follow(worker: &Rc<Worker>, users: Rc<ApplicationUsers>, drain: &Drain) {
+    let mut listeners = Listeners::new(worker, users);
+    let mut changes = worker.shared.changes();
+    let mut followed = Frontends::default();
+    loop {
+        let snapshot = worker.shared.snapshot.load_full();
+        // A listener whose service changes stays open, because it looks its frontend up for each client.
+        for (address, frontend) in snapshot.frontends.changes_since(&followed, |_, _| true) {
+            listeners.set(*address, frontend.is_some());
+        }
+        listeners.open_missing();
+        followed = snapshot.frontends.clone();
+        worker.shared.listening.send_modify(|generation| *generation = snapshot.generation.max(*generation));
+        drop(snapshot);
+        if !matches!(drain.unless_draining(changes.changed()).await, Some(Ok(()))) {
+            return;
+        }
+    }
+}
+
+struct Listeners {
+    worker: Rc<Worker>,
+    users: Rc<ApplicationUsers>,
+    flow_limits: udp::Limits,
+    open: BTreeMap<ListenAddress, Vec<JoinHandle<()>>>,
+    /// The addresses that are to be opened. Those that could not be are tried again at the next change.
+    missing: BTreeSet<ListenAddress>,
+    /// Those of `missing` whose error is in the log.
+    reported: BTreeSet<ListenAddress>,
+}
+
+impl Listeners {
+    fn new(worker: &Rc<Worker>, users: Rc<ApplicationUsers>) -> Self {
+        Self {
+            worker: Rc::clone(worker),
+            users,
+            flow_limits: udp::Limits::default(),
+            open: BTreeMap::new(),
+            missing: BTreeSet::new(),
+            reported: BTreeSet::new(),
+        }
+    }
+
+    fn set(&mut self, address: ListenAddress, is_wanted: bool) {
+        if is_wanted {
+            self.missing.insert(address);
+            return;
+        }
+        self.missing.remove(&address);
+        self.reported.remove(&address);
+        self.open.remove(&address).into_iter().flatten().for_each(|task| task.abort());
+    }
+
+    fn open_missing(&mut self) {
+        for address in std::mem::take(&mut self.missing) {
+            match self.listen(address) {
+                Ok(tasks) => drop(self.open.insert(address, tasks)),
+                Err(error) => {
+                    if self.reported.insert(address) {
+                        tracing::warn!(%error, "cannot listen on the address of a service");
+                    }
+                    self.missing.insert(address);
+                }
+            }
+        }
+    }
+
+    fn listen(&self, key: ListenAddress) -> io::Result<Vec<JoinHandle<()>>> {
+        let (address, protocol) = key;
+        // A dual-stack Service leads to both addresses of a pod.
+        let is_in_pod = self.worker.shared.config.is_in_pod();
+        if protocol == PortProtocol::Udp {
+            let sockets = if is_in_pod {
+                listen::udp_all_interfaces(address.port())?
+            } else {
+                vec![listen::udp_shared(address)?]
+            };
+            let serve = |socket| udp::serve(Rc::clone(&self.worker), socket, key, self.flow_limits.clone());
+            return Ok(sockets.into_iter().map(serve).map(tokio::task::spawn_local).collect());
+        }
+        let listeners = if is_in_pod {
+            listen::tcp_all_interfaces(address.port(), false)?
+        } else {
+            vec![listen::tcp_shared(address)?]
+        };
+        let accept_all = |listener| {
+            let users = Rc::clone(&self.users);
+            accept(&self.worker, listener, move |worker, client| {
+                let is_allowed = users.allow(&client);
+                async move {
+                    if is_allowed {
+                        serve(worker, key, client).await
+                    } else {
+                        application_users::refuse(&worker, &client)
+                    }
+                }
+            })
+        };
+        Ok(listeners.into_iter().map(accept_all).collect())
+    }
+}
+
+async fn serve(worker: Rc<Worker>, address: ListenAddress, client: TcpStream) {
+    let frontend = worker.shared.snapshot.load().frontends.get(&address).cloned();
+    let state = match frontend.as_deref() {
+        Some(Frontend { service, port, pod: Some(name) }) => {
+            return Box::pin(pod::proxy(&worker, service, name, *port, client)).await;
+        }
+        Some(Frontend { service, port, pod: None }) => {
+            worker.shared.snapshot.load().callable(service, *port).zip(Some(*port))
+        }
+        None => None,
+    };
+    match state {
+        Some((state, port)) => serve_client(worker, state, HostScope::ClusterSet, port, client).await,
+        None => {
+            RefusalReason::UnknownAddress.count(&worker, "outbound");
+            // A clean close would look like an answer of the service.
+            client.reset();
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! Calls to one pod of a headless import. A connection is passed on unread, as one to the address of a local pod is. The
+//! pod's own sidecar still applies its policies to each request.
+
+use std::rc::Rc;
+
+use isthmus_core::{
+    mcs::{PodName, PortProtocol},
+    name::{HostScope, ServiceName},
+};
+use isthmus_http::Transport;
+
+use super::stream::ServiceConnection;
+use crate::{
+    route::destination::{Called, Unroutable},
+    snapshot::PodPort,
+    subscription::fetch_pods,
+    worker::Worker,
+};
+
+/// Returns the pod that a client of the explicit proxy names. `None`: the host is not that of a pod.
+pub(crate) async fn by_host(worker: &Worker, host: &str, port: u16) -> Option<Result<PodPort, Unroutable>> {
+    let (pod, service) = PodName::from_host(host)?;
+    if let Some(fetching) = fetch_pods(&worker.shared, &service) {
+        fetching.await;
+    }
+    Some(worker.shared.snapshot.load().pod_port(&service, &pod, PortProtocol::Tcp, port))
+}
+
+/// Proxies a connection that a client has made to a port at the address of a pod.
+pub(crate) async fn proxy(
+    worker: &Rc<Worker>,
+    service: &ServiceName,
+    pod: &PodName,
+    port: u16,
+    mut client: impl Transport,
+) {
+    let downstream = worker.downstream(&client);
+    let called = worker.shared.snapshot.load().pod_port(service, pod, PortProtocol::Tcp, port);
+    let scope = HostScope::ClusterSet;
+    let connection = match called {
+        Ok(PodPort { state, port }) => {
+            ServiceConnection::open(worker, Called { state: &state, scope }, port, downstream).await
+        }
+        Err(reason) => {
+            let whole = worker.shared.snapshot.load().service(service);
+            let called = whole.as_ref().map(|state| Called { state, scope });
+            ServiceConnection::unroutable(worker, called, port, downstream, reason)
+        }
+    };
+    connection.proxy(worker, &mut client).await;
+}

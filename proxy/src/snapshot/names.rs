@@ -1,0 +1,141 @@
+//! What the names of services and pods resolve to for the application of a sidecar.
+
+use std::net::IpAddr;
+
+use isthmus_core::{
+    clusterset_ip,
+    mcs::{PodName, PortProtocol},
+    model::{ClusterHealth, Import, Pod},
+    name::{HostScope, ServiceName},
+};
+use isthmus_runtime::dns::{Host, PodHost, PodLookup, Port, Target};
+
+use super::{Addressing, Snapshot, Summary, frontends::address_on_host};
+
+impl Snapshot {
+    /// Returns true if the sidecar answers for a service in this scope.
+    pub(crate) fn has_name(&self, service: &Summary, scope: HostScope) -> bool {
+        match scope {
+            HostScope::ClusterSet => service.clusterset,
+            // In a pod, the cluster's own DNS has these names.
+            HostScope::Cluster => service.has_cluster_host && self.context.addressing == Addressing::Listeners,
+        }
+    }
+
+    /// Returns what the name of a service resolves to.
+    pub(crate) fn resolve_service(&self, name: &ServiceName, scope: HostScope) -> Option<Host> {
+        let service = self.summary(name).filter(|service| self.has_name(service, scope))?;
+        let Some(import) = service.import.as_deref().filter(|_| scope == HostScope::ClusterSet) else {
+            let ports = service.ports.iter().map(|(name, number)| Port::tcp(name, *number)).collect();
+            return Some(Host { target: Target::Addresses(self.service_addresses(service, None)), ports });
+        };
+        let ports = import.ports.iter().map(|one| &one.port);
+        Some(match self.listed_pods(name, import) {
+            Some(pods) => Host { target: Target::Pods(pods), ports: ports.map(Port::of_pod).collect() },
+            None => {
+                let target = Target::Addresses(self.service_addresses(service, Some(import)));
+                Host { target, ports: ports.map(Port::of_service).collect() }
+            }
+        })
+    }
+
+    /// Returns what the name of a pod resolves to.
+    pub(crate) fn resolve_pod(&self, service: &ServiceName, name: &PodName) -> PodLookup {
+        if self.lacks_pods(service) {
+            return PodLookup::Unknown;
+        }
+        let found = || {
+            let import = self.summary(service)?.import.as_deref()?;
+            let state = self.service(service)?;
+            let pod = state.pods.as_ref()?.all.get(name)?;
+            // A server binds to the address of its own name, and members of a database recognise themselves by it.
+            let addresses = if self.is_own(pod) { pod.addresses.clone() } else { self.pod_ips(import, pod) };
+            let ports = import.ports.iter().filter(|one| one.leads_to(&name.cluster));
+            let ports = ports.map(|one| Port::of_pod(&one.port)).collect();
+            Some(PodLookup::Found(PodHost { name: name.clone(), addresses }, ports))
+        };
+        found().unwrap_or(PodLookup::Missing)
+    }
+
+    /// Returns the host that an ExternalName Service stands for.
+    pub(crate) fn external_name(&self, service: &ServiceName) -> Option<String> {
+        self.external(service)?.alias_of.clone()
+    }
+
+    fn service_addresses(&self, service: &Summary, import: Option<&Import>) -> Vec<IpAddr> {
+        if self.context.addressing == Addressing::Listeners {
+            return Vec::from_iter(address_on_host(&self.context, service));
+        }
+        match import {
+            // Datagrams are not captured, so they need the address of the cluster proxy. Connections to that address are.
+            Some(import) if has_udp(import) && !import.proxy_ips.is_empty() => import.proxy_ips.clone(),
+            _ => service.clusterset_ip.map(|address| self.in_families(address.into(), import)).unwrap_or_default(),
+        }
+    }
+
+    /// Returns the forms of a virtual address. The sidecar connects to endpoints of any family, so there is always a form
+    /// of the workload's own family.
+    fn in_families(&self, address: IpAddr, import: Option<&Import>) -> Vec<IpAddr> {
+        let has_ipv6 = import.is_some_and(|import| import.has_ipv6) || !self.has_ipv4();
+        match address {
+            IpAddr::V4(ipv4) if has_ipv6 && self.context.addressing == Addressing::Captured => {
+                vec![address, clusterset_ip::to_ipv6(ipv4).into()]
+            }
+            _ => vec![address],
+        }
+    }
+
+    /// Returns the pods that the name of a service resolves to, the local pods first. `None`: it resolves to the address
+    /// of the service, which balances and fails over.
+    fn listed_pods(&self, name: &ServiceName, import: &Import) -> Option<Vec<PodHost>> {
+        let state = import.headless.then(|| self.service(name)).flatten()?;
+        // Calls to the address of a pod would pass the routes by.
+        let has_routes = !state.service.routes.is_empty() || !state.service.stream_routes.is_empty();
+        let pods = state.pods.as_ref().filter(|_| !has_routes)?;
+        let mut listed: Vec<_> =
+            pods.all.pods.iter().filter(|pod| pods.allows(&pod.name.cluster, &self.context)).collect();
+        // The pods of a lost cluster were ready when it was last heard, and would fail whoever picks them.
+        if listed.iter().any(|pod| self.is_reachable(pod)) {
+            listed.retain(|pod| self.is_reachable(pod));
+        }
+        // Most clients take the first address.
+        fastrand::shuffle(&mut listed);
+        listed.sort_by_key(|pod| pod.name.cluster != self.context.common.cluster);
+        // Only the sidecar's address maps the port of the Service to that of the pod.
+        let has_same_ports = import.ports.iter().all(|one| one.port.target_port.is_none());
+        let host = |pod: &Pod| {
+            let addresses =
+                if self.is_own(pod) && has_same_ports { pod.addresses.clone() } else { self.pod_ips(import, pod) };
+            PodHost { name: pod.name.clone(), addresses }
+        };
+        Some(listed.into_iter().map(host).collect())
+    }
+
+    /// Returns the addresses at which the application reaches another pod.
+    fn pod_ips(&self, import: &Import, pod: &Pod) -> Vec<IpAddr> {
+        if self.context.addressing == Addressing::Captured && has_udp(import) {
+            // Datagrams are not captured, so they need an address that the cluster routes.
+            if pod.name.cluster == self.context.common.cluster {
+                return pod.addresses.clone();
+            }
+            if !pod.proxy_ips.is_empty() {
+                return pod.proxy_ips.clone();
+            }
+        }
+        let address = self.pod_addresses.of(&import.service, &pod.name);
+        address.map(|address| self.in_families(address, Some(import))).unwrap_or_default()
+    }
+
+    fn is_own(&self, pod: &Pod) -> bool {
+        pod.name.cluster == self.context.common.cluster && pod.id.as_str() == self.context.common.name
+    }
+
+    fn is_reachable(&self, pod: &Pod) -> bool {
+        let health = self.context.clusters.get(&pod.name.cluster).map(|cluster| cluster.health);
+        !matches!(health, Some(ClusterHealth::Down | ClusterHealth::PathDown))
+    }
+}
+
+fn has_udp(import: &Import) -> bool {
+    import.ports_of(PortProtocol::Udp).next().is_some()
+}
