@@ -15,7 +15,7 @@ use isthmus_core::{
 use serde::{Deserialize, Serialize};
 
 pub use self::{
-    extension::{InvalidExtension, MAX_EXTENSION_SIZE, extend},
+    extension::{InvalidExtension, extend},
     verify::{Rejected, read_verified, verify, version_of},
 };
 

@@ -14,17 +14,19 @@ use std::{collections::BTreeMap, sync::Arc};
 use isthmus_core::{
     changed_keys::is_same,
     name::{ClusterName, MeshDomain, ServiceName},
-    statement::{Content, Heartbeat, Version, content_index::service_of_key, extension::Encoded, operation::Operation},
+    statement::{
+        Content, Heartbeat, Version,
+        content_index::service_of_key,
+        extension::{Encoded, MAX_EXTENSION_SIZE},
+        operation::Operation,
+    },
 };
 use isthmus_wire::{
     federation::{PublishResponse, SignedStatement, publish_response::Outcome},
     signing::FederationKey,
 };
 
-use crate::{
-    reconciler::compiler::Contents,
-    remote_clusters::{MAX_EXTENSION_SIZE, version_of},
-};
+use crate::{reconciler::compiler::Contents, remote_clusters::version_of};
 
 /// The key of the statement that begins an epoch and lists all keys.
 const EPOCH_KEY: &str = "epoch";

@@ -1,14 +1,10 @@
 //! Verifies the extension of a statement (`isthmus_core::statement::extension`), and adds it to the content.
 
-use isthmus_core::statement::Content;
+use isthmus_core::statement::{Content, extension::MAX_EXTENSION_SIZE};
 use isthmus_wire::{
     federation::SignedStatement,
     signing::{InvalidSignature, verify_extension},
 };
-
-/// The largest extension, in bytes. A summary of 1,000 pods has about 150 KB, and less than half of this with the longest
-/// names. Federation members have the same limit.
-pub const MAX_EXTENSION_SIZE: usize = 1 << 20;
 
 /// The reason why an extension is dropped. The rest of its statement stays valid.
 #[derive(Debug, thiserror::Error)]

@@ -143,6 +143,7 @@ impl<'a> Startup<'a> {
             gone_services: StateFile::new(self.state_file("gone-services.json"), "the services that are gone"),
             failover: StateFile::new(self.state_file("failover.json"), "the state of failover"),
             known_addresses: StateFile::new(self.state_file("known-addresses.json"), "the addresses of this cluster"),
+            export_times: StateFile::new(self.state_file("export-times.json"), "the times of exports"),
         };
         let ready = self.readiness.require("model");
         let outputs = reconciler::Outputs { snapshots, contents, heartbeat, compiled, active_state, ready };
@@ -165,13 +166,13 @@ impl<'a> Startup<'a> {
             .run(drain.clone()),
         );
         tasks.spawn(follow_trust_roots(handle.snapshots(), self.identity.clone()));
-        let common = &self.config.common;
-        // In a cluster its pods ask. On a host, the addresses in the answers exist on this machine only.
-        let dns_address = match self.config.object_source()? {
-            ObjectSource::Kubernetes(_) => common.address,
-            ObjectSource::Files(_) => common.local_address(),
+        let clients = match self.config.object_source()? {
+            ObjectSource::Kubernetes(api_server) => {
+                dns::Clients::ClusterDns { has_cluster_proxy: api_server.cluster_proxy.is_some() }
+            }
+            ObjectSource::Files(_) => dns::Clients::Host,
         };
-        dns::start(&self.settings, dns_address, compiled_receiver, tasks, &drain)?;
+        dns::start(&self.settings, &self.config.common, clients, compiled_receiver, tasks, &drain)?;
         Ok((handle, active_state_receiver, exchange))
     }
 

@@ -4,14 +4,18 @@
 //! a content. They pass over a new field of the signed envelope, and keep it in their logs and snapshots. So whatever is
 //! newer than these releases travels in that field (docs/architecture/decisions.md, 47).
 
-use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
-use super::{Content, Export, Summary};
+use serde::{Deserialize, Serialize, de::IgnoredAny};
+
+use super::Content;
 use crate::mcs::{ExportDetails, ExportedPod};
 
 /// The version of the extensions that this release writes. New fields need no new version, because readers skip them.
 /// An extension of a higher version has changed the meaning of a field, and is not read.
 pub const VERSION: u32 = 1;
+/// The most bytes of an extension. A summary with [`crate::mcs::MAX_PODS`] pods has less than half of that.
+pub const MAX_EXTENSION_SIZE: usize = 1 << 20;
 
 /// A content as it is signed and sent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -25,10 +29,10 @@ pub struct Encoded {
 #[derive(Default, Serialize, Deserialize)]
 struct Extension {
     version: u32,
-    /// [`Export::details`].
+    /// [`super::Export::details`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     export: Option<Box<ExportDetails>>,
-    /// [`Summary::pods`].
+    /// [`super::Summary::pods`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pods: Vec<ExportedPod>,
 }
@@ -66,14 +70,9 @@ impl Content {
     /// # Errors
     /// Fails if the JSON is no content, or has a field that belongs into the extension. Earlier releases refuse such a
     /// statement, and all members must judge a statement alike.
-    pub fn decode(content: &[u8]) -> serde_json::Result<Self> {
-        let content: Self = serde_json::from_slice(content)?;
-        let is_extended = match &content {
-            Self::Export(Export { details, .. }) => details.is_some(),
-            Self::Summary(Summary { pods, .. }) => !pods.is_empty(),
-            _ => false,
-        };
-        if is_extended {
+    pub fn decode(json: &[u8]) -> serde_json::Result<Self> {
+        let content: Self = serde_json::from_slice(json)?;
+        if names_extension_field(&content, json)? {
             return Err(serde::de::Error::custom("it has a field that belongs into the extension"));
         }
         Ok(content)
@@ -97,9 +96,26 @@ impl Content {
     }
 }
 
+/// Returns true if `json`, which decodes to `content`, has a field of the extension. An empty value such as `"pods":[]`
+/// counts, although the decoded content does not show it.
+fn names_extension_field(content: &Content, json: &[u8]) -> serde_json::Result<bool> {
+    // The position counts the kind and the fields that earlier releases have.
+    let (name, position) = match content {
+        Content::Export(_) => ("details", 6),
+        Content::Summary(_) => ("pods", 8),
+        _ => return Ok(false),
+    };
+    // Serde also reads a struct from the array of its fields.
+    if json.trim_ascii_start().starts_with(b"[") {
+        return Ok(serde_json::from_slice::<Vec<IgnoredAny>>(json)?.len() > position);
+    }
+    Ok(serde_json::from_slice::<BTreeMap<String, IgnoredAny>>(json)?.contains_key(name))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::statement::Export;
 
     const BASE: &str = r#"{"kind":"export","service":"shop/db","ports":[],"consumers":"all"}"#;
 

@@ -114,7 +114,7 @@ pub fn verified_write(statement: &SignedStatement, key: &[u8]) -> Option<lww_map
         return None;
     }
     let content = Content::decode(&statement.content).ok()?;
-    if content.key() != statement.key || names_extension_field(&content, &statement.content) {
+    if content.key() != statement.key {
         return None;
     }
     Some(match content {
@@ -122,21 +122,4 @@ pub fn verified_write(statement: &SignedStatement, key: &[u8]) -> Option<lww_map
         Content::Deleted { .. } => lww_map::Write::Delete,
         _ => lww_map::Write::Value(()),
     })
-}
-
-/// Returns true if `json`, which decodes to `content`, has a field of the extension with an empty value, such as
-/// `"pods":[]`. [`Content::decode`] cannot tell that from a missing field, and earlier releases refuse it.
-fn names_extension_field(content: &Content, json: &[u8]) -> bool {
-    // The position counts the kind and the fields that earlier releases have.
-    let (name, position) = match content {
-        Content::Export(_) => ("details", 6),
-        Content::Summary(_) => ("pods", 8),
-        _ => return false,
-    };
-    match serde_json::from_slice(json) {
-        Ok(serde_json::Value::Object(fields)) => fields.contains_key(name),
-        // Serde also reads a struct from the array of its fields.
-        Ok(serde_json::Value::Array(fields)) => fields.len() > position,
-        _ => true,
-    }
 }

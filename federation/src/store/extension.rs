@@ -1,12 +1,8 @@
 //! Judges the extension of a statement (`isthmus_core::statement::extension`) for the store. The Raft state never looks
 //! at an extension, because members of earlier releases do not, and all members must apply the log alike.
 
-use isthmus_core::statement::Content;
+use isthmus_core::statement::{Content, extension::MAX_EXTENSION_SIZE};
 use isthmus_wire::{federation::SignedStatement, signing};
-
-/// The largest extension. A summary of 1,000 pods has about 150 KB, and less than half of this with the longest names.
-/// Control has the same limit.
-pub(super) const MAX_EXTENSION_SIZE: usize = 1 << 20;
 
 /// The reason why an extension is dropped.
 #[derive(Debug, thiserror::Error)]

@@ -9,7 +9,6 @@ use isthmus_wire::{
 use prost::Message as _;
 
 use super::*;
-use crate::remote_clusters::MAX_EXTENSION_SIZE;
 
 struct Cluster {
     name: &'static str,
