@@ -1034,6 +1034,7 @@ spec:
     plural: serviceexports
     shortNames:
     - svcex
+    - svcexport
     singular: serviceexport
   scope: Namespaced
   versions:
@@ -1046,8 +1047,16 @@ spec:
       jsonPath: .status.conditions[?(@.type=="Programmed")].status
       name: Programmed
       type: string
+    - description: Whether other clusters get it.
+      jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - description: Whether another cluster exports the service with other properties.
+      jsonPath: .status.conditions[?(@.type=="Conflict")].status
+      name: Conflict
+      type: string
     - description: The state of the object, with reasons.
-      jsonPath: .status.conditions[?(@.type=="Valid")].message
+      jsonPath: .status.conditions[?(@.type=="Ready")].message
       name: Reason
       priority: 1
       type: string
@@ -1098,8 +1107,8 @@ spec:
             description: The state of the export.
             properties:
               conditions:
-                description: Valid, Accepted, ResolvedRefs and Programmed, each with
-                  a reason.
+                description: Valid, Ready, Conflict, Accepted, ResolvedRefs and Programmed,
+                  each with a reason.
                 items:
                   properties:
                     lastTransitionTime:
@@ -1115,6 +1124,7 @@ spec:
                     reason:
                       maxLength: 1024
                       minLength: 1
+                      pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
                       type: string
                     status:
                       enum:
@@ -1124,6 +1134,7 @@ spec:
                       type: string
                     type:
                       maxLength: 316
+                      pattern: ^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$
                       type: string
                   required:
                   - type
@@ -1142,6 +1153,121 @@ spec:
     storage: true
     subresources:
       status: {}
+  - additionalPrinterColumns:
+    - description: Whether the Service exists and can be exported.
+      jsonPath: .status.conditions[?(@.type=="Valid")].status
+      name: Valid
+      type: string
+    - description: Whether the proxies of this cluster have it.
+      jsonPath: .status.conditions[?(@.type=="Programmed")].status
+      name: Programmed
+      type: string
+    - description: Whether other clusters get it.
+      jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - description: Whether another cluster exports the service with other properties.
+      jsonPath: .status.conditions[?(@.type=="Conflict")].status
+      name: Conflict
+      type: string
+    - description: The state of the object, with reasons.
+      jsonPath: .status.conditions[?(@.type=="Ready")].message
+      name: Reason
+      priority: 1
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1beta1
+    schema:
+      openAPIV3Schema:
+        description: Offers the Service of the same name and namespace to the other
+          clusters.
+        properties:
+          apiVersion:
+            type: string
+          kind:
+            type: string
+          metadata:
+            type: object
+          spec:
+            description: Optional. By default the Service is offered to all clusters.
+            properties:
+              consumers:
+                description: 'An extension of Isthmus: the clusters that may use the
+                  Service, by name or as region:NAME for a region of the MeshCluster.
+                  By default all.'
+                items:
+                  example: us-west
+                  maxLength: 70
+                  type: string
+                  x-kubernetes-validations:
+                  - message: not a valid cluster name, such as us-west, or region,
+                      such as region:europe
+                    rule: self.matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?|region:[-A-Za-z0-9_.]+)$')
+                maxItems: 256
+                type: array
+              exportedAnnotations:
+                additionalProperties:
+                  type: string
+                description: Annotations for the ServiceImports.
+                type: object
+              exportedLabels:
+                additionalProperties:
+                  type: string
+                description: Labels for the ServiceImports.
+                type: object
+            type: object
+          status:
+            description: The state of the export.
+            properties:
+              conditions:
+                description: Valid, Ready, Conflict, Accepted, ResolvedRefs and Programmed,
+                  each with a reason.
+                items:
+                  properties:
+                    lastTransitionTime:
+                      format: date-time
+                      type: string
+                    message:
+                      maxLength: 32768
+                      type: string
+                    observedGeneration:
+                      format: int64
+                      minimum: 0
+                      type: integer
+                    reason:
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
+                      type: string
+                    status:
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      maxLength: 316
+                      pattern: ^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$
+                      type: string
+                  required:
+                  - type
+                  - status
+                  - lastTransitionTime
+                  - reason
+                  - message
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+            type: object
+        type: object
+    served: true
+    storage: false
+    subresources:
+      status: {}
 ---
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -1158,6 +1284,7 @@ spec:
     plural: serviceimports
     shortNames:
     - svcim
+    - svcimport
     singular: serviceimport
   scope: Namespaced
   versions:
@@ -1174,14 +1301,23 @@ spec:
       jsonPath: .status.clusters[*].cluster
       name: Clusters
       type: string
+    - description: Whether clients can use it.
+      jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - description: The state of the import, with reasons.
+      jsonPath: .status.conditions[?(@.type=="Ready")].message
+      name: Reason
+      priority: 1
+      type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: A service that other clusters export to this one. The mesh writes
-          these objects; change the ServiceExports instead.
+        description: A service that clusters of the mesh export to this one. The mesh
+          writes these objects; change the ServiceExports instead.
         properties:
           apiVersion:
             type: string
@@ -1282,7 +1418,7 @@ spec:
                 - cluster
                 x-kubernetes-list-type: map
               conditions:
-                description: Conditions, each with a reason.
+                description: Ready, with a reason.
                 items:
                   properties:
                     lastTransitionTime:
@@ -1298,6 +1434,7 @@ spec:
                     reason:
                       maxLength: 1024
                       minLength: 1
+                      pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
                       type: string
                     status:
                       enum:
@@ -1307,6 +1444,7 @@ spec:
                       type: string
                     type:
                       maxLength: 316
+                      pattern: ^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$
                       type: string
                   required:
                   - type
@@ -1319,9 +1457,196 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              endpointSliceObjects:
+                description: Whether EndpointSlices list its endpoints.
+                enum:
+                - Present
+                - Absent
+                type: string
             type: object
         type: object
     served: true
     storage: true
+    subresources:
+      status: {}
+  - additionalPrinterColumns:
+    - description: ClusterSetIP or Headless.
+      jsonPath: .spec.type
+      name: Type
+      type: string
+    - description: The address of the service in this cluster.
+      jsonPath: .spec.ips
+      name: IP
+      type: string
+    - description: The clusters that export it.
+      jsonPath: .status.clusters[*].cluster
+      name: Clusters
+      type: string
+    - description: Whether clients can use it.
+      jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - description: The state of the import, with reasons.
+      jsonPath: .status.conditions[?(@.type=="Ready")].message
+      name: Reason
+      priority: 1
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1beta1
+    schema:
+      openAPIV3Schema:
+        description: A service that clusters of the mesh export to this one. The mesh
+          writes these objects; change the ServiceExports instead.
+        properties:
+          apiVersion:
+            type: string
+          kind:
+            type: string
+          metadata:
+            type: object
+          spec:
+            description: How the service can be reached.
+            properties:
+              internalTrafficPolicy:
+                description: Cluster or Local, as in a Service.
+                type: string
+              ipFamilies:
+                description: The families of its addresses.
+                items:
+                  enum:
+                  - IPv4
+                  - IPv6
+                  type: string
+                maxItems: 2
+                type: array
+                x-kubernetes-list-type: atomic
+              ips:
+                description: The addresses of a service of type ClusterSetIP, at most
+                  one for each IP family.
+                items:
+                  type: string
+                maxItems: 2
+                type: array
+              ports:
+                description: Its ports.
+                items:
+                  properties:
+                    appProtocol:
+                      description: The application protocol, as in a Service.
+                      type: string
+                    name:
+                      description: A DNS label. Optional if there is only one port.
+                      type: string
+                    port:
+                      description: Its number.
+                      format: int32
+                      type: integer
+                    protocol:
+                      default: TCP
+                      description: TCP, UDP or SCTP. The default is TCP.
+                      type: string
+                  required:
+                  - port
+                  type: object
+                type: array
+                x-kubernetes-list-type: atomic
+              sessionAffinity:
+                description: ClientIP or None, the default. Ignored for Headless.
+                type: string
+              sessionAffinityConfig:
+                description: Settings for ClientIP.
+                properties:
+                  clientIP:
+                    properties:
+                      timeoutSeconds:
+                        description: How long a client keeps its endpoint, from 1
+                          to 86400 seconds. The default is 10800.
+                        format: int32
+                        type: integer
+                    type: object
+                type: object
+              trafficDistribution:
+                description: A preference among endpoints, as in a Service.
+                type: string
+              type:
+                description: 'ClusterSetIP: one address for all endpoints. Headless:
+                  no address.'
+                enum:
+                - ClusterSetIP
+                - Headless
+                type: string
+            required:
+            - ports
+            - type
+            type: object
+          status:
+            description: The state of the import.
+            properties:
+              clusters:
+                description: The clusters that export it.
+                items:
+                  properties:
+                    cluster:
+                      description: The exporting cluster's name.
+                      type: string
+                  required:
+                  - cluster
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - cluster
+                x-kubernetes-list-type: map
+              conditions:
+                description: Ready, with a reason.
+                items:
+                  properties:
+                    lastTransitionTime:
+                      format: date-time
+                      type: string
+                    message:
+                      maxLength: 32768
+                      type: string
+                    observedGeneration:
+                      format: int64
+                      minimum: 0
+                      type: integer
+                    reason:
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
+                      type: string
+                    status:
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      maxLength: 316
+                      pattern: ^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$
+                      type: string
+                  required:
+                  - type
+                  - status
+                  - lastTransitionTime
+                  - reason
+                  - message
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              endpointSliceObjects:
+                description: Whether EndpointSlices list its endpoints.
+                enum:
+                - Present
+                - Absent
+                type: string
+            type: object
+        type: object
+    served: true
+    storage: false
     subresources:
       status: {}

@@ -24,7 +24,7 @@ spec:
     - expression: >-
         [dyn(object), dyn(oldObject)].all(slice, slice == null || has(slice.metadata.labels)
         && 'endpointslice.kubernetes.io/managed-by' in slice.metadata.labels
-        && slice.metadata.labels['endpointslice.kubernetes.io/managed-by'] == 'isthmus-control')
+        && slice.metadata.labels['endpointslice.kubernetes.io/managed-by'] == 'mcs-controller.isthmus.dev')
       message: "control may write only the EndpointSlices that it manages"
     - expression: "object == null || !has(object.metadata.labels) || !('kubernetes.io/service-name' in object.metadata.labels)"
       message: "control may not write an EndpointSlice with the label kubernetes.io/service-name"
