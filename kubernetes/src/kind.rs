@@ -5,6 +5,8 @@ use kube::{api::ApiResource, core::GroupVersionKind};
 use serde::{Deserialize, Serialize};
 
 const ISTIO_NETWORKING: &str = "networking.istio.io";
+/// The manager in the labels of the EndpointSlices that the mesh writes for imports.
+pub(crate) const SLICE_CONTROLLER: &str = "mcs-controller.isthmus.dev";
 
 /// A watched kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -17,7 +19,7 @@ pub enum Kind {
     Pod,
     /// `v1` Node.
     Node,
-    /// `discovery.k8s.io` EndpointSlice, except for those that Kubernetes derives from selectors.
+    /// `discovery.k8s.io` EndpointSlice, except for those that Kubernetes derives from selectors, and those of imports.
     EndpointSlice,
     /// `multicluster.x-k8s.io` ServiceExport.
     ServiceExport,
@@ -177,10 +179,12 @@ impl Kind {
     }
 
     /// Label selector for lists and watches; `None` selects everything. Slices that Kubernetes derives from a Service's
-    /// selector are skipped: the pods hold the same information.
+    /// selector are skipped: the pods hold the same information. So are the slices of imports, which control itself writes.
     #[must_use]
     pub fn label_selector(self) -> Option<String> {
-        (self == Self::EndpointSlice).then(|| format!("{}!={}", slice::MANAGED_BY_LABEL, slice::SELECTOR_CONTROLLER))
+        let label = slice::MANAGED_BY_LABEL;
+        (self == Self::EndpointSlice)
+            .then(|| format!("{label}!={},{label}!={SLICE_CONTROLLER}", slice::SELECTOR_CONTROLLER))
     }
 
     /// Field selector for lists and watches. It skips objects that are large or many, and never have a proxy's certificate.
@@ -253,6 +257,15 @@ impl std::fmt::Display for Kind {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_slices_that_control_writes_are_not_watched() {
+        let selector = Kind::EndpointSlice.label_selector().unwrap();
+        assert!(
+            selector.ends_with(",endpointslice.kubernetes.io/managed-by!=mcs-controller.isthmus.dev"),
+            "{selector}"
+        );
+    }
 
     #[test]
     fn custom_kinds_name_their_crd() {

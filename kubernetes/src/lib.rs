@@ -30,7 +30,7 @@
 //! | `access_review` | what RBAC allows a user |
 //! | [`secret_readers`] | the service accounts whose proxies RBAC allows to have Secrets |
 //! | [`events`] | Kubernetes Events about objects that need attention |
-//! | [`service_imports`] | ServiceImports, written by the leader |
+//! | [`service_imports`] | ServiceImports, their EndpointSlices and the Services of the cluster proxy, written by the leader |
 //! | [`shared_secret`] | files that all replicas share through a Secret |
 //! | [`roots_configmap`] | the trust roots, in a ConfigMap in every namespace |
 //! | [`coredns`] | the block for `clusterset.local` in the configuration of CoreDNS |

@@ -64,6 +64,11 @@ pub(crate) fn is_gateway(label: impl Fn(&str) -> Option<String>) -> bool {
     is_mesh_component("gateway", label)
 }
 
+/// Returns the labels that select the pods of a component of the mesh.
+pub(crate) fn component_labels(component: &str) -> BTreeMap<&str, &str> {
+    BTreeMap::from([NAME_LABEL, (COMPONENT_LABEL, component)])
+}
+
 /// Returns true for the labels of a component of the mesh.
 pub(crate) fn is_mesh_component(component: &str, label: impl Fn(&str) -> Option<String>) -> bool {
     label(COMPONENT_LABEL).as_deref() == Some(component) && label(NAME_LABEL.0).as_deref() == Some(NAME_LABEL.1)

@@ -21,7 +21,8 @@ use serde_json::Value;
 use tokio::sync::{mpsc, watch};
 
 pub use self::conditions::{
-    ACCEPTED, Condition, DesiredCondition, ObjectStatus, PROGRAMMED, RESOLVED_REFS, StatusUpdate, VALID,
+    ACCEPTED, CONFLICT, Condition, DesiredCondition, ObjectStatus, PROGRAMMED, READY, RESOLVED_REFS, StatusUpdate,
+    VALID,
 };
 use crate::{
     events::Event,
@@ -42,8 +43,8 @@ pub type StatusUpdates = PersistentMap<String, Arc<StatusUpdate>>;
 struct Backlog {
     updates: StatusUpdates,
     due: BTreeMap<String, Arc<StatusUpdate>>,
-    /// The last written conditions of each object, with the generation that they are for.
-    written: BTreeMap<String, (i64, Vec<DesiredCondition>)>,
+    /// The last written update of each object.
+    written: BTreeMap<String, Arc<StatusUpdate>>,
 }
 
 impl Backlog {
@@ -55,8 +56,11 @@ impl Backlog {
                 self.written.remove(name);
                 continue;
             };
-            let is_written = self.written.get(name).is_some_and(|(generation, conditions)| {
-                *generation == update.object.generation && *conditions == update.conditions
+            // An object that is deleted and created within one burst of events differs only in its UID.
+            let is_written = self.written.get(name).is_some_and(|written| {
+                written.object.uid == update.object.uid
+                    && written.object.generation == update.object.generation
+                    && written.conditions == update.conditions
             });
             if !update.is_current() && !is_written {
                 self.due.insert(name.clone(), Arc::clone(update));
@@ -67,7 +71,7 @@ impl Backlog {
 
     fn mark_written(&mut self, name: String) {
         if let Some(update) = self.due.remove(&name) {
-            self.written.insert(name, (update.object.generation, update.conditions.clone()));
+            self.written.insert(name, update);
         }
     }
 }
@@ -185,6 +189,9 @@ mod tests {
         assert!(writes(backlog, &update(false)), "another result is written");
         backlog.follow(StatusUpdates::default());
         assert!(writes(backlog, &update(false)), "a recreated object");
+        let mut replaced = update(false);
+        replaced.object.uid = "6d".into();
+        assert!(writes(backlog, &replaced), "an object whose deletion was not seen");
     }
 
     #[test]

@@ -16,7 +16,11 @@ use kube::Client;
 use tokio::{sync::mpsc, task::JoinSet};
 
 use self::health::ApiServerHealth;
-pub(crate) use self::{backoff::WatchBackoff, list_watch::watch_config};
+pub(crate) use self::{
+    backoff::WatchBackoff,
+    crd::{ServedVersion, watch_schema},
+    list_watch::watch_config,
+};
 use crate::{ApiServerConfig, Kind, cache::ObjectEvent};
 
 /// Events that may wait; a slow receiver slows the watches down.

@@ -25,6 +25,12 @@ pub(super) fn log<'a>(diagnostics: impl Iterator<Item = &'a Diagnostic>) {
             Kind::Unsupported => {
                 tracing::warn!(%diagnostic, similar, "an object is active, but a part of it may not work as intended");
             }
+            Kind::NotExported => {
+                tracing::warn!(%diagnostic, similar, "other clusters cannot reach a part of an export")
+            }
+            Kind::ExportConflict(_) => {
+                tracing::warn!(%diagnostic, similar, "the exports of a service differ; the oldest export decides");
+            }
             Kind::Overridden => {
                 tracing::info!(%diagnostic, similar, "a policy has no effect, because others take precedence");
             }

@@ -21,6 +21,7 @@ use isthmus_kubernetes::{
     events, gateway_api, ingress_status,
     leader::{self, LeaderElector, LeaderStatus},
     secret_readers::SecretReaders,
+    service_imports,
     status::{self, StatusUpdates},
 };
 use isthmus_runtime::{
@@ -211,8 +212,13 @@ impl Source {
             drain.clone(),
         ));
         let (import_sender, imports) = watch::channel(None);
-        tasks.spawn(super::imports::follow(self.cluster.clone(), self.compiled.clone(), import_sender));
-        tasks.spawn(kubernetes::service_imports::run(client, imports, leader_status_receiver, drain.clone()));
+        tasks.spawn(super::imports::follow(self.compiled.clone(), import_sender));
+        let settings = service_imports::Settings {
+            local_cluster: self.cluster.clone(),
+            system_namespace: self.api_server.namespace.clone(),
+            cluster_proxy: self.api_server.cluster_proxy,
+        };
+        tasks.spawn(service_imports::run(client, settings, imports, leader_status_receiver, drain.clone()));
         tasks.spawn(self.run(object_events, status_sender, drain.clone()));
         Ok(())
     }

@@ -1,11 +1,15 @@
 //! Computes the conditions in the status of each object, from the errors of the source and the findings of the
 //! compiler. The types and reasons are those of the Gateway API, and for exports those of MCS.
 
+use std::collections::BTreeMap;
+
 use isthmus_config::compile::finding;
 use isthmus_core::name::ClusterName;
 use isthmus_kubernetes::{
     Kind,
-    status::{ACCEPTED, DesiredCondition, ObjectStatus, PROGRAMMED, RESOLVED_REFS, StatusUpdate, VALID},
+    status::{
+        ACCEPTED, CONFLICT, DesiredCondition, ObjectStatus, PROGRAMMED, READY, RESOLVED_REFS, StatusUpdate, VALID,
+    },
 };
 
 use crate::objects::Diagnostic;
@@ -46,7 +50,9 @@ struct ObjectFindings<'a> {
 impl ObjectFindings<'_> {
     fn conditions(&self) -> Vec<DesiredCondition> {
         let mut conditions = vec![self.accepted(), self.resolved(), self.programmed()];
-        conditions.extend(self.is_export.then(|| self.valid()));
+        if self.is_export {
+            conditions.extend([self.valid(), self.ready(), self.conflict()]);
+        }
         conditions
     }
 
@@ -55,12 +61,7 @@ impl ObjectFindings<'_> {
     }
 
     fn accepted(&self) -> DesiredCondition {
-        let condition = |status, reason, message| DesiredCondition {
-            condition_type: ACCEPTED,
-            status: Some(status),
-            reason,
-            message,
-        };
+        let condition = |status, reason, message| DesiredCondition::new(ACCEPTED, Some(status), reason, message);
         if self.has(finding::Kind::DeniesAll) {
             // The consequence comes first, because long messages are cut.
             let denial = self.of_kind(|kind| kind == finding::Kind::DeniesAll);
@@ -86,6 +87,10 @@ impl ObjectFindings<'_> {
         if !invalid.is_empty() {
             return condition(true, "PartlyInvalid", format!("{}; the rest of it is active", join_messages(invalid)));
         }
+        let not_exported = self.of_kind(|kind| kind == finding::Kind::NotExported);
+        if !not_exported.is_empty() {
+            return condition(true, "PartlyExported", format!("it is active; {}", join_messages(not_exported)));
+        }
         let remarks = self.of_kind(|kind| matches!(kind, finding::Kind::TakesPrecedence | finding::Kind::Unsupported));
         if !remarks.is_empty() {
             // The reason `Accepted` makes no Event.
@@ -97,8 +102,7 @@ impl ObjectFindings<'_> {
     }
 
     fn resolved(&self) -> DesiredCondition {
-        let condition =
-            |status, reason, message| DesiredCondition { condition_type: RESOLVED_REFS, status, reason, message };
+        let condition = |status, reason, message| DesiredCondition::new(RESOLVED_REFS, status, reason, message);
         if let Some(reason) = self.rejection_reason() {
             return condition(None, reason, "its references are checked once it is accepted".into());
         }
@@ -110,12 +114,8 @@ impl ObjectFindings<'_> {
     }
 
     fn programmed(&self) -> DesiredCondition {
-        let condition = |status, reason, message: &str| DesiredCondition {
-            condition_type: PROGRAMMED,
-            status: Some(status),
-            reason,
-            message: message.into(),
-        };
+        let condition =
+            |status, reason, message: &str| DesiredCondition::new(PROGRAMMED, Some(status), reason, message.into());
         if let ([], Some(reason)) = (self.errors, self.inactive_reason()) {
             return condition(false, reason, "proxies do not have it");
         }
@@ -143,10 +143,9 @@ impl ObjectFindings<'_> {
         }
     }
 
-    /// The condition of MCS for exports.
+    /// The condition of MCS that says whether an export can take effect.
     fn valid(&self) -> DesiredCondition {
-        let condition =
-            |status, reason, message| DesiredCondition { condition_type: VALID, status: Some(status), reason, message };
+        let condition = |status, reason, message| DesiredCondition::new(VALID, Some(status), reason, message);
         if !self.errors.is_empty() {
             return condition(false, "Invalid", join_messages(self.errors));
         }
@@ -164,6 +163,44 @@ impl ObjectFindings<'_> {
             return condition(false, "NoService", join_messages(self.of_kind(|kind| kind == finding::Kind::NoService)));
         }
         condition(true, "Valid", "its Service can be exported".into())
+    }
+
+    /// The condition of MCS that says whether other clusters get an export.
+    fn ready(&self) -> DesiredCondition {
+        let condition = |status, reason, message| DesiredCondition::new(READY, Some(status), reason, message);
+        let valid = self.valid();
+        if valid.status != Some(true) {
+            let waits = self.rejection_reason().is_none() && !self.exports_external();
+            return condition(false, if waits { "Pending" } else { "Failed" }, valid.message);
+        }
+        let not_exported = self.of_kind(|kind| kind == finding::Kind::NotExported);
+        if not_exported.is_empty() {
+            return condition(true, "Exported", "its Service is exported".into());
+        }
+        condition(true, "Exported", format!("its Service is exported in part; {}", join_messages(not_exported)))
+    }
+
+    /// The condition of MCS that says whether the exports of a service differ. It has a reason for each property.
+    fn conflict(&self) -> DesiredCondition {
+        let conflicts = self.findings.iter().filter_map(|finding| match finding.kind {
+            finding::Kind::ExportConflict(kind) => Some((kind, finding.reason.as_str())),
+            _ => None,
+        });
+        let conflicts: BTreeMap<_, _> = conflicts.collect();
+        let mut reasons = conflicts.keys().map(|kind| kind.reason());
+        let Some(first) = reasons.next() else {
+            return DesiredCondition::new(
+                CONFLICT,
+                Some(false),
+                "NoConflicts",
+                "no other export differs from it".into(),
+            );
+        };
+        let message = conflicts.values().copied().collect::<Vec<_>>().join("; ");
+        DesiredCondition {
+            further_reasons: reasons.collect(),
+            ..DesiredCondition::new(CONFLICT, Some(true), first, message)
+        }
     }
 
     /// Returns the reason why the object is not accepted.

@@ -71,7 +71,7 @@ impl Writer {
         let own = wanted.iter().cloned().map(|Condition { condition_type, holds, reason, message }| {
             let before = current.iter().find(|item| has(item, "type", condition_type));
             let before = before.and_then(|item| serde_json::from_value(item.clone()).ok());
-            let desired = DesiredCondition { condition_type, status: Some(holds), reason, message };
+            let desired = DesiredCondition::new(condition_type, Some(holds), reason, message);
             desired.to_json(before.as_ref(), self.generation, self.now)
         });
         let own_types = || wanted.iter().map(|condition| condition.condition_type).chain(OPTIONAL_CONDITIONS);

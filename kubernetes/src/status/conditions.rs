@@ -16,8 +16,14 @@ use crate::{
 
 /// Condition: it exports a service that can be exported (MCS).
 pub const VALID: &str = "Valid";
+/// Condition: other clusters get the export, or clients can use the import (MCS).
+pub const READY: &str = "Ready";
+/// Condition: another cluster exports the service with other properties (MCS).
+pub const CONFLICT: &str = "Conflict";
 /// Condition types that the mesh writes. Other controllers may add others.
 const MESH_CONDITIONS: [&str; 4] = [ACCEPTED, RESOLVED_REFS, PROGRAMMED, VALID];
+/// Those that it writes only on exports. On other kinds they belong to other controllers.
+const EXPORT_CONDITIONS: [&str; 2] = [READY, CONFLICT];
 /// Longer messages, which quote long input, are cut.
 const MAX_MESSAGE_CHARS: usize = 1024;
 /// The field of `status` in which an invalid security policy has its last valid document.
@@ -79,11 +85,23 @@ pub struct DesiredCondition {
     pub status: Option<bool>,
     /// The reason, in one CamelCase word.
     pub reason: &'static str,
+    /// Further reasons that hold too. They follow the first, after commas.
+    pub further_reasons: Vec<&'static str>,
     /// A sentence for people.
     pub message: String,
 }
 
 impl DesiredCondition {
+    /// Returns a condition with one reason.
+    #[must_use]
+    pub fn new(condition_type: &'static str, status: Option<bool>, reason: &'static str, message: String) -> Self {
+        Self { condition_type, status, reason, further_reasons: vec![], message }
+    }
+
+    fn reason_text(&self) -> String {
+        [&[self.reason], self.further_reasons.as_slice()].concat().join(",")
+    }
+
     fn status_text(&self) -> &'static str {
         match self.status {
             Some(true) => "True",
@@ -98,7 +116,7 @@ impl DesiredCondition {
 
     fn matches(&self, current: &Condition) -> bool {
         current.status == self.status_text()
-            && current.reason == self.reason
+            && current.reason == self.reason_text()
             && current.message == self.truncated_message()
     }
 
@@ -109,7 +127,7 @@ impl DesiredCondition {
         json!({
             "type": self.condition_type,
             "status": self.status_text(),
-            "reason": self.reason,
+            "reason": self.reason_text(),
             "message": self.truncated_message(),
             "observedGeneration": generation,
             "lastTransitionTime": since.map_or_else(|| now.strftime("%Y-%m-%dT%H:%M:%SZ").to_string(), str::to_owned),
@@ -142,8 +160,11 @@ impl ObjectStatus {
         };
         let listed = object.data.pointer("/status/conditions").and_then(Value::as_array);
         let kind_of = |item: &Value| item.get("type").and_then(Value::as_str).unwrap_or_default().to_owned();
+        let is_of_mesh = |name: &str| {
+            MESH_CONDITIONS.contains(&name) || kind == Kind::ServiceExport && EXPORT_CONDITIONS.contains(&name)
+        };
         let (mesh_conditions, foreign_conditions): (Vec<_>, Vec<_>) =
-            listed.into_iter().flatten().cloned().partition(|item| MESH_CONDITIONS.contains(&kind_of(item).as_str()));
+            listed.into_iter().flatten().cloned().partition(|item| is_of_mesh(&kind_of(item)));
         let read = |item: &Value| Some((kind_of(item), Condition::deserialize(item).ok()?));
         let last_valid = object.data.get("status").and_then(|status| status.get(LAST_VALID)?.as_str());
         Some(Self {
@@ -260,12 +281,8 @@ pub(crate) mod tests {
     pub(in crate::status) fn status_update(object: ObjectStatus, accepted: bool) -> StatusUpdate {
         let (reason, message) =
             if accepted { (ACCEPTED, "the policy is in force") } else { ("Invalid", "spec: wrong") };
-        let condition = |condition_type, holds, reason| DesiredCondition {
-            condition_type,
-            status: holds,
-            reason,
-            message: message.into(),
-        };
+        let condition =
+            |condition_type, holds, reason| DesiredCondition::new(condition_type, holds, reason, message.into());
         let programmed = condition(PROGRAMMED, Some(accepted), if accepted { PROGRAMMED } else { "Invalid" });
         let resolved = condition(RESOLVED_REFS, accepted.then_some(true), reason);
         StatusUpdate {
@@ -322,6 +339,23 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn several_reasons_are_joined_and_recognised_when_they_are_read_back() {
+        let conflict = DesiredCondition {
+            further_reasons: vec!["PortConflict"],
+            ..DesiredCondition::new(CONFLICT, Some(true), "TypeConflict", "they differ".into())
+        };
+        let update = |kind, current: &[Value]| StatusUpdate {
+            object: object_status(kind, 1, current),
+            conditions: vec![conflict.clone()],
+            last_valid: None,
+        };
+        let written = written_conditions(&update(Kind::ServiceExport, &[]));
+        assert_eq!(written[0]["reason"], "TypeConflict,PortConflict");
+        assert!(update(Kind::ServiceExport, &written).is_current());
+        assert_eq!(update(Kind::VirtualService, &written).object.foreign_conditions, written);
+    }
+
+    #[test]
     fn an_event_reports_a_new_rejection_but_not_a_known_one() {
         let event = status_update(object_status(POLICY, 1, &[]), false).to_event().unwrap();
         assert_eq!((event.reason, event.note.as_str(), event.regarding.uid.as_str()), ("Invalid", "spec: wrong", "5c"));
@@ -340,12 +374,7 @@ pub(crate) mod tests {
     #[test]
     fn ignored_parts_of_a_service_are_reported_only_as_events() {
         let partly = |kind| {
-            let condition = DesiredCondition {
-                condition_type: ACCEPTED,
-                status: Some(true),
-                reason: "PartlyInvalid",
-                message: "no".into(),
-            };
+            let condition = DesiredCondition::new(ACCEPTED, Some(true), "PartlyInvalid", "no".into());
             StatusUpdate { object: object_status(kind, 1, &[]), conditions: vec![condition], last_valid: None }
         };
         assert_eq!(partly(POLICY).to_event(), None, "the status has the condition");

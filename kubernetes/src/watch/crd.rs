@@ -30,6 +30,25 @@ enum CrdState {
     Served(String),
 }
 
+/// The version of a custom kind that control uses.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ServedVersion {
+    /// Its name, such as `v1beta1`.
+    pub(crate) name: String,
+    /// Its `openAPIV3Schema`.
+    pub(crate) schema: Value,
+}
+
+/// Sends the version in which a kind is written, whenever it or its schema changes. `None`: the CRD is not installed.
+pub(crate) async fn watch_schema(client: Client, crd_name: &str, sender: &watch::Sender<Option<ServedVersion>>) {
+    let mut logged = CrdState::Unknown;
+    let report = |served: Option<ServedVersion>| {
+        logged.replace(CrdState::of(served.clone()), crd_name);
+        sender.send_if_modified(|before| std::mem::replace(before, served) != *before);
+    };
+    watch_crd(client, crd_name, &ApiServerHealth::default(), report).await;
+}
+
 /// Watches the objects while the CRD is installed.
 pub(super) async fn watch(
     client: Client,
@@ -39,7 +58,9 @@ pub(super) async fn watch(
     health: &ApiServerHealth,
 ) {
     let (state_sender, mut crd_state) = watch::channel(CrdState::Unknown);
-    let watching_crd = watch_crd(client.clone(), crd_name, state_sender, health);
+    let watching_crd = watch_crd(client.clone(), crd_name, health, move |served| {
+        state_sender.send_if_modified(|before| before.replace(CrdState::of(served), crd_name));
+    });
     let watching_objects = async {
         loop {
             let current = crd_state.borrow_and_update().clone();
@@ -64,14 +85,19 @@ pub(super) async fn watch(
     tokio::join!(watching_crd, watching_objects);
 }
 
-async fn watch_crd(client: Client, crd_name: &str, sender: watch::Sender<CrdState>, health: &ApiServerHealth) {
+async fn watch_crd(
+    client: Client,
+    crd_name: &str,
+    health: &ApiServerHealth,
+    mut report: impl FnMut(Option<ServedVersion>),
+) {
     let kind = GroupVersionKind::gvk("apiextensions.k8s.io", "v1", "CustomResourceDefinition");
     let resource = kube::api::ApiResource::from_gvk_with_plural(&kind, "customresourcedefinitions");
     let api = Api::<DynamicObject>::all_with(client, &resource);
     let settings = list_watch::watch_config().fields(&format!("metadata.name={crd_name}"));
     let mut events = watcher::watcher(api, settings).backoff(WatchBackoff::default()).boxed();
     let what = format!("customresourcedefinitions/{crd_name}");
-    let mut listed = CrdState::NotInstalled;
+    let mut listed = None;
     while let Some(event) = events.next().await {
         let event = match event {
             Ok(event) => event,
@@ -83,7 +109,7 @@ async fn watch_crd(client: Client, crd_name: &str, sender: watch::Sender<CrdStat
         health.on_event(&what, &event);
         let current = match event {
             Event::Init => {
-                listed = CrdState::NotInstalled;
+                listed = None;
                 continue;
             }
             Event::InitApply(object) => {
@@ -92,13 +118,17 @@ async fn watch_crd(client: Client, crd_name: &str, sender: watch::Sender<CrdStat
             }
             Event::InitDone => listed.clone(),
             Event::Apply(object) => parse_crd(&object.data),
-            Event::Delete(_) => CrdState::NotInstalled,
+            Event::Delete(_) => None,
         };
-        sender.send_if_modified(|before| before.replace(current, crd_name));
+        report(current);
     }
 }
 
 impl CrdState {
+    fn of(served: Option<ServedVersion>) -> Self {
+        served.map_or(Self::NotInstalled, |version| Self::Served(version.name))
+    }
+
     /// Replaces the state; logs and returns true if it has changed.
     fn replace(&mut self, new_state: Self, definition: &str) -> bool {
         let is_changed = *self != new_state;
@@ -131,6 +161,8 @@ struct Version {
     name: String,
     served: bool,
     storage: bool,
+    #[serde(default)]
+    schema: Value,
 }
 
 #[derive(Default, Deserialize)]
@@ -148,16 +180,16 @@ struct Condition {
 
 /// A CRD counts once it is established. Of the served versions, the stored one is preferred, since it needs no
 /// conversion.
-fn parse_crd(data: &Value) -> CrdState {
-    let Ok(definition) = Definition::deserialize(data) else { return CrdState::NotInstalled };
+fn parse_crd(data: &Value) -> Option<ServedVersion> {
+    let definition = Definition::deserialize(data).ok()?;
     let established = |condition: &Condition| condition.kind == "Established" && condition.status == "True";
     if !definition.status.conditions.iter().any(established) {
-        return CrdState::NotInstalled;
+        return None;
     }
     let served = definition.spec.versions.into_iter().filter(|version| version.served);
-    served
-        .max_by_key(|version| version.storage)
-        .map_or(CrdState::NotInstalled, |version| CrdState::Served(version.name))
+    let mut version = served.max_by_key(|version| version.storage)?;
+    let schema = version.schema.get_mut("openAPIV3Schema").map(Value::take).unwrap_or_default();
+    Some(ServedVersion { name: version.name, schema })
 }
 
 #[cfg(test)]
@@ -172,7 +204,7 @@ mod tests {
             .collect();
         let conditions =
             json!([{"type": "NamesAccepted", "status": "True"}, {"type": "Established", "status": established}]);
-        parse_crd(&json!({"spec": {"versions": versions}, "status": {"conditions": conditions}}))
+        CrdState::of(parse_crd(&json!({"spec": {"versions": versions}, "status": {"conditions": conditions}})))
     }
 
     #[test]
@@ -183,6 +215,6 @@ mod tests {
         assert_eq!(definition("False", &three), CrdState::NotInstalled);
         assert_eq!(definition("True", &[("v1", true, false), ("v1beta1", false, true)]), served("v1"));
         assert_eq!(definition("True", &[("v1", false, true)]), CrdState::NotInstalled);
-        assert_eq!(parse_crd(&json!({})), CrdState::NotInstalled);
+        assert_eq!(parse_crd(&json!({})), None);
     }
 }

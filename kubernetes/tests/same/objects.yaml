@@ -15,6 +15,7 @@ metadata:
     isthmus.dev/capacity: "200"
 spec:
   clusterIP: 10.61.0.77
+  internalTrafficPolicy: Cluster
   selector: {app: reviews}
   ports:
     - {name: http, port: 9080, targetPort: web}

@@ -1,5 +1,7 @@
 //! Tests of the conditions.
 
+use isthmus_core::mcs::merge::ConflictKind;
+
 use super::*;
 
 fn diagnostic(kind: finding::Kind, field: &str, reason: &str) -> Diagnostic {
@@ -93,7 +95,7 @@ fn an_overridden_policy_is_accepted_and_not_programmed() {
 fn an_export_has_the_valid_condition_of_mcs() {
     let export = |diagnostics| ObjectFindings { is_export: true, ..findings(&[], diagnostics) };
     assert_eq!(status_and_reason(&export(&[]).valid()), (Some(true), "Valid"));
-    assert_eq!(export(&[]).conditions().len(), 4);
+    assert_eq!(export(&[]).conditions().len(), 6);
     let missing = [diagnostic(finding::Kind::NoService, "metadata.name", "no Service")];
     assert_eq!(status_and_reason(&export(&missing).valid()), (Some(false), "NoService"));
     assert_eq!(status_and_reason(&export(&missing).programmed()), (Some(false), "Pending"));
@@ -106,6 +108,43 @@ fn an_export_has_the_valid_condition_of_mcs() {
         (Some(true), "Valid"),
         "unknown consumers do not make the export invalid"
     );
+}
+
+fn export(diagnostics: &[Diagnostic]) -> ObjectFindings<'_> {
+    ObjectFindings { is_export: true, ..findings(&[], diagnostics) }
+}
+
+#[test]
+fn an_export_is_ready_unless_it_waits_for_its_service_or_cannot_work() {
+    assert_eq!(status_and_reason(&export(&[]).ready()), (Some(true), "Exported"));
+    for (kind, reason) in [(finding::Kind::NoService, "Pending"), (finding::Kind::ExternalService, "Failed")] {
+        let ready = export(&[diagnostic(kind, "", "the cause")]).ready();
+        assert_eq!(status_and_reason(&ready), (Some(false), reason));
+        assert_eq!(ready.message, "the cause");
+    }
+}
+
+#[test]
+fn a_port_that_is_not_carried_is_named_and_the_export_stays_valid() {
+    let sctp = [diagnostic(finding::Kind::NotExported, "", "port 142 is SCTP")];
+    assert_eq!(status_and_reason(&export(&sctp).valid()), (Some(true), "Valid"));
+    assert_eq!(status_and_reason(&export(&sctp).accepted()), (Some(true), "PartlyExported"));
+    assert_eq!(status_and_reason(&export(&sctp).ready()), (Some(true), "Exported"));
+    assert_eq!(export(&sctp).ready().message, "its Service is exported in part; port 142 is SCTP");
+}
+
+#[test]
+fn a_conflict_has_a_reason_for_each_property_and_changes_no_other_condition() {
+    assert_eq!(status_and_reason(&export(&[]).conflict()), (Some(false), "NoConflicts"));
+    let conflicts = [
+        diagnostic(finding::Kind::ExportConflict(ConflictKind::Port), "metadata.name", "the ports differ"),
+        diagnostic(finding::Kind::ExportConflict(ConflictKind::Type), "metadata.name", "one is headless"),
+    ];
+    let conflict = export(&conflicts).conflict();
+    assert_eq!(status_and_reason(&conflict), (Some(true), "TypeConflict"));
+    assert_eq!(conflict.further_reasons, ["PortConflict"]);
+    assert_eq!(conflict.message, "one is headless; the ports differ");
+    assert_eq!(export(&conflicts).conditions()[..5], export(&[]).conditions()[..5]);
 }
 
 #[test]

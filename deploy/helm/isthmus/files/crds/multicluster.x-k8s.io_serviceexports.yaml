@@ -1,4 +1,4 @@
-# ServiceExport of the Multi-Cluster Services API (KEP-1645), v1alpha1, with the additional field `spec.consumers`.
+# ServiceExport of the Multi-Cluster Services API (KEP-1645), v1alpha1 and v1beta1, with the additional field `spec.consumers`.
 # If another implementation has installed this kind, set crds.mcs=false.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -15,14 +15,16 @@ spec:
     listKind: ServiceExportList
     plural: serviceexports
     singular: serviceexport
-    shortNames: [svcex]
+    shortNames: [svcex, svcexport]
   versions:
+    # Objects are stored as v1alpha1. With another stored version, the API server would refuse a rollback to the CRD of an
+    # earlier release. Both versions have the same schema.
     - name: v1alpha1
       served: true
       storage: true
       subresources:
         status: {}
-      additionalPrinterColumns:
+      additionalPrinterColumns: &columns
         - name: Valid
           type: string
           description: Whether the Service exists and can be exported.
@@ -31,15 +33,23 @@ spec:
           type: string
           description: Whether the proxies of this cluster have it.
           jsonPath: .status.conditions[?(@.type=="Programmed")].status
+        - name: Ready
+          type: string
+          description: Whether other clusters get it.
+          jsonPath: .status.conditions[?(@.type=="Ready")].status
+        - name: Conflict
+          type: string
+          description: Whether another cluster exports the service with other properties.
+          jsonPath: .status.conditions[?(@.type=="Conflict")].status
         - name: Reason
           type: string
           priority: 1
           description: The state of the object, with reasons.
-          jsonPath: .status.conditions[?(@.type=="Valid")].message
+          jsonPath: .status.conditions[?(@.type=="Ready")].message
         - name: Age
           type: date
           jsonPath: .metadata.creationTimestamp
-      schema:
+      schema: &schema
         openAPIV3Schema:
           type: object
           description: Offers the Service of the same name and namespace to the other clusters.
@@ -83,7 +93,7 @@ spec:
               properties:
                 conditions:
                   type: array
-                  description: Valid, Accepted, ResolvedRefs and Programmed, each with a reason.
+                  description: Valid, Ready, Conflict, Accepted, ResolvedRefs and Programmed, each with a reason.
                   x-kubernetes-list-type: map
                   x-kubernetes-list-map-keys: [type]
                   items:
@@ -93,6 +103,7 @@ spec:
                       type:
                         type: string
                         maxLength: 316
+                        pattern: ^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$
                       status:
                         type: string
                         enum: ["True", "False", Unknown]
@@ -107,6 +118,14 @@ spec:
                         type: string
                         minLength: 1
                         maxLength: 1024
+                        pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
                       message:
                         type: string
                         maxLength: 32768
+    - name: v1beta1
+      served: true
+      storage: false
+      subresources:
+        status: {}
+      additionalPrinterColumns: *columns
+      schema: *schema

@@ -1,4 +1,4 @@
-# ServiceImport of the Multi-Cluster Services API (KEP-1645), v1alpha1.
+# ServiceImport of the Multi-Cluster Services API (KEP-1645), v1alpha1 and v1beta1.
 # If another implementation has installed this kind, set crds.mcs=false.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -15,14 +15,16 @@ spec:
     listKind: ServiceImportList
     plural: serviceimports
     singular: serviceimport
-    shortNames: [svcim]
+    shortNames: [svcim, svcimport]
   versions:
+    # Objects are stored as v1alpha1. With another stored version, the API server would refuse a rollback to the CRD of an
+    # earlier release. Both versions have the same schema.
     - name: v1alpha1
       served: true
       storage: true
       subresources:
         status: {}
-      additionalPrinterColumns:
+      additionalPrinterColumns: &columns
         - name: Type
           type: string
           description: ClusterSetIP or Headless.
@@ -35,14 +37,23 @@ spec:
           type: string
           description: The clusters that export it.
           jsonPath: .status.clusters[*].cluster
+        - name: Ready
+          type: string
+          description: Whether clients can use it.
+          jsonPath: .status.conditions[?(@.type=="Ready")].status
+        - name: Reason
+          type: string
+          priority: 1
+          description: The state of the import, with reasons.
+          jsonPath: .status.conditions[?(@.type=="Ready")].message
         - name: Age
           type: date
           jsonPath: .metadata.creationTimestamp
-      schema:
+      schema: &schema
         openAPIV3Schema:
           type: object
           description: >-
-            A service that other clusters export to this one. The mesh writes these objects; change the
+            A service that clusters of the mesh export to this one. The mesh writes these objects; change the
             ServiceExports instead.
           properties:
             apiVersion:
@@ -134,9 +145,13 @@ spec:
                       cluster:
                         type: string
                         description: The exporting cluster's name.
+                endpointSliceObjects:
+                  type: string
+                  description: Whether EndpointSlices list its endpoints.
+                  enum: [Present, Absent]
                 conditions:
                   type: array
-                  description: Conditions, each with a reason.
+                  description: Ready, with a reason.
                   x-kubernetes-list-type: map
                   x-kubernetes-list-map-keys: [type]
                   items:
@@ -146,6 +161,7 @@ spec:
                       type:
                         type: string
                         maxLength: 316
+                        pattern: ^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$
                       status:
                         type: string
                         enum: ["True", "False", Unknown]
@@ -160,6 +176,14 @@ spec:
                         type: string
                         minLength: 1
                         maxLength: 1024
+                        pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
                       message:
                         type: string
                         maxLength: 32768
+    - name: v1beta1
+      served: true
+      storage: false
+      subresources:
+        status: {}
+      additionalPrinterColumns: *columns
+      schema: *schema

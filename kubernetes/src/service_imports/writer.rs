@@ -1,0 +1,250 @@
+//! Keeps the ServiceImports and their EndpointSlices as the imports demand. An import is looked at when it changes, when
+//! its namespace is created, and when a list shows that others have touched its objects.
+
+use std::{collections::BTreeMap, pin::pin, sync::Arc};
+
+use futures_util::{StreamExt, stream::FuturesUnordered};
+use isthmus_config::{compile::Imports, resource::slice};
+use isthmus_core::name::ServiceName;
+use isthmus_runtime::errors::root_cause;
+use k8s_openapi::api::{core::v1::Namespace, discovery::v1::EndpointSlice};
+use kube::{
+    Api,
+    core::{DynamicObject, ObjectMeta, PartialObjectMeta},
+    runtime::{WatchStreamExt, watcher},
+};
+use serde_json::Value;
+use tokio::{sync::watch, time::Instant};
+
+use super::{
+    active_namespaces::ActiveNamespaces,
+    objects::{Desired, Destination, Listed, Written},
+    proxy_services::Problems,
+    queue::{Priority, Queue, sleep_until},
+    request::{self, Failure, FailureLog, MANAGED_BY_LABEL},
+    slices::SERVICE_NAME_LABEL,
+};
+use crate::{
+    kind::SLICE_CONTROLLER,
+    owner_reference,
+    shared_secret::FIELD_MANAGER,
+    watch::{WatchBackoff, watch_config},
+};
+
+/// Writes the objects until one of the channels is closed.
+pub(super) async fn run(
+    destination: &Destination,
+    mut imports: watch::Receiver<Option<Imports>>,
+    mut problems: watch::Receiver<Problems>,
+) {
+    let namespaces = Api::<PartialObjectMeta<Namespace>>::all(destination.client.clone());
+    let mut namespace_events = pin!(watcher(namespaces, watch_config()).backoff(WatchBackoff::default()));
+    let mut listings = pin!(request::resync(|| Listing::fetch(destination)));
+    let mut jobs = FuturesUnordered::new();
+    let mut writer = Writer::new();
+    let mut log = FailureLog::default();
+    loop {
+        // Both are read before each job, so that no job writes what is outdated already.
+        writer.follow_imports(imports.borrow_and_update().clone());
+        writer.follow_problems(problems.borrow_and_update().clone());
+        while let Some(job) = writer.next_job(Instant::now()) {
+            jobs.push(job.run(destination));
+        }
+        let retry_at = writer.queue.next_retry().filter(|_| writer.is_ready());
+        tokio::select! {
+            changed = imports.changed() => if changed.is_err() { return },
+            changed = problems.changed() => if changed.is_err() { return },
+            Some(event) = namespace_events.next() => match event {
+                Ok(event) => writer.namespaces.on_event(event).iter().for_each(|name| writer.on_new_namespace(name)),
+                // The watch of all kinds has the same error, and reports it.
+                Err(error) => tracing::debug!(reason = root_cause(&error), "the namespaces could not be watched"),
+            },
+            Some(listing) = listings.next() => writer.on_listing(listing),
+            Some((job, result)) = jobs.next() => {
+                let now = Instant::now();
+                if let Err(failure) = &result && !failure.is_gone && log.admits(&failure.to_string(), now) {
+                    tracing::warn!(reason = %failure, "the objects of an import could not be written; retrying");
+                }
+                writer.finish(job, &result, now);
+            }
+            () = sleep_until(retry_at) => {}
+        }
+    }
+}
+
+/// The objects of the mesh that exist.
+struct Listing {
+    owner: Option<Value>,
+    objects: BTreeMap<ServiceName, Listed>,
+}
+
+impl Listing {
+    async fn fetch(destination: &Destination) -> Result<Self, Failure> {
+        let client = &destination.client;
+        let owner = request::send("the owner of ServiceImports", owner_reference::find(client)).await?;
+        let api = Api::<PartialObjectMeta<DynamicObject>>::all_with(client.clone(), &destination.import_resource());
+        let imports = request::list(&api, "ServiceImports", &format!("{MANAGED_BY_LABEL}={FIELD_MANAGER}")).await?;
+        let api = Api::<PartialObjectMeta<EndpointSlice>>::all(client.clone());
+        let selector = format!("{}={SLICE_CONTROLLER}", slice::MANAGED_BY_LABEL);
+        let slices = request::list(&api, "EndpointSlices", &selector).await?;
+        let mut objects = BTreeMap::<_, Listed>::new();
+        for PartialObjectMeta { metadata, .. } in imports {
+            if let Some(import) = import_name(&metadata, metadata.name.as_ref()) {
+                objects.entry(import).or_default().import = metadata.resource_version;
+            }
+        }
+        for PartialObjectMeta { metadata, .. } in slices {
+            let label = metadata.labels.as_ref().and_then(|labels| labels.get(SERVICE_NAME_LABEL));
+            if let Some(import) = import_name(&metadata, label) {
+                objects.entry(import).or_default().slices.extend(metadata.name.zip(metadata.resource_version));
+            }
+        }
+        Ok(Self { owner, objects })
+    }
+}
+
+/// Returns `None` for a name that no import can have. The mesh has not written such an object, whatever its labels say.
+fn import_name(object: &ObjectMeta, name: Option<&String>) -> Option<ServiceName> {
+    ServiceName::new(object.namespace.as_ref()?, name?).ok()
+}
+
+/// The writes for one import. It has what is known about the objects until it is finished.
+struct Job {
+    name: ServiceName,
+    /// `None`: the objects are deleted.
+    desired: Option<Desired>,
+    written: Written,
+}
+
+impl Job {
+    async fn run(mut self, destination: &Destination) -> (Self, Result<(), Failure>) {
+        let result = match &self.desired {
+            Some(desired) => self.written.write(destination, &self.name, desired).await,
+            None => self.written.delete(destination, &self.name).await,
+        };
+        (self, result)
+    }
+}
+
+/// Decides which imports are due.
+struct Writer {
+    imports: Imports,
+    /// False while the compilation is partial.
+    are_imports_known: bool,
+    problems: Problems,
+    namespaces: ActiveNamespaces,
+    is_listed: bool,
+    owner: Option<Value>,
+    written: BTreeMap<ServiceName, Written>,
+    queue: Queue<ServiceName>,
+}
+
+impl Writer {
+    fn new() -> Self {
+        Self {
+            imports: Imports::default(),
+            are_imports_known: false,
+            problems: Problems::default(),
+            namespaces: ActiveNamespaces::default(),
+            is_listed: false,
+            owner: None,
+            written: BTreeMap::new(),
+            queue: Queue::new(),
+        }
+    }
+
+    fn is_ready(&self) -> bool {
+        self.are_imports_known && self.is_listed && self.namespaces.are_known()
+    }
+
+    fn follow_imports(&mut self, imports: Option<Imports>) {
+        // Most of the imports with which a term begins have their objects already.
+        let priority = if self.are_imports_known { Priority::Change } else { Priority::Check };
+        self.are_imports_known = imports.is_some();
+        let Some(imports) = imports else { return };
+        imports.changes_since(&self.imports, Arc::ptr_eq).for_each(|(name, _)| self.queue.add(name, priority));
+        self.imports = imports;
+    }
+
+    fn follow_problems(&mut self, problems: Problems) {
+        problems.changes_since(&self.problems, Arc::eq).for_each(|(name, _)| self.queue.add(name, Priority::Change));
+        self.problems = problems;
+    }
+
+    fn on_new_namespace(&mut self, namespace: &str) {
+        // No name comes before "0".
+        let Ok(first) = ServiceName::new(namespace, "0") else { return };
+        for (name, _) in self.imports.range(first..).take_while(|(name, _)| name.namespace() == namespace) {
+            self.queue.add(name, Priority::Change);
+        }
+    }
+
+    fn on_listing(&mut self, listing: Listing) {
+        let Listing { owner, mut objects } = listing;
+        self.owner = owner;
+        self.is_listed = true;
+        // An import that is being written is compared at the next list.
+        for name in objects.keys().filter(|name| !self.queue.is_running(name)) {
+            self.written.entry(name.clone()).or_default();
+        }
+        for (name, written) in &mut self.written {
+            if written.compare(objects.remove(name).unwrap_or_default()) {
+                self.queue.add(name, Priority::Check);
+            }
+        }
+    }
+
+    fn next_job(&mut self, now: Instant) -> Option<Job> {
+        while self.is_ready() {
+            let name = self.queue.pop(now)?;
+            let written = self.written.remove(&name).unwrap_or_default();
+            let Some(import) = self.imports.get(&name) else { return Some(Job { name, desired: None, written }) };
+            if let Some(uid) = self.namespaces.uid(name.namespace()) {
+                let desired = Desired {
+                    import: Arc::clone(import),
+                    owner: self.owner.clone(),
+                    namespace_uid: uid.to_owned(),
+                    proxy_problem: self.problems.get(&name).cloned(),
+                };
+                return Some(Job { name, desired: Some(desired), written });
+            }
+            // The namespace does not exist, or Kubernetes is deleting it with its objects.
+            self.queue.finish(&name);
+        }
+        None
+    }
+
+    fn finish(&mut self, job: Job, result: &Result<(), Failure>, now: Instant) {
+        match result {
+            Ok(()) => self.queue.finish(&job.name),
+            Err(_) => self.queue.fail(&job.name, now),
+        }
+        if !job.written.is_empty() {
+            self.written.insert(job.name, job.written);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kube::runtime::watcher::Event;
+    use serde_json::json;
+
+    use super::*;
+    use crate::service_imports::fixtures::{cluster_set_ip, imports, name};
+
+    #[test]
+    fn the_imports_of_a_namespace_are_due_as_soon_as_it_is_created() {
+        let now = Instant::now();
+        let mut writer = Writer::new();
+        let all = ["a/cart", "shop/0", "shop/cart", "shop-2/cart"].map(|name| (name, cluster_set_ip()));
+        writer.follow_imports(Some(imports(all)));
+        writer.on_listing(Listing { owner: None, objects: BTreeMap::new() });
+        writer.namespaces.on_event(Event::<Namespace>::InitDone);
+        assert!(writer.next_job(now).is_none());
+        let shop: Namespace = serde_json::from_value(json!({ "metadata": { "name": "shop", "uid": "1" } })).unwrap();
+        writer.namespaces.on_event(Event::Apply(shop)).iter().for_each(|name| writer.on_new_namespace(name));
+        let due: Vec<_> = std::iter::from_fn(|| writer.next_job(now)).map(|job| job.name).collect();
+        assert_eq!(due, [name("shop/0"), name("shop/cart")]);
+    }
+}
