@@ -203,6 +203,15 @@ mod tests {
     }
 
     #[test]
+    fn the_creation_time_of_a_policy_is_kept() {
+        let policy = json!({"apiVersion": "isthmus.dev/v1alpha1", "kind": "FailoverPolicy", "spec": {},
+            "metadata": {"name": "p", "namespace": "n", "creationTimestamp": "2026-01-02T03:04:05Z"}});
+        let ObjectContent::Document(text) = parse(Kind::FailoverPolicy, policy).content else { panic!() };
+        let object = isthmus_config::resource::parse_documents("f", &text).remove(0).unwrap();
+        assert_eq!(object.metadata.created_ms, Some(1_767_323_045_000));
+    }
+
+    #[test]
     fn an_export_keeps_its_age_and_what_it_exports() {
         let export = json!({"apiVersion": "multicluster.x-k8s.io/v1beta1", "kind": "ServiceExport",
             "metadata": {"name": "a", "namespace": "n", "creationTimestamp": "2026-01-02T03:04:05Z"},
