@@ -66,6 +66,7 @@ pub fn export(mesh: &SimulatedMesh, number: u64) -> SignedStatement {
         consumers: Consumers::All,
         labels: [("description".to_owned(), "x".repeat(700))].into(),
         capacity: None,
+        details: None,
     });
     let statement =
         fixtures::statement(member.cluster(), &content, Version { epoch: 1, number: number + 1 }, &member.key);
