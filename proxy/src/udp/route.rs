@@ -156,9 +156,12 @@ impl Route {
         self.checked = Arc::clone(&called.state);
         let Some(priorities) = called.priorities().filter(|_| is_same_target) else { return false };
         let Some(preferred) = drawn_cluster(priorities, self.draw) else { return false };
-        let is_still_chosen = *preferred == self.cluster || *preferred == self.preferred;
+        let is_fallback = *preferred != self.cluster;
+        let is_still_chosen = !is_fallback || *preferred == self.preferred;
         self.preferred = preferred.clone();
-        is_still_chosen && priorities.list.priorities().iter().any(|priority| self.is_in(priority, called))
+        // A drain of a fallback cluster does not change the draw. It shows only in the share of that cluster.
+        let mut eligible = priorities.list.priorities().iter().filter(|priority| !is_fallback || priority.share > 0.0);
+        is_still_chosen && eligible.any(|priority| self.is_in(priority, called))
     }
 
     fn is_in(&self, priority: &Priority, called: &Called) -> bool {
