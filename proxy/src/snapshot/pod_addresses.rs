@@ -62,7 +62,10 @@ impl PodAddresses {
         let known = self.by_service.remove(service).map(Arc::unwrap_or_clone).unwrap_or_default();
         let ServicePods { mut assigned, proxy_ips } = known;
         for address in proxy_ips {
-            self.owners.remove(&address);
+            // The API server gives a cluster IP out again, and a pod of another service may have taken it over already.
+            if self.owner(address).is_some_and(|(owner, _)| owner == service) {
+                self.owners.remove(&address);
+            }
         }
         let Some(pods) = pods else {
             assigned.values().for_each(|address| drop(self.owners.remove(address)));
