@@ -9,6 +9,7 @@
 )]
 
 mod certificate_renewal;
+mod clusterset;
 mod conformance;
 mod failover;
 mod formats;

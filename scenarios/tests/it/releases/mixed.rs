@@ -7,7 +7,13 @@ use isthmus_localmesh::plan::bookinfo;
 use tokio::process::Command;
 
 use super::{MESH_LOCK, TIMEOUT, released::Release};
-use crate::support::{RunningMesh, binary, eventually, load::get, url};
+use crate::{
+    clusterset::{
+        clients::resolve,
+        manifests::{apply, exported_headless, http_port, udp_port},
+    },
+    support::{RunningMesh, binary, eventually, load::get, url},
+};
 
 const CLUSTERS: [&str; 3] = ["us-east", "us-west", "eu-west"];
 
@@ -45,6 +51,7 @@ async fn works_together(release: &Release, first_number: u8, released: &[&str]) 
     wait_until_served_by(&mesh, "us-east", "details", &["us-west"]).await;
     wait_until_served_by(&mesh, "eu-west", "details", &["us-west"]).await;
     wait_until_served_by(&mesh, "us-west", "ratings", &["us-east", "eu-west"]).await;
+    a_headless_export_is_called_by_both_builds(&mesh, released).await;
     drain_applies_everywhere(&mesh, "us-east", "eu-west", &binary_of("us-east")).await;
     drain_applies_everywhere(&mesh, "us-west", "us-west", &binary_of("us-west")).await;
     // The remaining two clusters run different builds.
@@ -72,6 +79,30 @@ async fn wait_until_served_by(mesh: &RunningMesh, client: &str, service: &str, c
         Ok(())
     })
     .await;
+}
+
+/// A release knows neither pods nor UDP ports. It must still accept the export, and call it as a whole.
+async fn a_headless_export_is_called_by_both_builds(mesh: &RunningMesh, released: &[&str]) {
+    let current: Vec<_> = CLUSTERS.into_iter().filter(|cluster| !released.contains(cluster)).collect();
+    let exporter = current[0];
+    apply(mesh, exporter, "members", &exported_headless("members", "reviews", &[http_port(), udp_port()]));
+    let wait_for = async |client: &str, name: &str| {
+        eventually(&format!("{name} is served to {client} by {exporter}"), TIMEOUT, || async {
+            let got = get(mesh.client_proxy(client), &url(name, "/reviews/0")).await?;
+            anyhow::ensure!(got.status == 200 && got.cluster == exporter, "{got:?}");
+            Ok(())
+        })
+        .await;
+    };
+    for client in released {
+        wait_for(client, "members").await;
+    }
+    let workload = mesh.cluster(exporter).workload("reviews").expect("every cluster has reviews");
+    let pod = format!("{}.{exporter}.members", workload.name);
+    for client in &current[1..] {
+        wait_for(client, &pod).await;
+        resolve(mesh, client, &pod).await.expect("the name of the pod resolves");
+    }
 }
 
 /// A drain that one cluster starts, with the command of its build, applies in all clusters, and so does its end.
