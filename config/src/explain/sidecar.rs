@@ -33,8 +33,10 @@ pub(super) fn explain(explainer: &mut Explainer<'_>) {
         return outside(explainer, &view.scope.origin, format!("{host} is not among its egress hosts"));
     }
     // The ClusterSet IP that clients may have learned earlier still leads to the service as a whole.
-    let is_name_in_clusterset = pod.is_some() || ServiceName::from_clusterset_host(&call.host).is_some();
-    if let Some(import) = known.import.as_ref().filter(|import| import.headless && is_name_in_clusterset) {
+    // So does the name of a service with routes, which calls to the addresses of its pods would pass by.
+    let has_routes = !known.service.routes.is_empty() || !known.service.stream_routes.is_empty();
+    let resolves_to_pods = pod.is_some() || ServiceName::from_clusterset_host(&call.host).is_some() && !has_routes;
+    if let Some(import) = known.import.as_ref().filter(|import| import.headless && resolves_to_pods) {
         return headless::explain(explainer, &known, import, pod.as_ref());
     }
     if let Some(reason) = known.service.missing_port(call.port) {

@@ -2,7 +2,7 @@
 
 use isthmus_config::compile::{Imports, ServiceImport};
 use isthmus_core::{
-    mcs::PodName,
+    mcs::{PodName, ServicePort},
     model::Pod,
     name::{ClusterName, HostScope, ServiceName},
 };
@@ -21,6 +21,14 @@ impl ImportedServices {
     }
 }
 
+fn pod_ports(import: &ServiceImport) -> Vec<Port> {
+    let exporters = |port: &ServicePort| {
+        let clusters = import.clusters.iter().filter(|(_, cluster)| cluster.ports.contains(port));
+        clusters.map(|(name, _)| name.clone()).collect()
+    };
+    import.carried_ports().map(|port| Port::of_pod(port, Some(exporters(port)))).collect()
+}
+
 impl Services for ImportedServices {
     fn host(&self, service: &ServiceName, scope: HostScope) -> Option<Host> {
         let import = self.imports.get(service).filter(|_| scope == HostScope::ClusterSet)?;
@@ -32,7 +40,7 @@ impl Services for ImportedServices {
         // Most clients take the first address.
         fastrand::shuffle(&mut pods);
         pods.sort_by_key(|pod| pod.name.cluster != self.local_cluster);
-        Some(Host { target: Target::Pods(pods), ports: import.carried_ports().map(Port::of_pod).collect() })
+        Some(Host { target: Target::Pods(pods), ports: pod_ports(import) })
     }
 
     fn has_namespace(&self, namespace: &str, scope: HostScope) -> bool {
@@ -46,7 +54,7 @@ impl Services for ImportedServices {
         let found = || {
             let import = self.imports.get(service)?;
             let pod = import.pods.get(import.pods.binary_search_by(|pod| pod.name.cmp(name)).ok()?)?;
-            Some(PodLookup::Found(self.pod_host(import, pod), import.carried_ports().map(Port::of_pod).collect()))
+            Some(PodLookup::Found(self.pod_host(import, pod), pod_ports(import)))
         };
         found().unwrap_or(PodLookup::Missing)
     }

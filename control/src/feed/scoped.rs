@@ -66,9 +66,17 @@ impl Scoped {
         let is_of_pods =
             |key: &str| key.strip_prefix(Pods::KEY_PREFIX).is_some_and(|name| name.parse::<ServiceName>().is_ok());
         for key in keys {
-            if is_of_pods(&key) && !self.has_prefix_of(&key) && self.subscriptions.len() < MAX_SUBSCRIPTIONS {
-                self.has_new_subscription |= self.subscriptions.insert(key);
+            if !is_of_pods(&key) || self.has_prefix_of(&key) {
+                continue;
             }
+            if self.subscriptions.len() >= MAX_SUBSCRIPTIONS {
+                tracing::warn!(
+                    key,
+                    "a sidecar gets no pods of a headless import, because it has those of {MAX_SUBSCRIPTIONS}"
+                );
+                return;
+            }
+            self.has_new_subscription |= self.subscriptions.insert(key);
         }
     }
 

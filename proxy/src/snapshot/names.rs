@@ -29,12 +29,11 @@ impl Snapshot {
             let ports = service.ports.iter().map(|(name, number)| Port::tcp(name, *number)).collect();
             return Some(Host { target: Target::Addresses(self.service_addresses(service, None)), ports });
         };
-        let ports = import.ports.iter().map(|one| &one.port);
         Some(match self.listed_pods(name, import) {
-            Some(pods) => Host { target: Target::Pods(pods), ports: ports.map(Port::of_pod).collect() },
+            Some(pods) => Host { target: Target::Pods(pods), ports: pod_ports(import) },
             None => {
                 let target = Target::Addresses(self.service_addresses(service, Some(import)));
-                Host { target, ports: ports.map(Port::of_service).collect() }
+                Host { target, ports: import.ports.iter().map(|one| Port::of_service(&one.port)).collect() }
             }
         })
     }
@@ -50,9 +49,7 @@ impl Snapshot {
             let pod = state.pods.as_ref()?.all.get(name)?;
             // A server binds to the address of its own name, and members of a database recognise themselves by it.
             let addresses = if self.is_own(pod) { pod.addresses.clone() } else { self.pod_ips(import, pod) };
-            let ports = import.ports.iter().filter(|one| one.leads_to(&name.cluster));
-            let ports = ports.map(|one| Port::of_pod(&one.port)).collect();
-            Some(PodLookup::Found(PodHost { name: name.clone(), addresses }, ports))
+            Some(PodLookup::Found(PodHost { name: name.clone(), addresses }, pod_ports(import)))
         };
         found().unwrap_or(PodLookup::Missing)
     }
@@ -134,6 +131,10 @@ impl Snapshot {
         let health = self.context.clusters.get(&pod.name.cluster).map(|cluster| cluster.health);
         !matches!(health, Some(ClusterHealth::Down | ClusterHealth::PathDown))
     }
+}
+
+fn pod_ports(import: &Import) -> Vec<Port> {
+    import.ports.iter().map(|one| Port::of_pod(&one.port, one.clusters.clone())).collect()
 }
 
 fn has_udp(import: &Import) -> bool {

@@ -88,6 +88,10 @@ impl PodAddresses {
             self.owners.extend(pod.proxy_ips.iter().map(|address| (*address, owner())));
             proxy_ips.extend(&pod.proxy_ips);
         }
+        let without_address = pods.pods.iter().filter(|pod| !assigned.contains_key(&pod.name)).count();
+        if without_address > 0 && context.addressing == Addressing::Listeners {
+            tracing::warn!(%service, without_address, "this host has no address left for some pods; call them through the HTTP proxy");
+        }
         self.by_service.insert(service.clone(), Arc::new(ServicePods { assigned, proxy_ips }));
     }
 

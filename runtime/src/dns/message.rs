@@ -104,17 +104,18 @@ impl Question {
             _ if !udp => u16::MAX,
             max_payload => max_payload.unwrap_or(MIN_UDP_RESPONSE).clamp(MIN_UDP_RESPONSE, MAX_UDP_RESPONSE),
         };
-        let limit = usize::from(limit);
-        loop {
-            let bytes = message.to_vec().ok()?;
-            if bytes.len() <= limit {
-                return Some(bytes);
-            }
-            let Some(fewer) = message.answers.len().checked_sub(1) else { return message.truncate().to_vec().ok() };
+        let encode = |message: &Message| message.to_vec().ok().filter(|bytes| bytes.len() <= usize::from(limit));
+        encode(&message).or_else(|| {
             // Older versions of musl never ask again over TCP, so the response keeps the records that fit.
-            message.answers.truncate(fewer.min(message.answers.len() * limit / bytes.len()));
-            message.metadata.truncation = true;
-        }
+            let mut truncated = message.truncate();
+            let mut with_first = |count: usize| {
+                truncated.answers = message.answers.iter().take(count).cloned().collect();
+                encode(&truncated)
+            };
+            let counts: Vec<_> = (1..=message.answers.len()).collect();
+            let fitting = counts.partition_point(|count| with_first(*count).is_some());
+            with_first(fitting)
+        })
     }
 }
 

@@ -164,9 +164,13 @@ impl HostTable {
             return Node::Missing;
         }
         Node::Records(match (target, record_type) {
-            (Target::Addresses(_), RecordType::SRV) => records::srv(name, queried.host, &ports, SERVICE_TTL),
+            (Target::Addresses(_), RecordType::SRV) => records::srv(name, queried.host, ports.iter(), SERVICE_TTL),
             (Target::Pods(pods), RecordType::SRV) => {
-                pods.iter().flat_map(|pod| records::srv(name, &pod.name.host(&service), &ports, POD_TTL)).collect()
+                let of_pod = |pod: &PodHost| {
+                    let own = ports.iter().filter(|port| port.is_of(&pod.name));
+                    records::srv(name, &pod.name.host(&service), own, POD_TTL)
+                };
+                pods.iter().flat_map(of_pod).collect()
             }
             _ if queried.port.is_some() => vec![],
             (Target::Addresses(addresses), _) => records::addresses(name, &addresses, record_type, SERVICE_TTL),

@@ -95,23 +95,22 @@ mod tests {
         let add_version = |crd: &mut Value| {
             let versions = crd["spec"]["versions"].as_array_mut().unwrap();
             let mut newer = versions[0].clone();
-            newer["name"] = json!("v1beta1");
+            newer["name"] = json!("v1");
             versions.push(newer);
         };
         for name in [EXPORTS, "failoverpolicies.isthmus.dev"] {
             let (existing, new) = installed(name, "isthmus-install", add_version);
-            assert_eq!(
-                reason_to_keep(&existing, &new).unwrap(),
-                "it also serves v1beta1, which this release does not have"
-            );
+            assert_eq!(reason_to_keep(&existing, &new).unwrap(), "it also serves v1, which this release does not have");
         }
     }
 
     #[test]
     fn fields_that_the_schema_of_others_lacks_are_named() {
         let (existing, new) = installed(EXPORTS, "", |crd| {
-            let schema = &mut crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
-            schema["properties"]["spec"]["properties"].as_object_mut().unwrap().remove("consumers");
+            for version in crd["spec"]["versions"].as_array_mut().unwrap() {
+                let schema = &mut version["schema"]["openAPIV3Schema"];
+                schema["properties"]["spec"]["properties"].as_object_mut().unwrap().remove("consumers");
+            }
         });
         assert!(reason_to_keep(&existing, &new).unwrap().contains("without spec.consumers in its schema"));
     }

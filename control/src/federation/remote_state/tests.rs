@@ -1,7 +1,9 @@
 //! Forged statements, restarts, ejections and reinstalled clusters.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use isthmus_core::statement::{ClusterInfo, Consumers, Export, ImportRules, TrustBundle, extension::MAX_EXTENSION_SIZE};
+use isthmus_core::statement::{
+    ClusterInfo, Consumers, Export, ImportRules, TrustBundle, extension::MAX_EXTENSION_SIZE,
+};
 use isthmus_wire::{
     federation::{Deleted, Snapshot},
     signing::FederationKey,

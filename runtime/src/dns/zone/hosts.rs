@@ -1,10 +1,10 @@
 //! What a zone knows of services and pods, and where it looks them up.
 
-use std::{net::IpAddr, pin::Pin};
+use std::{collections::BTreeSet, net::IpAddr, pin::Pin};
 
 use isthmus_core::{
     mcs::{PodName, PortProtocol, ServicePort},
-    name::{HostScope, ServiceName},
+    name::{ClusterName, HostScope, ServiceName},
 };
 
 /// The wait for records that are on their way from control.
@@ -52,25 +52,31 @@ pub struct Port {
     pub protocol: PortProtocol,
     /// Its number.
     pub number: u16,
+    /// The clusters whose pods have it. `None`: all.
+    pub clusters: Option<BTreeSet<ClusterName>>,
 }
 
 impl Port {
     /// Returns a TCP port.
     #[must_use]
     pub fn tcp(name: &str, number: u16) -> Self {
-        Self { name: name.to_owned(), protocol: PortProtocol::Tcp, number }
+        Self { name: name.to_owned(), protocol: PortProtocol::Tcp, number, clusters: None }
     }
 
     /// Returns a port of an import at the address of the service.
     #[must_use]
     pub fn of_service(port: &ServicePort) -> Self {
-        Self { name: port.name.clone(), protocol: port.protocol, number: port.port }
+        Self { name: port.name.clone(), protocol: port.protocol, number: port.port, clusters: None }
     }
 
     /// Returns a port of an import at the address of a pod.
     #[must_use]
-    pub fn of_pod(port: &ServicePort) -> Self {
-        Self { number: port.pod_port(), ..Self::of_service(port) }
+    pub fn of_pod(port: &ServicePort, clusters: Option<BTreeSet<ClusterName>>) -> Self {
+        Self { number: port.pod_port(), clusters, ..Self::of_service(port) }
+    }
+
+    pub(super) fn is_of(&self, pod: &PodName) -> bool {
+        self.clusters.as_ref().is_none_or(|clusters| clusters.contains(&pod.cluster))
     }
 }
 

@@ -37,7 +37,7 @@ pub(super) fn addresses<'a>(
 }
 
 /// Returns an SRV record for each number among the ports. A record has no protocol, so TCP and UDP may share one.
-pub(super) fn srv(name: &Name, target: &str, ports: &[Port], ttl: u32) -> Vec<Record> {
+pub(super) fn srv<'a>(name: &Name, target: &str, ports: impl Iterator<Item = &'a Port>, ttl: u32) -> Vec<Record> {
     // The labels of a pod's name may add up to more than a name can have.
     let Some(target) = absolute(target) else { return vec![] };
     let mut seen = BTreeSet::new();
@@ -45,7 +45,7 @@ pub(super) fn srv(name: &Name, target: &str, ports: &[Port], ttl: u32) -> Vec<Re
         // All targets are equal. Kubernetes' DNS uses the weight 100 too.
         Record::from_rdata(name.clone(), ttl, RData::SRV(SRV::new(0, 100, port.number, target.clone())))
     };
-    ports.iter().filter(|port| seen.insert(port.number)).map(record).collect()
+    ports.filter(|port| seen.insert(port.number)).map(record).collect()
 }
 
 pub(super) fn cname(name: &Name, target: Name) -> Record {

@@ -1,4 +1,3 @@
-
 use std::str::FromStr;
 
 use isthmus_core::mcs::PortProtocol;
@@ -76,7 +75,9 @@ impl Services for Shop {
             "db" => Target::Pods(vec![pod("db-0.east", &["10.0.0.1", "fd00::2"]), pod("db-0.west", &["10.0.0.1"])]),
             _ => return None,
         };
-        let ports = vec![Port::tcp("peer", 42), Port { protocol: PortProtocol::Udp, ..Port::tcp("gossip", 42) }];
+        let mut ports = vec![Port::tcp("peer", 42), Port { protocol: PortProtocol::Udp, ..Port::tcp("gossip", 42) }];
+        let only_east = Some(["east".parse().unwrap()].into());
+        ports.push(Port { protocol: PortProtocol::Udp, clusters: only_east, ..Port::tcp("new", 42) });
         (scope == HostScope::ClusterSet).then_some(Host { target, ports })
     }
 
@@ -141,6 +142,7 @@ fn a_headless_service_resolves_to_its_pods_and_each_pod_has_a_name() {
     let targets = ["east", "west"].map(|cluster| format!("1 0 100 42 db-0.{cluster}.db.shop.svc.clusterset.local."));
     assert_eq!(records("db", RecordType::SRV), targets);
     assert_eq!(records("_gossip._udp.db", RecordType::SRV), targets);
+    assert_eq!(records("_new._udp.db", RecordType::SRV), targets[..1], "only east exports that port");
     assert_eq!(records("DB-0.east.db", RecordType::AAAA), ["1 fd00::2"]);
     assert_eq!(records("db-0.west.db", RecordType::AAAA), [""; 0]);
     assert_eq!(records("_peer._tcp.db-0.west.db", RecordType::SRV), targets[1..]);
