@@ -62,13 +62,17 @@ pub fn start(
             zone
         }
     };
-    tasks.spawn(follow(zone, Arc::new(settings.clone()), clients, compiled));
+    // A server that passed queries on to its own address would never answer them.
+    let workload = settings.dns_for.filter(|workload| *workload != common.local_address());
+    let sidecar = workload.map(|workload| SocketAddr::new(workload, ports::DNS));
+    tasks.spawn(follow(zone, Arc::new(settings.clone()), sidecar, clients, compiled));
     Ok(())
 }
 
 async fn follow(
     zone: Zone,
     settings: Arc<LocalSettings>,
+    sidecar: Option<SocketAddr>,
     clients: Clients,
     mut compiled: watch::Receiver<Option<Arc<Compiled>>>,
 ) {
@@ -77,7 +81,7 @@ async fn follow(
         match clients {
             Clients::Host => {
                 let resources = compiled.resources.clone();
-                zone.set(HostTable::new(WorkloadServices { settings: Arc::clone(&settings), resources }));
+                zone.set(HostTable::new(WorkloadServices { settings: Arc::clone(&settings), resources, sidecar }));
             }
             // Without the exports of other clusters, their names would get NXDOMAIN. After SERVFAIL, the cluster's DNS
             // keeps the answers that it has.

@@ -1,11 +1,14 @@
-//! The names on a host: each service resolves to the address at which the sidecar of one workload listens for it. Only
-//! that sidecar's own DNS has the names of pods, because it chooses their addresses.
+//! The names on a host: each service resolves to the address at which the sidecar of one workload listens for it. That
+//! sidecar chooses the addresses of pods itself, so queries for imports with pods or UDP ports are passed on to it.
 
-use std::{net::IpAddr, sync::Arc};
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+};
 
 use isthmus_config::compile::Resources;
 use isthmus_core::{
-    model::{Resource, Service},
+    model::{Import, Resource, Service},
     name::{HostScope, ServiceName},
 };
 use isthmus_runtime::dns::{Host, Port, Services, Target};
@@ -15,6 +18,8 @@ use crate::reconciler::LocalSettings;
 pub(super) struct WorkloadServices {
     pub(super) settings: Arc<LocalSettings>,
     pub(super) resources: Resources,
+    /// The DNS server of the workload's sidecar.
+    pub(super) sidecar: Option<SocketAddr>,
 }
 
 impl WorkloadServices {
@@ -44,5 +49,9 @@ impl Services for WorkloadServices {
 
     fn has_namespace(&self, namespace: &str, scope: HostScope) -> bool {
         self.resources.with_prefix(&format!("service/{namespace}/")).any(|(_, one)| self.named(one, scope).is_some())
+    }
+
+    fn nameserver(&self, service: &ServiceName) -> Option<SocketAddr> {
+        self.resources.get(Import::key(service).as_str()).and(self.sidecar)
     }
 }

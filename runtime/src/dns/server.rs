@@ -146,6 +146,8 @@ enum Deferred {
     Forward(Option<Box<Question>>),
     /// A name of the mesh whose records are on their way from control.
     Fetch(Box<Question>, Fetch),
+    /// A name of the mesh of which another nameserver knows more.
+    Delegate(Box<Question>, SocketAddr),
 }
 
 impl Server {
@@ -164,8 +166,13 @@ impl Server {
     }
 
     fn handle_question(&self, question: Box<Question>, udp: bool) -> Action {
-        if let Some(fetching) = self.zone.hosts.load().as_deref().and_then(|table| table.fetch(question.name())) {
-            return Action::Defer(Deferred::Fetch(question, fetching));
+        if let Some(table) = self.zone.hosts.load().as_deref() {
+            if let Some(fetching) = table.fetch(question.name()) {
+                return Action::Defer(Deferred::Fetch(question, fetching));
+            }
+            if let Some(nameserver) = table.nameserver(question.name()) {
+                return Action::Defer(Deferred::Delegate(question, nameserver));
+            }
         }
         match self.lookup(&question) {
             Some(response) => Action::Respond(self.encode(&question, response, udp)),
@@ -180,16 +187,24 @@ impl Server {
             Deferred::Forward(question) => self.fallback_response(message, question.as_deref(), udp).await,
             Deferred::Fetch(question, fetching) => {
                 fetching.await;
-                let response = self.lookup(&question).unwrap_or_else(|| Response::code(ResponseCode::ServFail));
-                self.encode(&question, response, udp)
+                self.table_response(&question, udp)
+            }
+            Deferred::Delegate(question, nameserver) => {
+                let answer = forward(&Upstream::new([nameserver]), message, udp).await;
+                answer.unwrap_or_else(|| self.table_response(&question, udp))
             }
         }
+    }
+
+    fn table_response(&self, question: &Question, udp: bool) -> Vec<u8> {
+        let response = self.lookup(question).unwrap_or_else(|| Response::code(ResponseCode::ServFail));
+        self.encode(question, response, udp)
     }
 
     /// Returns the response to a query that cannot wait, because too many others do.
     fn overloaded(&self, deferred: &Deferred, udp: bool) -> Vec<u8> {
         match deferred {
-            Deferred::Forward(Some(question)) | Deferred::Fetch(question, _) => {
+            Deferred::Forward(Some(question)) | Deferred::Fetch(question, _) | Deferred::Delegate(question, _) => {
                 self.encode(question, Response::code(ResponseCode::ServFail), udp)
             }
             Deferred::Forward(None) => vec![],
@@ -201,8 +216,7 @@ impl Server {
         let code = |code| question.map(|question| self.encode(question, Response::code(code), udp)).unwrap_or_default();
         match (&self.fallback, question) {
             (Fallback::Upstream(upstream), _) => {
-                let answer = if udp { upstream.query_udp(message).await } else { upstream.query_tcp(message).await };
-                answer.unwrap_or_else(|| code(ResponseCode::ServFail))
+                forward(upstream, message, udp).await.unwrap_or_else(|| code(ResponseCode::ServFail))
             }
             (Fallback::Resolver(resolver), Some(question)) => {
                 let response = match resolver.lookup(question.name().clone(), question.record_type()).await {
@@ -235,6 +249,11 @@ impl Server {
     fn encode(&self, question: &Question, response: Response, udp: bool) -> Vec<u8> {
         question.encode_response(response, !matches!(self.fallback, Fallback::None), udp).unwrap_or_default()
     }
+}
+
+/// Passes a query on over the transport on which it arrived. Returns `None` if no nameserver responds.
+async fn forward(upstream: &Upstream, message: &[u8], udp: bool) -> Option<Vec<u8>> {
+    if udp { upstream.query_udp(message).await } else { upstream.query_tcp(message).await }
 }
 
 /// Builds the response for a name that the resolver did not find, with the record that limits how long this may be

@@ -73,7 +73,7 @@ impl Upstream {
         Ok(Self::new(nameservers(&text).into_iter().map(|address| SocketAddr::new(address, PORT))))
     }
 
-    fn new(servers: impl IntoIterator<Item = SocketAddr>) -> Self {
+    pub(super) fn new(servers: impl IntoIterator<Item = SocketAddr>) -> Self {
         Self(servers.into_iter().map(|address| Nameserver { address, silent_at: Mutex::new(None) }).collect())
     }
 

@@ -12,7 +12,11 @@
 mod hosts;
 mod records;
 
-use std::{collections::BTreeMap, fmt, net::IpAddr};
+use std::{
+    collections::BTreeMap,
+    fmt,
+    net::{IpAddr, SocketAddr},
+};
 
 use hickory_proto::{
     op::ResponseCode,
@@ -112,11 +116,21 @@ impl HostTable {
 
     /// Begins to fetch what the answer for a name needs. `None`: the table has it.
     pub(super) fn fetch(&self, name: &Name) -> Option<Fetch> {
+        self.services.fetch(&self.import_of(name)?)
+    }
+
+    /// Returns the nameserver to which a query for this name is passed on. `None`: the table answers.
+    pub(super) fn nameserver(&self, name: &Name) -> Option<SocketAddr> {
+        self.services.nameserver(&self.import_of(name)?)
+    }
+
+    /// Returns the service of the clusterset to which a name belongs.
+    fn import_of(&self, name: &Name) -> Option<ServiceName> {
         let text = to_text(name);
         let text = self.alias_target(&text).unwrap_or(text);
         let host = QueriedName::new(&text).host;
         let of_pod = || PodName::from_host(host).map(|(_, service)| service);
-        self.services.fetch(&ServiceName::from_clusterset_host(host).or_else(of_pod)?)
+        ServiceName::from_clusterset_host(host).or_else(of_pod)
     }
 
     /// Returns the name in the clusterset to which ExternalName Services lead from this name. The cluster's DNS can follow

@@ -1,6 +1,10 @@
 //! What a zone knows of services and pods, and where it looks them up.
 
-use std::{collections::BTreeSet, net::IpAddr, pin::Pin};
+use std::{
+    collections::BTreeSet,
+    net::{IpAddr, SocketAddr},
+    pin::Pin,
+};
 
 use isthmus_core::{
     mcs::{PodName, PortProtocol, ServicePort},
@@ -115,6 +119,11 @@ pub trait Services: Send + Sync + 'static {
     /// Begins to fetch what is missing for the names of an import. The future ends when that has arrived, or is not worth
     /// more waiting. `None`: nothing is missing.
     fn fetch(&self, _service: &ServiceName) -> Option<Fetch> {
+        None
+    }
+
+    /// Returns the nameserver that knows more of an import than this zone does. The zone answers only if it is silent.
+    fn nameserver(&self, _service: &ServiceName) -> Option<SocketAddr> {
         None
     }
 }

@@ -31,8 +31,13 @@ pub fn workload_address(mesh: &RunningMesh, cluster: &str, workload: &str) -> Ip
 
 /// Returns the output of `dig` at the sidecar of a cluster's client.
 pub async fn dig(mesh: &RunningMesh, cluster: &str, args: &[&str]) -> Result<String> {
+    dig_at(mesh.client_proxy(cluster).ip(), args).await
+}
+
+/// Returns the output of `dig` at a sidecar or at control.
+pub async fn dig_at(server: IpAddr, args: &[&str]) -> Result<String> {
     let mut command = Command::new("dig");
-    command.arg(format!("@{}", mesh.client_proxy(cluster).ip()));
+    command.arg(format!("@{server}"));
     command.args(["-p", &ports::DNS.to_string(), "+time=10", "+tries=1"]).args(args);
     let output = command.output().await.expect("dig is installed");
     let text = String::from_utf8_lossy(&output.stdout).into_owned();

@@ -9,7 +9,7 @@ use isthmus_core::ports;
 use super::{
     PODS, TIMEOUT,
     clients::{
-        dig, ensure_no_such_name, host, http_server, resolve, resolve_all, tcp_server, tunnelled_server,
+        dig, dig_at, ensure_no_such_name, host, http_server, resolve, resolve_all, tcp_server, tunnelled_server,
         workload_address,
     },
     manifests::{self, apply, exported_headless, http_port, tcp_port, udp_port},
@@ -76,6 +76,8 @@ pub async fn the_name_of_the_service_lists_all_pods(mesh: &RunningMesh) {
     assert_eq!(udp.lines().filter(|record| record.starts_with("0 100 9100 ")).count(), PODS.len(), "{udp}");
     let local = resolve(mesh, "us-east", "echo-v1-b.us-east.members").await.unwrap();
     assert_eq!(resolve_all(mesh, "us-east", "members").await.unwrap()[0], local, "the local pod comes first");
+    let at_control = dig_at(mesh.control("us-east").ip(), &["+short", &host("echo-v1-b.us-east.members")]).await;
+    assert_eq!(at_control.unwrap().trim(), local.to_string(), "control gives the answer of the client's sidecar");
     // The pod exists, but in another cluster.
     ensure_no_such_name(mesh, "us-west", "echo-v1-b.eu-west.members").await.unwrap();
 }
@@ -148,13 +150,14 @@ pub async fn a_policy_applies_to_calls_to_a_pod(mesh: &RunningMesh) {
 pub async fn a_pod_that_leaves_loses_its_name(mesh: &RunningMesh) {
     let name = format!("{POD}.members");
     let address = resolve(mesh, "us-west", &name).await.unwrap();
-    mesh.kill("eu-west", &["echo-v2-b"]).await;
+    // Its sidecar stays, and reports the pod as unready. The pod of a sidecar that is lost would still be used.
+    mesh.kill("eu-west", &["echo-v2-b.app"]).await;
     eventually("the name of the pod is gone", TIMEOUT, || ensure_no_such_name(mesh, "us-west", &name)).await;
     assert!(!resolve_all(mesh, "us-west", "members").await.unwrap().contains(&address));
     tcp_server((address, 9000).into()).await.expect_err("no other pod takes its connections");
     http_server(mesh, "us-west", &name).await.expect_err("no other pod takes its requests");
     wait_for_pod(mesh, "us-west", NEIGHBOUR).await;
-    mesh.start("eu-west", &["echo-v2-b"]);
+    mesh.start("eu-west", &["echo-v2-b.app"]);
     wait_for_pod(mesh, "us-west", POD).await;
     assert_eq!(resolve(mesh, "us-west", &name).await.unwrap(), address, "the pod is back at its address");
 }
