@@ -1,7 +1,7 @@
 //! What the local cluster exports of a service: its properties, the endpoints that other clusters can reach, their UDP
 //! ports, and the names of its pods.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use isthmus_core::{
     mcs::{ExportDetails, ExportedPod, IpFamily, MAX_PODS, PortProtocol, ServicePort, ServiceProperties},
@@ -250,7 +250,9 @@ impl<'a> Exporter<'a> {
             );
             findings.push(self.export.finding(Kind::NotExported, "metadata.name", reason));
         }
-        ready.take(MAX_PODS).map(|endpoint| (endpoint.id.clone(), self.pod(endpoint))).collect()
+        let mut pods = ready.take(MAX_PODS).map(|endpoint| (endpoint.id.clone(), self.pod(endpoint))).collect();
+        drop_repeated_hostnames(&mut pods);
+        pods
     }
 
     fn pod(&self, endpoint: &Endpoint) -> ExportedPod {
@@ -277,6 +279,17 @@ impl<'a> Exporter<'a> {
             // The name of a workload on a host is as stable as a hostname.
             None => workload.id.as_str().parse().ok(),
         }
+    }
+}
+
+/// Leaves a hostname to the first pod that has it. The replicas of a Deployment may all have one hostname, and a name leads
+/// to exactly one pod, so the others are named by their addresses.
+fn drop_repeated_hostnames(pods: &mut BTreeMap<EndpointId, ExportedPod>) {
+    let mut taken = HashSet::new();
+    for pod in pods.values_mut() {
+        // EndpointSlices list a dual-stack endpoint once for each family, with the same hostname.
+        let family = pod.addresses.first().copied().map(IpFamily::of);
+        pod.hostname.take_if(|hostname| !taken.insert((hostname.clone(), family)));
     }
 }
 

@@ -76,8 +76,7 @@ impl Exports<'_> {
             let Some(hostname) = pod.label() else { continue };
             match pods.entry(PodName { cluster: cluster.clone(), hostname }) {
                 Entry::Vacant(entry) => drop(entry.insert(pod)),
-                // Of two pods with the same name, as while one replaces the other, the first by id stays. EndpointSlices
-                // list a dual-stack endpoint once for each family, so the other may still add a family.
+                // EndpointSlices list a dual-stack endpoint once for each family, so one name may come twice.
                 Entry::Occupied(mut entry) => add_families(&mut entry.get_mut().addresses, &pod.addresses),
             }
         }

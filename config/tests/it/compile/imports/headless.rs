@@ -114,6 +114,15 @@ fn slices_give_hostnames_and_may_list_an_endpoint_once_for_each_family() {
 }
 
 #[test]
+fn pods_that_share_a_hostname_all_get_a_name() {
+    let mut west = stateful_set("west", HEADLESS);
+    west.workloads[1].pod.as_mut().unwrap().hostname = "db-0".parse().ok();
+    for compiled in [west.compile(), importer(&[&west]).compile()] {
+        assert_eq!(pod_names(&compiled), ["10-0-0-2.west", "db-0.west"]);
+    }
+}
+
+#[test]
 fn pods_beyond_the_limit_are_reported_and_get_no_name() {
     let mut west = exporter("west", 1, HEADLESS);
     let numbered = |index: usize| pod("west", index, &[&format!("10.0.{}.{}", index / 256, index % 256)]);
