@@ -108,7 +108,7 @@ impl<'a> SelectedRoute<'a> {
             (.., Some(Called { state, .. })) if state.routes.applies_to(port, source(worker)) => {
                 not_found(format!("no route of {} matches", state.service.name))
             }
-            (.., Some(called)) => Ok(Destination::called(worker, called, port)),
+            (.., Some(called)) => Destination::of_default_route(worker, called, port),
             (.., None) => not_found("no route matches".into()),
         };
         let name = || Some(matched.map_or("default".into(), |(matched, _)| matched.name()));

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use isthmus_core::{
+    mcs::PortProtocol,
     model::{ClusterHealth, Endpoint, Endpoints, Group, RemoteCluster, Resource, Service},
     name::ClusterName,
     selector::RELEASE,
@@ -115,12 +116,15 @@ impl Reconciler {
             let usable = |groups: &Vec<Group>| groups.iter().map(|group| group.usable).sum();
             endpoints.remote.iter().map(|(cluster, groups)| (cluster.to_string(), usable(groups))).collect()
         });
+        let tcp_ports = service.ports.iter().map(|port| format!("{}/{}", port.port, json_name(&port.protocol)));
+        let imported = self.compiled.imports.get(&service.name).into_iter().flat_map(|import| import.carried_ports());
+        let udp_ports = imported.filter(|port| port.protocol == PortProtocol::Udp);
         ServiceRow {
             service: service.name.to_string(),
             clusterset: service.clusterset,
             global: service.global,
             exported: service.exported.clone(),
-            ports: service.ports.iter().map(|port| format!("{}/{}", port.port, json_name(&port.protocol))).collect(),
+            ports: tcp_ports.chain(udp_ports.map(|port| format!("{}/udp", port.port))).collect(),
             local_usable: u32::try_from(local).unwrap_or(u32::MAX),
             remote_usable: remote.unwrap_or_default(),
             address_index: service.address_index,

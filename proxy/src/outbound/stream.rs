@@ -70,7 +70,7 @@ impl ServiceConnection {
         let route = find_stream(routes, &describe(worker, port, &client));
         let destination = match (route.map(|route| pick_destination(&route.destinations, fastrand::u64(..))), called) {
             (Some(Some(to)), _) => Destination::resolve(worker, to, called, port),
-            (None, Some(called)) => Ok(Destination::called(worker, called, port)),
+            (None, Some(called)) => Destination::of_default_route(worker, called, port),
             _ => Err((ResponseFlag::NoRouteFound, "no route with a destination matches".into())),
         };
         // The routes of streams have no names.

@@ -45,6 +45,17 @@ impl<'a> Destination<'a> {
         Self { named, scope: state.effective_scope(named), state, subset: None, port }
     }
 
+    /// Returns the destination of the default route, which leads to the called service.
+    pub(crate) fn of_default_route(worker: &Worker, called: Called<'a>, port: u16) -> Result<Self, Unroutable> {
+        let destination = Self::called(worker, called, port);
+        // A client of the explicit proxy can name any port, and other clusters could only refuse it without a reason.
+        let may_leave_cluster = destination.scope == HostScope::ClusterSet;
+        match may_leave_cluster.then(|| destination.state.service.missing_port(port)).flatten() {
+            Some(reason) => Err((ResponseFlag::NoClusterFound, reason)),
+            None => Ok(destination),
+        }
+    }
+
     /// Returns the destination of a route. The routes of that service do not apply again.
     pub(crate) fn resolve(
         worker: &Worker,

@@ -3,6 +3,7 @@
 use std::{net::SocketAddr, time::Duration};
 
 use anyhow::{Result, ensure};
+use isthmus_client::admin;
 use isthmus_wire::datagram::MAX_PAYLOAD;
 use serde_json::json;
 use tokio::{net::UdpSocket, process::Command, time::timeout};
@@ -100,6 +101,9 @@ pub async fn the_name_of_a_pod_leads_to_that_pod(mesh: &RunningMesh) {
             assert_eq!(flow.wait_for_server(&format!("{pod} answers {client}"), TIMEOUT, |_| true).await, pod);
         }
     }
+    let services = admin::get_json(mesh.control("us-west"), "/api/services").await.unwrap();
+    let row = services.as_array().into_iter().flatten().find(|row| row["service"] == "bookinfo/members");
+    assert!(row.is_some_and(|row| row["ports"].to_string().contains(&format!("{UDP_PORT}/udp"))), "{services}");
 }
 
 pub async fn payloads_of_any_size_cross_clusters(mesh: &RunningMesh) {

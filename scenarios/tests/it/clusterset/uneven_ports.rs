@@ -5,10 +5,10 @@ use isthmus_client::admin;
 
 use super::{
     TIMEOUT,
-    clients::{http_server, resolve, tcp_server},
+    clients::{host, http_server, resolve, tcp_server},
     manifests::{apply, exported_echo, http_port, tcp_port},
 };
-use crate::support::{RunningMesh, eventually};
+use crate::support::{RunningMesh, eventually, load};
 
 const CONFLICT: &str = "us-east does not export port";
 
@@ -31,6 +31,8 @@ pub async fn a_port_leads_only_to_the_clusters_that_export_it(mesh: &RunningMesh
         Ok(())
     })
     .await;
+    let refused = load::get(mesh.client_proxy("us-west"), &format!("http://{}:81/", host("uneven"))).await.unwrap();
+    assert!(format!("{refused:?}").contains("Service bookinfo/uneven has no port 81; it has"), "{refused:?}");
     apply(mesh, "us-east", "uneven", &exported_echo("uneven", &[http_port(), tcp_port()]));
     wait_for_conflict(mesh, false).await;
 }
