@@ -31,7 +31,7 @@ mod trust;
 
 use clap::{Args, Parser, Subcommand};
 
-pub use capture::{CaptureArgs, RuleBackend};
+pub use capture::CaptureArgs;
 pub use cluster::{AddressArgs, ClusterCommand, ProcessArgs};
 use completion::{complete_service, complete_workload};
 pub use context::ContextArgs;

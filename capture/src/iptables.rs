@@ -5,7 +5,7 @@
 
 use std::fmt::Write;
 
-use super::{
+use crate::{
     rules::{Chain, Hook, Match, Rule, Target, Transport, chains, mark},
     settings::Settings,
 };
@@ -20,7 +20,7 @@ pub enum Family {
 }
 
 /// All possible jumps with their table, in the notation of `iptables-save`.
-pub const JUMPS: [(&str, &str); 4] = [
+const JUMPS: [(&str, &str); 4] = [
     ("nat", "-A OUTPUT -j ISTHMUS_OUTBOUND"),
     ("nat", "-A PREROUTING -j ISTHMUS_INBOUND"),
     ("mangle", "-A PREROUTING -j ISTHMUS_INBOUND"),
@@ -35,12 +35,30 @@ pub struct ExistingRules {
 }
 
 impl ExistingRules {
-    /// Returns true if the table has this line.
-    pub fn contains(&self, table: &str, line: &str) -> bool {
-        let has_line = |text: &str, line: &str| text.lines().any(|other| other.trim() == line);
-        let mut tables = self.iptables_save.split("COMMIT");
-        tables.find(|text| has_line(text, &format!("*{table}"))).is_some_and(|text| has_line(text, line))
+    /// Returns true if they have the jumps of the settings, and as many rules behind them.
+    pub(crate) fn are_complete(&self, settings: &Settings, family: Family) -> bool {
+        let expected = Self { iptables_save: render(settings, family, &Self::default()) };
+        // A chain of another interception mode may remain without its jump.
+        let count = |rules: &Self, table: &str, jump: &str| {
+            let chain = format!("-A {} ", jump.rsplit(' ').next().unwrap_or_default());
+            let lines = rules.table(table).into_iter().flat_map(str::lines);
+            rules.contains(table, jump).then(|| lines.filter(|line| line.starts_with(&chain)).count())
+        };
+        JUMPS.into_iter().all(|(table, jump)| count(self, table, jump) == count(&expected, table, jump))
     }
+
+    /// Returns true if the table has this line.
+    fn contains(&self, table: &str, line: &str) -> bool {
+        self.table(table).is_some_and(|text| has_line(text, line))
+    }
+
+    fn table(&self, name: &str) -> Option<&str> {
+        self.iptables_save.split("COMMIT").find(|text| has_line(text, &format!("*{name}")))
+    }
+}
+
+fn has_line(text: &str, line: &str) -> bool {
+    text.lines().any(|other| other.trim() == line)
 }
 
 fn table_hook_chain(hook: Hook) -> (&'static str, &'static str, &'static str) {
@@ -53,6 +71,7 @@ fn table_hook_chain(hook: Hook) -> (&'static str, &'static str, &'static str) {
 }
 
 /// The input for `iptables-restore --noflush` of this family.
+#[must_use]
 pub fn render(settings: &Settings, family: Family, existing: &ExistingRules) -> String {
     let chains = chains(settings);
     let mut text = String::new();
@@ -135,7 +154,7 @@ mod tests {
     use isthmus_core::interception::InterceptionMode;
 
     use super::*;
-    use crate::capture::settings::DnsCapture;
+    use crate::settings::DnsCapture;
 
     #[test]
     fn each_family_gets_its_own_ranges_and_the_jump_is_written_once() {

@@ -1,10 +1,12 @@
-//! The settings of `isthmus capture`: which traffic it redirects.
+//! Which traffic of a pod is redirected.
 
-use std::net::IpAddr;
+use std::{fmt, net::IpAddr};
 
-use isthmus_core::interception::{Cidr, InterceptionMode, InterfaceName, List, Port, SIDECAR_ID, Selection, UnixId};
+use isthmus_core::interception::{
+    Cidr, InterceptionMode, InterfaceName, Item, List, Port, SIDECAR_ID, Selection, UnixId,
+};
 
-use crate::args::CaptureArgs;
+use crate::{error::Error, options::Options};
 
 /// Which traffic of a pod goes through its sidecar.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,8 +68,14 @@ impl Default for Settings {
 
 impl Settings {
     /// Returns the settings from the options, for a pod with these nameservers.
-    pub fn new(args: &CaptureArgs, nameservers: Vec<IpAddr>) -> Self {
-        Self {
+    ///
+    /// # Errors
+    /// [`Error::NobodyExcluded`].
+    pub fn new(args: &Options, nameservers: Vec<IpAddr>) -> Result<Self, Error> {
+        if args.exclude_users.0.is_empty() && args.exclude_groups.0.is_empty() {
+            return Err(Error::NobodyExcluded);
+        }
+        Ok(Self {
             mode: args.interception_mode,
             inbound: args.include_inbound_ports.clone(),
             exclude_inbound: args.exclude_inbound_ports.clone(),
@@ -83,7 +91,36 @@ impl Settings {
                 (false, true) => DnsCapture::All,
                 (false, false) => DnsCapture::Nameservers(nameservers),
             },
+        })
+    }
+}
+
+impl fmt::Display for Settings {
+    /// Describes the rules in one line.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "outbound {}", describe_tcp(&self.ranges, "TCP to the clusterset"))?;
+        match &self.dns {
+            DnsCapture::Nothing => {}
+            DnsCapture::All => f.write_str(", DNS")?,
+            DnsCapture::Nameservers(servers) => {
+                write!(f, ", DNS to {}", servers.iter().map(IpAddr::to_string).collect::<Vec<_>>().join(","))?;
+            }
         }
+        write!(f, "; inbound {} ({})", describe_tcp(&self.inbound, "nothing"), self.mode)?;
+        for (direction, ports) in [("outbound", &self.exclude_outbound), ("inbound", &self.exclude_inbound)] {
+            if !ports.0.is_empty() {
+                write!(f, "; excluded {direction} {ports}")?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn describe_tcp<T: Item>(selection: &Selection<T>, none: &str) -> String {
+    match selection {
+        Selection::All => "all TCP".to_owned(),
+        Selection::Only(List(items)) if items.is_empty() => none.to_owned(),
+        Selection::Only(list) => format!("TCP to {list}"),
     }
 }
 
@@ -94,12 +131,12 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::capture::nft;
+    use crate::nft;
 
     #[derive(Parser)]
     struct TestCli {
         #[command(flatten)]
-        capture: CaptureArgs,
+        capture: Options,
     }
 
     /// Passes an annotation through injection, and its `isthmus capture` options through this parser.
@@ -110,7 +147,17 @@ mod tests {
         let arguments = injected["spec"]["initContainers"][0]["args"].as_array().unwrap().iter();
         let parsed = TestCli::try_parse_from(arguments.map(|argument: &Value| argument.as_str().unwrap()));
         let arguments = parsed.unwrap_or_else(|error| panic!("{annotation}: {value:?}: {error}")).capture;
-        Settings::new(&arguments, vec![[10, 96, 0, 10].into()])
+        Settings::new(&arguments, vec![[10, 96, 0, 10].into()]).unwrap()
+    }
+
+    #[test]
+    fn the_summary_describes_the_rules() {
+        let settings = Settings { exclude_outbound: "3306".parse().unwrap(), ..Settings::default() };
+        assert_eq!(settings.to_string(), "outbound all TCP, DNS; inbound all TCP (REDIRECT); excluded outbound 3306");
+        let none = Settings { ranges: Selection::Only(List::default()), ..Settings::default() };
+        assert!(none.to_string().contains("outbound TCP to the clusterset, DNS"));
+        let dns = DnsCapture::Nameservers(vec![[10, 96, 0, 10].into(), "fd00::a".parse().unwrap()]);
+        assert!(Settings { dns, ..none }.to_string().contains(", DNS to 10.96.0.10,fd00::a; inbound"));
     }
 
     #[test]

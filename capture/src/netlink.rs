@@ -6,13 +6,16 @@
 
 use std::net::Ipv6Addr;
 
-use anyhow::{Context, Result, anyhow};
 use isthmus_core::interception::{APPLICATION_SOURCE_V6, InterceptionMode, SIDECAR_ID};
 use rustix::{
     io::Errno,
     net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink, recv, sendto, socket_with},
 };
 
+use crate::error::Error;
+
+/// The IPv6 addresses in the network namespace of the calling thread. `/proc/net` is that of the main thread.
+pub(crate) const IPV6_ADDRESSES: &str = "/proc/thread-self/net/if_inet6";
 /// The routing table for responses to client addresses.
 const ROUTE_TABLE: u32 = 133;
 /// `RTM_NEWADDR`, `RTM_NEWROUTE`, `RTM_NEWRULE`.
@@ -32,19 +35,16 @@ const AF_INET6: u8 = 10;
 ///
 /// # Errors
 /// If the kernel rejects a request, with the remedy.
-pub fn prepare(mode: InterceptionMode) -> Result<()> {
-    let has_ipv6 = std::fs::read_to_string("/proc/net/if_inet6").is_ok_and(|addresses| has_global_ipv6(&addresses));
+pub(crate) fn prepare(mode: InterceptionMode) -> Result<(), Error> {
+    let add = |what, message: Vec<u8>| send_request(&message).map_err(|cause| Error::Netlink { what, cause });
+    let has_ipv6 = std::fs::read_to_string(IPV6_ADDRESSES).is_ok_and(|addresses| has_global_ipv6(&addresses));
     if has_ipv6 {
-        send_request(&add_address_message(APPLICATION_SOURCE_V6)).map_err(with_remedy).with_context(|| {
-            format!("cannot add the address {APPLICATION_SOURCE_V6} to lo, which the sidecar needs for IPv6")
-        })?;
+        add("the address ::6 to lo, which the sidecar needs for IPv6", add_address_message(APPLICATION_SOURCE_V6))?;
     }
     if mode == InterceptionMode::Tproxy {
         for family in [AF_INET].into_iter().chain(has_ipv6.then_some(AF_INET6)) {
             for message in [add_local_route_message(family), add_mark_rule_message(family)] {
-                send_request(&message)
-                    .map_err(with_remedy)
-                    .context("cannot add the route for responses to client addresses, which TPROXY needs")?;
+                add("the route for responses to client addresses, which TPROXY needs", message)?;
             }
         }
     }
@@ -58,12 +58,6 @@ fn has_global_ipv6(addresses: &str) -> bool {
         let fields: Vec<_> = line.split_whitespace().collect();
         fields.get(3) == Some(&"00") && fields.get(5).is_some_and(|name| *name != "lo")
     })
-}
-
-fn with_remedy(error: Errno) -> anyhow::Error {
-    let remedy =
-        if error == Errno::PERM { "; the container must run as root with the capability NET_ADMIN" } else { "" };
-    anyhow!("{error}{remedy}")
 }
 
 /// Returns the request that adds an address to `lo`: `ifaddrmsg`, `IFA_LOCAL`, `IFA_CACHEINFO`. Its valid lifetime is

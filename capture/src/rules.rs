@@ -11,7 +11,7 @@ use isthmus_core::{
     request::external_hosts::AUTOMATIC_CIDR,
 };
 
-use super::settings::{DnsCapture, Settings};
+use crate::settings::{DnsCapture, Settings};
 
 /// Inbound ports on which the sidecar itself listens.
 const SIDECAR_PORTS: [u16; 5] = [ports::ADMIN, ports::INBOUND, ports::METRICS, ports::HEALTH, ports::PROXY_METRICS];

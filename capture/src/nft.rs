@@ -2,15 +2,16 @@
 
 use std::fmt::Write;
 
-use super::{
+use crate::{
     rules::{Chain, Hook, Match, Rule, Target, Transport, chains, mark},
     settings::Settings,
 };
 
 /// The table of the rules. It contains nothing else.
-pub const TABLE: &str = "inet isthmus";
+const TABLE: &str = "inet isthmus";
 
 /// The input for `nft -f -`.
+#[must_use]
 pub fn render(settings: &Settings) -> String {
     // The table is declared before it is deleted, so that the same text works whether it exists or not.
     let mut text = format!("table {TABLE}\ndelete table {TABLE}\ntable {TABLE} {{\n");
@@ -21,6 +22,15 @@ pub fn render(settings: &Settings) -> String {
     }
     text.push_str("}\n");
     text
+}
+
+/// Returns true if the output of `nft list table` has as many rules as the settings, and the table is not switched off. nft
+/// prints rules in a notation of its own, so their texts cannot be compared.
+pub(crate) fn is_complete(settings: &Settings, listing: &str) -> bool {
+    let targets = ["return", "redirect to", "tproxy", "mark set"];
+    let found = listing.lines().filter(|line| targets.iter().any(|target| line.contains(target))).count();
+    let expected: usize = chains(settings).iter().map(|chain| chain.rules.len()).sum();
+    found == expected && !listing.contains("flags dormant")
 }
 
 fn render_chain(chain: &Chain) -> String {
@@ -78,7 +88,7 @@ mod tests {
     use isthmus_core::interception::{InterceptionMode, Selection};
 
     use super::*;
-    use crate::capture::settings::DnsCapture;
+    use crate::settings::DnsCapture;
 
     #[test]
     fn by_default_all_traffic_is_redirected_except_the_sidecars_own() {
