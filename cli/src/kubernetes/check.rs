@@ -24,6 +24,7 @@
 //! | [`injection`] | the injection webhook, and sidecars that are missing or outdated |
 //! | [`istio_objects`] | objects of root namespaces, unsupported kinds, and labels of nodes |
 //! | [`sidecar_startup`] | sidecars that do not start |
+//! | [`node_agent`] | pods that wait for the node agent, nodes without one, and its CNI plugin |
 //! | [`ports`] | ports that other pods occupy |
 //! | [`mesh_status`] | federation, remote clusters, proxies and configuration |
 
@@ -40,6 +41,7 @@ mod injection;
 mod istio_objects;
 mod mesh_status;
 mod network_policies;
+mod node_agent;
 mod platform;
 mod ports;
 mod prerequisites;
@@ -56,6 +58,7 @@ use crate::{
     target::MeshTarget,
 };
 use finding::{Finding, Severity};
+pub use node_agent::pods as node_agents;
 pub use scope::{has_ended, sidecar_image};
 
 /// Checks a cluster and prints the findings.
@@ -72,6 +75,12 @@ pub async fn run(target: &MeshTarget, output: OutputArgs) -> Result<()> {
     findings.extend(istio_objects::findings(
         &facts.istio_objects,
         facts.prerequisites.nodes.as_deref().unwrap_or_default(),
+    ));
+    // Pods keep their gate when the mesh is uninstalled, so this is checked without an installation too.
+    findings.extend(node_agent::findings(
+        facts.prerequisites.pods.as_deref().unwrap_or_default(),
+        &facts.node_agents,
+        facts.clocks.api_server.unwrap_or(facts.clocks.local),
     ));
     match &facts.installed {
         None if !facts.is_install_state_known => {}

@@ -7,11 +7,15 @@ mod resources;
 
 use std::collections::BTreeMap;
 
-use isthmus_inject::{Values, inject};
+use isthmus_inject::{
+    Values, inject,
+    names::{CAPTURE_CONTAINER, WAIT_CONTAINER},
+};
 use serde_json::{Value, json};
 
 use super::{
     finding::{Finding, Severity, join_some},
+    node_agent::pods::has_gate,
     scope::{ScopedNamespace, by_namespace, sidecar, sidecar_image},
     test_pod::{self, Outcome},
 };
@@ -63,20 +67,24 @@ fn namespace_findings(
     let Some(sidecar) = sidecar(pod) else { return vec![] };
     let refusal = if let Some(Outcome::Refused(reason)) = test { reason.as_str() } else { "" };
     let mut findings = vec![];
+    let mut violates_pod_security = false;
     if !matches!(test, Some(Outcome::Injected(_))) {
         findings.extend(pod_security_finding(namespace, pod, refusal));
+        violates_pod_security = !findings.is_empty();
         findings.extend(limits.violations(namespace.name, sidecar));
     }
     let waiting = namespace.meshed_pods.iter().filter(|pod| sidecar_image(pod).is_none()).count();
     let shortages = limits.shortages(namespace.name, sidecar, waiting);
-    let is_explained = findings.iter().any(|finding| finding.severity == Severity::Error)
+    let is_explained = violates_pod_security
+        || findings.iter().any(|finding| finding.severity == Severity::Error)
         || (refusal.contains("exceeded quota") && !shortages.is_empty());
     findings.extend(shortages);
     if !refusal.is_empty() && !is_explained {
         let message = format!("a test pod is admitted without a sidecar, but not with one: {refusal}");
-        findings.push(Finding::error(format!("{SUBJECT} in {}", namespace.name), message).remedy(
-            "exempt the sidecar and the container isthmus-capture from this rule, or change injection.resources",
-        ));
+        let container = if has_gate(pod) { WAIT_CONTAINER } else { CAPTURE_CONTAINER };
+        findings.push(Finding::error(format!("{SUBJECT} in {}", namespace.name), message).remedy(format!(
+            "exempt the sidecar and the container {container} from this rule, or change injection.resources"
+        )));
     }
     findings
 }
@@ -85,17 +93,28 @@ fn pod_security_finding(namespace: &ScopedNamespace<'_>, pod: &Value, refusal: &
     let name = namespace.name;
     let level = text_at(namespace.object, "/metadata/labels/pod-security.kubernetes.io~1enforce");
     let needs_privileges = |container: &Value| !list_at(container, "/securityContext/capabilities/add").is_empty();
+    // With capture by the node agent there is no such container, and a refusal has another cause.
+    let privileged = list_at(pod, "/spec/initContainers").iter().find(|container| needs_privileges(container))?;
     let standard = match level {
-        "baseline" | "restricted" if list_at(pod, "/spec/initContainers").iter().any(needs_privileges) => {
-            format!("its Pod Security Standard {level}")
-        }
+        "baseline" | "restricted" => format!("its Pod Security Standard {level}"),
         "" if refusal.contains("violates PodSecurity") => "the cluster's default Pod Security Standard".into(),
         _ => return None,
     };
+    let subject = format!("Pod Security in {name}");
     let message = format!("{standard} refuses pods with a sidecar, because traffic capture needs NET_ADMIN");
-    Some(Finding::error(format!("Pod Security in {name}"), message).remedy(format!(
-        "run `kubectl label --overwrite namespace {name} pod-security.kubernetes.io/enforce=privileged`"
-    )))
+    let is_transparent = list_at(privileged, "/args").iter().any(|argument| text_at(argument, "").ends_with("TPROXY"));
+    // The node agent does not capture in that mode, in which the sidecar needs the capability too.
+    let mode = if is_transparent { "use the interception mode REDIRECT in place of TPROXY, and " } else { "" };
+    let remedy = format!(
+        "{mode}set node.enabled=true and injection.capture=node, so that a node agent captures the pods; or run `kubectl \
+         label --overwrite namespace {name} pod-security.kubernetes.io/enforce=privileged`"
+    );
+    // The test pod has no annotation, but the namespace's own pods may all ask for the agent.
+    if !namespace.meshed_pods.is_empty() && namespace.meshed_pods.iter().copied().all(has_gate) {
+        let message = format!("{message}, unless they have the annotation isthmus.dev/capture: node");
+        return Some(Finding::warning(subject, message).remedy(remedy));
+    }
+    Some(Finding::error(subject, message).remedy(remedy))
 }
 
 /// Names the namespaces in which the test pod has shown nothing, with the first reason.
@@ -145,8 +164,43 @@ mod tests {
         for (level, outcome) in [("baseline", refused.clone()), ("restricted", None), ("", refused)] {
             let found = check(level, outcome);
             assert_eq!(summary(&found), [(Severity::Error, "Pod Security in b")], "{level}");
-            assert!(found[0].remedy.as_ref().unwrap().contains("namespace b pod-security"));
+            let remedy = found[0].remedy.as_ref().unwrap();
+            assert!(remedy.starts_with("set node.enabled=true and injection.capture=node"), "{remedy}");
+            assert!(remedy.contains("namespace b pod-security"));
         }
+    }
+
+    /// Checks one injected namespace with this Pod Security level, whose test pod is refused or was not tried.
+    fn check_namespace(injector: &scope::Injector, level: &str, refusal: Option<&str>, pods: &[Value]) -> Vec<Finding> {
+        let labels = json!({ "istio-injection": "enabled", "pod-security.kubernetes.io/enforce": level });
+        let tests = refusal.map(|reason| ("b".to_owned(), Outcome::Refused(reason.into()))).into_iter().collect();
+        let admission = Admission { tests, ..Admission::default() };
+        findings(&admission, &scope::namespaces(injector, &[namespace("b", labels)], pods), &injector.values)
+    }
+
+    #[test]
+    fn with_capture_by_the_node_agent_no_refusal_is_blamed_on_net_admin() {
+        let injector = injector(&["node.enabled=true", "injection.capture=node"]);
+        assert_eq!(check_namespace(&injector, "restricted", None, &[]), []);
+        let found = check_namespace(&injector, "", Some("violates PodSecurity: runAsUser=0"), &[]);
+        assert_eq!(summary(&found), [(Severity::Error, "Admission in b")]);
+        assert!(found[0].remedy.as_ref().unwrap().contains(WAIT_CONTAINER));
+    }
+
+    #[test]
+    fn the_node_agent_alone_is_no_remedy_in_the_mode_tproxy() {
+        let mut injector = injector(&["node.enabled=true", "injection.capture=node"]);
+        injector.values.proxy.traffic = serde_json::from_value(json!({ "interceptionMode": "TPROXY" })).unwrap();
+        let found = check_namespace(&injector, "baseline", None, &[]);
+        assert!(found[0].remedy.as_ref().unwrap().starts_with("use the interception mode REDIRECT"), "{found:?}");
+    }
+
+    #[test]
+    fn pod_security_is_only_a_warning_if_all_pods_ask_for_the_node_agent() {
+        let mut gated = pod("b", "x");
+        gated["spec"]["initContainers"] = json!([{ "name": WAIT_CONTAINER }]);
+        let found = check_namespace(&injector(&[]), "restricted", Some("violates PodSecurity"), &[gated]);
+        assert_eq!(summary(&found), [(Severity::Warning, "Pod Security in b")]);
     }
 
     #[test]

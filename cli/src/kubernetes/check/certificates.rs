@@ -27,6 +27,10 @@ pub struct Certificates {
     pub pods: Vec<PodCertificates>,
     /// The number of pods with a sidecar.
     pub sidecar_count: usize,
+    /// The number of node agents.
+    pub agent_count: usize,
+    /// The number of node agents among `pods`.
+    pub asked_agents: usize,
     /// Control's response to `/api/authority`: the status of a plugged-in certificate authority.
     pub ca_status: Option<Value>,
     /// Control's response to `/api/revocations`, which older releases do not have.
@@ -94,9 +98,13 @@ fn leaf_findings(certificates: &Certificates, now: i64) -> Vec<Finding> {
         let total = certificates.sidecar_count;
         let checked = total.min(MAX_SIDECARS);
         let expiry = format_duration(first_expiry);
+        let agents = match certificates.agent_count {
+            0 => String::new(),
+            all => format!(" with {} of {all} node agents", certificates.asked_agents),
+        };
         let message = format!(
-            "{valid} are renewed in time (the mesh's own pods, and {checked} of {total} sidecars); the first expires \
-             in {expiry}"
+            "{valid} are renewed in time (the mesh's own pods{agents}, and {checked} of {total} sidecars); the first \
+             expires in {expiry}"
         );
         findings.push(Finding::ok(SUBJECT, message));
     }

@@ -2,8 +2,9 @@
 
 mod clusterset;
 mod environment;
+mod node_agent;
 
-use std::{net::SocketAddr, time::Duration};
+use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 use anyhow::{Context, Result};
 use futures_util::future::join_all;
@@ -28,6 +29,7 @@ use super::{
     finding::Finding,
     istio_objects::IstioObjects,
     mesh_status::{self, MeshStatus},
+    node_agent::{pods::is_agent, report::Report},
     prerequisites::{self, Prerequisites},
     scope,
 };
@@ -64,6 +66,8 @@ pub struct Facts {
     pub clocks: Clocks,
     /// What was found among the objects written for Istio.
     pub istio_objects: IstioObjects,
+    /// The answers of some node agents, by node.
+    pub node_agents: BTreeMap<String, Report>,
     /// The mesh, if it is installed.
     pub installed: Option<InstalledMesh>,
 }
@@ -159,13 +163,15 @@ pub async fn facts(target: &MeshTarget) -> Result<Facts> {
         collector.list("coordination.k8s.io/v1", "Lease", Some("kube-node-lease"), "").await.unwrap_or_default();
     let mut prerequisites = collect_prerequisites(&mut collector).await;
     (prerequisites.version, prerequisites.is_installed) = (server.version, config_map.is_some());
+    // The agents are asked soon after the pods were listed, so that both show the same moment.
+    let node_agents = node_agent::collect(target, prerequisites.pods.as_deref().unwrap_or_default()).await;
     let istio_objects = collect_istio_objects(&mut collector, config_map.as_ref()).await;
     let environment = environment::collect(&mut collector, &prerequisites, config_map.as_ref()).await?;
     let installed = match config_map {
         None => None,
         Some(config_map) => Some(InstalledMesh {
             namespaces: environment.namespaces.clone(),
-            ..collect_installed(target, &cluster, &mut collector, config_map, &prerequisites).await
+            ..collect_installed(target, &cluster, &mut collector, config_map, &prerequisites, &node_agents).await
         }),
     };
     Ok(Facts {
@@ -175,6 +181,7 @@ pub async fn facts(target: &MeshTarget) -> Result<Facts> {
         environment,
         clocks: Clocks { api_server, local, node_leases },
         istio_objects,
+        node_agents,
         installed,
     })
 }
@@ -262,6 +269,7 @@ async fn collect_installed(
     collector: &mut Collector<'_>,
     config_map: Value,
     prerequisites: &Prerequisites,
+    node_agents: &BTreeMap<String, Report>,
 ) -> InstalledMesh {
     let system = collector.ok_or_record("Workloads", cluster.system_objects().await).unwrap_or_default();
     let is_injection = |webhook: &&Value| text_at(webhook, "/metadata/name") == "isthmus-injection";
@@ -273,7 +281,7 @@ async fn collect_installed(
     let pods = prerequisites.pods.clone().unwrap_or_default();
     let status = mesh_status_when_connected(target, collector, &system).await;
     InstalledMesh {
-        certificates: collect_certificates(target, collector, &system, &pods).await,
+        certificates: collect_certificates(target, collector, &system, &pods, node_agents).await,
         roots: maps
             .into_iter()
             .filter(|map| text_at(map, "/metadata/name") == roots_configmap::CONFIGMAP_NAME)
@@ -305,18 +313,25 @@ async fn collect_exposure(
     Exposure { load_balancers, events, attempts: join_all(addresses.map(exposure::attempt)).await }
 }
 
-/// Collects the certificates of the mesh's own pods, and of some pods with a sidecar.
+/// Collects the certificates of the mesh's own pods, and of some pods with a sidecar. Of the node agents, only those that
+/// were asked count.
 async fn collect_certificates(
     target: &MeshTarget,
     collector: &mut Collector<'_>,
     system: &SystemObjects,
     pods: &[Value],
+    node_agents: &BTreeMap<String, Report>,
 ) -> Certificates {
     let is_running = |pod: &&Value| text_at(pod, "/status/phase") == "Running";
     let has_sidecar = |pod: &&Value| scope::sidecar_image(pod).is_some();
     let injected: Vec<_> = pods.iter().filter(is_running).filter(has_sidecar).collect();
-    let mut certificates = vec![];
-    for pod in system.pods.iter().filter(is_running).chain(injected.iter().copied().take(MAX_SIDECARS)) {
+    let of_agent = |report: &Report| PodCertificates {
+        pod: format!("{SYSTEM_NAMESPACE}/{}", report.agent),
+        rows: report.certificates.clone(),
+    };
+    let mut certificates: Vec<_> = node_agents.values().map(of_agent).collect();
+    let own = system.pods.iter().filter(is_running).filter(|pod| !is_agent(pod));
+    for pod in own.chain(injected.iter().copied().take(MAX_SIDECARS)) {
         let name = format!("{}/{}", text_at(pod, "/metadata/namespace"), text_at(pod, "/metadata/name"));
         let rows = match target.pod_admin_address(pod).await {
             Ok(address) => admin::get_json(address, "/certificates").await.ok(),
@@ -342,7 +357,14 @@ async fn collect_certificates(
     {
         revocations = admin::get_json(address, "/api/revocations").await.unwrap_or_default();
     }
-    Certificates { pods: certificates, sidecar_count: injected.len(), ca_status, revocations }
+    Certificates {
+        pods: certificates,
+        sidecar_count: injected.len(),
+        agent_count: system.pods.iter().filter(|pod| is_agent(pod)).count(),
+        asked_agents: node_agents.len(),
+        ca_status,
+        revocations,
+    }
 }
 
 /// Queries the mesh, and again while a remote cluster is not connected yet.

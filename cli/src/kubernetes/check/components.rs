@@ -1,8 +1,19 @@
 //! Pure: checks the mesh's own workloads and their release.
 
-use super::{collect::InstalledMesh, finding::Finding};
+use std::collections::BTreeMap;
+
+use isthmus_core::name::SYSTEM_NAMESPACE;
+use isthmus_inject::inject;
+use serde_json::json;
+
+use super::{
+    collect::InstalledMesh,
+    finding::{Finding, Severity, join_some},
+    node_agent::pods::{DAEMON_SET, has_gate},
+    test_pod,
+};
 use crate::kubernetes::{
-    install::release::VERSION,
+    install::{release::VERSION, render::injection_values},
     json::{list_at, text_at},
     rollout::{self, SystemObjects, kind_and_name},
 };
@@ -17,8 +28,34 @@ pub fn findings(installed: &InstalledMesh) -> Vec<Finding> {
     let optional = workloads.filter(|name| OPTIONAL_WORKLOADS.contains(name));
     let names = WORKLOADS.into_iter().chain(optional);
     let mut all: Vec<_> = names.map(|name| workload_finding(name, &installed.system)).collect();
+    all.extend(node_agent_finding(installed));
     all.extend(version_findings(installed));
     all
+}
+
+/// Checks the DaemonSet of the node agents, if it exists or if new pods would wait for it.
+fn node_agent_finding(installed: &InstalledMesh) -> Option<Finding> {
+    if !installed.system.workloads.iter().any(|workload| text_at(workload, "/metadata/name") == DAEMON_SET) {
+        let values = injection_values(&installed.config_map).ok()?;
+        let injected = inject(&test_pod::manifest("", &json!({}), &[]), &values).ok()?;
+        return has_gate(&injected.pod).then(|| {
+            Finding::error(DAEMON_SET, "it does not exist, but injection.capture=node makes new pods wait for it")
+                .remedy("run `isthmus upgrade` or `helm upgrade` with node.enabled=true")
+        });
+    }
+    let system = installed.namespaces.iter().find(|it| text_at(it, "/metadata/name") == SYSTEM_NAMESPACE);
+    let level = system.map_or("", |it| text_at(it, "/metadata/labels/pod-security.kubernetes.io~1enforce"));
+    let finding = workload_finding(DAEMON_SET, &installed.system);
+    if !["baseline", "restricted"].contains(&level) {
+        return Some(finding);
+    }
+    let refusal = format!("the Pod Security Standard {level} of {SYSTEM_NAMESPACE} refuses new agents");
+    let message = format!("{}; {refusal}", finding.message);
+    // Agents that run are not evicted, and the cluster may exempt the namespace, so a complete DaemonSet is no error.
+    let severity = finding.severity.max(Severity::Warning);
+    Some(Finding { severity, message, ..finding }.remedy(format!(
+        "run `kubectl label --overwrite namespace {SYSTEM_NAMESPACE} pod-security.kubernetes.io/enforce=privileged`"
+    )))
 }
 
 fn workload_finding(name: &str, system: &SystemObjects) -> Finding {
@@ -41,16 +78,22 @@ fn version_findings(installed: &InstalledMesh) -> Vec<Finding> {
     const SUBJECT: &str = "Release";
     let installed_version = text_at(&installed.config_map, "/metadata/labels/app.kubernetes.io~1version");
     let sidecar_image = text_at(&installed.config_map, "/data/image");
-    let mut findings = vec![];
+    // There is an agent on every node, so one finding stands for all pods of an image.
+    let mut others = BTreeMap::<&str, Vec<&str>>::new();
     for pod in &installed.system.pods {
         let image = list_at(pod, "/spec/containers").first().map_or("", |container| text_at(container, "/image"));
         if image != sidecar_image {
-            let name = text_at(pod, "/metadata/name");
-            findings.push(
-                Finding::warning(SUBJECT, format!("{name} runs {image}, but new sidecars get {sidecar_image}"))
-                    .remedy("run `isthmus upgrade` or `helm upgrade` with one image for all of them"),
-            );
+            others.entry(image).or_default().push(text_at(pod, "/metadata/name"));
         }
+    }
+    let mut findings = vec![];
+    for (image, pods) in others {
+        let verb = if pods.len() == 1 { "runs" } else { "run" };
+        let message = format!("{} {verb} {image}, but new sidecars get {sidecar_image}", join_some(&pods));
+        findings.push(
+            Finding::warning(SUBJECT, message)
+                .remedy("run `isthmus upgrade` or `helm upgrade` with one image for all of them"),
+        );
     }
     if installed_version != VERSION {
         let message = format!("{installed_version} is installed, but this command is of {VERSION}");
@@ -64,10 +107,8 @@ fn version_findings(installed: &InstalledMesh) -> Vec<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
-    use crate::kubernetes::check::finding::Severity;
+    use crate::kubernetes::install::{release::Release, render};
 
     #[test]
     fn missing_or_unready_workload_is_an_error() {
@@ -89,6 +130,47 @@ mod tests {
         installed.system.workloads.push(json!({ "kind": "Deployment", "metadata": metadata }));
         let remedies: Vec<_> = findings(&installed).into_iter().filter_map(|finding| finding.remedy).collect();
         assert!(remedies.iter().any(|remedy| remedy.contains("-n istio-system describe pods")), "{remedies:?}");
+    }
+
+    #[test]
+    fn the_node_agent_is_missed_only_if_pods_would_wait_for_it() {
+        let finding = |settings: &[&str]| {
+            let settings: Vec<_> = settings.iter().map(|text| text.parse().unwrap()).collect();
+            let objects = render::manifests(&Release::new("east", "mesh.local", None, &settings), true).unwrap();
+            let config_map = objects.into_iter().find(|it| it.matches("ConfigMap", "isthmus")).unwrap().document;
+            node_agent_finding(&InstalledMesh { config_map, ..InstalledMesh::default() })
+        };
+        assert_eq!(finding(&[]), None);
+        assert_eq!(finding(&["node.enabled=true", "injection.capture=node"]).unwrap().severity, Severity::Error);
+    }
+
+    #[test]
+    fn the_node_agent_needs_a_privileged_namespace() {
+        let finding = |level: &str, ready: u64| {
+            let status = json!({
+                "desiredNumberScheduled": 2, "currentNumberScheduled": ready, "updatedNumberScheduled": ready,
+                "numberReady": ready, "numberAvailable": ready,
+            });
+            let labels = json!({ "pod-security.kubernetes.io/enforce": level });
+            let mut installed = InstalledMesh::default();
+            installed.namespaces.push(json!({ "metadata": { "name": SYSTEM_NAMESPACE, "labels": labels } }));
+            let daemon_set = json!({ "kind": "DaemonSet", "metadata": { "name": DAEMON_SET }, "status": status });
+            installed.system.workloads.push(daemon_set);
+            node_agent_finding(&installed).unwrap()
+        };
+        assert_eq!(finding("privileged", 2).severity, Severity::Ok);
+        assert_eq!(finding("restricted", 2).severity, Severity::Warning);
+        let refused = finding("restricted", 0);
+        assert!(refused.severity == Severity::Error && refused.remedy.unwrap().contains("enforce=privileged"));
+    }
+
+    #[test]
+    fn pods_of_the_same_other_image_are_one_finding() {
+        let pod = json!({ "metadata": { "name": "p" }, "spec": { "containers": [{ "image": "i:0" }] } });
+        let mut installed = InstalledMesh::default();
+        installed.system.pods.resize(5000, pod);
+        let found = version_findings(&installed);
+        assert!(found.len() == 2 && found[0].message.contains("and 4990 more run i:0"), "{found:?}");
     }
 
     #[test]

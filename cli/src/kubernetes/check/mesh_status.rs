@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use isthmus_core::name::SYSTEM_NAMESPACE;
 use serde_json::Value;
 
-use super::finding::Finding;
+use super::finding::{Finding, join_some};
 use crate::{
     kubernetes::json::{list_at, text_at},
     output::table::{field, format_micros, format_value},
@@ -150,24 +150,56 @@ fn proxy_findings(rows: &Value, pods: &BTreeSet<String>) -> Vec<Finding> {
         let name = text_at(row, "/name");
         is_true(row, "connected") || pods.contains(name) || pods.contains(&format!("{name}.{SYSTEM_NAMESPACE}"))
     };
-    let rows: Vec<_> = list_at(rows, "").iter().filter(exists).collect();
-    let problems: Vec<_> = rows.iter().filter_map(|row| proxy_finding(row)).collect();
-    if problems.is_empty() {
-        let message = format!("all {} are connected and have the latest configuration", rows.len());
-        return vec![Finding::ok("Proxies", message)];
+    let is_agent = |row: &&Value| text_at(row, "/role") == "nodeAgent";
+    let (agents, proxies): (Vec<_>, Vec<_>) = list_at(rows, "").iter().filter(exists).partition(is_agent);
+    let mut findings: Vec<_> = proxies.iter().filter_map(|row| proxy_finding(row)).collect();
+    if findings.is_empty() {
+        let message = format!("all {} are connected and have the latest configuration", proxies.len());
+        findings.push(Finding::ok("Proxies", message));
     }
-    problems
+    findings.extend(node_agent_findings(&agents));
+    findings
+}
+
+/// Returns one finding for each kind of problem, because there is an agent on every node. An agent that is behind is not
+/// reported: its list changes with every pod, and a pod that waits for it is a finding of its own.
+fn node_agent_findings(agents: &[&Value]) -> Vec<Finding> {
+    const SUBJECT: &str = "Node agents";
+    let mut findings = vec![];
+    let rejecting: Vec<_> = agents.iter().filter_map(|row| Some((text_at(row, "/name"), refusals(row)?))).collect();
+    if let Some((_, first)) = rejecting.first() {
+        let names: Vec<_> = rejecting.iter().map(|(name, _)| *name).collect();
+        let message = format!("pods from control are rejected by {}: {}", join_some(&names), format_value(first));
+        findings.push(
+            Finding::error(SUBJECT, message).remedy("upgrade the agents, in case that they are of another release"),
+        );
+    }
+    let disconnected = agents.iter().filter(|row| !is_true(row, "connected"));
+    let disconnected: Vec<_> = disconnected.map(|row| text_at(row, "/name")).collect();
+    if !disconnected.is_empty() {
+        let message =
+            format!("not connected to control, so new pods on their nodes wait: {}", join_some(&disconnected));
+        findings.push(
+            Finding::warning(SUBJECT, message)
+                .remedy("see their logs; they must reach port 15012 of Service isthmus-control"),
+        );
+    }
+    findings
+}
+
+/// Returns the resources that a client of control has rejected, if there are any.
+fn refusals(row: &Value) -> Option<&Value> {
+    row.get("refusals").filter(|refusals| refusals.as_object().is_some_and(|all| !all.is_empty()))
 }
 
 fn proxy_finding(row: &Value) -> Option<Finding> {
     let subject = format!("Proxy {}", text_at(row, "/name"));
-    let rejected = row.get("refusals").filter(|refusals| refusals.as_object().is_some_and(|all| !all.is_empty()));
     if let Some(reason) = row.get("registration_refused").and_then(Value::as_str) {
         return Some(
             Finding::error(subject, format!("control rejects its registration: {reason}")).remedy("restart its pod"),
         );
     }
-    if let Some(rejected) = rejected {
+    if let Some(rejected) = refusals(row) {
         let message = format!("it rejects configuration from control: {}", format_value(rejected));
         return Some(
             Finding::error(subject, message).remedy("restart its pod, in case that the sidecar is of another release"),
@@ -308,6 +340,16 @@ mod tests {
             (found[0].subject.as_str(), found[0].message.as_str()),
             ("Release of west", "0.1.0, but 0.2.0 in this cluster")
         );
+    }
+
+    #[test]
+    fn node_agents_are_no_proxies_and_share_their_findings() {
+        let agent = |connected: bool, refusals: Value| json!({ "name": "a", "role": "nodeAgent", "connected": connected, "refusals": refusals });
+        let mut rows = vec![agent(false, json!({})); 100];
+        rows.push(agent(true, json!({ "node-pod/n/u": "unknown field" })));
+        let found = proxy_findings(&rows.into(), &BTreeSet::from([format!("a.{SYSTEM_NAMESPACE}")]));
+        assert_eq!(severities(&found), [Severity::Ok, Severity::Error, Severity::Warning]);
+        assert!(found[0].message.starts_with("all 0 ") && found[2].message.ends_with("and 90 more"), "{found:?}");
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! Pure: finds the NetworkPolicies that block the mesh's connections, and writes a policy that admits them.
 //!
 //! A NetworkPolicy sees the port on the wire. Sidecars call each other at port 15006, so a rule that names the ports of
-//! an application stops matching once both ends have a sidecar. Sidecars also connect to control and to the gateways.
+//! an application stops matching once both ends have a sidecar. Sidecars also connect to control and to the gateways,
+//! and node agents to control.
 //!
 //! | module | content |
 //! | --- | --- |
@@ -39,7 +40,8 @@ pub fn findings(network: Network<'_>, namespaces: &[ScopedNamespace<'_>]) -> Vec
     let mut findings = vec![];
     let mut count = 0;
     for (namespace, policies) in by_namespace(network.policies) {
-        let components = [&workloads.control, &workloads.gateway].into_iter().filter(|_| namespace == SYSTEM_NAMESPACE);
+        let components = [&workloads.control, &workloads.gateway].into_iter().chain(&workloads.node_agent);
+        let components = components.filter(|_| namespace == SYSTEM_NAMESPACE);
         let subjects: Vec<_> = workloads.of_namespace(namespace).iter().chain(components).collect();
         if subjects.is_empty() {
             continue;
@@ -99,7 +101,14 @@ fn ingress_gaps<'a>(
             if !subject.is_on_host_network && workloads.all().any(|caller| !admits(caller, port)) {
                 missing.push(Gap::FromSidecars(port));
             }
+            // The rule for sidecars admits every caller, so the agents need their own only without it.
+            let is_isolated_control = subject.role == Role::Control && !subject.is_on_host_network;
+            if is_isolated_control && missing.is_empty() && workloads.node_agent.iter().any(|it| !admits(it, port)) {
+                missing.push(Gap::FromNodeAgents);
+            }
         }
+        // Only the kubelet and Prometheus call it.
+        Role::NodeAgent => {}
         // Its clients connect to the ports of its Gateways.
         Role::EdgeProxy => {}
         Role::Sidecar => {
@@ -130,12 +139,17 @@ fn egress_gaps<'a>(
     let is_blocked = |rule: &&Rule<'a>| {
         rule.any_peer(workloads, |target| is_target(rule, target) && !reaches(target, ports::INBOUND))
     };
+    let is_agent = subject.role == Role::NodeAgent;
     let mut missing = vec![];
     if !rules.iter().any(Rule::may_admit_dns) {
-        missing.push(Gap::ToDns);
+        missing.push(if is_agent { Gap::NodeAgentsToDns } else { Gap::ToDns });
     }
     if !reaches(&workloads.control, ports::CONTROL) {
-        missing.push(Gap::ToControl);
+        missing.push(if is_agent { Gap::NodeAgentsToControl } else { Gap::ToControl });
+    }
+    if is_agent {
+        // An agent calls nothing else.
+        return (vec![], missing);
     }
     // A pod that may call no service of this cluster needs no way to other clusters.
     if !reaches(&workloads.gateway, ports::GATEWAY_LOCAL)

@@ -3,7 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_inject::{names::CAPTURE_CONTAINER, status::proxy_container};
+use isthmus_inject::{
+    names::{CAPTURE_CONTAINER, WAIT_CONTAINER},
+    status::proxy_container,
+};
 use serde_json::Value;
 
 use super::finding::Finding;
@@ -49,7 +52,7 @@ fn namespace_finding(namespace: &str, pods: &[(&str, &str, String)]) -> Option<F
 /// Returns the container of the sidecar that does not start, and the reason.
 fn failing_container(pod: &Value) -> Option<(&'static str, String)> {
     let statuses = list_at(pod, "/status/initContainerStatuses");
-    [CAPTURE_CONTAINER, proxy_container(pod)].into_iter().find_map(|name| {
+    [CAPTURE_CONTAINER, WAIT_CONTAINER, proxy_container(pod)].into_iter().find_map(|name| {
         let status = statuses.iter().find(|status| text_at(status, "/name") == name)?;
         Some((name, failure_reason(status)?))
     })
@@ -98,8 +101,10 @@ mod tests {
         assert_eq!(found[0].message, message);
         assert!(found[0].remedy.as_deref().unwrap().contains("nf_tables"));
         let image = json!({ "state": { "waiting": { "reason": "ImagePullBackOff", "message": "not found" } } });
-        let found = findings(&[pod("a", PROXY_CONTAINER, image)]);
-        assert!(found[0].message.ends_with("ImagePullBackOff: not found"), "{found:?}");
+        for container in [PROXY_CONTAINER, WAIT_CONTAINER] {
+            let found = findings(&[pod("a", container, image.clone())]);
+            assert!(found[0].message.ends_with("ImagePullBackOff: not found"), "{found:?}");
+        }
     }
 
     #[test]

@@ -10,7 +10,10 @@ use super::{
     rule::{DNS_PORT, Direction, Rule},
     workload::{Workload, component_labels},
 };
-use crate::kubernetes::{check::finding::Finding, json::text_at};
+use crate::kubernetes::{
+    check::{finding::Finding, node_agent::pods::COMPONENT},
+    json::text_at,
+};
 
 /// Connections that are needed and not admitted.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -25,6 +28,10 @@ pub enum Gap<'a> {
     ToDns,
     ToControl,
     ToGateways,
+    /// The node agents call control.
+    FromNodeAgents,
+    NodeAgentsToDns,
+    NodeAgentsToControl,
 }
 
 /// The gaps of the policies of one namespace, by the name of the policy.
@@ -79,8 +86,9 @@ impl Gap<'_> {
     fn direction(&self) -> Direction {
         match self {
             Self::Rule(rule) => rule.direction,
-            Self::FromGateways | Self::FromSidecars(_) => Direction::Ingress,
+            Self::FromGateways | Self::FromSidecars(_) | Self::FromNodeAgents => Direction::Ingress,
             Self::ToDns | Self::ToControl | Self::ToGateways => Direction::Egress,
+            Self::NodeAgentsToDns | Self::NodeAgentsToControl => Direction::Egress,
         }
     }
 
@@ -94,6 +102,10 @@ impl Gap<'_> {
             Self::ToDns => "DNS, which sidecars need to find control".into(),
             Self::ToControl => format!("port {} of control, without which sidecars do not start", ports::CONTROL),
             Self::ToGateways => format!("calls to other clusters (port {} of the gateways)", ports::GATEWAY_LOCAL),
+            Self::NodeAgentsToDns => "DNS, which node agents need to find control".into(),
+            Self::FromNodeAgents | Self::NodeAgentsToControl => {
+                format!("connections of node agents to port {} of control, without which new pods wait", ports::CONTROL)
+            }
         }
     }
 
@@ -114,9 +126,12 @@ impl Gap<'_> {
             Self::Rule(blocked) => rule(blocked.peers, ports::INBOUND),
             Self::FromGateways => rule(&component("gateway"), ports::INBOUND),
             Self::FromSidecars(port) => rule(&[], port),
-            Self::ToDns => json!({ "ports": (["UDP", "TCP"].map(|it| json!({ "port": DNS_PORT, "protocol": it }))) }),
-            Self::ToControl if control.is_on_host_network => rule(&[], ports::CONTROL),
-            Self::ToControl => rule(&component("control"), ports::CONTROL),
+            Self::FromNodeAgents => rule(&component(COMPONENT), ports::CONTROL),
+            Self::ToDns | Self::NodeAgentsToDns => {
+                json!({ "ports": (["UDP", "TCP"].map(|it| json!({ "port": DNS_PORT, "protocol": it }))) })
+            }
+            Self::ToControl | Self::NodeAgentsToControl if control.is_on_host_network => rule(&[], ports::CONTROL),
+            Self::ToControl | Self::NodeAgentsToControl => rule(&component("control"), ports::CONTROL),
             Self::ToGateways => rule(&component("gateway"), ports::GATEWAY_LOCAL),
         }
     }

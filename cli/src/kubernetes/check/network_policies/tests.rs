@@ -27,7 +27,8 @@ impl Cluster {
 
     fn warnings(&self, policies: &[Value]) -> Vec<Finding> {
         let injected = json!({ "istio-injection": "enabled" });
-        let all = [namespace("shop", injected.clone()), namespace("bank", injected), namespace("tools", json!({}))];
+        let mut all = vec![namespace("shop", injected.clone()), namespace("bank", injected)];
+        all.extend(["tools", SYSTEM_NAMESPACE].map(|name| namespace(name, json!({}))));
         let spec = json!({ "selector": { "app": "server" }, "ports": [{ "port": 80, "targetPort": 8080 }] });
         let services = [json!({ "metadata": { "namespace": "shop", "name": "server" }, "spec": spec })];
         let network = Network { policies, services: &services, exports: &self.exports };
@@ -150,4 +151,27 @@ fn the_components_have_to_admit_sidecars_as_the_policies_of_the_chart_do() {
     assert!(denied.contains("15012") && denied.contains("15444"), "{denied}");
     policies.extend(manifests::network_policies().unwrap().into_iter().map(|object| object.document));
     assert_eq!(Cluster::new().check(&policies), "");
+}
+
+#[test]
+fn node_agents_have_to_reach_control_if_there_are_any() {
+    let in_system = |direction: Direction, rules: Value| {
+        let mut policy = policy(json!({}), direction, rules);
+        policy["metadata"]["namespace"] = SYSTEM_NAMESPACE.into();
+        [policy]
+    };
+    let no_egress = in_system(Direction::Egress, json!([]));
+    let only_sidecars =
+        in_system(Direction::Ingress, json!([{ "from": [in_namespace("shop"), in_namespace("bank")] }]));
+    let mut cluster = Cluster::new();
+    assert_eq!(cluster.check(&no_egress), "");
+    assert_eq!(cluster.check(&only_sidecars), "");
+    let mut agent = pod(SYSTEM_NAMESPACE, "isthmus-node-a");
+    agent["metadata"]["labels"] = workload::component_labels("node");
+    cluster.pods.push(agent);
+    let egress = cluster.check(&no_egress);
+    assert!(egress.contains("DNS, which node agents") && egress.contains("node agents to port 15012"), "{egress}");
+    assert!(cluster.check(&only_sidecars).contains("node agents to port 15012"));
+    let of_chart: Vec<_> = manifests::network_policies().unwrap().into_iter().map(|object| object.document).collect();
+    assert_eq!(cluster.check(&of_chart), "");
 }

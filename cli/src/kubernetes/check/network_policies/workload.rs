@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use crate::kubernetes::{
     check::{
+        node_agent::pods::COMPONENT,
         scope::{ScopedNamespace, by_namespace, is_edge_proxy},
         selector::{example_labels, labels_of, matches},
     },
@@ -38,6 +39,7 @@ pub enum Role {
     Control,
     /// The gateway between clusters.
     Gateway,
+    NodeAgent,
 }
 
 /// Pods with the same labels.
@@ -63,6 +65,8 @@ pub struct Workloads<'a> {
     pub proxies: BTreeMap<&'a str, Vec<Workload<'a>>>,
     pub control: Workload<'a>,
     pub gateway: Workload<'a>,
+    /// The node agents, if there are any.
+    pub node_agent: Option<Workload<'a>>,
 }
 
 impl<'a> Workload<'a> {
@@ -93,15 +97,17 @@ impl<'a> Workload<'a> {
 
     /// Returns control or the gateways, as they run or as the chart would install them.
     fn component(role: Role, name: &str, namespaces: &[ScopedNamespace<'a>]) -> Self {
-        let labels = component_labels(name);
-        let selector = json!({ "matchLabels": labels });
-        let system = namespaces.iter().find(|namespace| namespace.name == SYSTEM_NAMESPACE);
-        let running = system.and_then(|system| {
-            let pod = system.pods.iter().find(|pod| matches(&selector, labels_of(pod)))?;
-            Some(Self::of_pod(role, system, pod))
-        });
         let namespace_labels = json!({ "kubernetes.io/metadata.name": SYSTEM_NAMESPACE });
-        running.unwrap_or_else(|| Self::planned(role, SYSTEM_NAMESPACE, namespace_labels, labels))
+        Self::running_component(role, name, namespaces)
+            .unwrap_or_else(|| Self::planned(role, SYSTEM_NAMESPACE, namespace_labels, component_labels(name)))
+    }
+
+    /// Returns a component of the mesh, if it has a pod.
+    fn running_component(role: Role, name: &str, namespaces: &[ScopedNamespace<'a>]) -> Option<Self> {
+        let selector = json!({ "matchLabels": component_labels(name) });
+        let system = namespaces.iter().find(|namespace| namespace.name == SYSTEM_NAMESPACE)?;
+        let pod = system.pods.iter().find(|pod| matches(&selector, labels_of(pod)))?;
+        Some(Self::of_pod(role, system, pod))
     }
 
     /// Takes note of a Service of its namespace, if the Service selects it.
@@ -136,7 +142,9 @@ impl<'a> Workloads<'a> {
             }
         }
         let control = Workload::component(Role::Control, "control", namespaces);
-        Self { proxies, control, gateway: Workload::component(Role::Gateway, "gateway", namespaces) }
+        let gateway = Workload::component(Role::Gateway, "gateway", namespaces);
+        let node_agent = Workload::running_component(Role::NodeAgent, COMPONENT, namespaces);
+        Self { proxies, control, gateway, node_agent }
     }
 
     /// Returns the workloads with a proxy in one namespace.
