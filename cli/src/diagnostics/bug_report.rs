@@ -15,9 +15,10 @@ use futures_util::{StreamExt, stream};
 use serde_json::json;
 
 use self::archive::{Archive, Content};
-use super::components::{CONCURRENCY, Component, Inventory, PROXY};
+use super::components::{CONCURRENCY, Component, Inventory, NODE, PROXY};
 use crate::{
     args::BugReportArgs,
+    kubernetes::check::node_agents::MAX_AGENTS,
     output::{stderr, stdout},
     target::MeshTarget,
 };
@@ -29,7 +30,8 @@ pub async fn run(target: &MeshTarget, args: &BugReportArgs) -> Result<()> {
     let path = args.file.clone().unwrap_or_else(|| format!("{name}.tar.gz").into());
     stderr::write_line("looking for the components of the mesh");
     let Inventory { mut components, clusters, mut failures } = Inventory::find(target, &args.selector).await?;
-    let skipped = limit_sidecars(&mut components, args.max_sidecars);
+    let skipped = limit_role(&mut components, PROXY, args.max_sidecars);
+    let skipped_agents = limit_role(&mut components, NODE, MAX_AGENTS);
     let mut archive = Archive::create(&path, name)?;
     for (cluster, resources) in &clusters {
         stderr::write_line(format!("reading the resources of {cluster}"));
@@ -45,12 +47,13 @@ pub async fn run(target: &MeshTarget, args: &BugReportArgs) -> Result<()> {
     }
     let summary = json!({
         "file": path.display().to_string(), "created": now.to_rfc3339(), "version": env!("CARGO_PKG_VERSION"),
-        "components": components.len(), "skipped_sidecars": skipped, "failures": failures,
+        "components": components.len(), "skipped_sidecars": skipped, "skipped_node_agents": skipped_agents,
+        "failures": failures,
     });
     archive.add(&[], vec![("summary.json".into(), Ok(Content::Json(summary.clone())))])?;
     archive.finish()?;
     if args.output.is_table() {
-        print_gaps(failures.len(), skipped);
+        print_gaps(failures.len(), skipped, skipped_agents);
         stdout::write_line(format!("wrote {}; it has names and addresses, but no keys or tokens", path.display()));
     } else {
         stdout::write_line(serde_json::to_string_pretty(&summary)?);
@@ -58,20 +61,44 @@ pub async fn run(target: &MeshTarget, args: &BugReportArgs) -> Result<()> {
     Ok(())
 }
 
-/// Keeps the first sidecars of each cluster, and returns the number of the others.
-fn limit_sidecars(components: &mut Vec<Component>, limit: usize) -> usize {
-    let (all, mut seen) = (components.len(), BTreeMap::<String, usize>::new());
+/// Keeps the first processes of a role in each cluster, and returns the number of the others.
+fn limit_role(components: &mut Vec<Component>, role: &str, limit: usize) -> usize {
+    let all = components.len();
+    let mut seen = BTreeMap::<String, usize>::new();
     components.retain(|one| {
-        one.role != PROXY || *seen.entry(one.cluster.clone()).and_modify(|count| *count += 1).or_insert(1) <= limit
+        one.role != role || *seen.entry(one.cluster.clone()).and_modify(|count| *count += 1).or_insert(1) <= limit
     });
     all - components.len()
 }
 
-fn print_gaps(failures: usize, skipped: usize) {
+fn print_gaps(failures: usize, skipped: usize, skipped_agents: usize) {
     if failures > 0 {
         stdout::write_line(format!("parts that could not be read: {failures}; summary.json in the archive says why"));
     }
     if skipped > 0 {
         stdout::write_line(format!("sidecars left out: {skipped}; name their workloads, or raise --max-sidecars"));
+    }
+    if skipped_agents > 0 {
+        stdout::write_line(format!(
+            "node agents left out: {skipped_agents}; choose the agent of a node with node=NAME"
+        ));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::diagnostics::components::Place;
+
+    #[test]
+    fn a_limit_holds_for_one_role_in_each_cluster() {
+        let component = |(cluster, role): (&str, &str)| {
+            let place = Place::Host { admin: "127.0.0.1:0".parse().unwrap(), files: None };
+            Component { cluster: cluster.into(), name: String::new(), role: role.into(), place }
+        };
+        let all = [("a", NODE), ("a", NODE), ("a", PROXY), ("a", PROXY), ("b", NODE)];
+        let mut components = Vec::from(all.map(component));
+        assert_eq!(limit_role(&mut components, NODE, 1), 1);
+        assert_eq!(components.iter().map(|one| one.role.as_str()).collect::<Vec<_>>(), [NODE, PROXY, PROXY, NODE]);
     }
 }

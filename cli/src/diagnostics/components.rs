@@ -20,7 +20,10 @@ use serde_json::Value;
 use crate::{
     args::ComponentSelector,
     kubernetes::{
-        check::has_ended,
+        check::{
+            has_ended,
+            node_agents::{self, Urgencies, is_agent, node_of},
+        },
         install::istio_namespace,
         json::{list_at, text_at},
     },
@@ -29,6 +32,8 @@ use crate::{
 
 /// The role of a sidecar.
 pub const PROXY: &str = "proxy";
+/// The role of a node agent.
+pub const NODE: &str = node_agents::COMPONENT;
 /// Processes that are asked at the same time.
 pub const CONCURRENCY: usize = 8;
 /// Limit for one request.
@@ -88,10 +93,16 @@ impl Component {
         let is_named =
             |name: &str| name.strip_prefix(wanted).is_some_and(|rest| rest.is_empty() || rest.starts_with('-'));
         let (namespace, pod) = self.name.split_once('/').unwrap_or(("", &self.name));
+        if let Some(node) = wanted.strip_prefix("node=") {
+            let is_on_node = matches!(&self.place, Place::Pod { pod, .. } if node_of(pod) == node);
+            return cluster == self.cluster && self.role == NODE && is_on_node;
+        }
         cluster == self.cluster
             && match wanted {
                 "all" => true,
                 "control" | "federation" | "gateway" | PROXY => wanted == self.role,
+                // For other roles this word stays the name of a workload, as in releases without agents.
+                NODE if self.role == NODE => true,
                 // `isthmus proxy-status` and istioctl write POD.NAMESPACE.
                 _ => is_named(&self.name) || is_named(pod) || wanted.rsplit_once('.') == Some((pod, namespace)),
             }
@@ -171,6 +182,9 @@ impl Inventory {
         });
         injected.retain(|pod| !has_ended(pod));
         injected.sort_by_key(is_ready);
+        // The agents come after the other components, and those of troubled nodes first, because a report takes only some.
+        let urgencies = Urgencies::new(&injected);
+        system.sort_by_cached_key(|pod| is_agent(pod).then(|| urgencies.of(pod)));
         let cluster = cluster_name(&objects).await.unwrap_or_else(|| context.to_owned());
         for pod in system.into_iter().chain(injected) {
             let namespace = text_at(&pod, "/metadata/namespace");
@@ -224,5 +238,18 @@ mod tests {
         for pattern in ["", "all@west", "gateway", "gateway-v", "bank/gateway", "shop"] {
             assert!(!pod.matches(pattern), "{pattern}");
         }
+    }
+
+    #[test]
+    fn node_selects_the_agents_and_still_a_workload_of_that_name() {
+        let component = |name: &str, role: &str| {
+            let place = Place::Host { admin: "127.0.0.1:0".parse().unwrap(), files: None };
+            Component { cluster: "east".into(), name: name.into(), role: role.into(), place }
+        };
+        let agent = component("isthmus-system/isthmus-node-x2", NODE);
+        assert!(agent.matches("node@east") && agent.matches("isthmus-node"));
+        assert!(!agent.matches("proxy") && !agent.matches("node=n1"));
+        assert!(component("shop/node-7c9", PROXY).matches("node"));
+        assert!(!component("shop/web-7c9", PROXY).matches("node"));
     }
 }

@@ -12,7 +12,7 @@ use isthmus_client::admin;
 use isthmus_control::sources::search;
 use isthmus_core::name::SYSTEM_NAMESPACE;
 use isthmus_inject::{
-    names::{CAPTURE_CONTAINER, INJECTED_LABEL},
+    names::{CAPTURE_CONTAINER, INJECTED_LABEL, WAIT_CONTAINER},
     status::proxy_container,
 };
 use isthmus_kubernetes::kubectl::{
@@ -23,7 +23,7 @@ use serde_json::Value;
 
 use super::archive::{Content, Files};
 use crate::{
-    diagnostics::components::{Component, PROXY, Place, Resources, TIMEOUT, in_time},
+    diagnostics::components::{Component, NODE, PROXY, Place, Resources, TIMEOUT, in_time},
     kubernetes::json::{list_at, text_at},
 };
 
@@ -62,10 +62,11 @@ const MESH_KINDS: [(&str, &str); 13] = [
     ("telemetry.istio.io/v1", "Telemetry"),
 ];
 /// Kinds that are read in the mesh's own namespace.
-const SYSTEM_KINDS: [(&str, &str); 6] = [
+const SYSTEM_KINDS: [(&str, &str); 7] = [
     ("v1", "ConfigMap"),
     ("v1", "Event"),
     ("v1", "PersistentVolumeClaim"),
+    ("apps/v1", "DaemonSet"),
     ("apps/v1", "Deployment"),
     ("apps/v1", "StatefulSet"),
     ("coordination.k8s.io/v1", "Lease"),
@@ -130,6 +131,7 @@ async fn admin_port(component: &Component) -> Result<Files> {
         "control" => &CONTROL_ROUTES,
         "federation" => &["status"],
         "gateway" => &["tunnels"],
+        NODE => &["pods"],
         _ => &["config_dump"],
     };
     for route in COMMON_ROUTES.iter().chain(routes) {
@@ -156,13 +158,16 @@ async fn pod_logs(objects: &DynamicClient, pod: &Value, role: &str, lines: u32) 
     for status in list_at(pod, "/status/initContainerStatuses").iter().chain(list_at(pod, "/status/containerStatuses"))
     {
         let name = text_at(status, "/name");
-        if role == PROXY && !is_own_pod && ![CAPTURE_CONTAINER, proxy_container(pod)].contains(&name) {
+        if role == PROXY && !is_own_pod && ![CAPTURE_CONTAINER, WAIT_CONTAINER, proxy_container(pod)].contains(&name) {
             continue;
         }
         let earlier = status.pointer("/lastState/terminated").map(|_| (true, "previous.log"));
         for (previous, suffix) in earlier.into_iter().chain([(false, "log")]) {
             let log = in_time(objects.log(&reference, name, lines, previous)).await;
-            files.push((format!("{name}.{suffix}"), log.map(|text| own_lines(&text, lines))));
+            // The gate prints plain sentences, which the filter would drop, and it has no access log.
+            let content =
+                |text: String| if name == WAIT_CONTAINER { Content::Text(text) } else { own_lines(&text, lines) };
+            files.push((format!("{name}.{suffix}"), log.map(content)));
         }
     }
     files
