@@ -138,6 +138,39 @@ tests:
             exp_annotations:
               summary: The configuration of east has errors
               runbook: docs/alerts/configuration-rejected.md
+  - name: IsthmusCaptureFailing
+    interval: 1m
+    input_series:
+      - *component
+      - series: 'isthmus_node_pods{job="mesh",instance="a",state="captured"}'
+        values: 5x60
+      - series: 'isthmus_node_pods{job="mesh",instance="a",state="failed"}'
+        values: 0x29 1x30
+    alert_rule_test:
+      - {alertname: IsthmusCaptureFailing, eval_time: 31m}
+      - alertname: IsthmusCaptureFailing
+        eval_time: 33m
+        exp_alerts:
+          - exp_labels: {severity: critical, local_cluster: east, instance: a}
+            exp_annotations:
+              summary: The node agent a of east cannot capture the traffic of a pod
+              runbook: docs/alerts/capture-failing.md
+  - name: IsthmusCaptureRepaired
+    interval: 1m
+    input_series:
+      - *component
+      - series: 'isthmus_node_repairs_total{job="mesh",instance="a"}'
+        values: 0x29 1x30
+    alert_rule_test:
+      - {alertname: IsthmusCaptureRepaired, eval_time: 30m}
+      - alertname: IsthmusCaptureRepaired
+        eval_time: 32m
+        exp_alerts:
+          - exp_labels: {severity: warning, local_cluster: east, instance: a}
+            exp_annotations:
+              summary: The node agent a of east has restored the capture rules of a pod
+              runbook: docs/alerts/capture-repaired.md
+      - {alertname: IsthmusCaptureRepaired, eval_time: 50m}
   - name: IsthmusMetricsOverflow
     interval: 1m
     input_series:

@@ -103,6 +103,28 @@ groups:
         annotations:
           summary: "The configuration of {{ $labels.local_cluster }} has errors"
           runbook: docs/alerts/configuration-rejected.md
+      - alert: IsthmusCaptureFailing
+        expr: |
+          max by (local_cluster, instance) (
+            isthmus_node_pods{state="failed"}
+            * on (job, instance) group_left (local_cluster) isthmus_component_info
+          ) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The node agent {{ $labels.instance }} of {{ $labels.local_cluster }} cannot capture the traffic of a pod"
+          runbook: docs/alerts/capture-failing.md
+      - alert: IsthmusCaptureRepaired
+        expr: |
+          max by (local_cluster, instance) (
+            increase(isthmus_node_repairs_total[15m])
+            * on (job, instance) group_left (local_cluster) isthmus_component_info
+          ) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The node agent {{ $labels.instance }} of {{ $labels.local_cluster }} has restored the capture rules of a pod"
+          runbook: docs/alerts/capture-repaired.md
       - alert: IsthmusMetricsOverflow
         expr: |
           increase(isthmus_proxy_metrics_overflow_total[5m]) > 0

@@ -10,10 +10,12 @@
 //! | [`member`] | the volume and the pod of the federation member, which its StatefulSet does not change |
 //! | [`cluster`] | reads and applies objects |
 //! | [`istio_namespace`] | the gateways' objects in `istio-system` |
+//! | [`gated_pods`] | the pods that depend on the node agent when it is removed |
 //! | [`progress`] | prints each step |
 
 pub mod cluster;
 mod crds;
+pub mod gated_pods;
 pub mod istio_namespace;
 pub mod manifests;
 mod member;
@@ -25,9 +27,10 @@ pub mod render;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use isthmus_core::name::SYSTEM_NAMESPACE;
 use isthmus_kubernetes::{
     coredns::{self, CorednsConfig},
-    kubectl::reference::ObjectKind,
+    kubectl::reference::{ObjectKind, Reference},
 };
 use serde_json::Value;
 
@@ -36,6 +39,7 @@ use crate::{
     kubernetes::{
         cloud::{Cloud, EXPOSURE},
         dns_zone, istio_objects,
+        rollout::node_agent,
     },
     output::stdout,
     settings::{self, Setting, merge},
@@ -208,6 +212,13 @@ fn abandoned_dns_block(installed: &Value, objects: &[Manifest]) -> Option<Coredn
     dns_zone::configured(installed).filter(|old| new.is_none_or(|new| new.reference() != old.reference()))
 }
 
+/// Returns true if the cluster has the node agent, and the new objects lack it.
+async fn removes_node_agent(cluster: &KubernetesCluster, objects: &[Manifest]) -> Result<bool> {
+    let daemon_set = Reference::namespaced("apps/v1", "DaemonSet", SYSTEM_NAMESPACE, node_agent::DAEMON_SET);
+    let is_kept = objects.iter().any(|object| object.reference == daemon_set);
+    Ok(!is_kept && cluster.objects.find(&daemon_set).await?.is_some())
+}
+
 /// Applies all objects of a release, deletes those that only the previous one had, and waits until all workloads are
 /// ready.
 async fn roll_out(cluster: &KubernetesCluster, release: &Release, rollout: &RolloutArgs) -> Result<()> {
@@ -219,6 +230,7 @@ async fn roll_out(cluster: &KubernetesCluster, release: &Release, rollout: &Roll
         Some(_) => obstacles::find(&cluster.objects, &objects).await?,
         None => obstacles::Obstacles::new(),
     };
+    let removes_agent = removes_node_agent(cluster, &objects).await?;
     // The block goes first, because the new objects no longer say where it is, and the upgrade may be interrupted.
     let abandoned = installed.as_ref().and_then(|installed| abandoned_dns_block(installed, &objects));
     if let Some(config) = &abandoned
@@ -235,8 +247,11 @@ async fn roll_out(cluster: &KubernetesCluster, release: &Release, rollout: &Roll
         }
         member::replace_stuck_pod(&cluster.objects, &progress).await?;
     }
-    if rollout.dry_run || rollout.no_wait {
-        return Ok(());
+    let is_awaited = !rollout.dry_run && !rollout.no_wait;
+    let readiness = if is_awaited { cluster.wait_until_ready(&mut progress, rollout.wait).await } else { Ok(()) };
+    // The pods are listed last, because the old control gives new pods a gate until it has ended.
+    if removes_agent {
+        gated_pods::warn(&cluster.objects, &progress).await;
     }
-    cluster.wait_until_ready(&mut progress, rollout.wait).await.context("applied, but not all workloads are ready")
+    readiness.context("applied, but not all workloads are ready")
 }

@@ -1,19 +1,28 @@
-//! Pure: checks that Deployments and StatefulSets are rolled out, and explains why a pod is not ready.
+//! Pure: checks that the mesh's workloads are rolled out, and explains why a pod is not ready.
+
+pub mod node_agent;
+
+use std::collections::BTreeSet;
 
 use serde_json::Value;
 
 use super::json::{list_at, number_at, text_at};
 use crate::output::table::field;
 
+/// The most pods whose problems are named for one workload. A DaemonSet may have thousands.
+const MAX_PROBLEMS: usize = 5;
+
 /// The objects of the mesh's own workloads.
 #[derive(Debug, Default)]
 pub struct SystemObjects {
-    /// Deployments and StatefulSets.
+    /// Deployments, StatefulSets and the DaemonSet of the node agent.
     pub workloads: Vec<Value>,
     /// Their pods.
     pub pods: Vec<Value>,
     /// Their PersistentVolumeClaims.
     pub claims: Vec<Value>,
+    /// The names of the nodes that are not ready. They are read only if the node agent has pods.
+    pub unready_nodes: BTreeSet<String>,
 }
 
 /// Returns the same as [`unready_reason`], after the name of the workload.
@@ -23,10 +32,40 @@ pub fn describe_unready(workload: &Value, system: &SystemObjects) -> Option<Stri
 
 /// Returns the reason why a workload is not rolled out completely. `None` if it is.
 pub fn unready_reason(workload: &Value, system: &SystemObjects) -> Option<String> {
-    let shortfall = replica_shortfall(workload)?;
-    let problems: Vec<_> = pods_of(workload, system).filter_map(|pod| pod_problem(pod, &system.claims)).collect();
+    let shortfall = if !is_processed(workload) {
+        "Kubernetes has not processed the change yet".to_owned()
+    } else if is_daemon_set(workload) {
+        node_agent::shortfall(workload, system)?
+    } else {
+        replica_shortfall(workload)?
+    };
+    let pods = pods_of(workload, system).filter(|pod| !node_agent::is_on_unready_node(pod, system));
+    let mut problems: Vec<_> = pods.filter_map(|pod| pod_problem(pod, &system.claims)).collect();
+    if problems.len() > MAX_PROBLEMS {
+        let more = problems.len() - MAX_PROBLEMS;
+        problems.truncate(MAX_PROBLEMS);
+        problems.push(format!("and {more} more pods"));
+    }
     let problems = if problems.is_empty() { String::new() } else { format!(": {}", problems.join("; ")) };
     Some(format!("{shortfall}{problems}"))
+}
+
+/// Returns what a workload lacks although it counts as rolled out.
+pub fn caveat(workload: &Value, system: &SystemObjects) -> Option<String> {
+    is_daemon_set(workload).then(|| node_agent::caveat(workload, system)).flatten()
+}
+
+/// Returns the number of pods that a workload should have.
+pub fn desired_pods(workload: &Value) -> u64 {
+    if is_daemon_set(workload) {
+        return number_at(workload, "/status/desiredNumberScheduled");
+    }
+    workload.pointer("/spec/replicas").and_then(Value::as_u64).unwrap_or(1)
+}
+
+/// Returns the number of pods of a workload that are ready.
+pub fn ready_pods(workload: &Value) -> u64 {
+    number_at(workload, if is_daemon_set(workload) { "/status/numberReady" } else { "/status/readyReplicas" })
 }
 
 /// Returns kind and name of an object, such as `Deployment isthmus-gateway`.
@@ -37,7 +76,7 @@ pub fn kind_and_name(object: &Value) -> String {
 /// Returns true if at least one pod of a workload is ready.
 pub fn has_ready_pod(name: &str, system: &SystemObjects) -> bool {
     let found = system.workloads.iter().find(|workload| text_at(workload, "/metadata/name") == name);
-    found.is_some_and(|workload| number_at(workload, "/status/readyReplicas") > 0)
+    found.is_some_and(|workload| ready_pods(workload) > 0)
 }
 
 /// Returns cause and remedy if the federation member waits for a volume that no StorageClass will create.
@@ -68,13 +107,18 @@ fn is_about_volumes(message: &str) -> bool {
     message.contains("PersistentVolumeClaim") || message.contains("persistent volume")
 }
 
+fn is_daemon_set(workload: &Value) -> bool {
+    text_at(workload, "/kind") == "DaemonSet"
+}
+
+fn is_processed(workload: &Value) -> bool {
+    number_at(workload, "/status/observedGeneration") >= number_at(workload, "/metadata/generation")
+}
+
 fn replica_shortfall(workload: &Value) -> Option<String> {
-    if number_at(workload, "/status/observedGeneration") < number_at(workload, "/metadata/generation") {
-        return Some("Kubernetes has not processed the change yet".into());
-    }
-    let desired = workload.pointer("/spec/replicas").and_then(Value::as_u64).unwrap_or(1);
-    let (updated, ready) =
-        (number_at(workload, "/status/updatedReplicas"), number_at(workload, "/status/readyReplicas"));
+    let desired = desired_pods(workload);
+    let updated = number_at(workload, "/status/updatedReplicas");
+    let ready = ready_pods(workload);
     let total = number_at(workload, "/status/replicas");
     if updated < desired {
         return Some(format!("{updated} of {desired} replicas are updated"));
@@ -147,7 +191,7 @@ mod tests {
     }
 
     fn reason_for(pods: Vec<Value>, claims: Vec<Value>) -> String {
-        describe_unready(&workload(1, 2), &SystemObjects { workloads: vec![], pods, claims }).unwrap()
+        describe_unready(&workload(1, 2), &SystemObjects { pods, claims, ..SystemObjects::default() }).unwrap()
     }
 
     #[test]
@@ -171,7 +215,7 @@ mod tests {
             let message = "0/1 nodes are available: pod has unbound immediate PersistentVolumeClaims";
             let pods = vec![pod(json!({ "conditions": [{ "type": "PodScheduled", "message": message }] }))];
             let claims = vec![json!({ "metadata": { "name": "state-0" }, "spec": spec, "status": { "phase": phase } })];
-            missing_storage(&SystemObjects { workloads: vec![], pods, claims })
+            missing_storage(&SystemObjects { pods, claims, ..SystemObjects::default() })
         };
         assert!(cause(json!({}), "Pending").unwrap().starts_with("the cluster has no default StorageClass"));
         assert!(cause(json!({ "storageClassName": "" }), "Pending").unwrap().starts_with("no PersistentVolume fits"));

@@ -68,10 +68,10 @@ fn rows(cluster: &str, system: &SystemObjects, pods: &[Value]) -> Vec<Value> {
         json!({
             "cluster": cluster,
             "what": rollout::kind_and_name(workload),
-            "ready": workload.pointer("/status/readyReplicas").and_then(Value::as_u64).unwrap_or(0),
-            "wanted": workload.pointer("/spec/replicas").and_then(Value::as_u64).unwrap_or(1),
+            "ready": rollout::ready_pods(workload),
+            "wanted": rollout::desired_pods(workload),
             "image": containers.first().map_or("", |container| text_at(container, "/image")),
-            "missing": rollout::unready_reason(workload, system),
+            "missing": rollout::unready_reason(workload, system).or_else(|| rollout::caveat(workload, system)),
         })
     };
     let mut sidecars = BTreeMap::<&str, (u64, u64)>::new();

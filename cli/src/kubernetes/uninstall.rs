@@ -29,6 +29,7 @@ use crate::{
             progress::Progress,
             release::{self, Installation},
         },
+        rollout::node_agent,
     },
     output::stdout,
     target::MeshTarget,
@@ -156,8 +157,18 @@ async fn wait_until_deleted(
             }
         }
         if phase == Phase::Workloads && !objects.is_empty() {
-            let pods = cluster.system_objects().await?.pods;
-            remaining.extend(pods.iter().filter_map(Reference::from_document).map(|pod| pod.to_string()));
+            let system = cluster.system_objects().await?;
+            let pods = system.pods.iter().filter(|pod| !node_agent::is_on_unready_node(pod, &system));
+            remaining.extend(pods.filter_map(Reference::from_document).map(|pod| pod.to_string()));
+        }
+        // The namespace outlasts its pods, and a node that is not ready cannot end its agent.
+        if phase == Phase::Namespace && !remaining.is_empty() {
+            let system = cluster.system_objects().await?;
+            if system.pods.iter().any(|pod| node_agent::is_on_unready_node(pod, &system)) {
+                let reason = "it ends with the node agents of nodes that are not ready, once those are back or deleted";
+                progress.step("left", format_args!("{}: {reason}", remaining.join(", ")));
+                return Ok(());
+            }
         }
         if remaining.is_empty() {
             return Ok(());

@@ -1,7 +1,7 @@
 //! All settings, with their names in the chart, their types and a short description. `values.yaml` of the chart describes
 //! them in detail.
 
-use super::value_type::{SWITCH, Values, is_cidr, is_key, is_name};
+use super::value_type::{SWITCH, Values, is_cidr, is_directory, is_key, is_name};
 
 /// A setting.
 pub struct SettingSpec {
@@ -24,6 +24,7 @@ const SOME_NAMESPACES: Values = Values::Matching(
     "names of namespaces separated by commas, * for all, or empty for none",
 );
 const CIDRS: Values = Values::ListOf(is_cidr, "CIDR blocks");
+const DIRECTORY: Values = Values::Matching(is_directory, "an absolute path without a slash at its end");
 const FAILURE_POLICY: Values = Values::OneOf(&["Fail", "Ignore"]);
 
 /// Settings that every component has.
@@ -100,6 +101,22 @@ static PLATFORM_SETTINGS: [SettingSpec; 3] = [
     spec("control.hostNetwork", SWITCH, "whether control runs in the network of its nodes"),
     spec("control.webhookPort", Values::Integer(1024, 65_535), "port at which the API server calls control's pods"),
     spec("podSecurity.fixedIds", SWITCH, "whether the components run as user and group 1337; false on OpenShift"),
+];
+
+/// Settings of the node agent. A DaemonSet has no disruption budget, so it lacks that setting of the other components.
+static NODE_SETTINGS: [SettingSpec; 12] = [
+    spec("cni.binDir", DIRECTORY, "directory of the nodes with the CNI plugins"),
+    spec("cni.confDir", DIRECTORY, "directory of the nodes with the CNI configuration"),
+    spec("cni.enabled", SWITCH, "whether the node agent installs its CNI plugin"),
+    spec("injection.capture", Values::OneOf(&["initContainer", "node"]), "what sets up the capture of a pod's traffic"),
+    spec("node.affinity", Values::Object, "affinity of its pods"),
+    spec("node.enabled", SWITCH, "whether the node agent is installed"),
+    spec("node.nodeSelector", Values::Texts, "labels of the nodes on which its pods run"),
+    spec("node.podAnnotations", Values::Texts, "additional annotations of its pods"),
+    spec("node.podLabels", Values::Texts, "additional labels of its pods"),
+    spec("node.priorityClassName", Values::Text, "priority class of its pods"),
+    spec("node.resources", Values::Amounts, "resource requests and limits"),
+    spec("node.tolerations", Values::Objects, "node taints that its pods tolerate"),
 ];
 
 const OTHER_SETTINGS: [SettingSpec; 60] = [
@@ -273,7 +290,14 @@ pub const REPLACEMENTS: [(&str, &str); 6] = [
 /// Returns all settings.
 pub fn all() -> impl Iterator<Item = &'static SettingSpec> {
     static ALL: ([[SettingSpec; 8]; 6], [SettingSpec; 60]) = (COMPONENT_SETTINGS, OTHER_SETTINGS);
-    ALL.0.iter().flatten().chain(&ALL.1).chain(&INGRESS_SETTINGS).chain(&CLUSTERSET_SETTINGS).chain(&PLATFORM_SETTINGS)
+    ALL.0
+        .iter()
+        .flatten()
+        .chain(&ALL.1)
+        .chain(&INGRESS_SETTINGS)
+        .chain(&CLUSTERSET_SETTINGS)
+        .chain(&PLATFORM_SETTINGS)
+        .chain(&NODE_SETTINGS)
 }
 
 /// Finds a setting by its name. For an entry of a map, returns the map and the path of the entry in it. A dot inside a key

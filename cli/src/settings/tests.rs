@@ -63,6 +63,12 @@ fn invalid_settings_are_rejected_with_the_valid_ones() {
         "control.nodeSelector=a",
         "control.tolerations={}",
         "control.affinity=[]",
+        "injection.capture=cni",
+        "cni.binDir=opt/cni/bin",
+        "cni.binDir=/",
+        "cni.binDir=/opt/cni/bin/",
+        "cni.confDir=/etc/../proc",
+        "cni.confDir=/etc/a,b",
     ] {
         assert!(error_of(invalid).contains("cannot be"), "{invalid}");
     }

@@ -134,6 +134,13 @@ pub fn is_key(text: &str) -> bool {
     (1..=253).contains(&text.len()) && text.chars().all(|char| char.is_ascii_alphanumeric() || "-_.".contains(char))
 }
 
+/// Returns true for an absolute path in its shortest form that needs no quotes in YAML. The chart's schema has the same
+/// rule.
+pub fn is_directory(text: &str) -> bool {
+    let is_part = |part: &str| is_key(part) && part != "." && !part.starts_with("..");
+    text.len() <= 1024 && text.strip_prefix('/').is_some_and(|path| path.split('/').all(is_part))
+}
+
 /// Returns true for a CIDR block.
 pub fn is_cidr(text: &str) -> bool {
     let parts = text

@@ -217,6 +217,32 @@ clusterProxy:
   podAnnotations: {}
   podLabels: {}
 
+node:
+  # The node agent, a DaemonSet that sets up traffic capture in pods, so that they need no privileges (injection.capture). It runs
+  # as root with capabilities, so the Pod Security level of isthmus-system has to be privileged.
+  # Pods with the init container isthmus-wait need the agent after each reboot of their node. Restart them without that container
+  # before you turn this off or uninstall (docs/start/install-kubernetes.md).
+  enabled: false
+  resources:
+    requests: {cpu: 20m, memory: 32Mi}
+    limits: {memory: 256Mi}
+  priorityClassName: system-node-critical
+  # Pods with injection.capture=node do not start on a node without an agent.
+  nodeSelector: {kubernetes.io/os: linux}
+  tolerations:
+    - {operator: Exists}
+  affinity: {}
+  podAnnotations: {}
+  podLabels: {}
+
+cni:
+  # The node agent adds its plugin to the CNI configuration of each node, so that a pod is captured while its sandbox is created.
+  # Without the plugin, the pod's first init container waits until the agent has found the pod. It needs node.enabled.
+  enabled: false
+  # The directories of the nodes in which the container runtime looks for plugins and for their configuration. They must exist.
+  binDir: /opt/cni/bin
+  confDir: /etc/cni/net.d
+
 dns:
   # The address of the Service isthmus-dns, which answers for clusterset.local. By default Kubernetes chooses. Set it if you
   # write the address into the configuration of the cluster's DNS yourself.
@@ -247,6 +273,10 @@ injection:
   policy: disabled
   # Further namespaces whose pods never get a sidecar, besides those of Kubernetes and isthmus-system.
   excludedNamespaces: []
+  # What sets up the capture of a pod's traffic. The annotation isthmus.dev/capture of a pod overrides it.
+  #   initContainer  an init container with NET_ADMIN, which the Pod Security Standards baseline and restricted forbid
+  #   node           the node agent (node.enabled); the pod needs no privileges
+  capture: initContainer
   # The resources of sidecars. Annotations of a pod, such as sidecar.istio.io/proxyCPU, override them.
   resources:
     requests: {cpu: 50m, memory: 64Mi}

@@ -1,4 +1,4 @@
-# The namespace of the mesh's components, which need no privileges.
+# The namespace of the mesh's components, which need no privileges, except the node agent.
 apiVersion: v1
 kind: Namespace
 metadata:

@@ -79,6 +79,28 @@ spec:
         - {port: 15443, protocol: UDP}
         - {port: 15444, protocol: TCP}
 ---
+# It selects no pod while the node agent is off.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: isthmus-node
+  namespace: isthmus-system
+  labels:
+    app.kubernetes.io/name: isthmus
+    app.kubernetes.io/component: node
+    app.kubernetes.io/part-of: isthmus
+    app.kubernetes.io/version: "0.3.0"
+spec:
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/name: isthmus
+      app.kubernetes.io/component: node
+  policyTypes: [Ingress]
+  ingress:
+    - ports:
+        - {port: 15020, protocol: TCP}
+        - {port: 15021, protocol: TCP}
+---
 # It selects no pod while the cluster proxy is off.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy

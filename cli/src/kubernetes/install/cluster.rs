@@ -1,11 +1,11 @@
 //! Reads and applies the objects of an installation.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use anyhow::{Context, Result, bail};
 use isthmus_core::name::SYSTEM_NAMESPACE;
 use isthmus_kubernetes::kubectl::{
-    dynamic::{ApplyResult, DynamicClient},
+    dynamic::{ApplyResult, DynamicClient, ObjectError},
     reference::{ObjectKind, Reference},
 };
 use serde_json::Value;
@@ -22,7 +22,7 @@ use crate::{
     kubernetes::{
         json::{list_at, text_at},
         ownership::{is_created_by_mesh, managed_by},
-        rollout::{self, SystemObjects},
+        rollout::{self, SystemObjects, node_agent},
     },
     target::MeshTarget,
 };
@@ -38,13 +38,15 @@ pub const PART_OF_SELECTOR: &str = "app.kubernetes.io/part-of=isthmus";
 
 /// The kinds of objects that any release has installed, except CRDs. The flag is true if they are in `isthmus-system`,
 /// false if they are cluster-scoped.
-const MANAGED_KINDS: [(&str, &str, bool); 15] = [
+const MANAGED_KINDS: [(&str, &str, bool); 17] = [
     ("admissionregistration.k8s.io/v1", "MutatingWebhookConfiguration", false),
     ("admissionregistration.k8s.io/v1", "ValidatingWebhookConfiguration", false),
     ("admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicyBinding", false),
     ("admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicy", false),
     ("apps/v1", "Deployment", true),
     ("apps/v1", "StatefulSet", true),
+    ("apps/v1", "DaemonSet", true),
+    ("v1", "ResourceQuota", true),
     ("policy/v1", "PodDisruptionBudget", true),
     ("networking.k8s.io/v1", "NetworkPolicy", true),
     ("v1", "Service", true),
@@ -197,12 +199,28 @@ impl KubernetesCluster {
             let selector = "app.kubernetes.io/name=isthmus";
             let mut found = self.objects.list(&kind, Some(SYSTEM_NAMESPACE), selector).await?;
             found.extend(istio_namespace::list(&self.objects, &kind, selector).await?);
-            anyhow::Ok(found)
+            Ok::<_, ObjectError>(found)
         };
         let mut workloads = list("apps/v1", "Deployment").await?;
         workloads.extend(list("apps/v1", "StatefulSet").await?);
-        let (pods, claims) = (list("v1", "Pod").await?, list("v1", "PersistentVolumeClaim").await?);
-        Ok(SystemObjects { workloads, pods, claims })
+        let pods = list("v1", "Pod").await?;
+        let claims = list("v1", "PersistentVolumeClaim").await?;
+        let has_agents = pods.iter().any(node_agent::is_agent);
+        match list("apps/v1", "DaemonSet").await {
+            // Most installations have no node agent, so their users need no permission for DaemonSets.
+            Err(ObjectError { code: Some(403), .. }) if !has_agents => {}
+            daemon_sets => workloads.extend(daemon_sets?),
+        }
+        let unready_nodes = if has_agents { self.unready_nodes().await? } else { BTreeSet::new() };
+        Ok(SystemObjects { workloads, pods, claims, unready_nodes })
+    }
+
+    async fn unready_nodes(&self) -> Result<BTreeSet<String>> {
+        match self.objects.list(&ObjectKind::new("v1", "Node"), None, "").await {
+            // An installation needs no permission to list nodes. Without it, the agents of all nodes are waited for.
+            Err(ObjectError { code: Some(403), .. }) => Ok(BTreeSet::new()),
+            nodes => Ok(node_agent::unready_nodes(&nodes?)),
+        }
     }
 
     /// Waits until all workloads are ready.
@@ -217,7 +235,11 @@ impl KubernetesCluster {
                 system.workloads.iter().filter_map(|workload| rollout::describe_unready(workload, &system)).collect();
             if missing.is_empty() {
                 for workload in &system.workloads {
-                    progress.step("runs", rollout::kind_and_name(workload));
+                    let name = rollout::kind_and_name(workload);
+                    progress.step("runs", &name);
+                    if let Some(caveat) = rollout::caveat(workload, &system) {
+                        progress.step("note", format_args!("{name}: {caveat}"));
+                    }
                 }
                 return Ok(());
             }
@@ -282,7 +304,7 @@ mod tests {
 
     #[test]
     fn every_installed_kind_is_managed() {
-        for object in manifests::all().unwrap() {
+        for object in [manifests::all().unwrap(), manifests::node_agent().unwrap()].concat() {
             let Reference { kind, namespace, .. } = &object.reference;
             let entry = (kind.api_version.as_str(), kind.kind.as_str(), namespace.is_some());
             let is_managed = MANAGED_KINDS.contains(&entry)

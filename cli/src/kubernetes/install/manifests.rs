@@ -103,6 +103,24 @@ pub fn coredns_permissions() -> Result<Vec<Manifest>> {
     parse(&[include_str!("../../../../deploy/kustomize/coredns/coredns.yaml")])
 }
 
+/// Returns the objects of the node agent, without its CNI plugin.
+///
+/// # Errors
+/// As [`all`].
+pub fn node_agent() -> Result<Vec<Manifest>> {
+    parse(&[include_str!("../../../../deploy/kustomize/node/node.yaml")])
+}
+
+/// Returns `node.yaml`, the file of the node agent in the ConfigMap.
+///
+/// # Errors
+/// As [`all`].
+pub fn node_agent_configuration() -> Result<String> {
+    let patch = parse(&[include_str!("../../../../deploy/kustomize/node/node-configuration.yaml")])?;
+    let file = patch.first().and_then(|config_map| config_map.document.pointer("/data/node.yaml")?.as_str());
+    file.map(str::to_owned).context("the manifests of the node agent have no node.yaml")
+}
+
 fn parse(texts: &[&str]) -> Result<Vec<Manifest>> {
     let mut objects = vec![];
     for text in texts {
@@ -123,7 +141,7 @@ fn apply_order(kind: &str) -> u8 {
     match kind {
         "Namespace" => 0,
         CRD_KIND => 1,
-        "Deployment" | "StatefulSet" => 3,
+        "Deployment" | "StatefulSet" | "DaemonSet" => 3,
         "ValidatingAdmissionPolicy" | "ValidatingAdmissionPolicyBinding" => 4,
         "MutatingWebhookConfiguration" | "ValidatingWebhookConfiguration" => 5,
         _ => 2,

@@ -8,6 +8,7 @@
 //! | [`ingress`] | the ingress and the egress gateway |
 //! | [`gateway_names`] | the same two under Istio's names |
 //! | [`cluster_proxy`] | the proxy for pods without a sidecar |
+//! | [`node`] | the node agent and its CNI plugin |
 //! | [`dns`] | the zone `clusterset.local` in the cluster's DNS |
 //! | [`sidecars`] | defaults of sidecars |
 //! | [`webhook_selectors`] | which pods the injection webhook matches |
@@ -22,6 +23,7 @@ mod gateway_names;
 mod gateways;
 mod ingress;
 mod mesh_config;
+mod node;
 mod optional;
 mod permissions;
 mod platform;
@@ -51,6 +53,7 @@ pub fn manifests(release: &Release, owns_namespace: bool) -> Result<Vec<Manifest
     federation::check_timing(&release.settings)?;
     let mut objects = manifests::all()?;
     optional::add_proxies(&mut objects, &release.settings)?;
+    node::add(&mut objects, &release.settings)?;
     let config = mesh_config::set(&mut objects, &release.settings)?;
     for setting in release.settings.iter().filter(|setting| setting.name() != mesh_config::NAME) {
         apply_setting(&mut objects, setting)?;
@@ -112,6 +115,9 @@ fn apply_setting(objects: &mut Vec<Manifest>, setting: &Setting) -> Result<()> {
         }
         (role @ ("ingress" | "egress"), field) => ingress::set(objects, role, field, setting),
         ("clusterProxy", field) => cluster_proxy::set(objects, field, setting),
+        ("node", field) => node::set(objects, field, setting),
+        // `node::add` has applied them.
+        ("cni", _) | ("injection", "capture") => Ok(()),
         // `platform` and `dns` apply them later.
         ("control", "hostNetwork" | "webhookPort") | ("podSecurity" | "dns", _) => Ok(()),
         ("control", "replicas") => roles::set_replicas(objects, "control", value),
@@ -206,9 +212,9 @@ pub fn injection_values(config_map: &Value) -> Result<Values, String> {
     Values::from_mesh_yaml(&mesh).map_err(|error| error.to_string())
 }
 
-/// Returns true for a Deployment or StatefulSet.
+/// Returns true for a Deployment, StatefulSet or DaemonSet.
 pub fn is_workload(object: &Manifest) -> bool {
-    ["Deployment", "StatefulSet"].contains(&object.reference.kind.kind.as_str())
+    ["Deployment", "StatefulSet", "DaemonSet"].contains(&object.reference.kind.kind.as_str())
 }
 
 fn array_items_mut<'a>(value: &'a mut Value, pointer: &str) -> impl Iterator<Item = &'a mut Value> {

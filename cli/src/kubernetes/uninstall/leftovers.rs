@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::{
     args::UninstallArgs,
     kubernetes::{
-        install::release::FIELD_MANAGER,
+        install::{gated_pods, release::FIELD_MANAGER},
         json::{list_at, text_at},
         ownership::managed_by,
         rollout::kind_and_name,
@@ -30,6 +30,7 @@ pub fn describe_leftovers(objects: &[Value], uninstall: &UninstallArgs) -> Vec<(
         );
         (format!("{count} pods in {namespace}"), reason)
     }));
+    leftovers.extend(gated_pods::describe(objects));
     leftovers
 }
 
@@ -65,7 +66,7 @@ fn has_sidecar(object: &Value) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use isthmus_inject::names::PROXY_CONTAINER;
+    use isthmus_inject::names::{PROXY_CONTAINER, WAIT_CONTAINER};
     use serde_json::json;
 
     use super::*;
@@ -118,5 +119,6 @@ mod tests {
         let leftovers = describe_leftovers(&objects, &uninstall(false, false));
         let names: Vec<_> = leftovers.into_iter().map(|(object, _)| object).collect();
         assert_eq!(names, ["PersistentVolume v", "2 pods in n"]);
+        assert_eq!(describe_leftovers(&[pod(WAIT_CONTAINER)], &uninstall(false, false))[0].0, "pods a in n");
     }
 }

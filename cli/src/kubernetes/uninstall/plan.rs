@@ -38,7 +38,7 @@ pub const NAMED_OBJECTS: [(&str, &str, &str); 3] = [
 pub enum Phase {
     /// Webhooks and admission policies. Without control, they would prevent pods from starting.
     Webhooks,
-    /// Deployments and StatefulSets. Afterwards no component writes objects.
+    /// Deployments, StatefulSets and the DaemonSet. Afterwards no component writes objects.
     Workloads,
     /// All other objects.
     Other,
@@ -60,7 +60,7 @@ impl Phase {
             | "ValidatingWebhookConfiguration"
             | "ValidatingAdmissionPolicyBinding"
             | "ValidatingAdmissionPolicy" => Self::Webhooks,
-            "Deployment" | "StatefulSet" => Self::Workloads,
+            "Deployment" | "StatefulSet" | "DaemonSet" => Self::Workloads,
             "Secret" | "PersistentVolumeClaim" => Self::State,
             "CustomResourceDefinition" => Self::Crds,
             "Namespace" => Self::Namespace,

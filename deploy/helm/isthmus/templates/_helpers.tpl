@@ -17,6 +17,7 @@
 {{- fail "cluster.name is not set; name this cluster, unique in the mesh: --set cluster.name=us-east" }}
 {{- end }}
 {{- include "isthmus.checkNames" . }}
+{{- include "isthmus.checkNode" . }}
 {{- $webhookPort := include "isthmus.webhookPort" . | int }}
 {{- if has $webhookPort (list 15000 15012 15020 15021 15053 15070) }}
 {{- fail (printf "control.webhookPort: control uses port %d for something else; choose another" $webhookPort) }}
@@ -94,12 +95,13 @@ annotations:
   {{- end }}
 {{- end }}
 
-{{/* Scheduling and security context, as the Pod Security Standard `restricted` requires. (root, component, values) */}}
+{{/* Scheduling and security context, as the Pod Security Standard `restricted` requires of all but the node agent. (root, component, values) */}}
 {{- define "isthmus.pod" -}}
 # Only control has a token for the API server.
 automountServiceAccountToken: {{ eq .component "control" }}
 enableServiceLinks: false
 securityContext:
+  {{- if ne .component "node" }}
   runAsNonRoot: true
   {{- if dig "fixedIds" true (.root.Values.podSecurity | default dict) }}
   runAsUser: 1337
@@ -107,6 +109,7 @@ securityContext:
   fsGroup: 1337
   {{- end }}
   fsGroupChangePolicy: OnRootMismatch
+  {{- end }}
   seccompProfile: {type: RuntimeDefault}
 {{- with .root.Values.image.pullSecrets }}
 imagePullSecrets:
@@ -148,11 +151,13 @@ topologySpreadConstraints:
 
 {{/* The common fields of all containers, without ports and volumes. (root, component, values, proxy) */}}
 {{- define "isthmus.container" -}}
-name: {{ if and .proxy .root.Values.injection.proxy.istioNames }}istio-proxy{{ else }}{{ .component }}{{ end }}
+name: {{ if and .proxy .root.Values.injection.proxy.istioNames }}istio-proxy{{ else if eq .component "node" }}agent{{ else }}{{ .component }}{{ end }}
 image: {{ include "isthmus.image" .root | quote }}
 imagePullPolicy: {{ .root.Values.image.pullPolicy }}
 {{- if .proxy }}
 args: [proxy, --pod]
+{{- else if eq .component "node" }}
+args: [node-agent, --config, /etc/isthmus/node.yaml]
 {{- else }}
 args: [{{ .component }}, --config, /etc/isthmus/{{ .component }}.yaml]
 {{- end }}
@@ -171,8 +176,10 @@ env:
   {{- if eq .component "control" }}
   - {name: ISTHMUS_IMAGE, valueFrom: {configMapKeyRef: {name: isthmus, key: image}}}
   {{- end }}
-  {{- if .proxy }}
+  {{- if or .proxy (eq .component "node") }}
   - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+  {{- end }}
+  {{- if .proxy }}
   - {name: SERVICE_ACCOUNT, valueFrom: {fieldRef: {fieldPath: spec.serviceAccountName}}}
   - {name: ISTHMUS_TRUST_DOMAIN, value: "$(ISTHMUS_CLUSTER).$(ISTHMUS_MESH)"}
   - {name: ISTHMUS_CONTROL, value: "isthmus-control.isthmus-system.svc:15012"}
@@ -187,9 +194,13 @@ env:
   {{- end }}
   - {name: ISTHMUS_ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
 securityContext:
+  {{- if eq .component "node" }}
+  {{- include "isthmus.agentSecurityContext" . | nindent 2 }}
+  {{- else }}
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
+  {{- end }}
 resources:
   {{- toYaml .values.resources | nindent 2 }}
 # Any response is enough: a restart does not help a process that waits for something.

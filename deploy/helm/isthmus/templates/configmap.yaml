@@ -15,6 +15,10 @@ mesh.yaml: |
     {{- with .Values.image.pullSecrets }}
     imagePullSecrets: {{ toJson . }}
     {{- end }}
+    {{- /* The default is left out, because control of an older release refuses the key. */}}
+    {{- if eq (.Values.injection.capture | default "") "node" }}
+    capture: node
+    {{- end }}
     controlAddress: isthmus-control.isthmus-system.svc:15012
     revision: {{ .Values.injection.revision | quote }}
     policy: {{ .Values.injection.policy }}
@@ -72,6 +76,18 @@ gateway.yaml: |
   stream_memory_mib: {{ int .Values.gateway.streamMemoryMiB }}
   {{- end }}
   drain_deadline_seconds: {{ int .Values.gateway.drainDeadlineSeconds }}
+{{- $values := include "isthmus.nodeValues" . | fromYaml }}
+{{- if $values.node.enabled }}
+node.yaml: |
+  {{- include "isthmus.common" (dict "root" . "enrolled" true) | nindent 2 }}
+  control: isthmus-control.isthmus-system.svc:15012
+  node: "${NODE_NAME}"
+  # Each directory of the node is mounted at this path followed by its own.
+  host_root: /host
+  {{- if $values.cni.enabled }}
+  cni: {bin_dir: {{ $values.cni.binDir }}, conf_dir: {{ $values.cni.confDir }}}
+  {{- end }}
+{{- end }}
 {{- end -}}
 {{- include "isthmus.check" . -}}
 apiVersion: v1

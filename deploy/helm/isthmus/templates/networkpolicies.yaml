@@ -4,9 +4,13 @@ and the nodes, which call the webhook and the probes, have no labels to select. 
 {{- $ports := dict
   "control" (list (dict "port" 15012) (dict "port" (include "isthmus.webhookPort" .)) (dict "port" 15053) (dict "port" 15053 "protocol" "UDP") (dict "port" 15070))
   "federation" (list (dict "port" 15050))
-  "gateway" (list (dict "port" 15443) (dict "port" 15443 "protocol" "UDP") (dict "port" 15444)) }}
+  "gateway" (list (dict "port" 15443) (dict "port" 15443 "protocol" "UDP") (dict "port" 15444))
+  "node" (list) }}
 {{- range $component, $own := $ports }}
 ---
+{{- if eq $component "node" }}
+# It selects no pod while the node agent is off.
+{{- end }}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -1,10 +1,10 @@
 //! Tests that the mesh's own workloads meet the Pod Security Standard `restricted` (Kubernetes, "Pod Security
 //! Standards"), and have read-only root filesystems, probes, requests, limits, disruption budgets and topology spread
-//! constraints.
+//! constraints. The node agent is the exception, and its rights are listed here.
 
 use serde_json::{Value, json};
 
-use super::{all, enabled_proxy};
+use super::{all, enabled_proxy, node_agent};
 
 const ROLES: [(&str, &str); 4] = [
     ("Deployment", "cluster-proxy"),
@@ -52,6 +52,29 @@ fn pods_meet_the_restricted_standard_with_read_only_root_filesystems() {
             assert!(kinds.all(|kind| VOLUMES.contains(&kind.as_str())), "{role}: {volume}");
         }
     }
+}
+
+#[test]
+fn the_node_agent_has_only_the_rights_that_it_needs() {
+    let objects = node_agent().unwrap();
+    assert!(objects.iter().all(|object| !object.reference.kind.kind.contains("Role")));
+    let daemon_set = objects.iter().find(|object| object.matches("DaemonSet", "isthmus-node")).unwrap();
+    let pod = &daemon_set.document["spec"]["template"]["spec"];
+    for namespace in ["hostNetwork", "hostPID", "hostIPC"] {
+        assert_eq!(pod.get(namespace), None);
+    }
+    assert_eq!(pod["automountServiceAccountToken"], false);
+    assert_eq!(pod["securityContext"], json!({ "seccompProfile": { "type": "RuntimeDefault" } }));
+    let expected = json!({
+        "runAsUser": 0, "runAsGroup": 0, "runAsNonRoot": false, "readOnlyRootFilesystem": true,
+        "capabilities": { "drop": ["ALL"], "add": ["SYS_ADMIN", "NET_ADMIN", "NET_RAW", "SYS_PTRACE", "DAC_OVERRIDE"] },
+        "appArmorProfile": { "type": "Unconfined" }, "seLinuxOptions": { "type": "spc_t" },
+    });
+    assert_eq!(pod["containers"][0]["securityContext"], expected);
+    let volumes = pod["volumes"].as_array().unwrap();
+    assert_eq!(Vec::from_iter(volumes.iter().filter_map(|volume| volume.pointer("/hostPath/path"))), ["/proc"]);
+    let mounts = pod["containers"][0]["volumeMounts"].as_array().unwrap();
+    assert!(mounts.contains(&json!({ "name": "host-proc", "mountPath": "/host/proc", "readOnly": true })));
 }
 
 #[test]

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::{Manifest, all, enabled_proxy, network_policies};
+use super::{all, enabled_proxy, network_policies, node_agent};
+use crate::kubernetes::install::render::is_workload;
 
 const REFERENCE: &str = include_str!("../../../../../docs/reference/ports.md");
 
@@ -25,16 +26,15 @@ fn port_set(ports: &Value, number: &str) -> BTreeSet<String> {
 }
 
 fn workloads() -> Vec<(String, Value)> {
-    let is_workload = |object: &Manifest| ["Deployment", "StatefulSet"].contains(&object.reference.kind.kind.as_str());
-    let workloads =
-        all().unwrap().into_iter().chain(enabled_proxy("clusterProxy.enabled").unwrap()).filter(is_workload);
+    let objects = [all(), enabled_proxy("clusterProxy.enabled"), node_agent()].into_iter().flat_map(Result::unwrap);
+    let workloads = objects.filter(is_workload);
     workloads.map(|object| (object.reference.name.replace("isthmus-", ""), object.document)).collect()
 }
 
 #[test]
 fn containers_have_the_documented_ports() {
     let workloads = workloads();
-    assert_eq!(workloads.len(), 4);
+    assert_eq!(workloads.len(), 5);
     for (component, document) in workloads {
         let container = &document["spec"]["template"]["spec"]["containers"][0];
         // A container cannot declare a range.
@@ -52,7 +52,7 @@ fn containers_have_the_documented_ports() {
 #[test]
 fn network_policies_allow_the_documented_ports() {
     let policies = network_policies().unwrap();
-    assert_eq!(policies.len(), 4);
+    assert_eq!(policies.len(), 5);
     for policy in policies {
         let component = policy.reference.name.replace("isthmus-", "");
         let rules = policy.document["spec"]["ingress"].as_array().unwrap().clone();

@@ -9,7 +9,7 @@ use super::*;
 use crate::settings;
 
 /// Settings that are tested together. Each setting is in at least one case.
-const CASES: [&[&str]; 17] = [
+const CASES: [&[&str]; 20] = [
     &[],
     &[
         "cluster.region=r1",
@@ -144,6 +144,9 @@ const CASES: [&[&str]; 17] = [
         "injection.proxy.istioNames=true",
     ],
     &["dns.coredns.key=isthmus.server", "clusterProxy.maxServices=50", "clusterProxy.replicas=3"],
+    &["node.enabled=true", "cni.enabled=true", "injection.capture=initContainer"],
+    &["node.enabled=true", "cni.enabled=false", "cni.binDir=/a", "injection.proxy.istioNames=true"],
+    &["node.enabled=false", "node.podLabels.team=mesh", "cni.confDir=/a"],
 ];
 
 /// Settings of the ingress and the egress gateway. The cluster proxy has them too, except those of the Service.
@@ -168,6 +171,21 @@ const INGRESS_SERVICE: [&str; 6] = [
     "ingress.service.loadBalancerIP=192.0.2.7",
     "ingress.service.loadBalancerSourceRanges=10.0.0.0/8",
 ];
+/// Settings of the node agent.
+const NODE_SETTINGS: [&str; 12] = [
+    "node.enabled=true",
+    r#"node.affinity={"nodeAffinity": {}}"#,
+    r#"node.tolerations=[{"key": "a", "operator": "Exists"}]"#,
+    "node.nodeSelector.pool=mesh",
+    "node.podAnnotations.a=b",
+    "node.podLabels.team=mesh",
+    "node.priorityClassName=high",
+    "node.resources.limits.memory=2Gi",
+    "cni.enabled=true",
+    "cni.binDir=/home/kubernetes/bin",
+    "cni.confDir=/var/lib/rancher/k3s/agent/etc/cni/net.d",
+    "injection.capture=node",
+];
 
 fn cases() -> Vec<Vec<Setting>> {
     let parse = |case: &[&str]| case.iter().map(|text| text.parse().unwrap()).collect::<Vec<Setting>>();
@@ -181,7 +199,8 @@ fn cases() -> Vec<Vec<Setting>> {
         ["ingress", "egress", "clusterProxy"].into_iter().flat_map(|role| [of_proxy(role), under_istio_names(role)]);
     let of_type = |kind: &str| parse(&[&INGRESS_SERVICE[1..], &["ingress.enabled=true", kind]].concat());
     let types = ["ingress.service.type=LoadBalancer", "ingress.service.type=ClusterIP"].map(of_type);
-    CASES.map(parse).into_iter().chain(of_proxies).chain(types).collect()
+    let of_node = [parse(&NODE_SETTINGS), parse(CASES[1])].concat();
+    CASES.map(parse).into_iter().chain(of_proxies).chain(types).chain([of_node]).collect()
 }
 
 /// Returns the Helm option for a setting.

@@ -47,7 +47,8 @@ pub(super) fn set(objects: &mut [Manifest], settings: &[Setting]) -> Result<()> 
     Ok(())
 }
 
-/// Gives the namespace the Pod Security Standard `privileged`, the only one that allows ports of nodes.
+/// Gives the namespace the Pod Security Standard `privileged`, the only one that allows ports of nodes, and the node
+/// agent.
 pub(super) fn allow_privileged_pods(objects: &mut [Manifest]) -> Result<()> {
     let namespace = &mut find_mut(objects, "Namespace", SYSTEM_NAMESPACE)?.document;
     for mode in ["enforce", "warn"] {

@@ -1,0 +1,25 @@
+# Written by deploy/render from the chart deploy/helm/isthmus. Edit that.
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: isthmus, namespace: isthmus-system}
+data:
+  node.yaml: |
+    common:
+      mesh: "${ISTHMUS_MESH}"
+      cluster: "${ISTHMUS_CLUSTER}"
+      locality: {region: "${ISTHMUS_REGION}", zone: "${ISTHMUS_ZONE}"}
+      name: "${POD_NAME}"
+      address: "${POD_IP}"
+      # Operators connect through the API server.
+      admin: 127.0.0.1
+      state_dir: /var/lib/isthmus
+      log: "info"
+      enrolment:
+        service_account_token: /var/run/secrets/isthmus/token
+        roots: /var/run/isthmus/roots/roots.pem
+        trust_domain: "${ISTHMUS_CLUSTER}.${ISTHMUS_MESH}"
+        control: isthmus-control.isthmus-system.svc:15012
+    control: isthmus-control.isthmus-system.svc:15012
+    node: "${NODE_NAME}"
+    # Each directory of the node is mounted at this path followed by its own.
+    host_root: /host

@@ -1,0 +1,147 @@
+# Written by deploy/render from the chart deploy/helm/isthmus. Edit that.
+---
+# Outside kube-system, GKE admits pods of this priority class only if a quota covers them.
+apiVersion: v1
+kind: ResourceQuota
+metadata:
+  name: isthmus-node
+  namespace: isthmus-system
+  labels:
+    app.kubernetes.io/name: isthmus
+    app.kubernetes.io/component: node
+    app.kubernetes.io/part-of: isthmus
+    app.kubernetes.io/version: "0.3.0"
+spec:
+  # It is not meant as a limit.
+  hard: {pods: 100k}
+  scopeSelector:
+    matchExpressions:
+      - {scopeName: PriorityClass, operator: In, values: [system-node-critical]}
+---
+# spiffe://<cluster>.<mesh>/ns/isthmus-system/sa/node
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: node
+  namespace: isthmus-system
+  labels:
+    app.kubernetes.io/name: isthmus
+    app.kubernetes.io/component: node
+    app.kubernetes.io/part-of: isthmus
+    app.kubernetes.io/version: "0.3.0"
+automountServiceAccountToken: false
+---
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: isthmus-node
+  namespace: isthmus-system
+  labels:
+    app.kubernetes.io/name: isthmus
+    app.kubernetes.io/component: node
+    app.kubernetes.io/part-of: isthmus
+    app.kubernetes.io/version: "0.3.0"
+spec:
+  updateStrategy:
+    type: RollingUpdate
+    # The old agent of a node serves until the new agent is ready, so a release that does not start leaves no node without an agent.
+    rollingUpdate: {maxSurge: 10%, maxUnavailable: 0}
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: isthmus
+      app.kubernetes.io/component: node
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: isthmus
+        app.kubernetes.io/component: node
+        app.kubernetes.io/part-of: isthmus
+        app.kubernetes.io/version: "0.3.0"
+        # These pods get no sidecar, neither of Isthmus nor of Istio.
+        sidecar.istio.io/inject: "false"
+      annotations:
+        isthmus.dev/configuration: "2533ac9f8ac52878"
+        prometheus.io/scrape: "true"
+        prometheus.io/port: "15020"
+        prometheus.io/path: /metrics
+    spec:
+      serviceAccountName: node
+      # The agent has no connections to drain.
+      terminationGracePeriodSeconds: 10
+      # Only control has a token for the API server.
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        seccompProfile: {type: RuntimeDefault}
+      priorityClassName: system-node-critical
+      nodeSelector:
+        kubernetes.io/os: linux
+      tolerations:
+        - operator: Exists
+      containers:
+        - name: agent
+          image: "localhost/isthmus:0.3.0"
+          imagePullPolicy: IfNotPresent
+          args: [node-agent, --config, /etc/isthmus/node.yaml]
+          env:
+            - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+            - {name: ISTHMUS_MESH, valueFrom: {configMapKeyRef: {name: isthmus, key: mesh}}}
+            - {name: ISTHMUS_CLUSTER, valueFrom: {configMapKeyRef: {name: isthmus, key: cluster}}}
+            - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+            - {name: ISTHMUS_REGION, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/region']"}}}
+            - {name: ISTHMUS_ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
+          securityContext:
+            # Only root gets the capabilities that a container adds.
+            runAsUser: 0
+            runAsGroup: 0
+            runAsNonRoot: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+              # SYS_PTRACE and DAC_OVERRIDE open the network namespace of another user's process, SYS_ADMIN enters it, and NET_ADMIN and
+              # NET_RAW write its rules.
+              add: [SYS_ADMIN, NET_ADMIN, NET_RAW, SYS_PTRACE, DAC_OVERRIDE]
+            # The default profiles keep a container from the processes of other containers, and from the files of the node.
+            appArmorProfile: {type: Unconfined}
+            seLinuxOptions: {type: spc_t}
+          resources:
+            limits:
+              memory: 256Mi
+            requests:
+              cpu: 20m
+              memory: 32Mi
+          # Any response is enough: a restart does not help a process that waits for something.
+          startupProbe: {httpGet: {path: /healthz, port: health}, periodSeconds: 1, failureThreshold: 60}
+          livenessProbe: {httpGet: {path: /healthz, port: health}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
+          readinessProbe: {httpGet: {path: /healthz/ready, port: health}, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 3}
+          ports:
+            - {name: metrics, containerPort: 15020, protocol: TCP}
+            - {name: health, containerPort: 15021, protocol: TCP}
+          volumeMounts:
+            - {name: configuration, mountPath: /etc/isthmus, readOnly: true}
+            - {name: state, mountPath: /var/lib/isthmus}
+            - {name: tmp, mountPath: /tmp}
+            - {name: isthmus-token, mountPath: /var/run/secrets/isthmus, readOnly: true}
+            - {name: isthmus-roots, mountPath: /var/run/isthmus/roots, readOnly: true}
+            - {name: host-proc, mountPath: /host/proc, readOnly: true}
+      volumes:
+        - name: configuration
+          configMap: {name: isthmus}
+        - name: state
+          emptyDir: {medium: Memory}
+        - name: tmp
+          emptyDir: {}
+        - name: isthmus-token
+          projected:
+            # 0440 in decimal, which all YAML parsers read alike.
+            defaultMode: 288
+            sources:
+              - serviceAccountToken: {audience: isthmus.dev, path: token, expirationSeconds: 3600}
+        # Control creates it. The pod waits until then.
+        - name: isthmus-roots
+          configMap: {name: isthmus-roots}
+        # The agent finds the network namespace of a pod through the pod's processes.
+        - name: host-proc
+          hostPath: {path: /proc, type: Directory}
