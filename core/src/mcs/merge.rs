@@ -163,9 +163,12 @@ fn port_conflict(exports: &[ClusterExport<'_>], union: &[ServicePort]) -> Option
     let contradicted = |export: &ClusterExport<'_>| {
         let cluster = export.cluster;
         ports_of(export).iter().find_map(|port| match imported.get(&key_of(port)) {
-            None => Some(format!(
-                "port {port} of {cluster} is not imported, because an older export has another port of that name"
-            )),
+            None => {
+                let namesake = union.iter().find(|imported| imported.name == port.name)?;
+                Some(format!(
+                    "port {port} of {cluster} is not imported, because an older export has that name for port {namesake}"
+                ))
+            }
             Some(winner) if winner.name != port.name => {
                 Some(format!("port {port} of {cluster} is imported as {winner}, as an older export names it"))
             }
