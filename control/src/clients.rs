@@ -26,6 +26,8 @@ pub enum Role {
     Proxy,
     /// A gateway.
     Gateway,
+    /// The agent that captures the traffic of a node's pods.
+    NodeAgent,
 }
 
 /// A client of the feed.

@@ -3,9 +3,10 @@
 //!
 //! Each stream remembers which snapshot its client has, and sends the difference to the current one, a small message at a
 //! time. A slow client skips versions and delays no other. A client that connects says what it has by a digest, and gets the
-//! rest when it has its turn. Clients need an identity of the local trust domain, and gateways the identity
-//! `isthmus-system/sa/gateway`.
+//! rest when it has its turn. Clients need an identity of the local trust domain. Gateways and node agents need that of their
+//! service account in `isthmus-system`.
 
+mod capture_events;
 mod hello;
 mod progress;
 mod scoped;
@@ -15,6 +16,7 @@ mod turn;
 use std::sync::Arc;
 
 use isthmus_core::name::{SpiffeId, TrustDomain};
+use isthmus_kubernetes::events::Event;
 use isthmus_runtime::{drain::Drain, grpc::PeerIdentity};
 use isthmus_wire::feed::{FeedRequest, FeedResponse, feed_server};
 use tokio::sync::{Semaphore, mpsc};
@@ -31,13 +33,21 @@ pub struct Service {
     trust_domain: TrustDomain,
     drain: Drain,
     turns: Arc<Semaphore>,
+    /// The queue of Kubernetes Events. `None` on hosts.
+    events: Option<mpsc::Sender<Event>>,
 }
 
 impl Service {
     /// Creates the service for the clients of one trust domain.
     #[must_use]
     pub fn new(reconciler: Handle, trust_domain: TrustDomain, drain: Drain) -> Self {
-        Self { reconciler, trust_domain, drain, turns: turn::turns() }
+        Self { reconciler, trust_domain, drain, turns: turn::turns(), events: None }
+    }
+
+    /// Writes what node agents report about their pods into this queue.
+    #[must_use]
+    pub fn with_events(self, events: Option<mpsc::Sender<Event>>) -> Self {
+        Self { events, ..self }
     }
 
     fn authenticate<T>(&self, request: &Request<T>) -> Result<SpiffeId, Status> {
@@ -59,9 +69,10 @@ impl feed_server::Feed for Service {
         let identity = self.authenticate(&request)?;
         let (out, responses) = mpsc::channel(1);
         let (shared, drain) = ((self.reconciler.clone(), self.turns.clone()), self.drain.clone());
+        let events = self.events.clone();
         tokio::spawn(async move {
             let requests = request.into_inner();
-            if let Err(status) = Session::serve(shared, identity, requests, out.clone(), drain).await {
+            if let Err(status) = Session::serve(shared, events, identity, requests, out.clone(), drain).await {
                 tracing::debug!(%status, "a feed stream ended with an error");
                 let _ = out.send(Err(status)).await;
             }

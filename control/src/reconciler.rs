@@ -19,6 +19,7 @@ mod first_seen;
 pub mod gauges;
 mod handle;
 mod input;
+mod node_pods;
 mod observation;
 mod operations;
 mod persist;

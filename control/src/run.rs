@@ -85,13 +85,14 @@ async fn run_until_drained(config: Config, drain: Drain) -> Result<(), Error> {
     let routes = tonic::service::Routes::new(RateLimitsServer::new(startup.rate_limits()));
     let (reconciler, active_state, exchange) = startup.start_tasks(&mut tasks).await?;
     let ca = authority.service(cluster.as_ref().map(Kubernetes::token_reviewer));
+    let events = cluster.as_ref().map(|cluster| cluster.events(&config, (&mut tasks, &drain)));
+    let trust_domain = config.common.cluster.trust_domain(&config.common.mesh);
+    let feed = feed::Service::new(reconciler.clone(), trust_domain, drain.clone()).with_events(events.clone());
+    let routes = routes.add_service(FeedServer::new(feed));
     serve(&config, routes, (ca, active_state), &identity, (reconciler.clone(), authority.ca()), (&mut tasks, &drain))?;
     let admin = admin.metrics(GaugeSource::new(reconciler.clone()));
-    let options = ca::Options {
-        source: plugin_source,
-        shared_secret: cluster.as_ref().map(Kubernetes::shared_secret),
-        events: cluster.as_ref().map(|cluster| cluster.events(&config, (&mut tasks, &drain))),
-    };
+    let options =
+        ca::Options { source: plugin_source, shared_secret: cluster.as_ref().map(Kubernetes::shared_secret), events };
     let admin = admin.router(revocations.router());
     tasks.spawn(revocations.run(options.clone(), reconciler.clone(), drain.clone()));
     let (roots, ca_status, trust) = authority.start_sync(&config, options, reconciler.clone(), (&mut tasks, &drain));
@@ -166,7 +167,6 @@ fn serve(
     let allowed_peers = AllowedPeers::TrustDomain(trust_domain.clone());
     let tls = tls::server_config(identity, allowed_peers, &[grpc::ALPN], ClientAuth::Optional);
     let control_identity = SpiffeId::system(&trust_domain, "control")?;
-    let feed = FeedServer::new(feed::Service::new(reconciler.clone(), trust_domain, drain.clone()));
     let state_dir = config.common.state_dir.clone();
     let history = DashboardHistoryServer::new(observe::history::Service {
         state_dir,
@@ -178,7 +178,7 @@ fn serve(
         control_identity,
         drain.clone(),
     ));
-    let routes = routes.add_service(feed).add_service(ca_server).add_service(replicas).add_service(history);
+    let routes = routes.add_service(ca_server).add_service(replicas).add_service(history);
     tasks.spawn(grpc::serve_watched(
         listener,
         tls,

@@ -11,6 +11,7 @@ mod failover;
 pub mod filter;
 mod import;
 pub mod ingress;
+pub mod node_pod;
 pub mod partial;
 pub mod proxy;
 mod route;
@@ -30,6 +31,7 @@ pub use self::{
     external::{ExternalService, HostDefinition, UnmeshedEndpoints},
     failover::{Failover, FailoverCluster, FailoverTier, ProxyQuotas, TransitExclusion},
     import::{Import, ImportPort, Pod, Pods, UdpTarget, UdpTargets},
+    node_pod::NodePod,
     route::*,
     service::{ALL_CALLERS, AddedPort, CallerRouting, Routing, Service, missing_labels, port_protocol},
     sidecar::{EgressHost, EgressListener, InboundListener, SidecarScope, Sidecars},
@@ -87,6 +89,8 @@ pub enum Resource {
     TransitExclusion(TransitExclusion),
     /// The location of a node of the local cluster, for the sidecars on it.
     Node(Node),
+    /// A pod whose traffic the agent of its node captures. Only that agent gets it.
+    NodePod(Box<NodePod>),
     /// The telemetry configuration of the mesh, or of a namespace for the sidecars in it.
     Telemetry(Box<Telemetry>),
     /// A Gateway, for the ingresses that may serve it.
@@ -152,6 +156,7 @@ impl Resource {
             Self::Failover(failover) => format!("failover/{}", failover.service),
             Self::TransitExclusion(exclusion) => format!("transit/{}", exclusion.service),
             Self::Node(node) => format!("node/{}", node.name),
+            Self::NodePod(pod) => pod.key(),
             Self::Telemetry(telemetry) => Telemetry::key(telemetry.namespace.as_deref()),
             Self::Ingress(ingress) => ingress.key(),
             Self::IngressSettings(_) => ingress::Settings::KEY.into(),

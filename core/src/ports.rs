@@ -4,6 +4,10 @@
 pub const ADMIN: u16 = 15000;
 /// Sidecar: outbound connections that traffic capture redirects.
 pub const OUTBOUND: u16 = 15001;
+/// Pod: the loopback port to which the gate connects. The node agent's rules redirect it to [`GATE_LISTENER`].
+pub const GATE: u16 = 15002;
+/// Pod: the loopback port on which the gate listens, until the pod's traffic is captured.
+pub const GATE_LISTENER: u16 = 15003;
 /// Sidecar: inbound connections, over mesh mTLS or redirected by traffic capture.
 pub const INBOUND: u16 = 15006;
 /// Control: the configuration feed and the CA.

@@ -61,10 +61,7 @@ impl WatchedObject {
         let key = NamespacedName::from_metadata(&object.metadata);
         let status = ObjectStatus::parse(kind, &object);
         let content = match kind {
-            Kind::Pod => {
-                let is_deleted = object.metadata.deletion_timestamp.is_some();
-                ObjectContent::Pod(Pod::parse(object.metadata.labels.unwrap_or_default(), is_deleted, object.data)?)
-            }
+            Kind::Pod => ObjectContent::Pod(Pod::parse(object.metadata, object.data)?),
             Kind::Node => ObjectContent::Node(Node::parse(object.metadata.labels.as_ref(), object.data)?),
             Kind::Service => {
                 let label = |name: &str| object.metadata.labels.as_ref().and_then(|labels| labels.get(name)).cloned();

@@ -1,10 +1,14 @@
-//! The fields of a pod that are used: node, addresses, readiness, ports and its name in DNS.
+//! The fields of a pod that are used: node, addresses, readiness, ports, its name in DNS, and its gate.
+
+mod gate;
 
 use std::{collections::BTreeMap, net::IpAddr};
 
 use isthmus_core::{model::EndpointState, ports};
+use kube::api::ObjectMeta;
 use serde::{Deserialize, Serialize};
 
+pub use self::gate::PodGate;
 use crate::gateway_service::Transport;
 
 /// A pod.
@@ -34,6 +38,9 @@ pub struct Pod {
     /// Host ports that lead to the gateway's tunnel port.
     #[serde(default)]
     pub host_ports: BTreeMap<Transport, u16>,
+    /// Its gate, if the agent of its node captures its traffic.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gate: Option<Box<PodGate>>,
 }
 
 #[derive(Default, Deserialize)]
@@ -101,16 +108,13 @@ impl Pod {
     ///
     /// # Errors
     /// Fails if a field does not have the type that the Kubernetes API defines.
-    pub(crate) fn parse(
-        labels: BTreeMap<String, String>,
-        is_deleted: bool,
-        data: serde_json::Value,
-    ) -> Result<Option<Self>, serde_json::Error> {
+    pub(crate) fn parse(metadata: ObjectMeta, data: serde_json::Value) -> Result<Option<Self>, serde_json::Error> {
+        let gate = data.get("spec").and_then(|spec| PodGate::parse(metadata.uid.as_deref(), spec)).map(Box::new);
         let Raw { spec, status } = serde_json::from_value(data)?;
         if matches!(status.phase.as_str(), "Succeeded" | "Failed") {
             return Ok(None);
         }
-        let state = status.endpoint_state(is_deleted);
+        let state = status.endpoint_state(metadata.deletion_timestamp.is_some());
         let addresses = status.addresses();
         let Spec { node_name, service_account_name, hostname, subdomain, containers, init_containers } = spec;
         let mut ports = BTreeMap::new();
@@ -130,7 +134,7 @@ impl Pod {
         }
         let service_account = service_account_name;
         Ok(Some(Self {
-            labels,
+            labels: metadata.labels.unwrap_or_default(),
             addresses,
             node: node_name,
             service_account,
@@ -140,6 +144,7 @@ impl Pod {
             hostname,
             subdomain,
             host_ports,
+            gate,
         }))
     }
 }
@@ -191,7 +196,8 @@ mod tests {
     }
 
     fn read(is_deleted: bool, data: Value) -> Option<Pod> {
-        Pod::parse(BTreeMap::new(), is_deleted, data).unwrap()
+        let metadata = json!({"deletionTimestamp": is_deleted.then_some("2026-01-01T00:00:00Z")});
+        Pod::parse(serde_json::from_value(metadata).unwrap(), data).unwrap()
     }
 
     #[test]

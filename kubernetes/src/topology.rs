@@ -8,7 +8,7 @@ use std::{
 
 use isthmus_core::{
     changed_keys::is_same,
-    model::EndpointState,
+    model::{EndpointState, NodePod},
     name::{self, EndpointId, Locality},
     persistent_map::PersistentMap,
     ports,
@@ -20,7 +20,7 @@ use crate::{
     cache::{Cache, Pods},
     gateway_addresses,
     metadata::{NamespacedName, is_mesh_component, locality_from_labels},
-    pod::Pod,
+    pod::{Pod, PodGate},
 };
 
 /// The state of the local cluster.
@@ -69,6 +69,8 @@ pub struct Workload {
     pub hostname: String,
     /// Its `spec.subdomain`; empty if it has none.
     pub subdomain: String,
+    /// What the agent of its node gets, if it has a gate and a node.
+    pub node_pod: Option<Box<NodePod>>,
 }
 
 impl Workloads {
@@ -113,7 +115,7 @@ impl Workloads {
         let mut by_name = self.by_name.clone();
         for (name, pod) in changes {
             match pod {
-                Some(pod) => by_name.insert(name.clone(), Arc::new(workload_from_pod(cache, pod))),
+                Some(pod) => by_name.insert(name.clone(), Arc::new(workload_from_pod(cache, name, pod))),
                 None => by_name.remove(name),
             };
         }
@@ -163,7 +165,7 @@ impl Topology {
     }
 }
 
-fn workload_from_pod(cache: &Cache, pod: &Pod) -> Workload {
+fn workload_from_pod(cache: &Cache, name: &NamespacedName, pod: &Pod) -> Workload {
     let of_node =
         pod.node.as_ref().and_then(|node| cache.node(node)).map(|node| node.locality.clone()).unwrap_or_default();
     let of_pod = locality_from_labels(Some(&pod.labels));
@@ -180,7 +182,13 @@ fn workload_from_pod(cache: &Cache, pod: &Pod) -> Workload {
         udp_ports: pod.udp_ports.clone(),
         hostname: pod.hostname.clone(),
         subdomain: pod.subdomain.clone(),
+        node_pod: node_pod(name, pod).map(Box::new),
     }
+}
+
+fn node_pod(name: &NamespacedName, pod: &Pod) -> Option<NodePod> {
+    let PodGate { uid, gate } = pod.gate.as_deref()?.clone();
+    Some(NodePod { node: pod.node.clone()?, uid, namespace: name.namespace.clone(), name: name.name.clone(), gate })
 }
 
 /// Returns all replicas that have an address, ready or not: starting and terminating ones exchange state too.

@@ -18,7 +18,8 @@ use tokio::sync::{broadcast, mpsc, oneshot, watch};
 
 pub use self::{body::Body, refusals::RefusalLog};
 pub use wire::{
-    CapturedPorts, ClusterLoadReport, PathFinding, PathReport, Registration, Report, Role, ServiceLoadReport,
+    CaptureEvent, CapturedPorts, ClusterLoadReport, PathFinding, PathReport, Registration, Report, Role,
+    ServiceLoadReport, capture_event,
 };
 
 use crate::{drain::Drain, identity::Identity};
@@ -37,7 +38,7 @@ pub struct Hello {
     pub role: Role,
     /// The name of the workload or gateway, unique in the cluster.
     pub name: String,
-    /// The node of a proxy that runs in a pod; otherwise empty.
+    /// The node of a proxy that runs in a pod, or of a node agent; otherwise empty.
     pub node: String,
 }
 

@@ -146,6 +146,9 @@ impl Progress {
                 (Audience::Gateways, Scoped::of_gateway(std::mem::take(&mut hello.scoped_versions)))
             }
             Role::Gateway => (Audience::OlderGateways, Scoped::default()),
+            Role::NodeAgent => {
+                (Audience::NodeAgents, Scoped::of_node_agent(&hello.node, std::mem::take(&mut hello.scoped_versions)))
+            }
         };
         let namespace = identity.namespace();
         let Hello { versions, run, node, digests, replaces_buckets, reads_telemetry, .. } = hello;

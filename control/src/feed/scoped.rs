@@ -1,5 +1,6 @@
 //! The resources that only some clients get: Gateways, credentials and those of the cluster proxy by the identity that a
-//! client has proven, and never by its labels; and the pods of headless imports by subscription.
+//! client has proven, and never by its labels; the pods of headless imports by subscription; and for a node agent, the pods
+//! of its node.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -8,7 +9,7 @@ use std::{
 
 use isthmus_core::{
     model::{
-        Pods,
+        NodePod, Pods,
         cluster_proxy::{self, Listeners, Replicas, ServedEndpoints},
         ingress::{SHARED_NAMESPACES, Settings},
     },
@@ -58,6 +59,11 @@ impl Scoped {
     pub(super) fn of_gateway(known: HashMap<String, u64>) -> Self {
         let prefixes = vec![Replicas::KEY.into(), ServedEndpoints::KEY_PREFIX.into()];
         Self { prefixes, known: known.into_iter().collect(), ..Self::default() }
+    }
+
+    /// Returns what the agent of a node gets.
+    pub(super) fn of_node_agent(node: &str, known: HashMap<String, u64>) -> Self {
+        Self { prefixes: vec![NodePod::key_prefix(node)], known: known.into_iter().collect(), ..Self::default() }
     }
 
     /// Adds subscriptions. Any pod can read the pods of an import in DNS, so these need no permission. Other keys are

@@ -4,15 +4,17 @@
 use std::{collections::BTreeSet, mem::take, sync::Arc, time::Duration};
 
 use isthmus_core::name::SpiffeId;
+use isthmus_kubernetes::events::Event;
 use isthmus_runtime::drain::Drain;
 use isthmus_wire::{
     buckets,
-    feed::{FeedRequest, FeedResponse, Nack, Resource as WireResource, feed_request},
+    feed::{CaptureEvent, FeedRequest, FeedResponse, Nack, Resource as WireResource, feed_request},
 };
 use tokio::sync::{Semaphore, mpsc, watch};
 use tonic::{Status, Streaming};
 
 use super::{
+    capture_events,
     hello::role_of,
     progress::{NeedsHello, Part, Progress},
     turn::Turn,
@@ -57,6 +59,9 @@ pub(super) struct Session {
     stream: u64,
     name: String,
     role: Role,
+    /// The node that the client has named.
+    node: String,
+    events: Option<mpsc::Sender<Event>>,
     progress: Progress,
     turn: Turn,
     nonce: u64,
@@ -75,6 +80,7 @@ impl Session {
     /// Serves a stream until it ends, and reports the client as connected and disconnected.
     pub(super) async fn serve(
         (reconciler, turns): (Handle, Arc<Semaphore>),
+        events: Option<mpsc::Sender<Event>>,
         identity: SpiffeId,
         mut requests: Streaming<FeedRequest>,
         out: Responses,
@@ -95,6 +101,8 @@ impl Session {
             stream,
             name: hello.name.clone(),
             role,
+            node: hello.node.clone(),
+            events,
             progress: Progress::new(role, &identity, hello),
             turn: Turn::new(turns),
             nonce,
@@ -220,7 +228,8 @@ impl Session {
                 self.handle_nack(nack).await;
                 Ok(())
             }
-            feed_request::Request::Report(report) => {
+            feed_request::Request::Report(mut report) => {
+                self.write_events(&take(&mut report.capture_events));
                 let (stream, role) = (self.stream, self.role);
                 self.send_input(Input::Report { stream, role, report }).await;
                 Ok(())
@@ -234,6 +243,15 @@ impl Session {
                 Ok(())
             }
             feed_request::Request::Registration(registration) => self.register(registration).await,
+        }
+    }
+
+    fn write_events(&self, reported: &[CaptureEvent]) {
+        let Some(queue) = self.events.as_ref().filter(|_| self.role == Role::NodeAgent) else { return };
+        let Some(snapshot) = self.reconciler.snapshots().borrow().clone() else { return };
+        for event in reported.iter().filter_map(|one| capture_events::to_event(&snapshot, &self.node, one)) {
+            // A full queue drops the Event. The agent's log and metrics have it too.
+            let _ = queue.try_send(event);
         }
     }
 
@@ -284,8 +302,8 @@ impl Session {
         &self,
         registration: &isthmus_wire::feed::Registration,
     ) -> Result<registry::RegisteredWorkload, String> {
-        if self.role == Role::Gateway {
-            return Err("a gateway cannot register a workload".into());
+        if self.role != Role::Proxy {
+            return Err("a gateway or a node agent cannot register a workload".into());
         }
         if registration.workload != self.name {
             return Err(format!(

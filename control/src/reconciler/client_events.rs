@@ -123,6 +123,7 @@ fn connected_event(stream: u64, role: Role, name: &str, identity: String) -> Eve
     Event::StreamOpened(wire::StreamOpened {
         stream,
         is_gateway: role == Role::Gateway,
+        is_node_agent: role == Role::NodeAgent,
         name: name.to_owned(),
         identity,
     })

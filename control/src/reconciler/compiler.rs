@@ -14,7 +14,7 @@ use isthmus_core::{
     name::{ClusterName, ServiceName},
 };
 
-use super::LocalSettings;
+use super::{LocalSettings, node_pods::NodePods};
 use crate::{
     health::HealthRecord,
     objects::{Diagnostic, SourceSnapshot, diagnostic_from_finding},
@@ -29,6 +29,8 @@ pub struct Compiled {
     pub revision: u64,
     /// The resources for the feed.
     pub resources: Resources,
+    /// Those for the node agents.
+    pub node_pods: Resources,
     /// The statements for other clusters, without operations.
     pub contents: Contents,
     /// The services that have a `svc.clusterset.local` name in this cluster.
@@ -96,6 +98,7 @@ pub struct Compiler {
     compilation: Compilation,
     registered: RegisteredWorkloads,
     unregistered: UnregisteredPods,
+    node_pods: NodePods,
 }
 
 impl Compiler {
@@ -112,6 +115,7 @@ impl Compiler {
         if let Some(pods) = pods {
             let trust_domain = inputs.settings.cluster.trust_domain(&inputs.settings.mesh);
             workloads = self.unregistered.add_to(workloads, pods, &trust_domain);
+            self.node_pods.update(pods);
         }
         let remote_clusters = remote_inputs(inputs.remote_clusters, inputs.health_records);
         self.compilation = std::mem::take(&mut self.compilation).next(&Inputs {
@@ -130,6 +134,7 @@ impl Compiler {
         Compiled {
             revision: inputs.sources.revision,
             resources: compiled.resources.clone(),
+            node_pods: self.node_pods.resources().clone(),
             contents: compiled.contents.clone(),
             imports: compiled.imports.clone(),
             diagnostics: compiled

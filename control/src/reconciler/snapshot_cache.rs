@@ -36,8 +36,24 @@ pub struct VersionedResource {
 pub struct SnapshotCache {
     snapshot: Snapshot,
     /// The resources in the snapshot.
-    compiled: Resources,
-    decisions: Resources,
+    inputs: SnapshotInputs,
+}
+
+/// The resources of a snapshot, by where they come from. No key is in two of the maps.
+#[derive(Clone, Debug, Default)]
+pub struct SnapshotInputs {
+    /// The result of the compilation.
+    pub compiled: Resources,
+    /// The failover decisions.
+    pub decisions: Resources,
+    /// The pods of the node agents.
+    pub node_pods: Resources,
+}
+
+impl SnapshotInputs {
+    fn maps(&self) -> [&Resources; 3] {
+        [&self.compiled, &self.decisions, &self.node_pods]
+    }
 }
 
 impl SnapshotCache {
@@ -52,15 +68,17 @@ impl SnapshotCache {
         self.snapshot.partial = partial;
     }
 
-    /// Takes over new versions of the compiled resources and of the failover decisions. Returns the number of those that
-    /// changed. The others cost nothing.
+    /// Takes over new versions of the resources. Returns the number of those that changed. The others cost nothing.
     ///
     /// # Errors
     /// Returns an error if a resource cannot be encoded; nothing changes then.
-    pub fn update(&mut self, compiled: &Resources, decisions: &Resources) -> Result<u64, serde_json::Error> {
-        let changes = compiled.changes_since(&self.compiled, is_same);
-        let (mut upserts, mut removals) = (vec![], vec![]);
-        for (key, resource) in changes.chain(decisions.changes_since(&self.decisions, is_same)) {
+    pub fn update(&mut self, inputs: &SnapshotInputs) -> Result<u64, serde_json::Error> {
+        let known = self.inputs.clone();
+        let changes =
+            inputs.maps().into_iter().zip(known.maps()).flat_map(|(new, old)| new.changes_since(old, is_same));
+        let mut upserts = vec![];
+        let mut removals = vec![];
+        for (key, resource) in changes {
             match resource {
                 Some(resource) => upserts.push(self.encode(key, resource)?),
                 None => removals.push(key),
@@ -70,7 +88,7 @@ impl SnapshotCache {
         self.snapshot.version += u64::from(count > 0);
         removals.into_iter().for_each(|key| self.snapshot.remove(key));
         upserts.into_iter().for_each(|resource| self.snapshot.insert(resource));
-        (self.compiled, self.decisions) = (compiled.clone(), decisions.clone());
+        self.inputs = inputs.clone();
         Ok(count)
     }
 
@@ -90,7 +108,7 @@ impl SnapshotCache {
 #[cfg(test)]
 pub(crate) mod tests {
     use isthmus_core::{
-        model::{ClusterHealth, RemoteCluster},
+        model::{ClusterHealth, NodePod, RemoteCluster, node_pod::Gate},
         name::ClusterName,
     };
 
@@ -99,8 +117,14 @@ pub(crate) mod tests {
     impl SnapshotCache {
         pub(crate) fn replace(&mut self, resources: Vec<Arc<Resource>>) -> Result<u64, serde_json::Error> {
             let resources = resources.into_iter().map(|resource| (resource.key().into(), resource));
-            self.update(&resources.collect(), &Resources::default())
+            self.update(&SnapshotInputs { compiled: resources.collect(), ..SnapshotInputs::default() })
         }
+    }
+
+    pub(crate) fn node_pod(node: &str, uid: &str) -> Resource {
+        let gate = Gate::default();
+        let pod = NodePod { node: node.into(), uid: uid.into(), namespace: "shop".into(), name: "cart".into(), gate };
+        Resource::NodePod(Box::new(pod))
     }
 
     pub(crate) fn cluster(name: &str, rtt_us: u64) -> Arc<Resource> {

@@ -10,7 +10,7 @@ use isthmus_core::{
     statement::{Version, operation::Operation},
 };
 
-use super::{Reconciler, build_rows::json_name, unix_ms};
+use super::{Reconciler, build_rows::json_name, snapshot_cache::SnapshotInputs, unix_ms};
 use crate::{
     api::{Event, Scenario, ServiceForecast},
     clients::{Client, Role},
@@ -58,7 +58,12 @@ impl Reconciler {
             DecisionInputs { at: self.timestamps(), failover_by_service, health: &self.health, proxies: &proxies };
         self.failover.decide(&inputs);
         self.snapshot_cache.set_partial(self.compiled.partial);
-        self.snapshot_cache.update(&self.compiled.resources, self.failover.resources()).unwrap_or_else(|error| {
+        let resources = SnapshotInputs {
+            compiled: self.compiled.resources.clone(),
+            decisions: self.failover.resources().clone(),
+            node_pods: self.compiled.node_pods.clone(),
+        };
+        self.snapshot_cache.update(&resources).unwrap_or_else(|error| {
             tracing::error!(%error, "a resource cannot be encoded; the previous configuration stays active");
             0
         })

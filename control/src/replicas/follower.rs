@@ -92,7 +92,13 @@ impl Follower {
                 Input::LocalHeartbeat(SignedStatement::decode(bytes.as_slice()).map_err(decode_error)?)
             }
             Event::StreamOpened(stream_opened) => {
-                let role = if stream_opened.is_gateway { Role::Gateway } else { Role::Proxy };
+                let role = if stream_opened.is_gateway {
+                    Role::Gateway
+                } else if stream_opened.is_node_agent {
+                    Role::NodeAgent
+                } else {
+                    Role::Proxy
+                };
                 let stream = self.reconciler.next_stream();
                 self.streams.insert(stream_opened.stream, (stream, role));
                 let identity = stream_opened.identity.parse().map_err(decode_error)?;

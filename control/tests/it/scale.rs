@@ -9,13 +9,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use isthmus_config::compile::{Files, LocalCluster, Resources};
+use isthmus_config::compile::{Files, LocalCluster};
 use isthmus_control::{
     objects::{self, SourceSnapshot},
     reconciler::{
         LocalSettings,
         compiler::{CompileInputs, Compiled, Compiler},
-        snapshot_cache::SnapshotCache,
+        snapshot_cache::{SnapshotCache, SnapshotInputs},
     },
     registry::{RegisteredWorkload, Registry},
     remote_clusters::{Membership, RemoteClusters},
@@ -115,7 +115,8 @@ impl Control {
             pins: &BTreeMap::new(),
             now_ms: 0,
         });
-        self.snapshots.update(&self.compiled.resources, &Resources::default()).unwrap()
+        let resources = SnapshotInputs { compiled: self.compiled.resources.clone(), ..SnapshotInputs::default() };
+        self.snapshots.update(&resources).unwrap()
     }
 }
 

@@ -99,6 +99,7 @@ fn expected(snapshot: &Snapshot, role: Role) -> BTreeMap<String, u64> {
     let is_for = |key: &str| match role {
         Role::Proxy => !key.starts_with("node/") || key == "node/n1",
         Role::Gateway => !key.starts_with("node/") && !key.starts_with("failover/"),
+        Role::NodeAgent => key == "trust" || key.starts_with("node-pod/n1/"),
     };
     let all = snapshot.resources().map(|resource| (resource.key.to_string(), resource.version));
     all.filter(|(key, _)| is_for(key)).collect()
@@ -239,6 +240,23 @@ fn only_proxies_that_read_them_get_the_resources_of_pods() {
         assert_eq!(client.versions.contains_key("terminating/shop/s1"), gets_it, "{role:?} {reads_workloads}");
     }
     assert!(Audience::Proxies.gets("workload/shop/a") && !Audience::ProxiesWithoutWorkloads.gets("workload/shop/a"));
+}
+
+#[test]
+fn an_agent_gets_the_pods_of_its_node_and_no_other_client_gets_any() {
+    let pod = |node, uid| Arc::new(crate::reconciler::snapshot_cache::tests::node_pod(node, uid));
+    let mut cache = snapshot(vec![endpoints(1, 1), pod("n1", "a"), pod("n1", "b"), pod("n10", "c")]);
+    let mut agent = Client::new(Role::NodeAgent, false);
+    agent.catch_up(cache.snapshot());
+    assert_eq!(Vec::from_iter(agent.versions.keys()), ["node-pod/n1/a", "node-pod/n1/b"]);
+    cache.replace(vec![endpoints(1, 2), pod("n1", "b")]).unwrap();
+    agent.catch_up(cache.snapshot());
+    assert_eq!(agent.versions, expected(cache.snapshot(), Role::NodeAgent));
+    for role in [Role::Proxy, Role::Gateway] {
+        let mut client = Client::new(role, false);
+        client.catch_up(cache.snapshot());
+        assert_eq!(Vec::from_iter(client.versions.keys()), ["endpoints/shop/s1"]);
+    }
 }
 
 fn transit_exclusion(index: u16) -> Arc<Resource> {

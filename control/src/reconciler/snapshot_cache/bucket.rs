@@ -61,11 +61,19 @@ pub enum Audience {
     Gateways,
     /// Gateways of wire version 1. They use no transit, and would reject its exclusions.
     OlderGateways,
+    /// Node agents. They need only the roots, to verify control.
+    NodeAgents,
 }
 
 impl Audience {
-    const ALL: [Self; 5] =
-        [Self::Proxies, Self::ProxiesWithoutWorkloads, Self::OlderSidecars, Self::Gateways, Self::OlderGateways];
+    const ALL: [Self; 6] = [
+        Self::Proxies,
+        Self::ProxiesWithoutWorkloads,
+        Self::OlderSidecars,
+        Self::Gateways,
+        Self::OlderGateways,
+        Self::NodeAgents,
+    ];
 
     /// Returns true if these clients enforce security policies and filters.
     #[must_use]
@@ -87,6 +95,7 @@ impl Audience {
         let is_service = |name: &str| !name.bytes().any(|byte| matches!(byte, b'.' | b'*' | b'_'));
         match (self, kind) {
             (Self::ProxiesWithoutWorkloads, kind) => !matches!(kind, "workload" | "terminating" | "import" | "udp"),
+            (Self::NodeAgents, kind) => kind == "trust",
             (Self::Gateways, "udp") => true,
             (_, "mesh" | "trust" | "cluster") => true,
             (_, "service" | "endpoints") | (Self::OlderSidecars, "failover") => is_service(name),
