@@ -1,13 +1,14 @@
-//! The two containers of an injected pod. The capture container redirects the pod's traffic and exits before the others
-//! start. The sidecar starts before the application and stops after it.
+//! The two containers of an injected pod. The first one exits once the pod's traffic is redirected, before the others
+//! start: the capture container installs the rules itself, and the gate waits for the node agent. The sidecar starts
+//! before the application and stops after it.
 
-use isthmus_core::{interception::InterceptionMode, name::ClusterDomain, ports};
+use isthmus_core::{interception::InterceptionMode, model::node_pod::GATE_COMMAND, name::ClusterDomain, ports};
 use serde_json::{Map, Value, json};
 
 use crate::{
-    names::{CAPTURE_CONTAINER, PROXY_UID, READY_PATH},
+    names::{CAPTURE_CONTAINER, PROXY_UID, READY_PATH, WAIT_CONTAINER},
     settings::Settings,
-    values::Values,
+    values::{Capture, Values},
     volume,
 };
 
@@ -30,30 +31,36 @@ pub(crate) fn containers(settings: &Settings, values: &Values, probes: &Map<Stri
 }
 
 fn capture(settings: &Settings, values: &Values) -> Value {
-    let mut args = vec!["capture".to_owned()];
-    let mut rules = settings.traffic.clone();
-    rules.capture_all_dns &= settings.dns.is_captured;
-    args.extend(rules.to_args());
-    args.extend((!settings.dns.is_captured).then(|| "--no-dns".to_owned()));
+    let container = |name: &str, command: &str, security_context: Value| {
+        let args: Vec<_> = [command.to_owned()].into_iter().chain(settings.capture_options()).collect();
+        json!({
+            "name": name,
+            "image": settings.image,
+            "imagePullPolicy": values.image_pull_policy,
+            "args": args,
+            // The same as the sidecar's. A namespace with a quota requires them for each container, and init containers add
+            // nothing to the sum.
+            "resources": settings.resources.to_json(),
+            "securityContext": security_context,
+            "terminationMessagePolicy": "FallbackToLogsOnError",
+        })
+    };
+    match settings.capture {
+        Capture::InitContainer => container(CAPTURE_CONTAINER, "capture", capture_security_context()),
+        Capture::Node => container(WAIT_CONTAINER, GATE_COMMAND, security_context(None)),
+    }
+}
+
+fn capture_security_context() -> Value {
     json!({
-        "name": CAPTURE_CONTAINER,
-        "image": settings.image,
-        "imagePullPolicy": values.image_pull_policy,
-        "args": args,
-        // The same as the sidecar's. A namespace with a quota requires them for each container, and init containers add
-        // nothing to the sum.
-        "resources": settings.resources.to_json(),
-        "securityContext": {
-            "runAsUser": 0,
-            "runAsGroup": 0,
-            "runAsNonRoot": false,
-            "privileged": false,
-            "allowPrivilegeEscalation": false,
-            "readOnlyRootFilesystem": true,
-            "capabilities": { "drop": ["ALL"], "add": ["NET_ADMIN", "NET_RAW"] },
-            "seccompProfile": { "type": "RuntimeDefault" },
-        },
-        "terminationMessagePolicy": "FallbackToLogsOnError",
+        "runAsUser": 0,
+        "runAsGroup": 0,
+        "runAsNonRoot": false,
+        "privileged": false,
+        "allowPrivilegeEscalation": false,
+        "readOnlyRootFilesystem": true,
+        "capabilities": { "drop": ["ALL"], "add": ["NET_ADMIN", "NET_RAW"] },
+        "seccompProfile": { "type": "RuntimeDefault" },
     })
 }
 

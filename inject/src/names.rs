@@ -34,6 +34,8 @@ pub const SYSTEM_NAMESPACES: [&str; 4] = ["kube-system", "kube-public", "kube-no
 pub const PREFIX: &str = "isthmus-";
 /// The init container that redirects the pod's traffic.
 pub const CAPTURE_CONTAINER: &str = "isthmus-capture";
+/// The init container that takes its place if the node agent redirects the traffic: the gate.
+pub const WAIT_CONTAINER: &str = isthmus_core::model::node_pod::GATE_CONTAINER;
 /// The sidecar.
 pub const PROXY_CONTAINER: &str = "isthmus-proxy";
 /// Istio's sidecar, and this mesh's with the value `istioNames`.

@@ -4,8 +4,8 @@ use std::{collections::BTreeSet, num::NonZeroU16, str::FromStr};
 
 use isthmus_core::{
     duration,
-    interception::OptionalMode,
-    model::{CapturedPorts, ingress::Topology},
+    interception::{InterceptionMode, OptionalMode},
+    model::{CapturedPorts, ingress::Topology, node_pod},
 };
 use serde_json::Value;
 
@@ -13,13 +13,13 @@ use crate::{
     annotation::{Annotations, Bool, InvalidAnnotation, Key},
     dns::{self, Dns},
     image::Image,
-    names::{ISTIO_PROXY_CONTAINER, ISTIO_TEMPLATES, PROXY_CONFIG, PROXY_CONTAINER},
+    names::{CAPTURE_CONTAINER, ISTIO_PROXY_CONTAINER, ISTIO_TEMPLATES, PROXY_CONFIG, PROXY_CONTAINER},
     pod::Pod,
     prometheus::Merge,
     resources::Resources,
     traffic::CaptureRules,
     user_volume::UserVolumes,
-    values::Values,
+    values::{Capture, Values},
     workload_api,
 };
 
@@ -32,6 +32,8 @@ pub struct Settings {
     pub resources: Resources,
     /// The traffic that it captures.
     pub traffic: CaptureRules,
+    /// Who installs the rules for that.
+    pub capture: Capture,
     /// The ports at which other sidecars may call the pod's address. `None`: they may call only its services.
     pub captured_ports: Option<CapturedPorts>,
     /// What it does for the names that the application resolves.
@@ -62,6 +64,7 @@ const IMAGE: Key = Key::sidecar("proxyImage");
 const REWRITE: Key = Key::sidecar("rewriteAppHTTPProbers");
 const MERGE_METRICS: Key = Key::prometheus("merge-metrics");
 const STATS_EVICTION: Key = Key::sidecar("statsEvictionInterval");
+const CAPTURE: Key = Key::isthmus("capture");
 const HOLD: Key = Key::isthmus("holdApplicationUntilProxyStarts");
 const CONCURRENCY: Key = Key::isthmus("concurrency");
 
@@ -95,10 +98,11 @@ impl Settings {
         let concurrency = annotations.read::<WorkerCount>(CONCURRENCY).map(|threads| threads.0);
         let merges = annotations.read::<Bool>(MERGE_METRICS).map(|switch| switch.0);
         let merges = merges.or(values.proxy.enable_prometheus_merge).unwrap_or(true);
-        let settings = Self {
+        let mut settings = Self {
             image: annotations.read::<Image>(IMAGE).map_or_else(|| values.image.clone(), |image| image.0),
             resources,
             captured_ports: if is_gateway { None } else { captured_ports(&traffic, &mut annotations.warnings) },
+            capture: annotations.read(CAPTURE).unwrap_or(values.capture),
             traffic,
             dns: Dns::from_annotations(&mut annotations, config.variables),
             holds_application: hold.or(config.hold).unwrap_or(values.proxy.hold_application_until_proxy_starts),
@@ -112,8 +116,34 @@ impl Settings {
             container: if values.proxy.istio_names == Some(true) { ISTIO_PROXY_CONTAINER } else { PROXY_CONTAINER },
             user_volumes: UserVolumes::from_annotations(&mut annotations),
         };
+        if let Some(reason) = settings.obstacle_to_node_capture().filter(|_| !is_gateway) {
+            settings.capture = Capture::InitContainer;
+            annotations.warnings.push(format!(
+                "{reason}, so the init container {CAPTURE_CONTAINER} captures the pod's traffic and not the node agent; \
+                 it needs the Pod Security level privileged"
+            ));
+        }
         annotations.report_unread();
         if annotations.errors.is_empty() { Ok((settings, annotations.warnings)) } else { Err(annotations.errors) }
+    }
+
+    /// Returns the options of `isthmus capture` and of the gate.
+    pub(crate) fn capture_options(&self) -> Vec<String> {
+        let mut rules = self.traffic.clone();
+        rules.capture_all_dns &= self.dns.is_captured;
+        let no_dns = (!self.dns.is_captured).then(|| "--no-dns".to_owned());
+        rules.to_args().into_iter().chain(no_dns).collect()
+    }
+
+    /// Says why the node agent cannot capture the traffic, if it is meant to.
+    fn obstacle_to_node_capture(&self) -> Option<String> {
+        let mode = self.traffic.interception_mode.0.filter(|_| self.capture == Capture::Node)?;
+        if mode == InterceptionMode::Tproxy {
+            return Some("with the interception mode TPROXY the sidecar itself needs NET_ADMIN".into());
+        }
+        let limit = node_pod::MAX_OPTION_BYTES >> 10;
+        (!node_pod::are_within_limit(&self.capture_options()))
+            .then(|| format!("the lists of included and excluded traffic have more than {limit} KiB"))
     }
 }
 

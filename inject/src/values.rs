@@ -1,8 +1,11 @@
 //! The operator's settings for all pods of a cluster: the section `injection` of `mesh.yaml`.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, str::FromStr};
 
-use isthmus_core::name::{ClusterName, MeshDomain, TrustDomain};
+use isthmus_core::{
+    model::is_default,
+    name::{ClusterName, MeshDomain, TrustDomain},
+};
 use serde::{Deserialize, Serialize};
 
 use crate::{image::is_image, resources::Resources, traffic::CaptureRules};
@@ -45,6 +48,9 @@ pub struct Values {
     /// Further namespaces whose pods never get a sidecar.
     #[serde(default)]
     pub excluded_namespaces: BTreeSet<String>,
+    /// Who captures the traffic of a pod, unless its annotation says otherwise.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub capture: Capture,
     /// Settings of the sidecar that annotations can override.
     #[serde(default)]
     pub proxy: Proxy,
@@ -71,6 +77,29 @@ pub enum Policy {
     Disabled,
     /// They do, as with Istio's `enableNamespacesByDefault`.
     Enabled,
+}
+
+/// Who installs the rules that redirect a pod's traffic.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Capture {
+    /// An init container of the pod, which needs root and `NET_ADMIN`.
+    #[default]
+    InitContainer,
+    /// The agent of the pod's node. The pod needs no privileges, and waits for the agent at a gate.
+    Node,
+}
+
+impl FromStr for Capture {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text {
+            "initContainer" => Ok(Self::InitContainer),
+            "node" => Ok(Self::Node),
+            _ => Err("is neither initContainer nor node; write one of them"),
+        }
+    }
 }
 
 /// Settings of the sidecar.
@@ -163,6 +192,7 @@ impl Values {
             policy: Policy::default(),
             revision: revision(),
             excluded_namespaces: BTreeSet::new(),
+            capture: Capture::default(),
             proxy: Proxy::default(),
         }
     }

@@ -7,7 +7,6 @@ use serde_json::{Value, json};
 
 use crate::{
     annotation::{Annotations, InvalidAnnotation},
-    names::CAPTURE_CONTAINER,
     pod::{Pod, list_at, name},
 };
 
@@ -37,7 +36,8 @@ pub(crate) fn clients(pod: Pod<'_>, annotations: &mut Annotations<'_>) -> BTreeS
 /// Makes the sidecar serve the socket.
 pub(crate) fn add_server(containers: &mut [Value], volumes: &mut Vec<Value>) {
     volumes.push(json!({ "name": VOLUME, "emptyDir": { "medium": "Memory" } }));
-    for sidecar in containers.iter_mut().filter(|container| name(container) != CAPTURE_CONTAINER) {
+    // The sidecar is the last of the added containers.
+    if let Some(sidecar) = containers.last_mut() {
         add(sidecar, "volumeMounts", json!({ "name": VOLUME, "mountPath": DIRECTORY }));
         add(sidecar, "env", json!({ "name": "ISTHMUS_WORKLOAD_API_SOCKET", "value": SOCKET }));
     }

@@ -12,4 +12,5 @@ mod annotations;
 mod decisions;
 mod golden;
 mod istio_workloads;
+mod node_capture;
 mod properties;
