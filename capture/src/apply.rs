@@ -72,16 +72,43 @@ pub fn apply(settings: &Settings, backend: Backend) -> Result<Program, Error> {
     }
 }
 
-/// Returns the program whose rules are all active. `None`: they have to be applied.
-#[must_use]
-pub fn find_active(settings: &Settings) -> Option<Program> {
-    // A program fails if its table does not exist, or if the kernel lacks its modules. Applying tells the two apart.
-    if is_nft_active(settings).unwrap_or(false) {
-        return Some(Program::Nft);
+/// What [`ensure`] has found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ensured {
+    /// All rules were active.
+    WasActive,
+    /// They were not, and have been applied.
+    Applied,
+}
+
+/// Applies the rules unless they are active already.
+///
+/// # Errors
+/// The same as [`apply`].
+pub fn ensure(settings: &Settings) -> Result<Ensured, Error> {
+    if !is_active(settings)? {
+        return apply(settings, Backend::Auto).map(|_| Ensured::Applied);
     }
-    let has_all =
-        |variant: &Program| families().all(|family| is_iptables_active(settings, *variant, family).unwrap_or(false));
-    IPTABLES_VARIANTS.into_iter().find(has_all)
+    // The namespace may have got its IPv6 address after its rules.
+    netlink::prepare(settings.mode).map(|()| Ensured::WasActive)
+}
+
+fn is_active(settings: &Settings) -> Result<bool, Error> {
+    // A program fails if its table does not exist, or if the kernel lacks its modules. Applying tells the two apart.
+    let has_rules = |result| match result {
+        Err(Error::Failed { .. } | Error::Missing(_)) => Ok(false),
+        result => result,
+    };
+    if has_rules(is_nft_active(settings))? {
+        return Ok(true);
+    }
+    for variant in IPTABLES_VARIANTS {
+        let in_all = families().try_fold(true, |all, family| Ok(all && is_iptables_active(settings, variant, family)?));
+        if has_rules(in_all)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn apply_nft(settings: &Settings) -> Result<Program, Error> {

@@ -16,10 +16,12 @@
 //! | [`nft`], [`iptables`] | the rules as text |
 //! | [`mod@apply`], `program` | runs nft or iptables, and checks the result |
 //! | `netlink` | the address and routes that the sidecar needs |
+//! | [`gate`] | lets a pod without privileges learn that its rules are active |
 //! | [`error`] | the failures, each with its remedy |
 
 pub mod apply;
 pub mod error;
+pub mod gate;
 pub mod iptables;
 mod netlink;
 pub mod nft;
@@ -29,7 +31,7 @@ mod rules;
 pub mod settings;
 
 pub use self::{
-    apply::{Backend, Program, apply, find_active},
+    apply::{Backend, Ensured, Program, apply, ensure},
     error::Error,
     options::Options,
     settings::Settings,

@@ -27,10 +27,11 @@ pub fn render(settings: &Settings) -> String {
 /// Returns true if the output of `nft list table` has as many rules as the settings, and the table is not switched off. nft
 /// prints rules in a notation of its own, so their texts cannot be compared.
 pub(crate) fn is_complete(settings: &Settings, listing: &str) -> bool {
-    let targets = ["return", "redirect to", "tproxy", "mark set"];
-    let found = listing.lines().filter(|line| targets.iter().any(|target| line.contains(target))).count();
+    let is_frame = |line: &&str| ["table ", "chain ", "type ", "}"].iter().any(|start| line.starts_with(start));
+    // A flag of the table, such as `dormant`, is one line more too.
+    let found = listing.lines().map(str::trim).filter(|line| !line.is_empty() && !is_frame(line)).count();
     let expected: usize = chains(settings).iter().map(|chain| chain.rules.len()).sum();
-    found == expected && !listing.contains("flags dormant")
+    found == expected
 }
 
 fn render_chain(chain: &Chain) -> String {

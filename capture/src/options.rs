@@ -1,9 +1,11 @@
 //! The options that say what is captured, named after Istio's annotations.
 
-use clap::Args;
+use clap::{Args, Command, FromArgMatches};
 use isthmus_core::interception::{
     Cidr, InterceptionMode, InterfaceName, InvalidList, Item, List, Port, Selection, UnixId,
 };
+
+use crate::error::Error;
 
 /// The options of `isthmus capture` and of the gate.
 #[derive(Debug, Args)]
@@ -59,6 +61,21 @@ pub struct Options {
     pub capture_all_dns: bool,
 }
 
+impl Options {
+    /// Reads the options of a gate.
+    ///
+    /// # Errors
+    /// [`Error::Options`].
+    pub fn parse(options: &[String]) -> Result<Self, Error> {
+        let command = Self::augment_args(Command::new("wait").no_binary_name(true).disable_help_flag(true));
+        let parsed = command.try_get_matches_from(options).and_then(|matches| Self::from_arg_matches(&matches));
+        parsed.map_err(|error| {
+            let text = error.to_string();
+            Error::Options(text.lines().next().unwrap_or_default().trim_start_matches("error: ").to_owned())
+        })
+    }
+}
+
 fn parse_mode(text: &str) -> Result<InterceptionMode, &'static str> {
     text.parse().map_err(|_| "write REDIRECT or TPROXY")
 }
@@ -69,4 +86,20 @@ fn parse_list<T: Item>(text: &str) -> Result<List<T>, String> {
 
 fn parse_selection<T: Item>(text: &str) -> Result<Selection<T>, String> {
     text.parse().map_err(|error: InvalidList| error.detail())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_options_of_a_gate_can_only_say_what_is_captured() {
+        for option in ["--help", "--print", "--with=nft", "--exclude-interfaces=a\" accept; flush ruleset", "x"] {
+            let error = Options::parse(&[option.to_owned()]).unwrap_err().to_string();
+            assert!(
+                error.starts_with("the options of traffic capture are invalid: ") && !error.contains('\n'),
+                "{error}"
+            );
+        }
+    }
 }

@@ -4,6 +4,8 @@
 //! Excluded in every case: outbound, the sidecar's own user and loopback traffic, which includes requests to the same pod,
 //! but not queries to a nameserver there; inbound, the sidecar's own ports.
 
+use std::net::Ipv4Addr;
+
 use isthmus_core::{
     clusterset_ip::{CIDR, IPV6_CIDR, POD_CIDR},
     interception::{Cidr, InterceptionMode, InterfaceName, SIDECAR_ID, Selection},
@@ -125,7 +127,8 @@ fn tcp_to(range: Cidr, target: Target) -> Rule {
 fn outbound(settings: &Settings) -> Vec<Rule> {
     let (exclude, capture) = (Target::Return, Target::Redirect(ports::OUTBOUND));
     let exclude_interface = |name: &InterfaceName| rule([Match::Interface(name.clone())], exclude);
-    let mut rules = vec![];
+    // The gate runs as the sidecar's user and connects on loopback, so its rule precedes both exclusions.
+    let mut rules = Vec::from_iter(gate().filter(|_| settings.opens_gate));
     rules.extend(settings.exclude_users.0.iter().map(|user| rule([Match::User(*user)], exclude)));
     rules.extend(settings.exclude_groups.0.iter().map(|group| rule([Match::Group(*group)], exclude)));
     rules.extend(dns_queries(settings, true));
@@ -145,6 +148,11 @@ fn outbound(settings: &Settings) -> Vec<Rule> {
         Selection::Only(ranges) => rules.extend(ranges.0.iter().map(|range| tcp_to(range.network(), capture))),
     }
     rules
+}
+
+fn gate() -> Option<Rule> {
+    let localhost = Match::Destination(Cidr::new(Ipv4Addr::LOCALHOST.into(), 32)?);
+    Some(rule([localhost, Match::Port(Transport::Tcp, ports::GATE)], Target::Redirect(ports::GATE_LISTENER)))
 }
 
 /// Redirects DNS queries to nameservers on loopback, or to all others.

@@ -33,6 +33,8 @@ pub struct Settings {
     pub exclude_groups: List<UnixId>,
     /// Captured DNS queries.
     pub dns: DnsCapture,
+    /// True if a rule opens the pod's [gate](crate::gate).
+    pub opens_gate: bool,
 }
 
 /// Which DNS queries go to the sidecar. It answers names of the clusterset, and asks the pod's own nameservers for all
@@ -62,6 +64,7 @@ impl Default for Settings {
             exclude_users: List::from_iter([SIDECAR_ID]),
             exclude_groups: List::from_iter([SIDECAR_ID]),
             dns: DnsCapture::All,
+            opens_gate: false,
         }
     }
 }
@@ -91,6 +94,7 @@ impl Settings {
                 (false, true) => DnsCapture::All,
                 (false, false) => DnsCapture::Nameservers(nameservers),
             },
+            opens_gate: false,
         })
     }
 }
@@ -126,18 +130,11 @@ fn describe_tcp<T: Item>(selection: &Selection<T>, none: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
     use isthmus_inject::{Values, inject};
     use serde_json::{Value, json};
 
     use super::*;
     use crate::nft;
-
-    #[derive(Parser)]
-    struct TestCli {
-        #[command(flatten)]
-        capture: Options,
-    }
 
     /// Passes an annotation through injection, and its `isthmus capture` options through this parser.
     fn from_annotation(annotation: &str, value: &str) -> Settings {
@@ -145,8 +142,8 @@ mod tests {
         let pod = json!({ "metadata": { "annotations": { (annotation): value } }, "spec": { "containers": [{ "name": "a" }] } });
         let injected = inject(&pod, &values).unwrap_or_else(|error| panic!("{annotation}: {value:?}: {error}")).pod;
         let arguments = injected["spec"]["initContainers"][0]["args"].as_array().unwrap().iter();
-        let parsed = TestCli::try_parse_from(arguments.map(|argument: &Value| argument.as_str().unwrap()));
-        let arguments = parsed.unwrap_or_else(|error| panic!("{annotation}: {value:?}: {error}")).capture;
+        let options: Vec<_> = arguments.skip(1).map(|argument: &Value| argument.as_str().unwrap().to_owned()).collect();
+        let arguments = Options::parse(&options).unwrap_or_else(|error| panic!("{annotation}: {value:?}: {error}"));
         Settings::new(&arguments, vec![[10, 96, 0, 10].into()]).unwrap()
     }
 

@@ -152,6 +152,13 @@ pub enum Command {
     ///
     /// Injected pods run it before their other containers. The options have the names of Istio's annotations.
     Capture(CaptureArgs),
+    /// Wait until the node agent has redirected this pod's traffic.
+    ///
+    /// Injected pods run it before their other containers. The agent reads the options from the pod's specification.
+    Wait(isthmus_capture::Options),
+    /// Answer a call of the container runtime; the node agent installs this as a CNI plugin.
+    #[command(hide = true)]
+    CniPlugin,
     /// Add the sidecar to the workloads in a YAML file.
     ///
     /// The result is the same as when the mesh injects their pods.
@@ -196,7 +203,7 @@ pub enum ListCommand {
         #[command(flatten)]
         query: QueryArgs,
     },
-    /// List sidecars and gateways, and whether each has the latest configuration.
+    /// List sidecars, gateways and node agents, and whether each has the latest configuration.
     ProxyStatus(QueryArgs),
     /// List the configuration of a cluster, and the errors in it.
     Config(QueryArgs),

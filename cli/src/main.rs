@@ -15,7 +15,7 @@
 //! | [`members`] | `federation status`, `backup` and `restore` |
 //! | [`trust`] | `trust show` and `rotate` |
 //! | [`diagnostics`] | `log-level`, `bug-report` and `link test` |
-//! | [`capture`] | `capture`: redirects a pod's traffic |
+//! | [`capture`], [`wait`], [`cni_plugin`] | redirects a pod's traffic; waits for the node agent to do so; calls that agent |
 //! | [`settings`] | values of the Helm chart, for `--set` |
 //! | [`version`], [`man`] | the versions of this program and of a mesh; the man pages |
 //! | [`program`], [`output`], [`shutdown`] | start and end, standard output, signals |
@@ -23,6 +23,7 @@
 mod address;
 mod args;
 mod capture;
+mod cni_plugin;
 mod dashboard;
 mod diagnostics;
 mod failover;
@@ -42,6 +43,7 @@ mod target;
 mod tokens;
 mod trust;
 mod version;
+mod wait;
 
 use std::process::ExitCode;
 
@@ -86,6 +88,8 @@ fn dispatch(cli: Cli) -> anyhow::Result<()> {
         Command::Role(role) => roles::run(role),
         Command::Analyze(args) => analyze::run(&args),
         Command::Capture(args) => capture::run(&args),
+        Command::Wait(options) => block_on(wait::run(&options)),
+        Command::CniPlugin => cni_plugin::run(),
         Command::Completion { shell } => print_completion(shell),
         Command::Man { directory } => man::write_pages(&directory),
         command => block_on(run(command, contexts, state)),
@@ -125,6 +129,8 @@ async fn run(command: Command, contexts: ContextArgs, state: StateDirArg) -> any
         Command::Role(_)
         | Command::Analyze(_)
         | Command::Capture(_)
+        | Command::Wait(_)
+        | Command::CniPlugin
         | Command::Completion { .. }
         | Command::Man { .. } => Ok(()),
     }

@@ -49,6 +49,11 @@ pub fn run(role: RoleCommand) -> Result<()> {
             let deadline = config.drain_deadline();
             run_with_drain_deadline(runtime, deadline, async |drain| Ok(isthmus_gateway::run(config, drain).await?))
         }
+        RoleCommand::NodeAgent(file) => {
+            let config = load_config::<isthmus_node::Config>(&file.config)?;
+            process::prepare("node", config.common.log.as_deref())?;
+            run_until_drained(single_threaded_runtime()?, async |drain| Ok(isthmus_node::run(config, drain).await?))
+        }
         RoleCommand::Proxy(args) => {
             proxy_program::exec_if_installed();
             sidecar::run(&args)

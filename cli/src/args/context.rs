@@ -73,9 +73,12 @@ impl ContextArgs {
                 "it uses the service account of its pod; `isthmus uninstall` removes the block too"
             }
             Command::Role(RoleCommand::Federation(FederationArgs { command: Some(_), .. })) => return Ok(()),
-            Command::Capture(_) | Command::Completion { .. } | Command::Man { .. } | Command::Role(_) => {
-                "it does not connect to a cluster"
-            }
+            Command::Capture(_)
+            | Command::Wait(_)
+            | Command::CniPlugin
+            | Command::Completion { .. }
+            | Command::Man { .. }
+            | Command::Role(_) => "it does not connect to a cluster",
             _ => return Ok(()),
         };
         bail!("--context and --kubeconfig select a Kubernetes cluster, which this command does not use: {reason}")

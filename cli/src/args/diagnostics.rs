@@ -35,8 +35,8 @@ impl DiagnosticsCommand {
 
 #[derive(Debug, Args)]
 pub struct ComponentSelector {
-    /// Choose all, control, federation, gateway, proxy, a workload or NAMESPACE/POD; add @CLUSTER for one cluster
-    /// [default: all].
+    /// Choose all, control, federation, gateway, proxy, node, node=NAME, a workload or NAMESPACE/POD; add @CLUSTER for
+    /// one cluster [default: all].
     #[arg(value_name = "COMPONENT", group = "selection", add = complete_component())]
     pub components: Vec<String>,
     /// Choose the process with this admin port, such as 127.1.2.3:15000, on a host; repeat it for several.

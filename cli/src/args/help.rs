@@ -35,7 +35,7 @@ const GROUPS: [(&str, &[&str]); 9] = [
     ("This program", &["completion", "man", "version", "help"]),
     (
         "Components, which containers and `isthmus up` run by themselves",
-        &["control", "federation", "gateway", "proxy", "capture", "app"],
+        &["control", "federation", "gateway", "node-agent", "proxy", "capture", "wait", "app"],
     ),
 ];
 

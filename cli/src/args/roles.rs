@@ -19,6 +19,8 @@ pub enum RoleCommand {
     Federation(FederationArgs),
     /// Run a gateway, which carries requests between clusters.
     Gateway(ConfigArgs),
+    /// Run a node's agent, which redirects the traffic of its pods (needs root).
+    NodeAgent(ConfigArgs),
     /// Run a workload's sidecar.
     Proxy(ProxyArgs),
     /// Run a service of the demo application.

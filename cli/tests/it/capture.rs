@@ -3,6 +3,7 @@
 mod egress;
 mod mesh;
 mod network;
+mod node_agent;
 mod remote_service;
 mod rules;
 mod security;

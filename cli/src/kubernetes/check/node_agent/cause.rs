@@ -92,7 +92,7 @@ impl<'a> Cause<'a> {
         let log = |agent: &str| format!("see `kubectl -n {SYSTEM_NAMESPACE} logs {agent}`");
         let reach_control = format!("it must reach port {} of Service isthmus-control", ports::CONTROL);
         let own_capture =
-            "a pod in a sandbox such as gVisor or Kata needs the annotation isthmus.dev/capture: initContainer";
+            "the traffic of a sandbox such as gVisor or Kata cannot be captured; give such a pod the default runtime";
         match self {
             Self::NoAgent => format!(
                 "set node.enabled=true, with a node.nodeSelector and node.tolerations that cover the node; `kubectl -n \

@@ -1,0 +1,19 @@
+//! `isthmus cni-plugin`: what the container runtime of a node runs for each sandbox.
+
+use std::io::{self, BufReader, Write};
+
+use anyhow::{Context, Result};
+use isthmus_node::cni::plugin::Call;
+
+/// Answers the call in the environment and on standard input.
+///
+/// # Errors
+/// Fails if the runtime no longer reads the result.
+pub fn run() -> Result<()> {
+    let output = Call::from_environment().answer(BufReader::new(io::stdin()));
+    if let Some(warning) = output.warning {
+        // Nobody may read this stream, which is no reason to fail a pod.
+        let _ = writeln!(io::stderr(), "isthmus-cni: {warning}");
+    }
+    output.result.map_or(Ok(()), |result| writeln!(io::stdout(), "{result}")).context("cannot write the result")
+}

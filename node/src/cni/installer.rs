@@ -1,0 +1,132 @@
+//! Keeps the plugin installed while the agent runs.
+//!
+//! The entry in the node's configuration is removed when the agent stops, so every way of uninstalling removes it. The
+//! program stays, because the runtime calls it once more for each sandbox that was made with it.
+
+use std::time::Duration;
+
+use isthmus_runtime::{drain::Drain, logs::OnChange};
+use prometheus::IntGauge;
+
+use super::{conflist, program};
+use crate::{
+    config::{CniConfig, HostRoot},
+    procfs::Procfs,
+};
+
+/// The time between two looks at the configuration. Some network plugins write their file back whenever it changes, so
+/// reacting at once would keep both busy.
+const INTERVAL: Duration = Duration::from_secs(10);
+
+/// The installation on one node.
+#[derive(Clone)]
+pub(crate) struct Installer {
+    config: CniConfig,
+    host_root: HostRoot,
+    procfs: Procfs,
+}
+
+impl Installer {
+    pub(crate) fn new(config: CniConfig, host_root: HostRoot, procfs: Procfs) -> Self {
+        Self { config, host_root, procfs }
+    }
+
+    /// Runs until the drain. A failure does not end the agent, which captures pods without the plugin too.
+    pub(crate) async fn run(self, is_installed: IntGauge, drain: Drain) {
+        let mut last_failure = OnChange::default();
+        let mut has_program = false;
+        loop {
+            let installer = self.clone();
+            let attempt = tokio::task::spawn_blocking(move || {
+                let copied = installer.ensure_program(has_program);
+                (copied.is_ok(), copied.and_then(|()| installer.ensure_entry()))
+            });
+            let Ok((is_copied, result)) = attempt.await else { return };
+            has_program = is_copied;
+            is_installed.set(result.is_ok().into());
+            match result {
+                Ok(()) => drop(last_failure.clear()),
+                Err(cause) if last_failure.is_new(&cause) => {
+                    tracing::warn!(cause, "the CNI plugin is not installed; pods are captured without it");
+                }
+                Err(_) => {}
+            }
+            if drain.unless_draining(tokio::time::sleep(INTERVAL)).await.is_none() {
+                return self.remove_entry();
+            }
+        }
+    }
+
+    /// Copies the program, unless this agent has done so and the copy is still there.
+    fn ensure_program(&self, was_copied: bool) -> Result<(), String> {
+        let bin_dir = self.host_root.join(&self.config.bin_dir);
+        if was_copied && program::launcher(&bin_dir).exists() {
+            return Ok(());
+        }
+        let result = self.check_node().and_then(|()| {
+            let failed = |error| format!("cannot install it in {}: {error}", self.config.bin_dir.display());
+            program::install(&bin_dir).map_err(failed)
+        });
+        // An entry without its program would keep every pod of the node from starting.
+        result.inspect_err(|_| self.remove_entry())
+    }
+
+    /// Fails if the runtime could not run the plugin.
+    fn check_node(&self) -> Result<(), String> {
+        let shell = program::SHELL;
+        let no_shell =
+            |error| format!("it needs {shell} on the node, which cannot be read ({error}); turn cni.enabled off");
+        self.procfs.open_on_host(shell).map_err(no_shell)?;
+        let conf_dir = self.host_root.join(&self.config.conf_dir);
+        let bin_dir = self.host_root.join(&self.config.bin_dir);
+        let chained = conflist::other_plugins(&conf_dir).map_err(|error| error.to_string())?;
+        // With a wrong directory the copy would succeed, and the runtime would not find it.
+        if chained.iter().any(|name| bin_dir.join(name).exists()) {
+            return Ok(());
+        }
+        Err(format!(
+            "{} has none of the plugins that the node uses ({}); set cni.binDir to their directory",
+            self.config.bin_dir.display(),
+            chained.join(", ")
+        ))
+    }
+
+    fn ensure_entry(&self) -> Result<(), String> {
+        let conf_dir = self.host_root.join(&self.config.conf_dir);
+        if conflist::add(&conf_dir, &self.config.socket).map_err(|error| error.to_string())? {
+            tracing::info!("added the plugin to the CNI configuration of the node");
+        }
+        Ok(())
+    }
+
+    fn remove_entry(&self) {
+        if let Err(error) = conflist::remove(&self.host_root.join(&self.config.conf_dir)) {
+            tracing::warn!(%error, "the plugin stays in the CNI configuration of the node");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn with_the_wrong_directory_nothing_is_copied_and_an_earlier_entry_is_removed() {
+        let root = tempfile::tempdir().unwrap();
+        for directory in ["proc/1/ns", "proc/1/root/bin", "bin", "conf"] {
+            fs::create_dir_all(root.path().join(directory)).unwrap();
+        }
+        let conflist = r#"{"plugins": [{"type": "ptp"}, {"type": "isthmus-cni"}]}"#;
+        for (file, text) in [("proc/1/ns/net", ""), ("proc/1/root/bin/sh", ""), ("conf/10.conflist", conflist)] {
+            fs::write(root.path().join(file), text).unwrap();
+        }
+        let config = CniConfig { bin_dir: "/bin".into(), conf_dir: "/conf".into(), socket: "/cni.sock".into() };
+        let procfs = Procfs::open(root.path().join("proc")).unwrap();
+        let error = Installer::new(config, HostRoot(root.path().to_owned()), procfs).ensure_program(false).unwrap_err();
+        assert!(error.starts_with("/bin has none of the plugins that the node uses (ptp); set cni.binDir"), "{error}");
+        assert_eq!(fs::read_dir(root.path().join("bin")).unwrap().count(), 0);
+        assert!(!fs::read_to_string(root.path().join("conf/10.conflist")).unwrap().contains("isthmus"));
+    }
+}

@@ -1,0 +1,134 @@
+//! The plugin as the container runtime runs it (CNI specification 1.1.0, section 2). It passes the result of the previous
+//! plugin on unchanged.
+
+use std::{
+    fs::File,
+    io::{self, Read},
+    os::unix::net::UnixStream,
+    path::PathBuf,
+    time::Duration,
+};
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::request::Request;
+
+/// The versions of the specification that have chains of plugins.
+const VERSIONS: [&str; 5] = ["0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0"];
+/// The longest wait for the agent. If the agent hangs, every pod of the node waits this long.
+const AGENT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The variables with which the runtime calls a plugin.
+#[derive(Clone, Debug, Default)]
+pub struct Call {
+    /// `CNI_COMMAND`.
+    pub command: String,
+    /// `CNI_NETNS`: the path of the sandbox's network namespace.
+    pub namespace: PathBuf,
+    /// `CNI_ARGS`: pairs of the form `KEY=VALUE`, separated by semicolons.
+    pub arguments: String,
+}
+
+/// What the plugin prints. It always exits with 0.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Output {
+    /// The result for the runtime.
+    pub result: Option<Value>,
+    /// Why the agent was not asked, for the runtime's log.
+    pub warning: Option<String>,
+}
+
+/// The plugin's entry in the configuration, with the additions of the runtime.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Configuration {
+    cni_version: Option<String>,
+    prev_result: Option<Value>,
+    socket: PathBuf,
+}
+
+impl Call {
+    /// Reads the variables of this process.
+    #[must_use]
+    pub fn from_environment() -> Self {
+        let variable = |name| std::env::var(name).unwrap_or_default();
+        Self {
+            command: variable("CNI_COMMAND"),
+            namespace: variable("CNI_NETNS").into(),
+            arguments: variable("CNI_ARGS"),
+        }
+    }
+
+    /// Answers the call. `input` has the configuration.
+    pub fn answer(&self, input: impl Read) -> Output {
+        // The runtime has parsed the same text, so it is valid. Otherwise there would be no result to pass on either.
+        let configuration: Configuration = serde_json::from_reader(input).unwrap_or_default();
+        let version = configuration.cni_version.as_deref().or(VERSIONS.last().copied());
+        match self.command.as_str() {
+            "VERSION" => {
+                Output { result: Some(json!({ "cniVersion": version, "supportedVersions": VERSIONS })), warning: None }
+            }
+            "ADD" => {
+                let failure = self.call_agent(&configuration).err();
+                let warning = failure.map(|error| {
+                    format!("the node agent did not answer ({error}); a pod of the mesh waits at its gate")
+                });
+                let empty = json!({ "cniVersion": version });
+                Output { result: Some(configuration.prev_result.unwrap_or(empty)), warning }
+            }
+            // The rules end with their namespace, so DEL, CHECK, GC and STATUS have nothing to do.
+            _ => Output::default(),
+        }
+    }
+
+    /// Returns when the agent has captured the sandbox, or has found that it is none of the mesh.
+    fn call_agent(&self, configuration: &Configuration) -> io::Result<()> {
+        // Containers that are no pods have no UID.
+        let Some(uid) = self.arguments.split(';').find_map(|pair| pair.strip_prefix("K8S_POD_UID=")) else {
+            return Ok(());
+        };
+        let namespace = File::open(&self.namespace)?;
+        let mut stream = UnixStream::connect(&configuration.socket)?;
+        stream.set_read_timeout(Some(AGENT_TIMEOUT))?;
+        Request { pod_uid: uid.to_owned() }.send(&stream, &namespace)?;
+        stream.read(&mut [0]).map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::net::UnixListener;
+
+    use super::*;
+
+    fn call(command: &str) -> Call {
+        let arguments = "IgnoreUnknown=1;K8S_POD_NAME=cart;K8S_POD_UID=a-1".into();
+        Call { command: command.into(), namespace: "/dev/null".into(), arguments }
+    }
+
+    #[test]
+    fn add_passes_the_result_on_with_and_without_an_agent() {
+        let directory = tempfile::tempdir().unwrap();
+        let socket = directory.path().join("cni.sock");
+        let result = json!({"cniVersion": "1.0.0", "ips": [{"address": "10.1.0.7/24"}], "newer": 1});
+        let input = json!({"cniVersion": "1.0.0", "prevResult": result, "socket": socket}).to_string();
+        let alone = call("ADD").answer(input.as_bytes());
+        assert_eq!(alone.result.as_ref(), Some(&result));
+        assert!(alone.warning.is_some_and(|warning| warning.contains("gate")));
+
+        let listener = UnixListener::bind(&socket).unwrap();
+        let agent = std::thread::spawn(move || Request::receive(listener.accept().unwrap().0).unwrap().0);
+        assert_eq!(call("ADD").answer(input.as_bytes()), Output { result: Some(result), warning: None });
+        assert_eq!(agent.join().unwrap().pod_uid, "a-1");
+    }
+
+    #[test]
+    fn the_other_commands_succeed_whatever_their_input_is() {
+        for command in ["DEL", "CHECK", "GC", "STATUS", "NEWER"] {
+            assert_eq!(call(command).answer(&b"{"[..]), Output::default());
+        }
+        let versions = call("VERSION").answer(&br#"{"cniVersion": "0.4.0"}"#[..]).result.unwrap();
+        assert_eq!(versions, json!({"cniVersion": "0.4.0", "supportedVersions": VERSIONS}));
+    }
+}

@@ -1,0 +1,35 @@
+//! The node agent: it captures the traffic of the pods on its node, so that these pods need no privileges.
+//!
+//! ```text
+//! control ──► feed ──► pods ──► /proc: the pod's oldest process ──┐
+//!                        │                                        ├─► network namespace ─► rules ─► the gate opens
+//! runtime ──► CNI plugin ┴──► the descriptor of the namespace ────┘
+//! ```
+//! A pod waits at its gate ([`isthmus_capture::gate`]) until the rules are active. So whatever goes wrong here delays a
+//! pod, and never lets it run outside the mesh. The plugin only makes the rules come earlier.
+//!
+//! The agent is privileged, and therefore small. It reads no traffic, has no access to the API server, and takes from a
+//! tenant only the options of the gate. It keeps no descriptor of a namespace, which would keep that namespace alive. Rules
+//! stay when it stops.
+//!
+//! | module | purpose |
+//! | --- | --- |
+//! | [`mod@run`], [`config`], [`error`], `metrics` | the process, its configuration, its errors, its metrics |
+//! | `pods` | decides when to look for a pod, and when to check its rules |
+//! | `service` | carries those decisions out |
+//! | [`procfs`] | finds the network namespace of a pod |
+//! | [`namespace`], `nameservers` | makes the rules active in a namespace; the nameservers whose queries they redirect |
+//! | [`cni`] | the CNI plugin, its installation, and the socket at which it calls |
+
+pub mod cni;
+pub mod config;
+pub mod error;
+mod metrics;
+mod nameservers;
+pub mod namespace;
+mod pods;
+pub mod procfs;
+pub mod run;
+mod service;
+
+pub use self::{config::Config, error::Error, run::run};

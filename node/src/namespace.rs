@@ -1,0 +1,75 @@
+//! Makes the capture rules of a pod active in its network namespace.
+//!
+//! Each job has a thread of its own, which enters the namespace and ends in it. So no other work of the agent can ever run
+//! in a pod's network.
+
+use std::{fs::File, io, os::fd::AsFd, sync::Arc};
+
+use isthmus_capture::{Ensured, Options, Settings};
+use isthmus_core::model::node_pod::Gate;
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+use tokio::sync::{Semaphore, oneshot};
+
+use crate::{nameservers, procfs::Procfs};
+
+/// The most jobs that run at once, so that a slow pod does not hold up the others, and many do not flood the node.
+const MAX_JOBS: usize = 4;
+
+/// The reason why the rules of a pod are not active.
+#[derive(Debug, thiserror::Error)]
+pub enum CaptureError {
+    /// The rules would redirect the traffic of the whole node.
+    #[error("the pod uses the network of its node")]
+    HostNetwork,
+    /// The namespace cannot be entered.
+    #[error("cannot enter the pod's network namespace: {0}; the agent needs the capability SYS_ADMIN")]
+    Enter(io::Error),
+    /// The agent's own `resolv.conf` cannot be read.
+    #[error("cannot read the nameservers of the cluster from the agent's /etc/resolv.conf: {0}")]
+    Nameservers(io::Error),
+    /// No thread has done the job.
+    #[error("the agent cannot run a thread; its node or its container may be out of processes")]
+    Thread,
+    /// The options are invalid, or the rules cannot be applied.
+    #[error(transparent)]
+    Rules(#[from] isthmus_capture::Error),
+}
+
+/// Runs the jobs of one agent. Clones share the limit.
+#[derive(Clone, Debug)]
+pub struct Namespaces {
+    procfs: Procfs,
+    permits: Arc<Semaphore>,
+}
+
+impl Namespaces {
+    /// Creates it for the node that has these processes.
+    #[must_use]
+    pub fn new(procfs: Procfs) -> Self {
+        Self { procfs, permits: Arc::new(Semaphore::new(MAX_JOBS)) }
+    }
+
+    /// Applies the rules of a pod unless they are active already.
+    ///
+    /// # Errors
+    /// [`CaptureError`].
+    pub async fn capture(&self, namespace: File, gate: Gate) -> Result<Ensured, CaptureError> {
+        let _permit = self.permits.acquire().await.map_err(|_| CaptureError::Thread)?;
+        let (sender, result) = oneshot::channel();
+        let procfs = self.procfs.clone();
+        let job = move || drop(sender.send(enter_and_capture(&procfs, &namespace, &gate)));
+        std::thread::Builder::new().name("capture".into()).spawn(job).map_err(|_| CaptureError::Thread)?;
+        result.await.map_err(|_| CaptureError::Thread)?
+    }
+}
+
+fn enter_and_capture(procfs: &Procfs, namespace: &File, gate: &Gate) -> Result<Ensured, CaptureError> {
+    if procfs.is_host(namespace).map_err(CaptureError::Enter)? {
+        return Err(CaptureError::HostNetwork);
+    }
+    let nameservers = nameservers::of_pod(gate, procfs).map_err(CaptureError::Nameservers)?;
+    let settings = Settings { opens_gate: true, ..Settings::new(&Options::parse(&gate.options)?, nameservers)? };
+    move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))
+        .map_err(|errno| CaptureError::Enter(errno.into()))?;
+    Ok(isthmus_capture::ensure(&settings)?)
+}
