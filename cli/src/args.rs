@@ -203,7 +203,7 @@ pub enum ListCommand {
         #[command(flatten)]
         query: QueryArgs,
     },
-    /// List sidecars, gateways and node agents, and whether each has the latest configuration.
+    /// List sidecars, gateways and agents, and whether each has the latest configuration.
     ProxyStatus(QueryArgs),
     /// List the configuration of a cluster, and the errors in it.
     Config(QueryArgs),
