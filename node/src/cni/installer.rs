@@ -80,8 +80,9 @@ impl Installer {
         let conf_dir = self.host_root.join(&self.config.conf_dir);
         let bin_dir = self.host_root.join(&self.config.bin_dir);
         let chained = conflist::other_plugins(&conf_dir).map_err(|error| error.to_string())?;
-        // With a wrong directory the copy would succeed, and the runtime would not find it.
-        if chained.iter().any(|name| bin_dir.join(name).exists()) {
+        // With a wrong directory the copy would succeed, and the runtime would not find it. A plugin may be a symbolic link
+        // to a file of the node, which this container does not see.
+        if chained.iter().any(|name| bin_dir.join(name).symlink_metadata().is_ok()) {
             return Ok(());
         }
         Err(format!(
@@ -113,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn with_the_wrong_directory_nothing_is_copied_and_an_earlier_entry_is_removed() {
+    fn nothing_is_installed_and_an_earlier_entry_is_removed_unless_the_directory_has_the_other_plugins() {
         let root = tempfile::tempdir().unwrap();
         for directory in ["proc/1/ns", "proc/1/root/bin", "bin", "conf"] {
             fs::create_dir_all(root.path().join(directory)).unwrap();
@@ -124,9 +125,12 @@ mod tests {
         }
         let config = CniConfig { bin_dir: "/bin".into(), conf_dir: "/conf".into(), socket: "/cni.sock".into() };
         let procfs = Procfs::open(root.path().join("proc")).unwrap();
-        let error = Installer::new(config, HostRoot(root.path().to_owned()), procfs).ensure_program(false).unwrap_err();
+        let installer = Installer::new(config, HostRoot(root.path().to_owned()), procfs);
+        let error = installer.ensure_program(false).unwrap_err();
         assert!(error.starts_with("/bin has none of the plugins that the node uses (ptp); set cni.binDir"), "{error}");
         assert_eq!(fs::read_dir(root.path().join("bin")).unwrap().count(), 0);
         assert!(!fs::read_to_string(root.path().join("conf/10.conflist")).unwrap().contains("isthmus"));
+        std::os::unix::fs::symlink("/only/on/the/node/ptp", root.path().join("bin/ptp")).unwrap();
+        assert_eq!(installer.check_node(), Ok(()));
     }
 }
