@@ -17,6 +17,9 @@ use crate::{
     worker::Worker,
 };
 
+/// The header in which an ingress names its client.
+pub(crate) const EXTERNAL_ADDRESS: &str = "x-envoy-external-address";
+
 /// The head of a request as text.
 pub(crate) struct HeadText<'a> {
     head: &'a RequestHead,

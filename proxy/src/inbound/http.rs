@@ -13,7 +13,7 @@ use super::{Application, Caller, filtering::Filtering, tunnel::Tunnel};
 use crate::{
     forward::{self, ORIGINAL_PROTOCOL},
     grpc_web::Translation,
-    headers::add_missing_host,
+    headers::{EXTERNAL_ADDRESS, add_missing_host},
     http_server::{DRAIN_PROPAGATION, IdleTimeouts, drain_announced, serve_http},
     response::{
         ERROR_DETAIL, Measurement, NOT_OFFERED, Pending, RESPONSE_FLAGS, count_request, error_response, record_at_end,
@@ -243,7 +243,7 @@ fn is_own_ingress(worker: &Worker, caller: &Caller) -> bool {
 }
 
 fn client_of_ingress(worker: &Worker, caller: &Caller, request: &Request) -> Option<IpAddr> {
-    is_own_ingress(worker, caller).then(|| request.head.headers.text_of("x-envoy-external-address").parse().ok())?
+    is_own_ingress(worker, caller).then(|| request.head.headers.text_of(EXTERNAL_ADDRESS).parse().ok())?
 }
 
 /// Answers a request for a service that this workload does not offer any more. The client's sidecar sends it elsewhere,

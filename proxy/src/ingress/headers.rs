@@ -15,9 +15,8 @@ use isthmus_http::{
     headers::{CLIENT_CERTIFICATE, is_spelling},
 };
 
-use crate::{canonical::canonicalize, response::RESPONSE_FLAGS};
+use crate::{canonical::canonicalize, headers::EXTERNAL_ADDRESS, response::RESPONSE_FLAGS};
 
-const EXTERNAL_ADDRESS: &str = "x-envoy-external-address";
 const FORWARDED_FOR: &str = "x-forwarded-for";
 const FORWARDED_PROTO: &str = "x-forwarded-proto";
 const REQUEST_ID: &str = "x-request-id";

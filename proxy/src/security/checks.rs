@@ -17,15 +17,19 @@ use super::{
     jwt,
     report::Report,
 };
-use crate::{canonical::canonicalize, headers::HeadText, policies::PortPolicies, telemetry::Record, worker::Worker};
+use crate::{
+    canonical::canonicalize,
+    headers::{EXTERNAL_ADDRESS, HeadText},
+    policies::PortPolicies,
+    telemetry::Record,
+    worker::Worker,
+};
 
 /// The details of a tunnel that is denied because requests in it could carry the headers of unverified claims.
 const TUNNEL_DENIED: &str = "upgrade_failed";
 
 /// The details of a TCP connection that is denied because a rule requires a token.
 const TOKEN_MISSING: &str = "jwt_authn_access_denied{Jwt_is_missing}";
-/// The header in which an ingress names its client.
-const EXTERNAL_ADDRESS: &str = "x-envoy-external-address";
 
 /// What a call has passed. A review does not repeat it.
 pub(super) struct Passed {
