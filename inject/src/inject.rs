@@ -17,7 +17,7 @@ use crate::{
     settings::Settings,
     sidecar::SidecarSpec,
     status::{Hooks, InvalidStatus, Status, VERSION},
-    values::{Capture, Values},
+    values::Values,
     volume, workload_api,
 };
 
@@ -89,7 +89,7 @@ pub fn inject_template(pod: &Value, workload: Option<&str>, values: &Values) -> 
         return Ok(Injected { pod: gateway::inject(bare, &settings, values).unwrap_or_else(|| pod.clone()), warnings });
     }
     check_names(view, &settings)?;
-    warnings.extend(uid_conflicts(view).chain(port_conflicts(view, settings.capture)));
+    warnings.extend(uid_conflicts(view).chain(port_conflicts(view)).chain(dns_conflict(view, values)));
     let pull_secrets = pull_secret::missing(&bare, &values.image_pull_secrets);
     let made = Status::missing_fields(&bare, !pull_secrets.is_empty());
     let mut rewritten = RewrittenProbes::default();
@@ -175,20 +175,29 @@ fn uid_conflicts(pod: Pod<'_>) -> impl Iterator<Item = String> {
     })
 }
 
-/// Warns about containers with a port of the sidecar, on which only one of both can listen, or with that of the gate, whose
-/// rule stays in the pod.
-fn port_conflicts(pod: Pod<'_>, capture: Capture) -> impl Iterator<Item = String> {
+/// Warns about containers with a port of the sidecar. Only one of both can listen on it.
+fn port_conflicts(pod: Pod<'_>) -> impl Iterator<Item = String> {
     let ports = |container| Value::get(container, "ports").and_then(Value::as_array).into_iter().flatten();
-    let conflict = move |container: &Value, port: &Value| {
-        let port = u16::try_from(port.get("containerPort")?.as_u64()?).ok()?;
-        let owner = match port {
-            ports::GATE if capture == Capture::Node => "which the node agent redirects on 127.0.0.1",
-            port if ports::SIDECAR.contains(&port) => "on which the sidecar listens",
-            _ => return None,
-        };
-        Some(format!("container {} has port {port}, {owner}; use another port", name(container)))
-    };
-    pod.containers().flat_map(move |container| ports(container).filter_map(move |port| conflict(container, port)))
+    let number = |port: &Value| port.get("containerPort").and_then(Value::as_u64);
+    let is_sidecar_port = |number: &u64| ports::SIDECAR.iter().any(|sidecar_port| u64::from(*sidecar_port) == *number);
+    let conflicts = pod.containers().flat_map(move |container| {
+        ports(container).filter_map(number).filter(is_sidecar_port).map(move |port| (container, port))
+    });
+    conflicts.map(|(container, port)| {
+        let name = name(container);
+        format!("container {name} has port {port}, on which the sidecar listens; use another port")
+    })
+}
+
+/// Warns about a pod that has the nameservers of its node, which usually do not know the name of control.
+fn dns_conflict(pod: Pod<'_>, values: &Values) -> Option<String> {
+    (pod.0.pointer("/spec/dnsPolicy")? == "Default").then(|| {
+        format!(
+            "with dnsPolicy Default the sidecar starts only if the node's nameservers resolve {}; use ClusterFirst, or add \
+             that name to hostAliases",
+            values.control_address.rsplit_once(':').map_or(values.control_address.as_str(), |(host, _)| host)
+        )
+    })
 }
 
 fn set_status(pod: &mut Value, status: &Status) {

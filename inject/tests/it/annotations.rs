@@ -49,6 +49,17 @@ fn an_invalid_value_is_reported_with_a_valid_example() {
     }
 }
 
+#[test]
+fn a_pod_with_the_nameservers_of_its_node_is_told_what_its_sidecar_must_resolve() {
+    let mut pod = pod(&[]);
+    pod["spec"]["dnsPolicy"] = "Default".into();
+    let warnings = inject(&pod, &values()).unwrap().warnings;
+    assert!(
+        matches!(&warnings[..], [one] if one.contains("resolve isthmus-control.isthmus-system.svc;")),
+        "{warnings:?}"
+    );
+}
+
 /// Istio's annotations and labels for pods (istio.io, "Resource Annotations" and "Resource Labels") that are supported,
 /// each with a value.
 const SUPPORTED: [(&str, &str); 21] = [

@@ -56,10 +56,3 @@ fn a_pod_that_the_agent_cannot_capture_gets_the_capture_container_and_a_warning(
         assert!(matches!(&injected.warnings[..], [warning] if warning.contains(reason)), "{:?}", injected.warnings);
     }
 }
-
-#[test]
-fn the_port_of_the_gate_is_reported_only_in_a_pod_with_a_gate() {
-    let pod = json!({"spec": {"containers": [{"name": "app", "ports": [{"containerPort": 15002}]}]}});
-    let warnings = |capture| inject(&pod, &values(capture)).unwrap().warnings.len();
-    assert_eq!([warnings(Capture::Node), warnings(Capture::InitContainer)], [1, 0]);
-}
