@@ -127,8 +127,8 @@ fn tcp_to(range: Cidr, target: Target) -> Rule {
 fn outbound(settings: &Settings) -> Vec<Rule> {
     let (exclude, capture) = (Target::Return, Target::Redirect(ports::OUTBOUND));
     let exclude_interface = |name: &InterfaceName| rule([Match::Interface(name.clone())], exclude);
-    // The gate runs as the sidecar's user and connects on loopback, so its rule precedes both exclusions.
-    let mut rules = Vec::from_iter(gate().filter(|_| settings.opens_gate));
+    // The gate runs as the sidecar's user and connects on loopback, so its rules precede both exclusions.
+    let mut rules = if settings.opens_gate { gate() } else { vec![] };
     rules.extend(settings.exclude_users.0.iter().map(|user| rule([Match::User(*user)], exclude)));
     rules.extend(settings.exclude_groups.0.iter().map(|group| rule([Match::Group(*group)], exclude)));
     rules.extend(dns_queries(settings, true));
@@ -150,9 +150,14 @@ fn outbound(settings: &Settings) -> Vec<Rule> {
     rules
 }
 
-fn gate() -> Option<Rule> {
-    let localhost = Match::Destination(Cidr::new(Ipv4Addr::LOCALHOST.into(), 32)?);
-    Some(rule([localhost, Match::Port(Transport::Tcp, ports::GATE)], Target::Redirect(ports::GATE_LISTENER)))
+/// The rules stay for the life of the pod. They match only the sidecar's user or group, so an application can use the port.
+fn gate() -> Vec<Rule> {
+    let port = Match::Port(Transport::Tcp, ports::GATE);
+    let of_owner = |owner| {
+        let localhost = Match::Destination(Cidr::new(Ipv4Addr::LOCALHOST.into(), 32)?);
+        Some(rule([owner, localhost, port.clone()], Target::Redirect(ports::GATE_LISTENER)))
+    };
+    [Match::User(SIDECAR_ID), Match::Group(SIDECAR_ID)].into_iter().filter_map(of_owner).collect()
 }
 
 /// Redirects DNS queries to nameservers on loopback, or to all others.

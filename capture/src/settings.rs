@@ -33,7 +33,7 @@ pub struct Settings {
     pub exclude_groups: List<UnixId>,
     /// Captured DNS queries.
     pub dns: DnsCapture,
-    /// True if a rule opens the pod's [gate](crate::gate).
+    /// True if the rules open the pod's [gate](crate::gate).
     pub opens_gate: bool,
 }
 

@@ -3,10 +3,17 @@
 //! Each job has a thread of its own, which enters the namespace and ends in it. So no other work of the agent can ever run
 //! in a pod's network.
 
-use std::{fs::File, io, os::fd::AsFd, sync::Arc};
+use std::{
+    fs::File,
+    io,
+    net::{Ipv4Addr, TcpStream},
+    os::fd::AsFd,
+    sync::Arc,
+    time::Duration,
+};
 
 use isthmus_capture::{Ensured, Options, Settings};
-use isthmus_core::model::node_pod::Gate;
+use isthmus_core::{model::node_pod::Gate, ports};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use tokio::sync::{Semaphore, oneshot};
 
@@ -14,6 +21,20 @@ use crate::{nameservers, procfs::Procfs};
 
 /// The most jobs that run at once, so that a slow pod does not hold up the others, and many do not flood the node.
 const MAX_JOBS: usize = 4;
+
+/// On loopback a connection is accepted or refused at once, unless the sidecar's queue is full.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// What a job has found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// All rules were active.
+    WasActive,
+    /// They have been written before the sidecar ran.
+    Captured,
+    /// They have been written while the sidecar ran, so the pod had passed its gate and then lost its rules.
+    Repaired,
+}
 
 /// The reason why the rules of a pod are not active.
 #[derive(Debug, thiserror::Error)]
@@ -53,7 +74,7 @@ impl Namespaces {
     ///
     /// # Errors
     /// [`CaptureError`].
-    pub async fn capture(&self, namespace: File, gate: Gate) -> Result<Ensured, CaptureError> {
+    pub async fn capture(&self, namespace: File, gate: Gate) -> Result<Outcome, CaptureError> {
         let _permit = self.permits.acquire().await.map_err(|_| CaptureError::Thread)?;
         let (sender, result) = oneshot::channel();
         let procfs = self.procfs.clone();
@@ -63,7 +84,7 @@ impl Namespaces {
     }
 }
 
-fn enter_and_capture(procfs: &Procfs, namespace: &File, gate: &Gate) -> Result<Ensured, CaptureError> {
+fn enter_and_capture(procfs: &Procfs, namespace: &File, gate: &Gate) -> Result<Outcome, CaptureError> {
     if procfs.is_host(namespace).map_err(CaptureError::Enter)? {
         return Err(CaptureError::HostNetwork);
     }
@@ -71,5 +92,11 @@ fn enter_and_capture(procfs: &Procfs, namespace: &File, gate: &Gate) -> Result<E
     let settings = Settings { opens_gate: true, ..Settings::new(&Options::parse(&gate.options)?, nameservers)? };
     move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))
         .map_err(|errno| CaptureError::Enter(errno.into()))?;
-    Ok(isthmus_capture::ensure(&settings)?)
+    // This comes first, because new rules let the sidecar start.
+    let has_sidecar = TcpStream::connect_timeout(&(Ipv4Addr::LOCALHOST, ports::HEALTH).into(), CONNECT_TIMEOUT).is_ok();
+    Ok(match isthmus_capture::ensure(&settings)? {
+        Ensured::WasActive => Outcome::WasActive,
+        Ensured::Applied if has_sidecar => Outcome::Repaired,
+        Ensured::Applied => Outcome::Captured,
+    })
 }

@@ -13,11 +13,10 @@ use std::{
     time::Duration,
 };
 
-use isthmus_capture::Ensured;
 use isthmus_core::model::NodePod;
 use serde::Serialize;
 
-use crate::procfs::Sandbox;
+use crate::{namespace::Outcome, procfs::Sandbox};
 
 /// The time between two checks of a pod's rules.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
@@ -175,17 +174,22 @@ impl Pods {
     }
 
     /// Records the result of a check. It is ignored if the pod has lost that sandbox meanwhile.
-    pub(crate) fn checked(&mut self, check: &Check, result: Result<Ensured, String>, now: Duration) -> Option<Event> {
+    pub(crate) fn checked(&mut self, check: &Check, result: Result<Outcome, String>, now: Duration) -> Option<Event> {
         let Phase::Found(found) = &mut self.0.get_mut(&check.pod.uid)?.phase else { return None };
         if found.sandbox != check.sandbox {
             return None;
         }
         let previous = found.failure.take();
         match result {
-            Ok(ensured) => {
+            Ok(outcome) => {
                 found.check_at = Some(now + CHECK_INTERVAL);
                 let was_captured = std::mem::replace(&mut found.was_captured, true);
-                (ensured == Ensured::Applied).then_some(if was_captured { Event::Repaired } else { Event::Captured })
+                match outcome {
+                    Outcome::WasActive => None,
+                    Outcome::Captured if !was_captured => Some(Event::Captured),
+                    // A sidecar that is restarting does not show that its pod has run.
+                    Outcome::Captured | Outcome::Repaired => Some(Event::Repaired),
+                }
             }
             Err(cause) => {
                 let delay = previous.as_ref().map_or(FIRST_RETRY, |(_, delay)| (*delay * 2).min(CHECK_INTERVAL));

@@ -2,7 +2,6 @@
 
 use std::{sync::Arc, time::Duration};
 
-use isthmus_capture::Ensured;
 use isthmus_core::model::{NodePod, Resource};
 use isthmus_runtime::{
     feed::{CaptureEvent, Report, Reporter, Update, Updates, capture_event::Kind},
@@ -13,7 +12,7 @@ use tokio::{task::JoinSet, time::Instant};
 
 use crate::{
     metrics::Metrics,
-    namespace::Namespaces,
+    namespace::{Namespaces, Outcome},
     pods::{Check, Event, Pods},
     procfs::Procfs,
 };
@@ -22,7 +21,7 @@ use crate::{
 const SEARCH_PAUSE_FACTOR: u32 = 9;
 
 /// A check with its result. `None`: the sandbox was gone.
-type Checked = (Check, Option<Result<Ensured, String>>);
+type Checked = (Check, Option<Result<Outcome, String>>);
 
 /// The parts of the agent's main task.
 pub(crate) struct Service {

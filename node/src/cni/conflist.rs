@@ -21,6 +21,8 @@ pub(super) enum ConflistError {
     Empty(PathBuf),
     #[error("{} is no plain .conflist with a list `plugins`, so no plugin can be chained to it; turn cni.enabled off", .0.display())]
     NoChain(PathBuf),
+    #[error("{} is no valid JSON ({cause}); its owner may be writing it", .path.display())]
+    Invalid { path: PathBuf, cause: serde_json::Error },
     #[error("{} was changed by another program meanwhile", .0.display())]
     Changed(PathBuf),
     #[error("cannot read or write {}: {cause}", .path.display())]
@@ -89,7 +91,8 @@ fn edit(path: &Path, change: impl FnOnce(&mut Vec<Value>)) -> Result<bool, Confl
         return Err(no_chain());
     }
     let text = fs::read(path).map_err(failed)?;
-    let original: Value = serde_json::from_slice(&text).map_err(|_| no_chain())?;
+    let original: Value =
+        serde_json::from_slice(&text).map_err(|cause| ConflistError::Invalid { path: path.to_owned(), cause })?;
     let mut edited = original.clone();
     change(edited.get_mut("plugins").and_then(Value::as_array_mut).ok_or_else(no_chain)?);
     if edited == original {
@@ -152,7 +155,7 @@ mod tests {
             assert!(matches!(add(), Err(ConflistError::Empty(_))));
             fs::write(directory.path().join(name), text).unwrap();
             std::os::unix::fs::symlink(name, directory.path().join("20.conflist")).unwrap();
-            assert!(matches!(add(), Err(ConflistError::NoChain(_))), "{name}");
+            assert!(matches!(add(), Err(ConflistError::NoChain(_) | ConflistError::Invalid { .. })), "{name}");
             assert_eq!(fs::read_to_string(directory.path().join(name)).unwrap(), text);
         }
     }

@@ -3,7 +3,7 @@
 //! The entry in the node's configuration is removed when the agent stops, so every way of uninstalling removes it. The
 //! program stays, because the runtime calls it once more for each sandbox that was made with it.
 
-use std::time::Duration;
+use std::{path::PathBuf, time::Duration};
 
 use isthmus_runtime::{drain::Drain, logs::OnChange};
 use prometheus::IntGauge;
@@ -19,30 +19,29 @@ use crate::{
 const INTERVAL: Duration = Duration::from_secs(10);
 
 /// The installation on one node.
-#[derive(Clone)]
 pub(crate) struct Installer {
     config: CniConfig,
     host_root: HostRoot,
     procfs: Procfs,
+    /// The files that this agent has installed.
+    files: Vec<PathBuf>,
 }
 
 impl Installer {
     pub(crate) fn new(config: CniConfig, host_root: HostRoot, procfs: Procfs) -> Self {
-        Self { config, host_root, procfs }
+        Self { config, host_root, procfs, files: vec![] }
     }
 
     /// Runs until the drain. A failure does not end the agent, which captures pods without the plugin too.
-    pub(crate) async fn run(self, is_installed: IntGauge, drain: Drain) {
+    pub(crate) async fn run(mut self, is_installed: IntGauge, drain: Drain) {
         let mut last_failure = OnChange::default();
-        let mut has_program = false;
         loop {
-            let installer = self.clone();
             let attempt = tokio::task::spawn_blocking(move || {
-                let copied = installer.ensure_program(has_program);
-                (copied.is_ok(), copied.and_then(|()| installer.ensure_entry()))
+                let result = self.ensure_program().and_then(|()| self.ensure_entry());
+                (self, result)
             });
-            let Ok((is_copied, result)) = attempt.await else { return };
-            has_program = is_copied;
+            let Ok((installer, result)) = attempt.await else { return };
+            self = installer;
             is_installed.set(result.is_ok().into());
             match result {
                 Ok(()) => drop(last_failure.clear()),
@@ -58,17 +57,22 @@ impl Installer {
     }
 
     /// Copies the program, unless this agent has done so and the copy is still there.
-    fn ensure_program(&self, was_copied: bool) -> Result<(), String> {
-        let bin_dir = self.host_root.join(&self.config.bin_dir);
-        if was_copied && program::launcher(&bin_dir).exists() {
+    fn ensure_program(&mut self) -> Result<(), String> {
+        if !self.files.is_empty() && self.files.iter().all(|file| file.exists()) {
             return Ok(());
         }
-        let result = self.check_node().and_then(|()| {
-            let failed = |error| format!("cannot install it in {}: {error}", self.config.bin_dir.display());
-            program::install(&bin_dir).map_err(failed)
-        });
         // An entry without its program would keep every pod of the node from starting.
-        result.inspect_err(|_| self.remove_entry())
+        self.files = self.copy_program().inspect_err(|_| self.remove_entry())?;
+        Ok(())
+    }
+
+    fn copy_program(&self) -> Result<Vec<PathBuf>, String> {
+        // A copy that is lost is replaced even while the configuration cannot be read.
+        if self.files.is_empty() {
+            self.check_node()?;
+        }
+        let failed = |error| format!("cannot install it in {}: {error}", self.config.bin_dir.display());
+        program::install(&self.host_root.join(&self.config.bin_dir)).map_err(failed)
     }
 
     /// Fails if the runtime could not run the plugin.
@@ -125,8 +129,8 @@ mod tests {
         }
         let config = CniConfig { bin_dir: "/bin".into(), conf_dir: "/conf".into(), socket: "/cni.sock".into() };
         let procfs = Procfs::open(root.path().join("proc")).unwrap();
-        let installer = Installer::new(config, HostRoot(root.path().to_owned()), procfs);
-        let error = installer.ensure_program(false).unwrap_err();
+        let mut installer = Installer::new(config, HostRoot(root.path().to_owned()), procfs);
+        let error = installer.ensure_program().unwrap_err();
         assert!(error.starts_with("/bin has none of the plugins that the node uses (ptp); set cni.binDir"), "{error}");
         assert_eq!(fs::read_dir(root.path().join("bin")).unwrap().count(), 0);
         assert!(!fs::read_to_string(root.path().join("conf/10.conflist")).unwrap().contains("isthmus"));

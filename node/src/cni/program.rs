@@ -22,13 +22,9 @@ const COMMAND: &str = "cni-plugin";
 /// The name of the copied program.
 const PROGRAM: &str = "isthmus";
 
-/// Returns the path of the script.
-pub(super) fn launcher(bin_dir: &Path) -> PathBuf {
-    bin_dir.join(NAME)
-}
-
-/// Copies the program and tries it. The script is written last, so that it never leads to a copy that does not run.
-pub(super) fn install(bin_dir: &Path) -> io::Result<()> {
+/// Copies the program and tries it, and returns the files. The script is written last, so that it never leads to a copy that
+/// does not run.
+pub(super) fn install(bin_dir: &Path) -> io::Result<Vec<PathBuf>> {
     let directory = bin_dir.join(format!("{NAME}.d"));
     fs::create_dir_all(&directory)?;
     let maps = fs::read_to_string("/proc/self/maps")?;
@@ -39,7 +35,9 @@ pub(super) fn install(bin_dir: &Path) -> io::Result<()> {
     replace(&directory.join(PROGRAM), File::open("/proc/self/exe")?)?;
     let loader = libraries.iter().map(|(name, _)| *name).find(|name| name.starts_with("ld-"));
     try_copy(&directory, loader)?;
-    replace(&launcher(bin_dir), script(loader).as_bytes())
+    replace(&bin_dir.join(NAME), script(loader).as_bytes())?;
+    let copies = libraries.iter().map(|(name, _)| *name).chain([PROGRAM]).map(|name| directory.join(name));
+    Ok(copies.chain([bin_dir.join(NAME)]).collect())
 }
 
 /// Returns the names and paths of the shared objects in `/proc/self/maps`.

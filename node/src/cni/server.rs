@@ -9,7 +9,6 @@ use std::{
     time::Duration,
 };
 
-use isthmus_capture::Ensured;
 use parking_lot::Mutex;
 use tokio::{
     io::Interest,
@@ -17,7 +16,12 @@ use tokio::{
 };
 
 use super::request::Request;
-use crate::{error::Error, metrics::Metrics, namespace::Namespaces, pods::Pods};
+use crate::{
+    error::Error,
+    metrics::Metrics,
+    namespace::{Namespaces, Outcome},
+    pods::Pods,
+};
 
 /// The plugin sends its request as soon as it has connected.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -57,11 +61,11 @@ impl Server {
         let Some(pod) = self.pods.lock().get(&request.pod_uid).cloned() else { return };
         // The search finds this sandbox too. Its check records the state, and reports a failure that persists.
         match self.namespaces.capture(namespace, pod.gate.clone()).await {
-            Ok(Ensured::Applied) => {
+            Ok(Outcome::Captured | Outcome::Repaired) => {
                 self.metrics.captures_by_plugin.inc();
                 tracing::info!(namespace = pod.namespace, pod = pod.name, "captured the traffic of a new sandbox");
             }
-            Ok(Ensured::WasActive) => {}
+            Ok(Outcome::WasActive) => {}
             Err(error) => {
                 self.metrics.failures.inc();
                 tracing::warn!(namespace = pod.namespace, pod = pod.name, %error, "cannot capture a new sandbox yet");

@@ -41,18 +41,24 @@ fn rules_that_are_written_a_second_time_are_a_repair() {
     let (mut pods, check) = found();
     assert_eq!(pods.take_checks(at(99)), [], "one check runs at a time");
     assert_eq!(state(&pods), State::Waiting);
-    assert_eq!(pods.checked(&check, Ok(Ensured::Applied), at(1)), Some(Event::Captured));
+    assert_eq!(pods.checked(&check, Ok(Outcome::Captured), at(1)), Some(Event::Captured));
     pods.insert(cart(), at(2));
     assert_eq!(state(&pods), State::Captured, "control has sent the same pod again");
     assert_eq!([pods.take_checks(at(30)).len(), pods.take_checks(at(31)).len()], [0, 1]);
-    assert_eq!(pods.checked(&check, Ok(Ensured::WasActive), at(31)), None);
-    assert_eq!(pods.checked(&check, Ok(Ensured::Applied), at(61)), Some(Event::Repaired));
+    assert_eq!(pods.checked(&check, Ok(Outcome::WasActive), at(31)), None);
+    assert_eq!(pods.checked(&check, Ok(Outcome::Captured), at(61)), Some(Event::Repaired));
+}
+
+#[test]
+fn a_pod_that_has_lost_its_rules_while_the_agent_was_away_is_repaired() {
+    let (mut pods, check) = found();
+    assert_eq!(pods.checked(&check, Ok(Outcome::Repaired), at(0)), Some(Event::Repaired));
 }
 
 #[test]
 fn a_new_sandbox_starts_anew_and_results_for_the_old_one_are_ignored() {
     let (mut pods, old) = found();
-    pods.checked(&old, Ok(Ensured::Applied), at(0));
+    pods.checked(&old, Ok(Outcome::Captured), at(0));
     pods.retain_sandboxes(|_| false, at(20));
     assert_eq!(state(&pods), State::Waiting);
     assert_eq!(pods.search_interval(at(21)), FAST_SEARCH);
@@ -60,7 +66,7 @@ fn a_new_sandbox_starts_anew_and_results_for_the_old_one_are_ignored() {
     pods.lost(&old, at(21));
     assert_eq!(pods.checked(&old, Err("gone".into()), at(21)), None);
     let new = pods.take_checks(at(21)).pop().unwrap();
-    assert_eq!(pods.checked(&new, Ok(Ensured::Applied), at(21)), Some(Event::Captured));
+    assert_eq!(pods.checked(&new, Ok(Outcome::Captured), at(21)), Some(Event::Captured));
 }
 
 #[test]
@@ -75,6 +81,6 @@ fn a_failure_is_shown_and_retried_ever_later_until_a_check_succeeds() {
     }
     let row = serde_json::to_string(&pods.rows()).unwrap();
     assert_eq!(row, r#"[{"namespace":"shop","name":"cart","uid":"a","state":"failed","error":"no module"}]"#);
-    pods.checked(&check, Ok(Ensured::Applied), at(now));
+    pods.checked(&check, Ok(Outcome::Captured), at(now));
     assert_eq!(state(&pods), State::Captured);
 }

@@ -22,7 +22,7 @@ pub fn describe(objects: &[Value]) -> Vec<(String, String)> {
     let describe_namespace = |(namespace, names): (&str, Vec<&str>)| {
         let reason = format!(
             "they have the init container {WAIT_CONTAINER}, so {DANGER}; restart them, such as with `kubectl -n \
-             {namespace} rollout restart deployment,statefulset,daemonset`"
+             {namespace} rollout restart deployment,statefulset,daemonset`, and create pods without an owner again"
         );
         (format!("pods {} in {namespace}", names.join(", ")), reason)
     };

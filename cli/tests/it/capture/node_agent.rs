@@ -11,7 +11,7 @@ use std::{
 use isthmus_capture::{Backend, Ensured, Settings};
 use isthmus_core::model::node_pod::Gate;
 use isthmus_node::{
-    namespace::{CaptureError, Namespaces},
+    namespace::{CaptureError, Namespaces, Outcome},
     procfs::Procfs,
 };
 use rustix::thread::move_into_link_name_space;
@@ -43,7 +43,7 @@ impl TestSetup {
         Self { network, pod, agent }
     }
 
-    async fn capture(&self, pod: &Pod, options: &[&str]) -> Result<Ensured, CaptureError> {
+    async fn capture(&self, pod: &Pod, options: &[&str]) -> Result<Outcome, CaptureError> {
         let options = options.iter().map(ToString::to_string).collect();
         self.agent.capture(File::open(namespace_path(pod)).unwrap(), Gate { options, ..Gate::default() }).await
     }
@@ -74,7 +74,7 @@ async fn the_gate_opens_only_for_the_rules_of_the_agent() {
     assert!(lines.next().unwrap().starts_with("waiting for the node agent"));
     assert!(!setup.is_captured(&setup.pod, 80));
 
-    assert_eq!(setup.capture(&setup.pod, &["--exclude-outbound-ports=8080"]).await.unwrap(), Ensured::Applied);
+    assert_eq!(setup.capture(&setup.pod, &["--exclude-outbound-ports=8080"]).await.unwrap(), Outcome::Captured);
     assert_eq!(lines.last().unwrap(), "captured by the node agent");
     assert!(gate.wait().unwrap().success());
     assert_eq!([80, 8080].map(|port| setup.is_captured(&setup.pod, port)), [true, false]);
@@ -92,10 +92,10 @@ async fn rules_that_are_deleted_changed_or_switched_off_are_written_again() {
         "insert rule inet isthmus outbound accept",
         "add table inet isthmus { flags dormant; }",
     ] {
-        assert_eq!(setup.capture(&setup.pod, &[]).await.unwrap(), Ensured::WasActive, "before {damage}");
+        assert_eq!(setup.capture(&setup.pod, &[]).await.unwrap(), Outcome::WasActive, "before {damage}");
         setup.pod.run_ok(ROOT, &["nft", damage]);
         assert!(!setup.is_captured(&setup.pod, 80), "{damage}");
-        assert_eq!(setup.capture(&setup.pod, &[]).await.unwrap(), Ensured::Applied, "{damage}");
+        assert_eq!(setup.capture(&setup.pod, &[]).await.unwrap(), Outcome::Captured, "{damage}");
         assert!(setup.is_captured(&setup.pod, 80), "{damage}");
     }
 }
@@ -108,9 +108,19 @@ async fn a_redirected_connection_survives_new_rules() {
     let mut stream = setup.in_pod(|| TcpStream::connect((OUTSIDE, 2525)).unwrap());
     let mut lines = BufReader::new(stream.try_clone().unwrap()).lines().map(Result::unwrap);
     assert!(lines.next().unwrap().contains("sidecar"));
-    assert_eq!(setup.capture(&setup.pod, &["--exclude-outbound-ports=1"]).await.unwrap(), Ensured::Applied);
+    assert_eq!(setup.capture(&setup.pod, &["--exclude-outbound-ports=1"]).await.unwrap(), Outcome::Captured);
     stream.write_all(b"ping\n").unwrap();
     assert!(lines.next().unwrap().contains("ping"));
+}
+
+#[tokio::test]
+async fn a_pod_whose_sidecar_runs_is_repaired_and_its_application_keeps_the_port_of_the_gate() {
+    let mut setup = TestSetup::new();
+    setup.network.start_application(&setup.pod, "sidecar", "15021", &[]);
+    setup.network.start_application(&setup.pod, "application", "15002", &[]);
+    assert_eq!(setup.capture(&setup.pod, &[]).await.unwrap(), Outcome::Repaired);
+    assert!(setup.pod.get("http://127.0.0.1:15002/").unwrap().starts_with("application"));
+    setup.pod.run_ok(SIDECAR, &WAIT);
 }
 
 #[test]

@@ -100,7 +100,11 @@ impl<'a> Cause<'a> {
             ),
             Self::NotReady(agent) => {
                 let agent = text_at(agent, "/metadata/name");
-                format!("{} and `kubectl describe pod`; {reach_control}", log(agent))
+                format!(
+                    "{} and `kubectl describe pod`; {reach_control}. If its sandbox fails in isthmus-cni, delete that entry \
+                     from the node's .conflist",
+                    log(agent)
+                )
             }
             Self::Unknown { agent } => format!("{}; {reach_control}", log(agent)),
             Self::NotFound { agent } => format!("{}; {own_capture}", log(agent)),
