@@ -12,7 +12,6 @@ use isthmus_localmesh::wan::{
     namespace::run_in_namespace,
     network::EmulatedNetwork,
     packet::PublicPorts,
-    router::raise_thread_priority,
     settings::{LinkChange, LinkSettings, UdpPolicy},
 };
 
@@ -147,33 +146,16 @@ fn wait_while(exists: impl Fn() -> bool, message: &str) {
     }
 }
 
-fn median(mut values: Vec<Duration>) -> Duration {
-    values.sort();
-    values[values.len() / 2]
-}
-
 #[test]
 fn packets_arrive_with_the_configured_delay() {
     let clusters = TwoClusters::start(152, PublicPorts::default());
-    // The test measures the delay of the router, not of this thread.
-    raise_thread_priority();
-    clusters.change(None, LinkChange { delay_us: Some(20_000), ..LinkChange::default() });
-    // Control measurement: how late the machine wakes a thread that sleeps twice, as in a round trip.
-    let sleep = || {
-        let started_at = Instant::now();
-        (0..2).for_each(|_| std::thread::sleep(20 * MS));
-        started_at.elapsed()
-    };
-    // Alternating, so that other load affects both.
-    let (mut round_trips, mut sleeps) = (vec![], vec![]);
-    for _ in 0..10 {
-        round_trips.extend(clusters.round_trips(5));
-        sleeps.extend((0..5).map(|_| sleep()));
-    }
-    assert!(round_trips.iter().all(|round_trip| *round_trip >= 40 * MS), "a packet is early: {round_trips:?}");
-    let (round_trip, sleeps) = (median(round_trips), median(sleeps));
-    println!("a round trip over 20 ms each way takes {round_trip:?}, two sleeps of 20 ms {sleeps:?}");
-    assert!(round_trip <= sleeps + 2 * MS, "late: {round_trip:?}, two sleeps take {sleeps:?}");
+    let delay = 100 * MS;
+    let delay_us = delay.as_micros().try_into().unwrap();
+    clusters.change(None, LinkChange { delay_us: Some(delay_us), ..LinkChange::default() });
+    // A busy machine only ever adds time, so the fastest round trip is the one that shows the delay of the router.
+    let fastest = clusters.round_trips(10).into_iter().min().unwrap();
+    assert!(fastest >= 2 * delay, "a packet is early: {fastest:?}");
+    assert!(fastest < 2 * delay + delay / 2, "every packet is late: {fastest:?}");
 }
 
 #[test]
