@@ -27,9 +27,6 @@ const MAX_STREAM_LATENCY: Duration = Duration::from_millis(500 * DEBUG_FACTOR as
 const MAX_LATENCY: Duration = Duration::from_secs(if cfg!(debug_assertions) { 5 } else { 1 });
 /// Open connections survive for this long at a draining gateway.
 const DRAIN_DEADLINE: Duration = Duration::from_secs(5);
-/// Number of open connections of each kind. Each takes either gateway, so none takes the one that is restarted once in
-/// 65,000 times.
-const CONNECTIONS_PER_KIND: usize = 16;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_request_fails_when_one_of_two_gateways_dies_or_restarts() {
@@ -193,7 +190,8 @@ async fn one_dies(mesh: &RunningMesh, cluster: &str, side: &str) {
 
 async fn one_is_restarted(mesh: &RunningMesh, cluster: &str, side: &str) {
     let scenario = format!("a gateway of {side} is restarted");
-    let connections = OpenConnections::open(mesh.client_proxy("us-west"), CONNECTIONS_PER_KIND).await;
+    let open_streams = async || metric_sum(mesh, cluster, "gateway-2", "isthmus_gateway_streams_open").await;
+    let connections = OpenConnections::open(mesh.client_proxy("us-west"), open_streams).await;
     let traffic = Traffic::start(mesh).await;
     let (requested_at, before) = (connections.now(), streams_closed_at_drain(mesh, peer(cluster)).await);
     mesh.restart(cluster, &["gateway-2"]).await;
@@ -283,13 +281,17 @@ async fn wait_for_all_tunnels(mesh: &RunningMesh, cluster: &str) {
 async fn streams_closed_at_drain(mesh: &RunningMesh, cluster: &str) -> usize {
     let mut sum = 0;
     for gateway in ["gateway", "gateway-2"] {
-        let metrics = mesh.metrics(cluster, gateway).await;
-        let is_counter = |line: &&str| line.starts_with("isthmus_gateway_streams_closed_at_drain_total{");
-        let counts =
-            metrics.lines().filter(is_counter).filter_map(|line| line.rsplit_once(' ')?.1.parse::<usize>().ok());
-        sum += counts.sum::<usize>();
+        sum += metric_sum(mesh, cluster, gateway, "isthmus_gateway_streams_closed_at_drain_total").await;
     }
     sum
+}
+
+/// Returns the sum of all series of a metric of one process.
+async fn metric_sum(mesh: &RunningMesh, cluster: &str, process: &str, metric: &str) -> usize {
+    let metrics = mesh.metrics(cluster, process).await;
+    let prefix = format!("{metric}{{");
+    let series = metrics.lines().filter(|line| line.starts_with(&prefix));
+    series.filter_map(|line| line.rsplit_once(' ')?.1.parse::<usize>().ok()).sum()
 }
 
 /// Waits until that number reaches `least`. A peer may count a closed stream later than the client notices it.

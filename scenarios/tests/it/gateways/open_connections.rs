@@ -27,6 +27,11 @@ const MESSAGE_INTERVAL: Duration = Duration::from_millis(50);
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The most connections that a sidecar keeps to a service of another cluster.
 const POOLED_CONNECTIONS: usize = 32;
+/// The connections of each kind that are opened at least, and at most.
+const MIN_PER_KIND: usize = 16;
+const MAX_PER_KIND: usize = 200;
+/// The idle connections that a sidecar keeps warm. A gateway counts their streams too.
+const WARM_CONNECTIONS: usize = 2;
 
 /// Open connections.
 pub struct OpenConnections {
@@ -45,12 +50,11 @@ pub struct ConnectionResults {
 }
 
 impl OpenConnections {
-    /// Opens `per_kind` connections of each kind.
-    pub async fn open(proxy: SocketAddr, per_kind: usize) -> Self {
+    /// Opens connections of each kind, until some of them pass the gateway whose open streams `streams` counts.
+    pub async fn open(proxy: SocketAddr, streams: impl AsyncFn() -> usize) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let mut connections = Vec::new();
-        for _ in 0..per_kind {
-            let tcp = tcp(proxy).await.expect("a TCP connection opens");
+        for tcp in open_through_gateway(async || tcp(proxy).await, &streams).await {
             connections.push(("tcp", tokio::spawn(echo_until_stopped(tcp, Arc::clone(&stop)))));
         }
         // A WebSocket takes an idle connection of the sidecar's pool, and after a failure these all lead through the gateway
@@ -58,8 +62,7 @@ impl OpenConnections {
         for _ in 0..POOLED_CONNECTIONS {
             websocket(proxy).await.expect("a WebSocket opens");
         }
-        for _ in 0..per_kind {
-            let socket = websocket(proxy).await.expect("a WebSocket opens");
+        for socket in open_through_gateway(async || websocket(proxy).await, &streams).await {
             connections.push(("websocket", tokio::spawn(echo_until_stopped(socket, Arc::clone(&stop)))));
         }
         Self { started_at: Instant::now(), stop, connections }
@@ -82,6 +85,21 @@ impl OpenConnections {
         }
         results
     }
+}
+
+/// Opens connections until the gateway carries one. A fixed number would not do: the sidecar passes a gateway by while
+/// its tunnels are overdue, and on a busy machine that can last for as long as it takes to open them all.
+async fn open_through_gateway<C>(
+    open: impl AsyncFn() -> anyhow::Result<C>,
+    streams: &impl AsyncFn() -> usize,
+) -> Vec<C> {
+    let before = streams().await;
+    let mut connections = Vec::new();
+    while connections.len() < MIN_PER_KIND || streams().await <= before + WARM_CONNECTIONS {
+        assert!(connections.len() < MAX_PER_KIND, "none of {MAX_PER_KIND} connections passes the gateway");
+        connections.push(open().await.expect("a connection opens"));
+    }
+    connections
 }
 
 /// Sends a message and waits for the reply.
