@@ -1,8 +1,8 @@
 //! Compiles the protobuf schemas without protoc.
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let files =
-        ["identity", "tunnel", "federation", "feed", "replicas", "workload"].map(|name| format!("proto/{name}.proto"));
+    let schemas = ["identity", "tunnel", "federation", "feed", "replicas", "workload", "node"];
+    let files = schemas.map(|name| format!("proto/{name}.proto"));
     for file in &files {
         println!("cargo:rerun-if-changed={file}");
     }

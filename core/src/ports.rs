@@ -18,6 +18,12 @@ pub const WEBHOOKS: u16 = 15017;
 pub const METRICS: u16 = 15020;
 /// Every role: health and readiness.
 pub const HEALTH: u16 = 15021;
+/// The admin port of a node proxy. The agent in the same pod has [`ADMIN`], [`METRICS`] and [`HEALTH`].
+pub const NODE_PROXY_ADMIN: u16 = 15030;
+/// The port for Prometheus of a node proxy.
+pub const NODE_PROXY_METRICS: u16 = 15031;
+/// The health port of a node proxy.
+pub const NODE_PROXY_HEALTH: u16 = 15032;
 /// Federation member: Raft, join, publish and watch.
 pub const FEDERATION: u16 = 15050;
 /// Sidecar and control: the mesh's DNS.

@@ -43,6 +43,7 @@ pub mod listen;
 pub mod logs;
 pub mod metrics;
 pub mod open_files;
+pub mod packet_socket;
 pub mod parent_death;
 pub mod pending;
 pub mod process;

@@ -55,6 +55,12 @@ pub mod replicas {
     tonic::include_proto!("isthmus.replicas.v1");
 }
 
+/// Messages between the agent of a node and its proxy.
+#[allow(missing_docs, clippy::all)]
+pub mod node {
+    tonic::include_proto!("isthmus.node.v1");
+}
+
 /// The SPIFFE Workload API, between a sidecar and its application.
 #[allow(missing_docs, clippy::all)]
 pub mod workload {

@@ -1,21 +1,29 @@
-//! A pod whose traffic the agent of its node captures, so that the pod itself needs no privileges.
+//! A pod as the agent and the proxy of its node know it. The agent captures its traffic, so that the pod itself needs no
+//! privileges. In ambient mode the proxy serves it, so that it needs no sidecar either.
 
-use std::net::IpAddr;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
 
 use serde::{Deserialize, Serialize};
 
-use super::is_default;
+use super::{CapturedPorts, is_default};
 
 /// The init container that holds a pod until the node agent has captured its traffic.
 pub const GATE_CONTAINER: &str = "isthmus-wait";
 /// The first argument of that container. The others are options of `isthmus capture`.
 pub const GATE_COMMAND: &str = "wait";
-/// The service account of the node agents, in the system namespace.
+/// The second and last argument of the gate of a pod without a sidecar. That pod's annotations say what is captured.
+pub const AMBIENT_GATE_OPTION: &str = "--ambient";
+/// A replica of control that has this label with the value `true` makes all pods leave ambient mode.
+pub const UNINSTALLING_LABEL: &str = "isthmus.dev/uninstalling";
+/// The service account of the node agents and node proxies, in the system namespace.
 pub const SERVICE_ACCOUNT: &str = "node";
 /// The most bytes of a gate's options, which is enough for 2,000 ports. One agent works for all pods of a node.
 pub const MAX_OPTION_BYTES: usize = 16 << 10;
 
-/// A pod with a gate. Only the agent of its node gets this resource.
+/// A pod of a node. Only the agent and the proxy of that node get this resource.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct NodePod {
@@ -29,13 +37,55 @@ pub struct NodePod {
     pub name: String,
     /// What its specification says about capture.
     pub gate: Gate,
+    /// How it takes part in the mesh.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub mode: Mode,
 }
 
-/// The fields of a pod that decide its capture rules. None of them can change while the pod exists.
+/// How a pod takes part in the mesh.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
+pub enum Mode {
+    /// It has a sidecar and a gate.
+    #[default]
+    Sidecar,
+    /// The proxy of its node serves it.
+    Ambient(Box<AmbientPod>),
+    /// The agent has nothing to capture. Control says so of each such pod, because an agent must tell a pod that leaves the
+    /// mesh from one that was deleted and still runs.
+    Outside {
+        /// True if it has the gate of an ambient pod, which must open nevertheless.
+        has_gate: bool,
+    },
+}
+
+/// What the agent and the proxy need of an ambient pod.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct AmbientPod {
+    /// True if a gate holds its containers until it is served.
+    pub has_gate: bool,
+    /// Its service account.
+    pub service_account: String,
+    /// The name of its workload in metrics, such as that of its Deployment.
+    pub workload: String,
+    /// Its labels.
+    pub labels: BTreeMap<String, String>,
+    /// Its addresses, the primary one first. It has none until the kubelet has reported its sandbox.
+    pub addresses: Vec<IpAddr>,
+    /// The ports of its probes and lifecycle hooks, which the kubelet reaches without the proxy.
+    pub probe_ports: BTreeSet<u16>,
+    /// The ports at which other proxies may call its address. `None`: they may call only its services.
+    pub captured_ports: Option<CapturedPorts>,
+    /// The worker threads that it asks for. `None`: two.
+    pub concurrency: Option<usize>,
+}
+
+/// The fields of a pod that decide its capture rules. Only the options of an ambient pod can change while it exists.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Gate {
-    /// The options of its gate.
+    /// Options of `isthmus capture`: those of its gate, or those that the annotations of an ambient pod stand for.
     #[serde(skip_serializing_if = "is_default")]
     pub options: Vec<String>,
     /// Where its first nameservers come from.
@@ -67,6 +117,15 @@ impl NodePod {
     #[must_use]
     pub fn key_prefix(node: &str) -> String {
         format!("{}{node}/", Self::KEY_PREFIX)
+    }
+
+    /// Returns its details if it is in ambient mode.
+    #[must_use]
+    pub fn ambient(&self) -> Option<&AmbientPod> {
+        match &self.mode {
+            Mode::Ambient(pod) => Some(pod),
+            Mode::Sidecar | Mode::Outside { .. } => None,
+        }
     }
 
     /// Returns its key in the feed.
