@@ -8,6 +8,6 @@ mod server;
 mod upstream;
 pub mod zone;
 
-pub use server::{Zone, serve, serve_forwarding, serve_sockets};
+pub use server::{Zone, serve, serve_forwarding, serve_forwarding_sockets, serve_sockets};
 pub use upstream::{Upstream, nameservers};
-pub use zone::{Fetch, Host, HostTable, PodHost, PodLookup, Port, Services, Target};
+pub use zone::{ExternalAddresses, Fetch, Host, HostTable, PodHost, PodLookup, Port, Services, Target};

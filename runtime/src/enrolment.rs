@@ -21,6 +21,7 @@ use std::{
 };
 
 use isthmus_core::name::{InvalidName, TrustDomain};
+pub use isthmus_wire::identity::AmbientPod;
 use serde::{Deserialize, Serialize};
 
 pub use crate::config::{EnrolmentSource, PodEnrolment};
@@ -145,9 +146,22 @@ pub enum EnrolError {
 /// # Errors
 /// [`EnrolError`] if enrolment is not configured, the CA refuses, the disk fails, or the process drains first.
 pub async fn enrol(common: &Common, drain: &Drain) -> Result<Identity, EnrolError> {
+    enrol_for(common, None, drain).await
+}
+
+/// As [`enrol`], by a node proxy for an ambient pod of its node. `common` has the proxy's enrolment, and the name and the
+/// state directory of the pod.
+///
+/// # Errors
+/// As [`enrol`].
+pub async fn enrol_on_behalf_of(pod: AmbientPod, common: &Common, drain: &Drain) -> Result<Identity, EnrolError> {
+    enrol_for(common, Some(pod), drain).await
+}
+
+async fn enrol_for(common: &Common, pod: Option<AmbientPod>, drain: &Drain) -> Result<Identity, EnrolError> {
     disk::make_dir(&common.state_dir)?;
     let enrolment = common.enrolment.clone().ok_or(EnrolError::NotConfigured)?;
-    let client = CaClient::new(common, enrolment)?;
+    let client = CaClient::new(common, enrolment, pod)?;
     let identity = match client.saved_identity() {
         Some(identity) => identity,
         None => first_identity(&client, drain).await?,

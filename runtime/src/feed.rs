@@ -143,6 +143,11 @@ impl Reporter {
         });
     }
 
+    /// Leaves the registration out of later streams, because another proxy may serve the workload by then.
+    pub fn forget_registration(&self) {
+        self.registration.send_replace(None);
+    }
+
     /// Sends a report. It is dropped while there is no stream.
     pub fn report(&self, report: Report) {
         if *self.connected.borrow() {
@@ -173,6 +178,19 @@ pub fn subscribe(
     cache_dir: PathBuf,
     drain: Drain,
 ) -> (Updates, Reporter) {
+    subscribe_served_by(String::new(), identity, control, hello, cache_dir, drain)
+}
+
+/// As [`subscribe`], for an ambient pod. `node_proxy` is the name in the hello of the proxy that serves it.
+#[must_use]
+pub fn subscribe_served_by(
+    node_proxy: String,
+    identity: &Identity,
+    control: impl ToString,
+    hello: Hello,
+    cache_dir: PathBuf,
+    drain: Drain,
+) -> (Updates, Reporter) {
     let (updates, received) = mpsc::channel(UPDATE_QUEUE);
     let (reports, outgoing) = mpsc::channel(REPORT_QUEUE);
     let (connected, is_connected) = watch::channel(false);
@@ -188,6 +206,6 @@ pub fn subscribe(
         traces: traces.clone(),
     };
     let subscriber = stream::Subscriber::new(identity.clone(), control.to_string(), hello, cache_dir, links);
-    tokio::spawn(subscriber.run(drain));
+    tokio::spawn(subscriber.served_by(node_proxy).run(drain));
     (Updates(received), Reporter { registration, reports, connected: is_connected, traces, subscriptions })
 }

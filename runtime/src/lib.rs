@@ -21,6 +21,7 @@
 //! | [`grpc`], [`http1`] | servers and clients with limits |
 //! | [`users`], [`socket_owner`] | users of the machine; who owns the other end of a connection |
 //! | [`listen`], [`slots`], [`backoff`], [`wall_clock`] | sockets; limits on unauthenticated connections; delays between attempts; waiting for a time of day |
+//! | [`network`], [`packet_socket`] | sockets and names in the network of a pod; passing sockets between the processes of a node |
 //! | [`feed`] | the client of control's configuration feed |
 //! | [`dns`] | the DNS server for service names |
 
@@ -42,6 +43,7 @@ pub mod identity;
 pub mod listen;
 pub mod logs;
 pub mod metrics;
+pub mod network;
 pub mod open_files;
 pub mod packet_socket;
 pub mod parent_death;

@@ -105,8 +105,19 @@ pub fn serve_forwarding(
     drain: Drain,
 ) -> io::Result<impl Future<Output = ()> + Send> {
     let (udp, tcp) = (listen::udp(address)?, listen::tcp(address)?);
+    Ok(serve_forwarding_sockets(udp, tcp, zone, upstream, drain))
+}
+
+/// As [`serve_forwarding`], on sockets that are open already.
+pub async fn serve_forwarding_sockets(
+    udp: UdpSocket,
+    tcp: TcpListener,
+    zone: Zone,
+    upstream: Option<Upstream>,
+    drain: Drain,
+) {
     let fallback_response = upstream.map_or(Fallback::None, Fallback::Upstream);
-    Ok(run(udp, tcp, Server::new(zone, fallback_response), drain))
+    run(udp, tcp, Server::new(zone, fallback_response), drain).await;
 }
 
 async fn run(udp: UdpSocket, tcp: TcpListener, server: Server, drain: Drain) {

@@ -15,9 +15,10 @@ use std::{
 use parking_lot::Mutex;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
-    net::{TcpStream, UdpSocket},
     time::Instant,
 };
+
+use crate::network::Network;
 
 /// The time that a nameserver has before the next one is asked. Resolvers wait for 5 s in all (resolv.conf(5)).
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -47,7 +48,10 @@ pub fn nameservers(resolv_conf: &str) -> Vec<IpAddr> {
 
 /// The nameservers, in the order in which they are asked. Clones share what is known of them.
 #[derive(Clone, Debug)]
-pub struct Upstream(Arc<[Nameserver]>);
+pub struct Upstream {
+    servers: Arc<[Nameserver]>,
+    network: Network,
+}
 
 #[derive(Debug)]
 struct Nameserver {
@@ -70,11 +74,19 @@ impl Upstream {
     pub fn read(file: &Path) -> io::Result<Self> {
         let with_path = |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", file.display()));
         let text = std::fs::read_to_string(file).map_err(with_path)?;
-        Ok(Self::new(nameservers(&text).into_iter().map(|address| SocketAddr::new(address, PORT))))
+        Ok(Self::in_network(Network::default(), &nameservers(&text)))
+    }
+
+    /// Returns nameservers that are asked from a network.
+    #[must_use]
+    pub fn in_network(network: Network, nameservers: &[IpAddr]) -> Self {
+        let servers = nameservers.iter().take(MAX_NAMESERVERS).map(|address| SocketAddr::new(*address, PORT));
+        Self { network, ..Self::new(servers) }
     }
 
     pub(super) fn new(servers: impl IntoIterator<Item = SocketAddr>) -> Self {
-        Self(servers.into_iter().map(|address| Nameserver { address, silent_at: Mutex::new(None) }).collect())
+        let servers = servers.into_iter().map(|address| Nameserver { address, silent_at: Mutex::new(None) });
+        Self { servers: servers.collect(), network: Network::default() }
     }
 
     /// Forwards a query over UDP. Returns `None` if no nameserver responds.
@@ -93,8 +105,8 @@ impl Upstream {
         for server in self.in_order(Instant::now()) {
             let exchange = async {
                 match transport {
-                    Transport::Udp => exchange_udp(server.address, question).await,
-                    Transport::Tcp => exchange_tcp(server.address, question).await,
+                    Transport::Udp => exchange_udp(&self.network, server.address, question).await,
+                    Transport::Tcp => exchange_tcp(&self.network, server.address, question).await,
                 }
             };
             let result = tokio::time::timeout(limit, exchange).await;
@@ -113,17 +125,15 @@ impl Upstream {
         let is_silent = |server: &&Nameserver| {
             server.silent_at.lock().is_some_and(|silent_at| now.saturating_duration_since(silent_at) < SILENCE)
         };
-        let (silent, mut servers): (Vec<_>, Vec<_>) = self.0.iter().partition(is_silent);
+        let (silent, mut servers): (Vec<_>, Vec<_>) = self.servers.iter().partition(is_silent);
         servers.extend(silent);
         servers
     }
 }
 
 /// Each query has a socket of its own. Its port and the id of the query keep forged responses out.
-async fn exchange_udp(server: SocketAddr, question: &[u8]) -> io::Result<Vec<u8>> {
-    let any = if server.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
-    let socket = UdpSocket::bind(any).await?;
-    socket.connect(server).await?;
+async fn exchange_udp(network: &Network, server: SocketAddr, question: &[u8]) -> io::Result<Vec<u8>> {
+    let socket = network.connect_udp(server).await?;
     socket.send(question).await?;
     let mut answer = vec![0; usize::from(u16::MAX)];
     loop {
@@ -136,8 +146,8 @@ async fn exchange_udp(server: SocketAddr, question: &[u8]) -> io::Result<Vec<u8>
     }
 }
 
-async fn exchange_tcp(server: SocketAddr, question: &[u8]) -> io::Result<Vec<u8>> {
-    let mut stream = TcpStream::connect(server).await?;
+async fn exchange_tcp(network: &Network, server: SocketAddr, question: &[u8]) -> io::Result<Vec<u8>> {
+    let mut stream = network.connect(server).await?;
     let mut framed = u16::try_from(question.len()).map_err(io::Error::other)?.to_be_bytes().to_vec();
     framed.extend_from_slice(question);
     stream.write_all(&framed).await?;
@@ -159,6 +169,8 @@ fn is_failure(answer: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use tokio::net::UdpSocket;
+
     use super::*;
 
     #[test]
@@ -234,7 +246,7 @@ mod tests {
         let order = |now| upstream.in_order(now).iter().map(|server| server.address).collect::<Vec<_>>();
         assert_eq!(upstream.query(&[7, 8, 1], Transport::Udp, Duration::ZERO).await, None);
         assert_eq!(order(Instant::now()), [first, second], "both were silent");
-        *upstream.0[1].silent_at.lock() = None;
+        *upstream.servers[1].silent_at.lock() = None;
         assert_eq!(order(Instant::now()), [second, first]);
         assert_eq!(order(Instant::now() + SILENCE), [first, second]);
     }

@@ -16,6 +16,7 @@ use std::{
     collections::BTreeMap,
     fmt,
     net::{IpAddr, SocketAddr},
+    sync::Arc,
 };
 
 use hickory_proto::{
@@ -51,8 +52,11 @@ pub fn domains() -> Vec<&'static str> {
 /// All hosts by name, in lower case and without the final dot.
 pub struct HostTable {
     services: Box<dyn Services>,
-    external: BTreeMap<String, Vec<IpAddr>>,
+    external: ExternalAddresses,
 }
+
+/// The addresses of the hosts of ServiceEntries, by name. The tables of many pods can share them.
+pub type ExternalAddresses = Arc<BTreeMap<String, Vec<IpAddr>>>;
 
 /// The result of a query.
 #[derive(Debug, PartialEq)]
@@ -104,14 +108,20 @@ impl HostTable {
     /// Creates the table of these services.
     #[must_use]
     pub fn new(services: impl Services) -> Self {
-        Self { services: Box::new(services), external: BTreeMap::new() }
+        Self { services: Box::new(services), external: Arc::default() }
     }
 
     /// Adds the hosts of ServiceEntries, which may begin with `*.`. Only their A and AAAA queries are answered, and only
     /// if they have an address.
     #[must_use]
     pub fn with_external(self, hosts: impl IntoIterator<Item = (String, Vec<IpAddr>)>) -> Self {
-        Self { external: hosts.into_iter().collect(), ..self }
+        self.with_shared_external(Arc::new(hosts.into_iter().collect()))
+    }
+
+    /// As [`Self::with_external`], without a copy.
+    #[must_use]
+    pub fn with_shared_external(self, external: ExternalAddresses) -> Self {
+        Self { external, ..self }
     }
 
     /// Begins to fetch what the answer for a name needs. `None`: the table has it.

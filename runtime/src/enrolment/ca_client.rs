@@ -10,7 +10,7 @@ use isthmus_wire::identity::{IssueRequest, IssueResponse, certificate_authority_
 use rustls_pki_types::CertificateDer;
 
 use super::{
-    EnrolError, Enrolment, EnrolmentSource, identity_file,
+    AmbientPod, EnrolError, Enrolment, EnrolmentSource, identity_file,
     local_roots::{LastSeen, RootsFile},
 };
 use crate::{
@@ -18,6 +18,7 @@ use crate::{
     config::Common,
     grpc,
     identity::{Identity, Leaf},
+    spiffe::claimed_spiffe_id,
     tls::{self, AllowedPeers},
     trust::TrustRoots,
     trust_report,
@@ -34,6 +35,8 @@ pub(super) struct CaClient {
     /// The enrolment data at the start of the process: trust domain, roots and address of control.
     pub(super) enrolment: Enrolment,
     source: EnrolmentSource,
+    /// The pod for which a node proxy asks.
+    on_behalf_of: Option<AmbientPod>,
     control_identity: SpiffeId,
     file: PathBuf,
     roots_file: RootsFile,
@@ -64,7 +67,11 @@ pub(super) enum IssueError {
 }
 
 impl CaClient {
-    pub(super) fn new(common: &Common, source: EnrolmentSource) -> Result<Self, EnrolError> {
+    pub(super) fn new(
+        common: &Common,
+        source: EnrolmentSource,
+        on_behalf_of: Option<AmbientPod>,
+    ) -> Result<Self, EnrolError> {
         let enrolment = source.read()?;
         let control_identity = SpiffeId::system(&enrolment.trust_domain, "control")?;
         let file = common.state_dir.join("identity.json");
@@ -77,6 +84,7 @@ impl CaClient {
             workload,
             enrolment,
             source,
+            on_behalf_of,
             control_identity,
             file,
             roots_file,
@@ -133,17 +141,28 @@ impl CaClient {
                 (tls::anonymous_client_config(roots, accept, &[grpc::ALPN]), now.token)
             }
         };
-        let request = IssueRequest { csr: csr.der().to_vec(), enrolment, ttl_seconds: 0 };
+        let on_behalf_of = self.on_behalf_of.clone();
+        let request = IssueRequest { csr: csr.der().to_vec(), enrolment, ttl_seconds: 0, on_behalf_of };
         let channel = grpc::channel_with(config, &self.enrolment.control);
         let mut client = CertificateAuthorityClient::new(channel).max_decoding_message_size(MAX_ANSWER_BYTES);
         let answer = tokio::time::timeout(ANSWER_TIMEOUT, client.issue(request))
             .await
             .map_err(|_| IssueError::Unavailable(format!("no answer within {} s", ANSWER_TIMEOUT.as_secs())))?;
         match answer {
+            Ok(answer) if self.is_for_another_namespace(answer.get_ref()) => {
+                Err(IssueError::Unavailable("this replica of control does not know ambient pods; upgrade it".into()))
+            }
             Ok(answer) => Ok(Issued { key: key.serialize_der(), answer: answer.into_inner() }),
             Err(status) if is_permanent(&status) => Err(IssueError::Refused(status.message().to_owned())),
             Err(status) => Err(IssueError::Unavailable(grpc::error_chain(&status))),
         }
+    }
+
+    /// Returns true if an older CA has skipped `on_behalf_of`, and has issued the identity of the node proxy.
+    fn is_for_another_namespace(&self, answer: &IssueResponse) -> bool {
+        let Some(pod) = &self.on_behalf_of else { return false };
+        let issued = answer.chain.first().and_then(|der| claimed_spiffe_id(&CertificateDer::from(der.as_slice())).ok());
+        issued.is_none_or(|id| id.namespace() != pod.namespace)
     }
 
     /// Creates the identity of this process from the first answer.

@@ -49,6 +49,8 @@ pub(super) struct Subscriber {
     identity: Identity,
     control: String,
     hello: Hello,
+    /// The node proxy of an ambient pod; otherwise empty.
+    served_by: String,
     cache: Cache,
     channels: Channels,
     /// True if control answered a hello with digests, which only newer ones understand, as an older one. The next hello has
@@ -83,12 +85,17 @@ impl Subscriber {
             identity,
             control,
             hello,
+            served_by: String::new(),
             cache: Cache::open(cache_dir),
             channels,
             control_is_older: false,
             cached_roots: None,
             subscribed: BTreeSet::new(),
         }
+    }
+
+    pub(super) fn served_by(self, served_by: String) -> Self {
+        Self { served_by, ..self }
     }
 
     pub(super) async fn run(mut self, drain: Drain) {
@@ -154,7 +161,7 @@ impl Subscriber {
     ) -> Result<(), Status> {
         let (sender, requests) = mpsc::channel(REQUEST_QUEUE);
         let hello = self.cache.read(|good| hello::message(&self.hello, good, self.control_is_older));
-        send(&sender, Request::Hello(hello)).await?;
+        send(&sender, Request::Hello(wire::Hello { served_by: self.served_by.clone(), ..hello })).await?;
         let registration = self.channels.registrations.borrow_and_update().clone();
         if let Some(registration) = registration {
             send(&sender, Request::Registration(registration)).await?;

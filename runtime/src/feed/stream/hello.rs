@@ -24,10 +24,11 @@ pub(super) fn message(hello: &Hello, good: &LastKnownGood, control_is_older: boo
         run: good.run.clone(),
         digests,
         replaces_buckets: true,
-        answers_traces: hello.role == wire::Role::Proxy,
+        answers_traces: matches!(hello.role, wire::Role::Proxy | wire::Role::AmbientPod),
         reads_telemetry: true,
         reads_workloads: true,
         reads_traffic_kinds: true,
+        served_by: String::new(),
         scoped_versions: scoped.map(|(key, version)| (key.to_owned(), version)).collect(),
     }
 }
