@@ -1,7 +1,7 @@
 //! Compiles the protobuf schemas without protoc.
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let schemas = ["identity", "tunnel", "federation", "feed", "replicas", "workload", "node"];
+    let schemas = ["identity", "tunnel", "federation", "feed", "replicas", "workload", "node", "handover"];
     let files = schemas.map(|name| format!("proto/{name}.proto"));
     for file in &files {
         println!("cargo:rerun-if-changed={file}");

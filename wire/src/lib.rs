@@ -61,6 +61,12 @@ pub mod node {
     tonic::include_proto!("isthmus.node.v1");
 }
 
+/// Messages between two generations of a node's agent.
+#[allow(missing_docs, clippy::all)]
+pub mod handover {
+    tonic::include_proto!("isthmus.handover.v1");
+}
+
 /// The SPIFFE Workload API, between a sidecar and its application.
 #[allow(missing_docs, clippy::all)]
 pub mod workload {
