@@ -12,6 +12,7 @@ mod pattern_map;
 mod rule;
 mod rule_set;
 mod trust_domains;
+mod waypoints;
 
 use std::collections::BTreeMap;
 
@@ -21,11 +22,17 @@ pub use self::{
     decision::{Decision, DryRun, RuleId, Verdict},
     trust_domains::TrustDomains,
 };
-use self::{call::Attributes, rule_set::RuleSet};
+use self::{call::Attributes, rule_set::RuleSet, waypoints::Waypoints};
 pub use super::claims::Claims;
-use crate::model::{
-    ingress::Normalization,
-    security::authorization::{Action, AuthorizationPolicy},
+use crate::{
+    model::{
+        ingress::Normalization,
+        security::{
+            Applied,
+            authorization::{Action, AuthorizationPolicy},
+        },
+    },
+    name::SpiffeId,
 };
 
 /// The policies that select one workload, indexed.
@@ -35,6 +42,8 @@ pub struct Engine {
     dry_run: BTreeMap<Action, RuleSet>,
     trust_domains: TrustDomains,
     normalization: Normalization,
+    /// If there are any, the policies see these in place of the caller.
+    waypoints: Option<Box<Waypoints>>,
 }
 
 impl Engine {
@@ -47,6 +56,7 @@ impl Engine {
             dry_run: by_action(dry_run),
             trust_domains,
             normalization: Normalization::Default,
+            waypoints: None,
         }
     }
 
@@ -66,6 +76,22 @@ impl Engine {
         Self { normalization, ..self }
     }
 
+    /// Lets the policies see the waypoints that `stage` has in front of a port, in place of the caller.
+    #[must_use]
+    pub fn behind_waypoints(self, stage: &Applied<'_>, port: Option<u16>) -> Self {
+        let waypoints = Waypoints::new(stage, port, &self.trust_domains).map(Box::new);
+        Self { waypoints, ..self }
+    }
+
+    /// Returns the identities that the policies see as the caller. `None`: a caller without one.
+    #[must_use]
+    pub fn callers(&self, call: &Call<'_>) -> Vec<Option<SpiffeId>> {
+        match &self.waypoints {
+            Some(waypoints) => waypoints.forwarded(call).iter().map(|call| call.peer.cloned()).collect(),
+            None => vec![call.peer.cloned()],
+        }
+    }
+
     /// Returns true if there is no policy.
     #[must_use]
     pub fn is_empty(&self) -> bool {
@@ -82,6 +108,13 @@ impl Engine {
     /// allow the call before [`Self::decide`] is asked.
     #[must_use]
     pub fn providers(&self, call: &Call<'_>) -> Vec<(&str, &RuleId)> {
+        let Some(waypoints) = &self.waypoints else { return self.providers_as_seen(call) };
+        let forwarded = waypoints.forwarded(call);
+        let by_name: BTreeMap<_, _> = forwarded.iter().flat_map(|call| self.providers_as_seen(call)).collect();
+        by_name.into_iter().collect()
+    }
+
+    fn providers_as_seen(&self, call: &Call<'_>) -> Vec<(&str, &RuleId)> {
         let attributes = Attributes::new(call, &self.trust_domains, self.normalization);
         let matching = self.enforced.iter().filter_map(|(action, rules)| match action {
             Action::Custom(provider) => Some((provider.as_str(), rules.first_match(&attributes)?)),
@@ -93,6 +126,15 @@ impl Engine {
     /// Evaluates the DENY, ALLOW and AUDIT policies, and those in dry run.
     #[must_use]
     pub fn decide(&self, call: &Call<'_>) -> Decision<'_> {
+        let Some(waypoints) = &self.waypoints else { return self.decide_as_seen(call) };
+        // The call could have taken any of the waypoints, so the first denial counts.
+        let forwarded = waypoints.forwarded(call);
+        let decisions = forwarded.iter().map(|call| self.decide_as_seen(call));
+        let worst = decisions.min_by_key(|decision| decision.verdict.is_allowed());
+        worst.unwrap_or_else(|| self.decide_as_seen(call))
+    }
+
+    fn decide_as_seen(&self, call: &Call<'_>) -> Decision<'_> {
         let attributes = Attributes::new(call, &self.trust_domains, self.normalization);
         let first_match = |action| self.enforced.get(&action)?.first_match(&attributes);
         let verdict = match first_match(Action::Deny) {
