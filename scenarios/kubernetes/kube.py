@@ -121,9 +121,9 @@ class Cluster:
     def exec(self, namespace: str, workload: str, container: str, *command: object, timeout: float = 60) -> str:
         return self.kubectl("-n", namespace, "exec", workload, "-c", container, "--", *command, timeout=timeout)
 
-    def admin(self, namespace: str, pod: str, path: str) -> Json:
+    def admin(self, namespace: str, pod: str, path: str, port: int = 15000) -> Json:
         """Returns what the admin port of a mesh process in a pod answers. The port listens on loopback only."""
-        command = ["kubectl", "--kubeconfig", str(self.kubeconfig), "-n", namespace, "port-forward", f"pod/{pod}", ":15000"]
+        command = ["kubectl", "--kubeconfig", str(self.kubeconfig), "-n", namespace, "port-forward", f"pod/{pod}", f":{port}"]
         with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as forward:
             try:
                 line = forward.stdout.readline() if forward.stdout else ""

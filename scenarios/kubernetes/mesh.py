@@ -19,9 +19,17 @@ class Mesh:
         self.image: str = options.image
         self.client: str = options.client
         self.fault: str | None = options.fault
-        self.first, self.second, self.third = clusters
+        self.first, self.second = clusters[:2]
+        # `isthmus join` installs this cluster, and Helm installs the others.
+        self.last = clusters[-1]
         # The metrics of each replica of control, by the UID of its pod.
         self.control_metrics: dict[str, str] = {}
+
+    @property
+    def third(self) -> Cluster:
+        if len(self.clusters) < 3:
+            raise Skipped("needs three clusters")
+        return self.clusters[2]
 
     def storage_arguments(self) -> list[str]:
         """Returns the installation's arguments for clusters where volumes are made by hand."""
@@ -46,6 +54,11 @@ class Mesh:
         """Skips a story about the zone clusterset.local and the cluster proxy, unless these stories were asked for."""
         if not self.options.clusterset:
             raise Skipped("needs --clusterset")
+
+    def need_ambient(self) -> None:
+        """Skips a long story about ambient mode, unless these stories or this one were asked for."""
+        if not self.options.ambient and not self.options.only:
+            raise Skipped("needs --ambient")
 
     def domain(self, cluster: Cluster) -> str:
         """Returns the cluster domain, which the kubelet has written into the search list of the client."""

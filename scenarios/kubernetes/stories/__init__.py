@@ -5,6 +5,15 @@ from collections.abc import Callable
 from mesh import Mesh
 
 from stories import (
+    ambient,
+    ambient_churn,
+    ambient_enrol,
+    ambient_failover,
+    ambient_faults,
+    ambient_neighbours,
+    ambient_uninstall,
+    ambient_upgrade,
+    ambient_waypoints,
     ca_rotation,
     changed_values,
     clusterset_plain_pods,
@@ -39,6 +48,19 @@ from stories import (
     workload_api,
 )
 
+# These leave ambient mode on, which the stories of the node agent do not expect. So they run last.
+AMBIENT: list[Callable[[Mesh], None]] = [
+    ambient.ambient,
+    ambient_enrol.ambient_enrol,
+    ambient_upgrade.ambient_upgrade,
+    ambient_failover.ambient_failover,
+    ambient_faults.ambient_faults,
+    ambient_waypoints.ambient_waypoints,
+    ambient_neighbours.ambient_neighbours,
+    ambient_churn.ambient_churn,
+    ambient_uninstall.ambient_uninstall,
+]
+WITH_TWO_CLUSTERS = [install.install, install.join, *AMBIENT]
 STORIES: list[Callable[[Mesh], None]] = [
     install.install,
     install.join,
@@ -99,5 +121,6 @@ STORIES: list[Callable[[Mesh], None]] = [
     changed_values.private_control_plane,
     ca_rotation.ca_rotation,
     permissions.narrowed,
+    *AMBIENT,
 ]
 END = install.uninstall

@@ -1,4 +1,4 @@
-"""From nothing to three clusters that serve each other, and back to nothing."""
+"""From nothing to clusters that serve each other, and back to nothing."""
 
 import json
 from pathlib import Path
@@ -32,34 +32,35 @@ def volume(cluster: Cluster, folder: Path) -> str:
 
 
 def install(mesh: Mesh) -> None:
-    """helm install in two clusters: every component becomes ready"""
+    """helm install in all clusters but the last: every component becomes ready"""
     repository, _, tag = mesh.image.rpartition(":")
     if mesh.options.volumes:
         for cluster in mesh.clusters:
             cluster.apply(volume(cluster, mesh.options.volumes))
-    for cluster in mesh.clusters[:2]:
+    for cluster in mesh.clusters[:-1]:
         values = [f"cluster.name={cluster.name}", f"image.repository={repository}", f"image.tag={tag}", "istioCRDs.enabled=true"]
         arguments = [word for value in values for word in ("--set", value)] + mesh.storage_arguments()
         cluster.helm("install", "isthmus", "deploy/helm/isthmus", "-n", SYSTEM, "--create-namespace", *arguments)
-    for cluster in mesh.clusters[:2]:
+    for cluster in mesh.clusters[:-1]:
         for workload in ["deploy/isthmus-control", "statefulset/isthmus-federation", "deploy/isthmus-gateway"]:
             cluster.wait_rollout(SYSTEM, workload)
 
 
 def join(mesh: Mesh) -> None:
-    """join tokens; the third cluster is installed by joining: all clusters see each other alive, and check finds nothing"""
+    """join tokens; the last cluster is installed by joining: all clusters see each other alive, and check finds nothing"""
 
     def token(joiner: Cluster) -> str:
         return eventually("a token", lambda: mesh.isthmus(mesh.first, "token", "create", "--cluster", joiner.name))
 
     def all_alive(cluster: Cluster) -> bool:
         rows = mesh.isthmus.rows(cluster, "clusters")
-        return len(rows) == 3 and all(row["standing"] == "alive" for row in rows)
+        return len(rows) == len(mesh.clusters) and all(row["standing"] == "alive" for row in rows)
 
-    mesh.isthmus(mesh.second, "join", "-", text=token(mesh.second))
-    mesh.isthmus(mesh.third, "join", "-", "--image", mesh.image, *mesh.storage_arguments(), text=token(mesh.third))
+    for cluster in mesh.clusters[1:-1]:
+        mesh.isthmus(cluster, "join", "-", text=token(cluster))
+    mesh.isthmus(mesh.last, "join", "-", "--image", mesh.image, *mesh.storage_arguments(), text=token(mesh.last))
     for cluster in mesh.clusters:
-        eventually(f"{cluster.name} sees three clusters alive", lambda: all_alive(cluster))
+        eventually(f"{cluster.name} sees all clusters alive", lambda: all_alive(cluster))
         eventually(f"check finds nothing in {cluster.name}", lambda: mesh.isthmus(cluster, "check"))
 
 
@@ -71,7 +72,7 @@ def bookinfo(mesh: Mesh) -> None:
         cluster.kubectl("apply", "-f", BOOKINFO / "serviceexport.yaml")
         cluster.apply(client)
     load.deploy(mesh.first, mesh.options.load)
-    load.deploy(mesh.third, mesh.options.load)
+    load.deploy(mesh.last, mesh.options.load)
     for cluster in mesh.clusters:
         cluster.kubectl("-n", SHOP, "wait", "--for=condition=Available", "deployment", "--all", "--timeout=300s")
         for pod in cluster.get("-n", SHOP, "pods")["items"]:
@@ -155,19 +156,19 @@ def uninstall(mesh: Mesh) -> None:
         clusterset_setup.turn_on(mesh)
     with_zone = [cluster for cluster in mesh.clusters if clusterset_setup.saved_corefile(cluster)]
     for cluster in mesh.clusters:
-        cluster.kubectl("delete", "namespace", SHOP, "--wait=false")
+        cluster.kubectl("delete", "namespace", SHOP, "--wait=false", "--ignore-not-found")
     for cluster in mesh.clusters:
         cluster.kubectl("wait", "--for=delete", f"namespace/{SHOP}", "--timeout=300s")
-    mesh.isthmus(mesh.third, "uninstall", "--yes")
-    left = mesh.third.kubectl("get", "namespaces,crds,configmaps,clusterroles", "-A", "-o", "name")
+    mesh.isthmus(mesh.last, "uninstall", "--yes")
+    left = mesh.last.kubectl("get", "namespaces,crds,configmaps,clusterroles", "-A", "-o", "name")
     if "isthmus" in left:
-        raise Failed(f"left in {mesh.third.name}: {left}")
+        raise Failed(f"left in {mesh.last.name}: {left}")
 
     def roots_elsewhere(cluster: Cluster) -> list[Json]:
         found = [one["metadata"] for one in cluster.get("configmaps", "-A")["items"]]
         return [one for one in found if one["name"] == "isthmus-roots" and one["namespace"] != SYSTEM]
 
-    for cluster in mesh.clusters[:2]:
+    for cluster in mesh.clusters[:-1]:
         cluster.helm("uninstall", "isthmus", "-n", SYSTEM, "--wait")
         eventually("the roots are deleted in all namespaces", lambda: not roots_elsewhere(cluster))
         cluster.kubectl("delete", "namespace", SYSTEM, "--wait=true")

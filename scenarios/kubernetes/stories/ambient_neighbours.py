@@ -1,0 +1,79 @@
+"""Prints what a busy pod costs its quiet neighbour, and what a request costs with and without sidecars.
+
+The figures depend on the machine and on the build, so the story checks only that no request fails."""
+
+import time
+from collections.abc import Callable
+
+from kube import Failed
+from mesh import Mesh
+
+from stories.ambient_load import loading_client, requests
+from stories.ambient_setup import AMBIENT, AmbientNamespace, ambient_namespace, metric, with_sidecar
+from stories.clusterset_setup import server, service_of
+
+# Each pair has the client NAME, the server echo-v1-NAME and the Service NAME.
+PAIRS = ["quiet", "busy", "sidecar"]
+MEASURED_SECONDS = 12
+QUIET = "-rate=50"
+# With the rate 0, each worker sends its next request as soon as it has a response.
+FULL_LOAD = "-rate=0 -workers=32 -max-workers=32"
+# This is enough load that the idle CPU does not count.
+MODERATE_LOAD = "-rate=0 -workers=4 -max-workers=4"
+CPU = "process_cpu_seconds_total"
+SIDECAR_METRICS_PORT = 15020
+
+
+def ambient_neighbours(mesh: Mesh) -> None:
+    """a pod at full load beside a quiet one: no request fails; prints the quiet pod's p99, and the CPU against a sidecar pair"""
+    mesh.need_ambient()
+    with ambient_namespace(mesh, "neighbours", mesh.first, AMBIENT) as own:
+        node = own.server_node
+        pods = {name: [loading_client(own, node, name), node.admissible(server(own, name))] for name in PAIRS}
+        own.start(*map(service_of, PAIRS), *pods["quiet"], *pods["busy"], *map(with_sidecar, pods["sidecar"]))
+        for name in PAIRS:
+            own.expect_mutual_tls(name, name)
+        for measure in [compare_latency, compare_cpu]:
+            with own.check(measure.__name__):
+                measure(own)
+
+
+def compare_latency(own: AmbientNamespace) -> None:
+    def quiet_p99() -> float:
+        with requests(own, QUIET, "quiet", "quiet") as sent:
+            time.sleep(MEASURED_SECONDS)
+        return sent.p99_ms()
+
+    alone = quiet_p99()
+    with requests(own, FULL_LOAD, "busy", "busy"):
+        beside = quiet_p99()
+    # On a machine with few cores the quiet pod also waits for the kernel's scheduler, which a busy sidecar pair shows.
+    with requests(own, FULL_LOAD, "sidecar", "sidecar"):
+        elsewhere = quiet_p99()
+    throttled = own.server_node.proxy_metric("isthmus_node_pod_throttled_total", 'resource="cpu"')
+    print(f"   the quiet pod's p99 is {alone:.1f} ms alone", flush=True)
+    print(f"   beside a busy ambient pair: {beside / alone:.2f} times that; pods were throttled {throttled:.0f} times", flush=True)
+    print(f"   beside a busy sidecar pair: {elsewhere / alone:.2f} times that", flush=True)
+
+
+def compare_cpu(own: AmbientNamespace) -> None:
+    def of_sidecars() -> float:
+        return sum(metric(own.cluster, own.name, pod, SIDECAR_METRICS_PORT, CPU) for pod in ["sidecar", "echo-v1-sidecar"])
+
+    def of_node() -> float:
+        return own.server_node.proxy_metric(CPU) + own.server_node.metric(CPU)
+
+    ambient = micros_per_request(own, "busy", of_node)
+    sidecars = micros_per_request(own, "sidecar", of_sidecars)
+    print(f"   CPU a request: {ambient:.0f} µs in the node's proxy and agent, {sidecars:.0f} µs in two sidecars", flush=True)
+    print(f"   ambient costs {ambient / sidecars:.2f} times a sidecar pair", flush=True)
+
+
+def micros_per_request(own: AmbientNamespace, pair: str, cpu_seconds: Callable[[], float]) -> float:
+    before = cpu_seconds()
+    with requests(own, MODERATE_LOAD, pair, pair) as sent:
+        time.sleep(MEASURED_SECONDS)
+    used = cpu_seconds() - before
+    if used <= 0:
+        raise Failed(f"{CPU} has not grown for the pair {pair}")
+    return used * 1e6 / int(sent.report["requests"])
