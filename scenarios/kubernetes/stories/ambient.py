@@ -46,7 +46,7 @@ SECURITY = "security.istio.io/v1"
 def ambient(mesh: Mesh) -> None:
     """ambient pods start under `restricted`; all four pairs of sidecar and ambient give the same results; commands know the pods"""
     key = secrets.token_bytes(32)
-    with ambient_namespace(mesh, "pairs", mesh.first, AMBIENT | RESTRICTED, {"injection.capture": "node"}) as own:
+    with ambient_namespace(mesh, "pairs", mesh.first, AMBIENT | RESTRICTED) as own:
         own.apply(*policies(own, key), *[one for mode in MODES for one in objects_of(mode)])
         own.start(*pods(own))
         pods_have_gates(own)
@@ -88,11 +88,15 @@ def pods(own: AmbientNamespace) -> list[Json]:
     def client(mode: str) -> Json:
         return with_account(own.client_node.client(own, f"caller-{mode}"), mode)
 
+    def with_unprivileged_sidecar(pod: Json) -> Json:
+        pod["metadata"]["annotations"]["isthmus.dev/capture"] = "node"
+        return with_sidecar(pod)
+
     return [
         client("ambient"),
-        with_sidecar(client("sidecar")),
+        with_unprivileged_sidecar(client("sidecar")),
         with_container(own.server_node.admissible(server(own, "ambient")), "shell", own.mesh.client),
-        with_sidecar(own.server_node.admissible(server(own, "sidecar"))),
+        with_unprivileged_sidecar(own.server_node.admissible(server(own, "sidecar"))),
         outside(own.client_node.client(own, "plain")),
     ]
 
@@ -164,7 +168,9 @@ def requests_are_counted(own: AmbientNamespace) -> None:
 
 def check(own: AmbientNamespace) -> bool:
     def is_problem(finding: Json) -> bool:
-        is_about_story = any(words in str(finding).lower() for words in [own.name, "node agent", "node proxy"])
+        # A warning may rightly say that the namespace refuses sidecars of pods without the annotation for the node agent.
+        is_expected = finding["what"] == f"Pod Security in {own.name}"
+        is_about_story = not is_expected and any(words in str(finding).lower() for words in [own.name, "node agent", "node proxy"])
         return bool(finding["severity"] == "error" or (finding["severity"] == "warning" and is_about_story))
 
     expect("its findings", [one for one in findings(own.mesh, own.cluster, "") if is_problem(one)], [])

@@ -11,6 +11,7 @@ from stories.ambient_load import steady_clients, steady_load
 from stories.ambient_setup import ISTIO_LABEL, OWN_LABEL, SECONDS, AmbientNamespace, ambient_namespace, outside
 from stories.ambient_streams import ALL_PROTOCOLS, open_streams
 from stories.node_setup import SERVER
+from stories.restricted_namespaces import findings
 from stories.workload_namespace import PORT
 
 CLIENTS = ["client", "dialler"]
@@ -31,6 +32,11 @@ def ambient_enrol(mesh: Mesh) -> None:
                 "the agent counts the server's connections from before the label",
                 lambda: min(own.server_node.agent_rows(own)[SERVER]["olderConnections"], len(ALL_PROTOCOLS)),
                 len(ALL_PROTOCOLS),
+            )
+            own.expect(
+                "isthmus check names the server for these connections",
+                lambda: any(SERVER in one["why"] for one in findings(mesh, own.cluster, "predate the enrolment")),
+                True,
             )
             # The load begins again, so that the connections which it keeps go through the proxy.
             with steady_load(own):

@@ -12,7 +12,8 @@ from stories.ambient_load import loading_client, requests
 from stories.ambient_setup import AMBIENT, AmbientNamespace, ambient_namespace, metric, with_sidecar
 from stories.clusterset_setup import server, service_of
 
-# Each pair has the client NAME, the server echo-v1-NAME and the Service NAME.
+# Each pair has the client caller-NAME, the server echo-v1-NAME and the Service NAME. A client that was called NAME would
+# resolve that name to itself.
 PAIRS = ["quiet", "busy", "sidecar"]
 MEASURED_SECONDS = 12
 QUIET = "-rate=50"
@@ -29,10 +30,10 @@ def ambient_neighbours(mesh: Mesh) -> None:
     mesh.need_ambient()
     with ambient_namespace(mesh, "neighbours", mesh.first, AMBIENT) as own:
         node = own.server_node
-        pods = {name: [loading_client(own, node, name), node.admissible(server(own, name))] for name in PAIRS}
+        pods = {name: [loading_client(own, node, f"caller-{name}"), node.admissible(server(own, name))] for name in PAIRS}
         own.start(*map(service_of, PAIRS), *pods["quiet"], *pods["busy"], *map(with_sidecar, pods["sidecar"]))
         for name in PAIRS:
-            own.expect_mutual_tls(name, name)
+            own.expect_mutual_tls(f"caller-{name}", name)
         for measure in [compare_latency, compare_cpu]:
             with own.check(measure.__name__):
                 measure(own)
@@ -40,15 +41,15 @@ def ambient_neighbours(mesh: Mesh) -> None:
 
 def compare_latency(own: AmbientNamespace) -> None:
     def quiet_p99() -> float:
-        with requests(own, QUIET, "quiet", "quiet") as sent:
+        with requests(own, QUIET, "caller-quiet", "quiet") as sent:
             time.sleep(MEASURED_SECONDS)
         return sent.p99_ms()
 
     alone = quiet_p99()
-    with requests(own, FULL_LOAD, "busy", "busy"):
+    with requests(own, FULL_LOAD, "caller-busy", "busy"):
         beside = quiet_p99()
     # On a machine with few cores the quiet pod also waits for the kernel's scheduler, which a busy sidecar pair shows.
-    with requests(own, FULL_LOAD, "sidecar", "sidecar"):
+    with requests(own, FULL_LOAD, "caller-sidecar", "sidecar"):
         elsewhere = quiet_p99()
     throttled = own.server_node.proxy_metric("isthmus_node_pod_throttled_total", 'resource="cpu"')
     print(f"   the quiet pod's p99 is {alone:.1f} ms alone", flush=True)
@@ -58,7 +59,7 @@ def compare_latency(own: AmbientNamespace) -> None:
 
 def compare_cpu(own: AmbientNamespace) -> None:
     def of_sidecars() -> float:
-        return sum(metric(own.cluster, own.name, pod, SIDECAR_METRICS_PORT, CPU) for pod in ["sidecar", "echo-v1-sidecar"])
+        return sum(metric(own.cluster, own.name, pod, SIDECAR_METRICS_PORT, CPU) for pod in ["caller-sidecar", "echo-v1-sidecar"])
 
     def of_node() -> float:
         return own.server_node.proxy_metric(CPU) + own.server_node.metric(CPU)
@@ -71,7 +72,7 @@ def compare_cpu(own: AmbientNamespace) -> None:
 
 def micros_per_request(own: AmbientNamespace, pair: str, cpu_seconds: Callable[[], float]) -> float:
     before = cpu_seconds()
-    with requests(own, MODERATE_LOAD, pair, pair) as sent:
+    with requests(own, MODERATE_LOAD, f"caller-{pair}", pair) as sent:
         time.sleep(MEASURED_SECONDS)
     used = cpu_seconds() - before
     if used <= 0:
