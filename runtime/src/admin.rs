@@ -111,7 +111,15 @@ impl Admin {
     /// # Errors
     /// [`AdminError`], with role, address and the likely reason: another process holds the port.
     pub fn bind(common: &Common, role: &str) -> Result<Self, AdminError> {
-        let admin = Self::bind_on([common.admin_address(), common.address], PORTS, role, &common.name)?;
+        Self::bind_ports(common, PORTS, role)
+    }
+
+    /// As [`Admin::bind`], for a process that shares its address with one that has the well-known ports.
+    ///
+    /// # Errors
+    /// As [`Admin::bind`].
+    pub fn bind_ports(common: &Common, ports: Ports, role: &str) -> Result<Self, AdminError> {
+        let admin = Self::bind_on([common.admin_address(), common.address], ports, role, &common.name)?;
         let address = common.admin_address();
         if !address.is_loopback() && address != common.local_address() {
             tracing::warn!(%address, "the admin port answers other machines without a login; remove `admin.address`");

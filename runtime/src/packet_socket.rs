@@ -11,10 +11,13 @@ use std::{
 use prost::Message;
 use rustix::net::{
     RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, ReturnFlags, SendAncillaryBuffer, SendAncillaryMessage,
-    SendFlags, recvmsg, sendmsg, sockopt::socket_peercred,
+    SendFlags, recvmsg, sendmsg,
 };
 use socket2::{Domain, SockAddr, Socket, Type};
-use tokio::io::{Interest, unix::AsyncFd};
+use tokio::{
+    io::Interest,
+    net::{UnixListener, UnixStream},
+};
 
 /// The largest message, in bytes.
 pub const MAX_MESSAGE_BYTES: usize = 16 << 10;
@@ -25,7 +28,7 @@ const BACKLOG: i32 = 16;
 
 /// Accepts connections at a path.
 #[derive(Debug)]
-pub struct Listener(AsyncFd<Socket>);
+pub struct Listener(UnixListener);
 
 impl Listener {
     /// Listens at a path of at most 107 bytes. A file that is there is replaced.
@@ -40,7 +43,7 @@ impl Listener {
         let socket = new_socket()?;
         socket.bind(&SockAddr::unix(path)?)?;
         socket.listen(BACKLOG)?;
-        AsyncFd::new(socket).map(Self)
+        UnixListener::from_std(socket.into()).map(Self)
     }
 
     /// Returns the next connection.
@@ -48,21 +51,18 @@ impl Listener {
     /// # Errors
     /// Fails if the process has no descriptor left.
     pub async fn accept(&self) -> io::Result<Connection> {
-        let (socket, _) = self.0.async_io(Interest::READABLE, Socket::accept).await?;
-        Connection::new(socket)
+        let (socket, _) = self.0.accept().await?;
+        Ok(Connection(socket))
     }
 }
 
 /// One end of a connection. Sending and receiving may happen at the same time, and both can be cancelled without loss.
+///
+/// Tokio has no type for these sockets. Its stream only waits for readiness here.
 #[derive(Debug)]
-pub struct Connection(AsyncFd<Socket>);
+pub struct Connection(UnixStream);
 
 impl Connection {
-    fn new(socket: Socket) -> io::Result<Self> {
-        socket.set_nonblocking(true)?;
-        AsyncFd::new(socket).map(Self)
-    }
-
     /// Connects to a listener. A Unix socket is accepted or refused at once.
     ///
     /// # Errors
@@ -70,7 +70,7 @@ impl Connection {
     pub fn connect(path: &Path) -> io::Result<Self> {
         let socket = new_socket()?;
         socket.connect(&SockAddr::unix(path)?)?;
-        Self::new(socket)
+        UnixStream::from_std(socket.into()).map(Self)
     }
 
     /// Returns the user of the process at the other end.
@@ -78,7 +78,7 @@ impl Connection {
     /// # Errors
     /// Fails if the kernel does not say.
     pub fn peer_user(&self) -> io::Result<u32> {
-        Ok(socket_peercred(self.0.get_ref())?.uid.as_raw())
+        Ok(self.0.peer_cred()?.uid())
     }
 
     /// Sends a message. The receiver gets copies of the descriptors.
@@ -92,13 +92,13 @@ impl Connection {
             let reason = format!("cannot send {} bytes with {} descriptors", bytes.len(), descriptors.len());
             return Err(io::Error::new(io::ErrorKind::InvalidInput, reason));
         }
-        let send = |socket: &Socket| {
+        let send = || {
             let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MAX_DESCRIPTORS))];
             let mut control = SendAncillaryBuffer::new(&mut space);
             if !descriptors.is_empty() {
                 control.push(SendAncillaryMessage::ScmRights(descriptors));
             }
-            sendmsg(socket, &[IoSlice::new(&bytes)], &mut control, SendFlags::NOSIGNAL)?;
+            sendmsg(&self.0, &[IoSlice::new(&bytes)], &mut control, SendFlags::NOSIGNAL)?;
             Ok(())
         };
         self.0.async_io(Interest::WRITABLE, send).await
@@ -111,7 +111,7 @@ impl Connection {
     /// # Errors
     /// Fails if the packet is too large, or is no such message.
     pub async fn receive<M: Message + Default>(&self) -> io::Result<Option<(M, Vec<OwnedFd>)>> {
-        self.0.async_io(Interest::READABLE, receive_now).await
+        self.0.async_io(Interest::READABLE, || receive_now(&self.0)).await
     }
 }
 
@@ -119,7 +119,7 @@ fn new_socket() -> io::Result<Socket> {
     Socket::new(Domain::UNIX, Type::SEQPACKET.nonblocking(), None)
 }
 
-fn receive_now<M: Message + Default>(socket: &Socket) -> io::Result<Option<(M, Vec<OwnedFd>)>> {
+fn receive_now<M: Message + Default>(socket: &UnixStream) -> io::Result<Option<(M, Vec<OwnedFd>)>> {
     let mut bytes = [0; MAX_MESSAGE_BYTES];
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MAX_DESCRIPTORS))];
     let mut control = RecvAncillaryBuffer::new(&mut space);
