@@ -6,6 +6,8 @@ use std::{cell::Cell, pin::pin, task::Context};
 
 use bytes::{Buf, BytesMut};
 
+use crate::memory;
+
 /// The most bytes of one read or write. The copies of a piece on its way through TLS still fit the cache of one core.
 pub const PIECE_SIZE: usize = 128 << 10;
 /// The bytes that a TLS session may hold encrypted and unsent: one piece, with the headers of its frames and records.
@@ -24,11 +26,13 @@ thread_local! {
     static SPARE_BUFFER: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
-/// Lends the thread's buffer of [`PIECE_SIZE`] bytes. Connections read into it, so a quiet one holds no buffer.
+/// Lends the thread's buffer of [`PIECE_SIZE`] bytes. Connections read into it, so a quiet one holds no buffer. While
+/// the current budget is spent, it lends only [`memory::FLOOR`] bytes.
 pub fn with_read_buffer<R>(read: impl FnOnce(&mut [u8]) -> R) -> R {
     let mut buffer = READ_BUFFER.take();
     buffer.resize(PAGE_OFFSET + PIECE_SIZE, 0);
     let (_, room) = buffer.split_at_mut(PAGE_OFFSET);
+    let (room, _) = room.split_at_mut(if memory::is_spent() { memory::FLOOR } else { PIECE_SIZE });
     let result = read(room);
     READ_BUFFER.set(buffer);
     result

@@ -8,6 +8,7 @@ mod flow;
 mod inbox;
 mod meter;
 mod server;
+mod windows;
 
 pub use client::{Connection, Options, Settings};
 pub use convert::can_carry;

@@ -22,6 +22,7 @@
 //! | `http2` | HTTP/2 (RFC 9113), by the crate `h2` |
 //! | `transport`, `rewind` | what carries a connection |
 //! | `batching`, `read_ahead` | the sizes in which bytes move; large reads for readers of small pieces |
+//! | `memory` | what the connections of one pod may hold together, in a proxy that serves many pods |
 
 pub mod batching;
 pub mod body;
@@ -31,6 +32,7 @@ pub mod headers;
 pub mod http1;
 pub mod http2;
 pub mod limits;
+pub mod memory;
 mod message;
 mod read_ahead;
 mod rewind;

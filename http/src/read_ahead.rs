@@ -17,6 +17,7 @@ use tokio::{
 use crate::{
     TlsParameters, Transport,
     batching::{PIECE_SIZE, return_spare_buffer, take_spare_buffer},
+    memory::{self, Charge},
 };
 
 /// A stream that takes all that has arrived with one read, up to [`PIECE_SIZE`].
@@ -26,6 +27,9 @@ pub struct ReadAhead<S> {
     buffer: Vec<u8>,
     /// The bytes of `buffer` that the reader has taken.
     taken: usize,
+    buffer_charge: Charge,
+    /// For the records that a TLS session above this stream holds because the stream has not taken them.
+    unsent_charge: Charge,
 }
 
 /// Returns a transport that is cheap to read in small pieces. One with TLS is that already, because it reads ahead below
@@ -37,7 +41,7 @@ pub(crate) fn read_in_pieces(transport: Box<dyn Transport>) -> Box<dyn Transport
 impl<S> ReadAhead<S> {
     /// Wraps a stream.
     pub fn new(stream: S) -> Self {
-        Self { stream, buffer: Vec::new(), taken: 0 }
+        Self { stream, buffer: Vec::new(), taken: 0, buffer_charge: Charge::new(0), unsent_charge: Charge::new(0) }
     }
 
     /// Returns the stream below.
@@ -59,6 +63,7 @@ impl<S> ReadAhead<S> {
     fn replace_buffer(&mut self, unread: Vec<u8>) {
         return_spare_buffer(std::mem::replace(&mut self.buffer, unread));
         self.taken = 0;
+        self.buffer_charge.set(self.buffer.capacity());
     }
 }
 
@@ -70,7 +75,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for ReadAhead<S> {
             return Poll::Ready(Ok(()));
         }
         // A reader with this much room saves few system calls by reading ahead, and would pay for a copy.
-        if to.remaining() >= PIECE_SIZE / 2 {
+        if to.remaining() >= PIECE_SIZE / 2 || memory::is_spent() {
             return Pin::new(&mut this.stream).poll_read(cx, to);
         }
         this.buffer = take_spare_buffer();
@@ -80,6 +85,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for ReadAhead<S> {
         if (1..PIECE_SIZE / 4).contains(&this.buffer.len()) {
             this.replace_buffer(this.buffer.get(this.taken..).unwrap_or_default().to_vec());
         }
+        this.buffer_charge.set(this.buffer.capacity());
         Poll::Ready(ready!(polled).map(drop))
     }
 }
@@ -94,7 +100,11 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for ReadAhead<S> {
         cx: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(cx, slices)
+        let polled = Pin::new(&mut self.stream).poll_write_vectored(cx, slices);
+        // rustls does not tell how much it holds, but it offers up to 64 records with each write, until one has to wait.
+        let unsent = if polled.is_pending() { slices.iter().map(|slice| slice.len()).sum() } else { 0 };
+        self.unsent_charge.set(unsent);
+        polled
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -151,6 +161,18 @@ mod tests {
             to.put_slice(&piece);
             Poll::Ready(Ok(()))
         }
+    }
+
+    #[test]
+    fn what_was_read_ahead_counts_against_the_budget_until_it_is_taken() {
+        let budget = memory::Budget::new(1 << 20);
+        let mut stream = memory::within(&budget, || ReadAhead::new(Pieces(vec![vec![0; PIECE_SIZE]].into_iter())));
+        let mut context = Context::from_waker(Waker::noop());
+        for (asked, is_charged) in [(1, true), (PIECE_SIZE, false)] {
+            assert!(Pin::new(&mut stream).poll_read(&mut context, &mut ReadBuf::new(&mut vec![0; asked])).is_ready());
+            assert_eq!(budget.used() >= PIECE_SIZE, is_charged);
+        }
+        assert_eq!(budget.used(), 0);
     }
 
     proptest::proptest! {

@@ -17,6 +17,7 @@ use isthmus_core::model::filter::Direction;
 use isthmus_http::{
     Transport,
     batching::{Turn, with_read_buffer},
+    memory::Charge,
 };
 use tokio::io::ReadBuf;
 
@@ -144,6 +145,7 @@ async fn pass(from: &Side<'_>, to: &Side<'_>, on_progress: impl Fn(u64)) -> Resu
         if piece.length > piece.unwritten.len() {
             on_progress((piece.length - piece.unwritten.len()) as u64);
         }
+        let _charge = (!piece.unwritten.is_empty()).then(|| Charge::new(piece.unwritten.len()));
         let mut unwritten = piece.unwritten.as_slice();
         while !unwritten.is_empty() {
             let written = poll_fn(|context| to.poll_write(context, unwritten)).await?;
@@ -223,6 +225,7 @@ impl<'a> Side<'a> {
 
 #[cfg(test)]
 mod tests {
+    use isthmus_http::memory::{self, Budget};
     use tokio::{
         io::{AsyncReadExt, AsyncWriteExt, Interest},
         net::{TcpListener, TcpStream},
@@ -234,6 +237,28 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let near = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         (near, listener.accept().await.unwrap().0)
+    }
+
+    #[tokio::test]
+    async fn what_a_reader_leaves_counts_against_the_budget_and_arrives_later() {
+        let (mut client, mut to_client) = pair().await;
+        let (mut server, mut to_server) = pair().await;
+        let budget = Budget::new(1);
+        let mut copying = pin!(copy_counted(&mut to_client, &mut to_server, |_, _| {}));
+        let copying = poll_fn(|context| memory::within(&budget, || copying.as_mut().poll(context)));
+        let talking = async {
+            let piece = vec![7; 1 << 16];
+            let mut sent = 0;
+            while budget.used() == 0 {
+                sent += client.try_write(&piece).unwrap_or(0);
+                tokio::task::yield_now().await;
+            }
+            client.shutdown().await.unwrap();
+            server.shutdown().await.unwrap();
+            assert_eq!(tokio::io::copy(&mut server, &mut tokio::io::sink()).await.unwrap(), sent as u64);
+        };
+        assert!(tokio::join!(copying, talking).0);
+        assert_eq!(budget.used(), 0);
     }
 
     #[tokio::test]

@@ -14,7 +14,8 @@ use super::decode::{Decoded, Decoder};
 use crate::{
     BodyError, Transport,
     batching::{offset_buffer, with_read_buffer},
-    body::Polled,
+    body::{Frame, Polled},
+    memory::{self, Charge},
 };
 
 /// Bytes that wait to be written before a body is asked for more.
@@ -41,6 +42,10 @@ pub(super) struct Buffered {
     large: Bytes,
     /// What is written after `large`: the line end of its chunk.
     after_large: &'static [u8],
+    /// For `input` and `output`.
+    charge: Charge,
+    /// True while a write or a flush waits for the peer.
+    is_blocked: bool,
     /// True once the peer has closed its half.
     is_eof: bool,
     /// The error that has broken the connection. A socket reports a reset only once, and after that an orderly end.
@@ -63,6 +68,8 @@ impl Buffered {
             output: BytesMut::new(),
             large: Bytes::new(),
             after_large: &[],
+            charge: Charge::new(0),
+            is_blocked: false,
             is_eof: false,
             failure: None,
             resets_on_close: false,
@@ -76,6 +83,10 @@ impl Buffered {
     fn transport(&mut self) -> io::Result<Pin<&mut dyn Transport>> {
         let transport = self.transport.as_mut().ok_or(io::ErrorKind::NotConnected)?;
         Ok(Pin::new(&mut **transport))
+    }
+
+    fn update_charge(&mut self) {
+        self.charge.set(self.input.len() + self.output.len());
     }
 
     pub(super) fn is_open(&self) -> bool {
@@ -126,7 +137,7 @@ impl Buffered {
         if self.is_eof {
             return Poll::Ready(Ok(0));
         }
-        with_read_buffer(|buffer| {
+        let polled = with_read_buffer(|buffer| {
             let mut read = ReadBuf::new(buffer);
             let Poll::Ready(result) = AsyncRead::poll_read(self.transport()?, context, &mut read) else {
                 self.reader.clone_from(context.waker());
@@ -143,7 +154,9 @@ impl Buffered {
             self.input.extend_from_slice(read.filled());
             self.is_eof = read.filled().is_empty();
             Poll::Ready(Ok(read.filled().len()))
-        })
+        });
+        self.update_charge();
+        polled
     }
 
     /// Returns the next frame of the body.
@@ -156,7 +169,11 @@ impl Buffered {
                     if self.input.is_empty() {
                         self.input = BytesMut::new();
                     }
-                    return Poll::Ready(Some(Ok(frame)));
+                    self.update_charge();
+                    return Poll::Ready(Some(Ok(match frame {
+                        Frame::Data(data) => Frame::Data(memory::charged(data)),
+                        trailers @ Frame::Trailers(_) => trailers,
+                    })));
                 }
                 Ok(Decoded::End) => match &mut self.switch {
                     Switch::None => return Poll::Ready(None),
@@ -208,7 +225,10 @@ impl Buffered {
 
     /// Returns true if more can be written before the next flush.
     pub(super) fn has_room(&self) -> bool {
-        self.large.is_empty() && self.after_large.is_empty() && self.output.len() < WRITE_BUFFER
+        let is_full = !self.large.is_empty() || !self.after_large.is_empty() || self.output.len() >= WRITE_BUFFER;
+        // A blocked connection may have empty buffers while its TLS session holds the bytes.
+        let has_floor = self.is_blocked || self.output.len() >= memory::FLOOR;
+        !(is_full || (has_floor && memory::is_spent()))
     }
 
     /// Writes data behind what waits already.
@@ -233,6 +253,8 @@ impl Buffered {
     /// Writes all that waits.
     pub(super) fn poll_flush(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let polled = self.poll_write(context);
+        self.is_blocked = polled.is_pending();
+        self.update_charge();
         match &polled {
             Poll::Pending => self.writer.clone_from(context.waker()),
             // A broken pipe follows an orderly end of the peer, so what it has sent is complete.

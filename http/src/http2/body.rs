@@ -2,18 +2,21 @@
 
 use std::{
     cell::RefCell,
+    pin::Pin,
     rc::Rc,
     task::{Context, Poll, ready},
 };
 
 use bytes::Bytes;
 use h2::{Reason, RecvStream, SendStream};
+use tokio::sync::oneshot;
 
 use super::{flow::Flow, inbox::Inbox};
 use crate::{
     Body, Headers,
     body::{Frame, Length, Polled, Stream},
     headers::CLIENT_CERTIFICATE,
+    memory,
 };
 
 /// A body that a peer sends.
@@ -38,7 +41,7 @@ impl Stream for Received {
         let mut inbox = self.inbox.borrow_mut();
         if !self.has_data_ended {
             match ready!(inbox.poll_data(context))? {
-                Some(data) => return Poll::Ready(Some(Ok(Frame::Data(data)))),
+                Some(data) => return Poll::Ready(Some(Ok(Frame::Data(memory::charged(data))))),
                 None => self.has_data_ended = true,
             }
         }
@@ -64,12 +67,14 @@ pub(super) struct Sender {
     body: Body,
     /// Data that waits for flow control.
     waiting: Bytes,
+    /// Completes when `h2` has written the last data. Only a sender whose budget is spent waits for that.
+    written: Option<oneshot::Receiver<()>>,
     is_complete: bool,
 }
 
 impl Sender {
     pub(super) fn new(stream: SendStream<Bytes>, body: Body) -> Self {
-        Self { stream, body, waiting: Bytes::new(), is_complete: false }
+        Self { stream, body, waiting: Bytes::new(), written: None, is_complete: false }
     }
 
     /// Returns a sender for a message that ended with its head.
@@ -85,14 +90,14 @@ impl Sender {
                 ready!(self.poll_waiting(context)?);
                 continue;
             }
-            let Poll::Ready(frame) = self.body.poll_frame(context) else {
+            let Poll::Ready(frame) = self.poll_source(context) else {
                 // The peer may give up while the source is silent.
                 return self.stream.poll_reset(context).map(|_| Err(SendFailure::Peer));
             };
             match frame {
                 Some(Ok(Frame::Data(data))) => {
                     self.stream.reserve_capacity(data.len());
-                    self.waiting = data;
+                    self.waiting = self.follow(data);
                 }
                 Some(Ok(Frame::Trailers(trailers))) => {
                     self.stream.send_trailers(trailers.to_map()).map_err(|_| SendFailure::Peer)?;
@@ -111,6 +116,25 @@ impl Sender {
         Poll::Ready(Ok(()))
     }
 
+    fn poll_source(&mut self, context: &mut Context<'_>) -> Polled {
+        if let Some(written) = &mut self.written {
+            let _ = ready!(Pin::new(written).poll(context));
+            self.written = None;
+        }
+        self.body.poll_frame(context)
+    }
+
+    /// Lets the next frame wait for this data if the budget is spent. The send buffer of `h2` has a fixed size, which each
+    /// stream would fill if the peer gives credit and does not read its socket.
+    fn follow(&mut self, data: Bytes) -> Bytes {
+        if data.is_empty() || !memory::is_spent() {
+            return data;
+        }
+        let (guard, written) = oneshot::channel();
+        self.written = Some(written);
+        memory::attach(data, guard)
+    }
+
     fn poll_waiting(&mut self, context: &mut Context<'_>) -> Result<Poll<()>, SendFailure> {
         let mut room = self.stream.capacity();
         if room == 0 {
@@ -120,7 +144,9 @@ impl Sender {
                 Poll::Ready(_) => return Err(SendFailure::Peer),
             }
         }
-        let data = self.waiting.split_to(room.min(self.waiting.len()));
+        // An empty rest must not keep the data alive.
+        let is_whole = room >= self.waiting.len();
+        let data = if is_whole { std::mem::take(&mut self.waiting) } else { self.waiting.split_to(room) };
         let is_last = self.waiting.is_empty() && self.body.is_ended();
         self.stream.send_data(data, is_last).map_err(|_| SendFailure::Peer)?;
         self.is_complete = is_last;

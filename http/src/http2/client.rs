@@ -22,6 +22,7 @@ use super::{
     cork::Corked,
     flow::{CONNECTION_WINDOW, DATA_FRAME_BUDGET, Flow, SEND_BUFFER},
     meter::Metered,
+    windows::Windows,
 };
 use crate::{
     Body, Delivery, Exchange, Headers, RequestHead, Reset, Response, SendError, Transport,
@@ -90,14 +91,16 @@ impl<P> Connection<P> {
     ) -> Result<Self, String> {
         let mut builder = h2::client::Builder::new();
         builder.enable_push(false).max_header_list_size(MAX_HEADER_LIST).max_concurrent_reset_streams(MAX_CANCELLED);
-        builder.initial_window_size(STREAM_WINDOW).initial_connection_window_size(CONNECTION_WINDOW);
+        let windows = Windows::new(STREAM_WINDOW);
+        let window = windows.as_deref().map_or(STREAM_WINDOW, Windows::initial);
+        builder.initial_window_size(window).initial_connection_window_size(CONNECTION_WINDOW);
         builder.data_frame_budget(DATA_FRAME_BUDGET).max_send_buffer_size(SEND_BUFFER);
         let flow = Flow::new(STREAM_WINDOW);
         let corked = Corked::new(read_in_pieces(transport));
         let transport = Metered::of_client(corked.clone(), Rc::clone(&flow.readings));
         let (sender, mut connection) = builder.handshake(transport).await.map_err(|error| error.to_string())?;
         let mut pings = connection.ping_pong();
-        let driver = tokio::task::spawn_local(drive(connection, corked, Rc::clone(&flow)));
+        let driver = tokio::task::spawn_local(drive(connection, corked, Rc::clone(&flow), windows));
         if let (Settings::Unknown, Some(pings)) = (settings, &mut pings) {
             let _ = tokio::time::timeout(SETTINGS_TIMEOUT, settings_arrive(pings)).await;
         }
@@ -175,10 +178,17 @@ impl<P> Connection<P> {
 }
 
 /// Reads and writes the frames of a connection until it ends.
-async fn drive(mut connection: h2::client::Connection<Metered<Wire>>, corked: Wire, flow: Rc<Flow>) {
+async fn drive(
+    mut connection: h2::client::Connection<Metered<Wire>>,
+    corked: Wire,
+    flow: Rc<Flow>,
+    mut windows: Option<Box<Windows>>,
+) {
     let ended = std::future::poll_fn(|context| {
         let polled = corked.collect(context, |context| Pin::new(&mut connection).poll(context));
-        flow.update(context, |window| connection.set_initial_window_size(window));
+        if flow.update(context, windows.as_deref_mut(), |window| connection.set_initial_window_size(window)) {
+            corked.admit_next_write();
+        }
         polled
     });
     if let Err(error) = ended.await {

@@ -14,10 +14,16 @@ use bytes::{Buf, BytesMut};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use crate::batching::{PIECE_SIZE, offset_buffer};
+use crate::{
+    batching::{PIECE_SIZE, offset_buffer},
+    memory::{self, Charge},
+};
 
 /// The largest frame that peers take unless they allow more, with its header.
 const FRAME_SIZE: usize = (16 << 10) + 9;
+/// The writes that [`Corked::admit_next_write`] lets pass until the peer reads again. Each side has one change of its
+/// settings on the way at most, and a call may come when it is not needed any more.
+const MAX_ADMITTED: u8 = 3;
 
 /// A transport whose writes are collected during [`Corked::collect`]. Clones share the transport: one is for `h2`, and
 /// one for the task that polls its connection.
@@ -29,6 +35,10 @@ struct Shared<T> {
     transport: T,
     is_corked: bool,
     unsent: BytesMut,
+    charge: Charge,
+    admits_next_write: bool,
+    /// The writes that were taken although the transport was blocked.
+    admitted: u8,
     /// True if `h2` has asked for a flush that is not complete yet.
     owes_flush: bool,
     /// The error of a write that `h2` took for done. It gets the error with its next call.
@@ -44,7 +54,16 @@ impl<T> Clone for Corked<T> {
 impl<T: AsyncWrite + Unpin> Corked<T> {
     /// Wraps a transport.
     pub fn new(transport: T) -> Self {
-        let shared = Shared { transport, is_corked: false, unsent: BytesMut::new(), owes_flush: false, failure: None };
+        let shared = Shared {
+            transport,
+            is_corked: false,
+            unsent: BytesMut::new(),
+            charge: Charge::new(0),
+            admits_next_write: false,
+            admitted: 0,
+            owes_flush: false,
+            failure: None,
+        };
         Self(Arc::new(Mutex::new(shared)))
     }
 
@@ -61,7 +80,15 @@ impl<T: AsyncWrite + Unpin> Corked<T> {
             shared.failure = Some(error);
             context.waker().wake_by_ref();
         }
+        let held = shared.unsent.capacity();
+        shared.charge.set(held);
         polled
+    }
+
+    /// Takes the next write even if the transport is blocked. `h2` reads nothing while its settings, or its acknowledgement
+    /// of the peer's, wait behind a data frame. If that happened at both ends at once, neither would ever read again.
+    pub(super) fn admit_next_write(&self) {
+        self.0.lock().admits_next_write = true;
     }
 }
 
@@ -69,7 +96,7 @@ impl<T> Shared<T> {
     /// Lets the buffer grow in one step once it has a large frame, because each step copies all that it holds.
     fn make_room(&mut self, length: usize) {
         let needed = self.unsent.len() + length;
-        if needed > self.unsent.capacity() && needed >= FRAME_SIZE / 2 {
+        if needed > self.unsent.capacity() && needed >= FRAME_SIZE / 2 && !memory::is_spent() {
             let mut larger = offset_buffer(needed.max(PIECE_SIZE + FRAME_SIZE));
             larger.extend_from_slice(&self.unsent);
             self.unsent = larger;
@@ -93,6 +120,26 @@ impl<T: AsyncWrite + Unpin> Shared<T> {
         // An idle connection keeps no buffer.
         self.unsent = BytesMut::new();
         Poll::Ready(Ok(()))
+    }
+
+    /// Completes when the buffer may take another frame.
+    fn poll_room(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let polled = if (self.owes_flush || !self.unsent.is_empty()) && memory::is_spent() {
+            // The flush keeps frames from piling up in the TLS session instead.
+            self.poll_flush(context)
+        } else if self.unsent.len() >= PIECE_SIZE {
+            self.poll_send(context)
+        } else {
+            Poll::Ready(Ok(()))
+        };
+        let is_admitted = std::mem::take(&mut self.admits_next_write) && self.admitted < MAX_ADMITTED;
+        if polled.is_ready() {
+            self.admitted = 0;
+        } else if is_admitted {
+            self.admitted += 1;
+            return Poll::Ready(Ok(()));
+        }
+        polled
     }
 
     fn poll_flush(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -130,9 +177,7 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for Corked<T> {
     ) -> Poll<io::Result<usize>> {
         let shared = &mut *self.0.lock();
         shared.check()?;
-        if shared.unsent.len() >= PIECE_SIZE {
-            ready!(shared.poll_send(cx))?;
-        }
+        ready!(shared.poll_room(cx))?;
         let length = slices.iter().map(|slice| slice.len()).sum();
         shared.make_room(length);
         slices.iter().for_each(|slice| shared.unsent.extend_from_slice(slice));
@@ -196,6 +241,26 @@ mod tests {
             write_frame(&mut writer, context, &vec![0; PIECE_SIZE]);
             assert!(Pin::new(&mut writer).poll_write(context, b"more").is_pending());
         });
+    }
+
+    #[test]
+    fn beyond_the_budget_one_frame_waits_and_a_few_more_for_the_sake_of_settings() {
+        let budget = memory::Budget::new(0);
+        memory::within(&budget, || {
+            let (near, _far) = tokio::io::duplex(16);
+            let corked = Corked::new(near);
+            let mut writer = corked.clone();
+            corked.collect(&mut Context::from_waker(Waker::noop()), |context| {
+                write_frame(&mut writer, context, &[0; 100]);
+                for number in 0..=MAX_ADMITTED {
+                    assert!(Pin::new(&mut writer).poll_write(context, b"more").is_pending());
+                    corked.admit_next_write();
+                    assert_eq!(Pin::new(&mut writer).poll_write(context, b"more").is_ready(), number < MAX_ADMITTED);
+                }
+            });
+            assert!((96..1000).contains(&budget.used()));
+        });
+        assert_eq!(budget.used(), 0);
     }
 
     #[tokio::test]

@@ -3,6 +3,8 @@
 //! The window of the connection is larger than all that its streams can hold, so only the windows of the streams stop a
 //! sender. Those are large, for long round trips. While the thread holds much unread data, they shrink on the connections
 //! that hold it (RFC 9113, 6.9.2), and a further stalled stream costs little.
+//!
+//! On a connection that has a budget, [`Windows`] chooses the window instead, and other pods of the thread do not count.
 
 use std::{
     cell::{Cell, RefCell},
@@ -15,8 +17,12 @@ use h2::RecvStream;
 use super::{
     inbox::{self, Inbox, Inboxes, MAX_UNREAD},
     meter::Readings,
+    windows::{Load, Windows},
 };
-use crate::batching::{PIECE_SIZE, yield_turn};
+use crate::{
+    batching::{PIECE_SIZE, yield_turn},
+    memory,
+};
 
 /// The window of a connection. Unread data never fills half of it, so a proxy that sends always has credit.
 pub(super) const CONNECTION_WINDOW: u32 = 1 << 30;
@@ -30,6 +36,10 @@ const SMALL_WINDOW: u32 = 64 << 10;
 const THREAD_THRESHOLD: usize = 32 << 20;
 /// Unread bytes of a connection from which it counts as one that holds them.
 const CONNECTION_THRESHOLD: usize = 512 << 10;
+/// Bytes that may wait in `h2` before they count against a budget. To collect them takes a look at each stream, so a
+/// connection with many streams has more.
+const UNCOUNTED: usize = 32 << 10;
+const UNCOUNTED_PER_STREAM: usize = 1 << 10;
 
 /// The streams of one connection.
 pub(super) struct Flow {
@@ -53,25 +63,72 @@ impl Flow {
     }
 
     /// Adds a stream of the connection.
-    pub(super) fn add(&self, stream: RecvStream) -> Rc<RefCell<Inbox>> {
+    pub(super) fn add(&self, mut stream: RecvStream) -> Rc<RefCell<Inbox>> {
+        // Data that came with the head was not found by a collection, and no further data may follow.
+        let must_count = memory::current_id().is_some() && stream.flow_control().used_capacity() >= memory::FLOOR;
         let inbox = Rc::new(RefCell::new(Inbox::new(stream, Rc::clone(&self.unread))));
         self.inboxes.borrow_mut().add(&inbox);
+        if must_count {
+            Inbox::collect(&inbox);
+        }
         inbox
     }
 
     /// Accounts for what has arrived, and changes the window of the streams by `set_window` if it should change. Call it
-    /// after each poll of the connection.
-    pub(super) fn update(&self, context: &mut Context<'_>, set_window: impl FnOnce(u32) -> Result<(), h2::Error>) {
-        if self.readings.take_batch() {
-            self.inboxes.borrow_mut().open().for_each(|inbox| Inbox::collect(&inbox));
-            inbox::shed_above(MAX_UNREAD);
+    /// after each poll of the connection. Returns true if the transport must take the next write, for the sake of settings.
+    pub(super) fn update(
+        &self,
+        context: &mut Context<'_>,
+        windows: Option<&mut Windows>,
+        set_window: impl FnOnce(u32) -> Result<(), h2::Error>,
+    ) -> bool {
+        let Some(windows) = windows else {
+            self.update_by_thread(context, set_window);
+            return false;
+        };
+        // Each inbox has a reference.
+        let streams = Rc::strong_count(&self.unread) - 1;
+        let has_data = self.readings.take_arrivals(UNCOUNTED.max(streams * UNCOUNTED_PER_STREAM));
+        if has_data {
+            self.collect();
+        }
+        if self.take_acknowledgement() {
+            windows.acknowledge();
+        }
+        let load = Load { streams, unread: self.unread.get(), has_data };
+        if !windows.is_overrun(load) && self.readings.take_batch() {
             yield_turn(context);
         }
-        if self.readings.take_acknowledgement() {
+        let has_changed = windows.update(context, load, set_window);
+        let has_settings = self.readings.take_settings() || has_changed;
+        if has_settings {
+            context.waker().wake_by_ref();
+        }
+        has_settings
+    }
+
+    fn collect(&self) {
+        self.inboxes.borrow_mut().open().for_each(|inbox| Inbox::collect(&inbox));
+    }
+
+    /// Returns true if new settings of this side have come into force.
+    fn take_acknowledgement(&self) -> bool {
+        let is_acknowledged = self.readings.take_acknowledgement();
+        if is_acknowledged {
             // `h2` announces released bytes only once they are a good part of the window. After the window has shrunk, a
             // stream whose reader has taken everything would wait for them forever.
             self.inboxes.borrow_mut().open().for_each(|inbox| inbox.borrow_mut().release(0));
         }
+        is_acknowledged
+    }
+
+    fn update_by_thread(&self, context: &mut Context<'_>, set_window: impl FnOnce(u32) -> Result<(), h2::Error>) {
+        if self.readings.take_batch() {
+            self.collect();
+            inbox::shed_above(MAX_UNREAD);
+            yield_turn(context);
+        }
+        self.take_acknowledgement();
         let shrinks = should_be_small(self.is_shrunk.get(), self.unread.get(), inbox::unread_on_thread());
         let window = if shrinks { SMALL_WINDOW } else { self.large_window };
         // `h2` refuses until the peer has acknowledged the last settings. That leads to another poll.

@@ -2,6 +2,8 @@
 //!
 //! `h2` keeps each frame by itself, at some hundred bytes, and ends the whole connection if too many small ones wait. So
 //! what waits is moved here from time to time, where small frames are joined. The peer gets no credit for that.
+//!
+//! The data of a stream that has a budget counts against that budget alone, and is never discarded for lack of memory.
 
 use std::{
     cell::{Cell, RefCell},
@@ -15,7 +17,7 @@ use bytes::Bytes;
 use h2::RecvStream;
 use http::HeaderMap;
 
-use crate::BodyError;
+use crate::{BodyError, memory::Charge};
 
 /// The most unread bytes of a thread. Beyond it, the streams that were not read for the longest time fail.
 pub(super) const MAX_UNREAD: usize = 384 << 20;
@@ -81,6 +83,7 @@ pub(super) struct Inbox {
     joined: Vec<u8>,
     /// The bytes of both.
     unread: usize,
+    charge: Charge,
     unread_on_connection: Rc<Cell<usize>>,
     /// Since when the reader has taken none of them. `None`: no data has waited here yet.
     waits_since: Option<Instant>,
@@ -93,6 +96,7 @@ impl Inbox {
             pieces: VecDeque::new(),
             joined: vec![],
             unread: 0,
+            charge: Charge::new(0),
             unread_on_connection,
             waits_since: None,
         }
@@ -102,7 +106,7 @@ impl Inbox {
     pub(super) fn collect(inbox: &Rc<RefCell<Self>>) {
         let mut this = inbox.borrow_mut();
         while let Some(data) = this.take_arrived() {
-            if this.waits_since.is_none() {
+            if this.waits_since.is_none() && !this.charge.has_budget() {
                 SLOW.with_borrow_mut(|slow| slow.add(inbox));
             }
             this.push(data);
@@ -145,7 +149,11 @@ impl Inbox {
     }
 
     fn set_unread(&mut self, unread: usize) {
-        UNREAD.set(UNREAD.get() - self.unread + unread);
+        if self.charge.has_budget() {
+            self.charge.set(unread);
+        } else {
+            UNREAD.set(UNREAD.get() - self.unread + unread);
+        }
         self.unread_on_connection.set(self.unread_on_connection.get() - self.unread + unread);
         self.unread = unread;
     }

@@ -11,7 +11,7 @@ use std::{
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use crate::batching::TURN_SIZE;
+use crate::{batching::TURN_SIZE, memory::FRAME_COST};
 
 /// Bytes that a client sends before its first frame (RFC 9113, 3.4).
 const PREFACE_LENGTH: usize = 24;
@@ -36,6 +36,9 @@ pub(super) struct Readings {
     peak_credit: Cell<i64>,
     /// Bytes of the data frames in the current batch, with their headers.
     arrived: Cell<usize>,
+    /// The memory of the data frames since [`Self::take_arrivals`] last returned true.
+    arrivals: Cell<usize>,
+    has_settings: Cell<bool>,
     has_acknowledgement: Cell<bool>,
     has_large_frame: Cell<bool>,
 }
@@ -46,6 +49,8 @@ impl Default for Readings {
             credit: Cell::new(INITIAL_CREDIT),
             peak_credit: Cell::new(INITIAL_CREDIT),
             arrived: Cell::new(0),
+            arrivals: Cell::new(0),
+            has_settings: Cell::new(false),
             has_acknowledgement: Cell::new(false),
             has_large_frame: Cell::new(false),
         }
@@ -66,6 +71,20 @@ impl Readings {
             self.arrived.set(0);
         }
         is_complete
+    }
+
+    /// Returns true if data frames that take this much memory have arrived, and begins to count anew.
+    pub(super) fn take_arrivals(&self, bytes: usize) -> bool {
+        let have_arrived = self.arrivals.get() >= bytes;
+        if have_arrived {
+            self.arrivals.set(0);
+        }
+        have_arrived
+    }
+
+    /// Returns true if the peer has sent settings since the last call.
+    pub(super) fn take_settings(&self) -> bool {
+        self.has_settings.take()
     }
 
     /// Returns true if new settings of this side have come into force since the last call.
@@ -117,8 +136,10 @@ impl<T> Metered<T> {
             match frame {
                 Frame::Data(length) => {
                     readings.arrived.set(readings.arrived.get() + HEADER_LENGTH + length as usize);
+                    readings.arrivals.set(readings.arrivals.get().saturating_add(FRAME_COST + length as usize));
                     readings.note_size(length);
                 }
+                Frame::Settings => readings.has_settings.set(true),
                 Frame::Credit(increment) => readings.add_credit(increment.into()),
                 Frame::Acknowledgement => self.has_read_acknowledgement = true,
             }
@@ -192,6 +213,7 @@ enum Frame {
     Data(u32),
     /// An update of the connection's window.
     Credit(u32),
+    Settings,
     Acknowledgement,
 }
 
@@ -229,6 +251,7 @@ impl Scanner {
             match kind {
                 DATA => return Some(Frame::Data(length)),
                 SETTINGS if flags & ACK != 0 => return Some(Frame::Acknowledgement),
+                SETTINGS => return Some(Frame::Settings),
                 _ if is_credit => return Some(Frame::Credit(number(increment))),
                 _ => {}
             }
@@ -268,7 +291,8 @@ mod tests {
             for mut piece in bytes.chunks(size) {
                 found.extend(std::iter::from_fn(|| scanner.next(&mut piece)));
             }
-            let expected = [Frame::Credit(70_000), Frame::Data(9), Frame::Data(0), Frame::Acknowledgement];
+            let expected =
+                [Frame::Settings, Frame::Credit(70_000), Frame::Data(9), Frame::Data(0), Frame::Acknowledgement];
             assert_eq!(found, expected, "in pieces of {size}");
         }
     }

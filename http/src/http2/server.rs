@@ -17,6 +17,7 @@ use super::{
     cork::Corked,
     flow::{CONNECTION_WINDOW, DATA_FRAME_BUDGET, Flow, SEND_BUFFER},
     meter::Metered,
+    windows::Windows,
 };
 use crate::{
     Exchange, Request, Reset, Response, Rewind, Service, Settings, Transport, limits::MAX_HEADER_LIST,
@@ -35,7 +36,9 @@ pub(crate) async fn serve<S: Service + Clone + 'static>(
 ) {
     let mut builder = h2::server::Builder::new();
     builder.max_concurrent_streams(settings.max_streams).max_header_list_size(MAX_HEADER_LIST);
-    builder.initial_window_size(STREAM_WINDOW).initial_connection_window_size(CONNECTION_WINDOW);
+    let mut windows = Windows::new(STREAM_WINDOW);
+    let window = windows.as_deref().map_or(STREAM_WINDOW, Windows::initial);
+    builder.initial_window_size(window).initial_connection_window_size(CONNECTION_WINDOW);
     // A client may cancel all its requests at once. The default of 20 would end the others with them.
     builder.max_pending_accept_reset_streams(settings.max_streams as usize);
     // Streams of many small messages, as gRPC has them, wait in as many frames. The default ends the connection at 8,000.
@@ -52,7 +55,9 @@ pub(crate) async fn serve<S: Service + Clone + 'static>(
     loop {
         let accepting = std::future::poll_fn(|context| {
             let polled = corked.collect(context, |context| connection.poll_accept(context));
-            flow.update(context, |window| connection.set_initial_window_size(window));
+            if flow.update(context, windows.as_deref_mut(), |window| connection.set_initial_window_size(window)) {
+                corked.admit_next_write();
+            }
             polled
         });
         let accepted = tokio::select! {

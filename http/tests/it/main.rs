@@ -9,4 +9,5 @@
 
 mod http1;
 mod http2;
+mod memory;
 mod support;

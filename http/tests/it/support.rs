@@ -1,9 +1,20 @@
 //! A proxy between a client and an application that exchange bytes, so that tests see what arrives.
 
-use std::{future::Future, net::SocketAddr, rc::Rc, time::Duration};
+use std::{
+    future::{Future, poll_fn},
+    net::SocketAddr,
+    pin::pin,
+    rc::Rc,
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::Bytes;
-use isthmus_http::{Body, Refusal, Request, Response, Service, Settings, StatusCode, http1, http2, serve};
+use isthmus_http::{
+    Body, Refusal, Request, Response, Service, Settings, StatusCode, http1, http2,
+    memory::{self, Budget},
+    serve,
+};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
@@ -78,6 +89,15 @@ pub async fn with_proxy<T: Future<Output = ()>>(test: impl FnOnce(TcpListener, S
     });
     let limited = tokio::time::timeout(Duration::from_secs(120), test(listener, address));
     local.run_until(limited).await.expect("the test hangs");
+}
+
+/// As [`with_proxy`], for the proxy of a pod that has this budget.
+pub async fn with_budget<T: Future<Output = ()>>(
+    budget: &Arc<Budget>,
+    test: impl FnOnce(TcpListener, SocketAddr) -> T,
+) {
+    let mut running = pin!(with_proxy(test));
+    poll_fn(|context| memory::within(budget, || running.as_mut().poll(context))).await;
 }
 
 /// Connects a client to the proxy, sends its request, and returns it with the application's side.

@@ -2,6 +2,9 @@
 //!
 //! When the limit is reached, the oldest shares are given up for the newer ones. So requests that stall cannot keep the
 //! memory from others, and no timer has to watch them.
+//!
+//! In the node proxy, the limit is that of the pod's [`memory::Budget`], against which the frames count by themselves. A
+//! share then makes room only among the shares of its own pod.
 
 use std::{
     cell::{Cell, RefCell},
@@ -9,6 +12,8 @@ use std::{
     rc::{Rc, Weak},
     thread::LocalKey,
 };
+
+use isthmus_http::memory::{self, BudgetId};
 
 /// Something that keeps data, and can go on without it.
 pub(super) trait Holder {
@@ -19,10 +24,18 @@ pub(super) trait Holder {
 /// The memory for one purpose.
 pub(super) struct Budget {
     limit: usize,
+    /// The bytes of the shares that belong to no pod.
     used: Cell<usize>,
     next_id: Cell<u64>,
-    /// By the id of their share, so the oldest comes first.
-    holders: RefCell<BTreeMap<u64, Weak<dyn Holder>>>,
+    /// By the id of their share, so the oldest of a pod comes first.
+    holders: RefCell<BTreeMap<ShareId, Weak<dyn Holder>>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct ShareId {
+    /// `None` in a sidecar.
+    pod: Option<BudgetId>,
+    number: u64,
 }
 
 impl Budget {
@@ -31,17 +44,18 @@ impl Budget {
     }
 
     /// Asks the holders of shares older than `id` to give up, until `bytes` more fit. Returns false if they do not fit.
-    fn make_room(&self, id: u64, bytes: usize) -> bool {
-        let mut from = 0;
-        while self.used.get() + bytes > self.limit {
+    fn make_room(&self, id: ShareId, bytes: usize) -> bool {
+        let is_full = || if id.pod.is_some() { memory::is_tight() } else { self.used.get() + bytes > self.limit };
+        let mut from = ShareId { number: 0, ..id };
+        while is_full() {
             let Some((asked, holder)) = self.oldest(from, id) else { return false };
             holder.give_up();
-            from = asked + 1;
+            from.number = asked.number + 1;
         }
         true
     }
 
-    fn oldest(&self, from: u64, before: u64) -> Option<(u64, Rc<dyn Holder>)> {
+    fn oldest(&self, from: ShareId, before: ShareId) -> Option<(ShareId, Rc<dyn Holder>)> {
         self.holders.borrow().range(from..before).find_map(|(id, holder)| Some((*id, holder.upgrade()?)))
     }
 
@@ -54,7 +68,8 @@ impl Budget {
 /// A part of a budget. It is returned when it is dropped.
 pub(super) struct Share {
     budget: &'static LocalKey<Budget>,
-    id: u64,
+    id: ShareId,
+    /// What it has added to [`Budget::used`].
     bytes: usize,
 }
 
@@ -62,7 +77,8 @@ impl Share {
     /// Returns an empty share, which is the newest one.
     pub(super) fn new(budget: &'static LocalKey<Budget>, holder: Weak<dyn Holder>) -> Self {
         let id = budget.with(|budget| {
-            let id = budget.next_id.replace(budget.next_id.get() + 1);
+            let number = budget.next_id.replace(budget.next_id.get() + 1);
+            let id = ShareId { pod: memory::current_id(), number };
             budget.holders.borrow_mut().insert(id, holder);
             id
         });
@@ -75,7 +91,7 @@ impl Share {
         let more = bytes.saturating_sub(self.bytes);
         self.budget.with(|budget| {
             let fits = budget.make_room(self.id, more);
-            if fits {
+            if fits && self.id.pod.is_none() {
                 budget.used.set(budget.used.get() + more);
                 self.bytes += more;
             }

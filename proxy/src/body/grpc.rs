@@ -11,6 +11,7 @@ use bytes::Bytes;
 use isthmus_http::{
     Body, BodyError, Headers,
     body::{Frame, Polled, Stream},
+    memory,
 };
 
 use super::messages::Framing;
@@ -20,7 +21,7 @@ const DEADLINE_EXCEEDED: &str = "4";
 const UNAVAILABLE: &str = "14";
 /// The most that is kept back of one message. gRPC clients refuse more than 4 MiB by default.
 const MAX_HELD: usize = 5 << 20;
-/// The most that is kept back of all messages on a worker.
+/// The most that is kept back of all messages on a worker. In the node proxy, the memory of each pod limits them instead.
 const MAX_HELD_ON_WORKER: usize = 32 << 20;
 /// The least that a piece counts as, because it keeps the buffer alive that it was read into.
 const MIN_PIECE: usize = 1 << 10;
@@ -45,6 +46,7 @@ pub(crate) fn end_with_status(body: Body, expiry: Option<Expiry>, is_last_hop: b
             frames: VecDeque::new(),
             held_frames: 0,
             held_bytes: 0,
+            has_budget: memory::current_id().is_some(),
         })
     })
 }
@@ -59,6 +61,8 @@ struct Call {
     /// The number of frames at the end of `frames` that wait for the rest of their message, and their size.
     held_frames: usize,
     held_bytes: usize,
+    /// True if the frames count against the memory of a pod, and not against that of the worker.
+    has_budget: bool,
 }
 
 impl Call {
@@ -75,8 +79,13 @@ impl Call {
         self.frames.push_back(Frame::Data(data));
         self.held_frames += 1;
         self.held_bytes += size;
-        HELD_ON_WORKER.set(HELD_ON_WORKER.get() + size);
-        if self.held_bytes > MAX_HELD || HELD_ON_WORKER.get() > MAX_HELD_ON_WORKER {
+        let is_short = if self.has_budget {
+            memory::is_tight()
+        } else {
+            HELD_ON_WORKER.set(HELD_ON_WORKER.get() + size);
+            HELD_ON_WORKER.get() > MAX_HELD_ON_WORKER
+        };
+        if self.held_bytes > MAX_HELD || is_short {
             self.release();
         }
     }
@@ -99,7 +108,9 @@ impl Call {
 
     /// Lets the frames pass that were held.
     fn release(&mut self) {
-        HELD_ON_WORKER.set(HELD_ON_WORKER.get() - self.held_bytes);
+        if !self.has_budget {
+            HELD_ON_WORKER.set(HELD_ON_WORKER.get() - self.held_bytes);
+        }
         self.held_frames = 0;
         self.held_bytes = 0;
     }

@@ -16,6 +16,7 @@ use std::{
 use isthmus_http::{
     Body, BodyError,
     body::{Frame, Polled, Stream},
+    memory,
 };
 
 use self::kept::Kept;
@@ -24,7 +25,8 @@ use crate::clock::now;
 
 /// Bytes that are kept of a body, as in Envoy. A request is not sent again once more of its body has been sent.
 const MAX_KEPT: usize = 1 << 20;
-/// Bytes that are kept of a body whatever other requests keep. A longer body needs a share of the budget.
+/// Bytes that are kept of a body whatever other requests keep, unless the memory of its pod is spent. A longer body needs
+/// a share of the budget.
 const ALWAYS_KEPT: usize = 64 << 10;
 /// The most that is kept of all longer bodies on a worker.
 const MAX_KEPT_ON_WORKER: usize = 32 << 20;
@@ -174,8 +176,11 @@ impl State {
         }
         let Some(kept) = &mut self.kept else { return };
         let new_share = || Share::new(&BUDGET, Rc::<RefCell<Self>>::downgrade(this));
-        let fits = self.bytes <= ALWAYS_KEPT
-            || self.bytes <= self.max_kept && self.share.get_or_insert_with(new_share).grow_to(self.bytes);
+        let fits = if self.bytes <= ALWAYS_KEPT {
+            self.bytes <= memory::FLOOR || !memory::is_spent()
+        } else {
+            self.bytes <= self.max_kept && self.share.get_or_insert_with(new_share).grow_to(self.bytes)
+        };
         if fits { kept.push(frame) } else { self.forget() }
     }
 }

@@ -11,6 +11,7 @@ use std::{
 use isthmus_http::{
     Body, BodyError,
     body::{Frame, Polled, Stream},
+    memory,
 };
 
 use super::budget::{Budget, Holder, Share};
@@ -66,6 +67,10 @@ impl Backlog {
         self.cost += cost_of(frame);
         self.frames.push_back(frame.clone());
         self.charge(this);
+        // What waits for mirrors must not spend the memory of a pod, which would slow the originals.
+        if self.share.is_none() && self.cost > memory::FLOOR && memory::is_tight() {
+            self.fail();
+        }
         self.wake_reader();
     }
 
@@ -222,6 +227,13 @@ mod tests {
         assert!(read.poll_frame(&mut Context::from_waker(Waker::noop())).is_ready());
         let mut newest = copy_of_upload(14 << 20);
         assert_eq!([&mut read, &mut stuck, &mut newest].map(|copy| arrived(copy).is_ok()), [true, false, true]);
+    }
+
+    #[test]
+    fn a_pod_that_is_short_of_memory_copies_only_short_uploads() {
+        memory::within(&memory::Budget::new(0), || {
+            assert_eq!([1_000, 100_000].map(|length| arrived(&mut copy_of_upload(length)).is_ok()), [true, false]);
+        });
     }
 
     #[test]

@@ -1,10 +1,13 @@
 //! Sends copies of requests. A copy neither delays nor fails its original, and its response is dropped.
 
-use std::{pin::pin, rc::Rc, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, pin::pin, rc::Rc, sync::Arc, time::Duration};
 
 use isthmus_core::{model::Mirror, request::route::shadow_authority};
-use isthmus_http::{Exchange, Request};
-use tokio::sync::Semaphore;
+use isthmus_http::{
+    Exchange, Request,
+    memory::{self, BudgetId},
+};
+use parking_lot::Mutex;
 
 use crate::{
     body::{deadline::Timer, tee::tee, upload::Upload},
@@ -17,15 +20,44 @@ use crate::{
 
 /// Limit for the response to a copy, and for each pause of its upload. A silent client must not keep a copy open.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// The copies that a proxy may have open. Further requests are not copied.
-static OPEN_COPIES: Semaphore = Semaphore::const_new(256);
+/// The copies that a sidecar, or one pod of the node proxy, may have open. Further requests are not copied.
+const MAX_OPEN_COPIES: usize = 256;
+
+static OPEN_COPIES: Mutex<BTreeMap<Option<BudgetId>, usize>> = Mutex::new(BTreeMap::new());
+
+/// Counts an open copy until it is dropped.
+struct Permit(Option<BudgetId>);
+
+impl Permit {
+    fn acquire() -> Option<Self> {
+        let pod = memory::current_id();
+        let mut all = OPEN_COPIES.lock();
+        let open = all.entry(pod).or_default();
+        (*open < MAX_OPEN_COPIES).then(|| {
+            *open += 1;
+            Self(pod)
+        })
+    }
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        let mut all = OPEN_COPIES.lock();
+        match all.get_mut(&self.0) {
+            Some(open) if *open > 1 => *open -= 1,
+            _ => {
+                all.remove(&self.0);
+            }
+        }
+    }
+}
 
 /// Starts to send a copy of a request, unless that may switch protocols.
 pub(super) fn send(worker: &Rc<Worker>, mirror: &Mirror, called: Option<Called<'_>>, port: u16, request: &mut Request) {
     if request.head.may_switch() {
         return;
     }
-    let Ok(permit) = OPEN_COPIES.try_acquire() else { return };
+    let Some(permit) = Permit::acquire() else { return };
     let mut head = Rc::clone(&request.head);
     if mirror.shadow_suffix {
         set_authority(Rc::make_mut(&mut head), &shadow_authority(authority(&request.head)));

@@ -5,12 +5,13 @@ use std::{cell::Cell, future::poll_fn, net::SocketAddr, rc::Rc};
 use bytes::Bytes;
 use h2::{RecvStream, SendStream, client::SendRequest};
 use http::{Request, Response};
+use isthmus_http::memory::Budget;
 use tokio::{
     net::{TcpListener, TcpStream},
     task::spawn_local,
 };
 
-use crate::support::with_proxy;
+use crate::support::{with_budget, with_proxy};
 
 /// The window of a stream at the client and at the application. That of their connections is no limit.
 const WINDOW: u32 = 4096;
@@ -136,6 +137,36 @@ async fn a_thousand_stalled_downloads_only_wait() {
 #[tokio::test]
 async fn a_thousand_stalled_uploads_only_wait() {
     stall_a_thousand_streams(Direction::Upload).await;
+}
+
+#[tokio::test]
+async fn the_stalled_streams_of_a_pod_hold_its_budget_and_their_floors_and_only_wait() {
+    const LIMIT: usize = 4 << 20;
+    const STREAMS: usize = 200;
+    for direction in [Direction::Download, Direction::Upload] {
+        let budget = Budget::new(LIMIT);
+        with_budget(&budget, async |listener, proxy| {
+            let mut ends = Ends::connect(listener, proxy).await;
+            let sent = Rc::new(Cell::new(0));
+            let mut stalled = vec![];
+            for _ in 0..STREAMS {
+                let (sender, receiver) = ends.open(direction).await;
+                spawn_local(flood(sender, Rc::clone(&sent)));
+                stalled.push(receiver);
+            }
+            let mut before = 0;
+            while std::mem::replace(&mut before, sent.get()) < sent.get() {
+                ends.call(direction).await;
+            }
+            assert!(sent.get() < LIMIT + STREAMS * (96 << 10), "{direction:?}: it took {} MiB", sent.get() >> 20);
+            assert!(budget.used() >= LIMIT / 2 && budget.throttled() > 0, "{direction:?}: {budget:?}");
+            for index in [0, STREAMS - 1] {
+                assert!(read(&mut stalled[index], 1 << 20).await.len() >= 1 << 20, "stream {index} goes on");
+            }
+        })
+        .await;
+        assert_eq!(budget.used(), 0);
+    }
 }
 
 #[tokio::test]

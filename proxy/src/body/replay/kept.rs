@@ -1,6 +1,9 @@
 //! The frames that are kept of a body, in about as much memory as they have bytes.
 
-use isthmus_http::body::Frame;
+use isthmus_http::{
+    body::Frame,
+    memory::{self, Charge},
+};
 
 /// The size up to which small frames are joined. By itself, each would keep the buffer alive that it was read into.
 const PIECE: usize = 16 << 10;
@@ -10,6 +13,8 @@ pub(super) struct Kept {
     frames: Vec<Frame>,
     /// Small frames that follow `frames`.
     joined: Vec<u8>,
+    /// For `joined`. Each of the frames has its own.
+    charge: Option<Charge>,
 }
 
 impl Kept {
@@ -21,6 +26,7 @@ impl Kept {
                     self.seal();
                 }
                 self.joined.extend_from_slice(data);
+                self.charge.get_or_insert_with(|| Charge::new(0)).set(self.joined.len());
             }
             _ => {
                 self.seal();
@@ -32,7 +38,9 @@ impl Kept {
     /// Makes a frame of what was joined, and returns the number of frames.
     pub(super) fn seal(&mut self) -> usize {
         if !self.joined.is_empty() {
-            self.frames.push(Frame::Data(std::mem::take(&mut self.joined).into_boxed_slice().into()));
+            let joined = std::mem::take(&mut self.joined).into_boxed_slice();
+            self.frames.push(Frame::Data(memory::charged(joined.into())));
+            self.charge = None;
         }
         self.frames.len()
     }

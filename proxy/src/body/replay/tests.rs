@@ -77,6 +77,26 @@ fn a_retry_keeps_its_body_from_newer_requests_until_its_reservation_runs_out() {
 }
 
 #[test]
+fn a_pod_makes_room_only_among_its_own_bodies() {
+    let [noisy, quiet] = [(); 2].map(|()| memory::Budget::new(4 * MAX_KEPT));
+    let neighbour = memory::within(&quiet, || sent(MAX_KEPT, 1_000));
+    let bodies: Vec<_> = memory::within(&noisy, || (0..6).map(|_| sent(MAX_KEPT, 1_000)).collect());
+    assert!(noisy.used() < 4 * MAX_KEPT);
+    assert_eq!([&neighbour, &bodies[0], &bodies[5]].map(ReplayableBody::reserve), [true, false, true]);
+    assert_eq!(BUDGET.with(Budget::used), 0);
+    drop(bodies);
+    assert_eq!(noisy.used(), 0);
+}
+
+#[test]
+fn a_pod_whose_memory_is_spent_keeps_only_the_shortest_bodies() {
+    memory::within(&memory::Budget::new(0), || {
+        assert!(sent(memory::FLOOR, 1_000).reserve());
+        assert!(!sent(memory::FLOOR + 1, 1_000).reserve());
+    });
+}
+
+#[test]
 fn the_response_frees_the_budget() {
     let body = sent(MAX_KEPT, 100_000);
     assert_eq!(BUDGET.with(Budget::used), MAX_KEPT);

@@ -8,6 +8,7 @@ use std::{
 use bytes::Bytes;
 use flate2::write::GzEncoder;
 use isthmus_core::model::filter::Coding;
+use isthmus_http::memory::{self, Charge};
 use zstd::stream::raw::CParameter;
 
 /// KiB that the encoders of one worker may hold together. Slow clients keep theirs for long.
@@ -22,8 +23,13 @@ thread_local! {
     static RESERVED_KIB: Cell<usize> = const { Cell::new(0) };
 }
 
-/// A part of the worker's budget.
-struct Reservation(usize);
+/// The memory of an encoder.
+enum Reservation {
+    /// KiB of the worker's budget.
+    Worker(usize),
+    /// In the node proxy, a part of the memory of the pod.
+    Pod { _charge: Charge },
+}
 
 impl Reservation {
     fn new(coding: Coding) -> Option<Self> {
@@ -32,17 +38,22 @@ impl Reservation {
             Coding::Gzip => 384,
             Coding::Brotli | Coding::Zstd => 2048,
         };
+        if memory::current_id().is_some() {
+            return (!memory::is_tight()).then(|| Self::Pod { _charge: Charge::new(kib << 10) });
+        }
         let total = RESERVED_KIB.get() + kib;
         (total <= BUDGET_KIB).then(|| {
             RESERVED_KIB.set(total);
-            Self(kib)
+            Self::Worker(kib)
         })
     }
 }
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        RESERVED_KIB.set(RESERVED_KIB.get().saturating_sub(self.0));
+        if let Self::Worker(kib) = self {
+            RESERVED_KIB.set(RESERVED_KIB.get().saturating_sub(*kib));
+        }
     }
 }
 

@@ -12,10 +12,13 @@ use isthmus_core::ext_authz::BodySettings;
 use isthmus_http::{
     Body, BodyError, Headers, Request, StatusCode,
     body::{Frame, Length, Polled, Stream},
+    memory::{self, Charge},
 };
 
 /// How long a client may take for the part of its body that is held in memory.
 const READ_TIMEOUT: Duration = Duration::from_secs(300);
+/// Bytes of a request that are read even while the memory of its pod is spent. Longer bodies then take turns.
+const ALWAYS_READ: usize = 64 << 10;
 
 /// What was read of a body.
 #[derive(Default)]
@@ -26,7 +29,16 @@ pub(super) struct Start {
 
 /// Reads a body until it ends or exceeds the limit.
 pub(super) async fn read(body: &mut Body, limit: usize) -> Result<Start, BodyError> {
-    let (mut bytes, mut trailers) = (BytesMut::new(), None);
+    // The response of an authorizer must not wait for a turn, because its own request may have that.
+    read_in_turn(body, limit, usize::MAX).await
+}
+
+/// As [`read`], but beyond `always_read` bytes it waits until the memory of the pod has room.
+async fn read_in_turn(body: &mut Body, limit: usize, always_read: usize) -> Result<Start, BodyError> {
+    let mut bytes = BytesMut::new();
+    let mut trailers = None;
+    let mut charge = Charge::new(0);
+    let mut turn = None;
     while bytes.len() <= limit
         && let Some(frame) = poll_fn(|context| body.poll_frame(context)).await
     {
@@ -34,8 +46,14 @@ pub(super) async fn read(body: &mut Body, limit: usize) -> Result<Start, BodyErr
             Frame::Data(data) => bytes.extend_from_slice(&data),
             Frame::Trailers(fields) => trailers = Some(fields),
         }
+        charge.set(bytes.len());
+        if turn.is_none() && bytes.len() > always_read && bytes.len() <= limit && !body.is_ended() {
+            // The box keeps this rare wait out of the future of every request.
+            turn = Box::pin(memory::wait_for_room()).await;
+        }
     }
-    Ok(Start { bytes: bytes.freeze(), trailers })
+    let bytes = if charge.has_budget() { memory::attach(bytes.freeze(), (charge, turn)) } else { bytes.freeze() };
+    Ok(Start { bytes, trailers })
 }
 
 /// What an authorizer gets of a body.
@@ -62,7 +80,7 @@ pub(super) async fn request_body(
         request.exchange.send_continue();
     }
     let limit = settings.max_request_bytes.get() as usize;
-    let start = tokio::time::timeout(READ_TIMEOUT, read(&mut request.body, limit))
+    let start = tokio::time::timeout(READ_TIMEOUT, read_in_turn(&mut request.body, limit, ALWAYS_READ))
         .await
         .map_err(|_| (StatusCode::REQUEST_TIMEOUT, "request_overall_timeout"))?
         .map_err(|_| (StatusCode::BAD_REQUEST, "downstream_remote_disconnect"))?;
