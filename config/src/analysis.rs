@@ -17,7 +17,15 @@ use std::{
 pub use self::message::{Code, Level, Message};
 use crate::{
     compile::{Compiled, Files, Finding, Workload, finding::Kind},
-    resource::{Body, Document, IgnoredField, Object, ObjectError, duplicates::deduplicate, read_documents},
+    resource::{
+        Body, Document, IgnoredField, Object, ObjectError,
+        duplicates::deduplicate,
+        istio::{
+            metadata_keys::{DATAPLANE_MODE, asks_for_ambient},
+            waypoint,
+        },
+        read_documents,
+    },
 };
 
 /// A file to analyze.
@@ -66,6 +74,8 @@ pub fn analyze(files: &[InputFile], namespace: &str) -> Result<Analysis, isthmus
     let has_refusals = !messages.is_empty();
     messages.extend(compiled.findings.iter().filter_map(|finding| contents.of_finding(finding)));
     messages.extend(contents.unreachable_rules());
+    messages.extend(contents.waypoints());
+    messages.extend(contents.ambient_namespaces());
     messages.append(&mut contents.warnings);
     messages.extend(ingress_ports::find(&compiled).into_iter().filter_map(|found| contents.of_missing_port(found)));
     messages.sort();
@@ -174,6 +184,35 @@ impl Contents {
         let ((file, _), document) =
             self.documents.iter().find(|(_, one)| object.ends_with(&one.name) && title(one) == object)?;
         message(file, document, (Level::Error, Code::PORT_REQUIRED), (format!("{rule}.route"), reason))
+    }
+
+    /// Says of each waypoint how it differs from Istio's. Nothing is wrong with it, so it has no finding.
+    fn waypoints(&self) -> Vec<Message> {
+        let reason = "no proxy is deployed; the workloads that are bound to it enforce its policies on every call to their \
+                      bound ports. In Istio, ingresses, sidecars, clients outside the mesh and calls to the address of a \
+                      pod may pass a waypoint by, so check that its ALLOW policies name these callers too";
+        let is_waypoint =
+            |document: &Document| document.object.as_ref().is_some_and(|it| waypoint::spec_of(it).is_some());
+        let mut messages = vec![];
+        for ((file, _), document) in self.documents.iter().filter(|(_, document)| is_waypoint(document)) {
+            let fault = ("spec.gatewayClassName".to_owned(), reason.to_owned());
+            messages.extend(message(file, document, (Level::Info, Code::WAYPOINT), fault));
+        }
+        messages
+    }
+
+    /// The files do not say whether ambient mode is installed.
+    fn ambient_namespaces(&self) -> Vec<Message> {
+        let reason = "it takes effect only with the value ambient.enabled; otherwise pods without a sidecar stay outside \
+                      the mesh, and no policy protects them";
+        let mut messages = vec![];
+        for ((file, _), document) in &self.documents {
+            if document.object.as_ref().is_some_and(asks_for_ambient) {
+                let fault = (format!("metadata.labels[{DATAPLANE_MODE}]"), reason.to_owned());
+                messages.extend(message(file, document, (Level::Info, Code::AMBIENT), fault));
+            }
+        }
+        messages
     }
 
     fn unreachable_rules(&self) -> Vec<Message> {

@@ -23,13 +23,15 @@
 //! | `failover` | its failover policy and tiers |
 //! | [`ingress`] | Istio's Gateways, Ingresses and the Gateway API |
 //! | `filters`, [`security`], `telemetry` | the policies that select workloads |
+//! | `waypoints` | what is bound to Istio's waypoints, and the calls that must be denied without them |
 //! | `shared`, `shared_objects`, `shared_sources` | what belongs to no service, and when it is compiled again |
 //! | `workload_resources` | the pods that clients may call by their address |
 //! | `statements` | what the local cluster publishes |
-//! | `check`, `misplaced`, [`finding`] | the faults of objects |
+//! | `check`, `misplaced`, `ambient_namespaces`, [`finding`] | the faults of objects |
 //! | [`root_changes`] | the objects whose reach differs from that in earlier releases |
 //! | `compilation`, `compiled` | the steps of one run, and its output |
 
+mod ambient_namespaces;
 mod check;
 mod cluster_proxy;
 mod compilation;
@@ -50,6 +52,7 @@ mod shared_objects;
 mod shared_sources;
 mod statements;
 mod telemetry;
+mod waypoints;
 mod workload_resources;
 
 pub use self::{

@@ -101,6 +101,10 @@ async fn reconcile_object(client: &Client, deployer: &mut Deployer, update: &Upd
             Rollout { error: deployer.remove(object, None).await.err(), ..Rollout::manual(name, service.as_ref()) }
         }
         Some(Status::Gateway(gateway)) => deployer.deploy(object, &gateway.deployment).await,
+        // It may have had proxies under another class.
+        Some(Status::Waypoint(_)) => {
+            Rollout { addresses: vec![], is_available: true, error: deployer.remove(object, None).await.err() }
+        }
         None if object.kind == Kind::Gateway => return deployer.remove(object, None).await,
         _ => Rollout::default(),
     };

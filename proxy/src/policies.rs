@@ -10,7 +10,7 @@ use isthmus_core::{
     model::{
         Resource,
         ingress::Normalization,
-        security::{Applied, MtlsMode, Security, Settings},
+        security::{Applied, MtlsMode, Security, Settings, waypoint::Stage},
     },
     request::authorization::{Engine, TrustDomains},
 };
@@ -30,30 +30,60 @@ const MAX_INLINE_BYTES: usize = 64 << 10;
 /// The policies of one port of the workload.
 pub(crate) struct PortPolicies {
     pub(crate) mtls: MtlsMode,
-    pub(crate) engine: Engine,
-    pub(crate) authenticator: Option<Authenticator>,
+    /// All of them must allow a call. Only a port behind a waypoint has more than one, and none is empty.
+    pub(crate) stages: Vec<StagePolicies>,
     pub(crate) settings: Settings,
 }
 
+/// The policies that decide together.
+pub(crate) struct StagePolicies {
+    pub(crate) engine: Engine,
+    pub(crate) authenticator: Option<Authenticator>,
+}
+
+/// The policies of one stage for all ports, indexed.
+struct Indexed<'a> {
+    applied: Applied<'a>,
+    engines: Engines,
+}
+
 impl PortPolicies {
-    fn new(applied: &Applied<'_>, port: Option<u16>, engines: &Engines, config: &Config, keys: &KeyStore) -> Self {
+    fn new(
+        applied: &Applied<'_>,
+        port: Option<u16>,
+        stages: &[&Indexed<'_>],
+        config: &Config,
+        keys: &KeyStore,
+    ) -> Self {
         let (settings, common) = (applied.settings().clone(), &config.common);
         let aliases = settings.trust_domain_aliases.clone();
         let domains = TrustDomains { mesh: common.mesh.clone(), cluster: common.cluster.clone(), aliases };
+        let prepare = |Indexed { applied, engines }: &Indexed<'_>| {
+            let engine = engines.of_port(port, domains.clone()).with_normalization(settings.normalization);
+            let authenticator = Authenticator::new(applied.jwt_rules(port), keys);
+            StagePolicies { engine: engine.behind_waypoints(applied, port), authenticator }
+        };
+        let stages = stages.iter().copied().map(prepare);
+        let stages = stages.filter(|stage| !stage.engine.is_empty() || stage.authenticator.is_some()).collect();
         Self {
             // The servers of its Gateways say what an ingress accepts.
             mtls: if config.ingress.is_some() { MtlsMode::Permissive } else { applied.mtls(port).mode },
-            engine: engines.of_port(port, domains).with_normalization(settings.normalization),
-            authenticator: Authenticator::new(applied.jwt_rules(port), keys),
+            stages,
             settings,
         }
     }
 
     /// Returns true if every request of an accepted connection passes unchanged.
     pub(crate) fn passes_all(&self) -> bool {
-        self.engine.is_empty()
-            && self.authenticator.is_none()
-            && self.settings.normalization == Normalization::default()
+        self.stages.is_empty() && self.settings.normalization == Normalization::default()
+    }
+
+    pub(crate) fn engines(&self) -> impl Iterator<Item = &Engine> {
+        self.stages.iter().map(|stage| &stage.engine)
+    }
+
+    pub(crate) fn authenticators(&self) -> impl Iterator<Item = &Authenticator> {
+        self.stages.iter().filter_map(|stage| stage.authenticator.as_ref())
     }
 }
 
@@ -137,14 +167,25 @@ impl Policies {
         if previous.as_ref().is_some_and(|previous| previous.applied(config) == applied) {
             return;
         }
-        let ports = applied.special_ports().into_iter().map(Some).chain([None]);
-        let engines = Engines::new(&applied, config);
+        let ports: Vec<_> = applied.special_ports().into_iter().map(Some).chain([None]).collect();
+        let mut indexed = BTreeMap::<Stage, Indexed<'_>>::new();
+        for stage in ports.iter().flat_map(|port| applied.stages(*port)).copied() {
+            indexed.entry(stage).or_insert_with(|| {
+                let applied = applied.of_stage(stage);
+                Indexed { engines: Engines::new(&applied, config), applied }
+            });
+        }
         // A Service may have thousands of ports. Those with the same policies share them.
         let mut prepared = BTreeMap::new();
-        let ports = ports.map(|port| {
-            let jwt_rules: Vec<_> = applied.jwt_rules(port).map(std::ptr::from_ref).collect();
-            let key = (engines.groups_of(port), jwt_rules, applied.mtls(port).mode as u8);
-            let prepare = || Arc::new(PortPolicies::new(&applied, port, &engines, config, keys));
+        let ports = ports.into_iter().map(|port| {
+            let stages: Vec<_> = applied.stages(port).iter().filter_map(|stage| indexed.get(stage)).collect();
+            let mut content = vec![];
+            for stage in &stages {
+                let jwt_rules: Vec<_> = stage.applied.jwt_rules(port).map(std::ptr::from_ref).collect();
+                content.push((stage.engines.groups_of(port), jwt_rules));
+            }
+            let key = (content, applied.waypoints(port), applied.mtls(port).mode as u8);
+            let prepare = || Arc::new(PortPolicies::new(&applied, port, &stages, config, keys));
             (port, Arc::clone(prepared.entry(key).or_insert_with(prepare)))
         });
         self.ports.store(Some(Arc::new(ports.collect())));

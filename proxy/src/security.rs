@@ -5,6 +5,8 @@
 //!                 ▲                                                              │
 //!                 └───────────── review, when policies or trust change ──────────┘
 //! ```
+//! Behind a waypoint, the steps from CUSTOM to ALLOW run once for each stage of the port.
+//!
 //! Whatever passes holds a [`Permit`] for as long as it is open, also if no policy selects the workload yet.
 
 mod arrival;
@@ -74,7 +76,7 @@ pub(crate) async fn admit_request(
 pub(crate) async fn admit_tcp(worker: &Rc<Worker>, arrival: Arrival, record: &Record) -> Option<Permit> {
     let report = Report::new(worker, &arrival, record);
     let mut passed = Passed::new(arrival.check_peer(worker).map_err(|reason| report.denial(reason.details())).ok()?);
-    if !passed.policies.engine.is_empty() || arrival.refuses_tcp(&passed.policies) {
+    if passed.policies.engines().any(|engine| !engine.is_empty()) || arrival.refuses_tcp(&passed.policies) {
         let checks = Checks { worker, arrival: &arrival, report: Some(&report) };
         Box::pin(checks.tcp(&mut passed)).await.map_err(|details| report.denial(&details)).ok()?;
     }
@@ -86,8 +88,9 @@ pub(crate) async fn admit_tcp(worker: &Rc<Worker>, arrival: Arrival, record: &Re
 pub(crate) fn would_deny_tcp(worker: &Worker, arrival: &Arrival) -> bool {
     let checked = arrival.check_peer(worker);
     checked.is_ok_and(|policies| {
+        let attributes = arrival.attributes(worker, &policies);
         arrival.refuses_tcp(&policies)
-            || !policies.engine.decide(&arrival.attributes(worker, &policies)).verdict.is_allowed()
+            || policies.engines().any(|engine| !engine.decide(&attributes).verdict.is_allowed())
     })
 }
 
@@ -96,7 +99,8 @@ pub(crate) fn would_admit_tcp(worker: &Worker, arrival: &Arrival) -> bool {
     arrival.check_peer(worker).is_ok_and(|policies| {
         let attributes = arrival.attributes(worker, &policies);
         !arrival.refuses_tcp(&policies)
-            && policies.engine.providers(&attributes).is_empty()
-            && policies.engine.decide(&attributes).verdict.is_allowed()
+            && policies.engines().all(|engine| {
+                engine.providers(&attributes).is_empty() && engine.decide(&attributes).verdict.is_allowed()
+            })
     })
 }

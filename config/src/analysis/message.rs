@@ -39,6 +39,8 @@ impl Code {
     pub(super) const UNREACHABLE_RULE: Self = Self::shared("UnreachableRule", "IST0130");
     pub(super) const INEFFECTIVE_MATCH: Self = Self::shared("IneffectiveMatch", "IST0131");
     pub(super) const PORT_REQUIRED: Self = Self::shared("PortRequired", "IST0112");
+    pub(super) const AMBIENT: Self = Self::own("Ambient");
+    pub(super) const WAYPOINT: Self = Self::own("Waypoint");
     const INVALID: Self = Self::shared("Invalid", "IST0106");
 
     const fn own(name: &'static str) -> Self {

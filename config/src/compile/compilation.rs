@@ -37,7 +37,9 @@ use super::{
     shared,
     shared_objects::SharedObjects,
     shared_sources::Outdated,
-    telemetry, workload_resources,
+    telemetry,
+    waypoints::Waypoints,
+    workload_resources,
 };
 
 /// A compilation, with what the next one needs. The default is one of nothing.
@@ -58,6 +60,7 @@ pub struct Compilation {
     services: Services,
     index: ServiceIndex,
     shared_objects: SharedObjects,
+    waypoints: Waypoints,
     security: security::Scopes,
     telemetry_overlaps: telemetry::Overlaps,
     /// The region of the cluster and the nodes that the resources of nodes were made from.
@@ -101,6 +104,7 @@ impl Compilation {
             let all = self.services.keys().chain(self.objects.services()).chain(self.remotes.services());
             outdated.extend(all.cloned().collect::<Vec<_>>());
         }
+        self.update_waypoints(&context, &mut outdated);
         self.compile_services(inputs, &context, &mut outdated);
         // The compilers of shared objects may have findings at their positions.
         outdated.append(&mut moved.into_iter().collect());
@@ -132,7 +136,7 @@ impl Compilation {
         findings.extend(check::missing_addresses(&self.workloads, services, index));
         findings.extend(self.policy_findings.iter().chain(self.shared_objects.findings()).cloned());
         findings.extend(self.entries.findings(&self.workloads));
-        findings.extend(self.security.findings().cloned());
+        findings.extend(self.security.findings().chain(self.waypoints.findings()).cloned());
         self.limits.complete(&mut findings);
         findings.sort();
         // A VirtualService with several hosts reports the same errors for each.
@@ -153,15 +157,26 @@ impl Compilation {
         let outdated = &Outdated { objects: outdated.objects || has_new_gateways, ..*outdated };
         removed.iter().for_each(|key| self.remove_resource(key));
         resources.into_iter().for_each(|resource| self.put_resource(resource));
-        let Self { objects, workloads, compiled, .. } = self;
+        let Self { objects, workloads, waypoints, compiled, .. } = self;
         let config = telemetry::mesh_config(objects, &mut vec![]).unwrap_or(&inputs.local_cluster.mesh_config);
-        let lookup = security::Lookup { objects, workloads, gateways: &compiled.gateway_statuses };
+        let lookup = security::Lookup { objects, workloads, waypoints, gateways: &compiled.gateway_statuses };
         for (key, resource) in self.security.update(config, &lookup, outdated) {
             match resource {
                 Some(resource) => self.put_resource(resource),
                 None => self.remove_resource(&key),
             }
         }
+    }
+
+    fn update_waypoints(&mut self, context: &Context, outdated: &mut BTreeSet<ServiceName>) {
+        outdated.extend(self.waypoints.update(&self.objects, &context.roots));
+        if self.waypoints.is_empty() {
+            return;
+        }
+        // Whether a route of a guarded service may lead to another service depends on that service.
+        let referrers = outdated.iter().flat_map(|name| self.index.referrers(name));
+        let guarded: Vec<_> = referrers.filter(|name| self.waypoints.is_guarded(name)).cloned().collect();
+        outdated.extend(guarded);
     }
 
     fn update_remotes(&mut self, inputs: &Inputs<'_>) -> BTreeSet<ServiceName> {
@@ -188,8 +203,16 @@ impl Compilation {
         let (objects, workloads, remotes) =
             (std::mem::take(&mut self.objects), std::mem::take(&mut self.workloads), std::mem::take(&mut self.remotes));
         let entries = std::mem::take(&mut self.entries);
-        let sources =
-            Sources { inputs, context, objects: &objects, workloads: &workloads, entries: &entries, remotes: &remotes };
+        let waypoints = std::mem::take(&mut self.waypoints);
+        let sources = Sources {
+            inputs,
+            context,
+            objects: &objects,
+            workloads: &workloads,
+            entries: &entries,
+            remotes: &remotes,
+            waypoints: &waypoints,
+        };
         let mut drafts = BTreeMap::<ServiceName, Option<Draft>>::new();
         let (mut names_changed, mut clusterset) = (false, vec![]);
         for name in outdated.iter().cloned() {
@@ -219,6 +242,7 @@ impl Compilation {
             self.replace_service(name, service, outputs);
         }
         self.resolve_references(outdated);
+        self.waypoints = waypoints;
         (self.objects, self.workloads, self.entries, self.remotes) = (objects, workloads, entries, remotes);
     }
 

@@ -52,7 +52,7 @@ pub(super) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
             }
         };
         if let Some((field, mut reason)) = refusal {
-            if envoy_filter::denial::add(located, filters, bytes, MAX_BYTES) {
+            if envoy_filter::denial::add(located, sources.objects, filters, bytes, MAX_BYTES) {
                 reason.push_str(envoy_filter::denial::CONSEQUENCE);
             }
             output.findings.push(located.finding(Kind::FullyInvalid, field, reason));

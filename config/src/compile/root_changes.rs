@@ -12,7 +12,11 @@ use isthmus_core::{
 
 use super::{
     filters::envoy_filter,
-    inputs::{hosts, local_objects::Located, root_namespaces::RootNamespaces},
+    inputs::{
+        hosts,
+        local_objects::{LocalObjects, Located},
+        root_namespaces::RootNamespaces,
+    },
     misplaced::has_mesh_wide_form,
 };
 use crate::resource::{Body, Object, duplicates::identity, gateway_api::Spec};
@@ -87,7 +91,7 @@ fn has_no_effect(object: &Object) -> bool {
     let Body::EnvoyFilter(spec) = &object.body else { return false };
     let located = Located { file: "".into(), index: 0, object: Arc::new(object.clone()) };
     let is_refused = envoy_filter::filters(&located, spec, &mut vec![]).is_err();
-    is_refused && !envoy_filter::denial::add(&located, &mut vec![], &mut 0, 0)
+    is_refused && !envoy_filter::denial::add(&located, &LocalObjects::default(), &mut vec![], &mut 0, 0)
 }
 
 /// Returns true if the first root namespace has the default of the object's kind. All EnvoyFilters apply together.

@@ -9,6 +9,8 @@ mod mesh_resource;
 mod peers;
 mod policies;
 mod targets;
+mod waypoint_plan;
+mod waypoint_stage;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -22,7 +24,12 @@ use isthmus_core::{
 };
 
 pub(super) use self::targets::Lookup;
-use self::{coverage::Coverage, mesh_resource::Part, targets::Resolved};
+use self::{
+    coverage::Coverage,
+    mesh_resource::Part,
+    targets::Resolved,
+    waypoint_plan::{Accounts, Bound},
+};
 use super::{
     Finding,
     inputs::{local_objects::NamespacePolicies, root_namespaces::RootNamespaces},
@@ -38,6 +45,10 @@ pub(super) struct Scopes {
     scopes: BTreeMap<Option<String>, Scope>,
     /// Says that the policies for the shared ingress are too large.
     overflow: Option<Finding>,
+    /// The version of the waypoints that the plans were made from.
+    waypoints_version: u64,
+    /// The service accounts of the ingresses, if there is any waypoint.
+    ingresses: Accounts,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -45,6 +56,10 @@ struct Scope {
     sources: Vec<Arc<NamespacePolicies>>,
     /// In the order of their precedence.
     policies: Vec<Resolved>,
+    /// Its workloads that are behind a waypoint.
+    plan: Vec<Bound>,
+    /// Says which of them cannot enforce its policies.
+    unprotected: Vec<Finding>,
     /// Its part of the resource of the mesh. A namespace has one if its policies are for the shared ingress.
     for_mesh: Security,
     findings: Vec<Finding>,
@@ -65,24 +80,59 @@ impl Scopes {
             let scope = (!roots.contains(namespace)).then(|| namespace.clone());
             sources.entry(scope).or_default().push(Arc::clone(policies));
         }
-        let (mut changes, mut is_mesh_outdated) = (vec![], has_new_settings);
-        for (name, sources) in sources {
-            let scope = self.scopes.entry(name.clone()).or_default();
-            if !scope.resolve(name.as_deref(), sources, &roots, lookup, outdated, names) && !has_new_settings {
-                continue;
+        let has_new_waypoints =
+            std::mem::replace(&mut self.waypoints_version, lookup.waypoints.version()) != self.waypoints_version;
+        for namespace in waypoint_plan::namespaces(lookup) {
+            if has_new_waypoints || outdated.workloads.is_any_in(namespace) {
+                sources.entry(Some(namespace.to_owned())).or_default();
             }
-            let output = policies::compile(name.as_deref(), &scope.policies, &self.settings);
-            is_mesh_outdated |= scope.for_mesh != output.mesh;
-            (scope.for_mesh, scope.findings) = (output.mesh, output.findings);
-            changes.extend(name.is_some().then(|| change(name, output.own)));
         }
-        self.scopes.retain(|_, scope| !scope.sources.is_empty());
+        // Besides its plan, a namespace with waypoints depends on the ingresses and on the policies of the mesh.
+        let mut are_plans_outdated = self.update_ingresses(lookup, names);
+        let (mut changes, mut is_mesh_outdated) = (vec![], has_new_settings);
+        let no_policies = Security::default();
+        for (name, sources) in sources {
+            let mut scope = self.scopes.remove(&name).unwrap_or_default();
+            let mut is_changed = scope.resolve(name.as_deref(), sources, &roots, lookup, outdated, names);
+            if let Some(namespace) = name.as_deref().filter(|it| has_new_waypoints || outdated.workloads.is_any_in(it))
+            {
+                is_changed |= std::mem::replace(&mut scope.plan, waypoint_plan::plan(namespace, lookup)) != scope.plan;
+                scope.unprotected = waypoint_plan::unprotected(namespace, &scope.plan, lookup);
+            }
+            if is_changed || has_new_settings || are_plans_outdated && !scope.plan.is_empty() {
+                let mut output = policies::compile(name.as_deref(), &scope.policies, &self.settings);
+                if let Some(namespace) = &name {
+                    let mesh = self.scopes.get(&None).map_or(&no_policies, |root| &root.for_mesh);
+                    let own = &mut output.own;
+                    output.findings.extend(waypoint_stage::add(namespace, &scope.plan, &self.ingresses, mesh, own));
+                    changes.push(change(name.clone(), output.own));
+                }
+                let has_new_part = scope.for_mesh != output.mesh;
+                is_mesh_outdated |= has_new_part;
+                are_plans_outdated |= has_new_part && name.is_none();
+                scope.for_mesh = output.mesh;
+                scope.findings = output.findings;
+            }
+            if !scope.sources.is_empty() || !scope.plan.is_empty() {
+                self.scopes.insert(name, scope);
+            }
+        }
         if is_mesh_outdated {
             let (mesh, overflow) = mesh_resource::join(&self.settings, self.parts());
             self.overflow = overflow;
             changes.push(change(None, mesh));
         }
         changes
+    }
+
+    /// Returns true if the ingresses have changed.
+    fn update_ingresses(&mut self, lookup: &Lookup<'_>, names: GatewayNames) -> bool {
+        let current = if lookup.waypoints.is_empty() {
+            Accounts::new()
+        } else {
+            waypoint_plan::ingresses(lookup.gateways, names)
+        };
+        std::mem::replace(&mut self.ingresses, current) != self.ingresses
     }
 
     fn parts(&self) -> impl Iterator<Item = Part<'_>> {
@@ -97,7 +147,7 @@ impl Scopes {
     pub(super) fn findings(&self) -> impl Iterator<Item = &Finding> {
         self.scopes
             .values()
-            .flat_map(|scope| scope.findings.iter().chain(scope.coverage.findings()))
+            .flat_map(|scope| scope.findings.iter().chain(scope.coverage.findings()).chain(&scope.unprotected))
             .chain(&self.overflow)
     }
 }

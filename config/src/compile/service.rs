@@ -54,6 +54,7 @@ use super::{
         rules::{LostHost, Routing, Rules},
         service_traffic, traffic_distribution,
     },
+    waypoints::{self, Waypoints},
 };
 use crate::resource::Body;
 
@@ -66,6 +67,7 @@ pub(super) struct Sources<'a> {
     pub(super) workloads: &'a Workloads,
     pub(super) entries: &'a WorkloadEntries,
     pub(super) remotes: &'a Remotes,
+    pub(super) waypoints: &'a Waypoints,
 }
 
 impl<'a> Sources<'a> {
@@ -131,7 +133,7 @@ pub(super) struct Outputs {
 impl CompiledService {
     pub(super) fn new(
         name: &ServiceName,
-        draft: Option<Draft>,
+        mut draft: Option<Draft>,
         sources: Sources<'_>,
         addresses: Addresses,
     ) -> (Self, Outputs) {
@@ -157,6 +159,10 @@ impl CompiledService {
             endpoints::check_target_ports(draft, &endpoints.local, &mut findings);
             references::check_service(name, draft, &mut findings);
             references::check_consumers(objects, context, &mut findings);
+        }
+        // The checks above are about the routes as they were written.
+        if let Some(draft) = &mut draft {
+            findings.extend(waypoints::restrict(name, draft, sources.waypoints, sources.objects));
         }
         let service = service(name, draft.as_ref(), &clusterset, addresses);
         let compiled = Self {

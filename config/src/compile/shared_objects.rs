@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use isthmus_core::model::Resource;
 
 use super::{
-    Finding, Inputs, LocalCluster, filters,
+    Finding, Inputs, LocalCluster, ambient_namespaces, filters,
     ingress::{
         self,
         gateway_api::{self, status::Statuses},
@@ -19,7 +19,7 @@ use super::{
     shared_sources::{Outdated, Read, SharedOutput, SharedSources},
 };
 
-const COMPILERS: [fn(&SharedSources<'_>, &mut SharedOutput); 9] = [
+const COMPILERS: [fn(&SharedSources<'_>, &mut SharedOutput); 10] = [
     ingress::compile,
     ingress::gateway_names::report_selectors,
     kubernetes_ingress::compile,
@@ -28,6 +28,7 @@ const COMPILERS: [fn(&SharedSources<'_>, &mut SharedOutput); 9] = [
     destination_rules::secrets::compile,
     filters::compile,
     misplaced::report,
+    ambient_namespaces::report,
     delegate::report_unused,
 ];
 

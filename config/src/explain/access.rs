@@ -3,7 +3,8 @@
 use isthmus_core::{
     ext_authz::Authorizer,
     jwt::JwtRule,
-    model::security::{Applied, MtlsMode, authorization::Action},
+    model::security::{Applied, MtlsMode, authorization::Action, waypoint::Stage},
+    name::SpiffeId,
     request::{
         authorization::{self, Claims, Decision, Doubt, Engine, RuleId, Verdict},
         claims::dotted_claim,
@@ -57,14 +58,64 @@ pub(super) struct Arrival<'a> {
 impl<'a> Arrival<'a> {
     /// Checks a call and changes it as the proxy does. Returns the JWT rule that accepts its token.
     pub(super) fn check(&self, call: &mut Call, check: &mut Check) -> Option<&'a JwtRule> {
-        self.try_check(call, check).map_err(|reason| check.step("denied", String::new(), reason)).ok()?
+        let mut verified_by = None;
+        for stage in self.applied.stages(self.port()).iter().copied() {
+            let applied = self.applied.of_stage(stage);
+            if stage == Stage::Unbound && !has_policies(&applied, self.port()) {
+                continue;
+            }
+            if let Some(detail) = describe::stage(stage, self.applied, self.port()) {
+                check.step("stage", String::new(), detail);
+            }
+            let judge = Judge { view: self.view, applied, connection: self.connection, is_http: self.is_http };
+            let presented = call.claims.clone();
+            let earlier_rule = check.access.rule.take();
+            check.access.allowed = false;
+            let rule =
+                judge.try_check(call, check).map_err(|reason| check.step("denied", String::new(), reason)).ok()?;
+            verified_by = rule.or(verified_by);
+            if !check.access.allowed {
+                break;
+            }
+            check.access.rule = check.access.rule.take().or(earlier_rule);
+            // The next stage verifies the token for itself, if this one has left it in the request.
+            if stage != Stage::Only && stage != Stage::Workload {
+                call.claims = presented.filter(|_| rule.is_none_or(|rule| rule.forwards_token));
+            }
+        }
+        verified_by
     }
 
+    fn port(&self) -> Option<u16> {
+        Some(self.connection.port)
+    }
+}
+
+/// Returns true if a port has any AuthorizationPolicy or JWT rule.
+pub(super) fn has_policies(applied: &Applied<'_>, port: Option<u16>) -> bool {
+    applied.authorization(port).next().is_some() || applied.jwt_rules(port).next().is_some()
+}
+
+/// One stage of the policies of a workload.
+struct Judge<'a> {
+    view: &'a ProxyView,
+    applied: Applied<'a>,
+    connection: authorization::Call<'a>,
+    is_http: bool,
+}
+
+impl<'a> Judge<'a> {
     fn try_check(&self, call: &mut Call, check: &mut Check) -> Result<Option<&'a JwtRule>, String> {
         let settings = self.applied.settings();
         let domains = self.view.trust_domains(&settings.trust_domain_aliases).ok_or("it has no configuration yet")?;
         let engine =
             Engine::new(self.applied.authorization(self.port()), domains).with_normalization(settings.normalization);
+        let engine = engine.behind_waypoints(&self.applied, self.port());
+        if !self.applied.waypoints(self.port()).is_empty() {
+            let name = |caller: Option<SpiffeId>| caller.map_or_else(|| "no identity".into(), |id| id.to_string());
+            let callers: Vec<String> = engine.callers(&self.connection).into_iter().map(name).collect();
+            check.step("caller", String::new(), format!("these policies see {}", callers.join(" and ")));
+        }
         if self.is_http && !engine.is_empty() {
             let target =
                 path::normalize(call.target.as_bytes(), settings.normalization).ok_or("400: the path is invalid")?;

@@ -6,7 +6,7 @@ use isthmus_core::model::{
     AbortStatus, Actions, Algorithm, ClientTlsMode, Failover, HashKey, HeaderChanges, HttpMatch, Retries, RetryOn,
     SourceMatch, StreamMatch, StringMatch, TrafficPolicy, WeightedDestination,
     ingress::{Ingress, Server, ServerRoutes, ServerTls},
-    security::{Mtls, authorization::AuthorizationPolicy},
+    security::{Applied, Mtls, authorization::AuthorizationPolicy, waypoint::Stage},
 };
 
 fn join(parts: impl IntoIterator<Item = impl ToString>, separator: &str) -> String {
@@ -120,7 +120,11 @@ pub(super) fn shares(destinations: &[WeightedDestination]) -> Vec<(&WeightedDest
 pub(super) fn destination(to: &WeightedDestination) -> String {
     let port = to.port.map(|port| format!(":{port}")).unwrap_or_default();
     let subset = to.subset.as_ref().map(|subset| format!(" {subset}")).unwrap_or_default();
-    let missing = if to.error.is_some() { " (not found)" } else { "" };
+    let missing = match &to.error {
+        Some(error) if error.status == 403 => " (denied)",
+        Some(_) => " (not found)",
+        None => "",
+    };
     format!("{}.{}{port}{subset}{missing}", to.service.name(), to.service.namespace())
 }
 
@@ -217,4 +221,18 @@ pub(super) fn matched_calls(policy: &AuthorizationPolicy, rule: usize) -> String
 
 pub(super) fn peer_authentication(mtls: Mtls<'_>) -> String {
     mtls.origin.map(|origin| format!("PeerAuthentication {origin}")).unwrap_or_default()
+}
+
+/// Says which policies a stage has. `None`: the port has only one stage.
+pub(super) fn stage(stage: Stage, applied: &Applied<'_>, port: Option<u16>) -> Option<String> {
+    let accounts: Vec<_> = applied.waypoints(port).iter().map(|binding| binding.account.to_string()).collect();
+    let waypoint =
+        if accounts.is_empty() { "a waypoint".into() } else { format!("the waypoint {}", accounts.join(", ")) };
+    Some(match stage {
+        Stage::Only => return None,
+        Stage::Waypoint => format!("the policies for {waypoint}, with the true caller"),
+        Stage::Unbound => "the policies for targets without a waypoint, with the true caller".into(),
+        Stage::Workload if accounts.is_empty() => "the policies for the workload, with the true caller".into(),
+        Stage::Workload => format!("the policies for the workload; a caller in the mesh counts as {waypoint}"),
+    })
 }

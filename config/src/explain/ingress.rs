@@ -8,7 +8,7 @@ use isthmus_core::request::{
 };
 
 use super::{
-    access::{Arrival, Check},
+    access::{Arrival, Check, has_policies},
     describe,
     explanation::Explainer,
 };
@@ -75,7 +75,7 @@ fn request(explainer: &mut Explainer<'_>, listener: &Listener, port: u16, handsh
 fn is_admitted(explainer: &mut Explainer<'_>, port: u16, is_http: bool) -> bool {
     let (view, call) = (explainer.view, explainer.call);
     let applied = view.own_policies();
-    if applied.authorization(Some(port)).next().is_none() && applied.jwt_rules(Some(port)).next().is_none() {
+    if !has_policies(&applied, Some(port)) {
         return true;
     }
     let connection = authorization::Call {

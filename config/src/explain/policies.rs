@@ -5,18 +5,19 @@ use isthmus_core::{
     model::security::{
         Applied,
         authorization::{Action, AuthorizationPolicy},
+        waypoint::Stage,
     },
 };
 use serde::Serialize;
 
-use super::{describe, view::ProxyView};
+use super::{access::has_policies, describe, view::ProxyView};
 
 /// An mTLS mode, a JWT rule or an authorization rule.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct PolicyRow {
     /// The port of the workload. `None`: all that have no rows of their own.
     pub port: Option<u16>,
-    /// `MTLS`, `JWT`, or the action of an AuthorizationPolicy.
+    /// `MTLS`, `STAGE`, `JWT`, or the action of an AuthorizationPolicy.
     pub action: &'static str,
     /// It is not enforced.
     pub dry_run: bool,
@@ -33,7 +34,7 @@ pub fn policies(view: &ProxyView) -> Vec<PolicyRow> {
     let of_port = |port| {
         let mtls = applied.mtls(port);
         let mtls = row("MTLS", describe::peer_authentication(mtls), mtls.mode.to_string());
-        let rows = view.proxy.ingress_ports.is_none().then_some(mtls).into_iter().chain(rules(&applied, port));
+        let rows = view.proxy.ingress_ports.is_none().then_some(mtls).into_iter().chain(stages(&applied, port));
         rows.map(move |row| PolicyRow { port, ..row })
     };
     applied.special_ports().into_iter().map(Some).chain([None]).flat_map(of_port).collect()
@@ -41,6 +42,18 @@ pub fn policies(view: &ProxyView) -> Vec<PolicyRow> {
 
 fn row(action: &'static str, origin: String, detail: String) -> PolicyRow {
     PolicyRow { action, origin, detail, ..PolicyRow::default() }
+}
+
+fn stages(applied: &Applied<'_>, port: Option<u16>) -> Vec<PolicyRow> {
+    let mut rows = vec![];
+    for stage in applied.stages(port).iter().copied() {
+        let own = applied.of_stage(stage);
+        if stage != Stage::Unbound || has_policies(&own, port) {
+            rows.extend(describe::stage(stage, applied, port).map(|detail| row("STAGE", String::new(), detail)));
+            rows.extend(rules(&own, port));
+        }
+    }
+    rows
 }
 
 fn rules(applied: &Applied<'_>, port: Option<u16>) -> Vec<PolicyRow> {

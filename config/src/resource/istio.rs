@@ -12,6 +12,7 @@ pub mod security;
 pub mod service_entry;
 pub mod sidecar;
 pub mod virtual_service;
+pub mod waypoint;
 pub mod workload_entry;
 
 use std::time::Duration;

@@ -33,4 +33,5 @@ mod telemetry;
 mod transit;
 mod valid_in_istio;
 mod virtual_service;
+mod waypoints;
 mod workloads;

@@ -35,7 +35,10 @@ pub(super) fn patch(
             ("conditions", writer.conditions(conditions, Some(current))),
             ("supportedFeatures", SUPPORTED_FEATURES.iter().map(|name| json!({"name": name})).collect()),
         ],
-        (Some(Status::Gateway(gateway)), _) => writer.gateway(gateway, rollout, current),
+        (Some(Status::Gateway(gateway)), _) => {
+            writer.gateway(gateway, rollout, rollout.not_programmed(&gateway.deployment), current)
+        }
+        (Some(Status::Waypoint(waypoint)), _) => writer.gateway(waypoint, rollout, None, current),
         (Some(Status::Attached(parents)), kind) => vec![writer.parents(kind, parents, current)],
         (None, Kind::GatewayClass | Kind::Gateway) => return None,
         (None, kind) => vec![writer.parents(kind, &Parents::new(), current)],
@@ -78,8 +81,14 @@ impl Writer {
         own.chain(current.iter().filter(|item| !own_types().any(|own| has(item, "type", own))).cloned()).collect()
     }
 
-    fn gateway(&self, gateway: &GatewayStatus, rollout: &Rollout, current: &Value) -> Vec<List> {
-        let waiting = rollout.not_programmed(&gateway.deployment);
+    /// `waiting` says why clients cannot use the Gateway yet.
+    fn gateway(
+        &self,
+        gateway: &GatewayStatus,
+        rollout: &Rollout,
+        waiting: Option<Condition>,
+        current: &Value,
+    ) -> Vec<List> {
         let pending =
             (!rollout.is_available).then(|| Condition::new(PROGRAMMED, false, "Pending", "no pod serves it yet"));
         let listeners = gateway.listeners.iter().map(|listener| {
@@ -153,6 +162,18 @@ mod tests {
         both["parents"].as_array_mut().unwrap().reverse();
         assert_eq!(written(1, &both, true), None, "the order does not count");
         assert_eq!(written(2, &both, false), Some(foreign));
+    }
+
+    #[test]
+    fn a_waypoint_is_programmed_without_a_pod_and_loses_the_address_that_istio_gave_it() {
+        let current = json!({"addresses": [{"type": "IPAddress", "value": "10.96.0.9"}]});
+        let object = ObjectStatus { whole_status: Some(("7".into(), current)), ..object_status(Kind::Gateway, 1, &[]) };
+        let conditions = vec![Condition::new(PROGRAMMED, true, PROGRAMMED, "")];
+        let status = Status::Waypoint(GatewayStatus { conditions, ..GatewayStatus::default() }.into());
+        let rollout = Rollout { is_available: true, ..Rollout::default() };
+        let patch = patch(&object, Some(&status), &rollout, Timestamp::from_second(1).unwrap()).unwrap();
+        assert_eq!(patch["status"]["conditions"][0]["status"], "True");
+        assert_eq!(patch["status"]["addresses"], json!([]));
     }
 
     #[test]

@@ -84,6 +84,6 @@ impl Arrival {
     /// Returns true if only requests with a token may pass. At an undeclared port, a lenient server may take the bytes of
     /// a TCP connection for a request.
     pub(super) fn refuses_tcp(&self, policies: &PortPolicies) -> bool {
-        !self.is_tcp_port && policies.authenticator.as_ref().is_some_and(Authenticator::requires_token)
+        !self.is_tcp_port && policies.authenticators().any(Authenticator::requires_token)
     }
 }

@@ -5,7 +5,7 @@ use std::{rc::Rc, sync::Arc};
 
 use isthmus_core::{
     ext_authz::Authorizer,
-    request::authorization::{self, Claims, RuleId, Verdict},
+    request::authorization::{self, Claims, Engine, RuleId, Verdict},
 };
 use isthmus_http::{Request, RequestHead};
 
@@ -20,7 +20,8 @@ use super::{
 use crate::{
     canonical::canonicalize,
     headers::{EXTERNAL_ADDRESS, HeadText},
-    policies::PortPolicies,
+    jwt::Authenticator,
+    policies::{PortPolicies, StagePolicies},
     telemetry::Record,
     worker::Worker,
 };
@@ -36,8 +37,8 @@ pub(super) struct Passed {
     pub(super) policies: Arc<PortPolicies>,
     /// The providers that have allowed it.
     providers: Vec<String>,
-    /// The head as the JWT rules have left it.
-    authenticated: Option<Rc<RequestHead>>,
+    /// The heads that a review goes on from, by the position of the stage.
+    heads: Vec<Heads>,
     /// The claims of each token. The first token is the identity.
     pub(super) claims: Vec<Arc<Claims>>,
     /// The headers of the request that authorizers have set or removed.
@@ -45,12 +46,21 @@ pub(super) struct Passed {
     pub(super) response_headers: Vec<ResponseHeaders>,
 }
 
+/// The head of a request at two points of one stage.
+#[derive(Clone, Default)]
+struct Heads {
+    /// As the authorizers have left it, if the stage is not the first and has asked any.
+    authorized: Option<Rc<RequestHead>>,
+    /// As the JWT rules have left it.
+    authenticated: Option<Rc<RequestHead>>,
+}
+
 impl Passed {
     pub(super) fn new(policies: Arc<PortPolicies>) -> Self {
         Self {
             policies,
             providers: vec![],
-            authenticated: None,
+            heads: vec![],
             claims: vec![],
             decided_headers: vec![],
             response_headers: vec![],
@@ -61,9 +71,18 @@ impl Passed {
     pub(super) fn under(&self, policies: Arc<PortPolicies>) -> Self {
         Self {
             providers: self.providers.clone(),
-            authenticated: self.authenticated.clone(),
+            heads: self.heads.clone(),
             decided_headers: self.decided_headers.clone(),
             ..Self::new(policies)
+        }
+    }
+
+    fn keep(&mut self, stage: usize, change: impl FnOnce(&mut Heads)) {
+        if self.heads.len() <= stage {
+            self.heads.resize_with(stage + 1, Heads::default);
+        }
+        if let Some(heads) = self.heads.get_mut(stage) {
+            change(heads);
         }
     }
 
@@ -94,7 +113,43 @@ impl Checks<'_> {
             let canonical = canonicalize(Rc::make_mut(&mut request.head), policies.settings.normalization);
             canonical.map_err(|reason| Denial::malformed(&request.head, reason))?;
         }
-        for (provider, rule) in self.describe(passed, &request.head, |call| policies.engine.providers(call)) {
+        let mut with_token = None;
+        for (position, StagePolicies { engine, authenticator }) in policies.stages.iter().enumerate() {
+            // The token that one stage has verified must not satisfy the rules of another.
+            let earlier_claims = std::mem::take(&mut passed.claims);
+            // A review does not ask again, so it takes over what the authorizers of this stage have changed.
+            if let Some(authorized) = passed.heads.get(position).and_then(|heads| heads.authorized.as_ref()) {
+                request.head = Rc::clone(authorized);
+            }
+            let asked_before = passed.providers.len();
+            self.ask_authorizers(passed, engine, request, record).await?;
+            if position > 0 && passed.providers.len() > asked_before {
+                passed.keep(position, |heads| heads.authorized = Some(Rc::clone(&request.head)));
+            }
+            if position == 0 {
+                with_token = Some(Rc::clone(&request.head));
+            }
+            if let Some(authenticator) = authenticator {
+                self.authenticate(passed, position, authenticator, &mut request.head).await?;
+            }
+            let decided = self.describe(passed, &request.head, |call| self.decide(engine, call));
+            decided.map_err(|details| Denial::forbidden(&request.head, details))?;
+            if passed.claims.is_empty() {
+                passed.claims = earlier_claims;
+            }
+        }
+        Ok(with_token.unwrap_or_else(|| Rc::clone(&request.head)))
+    }
+
+    async fn ask_authorizers(
+        &self,
+        passed: &mut Passed,
+        engine: &Engine,
+        request: &mut Request,
+        record: &Record,
+    ) -> Result<(), Denial> {
+        let policies = Arc::clone(&passed.policies);
+        for (provider, rule) in self.describe(passed, &request.head, |call| engine.providers(call)) {
             if passed.has_asked(provider) {
                 continue;
             }
@@ -108,10 +163,7 @@ impl Checks<'_> {
             passed.decided_headers.extend(allowed.decided_headers);
             passed.response_headers.push(allowed.response_headers);
         }
-        let with_token = Rc::clone(&request.head);
-        self.authenticate(passed, &mut request.head).await?;
-        let decided = self.describe(passed, &request.head, |call| self.decide(&policies, call));
-        decided.map(|()| with_token).map_err(|details| Denial::forbidden(&request.head, details))
+        Ok(())
     }
 
     /// Checks a TCP connection. The error is for the access log.
@@ -123,17 +175,20 @@ impl Checks<'_> {
         let attributes = self.arrival.attributes(self.worker, &policies);
         // An HTTP authorizer is not asked about TCP. At an undeclared port, a lenient server may take the bytes for a request.
         let is_usable = |it: &&Authorizer| self.arrival.is_tcp_port || matches!(it, Authorizer::Grpc(_));
-        for (provider, rule) in policies.engine.providers(&attributes) {
-            if passed.has_asked(provider) {
-                continue;
+        for StagePolicies { engine, .. } in &policies.stages {
+            for (provider, rule) in engine.providers(&attributes) {
+                if passed.has_asked(provider) {
+                    continue;
+                }
+                let answer = match policies.settings.authorizers.get(provider).filter(is_usable) {
+                    Some(authorizer) => ext_authz::check_connection(self.worker, authorizer, self.call()).await,
+                    None => Err(Verdict::Denied(rule).details()),
+                };
+                self.note_answer(passed, (provider, rule), answer)?;
             }
-            let answer = match policies.settings.authorizers.get(provider).filter(is_usable) {
-                Some(authorizer) => ext_authz::check_connection(self.worker, authorizer, self.call()).await,
-                None => Err(Verdict::Denied(rule).details()),
-            };
-            self.note_answer(passed, (provider, rule), answer)?;
+            self.decide(engine, &attributes)?;
         }
-        self.decide(&policies, &attributes)
+        Ok(())
     }
 
     fn note_answer<T, E>(
@@ -148,10 +203,15 @@ impl Checks<'_> {
         answer.inspect(|_| passed.providers.push(provider.into()))
     }
 
-    async fn authenticate(&self, passed: &mut Passed, head: &mut Rc<RequestHead>) -> Result<(), Denial> {
-        let Some(authenticator) = &passed.policies.authenticator else { return Ok(()) };
+    async fn authenticate(
+        &self,
+        passed: &mut Passed,
+        stage: usize,
+        authenticator: &Authenticator,
+        head: &mut Rc<RequestHead>,
+    ) -> Result<(), Denial> {
         // A token that has expired since the start of the request still counts.
-        if let Some(authenticated) = &passed.authenticated
+        if let Some(authenticated) = passed.heads.get(stage).and_then(|heads| heads.authenticated.as_ref())
             && let Ok(claims) = authenticator.verify_again(head)
         {
             (*head, passed.claims) = (Rc::clone(authenticated), claims);
@@ -162,13 +222,13 @@ impl Checks<'_> {
         }
         let claims = authenticator.authenticate(head).await;
         passed.claims = claims.map_err(|rejection| jwt::denial(rejection, head, self.arrival.scheme))?;
-        passed.authenticated = Some(Rc::clone(head));
+        passed.keep(stage, |heads| heads.authenticated = Some(Rc::clone(head)));
         Ok(())
     }
 
-    fn decide(&self, policies: &PortPolicies, call: &authorization::Call<'_>) -> Result<(), String> {
-        let decision = policies.engine.decide(call);
-        if let Some(report) = self.report.filter(|_| !policies.engine.is_empty()) {
+    fn decide(&self, engine: &Engine, call: &authorization::Call<'_>) -> Result<(), String> {
+        let decision = engine.decide(call);
+        if let Some(report) = self.report.filter(|_| !engine.is_empty()) {
             report.decision(&decision);
         }
         if decision.verdict.is_allowed() { Ok(()) } else { Err(decision.verdict.details()) }

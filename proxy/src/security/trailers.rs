@@ -26,8 +26,8 @@ pub(super) fn remove_unchecked(trailers: &mut Headers, arrival: &Arrival, passed
         let is_protected = name.eq_ignore_ascii_case("host")
             || PROXY_PREFIXES.iter().any(has_prefix)
             || is_among(bytes, &passed.decided_headers)
-            || policies.engine.tests_header(&name)
-            || policies.authenticator.as_ref().is_some_and(|rules| rules.vouches_for(&name));
+            || policies.engines().any(|engine| engine.tests_header(&name))
+            || policies.authenticators().any(|rules| rules.vouches_for(&name));
         !is_protected
     });
 }

@@ -58,7 +58,8 @@ pub(crate) fn filters(
     findings: &mut Vec<Finding>,
 ) -> Translated<Vec<Filter>> {
     if !spec.target_refs.is_empty() {
-        let reason = "it is not translated; select the pods of the gateway with workloadSelector";
+        let reason = "it is not translated; select the pods of the gateway, or those behind the waypoint, with \
+                      workloadSelector";
         return Err(("spec.targetRefs".into(), reason.into()));
     }
     let reading = Reading::default();

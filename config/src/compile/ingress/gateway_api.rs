@@ -23,6 +23,7 @@ mod proxies;
 mod route;
 mod server;
 pub mod status;
+mod waypoint;
 
 use std::sync::Arc;
 
@@ -33,7 +34,7 @@ pub(crate) use self::{
 };
 use crate::{
     compile::shared_sources::{SharedOutput, SharedSources},
-    resource::gateway_api::Spec,
+    resource::{gateway_api::Spec, istio::waypoint::CLASS as WAYPOINT_CLASS},
 };
 
 pub(in crate::compile) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
@@ -42,6 +43,10 @@ pub(in crate::compile) fn compile(sources: &SharedSources<'_>, output: &mut Shar
     for (located, spec) in &catalog.objects {
         match spec {
             Spec::Class(class) => gateway::report_class(located, class, &mut report),
+            Spec::Gateway(spec) if spec.gateway_class_name == WAYPOINT_CLASS => {
+                waypoint::report(located, spec, &catalog, &mut report);
+                attachments.add_waypoint(located);
+            }
             Spec::Gateway(spec) => {
                 attachments.add_gateway(located, Gateway::new(located, spec, (sources, &catalog), &mut report))
             }

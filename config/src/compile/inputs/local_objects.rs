@@ -20,7 +20,7 @@ use crate::{
         Files,
         finding::{Finding, Kind},
     },
-    resource::{Body, Object, gateway_api::Spec},
+    resource::{Body, Object, gateway_api::Spec, istio::waypoint::USE_LABEL},
 };
 
 /// An object with the name of its file.
@@ -112,6 +112,8 @@ pub(crate) struct LocalObjects {
     entry_routes: BTreeMap<String, Vec<Located>>,
     /// The ServiceEntries by `namespace/name`, as policies and routes refer to them.
     service_entries: BTreeMap<String, BTreeMap<(Arc<str>, usize), Located>>,
+    /// The Services and ServiceEntries that have a label for a waypoint, by file and position.
+    naming_waypoints: BTreeMap<(Arc<str>, usize), Located>,
     /// Errors of objects that do not depend on others, by file and position.
     findings: BTreeMap<(Arc<str>, usize), Vec<Finding>>,
 }
@@ -196,6 +198,7 @@ impl LocalObjects {
         let place = (Arc::clone(file), *index);
         self.findings.remove(&place);
         self.shared.remove(&place);
+        self.naming_waypoints.remove(&place);
         if let Entry::Occupied(mut entries) = self.service_entries.entry(located.qualified_name()) {
             entries.get_mut().remove(&place);
             if entries.get().is_empty() {
@@ -239,6 +242,11 @@ impl LocalObjects {
                 Err((field, reason)) => findings.push(located.finding(kind, field, reason)),
             }
         }
+        if matches!(object.body, Body::Service(_) | Body::ServiceEntry(_))
+            && object.metadata.labels.contains_key(USE_LABEL)
+        {
+            self.naming_waypoints.insert(place.clone(), located.clone());
+        }
         let index = match object.body {
             Body::Security(_) => Some(Arc::make_mut(self.policies.entry(located.namespace().into()).or_default())),
             Body::ServiceEntry(_) => Some(self.service_entries.entry(located.qualified_name()).or_default()),
@@ -250,6 +258,21 @@ impl LocalObjects {
         if !findings.is_empty() {
             self.findings.insert(place, findings);
         }
+    }
+
+    /// Returns the version of the files that the indexes describe.
+    pub(crate) fn files(&self) -> &Arc<Files> {
+        &self.files
+    }
+
+    /// Returns the Services and ServiceEntries that have a label for a waypoint.
+    pub(crate) fn naming_waypoints(&self) -> impl Iterator<Item = &Located> {
+        self.naming_waypoints.values()
+    }
+
+    pub(crate) fn services_and_entries(&self) -> impl Iterator<Item = &Located> {
+        let services = self.by_service.values().flatten().filter(|one| matches!(one.object.body, Body::Service(_)));
+        services.chain(self.service_entries.values().flat_map(BTreeMap::values))
     }
 
     /// Returns the objects for a service, in the order of their files.

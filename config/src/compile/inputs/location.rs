@@ -16,6 +16,10 @@ impl Location {
         Self { file: located.file.to_string(), position: located.index, field: field.into() }
     }
 
+    pub(crate) fn is_in(&self, located: &Located) -> bool {
+        self.position == located.index && self.file == *located.file
+    }
+
     pub(crate) fn finding(&self, kind: Kind, reason: String) -> Finding {
         Finding {
             file: self.file.clone(),

@@ -79,6 +79,10 @@ impl Workloads {
         self.by_namespace.values()
     }
 
+    pub(crate) fn namespace_names(&self) -> impl Iterator<Item = &str> {
+        self.by_namespace.keys().map(String::as_str)
+    }
+
     pub(crate) fn in_namespace(&self, namespace: &str) -> Option<&NamespaceWorkloads> {
         self.by_namespace.get(namespace)
     }

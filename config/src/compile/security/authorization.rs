@@ -2,9 +2,15 @@
 
 use isthmus_core::model::security::authorization::{Action, Attribute, AuthorizationPolicy, Condition, Rule};
 
-use crate::resource::{
-    Metadata,
-    istio::authorization_policy::{ActionSpec, AuthorizationPolicySpec, FieldPair, RuleSpec},
+use crate::{
+    compile::inputs::local_objects::Located,
+    resource::{
+        Metadata,
+        istio::{
+            authorization_policy::{ActionSpec, AuthorizationPolicySpec, FieldPair, RuleSpec},
+            security::AUTHORIZATION,
+        },
+    },
 };
 
 /// The annotation with which a policy is evaluated and not enforced.
@@ -15,6 +21,13 @@ pub const DRY_RUN: &str = "istio.io/dry-run";
 pub fn is_dry_run(metadata: &Metadata) -> bool {
     let value = metadata.annotations.get(DRY_RUN).map(String::as_str);
     matches!(value, Some("1" | "t" | "T" | "true" | "True" | "TRUE"))
+}
+
+/// Returns the denial that stands for a policy that cannot be used. `None`: it is a dry run, which denies nothing.
+pub(crate) fn replacement(located: &Located) -> Option<AuthorizationPolicy> {
+    let metadata = &located.object.metadata;
+    let is_enforced = located.object.body.kind() != AUTHORIZATION || !is_dry_run(metadata);
+    is_enforced.then(|| AuthorizationPolicy::deny_all(&metadata.namespace, &metadata.name))
 }
 
 /// Converts a policy, apart from its selector and targets.

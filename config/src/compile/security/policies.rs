@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// Bytes of the compiled policies of a scope. A proxy gets two scopes in one message of at most 16 MiB.
-const MAX_BYTES: usize = 6 << 20;
+pub(super) const MAX_BYTES: usize = 6 << 20;
 /// The same, with the denials that stand for further policies.
 const MAX_BYTES_WITH_DENIALS: usize = MAX_BYTES + (256 << 10);
 
@@ -115,10 +115,9 @@ impl Compiler<'_> {
     }
 
     fn deny(&mut self, Resolved { located, targets, .. }: &Resolved, cause: &str) {
-        if located.object.body.kind() == AUTHORIZATION && is_dry_run(&located.object.metadata) {
+        let Some(denial) = authorization::replacement(located) else {
             return self.report(located, Kind::FullyInvalid, "spec", format!("{cause}, and a dry run denies nothing"));
-        }
-        let denial = AuthorizationPolicy::deny_all(located.namespace(), &located.object.metadata.name);
+        };
         let fits = self.reserve(&(targets, &denial), MAX_BYTES_WITH_DENIALS).is_ok();
         if fits {
             self.distribute(targets, &denial, |security| &mut security.authorization);

@@ -4,7 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_core::{
-    model::{ingress::INGRESS_ACCOUNT, security::Target},
+    model::{
+        ingress::INGRESS_ACCOUNT,
+        security::{Target, waypoint::has_reserved_label},
+    },
     name::{SYSTEM_NAMESPACE, ServiceName},
 };
 
@@ -20,11 +23,15 @@ use crate::{
             local_objects::{LocalObjects, Located},
             workloads::Workloads,
         },
+        waypoints::{Subject, Waypoints, selector_of},
     },
     resource::{
         Body,
         gateway_api::{GROUP, Spec},
-        istio::policy_target::{Selection, TargetKind, TargetRef},
+        istio::{
+            policy_target::{Selection, TargetKind, TargetRef},
+            waypoint,
+        },
         kubernetes::{ServiceSpec, TargetPort},
     },
 };
@@ -43,6 +50,7 @@ pub(super) struct Resolved {
 pub(crate) struct Lookup<'a> {
     pub(crate) objects: &'a LocalObjects,
     pub(crate) workloads: &'a Workloads,
+    pub(crate) waypoints: &'a Waypoints,
     pub(crate) gateways: &'a Statuses,
 }
 
@@ -72,6 +80,8 @@ impl Resolved {
         if !has_references || !labels.is_empty() {
             targets.push(Target { labels, ..Target::default() });
         }
+        // No workload has such a label, and a proxy would take it for a binding to a waypoint.
+        targets.retain(|target| !has_reserved_label(&target.labels));
         targets.dedup();
         Self { located: located.clone(), has_references, targets, findings }
     }
@@ -85,9 +95,18 @@ impl Resolved {
 impl Lookup<'_> {
     fn find(&self, reference: &TargetRef, namespace: &str, is_root: bool) -> Found {
         let name = reference.name.as_str();
+        // The policies of waypoints get their targets with the namespaces of the bound workloads.
         match reference.known_kind() {
-            Some(TargetKind::Service) => self.service(namespace, name),
-            Some(TargetKind::ServiceEntry) => self.service_entry(namespace, name),
+            Some(TargetKind::Service) => self
+                .behind_waypoint(namespace, &Subject::Service(name.into()))
+                .unwrap_or_else(|| self.service(namespace, name)),
+            Some(TargetKind::ServiceEntry) => self
+                .behind_waypoint(namespace, &Subject::Entry(name.into()))
+                .unwrap_or_else(|| self.service_entry(namespace, name)),
+            Some(TargetKind::Gateway) if self.waypoints.contains(&format!("{namespace}/{name}")) => Ok(vec![]),
+            Some(TargetKind::GatewayClass) if is_root && name == waypoint::CLASS && !self.waypoints.is_empty() => {
+                Ok(vec![])
+            }
             Some(TargetKind::Gateway) => {
                 let name = format!("{namespace}/{name}");
                 self.gateways(&format!("{name} of {GROUP}"), self.objects.gateways().get(&name).into_iter())
@@ -103,12 +122,23 @@ impl Lookup<'_> {
         }
     }
 
+    /// Returns `None` if the object is not bound to a waypoint.
+    fn behind_waypoint(&self, namespace: &str, subject: &Subject) -> Option<Found> {
+        let binding = self.waypoints.binding(namespace, subject)?;
+        if selector_of(&binding.located).is_some() {
+            return Some(Ok(vec![]));
+        }
+        let reason = "the target selects no workloads and its waypoint does not run, so calls to its endpoints are denied \
+                      while a policy is enforced for it; route them through an egress gateway, and select that gateway";
+        Some(Err((Kind::NotEnforced, reason.into())))
+    }
+
     /// Returns the proxies of those among some Gateways that the mesh serves.
     fn gateways<'a>(&self, description: &str, wanted: impl Iterator<Item = &'a Located>) -> Found {
         let targets: Vec<_> = wanted.filter_map(|gateway| self.proxies_of(gateway)).collect();
         if targets.is_empty() {
-            let remedy = "correct the name, or replace the target of a waypoint by a selector";
-            return Err((Kind::NoGateway, format!("the mesh serves no Gateway {description}; {remedy}")));
+            let reason = format!("the mesh serves no Gateway {description}; create it or correct the name");
+            return Err((Kind::NoGateway, reason));
         }
         Ok(targets)
     }

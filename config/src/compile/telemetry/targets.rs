@@ -9,7 +9,7 @@ use crate::{
         finding::{Finding, Kind},
         inputs::local_objects::{LocalObjects, Located},
     },
-    resource::Body,
+    resource::{Body, istio::waypoint},
 };
 
 const GROUP: &str = "gateway.networking.k8s.io";
@@ -43,6 +43,11 @@ pub(super) fn as_selectors<'a>(
                     format!("there is no Gateway {namespace}/{name} of {GROUP}; create it or correct the name");
                 findings.push(located.finding(Kind::NoGateway, field + ".name", reason));
             }
+            Ok(name) if is_waypoint(objects, namespace, name) => {
+                let reason = "the Gateway is a waypoint, which does not run, so no proxy follows this target; select the \
+                              workloads behind it, or leave the target out for the whole namespace";
+                findings.push(located.finding(Kind::Unsupported, field, reason.into()));
+            }
             Ok(name) => {
                 let selector = WorkloadSelector { match_labels: [(GATEWAY_NAME_LABEL.into(), name.into())].into() };
                 specs.push(Cow::Owned(TelemetrySpec {
@@ -66,10 +71,14 @@ fn gateway_name<'a>(target: &'a BTreeMap<String, String>, own_namespace: &str) -
         }
         (GROUP, "Gateway") => Ok(name),
         (_, "Service" | "ServiceEntry" | "GatewayClass") => {
-            Err(format!("only Istio's waypoints follow a target of kind {kind}, and sidecars do not; use a selector"))
+            Err(format!("only Istio's waypoints follow a target of kind {kind}, and none runs here; use a selector"))
         }
         _ => Err(format!("it names no Gateway of the Gateway API; write kind: Gateway and group: {GROUP}")),
     }
+}
+
+fn is_waypoint(objects: &LocalObjects, namespace: &str, name: &str) -> bool {
+    objects.gateways().get(&format!("{namespace}/{name}")).is_some_and(|one| waypoint::spec_of(&one.object).is_some())
 }
 
 fn exists(objects: &LocalObjects, namespace: &str, name: &str) -> bool {

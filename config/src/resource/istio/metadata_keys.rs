@@ -5,11 +5,13 @@
 
 use std::collections::BTreeMap;
 
-use super::service_entry::AUTOALLOCATE_LABEL;
+use super::{service_entry::AUTOALLOCATE_LABEL, waypoint};
 use crate::resource::{Body, Object, config_map::CLASS_LABEL, gateway_api::Spec, kubernetes::EXPORT_TO_ANNOTATION};
 
 /// The most keys that are reported for one object.
 const MAX_REPORTED: usize = 50;
+/// The label by which a Namespace or a pod asks for ambient mode.
+pub(crate) const DATAPLANE_MODE: &str = "istio.io/dataplane-mode";
 const REVISION_LABEL: &str = "istio.io/rev";
 /// The label of the objects that are generated for a Gateway. They repeat the annotations of that Gateway.
 const GENERATED_LABEL: &str = "gateway.networking.k8s.io/gateway-name";
@@ -44,6 +46,13 @@ const READ: &[(&str, Place, &[&str])] = &[
     ("topology.istio.io/subzone", Place::Labels, &["WorkloadEntry"]),
     ("topology.istio.io/network", Place::Labels, &["WorkloadEntry"]),
     ("networking.istio.io/service-type", Place::Annotations, &[API_GATEWAY]),
+    (DATAPLANE_MODE, Place::Labels, &["Namespace", "Pod"]),
+    ("ambient.istio.io/dns-capture", Place::Annotations, &["Pod"]),
+    ("ambient.istio.io/bypass-inbound-capture", Place::Annotations, &["Pod"]),
+    (waypoint::USE_LABEL, Place::Labels, &["Service", "ServiceEntry", "Namespace", "Pod"]),
+    (waypoint::NAMESPACE_LABEL, Place::Labels, &["Service", "ServiceEntry", "Namespace", "Pod"]),
+    (waypoint::INGRESS_LABEL, Place::Labels, &["Service", "ServiceEntry", "Namespace"]),
+    (waypoint::FOR_LABEL, Place::Labels, &[API_GATEWAY, "GatewayClass"]),
     // The pods of a Gateway get its annotations.
     ("proxy.istio.io/config", Place::Annotations, &[API_GATEWAY, "Pod"]),
     ("sidecar.istio.io/*", Place::Annotations, &[API_GATEWAY, "Pod"]),
@@ -72,10 +81,6 @@ const INFORMATIVE: &[&str] = &[
     "sidecar.istio.io/inject",
 ];
 
-const NO_AMBIENT: &str = "there is no ambient mode, so pods without a sidecar stay outside the mesh and no policy \
-    protects them; label the namespace istio-injection=enabled";
-const NO_WAYPOINTS: &str = "there are no waypoints, so only sidecars apply routes and policies; give clients and \
-    servers a sidecar";
 const NO_NETWORKS: &str = "each cluster is one network, and the mesh's own gateways connect clusters; offer services to \
     other clusters with a ServiceExport";
 const NO_ACCOUNTS: &str = "clients accept the identities of the Service's endpoints only; give each machine a \
@@ -87,11 +92,6 @@ const NO_NAMES: &str = "the generated objects are named after the Gateway and it
 
 /// What happens without a key that changes traffic in Istio, and the nearest alternative.
 const CONSEQUENCES: &[(&str, &str)] = &[
-    ("istio.io/dataplane-mode", NO_AMBIENT),
-    ("ambient.istio.io/*", NO_AMBIENT),
-    ("istio.io/use-waypoint*", NO_WAYPOINTS),
-    ("istio.io/ingress-use-waypoint", NO_WAYPOINTS),
-    ("istio.io/waypoint-for", NO_WAYPOINTS),
     ("networking.istio.io/gatewayPort", NO_NETWORKS),
     ("traffic.istio.io/nodeSelector", NO_NETWORKS),
     ("istio/multiCluster", "the mesh reads no other cluster's API server; connect clusters with `isthmus join`"),
@@ -132,6 +132,12 @@ pub(crate) fn unsupported(object: &Object) -> Vec<(String, String)> {
     found
 }
 
+/// Returns true for a Namespace with Istio's label for ambient mode.
+pub(crate) fn asks_for_ambient(object: &Object) -> bool {
+    matches!(object.body, Body::Namespace)
+        && object.metadata.labels.get(DATAPLANE_MODE).is_some_and(|mode| mode == "ambient")
+}
+
 /// Says what happens without a key of a pod that changes traffic in Istio. The injector warns of the other keys.
 pub(crate) fn consequence_for_pod(key: &str, value: &str) -> Option<String> {
     let consequence = match (key, value) {
@@ -160,7 +166,9 @@ fn of_map(body: &Body, parent: &str, place: Place, entries: &BTreeMap<String, St
 
 fn why_unsupported(body: &Body, place: Place, key: &str, value: &str) -> Option<String> {
     let kind = if matches!(body, Body::GatewayApi(Spec::Gateway(_))) { API_GATEWAY } else { body.kind() };
-    if is_opt_out(key, value) {
+    let is_waypoint =
+        matches!(body, Body::GatewayApi(Spec::Gateway(spec)) if spec.gateway_class_name == waypoint::CLASS);
+    if is_opt_out(key, value) || is_waypoint && place == Place::Annotations && key == waypoint::ACCOUNT_ANNOTATION {
         return None;
     }
     if let Some(consequence) = consequence(key) {

@@ -60,7 +60,9 @@ fn routes(compiled: &Compiled) -> &[HttpRoute] {
 fn reasons(compiled: &Compiled, key: &str, condition_type: &str) -> Vec<&'static str> {
     let all: Vec<&Condition> = match &compiled.gateway_statuses[key] {
         Status::Class(conditions) => conditions.iter().collect(),
-        Status::Gateway(gateway) => gateway.listeners.iter().flat_map(|listener| &listener.conditions).collect(),
+        Status::Gateway(gateway) | Status::Waypoint(gateway) => {
+            gateway.listeners.iter().flat_map(|listener| &listener.conditions).collect()
+        }
         Status::Attached(parents) => parents.values().flatten().collect(),
     };
     all.iter().filter(|one| one.condition_type == condition_type).map(|one| one.reason).collect()

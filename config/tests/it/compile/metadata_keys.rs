@@ -1,10 +1,10 @@
 //! Istio's labels and annotations, and the fields of Kubernetes' kinds, have their effect or get a finding.
 
-use isthmus_config::compile::finding::Kind;
+use isthmus_config::compile::{SidecarState, finding::Kind};
 
 use crate::compile::{
     analysis::{analyzed, heads},
-    support::{finding_fields, with_details, yaml},
+    support::{Cluster, finding_fields, with_details, yaml},
 };
 
 fn reasons(kind: &str, place: &str, entry: &str) -> Vec<String> {
@@ -26,17 +26,17 @@ fn reasons(kind: &str, place: &str, entry: &str) -> Vec<String> {
 #[test]
 fn a_key_that_changes_traffic_only_in_istio_is_reported() {
     for (kind, place, entry, reason) in [
-        ("Namespace", "labels", "istio.io/dataplane-mode: ambient", "no ambient mode"),
+        ("Service", "labels", "istio.io/dataplane-mode: ambient", "labels of: Namespace"),
         ("Namespace", "labels", "topology.istio.io/network: a", "one network"),
         ("Namespace", "annotations", "networking.istio.io/exportTo: .", "annotations of: Service"),
         ("Service", "labels", "networking.istio.io/exportTo: a", "annotations of: Service"),
-        ("Service", "labels", "istio.io/use-waypoint: a", "no waypoints"),
+        ("Service", "annotations", "istio.io/use-waypoint: a", "labels of: Service"),
         ("Service", "labels", "istio.io/persistent-session: a", "consistentHash"),
         ("Service", "annotations", "alpha.istio.io/kubernetes-serviceaccounts: a", "WorkloadEntry"),
         ("Service", "annotations", "traffic.sidecar.istio.io/excludeInboundPorts: '1'", "annotations of: Pod"),
         ("Service", "annotations", "networking.istio.io/of-a-later-release: a", "not supported"),
         ("ServiceEntry", "annotations", "istio.io/connect-strategy: a", "one address"),
-        ("WorkloadEntry", "labels", "istio.io/use-waypoint-namespace: a", "no waypoints"),
+        ("WorkloadEntry", "labels", "istio.io/use-waypoint-namespace: a", "labels of: Service"),
         ("DestinationRule", "labels", "istio.io/rev: canary", "all revisions"),
         ("DestinationRule", "annotations", "istio.io/dry-run: 'true'", "AuthorizationPolicy"),
         ("AuthorizationPolicy", "labels", "istio.io/dry-run: 'true'", "annotations of"),
@@ -63,6 +63,17 @@ fn a_key_that_is_read_or_only_informs_is_not_reported() {
         assert_eq!(reasons(kind, place, entry), [""; 0], "{entry}");
     }
     assert_eq!(with_details(&[yaml("Service a/a", "", "spec: {trafficDistribution: PreferClose}")]).findings, []);
+}
+
+#[test]
+fn an_ambient_namespace_is_reported_while_none_of_its_pods_is_in_the_mesh() {
+    let text =
+        "{apiVersion: v1, kind: Namespace, metadata: {name: bookinfo, labels: {istio.io/dataplane-mode: ambient}}}";
+    assert_eq!(heads(&analyzed(&[text])), ["a:1: info [Ambient]"]);
+    let mut cluster = Cluster::new("east", &[text], &["a"]);
+    assert_eq!(cluster.compile().findings, []);
+    cluster.workloads[0].sidecar = SidecarState::Absent;
+    assert_eq!(finding_fields(&cluster.compile()), [(Kind::Unsupported, "metadata.labels[istio.io/dataplane-mode]")]);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 mod edge;
 mod open_calls;
 mod protocols;
+mod waypoints;
 
 use std::path::Path;
 

@@ -15,8 +15,14 @@ use super::{
     node::{Node, Reading},
 };
 use crate::{
-    compile::{ingress::gateway_api::status::GATEWAY_LABEL, inputs::local_objects::Located},
-    resource::{Body, istio::envoy_filter::EnvoyFilterSpec},
+    compile::{
+        ingress::gateway_api::status::GATEWAY_LABEL,
+        inputs::local_objects::{LocalObjects, Located},
+    },
+    resource::{
+        Body,
+        istio::{envoy_filter::EnvoyFilterSpec, waypoint},
+    },
 };
 
 /// The end of the finding of an object that denies requests.
@@ -26,9 +32,15 @@ const RESERVE: usize = 64 * 1024;
 const ALL_DIRECTIONS: [Direction; 3] = [Direction::Inbound, Direction::Outbound, Direction::Ingress];
 
 /// Adds the denials of a refused object to the filters of its namespace, which have `bytes`. Returns true if there are any.
-pub(crate) fn add(located: &Located, filters: &mut Vec<Filter>, bytes: &mut usize, max_bytes: usize) -> bool {
+pub(crate) fn add(
+    located: &Located,
+    objects: &LocalObjects,
+    filters: &mut Vec<Filter>,
+    bytes: &mut usize,
+    max_bytes: usize,
+) -> bool {
     let Body::EnvoyFilter(spec) = &located.object.body else { return false };
-    let denials = denials(located, spec);
+    let denials = denials(located, spec, objects);
     if denials.is_empty() {
         return false;
     }
@@ -60,10 +72,10 @@ pub(super) fn needs_authorizer(patch: &Node<'_>) -> bool {
     is_inserted || of_routes.iter().any(|(name, config)| names_authorizer(name, config) && !is_disabled(config))
 }
 
-fn denials(located: &Located, spec: &EnvoyFilterSpec) -> Vec<Filter> {
+fn denials(located: &Located, spec: &EnvoyFilterSpec, objects: &LocalObjects) -> Vec<Filter> {
     let reading = Reading::default();
     let patches = spec.config_patches.iter().map(|patch| reading.root(patch, String::new()));
-    let labels = labels(located, spec);
+    let labels = labels(located, spec, objects);
     let mut denials = vec![];
     for patch in patches.filter(|patch| !patch.get("apply_to").is("CLUSTER") && needs_authorizer(patch)) {
         let written = patch.get("match");
@@ -77,11 +89,16 @@ fn denials(located: &Located, spec: &EnvoyFilterSpec) -> Vec<Filter> {
 }
 
 /// Returns the labels of the proxies that an object is for.
-fn labels(located: &Located, spec: &EnvoyFilterSpec) -> BTreeMap<String, String> {
+fn labels(located: &Located, spec: &EnvoyFilterSpec, objects: &LocalObjects) -> BTreeMap<String, String> {
+    let is_waypoint = |name: &str| {
+        let gateway = objects.gateways().get(&format!("{}/{name}", located.namespace()));
+        gateway.is_some_and(|gateway| waypoint::spec_of(&gateway.object).is_some())
+    };
     match spec.target_refs.as_slice() {
         // Only on Kubernetes does a Gateway have proxies of its own.
         [target] if located.is_from_api_server() && target.get("kind").is_some_and(|kind| kind == "Gateway") => {
-            let name = target.get("name").and_then(|name| name.as_str());
+            // A waypoint has none, so the whole namespace denies in its place.
+            let name = target.get("name").and_then(|name| name.as_str()).filter(|name| !is_waypoint(name));
             name.map(|name| (GATEWAY_LABEL.to_owned(), name.to_owned())).into_iter().collect()
         }
         _ => spec.workload_selector.labels.clone(),

@@ -1,6 +1,10 @@
 //! Attaches routes to their parents, and reports the status for each parent.
 
-use std::{cell::LazyCell, collections::BTreeMap, rc::Rc};
+use std::{
+    cell::LazyCell,
+    collections::{BTreeMap, BTreeSet},
+    rc::Rc,
+};
 
 use super::{
     backend::Backends,
@@ -11,6 +15,7 @@ use super::{
     problem::{Problem, Report, accepted, describe, resolved_refs},
     route::{Route, Source},
     status::{Condition, Parents, Status},
+    waypoint,
 };
 use crate::{
     compile::{finding::Kind, inputs::local_objects::Located, shared_sources::SharedSources},
@@ -22,16 +27,22 @@ pub(super) struct Attachments<'a> {
     catalog: &'a Catalog<'a>,
     /// By namespace and name; `None` for those of other controllers.
     gateways: BTreeMap<(&'a str, &'a str), Option<Gateway<'a>>>,
+    /// By namespace and name.
+    waypoints: BTreeSet<(&'a str, &'a str)>,
     pub(super) callers: Callers,
 }
 
 impl<'a> Attachments<'a> {
     pub(super) fn new(sources: &'a SharedSources<'a>, catalog: &'a Catalog<'a>) -> Self {
-        Self { sources, catalog, gateways: BTreeMap::new(), callers: Callers::new() }
+        Self { sources, catalog, gateways: BTreeMap::new(), waypoints: BTreeSet::new(), callers: Callers::new() }
     }
 
     pub(super) fn add_gateway(&mut self, located: &'a Located, gateway: Option<Gateway<'a>>) {
         self.gateways.insert((located.namespace(), &located.object.metadata.name), gateway);
+    }
+
+    pub(super) fn add_waypoint(&mut self, located: &'a Located) {
+        self.waypoints.insert((located.namespace(), &located.object.metadata.name));
     }
 
     pub(super) fn into_gateways(self) -> impl Iterator<Item = Gateway<'a>> {
@@ -47,6 +58,14 @@ impl<'a> Attachments<'a> {
         for (index, parent) in source.spec.parent_refs.iter().enumerate() {
             let field = format!("spec.parentRefs[{index}]");
             let key = (parent.namespace.as_deref().unwrap_or(located.namespace()), parent.name.as_str());
+            if parent.is_gateway() && self.waypoints.contains(&key) {
+                let problem = waypoint::as_parent(&field);
+                report.add(located, [&problem]);
+                if waypoint::is_served(catalog) {
+                    parents.insert(parent.clone(), conditions(&for_mesh, Some(problem)));
+                }
+                continue;
+            }
             let (route, result) = match self.gateways.get_mut(&key).filter(|_| parent.is_gateway()) {
                 Some(Some(gateway)) => {
                     (&**for_gateways, attach(gateway, source, &for_gateways, parent, catalog, &field))

@@ -35,6 +35,8 @@ pub enum Status {
     Class(Vec<Condition>),
     /// Of a Gateway.
     Gateway(Box<GatewayStatus>),
+    /// Of a Gateway that is a waypoint. Its `deployment` is empty, and its conditions wait for no pod.
+    Waypoint(Box<GatewayStatus>),
     /// Of a route or a policy.
     Attached(Parents),
 }
@@ -125,7 +127,7 @@ impl Status {
     pub fn reject(&mut self, message: &str) {
         let conditions: Vec<_> = match self {
             Self::Class(conditions) => conditions.iter_mut().collect(),
-            Self::Gateway(gateway) => gateway.conditions.iter_mut().collect(),
+            Self::Gateway(gateway) | Self::Waypoint(gateway) => gateway.conditions.iter_mut().collect(),
             Self::Attached(parents) => parents.values_mut().flatten().collect(),
         };
         for accepted in conditions.into_iter().filter(|condition| condition.condition_type == ACCEPTED) {

@@ -1,0 +1,263 @@
+//! Denies, at the client, the calls that a waypoint would judge and that no workload here can judge in its place.
+//!
+//! A waypoint applies policies before routes. Here the client routes first, and the destination judges what arrives. So a
+//! route must lead to workloads that have the policies of the service that was called, and must not change what those
+//! policies test. A host outside the mesh has no such workloads at all.
+
+mod demands;
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use isthmus_core::{
+    model::{DestinationError, HttpRoute, StreamRoute, WeightedDestination},
+    name::ServiceName,
+};
+
+use self::demands::Demands;
+use super::{
+    Waypoints,
+    binding::{Binding, selector_of},
+};
+use crate::{
+    compile::{
+        finding::{Finding, Kind},
+        inputs::{
+            hosts,
+            local_objects::{LocalObjects, Located},
+            location::Location,
+        },
+        routing::route_list::Routes,
+        service::draft::Draft,
+    },
+    resource::{Body, istio::service_entry::Resolution, kubernetes::ServiceSpec},
+};
+
+const EGRESS_REMEDY: &str = "route the host through an egress gateway, let the policies select that gateway, and label \
+                             this object istio.io/use-waypoint: none";
+
+/// The guards of one service.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Guards {
+    of_service: Option<Guard>,
+    /// By the namespace of the ServiceEntry. Several namespaces may define one host, each for itself.
+    of_entries: BTreeMap<String, Guard>,
+}
+
+/// The enforced policies of a bound object. It has no positions, so that moving a policy compiles no service again.
+#[derive(Clone, Debug, PartialEq)]
+struct Guard {
+    /// `namespace/name`.
+    waypoint: String,
+    of_waypoint: Arc<Demands>,
+    own: Demands,
+    has_workloads: bool,
+}
+
+impl Guard {
+    /// Returns true if the workloads of `other` judge by all policies of this guard.
+    fn is_kept_by(&self, other: &Self) -> bool {
+        let has = |name: &String| other.own.policies.contains(name) || other.of_waypoint.policies.contains(name);
+        let has_shared = self.waypoint == other.waypoint || self.of_waypoint.policies.iter().all(has);
+        other.has_workloads && has_shared && self.own.policies.iter().all(has)
+    }
+
+    fn some_policy(&self) -> &str {
+        self.own.policies.first().or(self.of_waypoint.policies.first()).map_or("a policy", String::as_str)
+    }
+}
+
+/// Returns the guards by service, and reports the waypoints for hosts outside the mesh.
+pub(super) fn collect<'a>(
+    bindings: impl Iterator<Item = &'a Binding>,
+    findings: &mut Vec<Finding>,
+) -> BTreeMap<ServiceName, Guards> {
+    let mut guards = BTreeMap::<ServiceName, Guards>::new();
+    let mut by_waypoint = BTreeMap::<String, Arc<Demands>>::new();
+    for Binding { located, waypoint, policies, .. } in bindings {
+        let name = waypoint.located.qualified_name();
+        let shared = by_waypoint.entry(name.clone()).or_insert_with(|| Arc::new(Demands::new(&waypoint.policies)));
+        let guard = Guard {
+            waypoint: name,
+            of_waypoint: Arc::clone(shared),
+            own: Demands::new(policies),
+            has_workloads: has_workloads(located),
+        };
+        let is_entry = matches!(located.object.body, Body::ServiceEntry(_));
+        if guard.own.policies.is_empty() && guard.of_waypoint.policies.is_empty() {
+            findings.extend((is_entry && !guard.has_workloads).then(|| without_proxy(located, &guard.waypoint)));
+            continue;
+        }
+        for service in hosts::services_of(&located.object).into_iter().flatten() {
+            let of_host = guards.entry(service).or_default();
+            if !is_entry {
+                of_host.of_service = Some(guard.clone());
+            } else if of_host.of_entries.get(located.namespace()).is_none_or(|known| known.has_workloads) {
+                of_host.of_entries.insert(located.namespace().to_owned(), guard.clone());
+            }
+        }
+    }
+    guards
+}
+
+fn has_workloads(located: &Located) -> bool {
+    let lets_client_choose = matches!(&located.object.body, Body::ServiceEntry(spec)
+        if matches!(spec.resolution, Resolution::None | Resolution::DynamicDns));
+    selector_of(located).is_some() && !lets_client_choose
+}
+
+fn without_proxy(entry: &Located, waypoint: &str) -> Finding {
+    let reason = format!(
+        "the waypoint {waypoint} does not run, so clients call these hosts directly; for one way out of the cluster, \
+         route them through an egress gateway"
+    );
+    entry.finding(Kind::Unsupported, "spec.hosts", reason)
+}
+
+/// Takes from a service the destinations at which the policies of its waypoint would not hold.
+pub(crate) fn restrict(
+    name: &ServiceName,
+    draft: &mut Draft,
+    waypoints: &Waypoints,
+    objects: &LocalObjects,
+) -> Vec<Finding> {
+    let Some(guards) = waypoints.guards.get(name) else { return vec![] };
+    let mut findings = vec![];
+    let own_objects = objects.of_service(name);
+    let definitions = &mut draft.host.definitions;
+    let is_host = !definitions.is_empty();
+    for definition in definitions.iter_mut() {
+        // The routes of other hosts and of ingresses may lead here too.
+        if guards.of_entries.get(&definition.namespace).is_some_and(|guard| !guard.has_workloads) {
+            definition.endpoints.clear();
+        }
+    }
+    let guard_of = |located: &Located| match located.object.body {
+        Body::Service(_) if !is_host => guards.of_service.as_ref(),
+        Body::ServiceEntry(_) if is_host => guards.of_entries.get(located.namespace()),
+        _ => None,
+    };
+    let guarded: Vec<_> = own_objects.iter().filter_map(|located| Some((located, guard_of(located)?))).collect();
+    findings.extend(guarded.iter().filter(|(_, guard)| !guard.has_workloads).map(|(one, guard)| denial(one, guard)));
+    // Callers share the routes of a host, so the waypoint of one namespace must not take them from another.
+    let is_shared = definitions.iter().any(|definition| !guards.of_entries.contains_key(&definition.namespace));
+    let Some((defining, guard)) = guarded.first().copied() else { return findings };
+    let check = Check { name, defining, guard, waypoints, objects };
+    if !is_shared {
+        check.routes(&mut draft.routing.general.routes, &mut findings);
+    }
+    for (caller, rules) in &mut draft.routing.by_caller {
+        let is_home = caller == defining.namespace();
+        let is_own = |at: &Location| own_objects.iter().any(|one| one.namespace() == caller && at.is_in(one));
+        // What another namespace routes for its own clients does not pass the waypoint of the service.
+        if is_home || !is_shared && !rules.routes.locations().any(is_own) {
+            check.routes(&mut rules.routes, &mut findings);
+        }
+    }
+    findings
+}
+
+fn denial(located: &Located, guard: &Guard) -> Finding {
+    let is_entry = matches!(located.object.body, Body::ServiceEntry(_));
+    let field = if is_entry { "spec.hosts" } else { "spec.selector" };
+    let remedy = if is_entry { EGRESS_REMEDY } else { "give it a selector, or route all calls to Services with one" };
+    located.finding(Kind::Invalid, field, format!("{}; {remedy}", unjudged(guard)))
+}
+
+fn unjudged(guard: &Guard) -> String {
+    format!(
+        "calls to its endpoints are denied, because the waypoint {} does not run and no workload can enforce {}",
+        guard.waypoint,
+        guard.some_policy()
+    )
+}
+
+/// Checks the routes of one guarded service.
+struct Check<'a> {
+    name: &'a ServiceName,
+    defining: &'a Located,
+    guard: &'a Guard,
+    waypoints: &'a Waypoints,
+    objects: &'a LocalObjects,
+}
+
+impl Check<'_> {
+    fn routes(&self, routes: &mut Routes, findings: &mut Vec<Finding>) {
+        for (route, at) in &mut routes.http {
+            let demands = [&self.guard.own, &*self.guard.of_waypoint];
+            let of_route = route.actions.as_deref().and_then(|all| demands.iter().find_map(|one| one.broken_by(all)));
+            let mirrors = route.actions.iter_mut().flat_map(|actions| &mut actions.mirrors);
+            for to in route.destinations.iter_mut().chain(mirrors.map(|mirror| &mut mirror.destination)) {
+                let headers = to.headers.as_deref();
+                let own = headers.and_then(|all| demands.iter().find_map(|one| one.broken_by_headers(&all.request)));
+                findings.extend(self.destination(to, of_route.clone().or(own), at));
+            }
+        }
+        for (route, at) in &mut routes.streams {
+            for to in &mut route.destinations {
+                findings.extend(self.destination(to, None, at));
+            }
+        }
+        if !self.guard.has_workloads {
+            let error = Some(forbidden(unjudged(self.guard)));
+            let destinations = vec![WeightedDestination { error, ..WeightedDestination::new(self.name.clone()) }];
+            let origin = format!("the waypoint {}", self.guard.waypoint);
+            let at = Location::new(self.defining, "spec");
+            let stream = StreamRoute { matches: vec![], destinations: destinations.clone(), origin: origin.clone() };
+            routes.streams.push((stream, at.clone()));
+            routes.http.push((HttpRoute { name: "waypoint".into(), destinations, origin, ..HttpRoute::default() }, at));
+        }
+    }
+
+    /// Denies a destination if necessary. `change` says how its route changes something that a policy tests.
+    fn destination(&self, to: &mut WeightedDestination, change: Option<String>, at: &Location) -> Option<Finding> {
+        if to.error.is_some() {
+            return None;
+        }
+        if to.service == *self.name && !self.guard.has_workloads {
+            // The Service or ServiceEntry has the finding.
+            to.error = Some(forbidden(unjudged(self.guard)));
+            return None;
+        }
+        let reason = match change {
+            Some(change) => format!(
+                "its calls are denied, because {change}, and the workload would see only the result; remove the change, \
+                 or write the policy for the changed request and give it a selector"
+            ),
+            None if self.is_judged(to) => return None,
+            None => format!(
+                "it sends nothing to {}, because the workloads there may lack policies of {}, such as {}; bind \
+                 that Service to the waypoint {} and add it to their targetRefs",
+                to.service,
+                self.name,
+                self.guard.some_policy(),
+                self.guard.waypoint
+            ),
+        };
+        to.error = Some(forbidden(reason.clone()));
+        Some(at.finding(Kind::Invalid, reason))
+    }
+
+    fn is_judged(&self, to: &WeightedDestination) -> bool {
+        let other = self.waypoints.guards.get(&to.service).and_then(|guards| guards.of_service.as_ref());
+        to.service == *self.name || other.is_some_and(|other| self.guard.is_kept_by(other)) || self.is_part(to)
+    }
+
+    /// Returns true if a destination has only workloads and ports that the guarded Service has too.
+    fn is_part(&self, to: &WeightedDestination) -> bool {
+        let whole = service_spec(self.defining).filter(|_| self.guard.has_workloads);
+        let part = self.objects.of_service(&to.service).iter().find_map(service_spec);
+        let Some((whole, part)) = whole.zip(part) else { return false };
+        let mut ports = part.ports.iter().filter(|port| to.port.is_none_or(|number| number == port.port));
+        to.service.namespace() == self.name.namespace()
+            && whole.selector.iter().all(|(label, value)| part.selector.get(label) == Some(value))
+            && ports.all(|port| whole.ports.iter().any(|own| own.target() == port.target()))
+    }
+}
+
+fn service_spec(located: &Located) -> Option<&ServiceSpec> {
+    if let Body::Service(spec) = &located.object.body { Some(spec) } else { None }
+}
+
+fn forbidden(reason: String) -> DestinationError {
+    DestinationError { status: 403, reason }
+}
