@@ -3,7 +3,7 @@
 //! | module | content |
 //! | --- | --- |
 //! | [`help`] | the top-level help, with commands grouped by purpose |
-//! | [`cluster`], [`dashboard`], [`diagnostics`], [`failover`], [`federation`], [`inspect`], [`install`], [`link`], [`local`], [`roles`], [`trust`] | groups of commands |
+//! | [`cluster`], [`dashboard`], [`diagnostics`], [`failover`], [`federation`], [`inspect`], [`install`], [`link`], [`local`], [`node`], [`roles`], [`trust`] | groups of commands |
 //! | [`capture`], [`inject`], [`tap`] | options of one command each |
 //! | [`context`] | `--context` and `--kubeconfig`, and the commands that accept them |
 //! | [`completion`] | names that the shell completes |
@@ -24,6 +24,7 @@ mod inspect;
 mod install;
 mod link;
 mod local;
+mod node;
 mod roles;
 mod service_name;
 mod tap;
@@ -31,7 +32,7 @@ mod trust;
 
 use clap::{Args, Parser, Subcommand};
 
-pub use capture::CaptureArgs;
+pub use capture::{CaptureArgs, WaitArgs};
 pub use cluster::{AddressArgs, ClusterCommand, ProcessArgs};
 use completion::{complete_service, complete_workload};
 pub use context::ContextArgs;
@@ -47,6 +48,7 @@ pub use inspect::{AnalyzeArgs, AuthzCommand, ExplainArgs, ProxyConfigArgs, Proxy
 pub use install::{InstallArgs, InstallCommand, JoinInstallArgs, RolloutArgs, UninstallArgs, UpgradeArgs};
 pub use link::{LinkCommand, LinkSetArgs, LinkTestArgs, NetworkCommand};
 pub use local::{StateDirArg, UpArgs};
+pub use node::NodeCommand;
 pub use roles::{FederationArgs, RoleCommand};
 pub use service_name::parse_service;
 pub use tap::TapArgs;
@@ -132,6 +134,9 @@ pub enum Command {
     ///
     /// Suggests a solution for each. Exits with 1 if something does not work.
     Check(OutputArgs),
+    /// Show the agents and proxies of nodes, and end those that an upgrade has replaced.
+    #[command(subcommand)]
+    Node(NodeCommand),
     /// Find errors in configuration files, without a mesh.
     ///
     /// Compiles the files as one cluster would, and reports each fault with its line. Exits with 1 if there is an error,
@@ -155,7 +160,7 @@ pub enum Command {
     /// Wait until the node agent has redirected this pod's traffic.
     ///
     /// Injected pods run it before their other containers. The agent reads the options from the pod's specification.
-    Wait(isthmus_capture::Options),
+    Wait(WaitArgs),
     /// Answer a call of the container runtime; the node agent installs this as a CNI plugin.
     #[command(hide = true)]
     CniPlugin,
@@ -175,6 +180,9 @@ pub enum Command {
         /// The directory, such as ~/.local/share/man/man1. It is created if it is missing.
         directory: std::path::PathBuf,
     },
+    /// Take all pods out of ambient mode and end the node proxies; the hooks of the Helm chart run it in a pod.
+    #[command(hide = true)]
+    RemoveAmbient,
     /// Remove the mesh's block from the configuration of CoreDNS; the hooks of the Helm chart run it in a pod.
     #[command(hide = true)]
     RemoveDnsZone {
@@ -203,7 +211,7 @@ pub enum ListCommand {
         #[command(flatten)]
         query: QueryArgs,
     },
-    /// List sidecars, gateways and agents, and whether each has the latest configuration.
+    /// List proxies, gateways and agents, and whether each has the latest configuration.
     ProxyStatus(QueryArgs),
     /// List the configuration of a cluster, and the errors in it.
     Config(QueryArgs),

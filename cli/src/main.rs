@@ -59,7 +59,7 @@ use crate::{
     dashboard::traffic::{self, View},
     diagnostics::link_test,
     inspect::{analyze, authz, explain, listing, proxy_config, trace},
-    kubernetes::{check, dns_zone, inject, install, status, uninstall},
+    kubernetes::{check, dns_zone, inject, install, node, status, uninstall},
     local::{commands, link, up},
     target::MeshTarget,
 };
@@ -123,7 +123,9 @@ async fn run(command: Command, contexts: ContextArgs, state: StateDirArg) -> any
         Command::Installation(command) => run_installation(&MeshTarget::kubernetes(contexts), command).await,
         Command::Diagnostics(command) => diagnostics::run(&MeshTarget::resolve(contexts, state)?, command).await,
         Command::Check(output) => check::run(&MeshTarget::kubernetes(contexts), output).await,
+        Command::Node(command) => node::run(&MeshTarget::kubernetes(contexts), command).await,
         Command::Inject(command) => inject::run(contexts, &command).await,
+        Command::RemoveAmbient => kubernetes::ambient_removal::run_in_pod().await,
         Command::RemoveDnsZone { namespace, config_map } => dns_zone::run_in_pod(&namespace, &config_map).await,
         Command::Version(args) => version::run(contexts, state, &args).await,
         Command::Role(_)

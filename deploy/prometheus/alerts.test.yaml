@@ -171,6 +171,41 @@ tests:
               summary: The node agent a of east has restored the capture rules of a pod
               runbook: docs/alerts/capture-repaired.md
       - {alertname: IsthmusCaptureRepaired, eval_time: 50m}
+  - name: IsthmusNodeProxyDown
+    interval: 1m
+    input_series:
+      - *component
+      # The proxy restarts once, and then stays away.
+      - series: 'isthmus_node_proxy_connected{job="mesh",instance="a"}'
+        values: 1x9 0 1x18 0x30
+    alert_rule_test:
+      - {alertname: IsthmusNodeProxyDown, eval_time: 10m}
+      - {alertname: IsthmusNodeProxyDown, eval_time: 31m}
+      - alertname: IsthmusNodeProxyDown
+        eval_time: 33m
+        exp_alerts:
+          - exp_labels: {severity: critical, local_cluster: east, instance: a}
+            exp_annotations:
+              summary: The node agent a of east has no node proxy
+              runbook: docs/alerts/node-proxy-down.md
+  - name: IsthmusPodThrottled
+    interval: 1m
+    input_series:
+      - *component
+      - series: 'isthmus_node_pod_throttled_total{job="mesh",instance="a",served_pod="cart-0.shop",resource="cpu"}'
+        values: 0x29 5+5x30
+      # A single burst raises no alert.
+      - series: 'isthmus_node_pod_throttled_total{job="mesh",instance="a",served_pod="web-0.shop",resource="memory"}'
+        values: 0x29 900x30
+    alert_rule_test:
+      - {alertname: IsthmusPodThrottled, eval_time: 44m}
+      - alertname: IsthmusPodThrottled
+        eval_time: 46m
+        exp_alerts:
+          - exp_labels: {severity: warning, local_cluster: east, served_pod: cart-0.shop, resource: cpu}
+            exp_annotations:
+              summary: The pod cart-0.shop of east exceeds its share of the node proxy's cpu
+              runbook: docs/alerts/pod-throttled.md
   - name: IsthmusMetricsOverflow
     interval: 1m
     input_series:

@@ -125,6 +125,28 @@ groups:
         annotations:
           summary: "The node agent {{ $labels.instance }} of {{ $labels.local_cluster }} has restored the capture rules of a pod"
           runbook: docs/alerts/capture-repaired.md
+      - alert: IsthmusNodeProxyDown
+        expr: |
+          max by (local_cluster, instance) (
+            isthmus_node_proxy_connected
+            * on (job, instance) group_left (local_cluster) isthmus_component_info
+          ) == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The node agent {{ $labels.instance }} of {{ $labels.local_cluster }} has no node proxy"
+          runbook: docs/alerts/node-proxy-down.md
+      - alert: IsthmusPodThrottled
+        expr: |
+          sum by (local_cluster, served_pod, resource) (
+            increase(isthmus_node_pod_throttled_total[5m])
+            * on (job, instance) group_left (local_cluster) isthmus_component_info
+          ) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The pod {{ $labels.served_pod }} of {{ $labels.local_cluster }} exceeds its share of the node proxy's {{ $labels.resource }}"
+          runbook: docs/alerts/pod-throttled.md
       - alert: IsthmusMetricsOverflow
         expr: |
           increase(isthmus_proxy_metrics_overflow_total[5m]) > 0

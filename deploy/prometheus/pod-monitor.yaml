@@ -19,3 +19,5 @@ spec:
     matchLabels: {app.kubernetes.io/name: isthmus}
   podMetricsEndpoints:
     - {port: metrics}
+    # The node proxies of ambient mode. The selector also matches those that are retiring.
+    - {port: proxy-metrics}

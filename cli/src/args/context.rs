@@ -69,6 +69,7 @@ impl ContextArgs {
                 "it reads files; `isthmus config` lists the errors in a cluster's configuration, and `isthmus check` \
                  other problems"
             }
+            Command::RemoveAmbient => "it uses the service account of its pod; `isthmus uninstall` does the same",
             Command::RemoveDnsZone { .. } => {
                 "it uses the service account of its pod; `isthmus uninstall` removes the block too"
             }

@@ -37,6 +37,7 @@ use serde_json::Value;
 use crate::{
     args::{InstallArgs, JoinInstallArgs, MemberSelector, RolloutArgs, UpgradeArgs},
     kubernetes::{
+        ambient_removal,
         cloud::{Cloud, EXPOSURE},
         dns_zone, istio_objects,
         rollout::node_agent,
@@ -231,7 +232,11 @@ async fn roll_out(cluster: &KubernetesCluster, release: &Release, rollout: &Roll
         None => obstacles::Obstacles::new(),
     };
     let removes_agent = removes_node_agent(cluster, &objects).await?;
-    // The block goes first, because the new objects no longer say where it is, and the upgrade may be interrupted.
+    // The new control would tell the old agents nothing about ambient pods, so those pods have to leave before it starts.
+    if removes_agent {
+        ambient_removal::run(cluster, &mut progress, rollout.dry_run).await?;
+    }
+    // The block goes before the objects, because they no longer say where it is, and the upgrade may be interrupted.
     let abandoned = installed.as_ref().and_then(|installed| abandoned_dns_block(installed, &objects));
     if let Some(config) = &abandoned
         && dns_zone::revoke_and_remove(&cluster.objects, config, rollout.dry_run).await?
@@ -241,6 +246,10 @@ async fn roll_out(cluster: &KubernetesCluster, release: &Release, rollout: &Roll
     cluster.apply(&objects, &obstacles, &progress, rollout.dry_run).await?;
     cluster.prune(&objects, &progress, rollout.dry_run).await?;
     if !rollout.dry_run {
+        // An interrupted uninstall has left its label, which keeps all pods out of ambient mode.
+        if objects.iter().any(|object| object.matches("DaemonSet", node_agent::DAEMON_SET)) {
+            ambient_removal::cancel(&cluster.objects).await?;
+        }
         // API servers learn of a revoked permission a moment late, in which control may have put the block back.
         if let Some(config) = &abandoned {
             coredns::remove(&cluster.objects, &config.reference(), false).await?;

@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep};
 use crate::{
     args::UninstallArgs,
     kubernetes::{
-        dns_zone,
+        ambient_removal, dns_zone,
         install::{
             cluster::{KubernetesCluster, PART_OF_SELECTOR, POLL_INTERVAL},
             progress::Progress,
@@ -57,11 +57,12 @@ pub async fn run(target: &MeshTarget, uninstall: &UninstallArgs) -> Result<()> {
         Ok(Installation::NotInstalled) | Err(_) => "this cluster".to_owned(),
     };
     let removal = plan_from_cluster(&cluster, uninstall).await?;
-    let progress = Progress::new(uninstall.output, uninstall.dry_run);
+    let mut progress = Progress::new(uninstall.output, uninstall.dry_run);
     let coredns = cluster.objects.find(&release::config_map()).await?.as_ref().and_then(dns_zone::configured);
     if removal.is_empty() && dns_zone::remove_all(&cluster.objects, coredns.as_ref(), true).await?.is_empty() {
         progress.step("nothing", "to delete");
     } else if uninstall.dry_run || uninstall.yes || confirm(&removal, &name)? {
+        ambient_removal::run(&cluster, &mut progress, uninstall.dry_run).await?;
         remove(&cluster, &removal, coredns.as_ref(), &progress, uninstall.dry_run).await?;
     } else {
         bail!("cancelled; nothing was deleted");

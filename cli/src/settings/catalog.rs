@@ -119,6 +119,28 @@ static NODE_SETTINGS: [SettingSpec; 12] = [
     spec("node.tolerations", Values::Objects, "node taints that its pods tolerate"),
 ];
 
+/// Settings of ambient mode. Those of the node agent apply to the pod of the node proxy too.
+static AMBIENT_SETTINGS: [SettingSpec; 6] = [
+    // The token of a terminating pod is not renewed, and is sure to last only one day.
+    spec(
+        "ambient.drainSeconds",
+        Values::Integer(30, 86_400),
+        "seconds for which a replaced node proxy keeps its connections",
+    ),
+    spec("ambient.enabled", SWITCH, "whether a proxy on each node serves labelled pods without a sidecar"),
+    spec(
+        "ambient.excludedRuntimeClasses",
+        Values::Matching(
+            |value| value.split_terminator(',').all(|name| name.split('.').all(is_name)),
+            "names of RuntimeClasses separated by commas, or empty for none",
+        ),
+        "RuntimeClasses whose pods are never ambient",
+    ),
+    spec("ambient.istioLabels", SWITCH, "whether the label istio.io/dataplane-mode counts"),
+    spec("ambient.resources", Values::Amounts, "resource requests and limits of a node proxy"),
+    spec("ambient.startupGate", SWITCH, "whether an init container holds a new ambient pod until it is served"),
+];
+
 const OTHER_SETTINGS: [SettingSpec; 60] = [
     spec("cluster.region", Values::Text, "region of the cluster, if pods cannot read it from their node"),
     spec(
@@ -298,6 +320,7 @@ pub fn all() -> impl Iterator<Item = &'static SettingSpec> {
         .chain(&CLUSTERSET_SETTINGS)
         .chain(&PLATFORM_SETTINGS)
         .chain(&NODE_SETTINGS)
+        .chain(&AMBIENT_SETTINGS)
 }
 
 /// Finds a setting by its name. For an entry of a map, returns the map and the path of the entry in it. A dot inside a key

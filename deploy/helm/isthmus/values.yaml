@@ -221,7 +221,7 @@ node:
   # The node agent, a DaemonSet that sets up traffic capture in pods, so that they need no privileges (injection.capture). It runs
   # as root with capabilities, so the Pod Security level of isthmus-system has to be privileged.
   # Pods with the init container isthmus-wait need the agent after each reboot of their node. Restart them without that container
-  # before you turn this off or uninstall (docs/start/install-kubernetes.md).
+  # before you turn this off or uninstall (docs/start/install-kubernetes.md). With ambient.enabled the agent runs in any case.
   enabled: false
   resources:
     requests: {cpu: 20m, memory: 32Mi}
@@ -235,9 +235,27 @@ node:
   podAnnotations: {}
   podLabels: {}
 
+ambient:
+  # Ambient mode: one proxy on each node serves the pods that have the label isthmus.dev/dataplane-mode=ambient, or whose namespace
+  # has it, so they need no sidecar. The proxy runs in the pod of the node agent, which this turns on; the values of `node` apply.
+  enabled: false
+  # A new ambient pod gets the init container isthmus-wait, which holds the application until the proxy serves the pod. Without
+  # it, pods stay unchanged, and may run outside the mesh for a moment when they start.
+  startupGate: true
+  # The label istio.io/dataplane-mode counts too. Turn it off next to Istio's ambient mode.
+  istioLabels: true
+  # Pods of these RuntimeClasses stay outside, because their own network stack bypasses the capture.
+  excludedRuntimeClasses: [gvisor, kata]
+  # The resources of the proxy. If it exceeds the memory limit, all ambient pods of its node lose their connections.
+  resources:
+    requests: {cpu: 100m, memory: 128Mi}
+    limits: {memory: 2Gi}
+  # Seconds for which a replaced proxy keeps its open connections, from 30 to 86400. It ends earlier with its last connection.
+  drainSeconds: 86400
+
 cni:
   # The node agent adds its plugin to the CNI configuration of each node, so that a pod is captured while its sandbox is created.
-  # Without the plugin, the pod's first init container waits until the agent has found the pod. It needs node.enabled.
+  # Without the plugin, the pod's first init container waits until the agent has found the pod. It needs the node agent.
   enabled: false
   # The directories of the nodes in which the container runtime looks for plugins and for their configuration. They must exist.
   binDir: /opt/cni/bin

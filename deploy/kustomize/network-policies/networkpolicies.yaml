@@ -92,14 +92,17 @@ metadata:
     app.kubernetes.io/version: "0.3.0"
 spec:
   podSelector:
-    matchLabels:
-      app.kubernetes.io/name: isthmus
-      app.kubernetes.io/component: node
+    matchExpressions:
+      - {key: app.kubernetes.io/name, operator: In, values: [isthmus]}
+      # Control gives the second value to a replaced pod that still carries connections.
+      - {key: app.kubernetes.io/component, operator: In, values: [node, node-retiring]}
   policyTypes: [Ingress]
   ingress:
     - ports:
         - {port: 15020, protocol: TCP}
         - {port: 15021, protocol: TCP}
+        - {port: 15031, protocol: TCP}
+        - {port: 15032, protocol: TCP}
 ---
 # It selects no pod while the cluster proxy is off.
 apiVersion: networking.k8s.io/v1

@@ -3,7 +3,7 @@
 #   components: [PATH/deploy/kustomize/node]
 #
 # It captures pods with the annotation isthmus.dev/capture: node. For all pods, like injection.capture=node, the overlay has to
-# replace mesh.yaml of the ConfigMap isthmus by a copy with this line under `injection`:
+# replace mesh.yaml of the ConfigMap isthmus by a copy of that in node-configuration.yaml, with this line under `injection`:
 #
 #   capture: node
 #

@@ -3,6 +3,20 @@ apiVersion: v1
 kind: ConfigMap
 metadata: {name: isthmus, namespace: isthmus-system}
 data:
+  mesh.yaml: |
+    # Settings of the whole cluster, for control and the webhook.
+    injection:
+      mesh: "${ISTHMUS_MESH}"
+      cluster: "${ISTHMUS_CLUSTER}"
+      image: "${ISTHMUS_IMAGE}"
+      imagePullPolicy: IfNotPresent
+      ambient: {"enabled":false,"excludedRuntimeClasses":["gvisor","kata"],"istioLabels":true,"startupGate":true}
+      controlAddress: isthmus-control.isthmus-system.svc:15012
+      revision: "default"
+      policy: disabled
+      excludedNamespaces: []
+      resources: {"limits":{"cpu":"2","memory":"512Mi"},"requests":{"cpu":"50m","memory":"64Mi"}}
+      proxy: {"holdApplicationUntilProxyStarts":true,"rewriteAppHTTPProbers":true,"traffic":{}}
   node.yaml: |
     common:
       mesh: "${ISTHMUS_MESH}"
@@ -23,3 +37,13 @@ data:
     node: "${NODE_NAME}"
     # Each directory of the node is mounted at this path followed by its own.
     host_root: /host
+---
+# Control reads mesh.yaml when it starts, so its pods are replaced.
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: isthmus-control, namespace: isthmus-system}
+spec:
+  template:
+    metadata:
+      annotations:
+        isthmus.dev/configuration: "48f6433195d16f4f"

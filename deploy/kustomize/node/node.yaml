@@ -1,5 +1,77 @@
 # Written by deploy/render from the chart deploy/helm/isthmus. Edit that.
 ---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: isthmus-control-node
+  namespace: isthmus-system
+  labels:
+    app.kubernetes.io/name: isthmus
+    app.kubernetes.io/component: control
+    app.kubernetes.io/part-of: isthmus
+    app.kubernetes.io/version: "0.3.0"
+rules:
+  # The label and the owner of a retiring pod. The admission policy isthmus-retiring-pods limits this.
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [patch]
+  # The UID of its new owner.
+  - apiGroups: [""]
+    resources: [serviceaccounts]
+    resourceNames: [node]
+    verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: isthmus-control-node
+  namespace: isthmus-system
+  labels:
+    app.kubernetes.io/name: isthmus
+    app.kubernetes.io/component: control
+    app.kubernetes.io/part-of: isthmus
+    app.kubernetes.io/version: "0.3.0"
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: isthmus-control-node}
+subjects:
+  - {kind: ServiceAccount, name: control, namespace: isthmus-system}
+---
+# RBAC cannot limit a patch to some fields. With another image in the agent's container, control would be root on the nodes.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: isthmus-retiring-pods
+  labels:
+    app.kubernetes.io/name: isthmus
+    app.kubernetes.io/component: control
+    app.kubernetes.io/part-of: isthmus
+    app.kubernetes.io/version: "0.3.0"
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    namespaceSelector:
+      matchLabels: {kubernetes.io/metadata.name: isthmus-system}
+    resourceRules:
+      - {apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [UPDATE]}
+  matchConditions:
+    - name: by-control
+      expression: request.userInfo.username == 'system:serviceaccount:isthmus-system:control'
+  validations:
+    - expression: has(oldObject.metadata.deletionTimestamp) && object.spec == oldObject.spec
+      message: control may change only the metadata of a terminating pod
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: isthmus-retiring-pods
+  labels:
+    app.kubernetes.io/name: isthmus
+    app.kubernetes.io/component: control
+    app.kubernetes.io/part-of: isthmus
+    app.kubernetes.io/version: "0.3.0"
+spec:
+  policyName: isthmus-retiring-pods
+  validationActions: [Deny]
+---
 # Outside kube-system, GKE admits pods of this priority class only if a quota covers them.
 apiVersion: v1
 kind: ResourceQuota
@@ -126,6 +198,7 @@ spec:
             - {name: isthmus-token, mountPath: /var/run/secrets/isthmus, readOnly: true}
             - {name: isthmus-roots, mountPath: /var/run/isthmus/roots, readOnly: true}
             - {name: host-proc, mountPath: /host/proc, readOnly: true}
+            - {name: host-run, mountPath: /host/var/run/isthmus-node}
       volumes:
         - name: configuration
           configMap: {name: isthmus}
@@ -145,3 +218,6 @@ spec:
         # The agent finds the network namespace of a pod through the pod's processes.
         - name: host-proc
           hostPath: {path: /proc, type: Directory}
+        # The socket of the CNI plugin, and what the agents of a node tell each other during an upgrade.
+        - name: host-run
+          hostPath: {path: /var/run/isthmus-node, type: DirectoryOrCreate}

@@ -186,6 +186,14 @@ impl DynamicClient {
         self.delete_with(object, &DeleteParams::orphan()).await
     }
 
+    /// Deletes a pod within a grace period, which may shorten that of an earlier deletion; returns false if it did not exist.
+    ///
+    /// # Errors
+    /// [`ObjectError`].
+    pub async fn delete_within(&self, pod: &Reference, seconds: u32) -> Result<bool, ObjectError> {
+        self.delete_with(pod, &DeleteParams::background().grace_period(seconds)).await
+    }
+
     async fn delete_with(&self, object: &Reference, how: &DeleteParams) -> Result<bool, ObjectError> {
         let (api, _) = self.api(&object.kind, object.namespace.as_deref());
         match api.delete(&object.name, how).await {

@@ -4,9 +4,12 @@ use std::{collections::BTreeSet, time::Duration};
 
 use anyhow::{Context, Result, bail};
 use isthmus_core::name::SYSTEM_NAMESPACE;
-use isthmus_kubernetes::kubectl::{
-    dynamic::{ApplyResult, DynamicClient, ObjectError},
-    reference::{ObjectKind, Reference},
+use isthmus_kubernetes::{
+    Client,
+    kubectl::{
+        dynamic::{ApplyResult, DynamicClient, ObjectError},
+        reference::{ObjectKind, Reference},
+    },
 };
 use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout};
@@ -62,16 +65,23 @@ const MANAGED_KINDS: [(&str, &str, bool); 17] = [
 pub struct KubernetesCluster {
     /// The client for its objects.
     pub objects: DynamicClient,
+    /// The client for the ports of its pods.
+    pub client: Client,
 }
 
 impl KubernetesCluster {
+    /// Returns the cluster of a client.
+    pub fn new(client: Client) -> Self {
+        Self { objects: DynamicClient::new(client.clone(), FIELD_MANAGER), client }
+    }
+
     /// Connects to the selected cluster.
     ///
     /// # Errors
     /// If the target is not a Kubernetes cluster, or several are selected.
     pub async fn connect(target: &MeshTarget) -> Result<Self> {
         let MeshTarget::Kubernetes(kubernetes) = target else { bail!(NOT_KUBERNETES) };
-        Ok(Self { objects: DynamicClient::new(kubernetes.single_client().await?, FIELD_MANAGER) })
+        Ok(Self::new(kubernetes.single_client().await?))
     }
 
     /// Connects to each of the selected clusters, and returns it with its context. `None` is the current context.
@@ -82,8 +92,7 @@ impl KubernetesCluster {
         let MeshTarget::Kubernetes(kubernetes) = target else { bail!(NOT_KUBERNETES) };
         let mut clusters = vec![];
         for context in kubernetes.contexts() {
-            let objects = DynamicClient::new(kubernetes.client(context).await?, FIELD_MANAGER);
-            clusters.push((context.as_deref(), Self { objects }));
+            clusters.push((context.as_deref(), Self::new(kubernetes.client(context).await?)));
         }
         Ok(clusters)
     }
@@ -215,7 +224,8 @@ impl KubernetesCluster {
         Ok(SystemObjects { workloads, pods, claims, unready_nodes })
     }
 
-    async fn unready_nodes(&self) -> Result<BTreeSet<String>> {
+    /// Returns the names of the nodes that are not ready.
+    pub async fn unready_nodes(&self) -> Result<BTreeSet<String>> {
         match self.objects.list(&ObjectKind::new("v1", "Node"), None, "").await {
             // An installation needs no permission to list nodes. Without it, the agents of all nodes are waited for.
             Err(ObjectError { code: Some(403), .. }) => Ok(BTreeSet::new()),
@@ -240,6 +250,12 @@ impl KubernetesCluster {
                     if let Some(caveat) = rollout::caveat(workload, &system) {
                         progress.step("note", format_args!("{name}: {caveat}"));
                     }
+                }
+                if system.pods.iter().any(node_agent::is_retiring) {
+                    progress.step(
+                        "note",
+                        "replaced node proxies end with their last connection; see `isthmus node status`",
+                    );
                 }
                 return Ok(());
             }

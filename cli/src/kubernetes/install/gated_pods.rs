@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_inject::names::{INJECTED_LABEL, WAIT_CONTAINER};
+use isthmus_inject::names::WAIT_CONTAINER;
 use isthmus_kubernetes::kubectl::{dynamic::DynamicClient, reference::ObjectKind};
 use serde_json::Value;
 
@@ -29,9 +29,10 @@ pub fn describe(objects: &[Value]) -> Vec<(String, String)> {
     by_namespace.into_iter().map(describe_namespace).collect()
 }
 
-/// Prints a warning for the pods with a gate, after an upgrade that has removed the agent.
+/// Prints a warning for the pods with a gate, after the agent has been removed.
 pub async fn warn(client: &DynamicClient, progress: &Progress) {
-    let gated = match client.list(&ObjectKind::new("v1", "Pod"), None, INJECTED_LABEL).await {
+    // No label marks an ambient pod with a gate, so all pods are listed.
+    let gated = match client.list(&ObjectKind::new("v1", "Pod"), None, "").await {
         Ok(pods) => describe(&pods),
         // The upgrade itself has worked, and needs no permission to list the pods of all namespaces.
         Err(error) => {

@@ -111,14 +111,26 @@ pub fn node_agent() -> Result<Vec<Manifest>> {
     parse(&[include_str!("../../../../deploy/kustomize/node/node.yaml")])
 }
 
-/// Returns `node.yaml`, the file of the node agent in the ConfigMap.
+/// Returns the same objects for ambient mode, in which the agent's pod has the node proxy too.
 ///
 /// # Errors
 /// As [`all`].
-pub fn node_agent_configuration() -> Result<String> {
-    let patch = parse(&[include_str!("../../../../deploy/kustomize/node/node-configuration.yaml")])?;
-    let file = patch.first().and_then(|config_map| config_map.document.pointer("/data/node.yaml")?.as_str());
-    file.map(str::to_owned).context("the manifests of the node agent have no node.yaml")
+pub fn ambient() -> Result<Vec<Manifest>> {
+    parse(&[include_str!("../../../../deploy/kustomize/ambient/ambient.yaml")])
+}
+
+/// Returns a file of the ConfigMap: `node.yaml` of the agent, or in ambient mode also `node-proxy.yaml`.
+///
+/// # Errors
+/// As [`all`].
+pub fn node_configuration(name: &str, is_ambient: bool) -> Result<String> {
+    let patches = parse(&[if is_ambient {
+        include_str!("../../../../deploy/kustomize/ambient/ambient-configuration.yaml")
+    } else {
+        include_str!("../../../../deploy/kustomize/node/node-configuration.yaml")
+    }])?;
+    let file = patches.first().and_then(|config_map| config_map.document.get("data")?.get(name)?.as_str());
+    file.map(str::to_owned).with_context(|| format!("the manifests of the node agent have no {name}"))
 }
 
 fn parse(texts: &[&str]) -> Result<Vec<Manifest>> {
@@ -137,7 +149,7 @@ fn parse(texts: &[&str]) -> Result<Vec<Manifest>> {
 
 /// Returns the position of a kind: dependencies come first. Webhooks come last, because until control serves them, no
 /// pod that they match can start.
-fn apply_order(kind: &str) -> u8 {
+pub fn apply_order(kind: &str) -> u8 {
     match kind {
         "Namespace" => 0,
         CRD_KIND => 1,

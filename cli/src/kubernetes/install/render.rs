@@ -9,6 +9,8 @@
 //! | [`gateway_names`] | the same two under Istio's names |
 //! | [`cluster_proxy`] | the proxy for pods without a sidecar |
 //! | [`node`] | the node agent and its CNI plugin |
+//! | [`ambient`] | ambient mode and the node proxy |
+//! | [`ambient_webhooks`] | which pods get the gate of ambient mode |
 //! | [`dns`] | the zone `clusterset.local` in the cluster's DNS |
 //! | [`sidecars`] | defaults of sidecars |
 //! | [`webhook_selectors`] | which pods the injection webhook matches |
@@ -16,6 +18,8 @@
 //! | [`platform`] | clusters with a private control plane, and OpenShift |
 //! | [`permissions`] | where control may read Secrets and deploy proxies |
 
+mod ambient;
+mod ambient_webhooks;
 mod cluster_proxy;
 mod dns;
 mod federation;
@@ -58,6 +62,8 @@ pub fn manifests(release: &Release, owns_namespace: bool) -> Result<Vec<Manifest
     for setting in release.settings.iter().filter(|setting| setting.name() != mesh_config::NAME) {
         apply_setting(&mut objects, setting)?;
     }
+    ambient::set(&mut objects, &release.settings)?;
+    ambient_webhooks::set(&mut objects, &release.settings)?;
     platform::set(&mut objects, &release.settings)?;
     permissions::set(&mut objects, &release.settings)?;
     cluster_proxy::configure_control(&mut objects, &release.settings)?;
@@ -98,7 +104,10 @@ fn annotate_config_digest(objects: &mut [Manifest]) -> Result<()> {
     for object in objects.iter_mut().filter(|object| is_workload(object)) {
         let role = object.reference.name.trim_start_matches("isthmus-");
         let role_file = format!("{role}.yaml");
-        let used: Vec<_> = ["cluster", "mesh", "image", "mesh.yaml", &role_file].map(|key| data.get(key)).into();
+        let mut used: Vec<_> = ["cluster", "mesh", "image", "mesh.yaml", &role_file].map(|key| data.get(key)).into();
+        if role == "node" {
+            used.push(data.get(ambient::PROXY_FILE));
+        }
         let digest = digest::digest(&digest::SHA256, serde_json::to_string(&used)?.as_bytes());
         let short: String = digest.as_ref().iter().take(8).map(|byte| format!("{byte:02x}")).collect();
         let annotation = ["spec", "template", "metadata", "annotations", "isthmus.dev/configuration"];
@@ -118,7 +127,8 @@ fn apply_setting(objects: &mut Vec<Manifest>, setting: &Setting) -> Result<()> {
         ("node", field) => node::set(objects, field, setting),
         // `node::add` has applied them.
         ("cni", _) | ("injection", "capture") => Ok(()),
-        // `platform` and `dns` apply them later.
+        // `ambient`, `ambient_webhooks`, `platform` and `dns` apply them later.
+        ("ambient", _) | ("injection", "enabled") => Ok(()),
         ("control", "hostNetwork" | "webhookPort") | ("podSecurity" | "dns", _) => Ok(()),
         ("control", "replicas") => roles::set_replicas(objects, "control", value),
         ("control", "leafTtlSeconds") => set_number(objects, "leaf_ttl_seconds: 86400", value),
@@ -143,7 +153,7 @@ fn apply_setting(objects: &mut Vec<Manifest>, setting: &Setting) -> Result<()> {
 fn apply_injection_setting(objects: &mut Vec<Manifest>, name: &str, setting: &Setting) -> Result<()> {
     let value = setting.value.as_str();
     match name {
-        "enabled" | "istioLabels" => apply_switch(objects, setting.name(), value == "true"),
+        "istioLabels" => apply_switch(objects, setting.name(), value == "true"),
         "excludedNamespaces" => webhook_selectors::exclude_namespaces(objects, &setting.items()),
         "failurePolicy" => webhook_selectors::set_on_each_webhook(objects, "failurePolicy", &json!(value)),
         "timeoutSeconds" => {
@@ -162,7 +172,6 @@ fn apply_switch(objects: &mut Vec<Manifest>, name: &str, is_on: bool) -> Result<
         ("crds.mcs", false) => optional::remove_mcs_crds(objects),
         ("dashboard.https", false) => optional::remove_dashboard_https(objects),
         ("istioCRDs.enabled", true) => optional::add_istio_crds(objects),
-        ("injection.enabled", false) => optional::remove_injection_webhook(objects),
         ("injection.istioLabels", false) => webhook_selectors::without_istio_labels(objects),
         ("networkPolicy.enabled", true) => optional::add_network_policies(objects),
         ("rbac.aggregate", false) => optional::remove_aggregated_roles(objects),
@@ -170,6 +179,11 @@ fn apply_switch(objects: &mut Vec<Manifest>, name: &str, is_on: bool) -> Result<
         // The base manifests have this value already, or `permissions` sets it.
         _ => Ok(()),
     }
+}
+
+/// Returns the value of a setting, unless it has its default.
+fn value_of<'a>(settings: &'a [Setting], key: &str) -> Option<&'a str> {
+    settings.iter().find(|setting| setting.key == key).map(|setting| setting.value.as_str())
 }
 
 /// Sets a number in the configuration files. `from` is its whole line in the base manifests, such as `name: 1`.

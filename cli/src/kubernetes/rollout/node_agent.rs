@@ -15,12 +15,23 @@ use crate::kubernetes::json::{list_at, number_at, text_at};
 pub const DAEMON_SET: &str = "isthmus-node";
 /// The label that tells from which template a pod was made.
 const REVISION: &str = "/metadata/labels/controller-revision-hash";
+/// The label of a pod that counts the changes of the DaemonSet's template.
+const POD_GENERATION: &str = "/metadata/labels/pod-template-generation";
+/// The DaemonSet's current value of that count.
+const TEMPLATE_GENERATION: &str = "/metadata/annotations/deprecated.daemonset.template.generation";
+/// The label that names a pod's component.
+const COMPONENT: &str = "/metadata/labels/app.kubernetes.io~1component";
 /// The most nodes that a message names.
 const MAX_NAMES: usize = 5;
 
-/// Returns true for a pod of the node agent.
+/// Returns true for a pod of the node agent, also for a retiring one.
 pub fn is_agent(pod: &Value) -> bool {
-    text_at(pod, "/metadata/labels/app.kubernetes.io~1component") == "node"
+    text_at(pod, COMPONENT) == "node" || is_retiring(pod)
+}
+
+/// Returns true for a replaced pod that control has taken out of the DaemonSet. It runs until its last connection ends.
+pub fn is_retiring(pod: &Value) -> bool {
+    text_at(pod, COMPONENT) == "node-retiring"
 }
 
 /// Returns true for a pod of the node agent whose node is not ready.
@@ -50,6 +61,10 @@ pub(super) fn shortfall(daemon_set: &Value, system: &SystemObjects) -> Option<St
     }
     let skipped = skipped_nodes(system).len() as u64;
     let awaited = desired.saturating_sub(skipped);
+    // The status counts the oldest pod of each node. That is the replaced one, until control takes it out of the DaemonSet.
+    if awaited > 0 && count_nodes_of_template(daemon_set, system) >= awaited {
+        return None;
+    }
     if updated < awaited {
         return Some(format!("{updated} of {awaited} nodes have an updated agent"));
     }
@@ -75,7 +90,17 @@ pub(super) fn caveat(daemon_set: &Value, system: &SystemObjects) -> Option<Strin
 
 /// Returns the nodes that are not ready and have a pod of the agent.
 fn skipped_nodes(system: &SystemObjects) -> BTreeSet<&str> {
-    system.pods.iter().filter(|pod| is_on_unready_node(pod, system)).map(node_of).collect()
+    system.pods.iter().filter(|pod| is_on_unready_node(pod, system) && !is_retiring(pod)).map(node_of).collect()
+}
+
+/// Counts the ready nodes whose ready agent was made since the last change of the template. After a rollback, older pods
+/// may have the current template too.
+fn count_nodes_of_template(daemon_set: &Value, system: &SystemObjects) -> u64 {
+    let Some(generation) = daemon_set.pointer(TEMPLATE_GENERATION) else { return 0 };
+    let current = system.pods.iter().filter(|pod| is_agent(pod) && pod.pointer(POD_GENERATION) == Some(generation));
+    let staying = current.filter(|pod| pod.pointer("/metadata/deletionTimestamp").is_none());
+    let done = staying.filter(|pod| is_ready(pod) && !is_on_unready_node(pod, system));
+    BTreeSet::from_iter(done.map(node_of)).len() as u64
 }
 
 /// Counts the ready nodes that have a ready agent of the current template.
@@ -150,6 +175,22 @@ mod tests {
         assert_eq!(reason(2, 1).unwrap(), "1 of 2 nodes have a ready agent: agent-b has not started yet");
         assert_eq!(reason(2, 2), None);
         assert_eq!(rollout::caveat(&daemon_set(2, 2), &system), None);
+    }
+
+    #[test]
+    fn a_replaced_pod_that_still_has_connections_is_not_waited_for() {
+        let mut replaced = agent("a", 1, "True");
+        replaced["metadata"]["deletionTimestamp"] = json!("2026-01-03T00:00:00Z");
+        let new = |node: &str, ready: &str| {
+            let mut pod = agent(node, 2, ready);
+            pod["metadata"]["labels"]["pod-template-generation"] = json!("2");
+            pod
+        };
+        let mut daemon_set = daemon_set(1, 1);
+        daemon_set["metadata"]["annotations"] = json!({ "deprecated.daemonset.template.generation": "2" });
+        let reason = |pods: &[Value]| rollout::unready_reason(&daemon_set, &system(pods));
+        assert_eq!(reason(&[replaced.clone(), new("a", "True"), new("b", "True")]), None);
+        assert!(reason(&[replaced, new("a", "False"), new("b", "True")]).is_some());
     }
 
     #[test]

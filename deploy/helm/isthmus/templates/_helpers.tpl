@@ -61,16 +61,17 @@ app.kubernetes.io/part-of: isthmus
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 {{- end }}
 
-{{/* The part of the configuration that a component reads. Its pods are replaced only if this part changes. (root, component) */}}
+{{/* The part of the configuration that a component reads. Its pods are replaced only if this part changes. (root, component, isAmbient) */}}
 {{- define "isthmus.configurationOf" -}}
 {{- $all := include "isthmus.configuration" .root | fromYaml }}
 {{- $keys := list "cluster" "mesh" (printf "%s.yaml" .component) }}
 {{- if eq .component "control" }}{{ $keys = concat $keys (list "mesh.yaml" "image") }}{{ end }}
+{{- if and (eq .component "node") .isAmbient }}{{ $keys = append $keys "node-proxy.yaml" }}{{ end }}
 {{- range $keys }}{{ get $all . }}
 {{ end }}
 {{- end }}
 
-{{/* The metadata of a component's pods. (root, component, values, proxy) */}}
+{{/* The metadata of a component's pods. (root, component, values, proxy, isAmbient) */}}
 {{- define "isthmus.podMetadata" -}}
 labels:
   {{- include "isthmus.labels" . | nindent 2 }}
@@ -87,7 +88,11 @@ annotations:
   isthmus.dev/configuration: {{ include "isthmus.configurationOf" . | sha256sum | trunc 16 | quote }}
   {{- if .root.Values.metrics.prometheusAnnotations }}
   prometheus.io/scrape: "true"
+  {{- if .isAmbient }}
+  # Without prometheus.io/port, Prometheus scrapes each declared port: that of the agent and that of the proxy.
+  {{- else }}
   prometheus.io/port: "15020"
+  {{- end }}
   prometheus.io/path: /metrics
   {{- end }}
   {{- with .values.podAnnotations }}
@@ -95,7 +100,7 @@ annotations:
   {{- end }}
 {{- end }}
 
-{{/* Scheduling and security context, as the Pod Security Standard `restricted` requires of all but the node agent. (root, component, values) */}}
+{{/* Scheduling and security context, as the Pod Security Standard `restricted` requires of all but the node agent. (root, component, values, isAmbient) */}}
 {{- define "isthmus.pod" -}}
 # Only control has a token for the API server.
 automountServiceAccountToken: {{ eq .component "control" }}
@@ -109,6 +114,9 @@ securityContext:
   fsGroup: 1337
   {{- end }}
   fsGroupChangePolicy: OnRootMismatch
+  {{- else if .isAmbient }}
+  # The proxy reads the token as a member of this group.
+  fsGroup: 1337
   {{- end }}
   seccompProfile: {type: RuntimeDefault}
 {{- with .root.Values.image.pullSecrets }}
@@ -149,9 +157,11 @@ topologySpreadConstraints:
   {{- end }}
 {{- end }}
 
-{{/* The common fields of all containers, without ports and volumes. (root, component, values, proxy) */}}
+{{/* The common fields of all containers, without ports and volumes. (root, component, values, proxy, healthPort) */}}
 {{- define "isthmus.container" -}}
-name: {{ if and .proxy .root.Values.injection.proxy.istioNames }}istio-proxy{{ else if eq .component "node" }}agent{{ else }}{{ .component }}{{ end }}
+{{- $isNodeProxy := eq .component "node-proxy" -}}
+{{- $health := .healthPort | default "health" -}}
+name: {{ if and .proxy .root.Values.injection.proxy.istioNames }}istio-proxy{{ else if eq .component "node" }}agent{{ else if $isNodeProxy }}proxy{{ else }}{{ .component }}{{ end }}
 image: {{ include "isthmus.image" .root | quote }}
 imagePullPolicy: {{ .root.Values.image.pullPolicy }}
 {{- if .proxy }}
@@ -176,7 +186,7 @@ env:
   {{- if eq .component "control" }}
   - {name: ISTHMUS_IMAGE, valueFrom: {configMapKeyRef: {name: isthmus, key: image}}}
   {{- end }}
-  {{- if or .proxy (eq .component "node") }}
+  {{- if or .proxy (eq .component "node") $isNodeProxy }}
   - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
   {{- end }}
   {{- if .proxy }}
@@ -197,6 +207,11 @@ securityContext:
   {{- if eq .component "node" }}
   {{- include "isthmus.agentSecurityContext" . | nindent 2 }}
   {{- else }}
+  {{- if $isNodeProxy }}
+  runAsNonRoot: true
+  runAsUser: 1337
+  runAsGroup: 1337
+  {{- end }}
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
@@ -204,9 +219,12 @@ securityContext:
 resources:
   {{- toYaml .values.resources | nindent 2 }}
 # Any response is enough: a restart does not help a process that waits for something.
-startupProbe: {httpGet: {path: /healthz, port: health}, periodSeconds: 1, failureThreshold: 60}
-livenessProbe: {httpGet: {path: /healthz, port: health}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
-readinessProbe: {httpGet: {path: /healthz/ready, port: health}, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 3}
+startupProbe: {httpGet: {path: /healthz, port: {{ $health }}}, periodSeconds: 1, failureThreshold: 60}
+livenessProbe: {httpGet: {path: /healthz, port: {{ $health }}}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
+{{- /* The agent is ready only while its proxy is connected, so it speaks for both. */}}
+{{- if not $isNodeProxy }}
+readinessProbe: {httpGet: {path: /healthz/ready, port: {{ $health }}}, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 3}
+{{- end }}
 {{- end }}
 
 {{/* The ports of every component. */}}
@@ -220,25 +238,26 @@ readinessProbe: {httpGet: {path: /healthz/ready, port: health}, periodSeconds: 2
 - {name: isthmus-token, mountPath: /var/run/secrets/isthmus, readOnly: true}
 - {name: isthmus-roots, mountPath: /var/run/isthmus/roots, readOnly: true}
 {{- end }}
+{{- /* (tokenSeconds) */}}
 {{- define "isthmus.identityVolumes" -}}
 - name: isthmus-token
   projected:
     # 0440 in decimal, which all YAML parsers read alike.
     defaultMode: 288
     sources:
-      - serviceAccountToken: {audience: isthmus.dev, path: token, expirationSeconds: 3600}
+      - serviceAccountToken: {audience: isthmus.dev, path: token, expirationSeconds: {{ .tokenSeconds | default 3600 }}}
 # Control creates it. The pod waits until then.
 - name: isthmus-roots
   configMap: {name: isthmus-roots}
 {{- end }}
 
-{{/* The section `common` of every configuration file. (root, enrolled) */}}
+{{/* The section `common` of every configuration file. (root, enrolled, namePrefix) */}}
 {{- define "isthmus.common" -}}
 common:
   mesh: "${ISTHMUS_MESH}"
   cluster: "${ISTHMUS_CLUSTER}"
   locality: {region: "${ISTHMUS_REGION}", zone: "${ISTHMUS_ZONE}"}
-  name: "${POD_NAME}"
+  name: "{{ .namePrefix | default "" }}${POD_NAME}"
   address: "${POD_IP}"
   # Operators connect through the API server.
   admin: 127.0.0.1

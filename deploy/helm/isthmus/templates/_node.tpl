@@ -1,6 +1,9 @@
-{{/* The values of the node agent, and their checks. */}}
+{{/* The values of the node agent and of ambient mode, and their checks. */}}
 
-{{/* The sections node and cni as YAML. Values that are reused from an earlier release lack the defaults of values.yaml. */}}
+{{/*
+The sections node, cni and ambient as YAML, in which node.enabled tells whether the agent runs. Values that are reused from an
+earlier release lack the defaults of values.yaml.
+*/}}
 {{- define "isthmus.nodeValues" -}}
 {{- $node := dict
   "enabled" false
@@ -11,7 +14,16 @@
 {{- range $key, $value := .Values.node }}{{ $_ := set $node $key $value }}{{ end }}
 {{- $_ := set $node "nodeSelector" (merge (dict) ($node.nodeSelector | default dict) (dict "kubernetes.io/os" "linux")) }}
 {{- $cni := merge (dict) (.Values.cni | default dict) (dict "binDir" "/opt/cni/bin" "confDir" "/etc/cni/net.d") }}
-{{- toYaml (dict "node" $node "cni" $cni) }}
+{{- $ambient := dict
+  "enabled" false
+  "startupGate" true
+  "istioLabels" true
+  "excludedRuntimeClasses" (list "gvisor" "kata")
+  "resources" (dict "requests" (dict "cpu" "100m" "memory" "128Mi") "limits" (dict "memory" "2Gi"))
+  "drainSeconds" 86400 }}
+{{- range $key, $value := .Values.ambient }}{{ $_ := set $ambient $key $value }}{{ end }}
+{{- $_ := set $node "enabled" (or $node.enabled $ambient.enabled) }}
+{{- toYaml (dict "node" $node "cni" $cni "ambient" $ambient) }}
 {{- end }}
 
 {{/* Refuses values that need the node agent while it is off, and a namespace that would refuse its pods. Returns nothing. */}}
@@ -21,7 +33,7 @@
 {{- $namespace := include "isthmus.namespace" . }}
 {{- $level := dig "metadata" "labels" "pod-security.kubernetes.io/enforce" "privileged" (lookup "v1" "Namespace" "" $namespace) }}
 {{- if ne $level "privileged" }}
-{{- fail (printf "node.enabled: the namespace %s enforces the Pod Security level %s, which refuses the node agent; run `kubectl label --overwrite namespace %s pod-security.kubernetes.io/enforce=privileged pod-security.kubernetes.io/warn=privileged`" $namespace $level $namespace) }}
+{{- fail (printf "%s.enabled: the namespace %s enforces the Pod Security level %s, which refuses the node agent; run `kubectl label --overwrite namespace %s pod-security.kubernetes.io/enforce=privileged pod-security.kubernetes.io/warn=privileged`" (ternary "ambient" "node" $values.ambient.enabled) $namespace $level $namespace) }}
 {{- end }}
 {{- if and $values.cni.enabled (eq $values.cni.binDir $values.cni.confDir) }}
 {{- fail "cni.binDir and cni.confDir are the same directory; set the first to that of the plugins, and the second to that of their configuration" }}
@@ -31,6 +43,20 @@
 {{- else if $values.cni.enabled }}
 {{- fail "cni.enabled needs the node agent, which installs the plugin; set node.enabled=true, or cni.enabled=false" }}
 {{- end }}
+{{- end }}
+
+{{/* Returns "true" if an upgrade finds a pod with a node proxy, which may be of an earlier generation. Else nothing. */}}
+{{- define "isthmus.hasNodeProxies" -}}
+{{- $namespace := include "isthmus.namespace" . }}
+{{- $isFound := false }}
+{{- if and .Release.IsUpgrade (dig "data" "node.yaml" "" (lookup "v1" "ConfigMap" $namespace "isthmus")) }}
+{{- range (lookup "v1" "Pod" $namespace "").items }}
+{{- if has (dig "metadata" "labels" "app.kubernetes.io/component" "" .) (list "node" "node-retiring") }}
+{{- range .spec.containers }}{{ if eq .name "proxy" }}{{ $isFound = true }}{{ end }}{{ end }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- if $isFound }}true{{ end }}
 {{- end }}
 
 {{/* The rights of the agent's container. */}}

@@ -1,6 +1,7 @@
 {{- /* Names and image have keys of their own. Pods get them as the variables ISTHMUS_CLUSTER, ISTHMUS_MESH and ISTHMUS_IMAGE,
 which the files refer to as ${...}. So a Kustomize overlay has to set each only once. */ -}}
 {{- define "isthmus.configuration" -}}
+{{- $values := include "isthmus.nodeValues" . | fromYaml -}}
 cluster: {{ .Values.cluster.name | quote }}
 mesh: {{ .Values.mesh.domain | quote }}
 # The image of the sidecars.
@@ -18,6 +19,10 @@ mesh.yaml: |
     {{- /* The default is left out, because control of an older release refuses the key. */}}
     {{- if eq (.Values.injection.capture | default "") "node" }}
     capture: node
+    {{- end }}
+    {{- /* With ambient mode off, this key makes control tell the agents that pods have to leave. Older releases refuse it. */}}
+    {{- if $values.node.enabled }}
+    ambient: {{ pick $values.ambient "enabled" "startupGate" "istioLabels" "excludedRuntimeClasses" | toJson }}
     {{- end }}
     controlAddress: isthmus-control.isthmus-system.svc:15012
     revision: {{ .Values.injection.revision | quote }}
@@ -40,7 +45,7 @@ control.yaml: |
   {{- with .Values.meshConfig }}
   mesh_config: {{ toJson . | replace "${" "$${" }}
   {{- end }}
-  {{- if or .Values.injection.enabled .Values.validation.enabled }}
+  {{- if or .Values.injection.enabled .Values.validation.enabled $values.node.enabled }}
   injection: /etc/isthmus/mesh.yaml
   {{- end }}
   {{- if ne (include "isthmus.webhookPort" .) "15017" }}
@@ -76,7 +81,6 @@ gateway.yaml: |
   stream_memory_mib: {{ int .Values.gateway.streamMemoryMiB }}
   {{- end }}
   drain_deadline_seconds: {{ int .Values.gateway.drainDeadlineSeconds }}
-{{- $values := include "isthmus.nodeValues" . | fromYaml }}
 {{- if $values.node.enabled }}
 node.yaml: |
   {{- include "isthmus.common" (dict "root" . "enrolled" true) | nindent 2 }}
@@ -87,6 +91,16 @@ node.yaml: |
   {{- if $values.cni.enabled }}
   cni: {bin_dir: {{ $values.cni.binDir }}, conf_dir: {{ $values.cni.confDir }}}
   {{- end }}
+  {{- if $values.ambient.enabled }}
+  ambient: {proxy_socket: /var/run/isthmus-agent/agent.sock}
+  {{- end }}
+{{- end }}
+{{- if $values.ambient.enabled }}
+node-proxy.yaml: |
+  {{- include "isthmus.common" (dict "root" . "enrolled" true "namePrefix" "proxy.") | nindent 2 }}
+  control: isthmus-control.isthmus-system.svc:15012
+  node: "${NODE_NAME}"
+  agent_socket: /var/run/isthmus-agent/agent.sock
 {{- end }}
 {{- end -}}
 {{- include "isthmus.check" . -}}

@@ -7,7 +7,9 @@ is still running cannot put the block back.
 {{- /* (root, name, hook, weight, namespace) */}}
 {{- define "isthmus.hookMetadata" -}}
 name: {{ .name }}
-namespace: {{ quote .namespace }}
+{{- with .namespace }}
+namespace: {{ quote . }}
+{{- end }}
 labels:
   {{- include "isthmus.commonLabels" .root | nindent 2 }}
 annotations:

@@ -1,11 +1,11 @@
 {{- /* Allows only the ports of the components. Certificates authenticate the clients, so sources are not limited. The API server
-and the nodes, which call the webhook and the probes, have no labels to select. Port 15000 is on loopback. */ -}}
+and the nodes, which call the webhook and the probes, have no labels to select. Ports 15000 and 15030 are on loopback. */ -}}
 {{- if .Values.networkPolicy.enabled }}
 {{- $ports := dict
   "control" (list (dict "port" 15012) (dict "port" (include "isthmus.webhookPort" .)) (dict "port" 15053) (dict "port" 15053 "protocol" "UDP") (dict "port" 15070))
   "federation" (list (dict "port" 15050))
   "gateway" (list (dict "port" 15443) (dict "port" 15443 "protocol" "UDP") (dict "port" 15444))
-  "node" (list) }}
+  "node" (list (dict "port" 15031) (dict "port" 15032)) }}
 {{- range $component, $own := $ports }}
 ---
 {{- if eq $component "node" }}
@@ -20,8 +20,15 @@ metadata:
     {{- include "isthmus.labels" (dict "root" $ "component" $component) | nindent 4 }}
 spec:
   podSelector:
+    {{- if eq $component "node" }}
+    matchExpressions:
+      - {key: app.kubernetes.io/name, operator: In, values: [isthmus]}
+      # Control gives the second value to a replaced pod that still carries connections.
+      - {key: app.kubernetes.io/component, operator: In, values: [node, node-retiring]}
+    {{- else }}
     matchLabels:
       {{- include "isthmus.selector" (dict "component" $component) | nindent 6 }}
+    {{- end }}
   policyTypes: [Ingress]
   ingress:
     - ports:

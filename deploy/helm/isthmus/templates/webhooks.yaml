@@ -74,8 +74,11 @@ out here, so neither Helm nor GitOps tools see a difference.
   {{- include "isthmus.webhook" (dict "root" . "name" "everybody" "namespace" $silent "object" $pod) | nindent 2 }}
   {{- end }}
 {{- end -}}
-{{- if .Values.injection.enabled }}
-{{- $webhooks := include "isthmus.injectionWebhooks" . }}
+{{- $ambient := (include "isthmus.nodeValues" . | fromYaml).ambient }}
+{{- $webhooks := "" }}
+{{- if .Values.injection.enabled }}{{ $webhooks = include "isthmus.injectionWebhooks" . }}{{ end }}
+{{- if and $ambient.enabled $ambient.startupGate }}{{ $webhooks = print $webhooks (include "isthmus.ambientWebhooks" .) }}{{ end }}
+{{- if $webhooks }}
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingWebhookConfiguration
 metadata:

@@ -4,7 +4,7 @@
 
 use serde_json::{Value, json};
 
-use super::{all, enabled_proxy, node_agent};
+use super::{all, ambient, enabled_proxy, node_agent};
 
 const ROLES: [(&str, &str); 4] = [
     ("Deployment", "cluster-proxy"),
@@ -57,7 +57,8 @@ fn pods_meet_the_restricted_standard_with_read_only_root_filesystems() {
 #[test]
 fn the_node_agent_has_only_the_rights_that_it_needs() {
     let objects = node_agent().unwrap();
-    assert!(objects.iter().all(|object| !object.reference.kind.kind.contains("Role")));
+    let subjects = objects.iter().filter_map(|object| object.document.get("subjects")?.as_array()).flatten();
+    assert_eq!(Vec::from_iter(subjects.map(|subject| &subject["name"])), ["control"]);
     let daemon_set = objects.iter().find(|object| object.matches("DaemonSet", "isthmus-node")).unwrap();
     let pod = &daemon_set.document["spec"]["template"]["spec"];
     for namespace in ["hostNetwork", "hostPID", "hostIPC"] {
@@ -72,9 +73,30 @@ fn the_node_agent_has_only_the_rights_that_it_needs() {
     });
     assert_eq!(pod["containers"][0]["securityContext"], expected);
     let volumes = pod["volumes"].as_array().unwrap();
-    assert_eq!(Vec::from_iter(volumes.iter().filter_map(|volume| volume.pointer("/hostPath/path"))), ["/proc"]);
+    let host_paths = volumes.iter().filter_map(|volume| volume.pointer("/hostPath/path"));
+    assert_eq!(Vec::from_iter(host_paths), ["/proc", "/var/run/isthmus-node"]);
     let mounts = pod["containers"][0]["volumeMounts"].as_array().unwrap();
     assert!(mounts.contains(&json!({ "name": "host-proc", "mountPath": "/host/proc", "readOnly": true })));
+}
+
+#[test]
+fn the_node_proxy_has_no_privileges_and_writes_no_directory_of_the_agent() {
+    let objects = ambient().unwrap();
+    let daemon_set = objects.iter().find(|object| object.matches("DaemonSet", "isthmus-node")).unwrap();
+    let pod = &daemon_set.document["spec"]["template"]["spec"];
+    let proxy = &pod["containers"][1];
+    let expected = json!({
+        "runAsUser": 1337, "runAsGroup": 1337, "runAsNonRoot": true, "allowPrivilegeEscalation": false,
+        "readOnlyRootFilesystem": true, "capabilities": { "drop": ["ALL"] },
+    });
+    assert_eq!(proxy["securityContext"], expected);
+    assert_eq!(pod.get("shareProcessNamespace"), None);
+    let of_agent = pod["containers"][0]["volumeMounts"].as_array().unwrap();
+    for mount in proxy["volumeMounts"].as_array().unwrap() {
+        let volume = pod["volumes"].as_array().unwrap().iter().find(|volume| volume["name"] == mount["name"]).unwrap();
+        assert_eq!(volume.get("hostPath"), None);
+        assert!(mount["readOnly"] == true || of_agent.iter().all(|other| other["name"] != mount["name"]), "{mount}");
+    }
 }
 
 #[test]

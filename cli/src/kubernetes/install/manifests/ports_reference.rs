@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use isthmus_core::ports;
 use serde_json::Value;
 
-use super::{all, enabled_proxy, network_policies, node_agent};
+use super::{all, ambient, enabled_proxy, network_policies, node_agent};
 use crate::kubernetes::install::render::is_workload;
 
 const REFERENCE: &str = include_str!("../../../../../docs/reference/ports.md");
@@ -57,6 +58,24 @@ fn network_policies_allow_the_documented_ports() {
         let component = policy.reference.name.replace("isthmus-", "");
         let rules = policy.document["spec"]["ingress"].as_array().unwrap().clone();
         let allowed: BTreeSet<_> = rules.iter().flat_map(|rule| port_set(&rule["ports"], "port")).collect();
-        assert_eq!(allowed, documented(&component), "{component}");
+        let mut expected = documented(&component);
+        if component == "node" {
+            expected.extend(documented("node-proxy"));
+        }
+        assert_eq!(allowed, expected, "{component}");
+    }
+}
+
+#[test]
+fn the_pod_of_a_node_proxy_declares_only_the_ports_that_prometheus_scrapes() {
+    let daemon_set = ambient().unwrap().into_iter().find(is_workload).unwrap().document;
+    let template = &daemon_set["spec"]["template"];
+    assert_eq!(template["metadata"]["annotations"].get("prometheus.io/port"), None);
+    let containers = &template["spec"]["containers"];
+    for (index, metrics, health) in
+        [(0, ports::METRICS, ports::HEALTH), (1, ports::NODE_PROXY_METRICS, ports::NODE_PROXY_HEALTH)]
+    {
+        assert_eq!(port_set(&containers[index]["ports"], "containerPort"), BTreeSet::from([format!("{metrics}/tcp")]));
+        assert_eq!(containers[index]["livenessProbe"]["httpGet"]["port"], health);
     }
 }

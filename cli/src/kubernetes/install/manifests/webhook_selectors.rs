@@ -3,10 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_inject::{Decision, Namespace, Values, decide, decide::Skip};
+use isthmus_inject::{Decision, Namespace, Values, decide, decide::Skip, values::Policy};
 use serde_json::{Value, json};
 
-use crate::kubernetes::install::{release::Release, render};
+use crate::{
+    kubernetes::install::{release::Release, render},
+    settings::Setting,
+};
 
 type Labels = BTreeMap<String, String>;
 
@@ -55,9 +58,10 @@ fn matches(selector: &Value, labels: &Labels) -> bool {
     selector["matchExpressions"].as_array().unwrap().iter().all(holds)
 }
 
-/// Returns the injection webhooks as they are applied with a setting.
-fn webhooks(setting: &str) -> Vec<Value> {
-    let release = Release::new("us-east", "mesh.test", None, &[setting.parse().unwrap()]);
+/// Returns the injection webhooks as they are applied with settings, which spaces separate.
+fn webhooks(settings: &str) -> Vec<Value> {
+    let settings: Vec<Setting> = settings.split(' ').map(|text| text.parse().unwrap()).collect();
+    let release = Release::new("us-east", "mesh.test", None, &settings);
     let objects = render::manifests(&release, true).unwrap();
     let found =
         objects.iter().find(|object| object.matches("MutatingWebhookConfiguration", "isthmus-injection")).unwrap();
@@ -91,6 +95,61 @@ fn injected_pods_match_one_webhook_and_unlabelled_pods_none() {
         }
     }
     assert!(injected > 50, "too few combinations are injected: {injected}");
+}
+
+/// Returns the labels with that of ambient mode.
+fn with_ambient_label(labels: &Labels) -> Labels {
+    labels.clone().into_iter().chain([("isthmus.dev/dataplane-mode".into(), "ambient".into())]).collect()
+}
+
+#[test]
+fn an_ambient_pod_matches_one_webhook_unless_it_asks_for_a_sidecar() {
+    for (settings, policy) in [
+        ("injection.istioLabels=true", Policy::Disabled),
+        ("injection.istioLabels=false", Policy::Disabled),
+        ("injection.enabled=false", Policy::Disabled),
+        ("injection.policy=enabled", Policy::Enabled),
+        ("injection.istioLabels=false injection.policy=enabled", Policy::Enabled),
+    ] {
+        let webhooks = webhooks(&format!("ambient.enabled=true ambient.istioLabels=false {settings}"));
+        let is_for_sidecars = |webhook: &&Value| !webhook["name"].as_str().unwrap().contains(".ambient-");
+        let for_sidecars = Vec::from_iter(webhooks.iter().filter(is_for_sidecars).cloned());
+        let mut values = Values::new("mesh.test".parse().unwrap(), "us-east".parse().unwrap());
+        values.policy = policy;
+        for (namespace, pod) in namespace_and_pod_labels() {
+            let namespace = with_ambient_label(&namespace);
+            let document = json!({ "metadata": { "labels": pod }, "spec": { "containers": [] } });
+            let expected = match decide(&document, Namespace { name: "shop", labels: &namespace }, &values) {
+                Decision::Skip(Skip::NotRequested | Skip::PodOptedOut(_) | Skip::NamespaceOptedOut(_)) => 1,
+                _ => matching_webhooks(&for_sidecars, ("shop", &namespace), &pod),
+            };
+            let count = matching_webhooks(&webhooks, ("shop", &namespace), &pod);
+            assert_eq!(count, expected, "{settings} {namespace:?} {pod:?}");
+        }
+    }
+}
+
+#[test]
+fn the_first_label_for_the_dataplane_mode_decides() {
+    let keys = ["isthmus.dev/dataplane-mode", "istio.io/dataplane-mode"];
+    let combinations = label_combinations(&keys.map(|key| (key, ["ambient", "none"])));
+    for (istio_labels, counted) in [(true, &keys[..]), (false, &keys[..1])] {
+        let webhooks = webhooks(&format!("ambient.enabled=true ambient.istioLabels={istio_labels}"));
+        let mode = |labels: &Labels| counted.iter().find_map(|key| labels.get(*key).cloned());
+        for namespace in &combinations {
+            for pod in &combinations {
+                let is_ambient = mode(pod).or(mode(namespace)).as_deref() == Some("ambient");
+                let count = matching_webhooks(&webhooks, ("shop", namespace), pod);
+                assert_eq!(count, usize::from(is_ambient), "{namespace:?} {pod:?}");
+                assert_eq!(matching_webhooks(&webhooks, ("kube-system", namespace), pod), 0);
+            }
+        }
+    }
+}
+
+#[test]
+fn without_the_gate_no_webhook_is_added() {
+    assert_eq!(webhooks("ambient.enabled=true ambient.startupGate=false"), webhooks("ambient.enabled=false"));
 }
 
 #[test]

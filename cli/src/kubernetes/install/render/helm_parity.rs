@@ -9,7 +9,7 @@ use super::*;
 use crate::settings;
 
 /// Settings that are tested together. Each setting is in at least one case.
-const CASES: [&[&str]; 20] = [
+const CASES: [&[&str]; 26] = [
     &[],
     &[
         "cluster.region=r1",
@@ -146,7 +146,18 @@ const CASES: [&[&str]; 20] = [
     &["dns.coredns.key=isthmus.server", "clusterProxy.maxServices=50", "clusterProxy.replicas=3"],
     &["node.enabled=true", "cni.enabled=true", "injection.capture=initContainer"],
     &["node.enabled=true", "cni.enabled=false", "cni.binDir=/a", "injection.proxy.istioNames=true"],
-    &["node.enabled=false", "node.podLabels.team=mesh", "cni.confDir=/a"],
+    &["node.enabled=false", "node.podLabels.team=mesh", "cni.confDir=/a", "ambient.startupGate=false"],
+    &["node.enabled=true", "ambient.drainSeconds=60", "ambient.excludedRuntimeClasses=", "injection.enabled=false"],
+    &["ambient.enabled=true", "ambient.startupGate=false", "injection.enabled=false", "validation.enabled=false"],
+    &[
+        "ambient.enabled=true",
+        "injection.enabled=false",
+        "injection.istioLabels=false",
+        "injection.failurePolicy=Ignore",
+    ],
+    &["ambient.enabled=true", "ambient.istioLabels=false", "injection.istioLabels=false", "injection.policy=enabled"],
+    &["ambient.enabled=true", "injection.istioLabels=false", "injection.revision=canary", "injection.policy=enabled"],
+    &["ambient.enabled=true", "node.enabled=false", "injection.policy=enabled", "injection.excludedNamespaces=infra"],
 ];
 
 /// Settings of the ingress and the egress gateway. The cluster proxy has them too, except those of the Service.
@@ -186,6 +197,13 @@ const NODE_SETTINGS: [&str; 12] = [
     "cni.confDir=/var/lib/rancher/k3s/agent/etc/cni/net.d",
     "injection.capture=node",
 ];
+/// Settings of ambient mode.
+const AMBIENT_SETTINGS: [&str; 4] = [
+    "ambient.enabled=true",
+    "ambient.drainSeconds=600",
+    "ambient.excludedRuntimeClasses=runsc,kata.example",
+    "ambient.resources.limits.memory=4Gi",
+];
 
 fn cases() -> Vec<Vec<Setting>> {
     let parse = |case: &[&str]| case.iter().map(|text| text.parse().unwrap()).collect::<Vec<Setting>>();
@@ -200,15 +218,21 @@ fn cases() -> Vec<Vec<Setting>> {
     let of_type = |kind: &str| parse(&[&INGRESS_SERVICE[1..], &["ingress.enabled=true", kind]].concat());
     let types = ["ingress.service.type=LoadBalancer", "ingress.service.type=ClusterIP"].map(of_type);
     let of_node = [parse(&NODE_SETTINGS), parse(CASES[1])].concat();
-    CASES.map(parse).into_iter().chain(of_proxies).chain(types).chain([of_node]).collect()
+    let of_ambient = [of_node.clone(), parse(&AMBIENT_SETTINGS)].concat();
+    CASES.map(parse).into_iter().chain(of_proxies).chain(types).chain([of_node, of_ambient]).collect()
 }
 
 /// Returns the Helm option for a setting.
 fn helm_arguments(setting: &Setting) -> [String; 2] {
     let Setting { key, value } = setting;
     let is_map_entry = key != setting.name();
-    let lists =
-        ["image.pullSecrets", "injection.excludedNamespaces", "rbac.gatewayNamespaces", "rbac.secretNamespaces"];
+    let lists = [
+        "ambient.excludedRuntimeClasses",
+        "image.pullSecrets",
+        "injection.excludedNamespaces",
+        "rbac.gatewayNamespaces",
+        "rbac.secretNamespaces",
+    ];
     let (option, value) = match key.as_str() {
         _ if is_map_entry => ("--set-string", value.replace(',', r"\,")),
         "gateway.addresses" => {

@@ -3,27 +3,27 @@
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
-use super::{Manifest, Setting, find_mut, is_workload, platform, replace_in_config, roles, set_at};
+use super::{Manifest, Setting, ambient, find_mut, platform, replace_in_config, roles, set_at, value_of};
 use crate::kubernetes::{install::manifests, rollout::node_agent::DAEMON_SET};
 
 /// The default of `cni.binDir`.
 const BIN_DIR: &str = "/opt/cni/bin";
 /// The default of `cni.confDir`.
 const CONF_DIR: &str = "/etc/cni/net.d";
-/// The directory of the node with the socket at which the plugin calls the agent.
-const SOCKET_DIR: &str = "/var/run/isthmus-node";
 /// The agent sees each directory of the node at this path followed by its own.
 const HOST_ROOT: &str = "/host";
 
-/// Adds the agent if it is enabled. It comes before the other settings, so that those of all components apply to it too.
+/// Adds the agent if it or ambient mode is enabled. It comes before the other settings, so that those of all components
+/// apply to it too.
 ///
 /// # Errors
 /// If a setting needs the agent while it is off.
 pub(super) fn add(objects: &mut Vec<Manifest>, settings: &[Setting]) -> Result<()> {
-    let value = |key: &str| settings.iter().find(|setting| setting.key == key).map(|setting| setting.value.as_str());
+    let value = |key: &str| value_of(settings, key);
+    let is_ambient = ambient::is_enabled(settings);
     let captures_all_pods = value("injection.capture") == Some("node");
     let has_plugin = value("cni.enabled") == Some("true");
-    if value("node.enabled") != Some("true") {
+    if value("node.enabled") != Some("true") && !is_ambient {
         ensure!(
             !captures_all_pods,
             "injection.capture=node needs the node agent, without which pods would never start; set \
@@ -36,9 +36,17 @@ pub(super) fn add(objects: &mut Vec<Manifest>, settings: &[Setting]) -> Result<(
         return Ok(());
     }
     platform::allow_privileged_pods(objects)?;
-    let position = objects.iter().rposition(is_workload).map_or(0, |last| last + 1);
-    objects.splice(position..position, manifests::node_agent()?);
-    let mut file = manifests::node_agent_configuration()?;
+    objects.extend(if is_ambient { manifests::ambient()? } else { manifests::node_agent()? });
+    objects.sort_by_key(|object| manifests::apply_order(&object.reference.kind.kind));
+    let mut file = manifests::node_configuration("node.yaml", is_ambient)?;
+    if is_ambient {
+        let proxy_file = manifests::node_configuration(ambient::PROXY_FILE, true)?;
+        set_at(
+            &mut find_mut(objects, "ConfigMap", "isthmus")?.document,
+            &["data", ambient::PROXY_FILE],
+            json!(proxy_file),
+        )?;
+    }
     if has_plugin {
         let bin_dir = value("cni.binDir").unwrap_or(BIN_DIR);
         let conf_dir = value("cni.confDir").unwrap_or(CONF_DIR);
@@ -49,9 +57,8 @@ pub(super) fn add(objects: &mut Vec<Manifest>, settings: &[Setting]) -> Result<(
         );
         let daemon_set = &mut find_mut(objects, "DaemonSet", DAEMON_SET)?.document;
         // These two are not created: a plugin in a directory that the runtime does not search would fail every new pod.
-        mount_host_directory(daemon_set, "cni-bin", bin_dir, "Directory")?;
-        mount_host_directory(daemon_set, "cni-conf", conf_dir, "Directory")?;
-        mount_host_directory(daemon_set, "cni-socket", SOCKET_DIR, "DirectoryOrCreate")?;
+        mount_host_directory(daemon_set, "cni-bin", bin_dir)?;
+        mount_host_directory(daemon_set, "cni-conf", conf_dir)?;
         file.push_str(&format!("cni: {{bin_dir: {bin_dir}, conf_dir: {conf_dir}}}\n"));
     }
     set_at(&mut find_mut(objects, "ConfigMap", "isthmus")?.document, &["data", "node.yaml"], json!(file))?;
@@ -70,8 +77,8 @@ pub(super) fn set(objects: &mut Vec<Manifest>, field: &str, setting: &Setting) -
     roles::set(objects, "node", field, setting)
 }
 
-fn mount_host_directory(daemon_set: &mut Value, name: &str, path: &str, path_type: &str) -> Result<()> {
-    let volume = json!({ "name": name, "hostPath": { "path": path, "type": path_type } });
+fn mount_host_directory(daemon_set: &mut Value, name: &str, path: &str) -> Result<()> {
+    let volume = json!({ "name": name, "hostPath": { "path": path, "type": "Directory" } });
     append(daemon_set, "/spec/template/spec/volumes", volume)?;
     let mount = json!({ "name": name, "mountPath": format!("{HOST_ROOT}{path}") });
     append(daemon_set, "/spec/template/spec/containers/0/volumeMounts", mount)

@@ -4,7 +4,10 @@ use anyhow::Result;
 use serde_json::json;
 
 use super::{Setting, array_items_mut, is_workload, replace_in_config, set_at};
-use crate::kubernetes::install::manifests::{self, Manifest};
+use crate::kubernetes::{
+    install::manifests::{self, Manifest},
+    rollout::node_agent::DAEMON_SET,
+};
 
 /// The API group of the MCS CRDs.
 const MCS_GROUP: &str = "multicluster.x-k8s.io";
@@ -65,10 +68,11 @@ pub(super) fn remove_validation_webhook(objects: &mut Vec<Manifest>) -> Result<(
     remove_webhook(objects, VALIDATION_WEBHOOK)
 }
 
-/// Removes a webhook configuration. If none is left, control's webhook server is switched off too.
+/// Removes a webhook configuration. If none is left, control's webhook server is switched off too, unless the node
+/// agent runs: the same file tells control which pods are ambient.
 fn remove_webhook(objects: &mut Vec<Manifest>, (kind, name): (&str, &str)) -> Result<()> {
     objects.retain(|object| !object.matches(kind, name));
-    if [INJECTION_WEBHOOK, VALIDATION_WEBHOOK]
+    if [INJECTION_WEBHOOK, VALIDATION_WEBHOOK, ("DaemonSet", DAEMON_SET)]
         .iter()
         .any(|(kind, name)| objects.iter().any(|object| object.matches(kind, name)))
     {

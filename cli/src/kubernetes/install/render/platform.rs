@@ -6,7 +6,7 @@ use isthmus_core::{name::SYSTEM_NAMESPACE, ports};
 use serde_json::{Value, json};
 
 use super::{Manifest, Setting, array_items_mut, find_mut, is_workload, replace_in_config, set_at};
-use crate::kubernetes::json::text_at;
+use crate::kubernetes::{json::text_at, rollout::node_agent::DAEMON_SET};
 
 const CONTROL: &str = "isthmus-control";
 /// The ports on which control listens besides that of the webhooks.
@@ -38,7 +38,8 @@ pub(super) fn set(objects: &mut [Manifest], settings: &[Setting]) -> Result<()> 
         use_host_network(objects)?;
     }
     if value("podSecurity.fixedIds") == Some("false") {
-        for workload in objects.iter_mut().filter(|object| is_workload(object)) {
+        // The agent's pod is privileged, so no cluster assigns its IDs.
+        for workload in objects.iter_mut().filter(|object| is_workload(object) && object.reference.name != DAEMON_SET) {
             let ids = ["runAsUser", "runAsGroup", "fsGroup"];
             remove_fields(&mut workload.document, "/spec/template/spec/securityContext", &ids);
         }

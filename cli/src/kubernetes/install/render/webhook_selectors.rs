@@ -6,9 +6,9 @@ use serde_json::{Value, json};
 use super::{Manifest, array_items_mut, optional::INJECTION_WEBHOOK, replace_in_config, set_at};
 
 /// The label of Isthmus that requests a sidecar.
-const INJECT_LABEL: &str = "isthmus.dev/inject";
+pub(super) const INJECT_LABEL: &str = "isthmus.dev/inject";
 /// The common suffix of the webhook names.
-const WEBHOOK_SUFFIX: &str = ".injection.isthmus.dev";
+pub(super) const WEBHOOK_SUFFIX: &str = ".injection.isthmus.dev";
 /// The webhooks for pods without a revision label.
 const DEFAULT_REVISION_WEBHOOKS: [&str; 5] = ["namespace", "both", "istio-namespace", "istio-pod", "everybody"];
 /// Istio's labels that request a sidecar.
@@ -117,7 +117,7 @@ fn has_name(webhook: &Value, name: &str) -> bool {
     webhook.get("name").and_then(Value::as_str).and_then(|all| all.strip_suffix(WEBHOOK_SUFFIX)) == Some(name)
 }
 
-fn selects_by_name(expression: &Value) -> bool {
+pub(super) fn selects_by_name(expression: &Value) -> bool {
     expression.get("key") == Some(&json!("kubernetes.io/metadata.name"))
 }
 
