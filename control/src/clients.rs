@@ -3,13 +3,16 @@
 //!
 //! A client that disconnected is listed as not connected for [`RETENTION_MS`], so that an operator can see that it is
 //! missing.
+//!
+//! An ambient pod is listed like a sidecar, with the versions of the node proxy that serves it. During an upgrade two node
+//! proxies have a stream for it. Both streams are kept, and one is listed.
 
 use std::{
     collections::{BTreeMap, HashMap},
     sync::Arc,
 };
 
-use isthmus_core::name::SpiffeId;
+use isthmus_core::name::{SYSTEM_NAMESPACE, SpiffeId};
 use isthmus_wire::feed::TrustReport;
 use serde::Serialize;
 
@@ -22,12 +25,14 @@ const MAX_REPORTED_ROOTS: usize = 4096;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Role {
-    /// A sidecar.
+    /// A sidecar, or an ambient pod.
     Proxy,
     /// A gateway.
     Gateway,
     /// The agent that captures the traffic of a node's pods.
     NodeAgent,
+    /// The proxy that serves the ambient pods of a node.
+    NodeProxy,
 }
 
 /// A client of the feed.
@@ -39,6 +44,9 @@ pub struct Client {
     pub role: Role,
     /// The identity in its certificate.
     pub identity: SpiffeId,
+    /// For an ambient pod, the name of its node proxy.
+    #[serde(rename = "servedBy", skip_serializing_if = "Option::is_none")]
+    pub served_by: Option<String>,
     /// True while its stream is open.
     pub connected: bool,
     /// The snapshot version that it was sent last.
@@ -61,6 +69,9 @@ pub struct Client {
     pub trust: Option<Arc<TrustReport>>,
     #[serde(skip)]
     stream: u64,
+    /// True for an ambient pod whose stream has withdrawn its registration.
+    #[serde(skip)]
+    has_left: bool,
     #[serde(skip)]
     disconnected_at: u64,
     /// Snapshot version of each unacknowledged update, by nonce, with the keys of those of its resources that the client had
@@ -82,8 +93,8 @@ impl Client {
     }
 }
 
-/// Role, namespace and name of a client.
-type ClientKey = (Role, String, String);
+/// Role, namespace and name of a client, and the node proxy of an ambient pod.
+type ClientKey = (Role, String, String, Option<String>);
 
 /// All clients.
 #[derive(Debug, Default)]
@@ -95,13 +106,14 @@ pub struct Clients {
 
 impl Clients {
     /// Adds a client, or replaces its earlier stream.
-    pub fn connect(&mut self, stream: u64, role: Role, name: &str, identity: SpiffeId) {
-        let key = (role, identity.namespace().to_owned(), name.to_owned());
+    pub fn connect(&mut self, stream: u64, role: Role, name: &str, identity: SpiffeId, served_by: Option<String>) {
+        let key = (role, identity.namespace().to_owned(), name.to_owned(), served_by.clone());
         let refused = self.by_name.get(&key).and_then(|old| old.registration_refused.clone());
         let client = Client {
             name: name.to_owned(),
             role,
             identity,
+            served_by,
             connected: true,
             sent_version: 0,
             acked_version: 0,
@@ -111,6 +123,7 @@ impl Clients {
             certificate_expires_ms: None,
             trust: None,
             stream,
+            has_left: false,
             disconnected_at: 0,
             unacked: BTreeMap::new(),
         };
@@ -145,7 +158,15 @@ impl Clients {
         if let Some(client) = self.by_stream(stream) {
             zone.clone_into(&mut client.zone);
             client.registration_refused = refused;
+            client.has_left = false;
         }
+    }
+
+    /// Records that the stream of an ambient pod has withdrawn its registration. Returns the name of the pod.
+    pub fn set_left(&mut self, stream: u64) -> Option<&str> {
+        let client = self.by_stream(stream)?;
+        client.has_left = true;
+        Some(&client.name)
     }
 
     /// Records the roots and the issuer that a client reports.
@@ -159,7 +180,10 @@ impl Clients {
 
     /// Marks the client of a closed stream as disconnected. Times are in milliseconds.
     pub fn disconnect(&mut self, stream: u64, now: u64) {
-        if let Some(client) = self.by_stream(stream) {
+        // Nobody misses a pod that has left the mesh.
+        if self.by_stream(stream).is_some_and(|client| client.has_left) {
+            self.remove(stream);
+        } else if let Some(client) = self.by_stream(stream) {
             client.connected = false;
             client.disconnected_at = now;
             client.unacked.clear();
@@ -186,9 +210,54 @@ impl Clients {
         self.by_name.values().filter(|client| client.connected).map(|client| (client.stream, client))
     }
 
-    /// Returns all clients, including disconnected ones.
+    /// Returns all clients, including disconnected ones. Of several streams for one ambient pod, it returns the newest of
+    /// those that serve it.
     pub fn iter(&self) -> impl Iterator<Item = &Client> {
-        self.by_name.values()
+        let rank = |client: &Client| (client.connected, !client.has_left, client.stream);
+        let mut all = self.by_name.iter().peekable();
+        std::iter::from_fn(move || {
+            let ((role, namespace, name, _), mut best) = all.next()?;
+            while let Some((_, other)) = all.next_if(|(key, _)| key.0 == *role && key.1 == *namespace && key.2 == *name)
+            {
+                best = if rank(other) > rank(best) { other } else { best };
+            }
+            Some(best)
+        })
+    }
+
+    /// Returns the rows of the API. That of an ambient pod says whether its node proxy has the configuration.
+    #[must_use]
+    pub fn rows(&self) -> Vec<Client> {
+        let row = |client: &Client| {
+            let mut row = client.clone();
+            match self.configured_by(client) {
+                Some(_) if client.served_by.is_none() => {}
+                Some(proxy) => {
+                    row.connected &= proxy.connected;
+                    row.sent_version = proxy.sent_version;
+                    row.acked_version = proxy.acked_version;
+                    row.refusals.extend(proxy.refusals.clone());
+                }
+                None => row.connected = false,
+            }
+            row
+        };
+        self.iter().map(row).collect()
+    }
+
+    /// Returns true if a client has accepted all configuration that it was sent.
+    #[must_use]
+    pub fn is_in_sync(&self, client: &Client) -> bool {
+        let has_all = |client: &Client| {
+            client.connected && client.acked_version >= client.sent_version && client.refusals.is_empty()
+        };
+        has_all(client) && self.configured_by(client).is_some_and(has_all)
+    }
+
+    /// Returns the client that gets the configuration for a client: itself, or the node proxy of an ambient pod.
+    fn configured_by<'a>(&'a self, client: &'a Client) -> Option<&'a Client> {
+        let Some(proxy) = &client.served_by else { return Some(client) };
+        self.by_name.get(&(Role::NodeProxy, SYSTEM_NAMESPACE.to_owned(), proxy.clone(), None))
     }
 
     /// Returns the client of a stream.
@@ -205,7 +274,7 @@ mod tests {
     fn a_rejected_resource_is_listed_until_the_client_accepts_it() {
         let mut clients = Clients::default();
         let id: SpiffeId = "spiffe://east.mesh.test/ns/shop/sa/a".parse().unwrap();
-        clients.connect(1, Role::Proxy, "a-1", id.clone());
+        clients.connect(1, Role::Proxy, "a-1", id.clone(), None);
         clients.update_sent(1, 1, 10, vec!["mesh".into(), "service/shop/a".into()]);
         clients.update_acked(1, 1, vec![("service/shop/a".into(), "no".into())]);
         assert_eq!(clients.iter().next().unwrap().refusals.len(), 1);
@@ -213,7 +282,7 @@ mod tests {
         clients.update_sent(1, 2, 11, vec!["service/shop/a".into()]);
         clients.update_acked(1, 2, vec![]);
         assert!(clients.iter().next().unwrap().refusals.is_empty());
-        clients.connect(2, Role::Proxy, "a-1", id);
+        clients.connect(2, Role::Proxy, "a-1", id, None);
         clients.disconnect(1, 5);
         clients.remove(1);
         clients.tick(RETENTION_MS * 2);
@@ -221,5 +290,28 @@ mod tests {
         clients.disconnect(2, 5);
         clients.tick(RETENTION_MS * 2);
         assert!(clients.iter().next().is_none() && clients.by_stream(2).is_none() && clients.streams.is_empty());
+    }
+
+    #[test]
+    fn an_ambient_pod_has_one_row_with_the_versions_of_the_node_proxy_that_serves_it() {
+        let mut clients = Clients::default();
+        let id = |account: &str| format!("spiffe://east.mesh.test/ns/{account}").parse::<SpiffeId>().unwrap();
+        for (stream, proxy) in [(10, "proxy.b"), (20, "proxy.a")] {
+            clients.connect(stream, Role::NodeProxy, proxy, id("isthmus-system/sa/node"), None);
+            clients.update_sent(stream, 1, stream, vec![]);
+            clients.connect(stream + 1, Role::Proxy, "cart.shop", id("shop/sa/cart"), Some(proxy.into()));
+        }
+        let pods = |clients: &Clients| {
+            let rows = clients.rows().into_iter().filter_map(|row| Some((row.served_by?, row.sent_version)));
+            Vec::from_iter(rows.map(|(proxy, sent)| format!("{proxy} {sent}")))
+        };
+        assert_eq!(pods(&clients), ["proxy.a 20"]);
+        assert!(!clients.is_in_sync(clients.iter().next().unwrap()));
+        clients.disconnect(21, 0);
+        assert_eq!(pods(&clients), ["proxy.b 10"]);
+        clients.tick(RETENTION_MS);
+        clients.set_left(11);
+        clients.disconnect(11, RETENTION_MS);
+        assert_eq!(pods(&clients), [""; 0]);
     }
 }

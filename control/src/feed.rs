@@ -3,11 +3,12 @@
 //!
 //! Each stream remembers which snapshot its client has, and sends the difference to the current one, a small message at a
 //! time. A slow client skips versions and delays no other. A client that connects says what it has by a digest, and gets the
-//! rest when it has its turn. Clients need an identity of the local trust domain. Gateways and node agents need that of their
+//! rest when it has its turn. Clients need an identity of the local trust domain. Gateways, node agents and node proxies need that of their
 //! service account in `isthmus-system`.
 
 mod capture_events;
 mod hello;
+mod pod_namespaces;
 mod progress;
 mod scoped;
 mod session;

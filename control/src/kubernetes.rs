@@ -2,23 +2,24 @@
 //! reviews the tokens of pods, writes the trust anchors into every namespace, and serves the webhooks.
 
 mod injection_events;
+mod injection_values;
+mod token_reviewer;
 mod webhooks;
 
 use std::{path::Path, sync::Arc};
 
 use isthmus_ca::{
-    PluginCa, ServiceAccount, TokenReviewError, TokenReviewer,
+    PluginCa, TokenReviewer,
     plugin::{FileContents, only_ca_entries},
     shared,
 };
-use isthmus_core::{name::TOKEN_AUDIENCE, name::TrustDomain};
+use isthmus_core::name::TrustDomain;
 use isthmus_kubernetes::{
-    ApiServerConfig, Client,
+    ApiServerConfig, Client, Topology,
     events::{self, Event},
     namespaces::Namespaces,
     roots_configmap,
     shared_secret::{self, SharedSecret, SharedSecretError},
-    token_review::{self, ReviewError},
     webhook_ca_bundle,
 };
 use isthmus_runtime::{admin::Certificates, drain::Drain, federation_key};
@@ -28,6 +29,7 @@ use tokio::{
     task::JoinSet,
 };
 
+use self::{injection_values::InjectionValues, token_reviewer::ApiServerReviewer};
 use crate::{
     ca::{
         Authority,
@@ -35,6 +37,8 @@ use crate::{
     },
     config::Config,
     error::Error,
+    sources::api_server::AmbientChannels,
+    webhook::Injector,
 };
 
 /// The Secret with the state of the CA.
@@ -54,6 +58,10 @@ pub struct Kubernetes {
     client: Client,
     namespace: String,
     plugin_entries: Option<FileContents>,
+    /// `None`: control serves no webhooks, and no pod is ambient.
+    injection: Option<InjectionValues>,
+    /// `None` until the pods are known.
+    topology: watch::Sender<Option<Arc<Topology>>>,
 }
 
 /// Where this process publishes its metrics and certificates.
@@ -69,10 +77,15 @@ impl Kubernetes {
     /// Syncs the shared Secrets with the disk, and creates them if they do not exist.
     ///
     /// # Errors
-    /// [`Error::Kubernetes`], [`Error::SharedSecret`], [`Error::PluginCa`].
+    /// [`Error::Kubernetes`], [`Error::SharedSecret`], [`Error::PluginCa`], [`Error::Injection`].
     pub async fn open(api_server: &ApiServerConfig, config: &Config, drain: &Drain) -> Result<Self, Error> {
-        let cluster =
-            Self { client: api_server.client().await?, namespace: api_server.namespace.clone(), plugin_entries: None };
+        let cluster = Self {
+            client: api_server.client().await?,
+            namespace: api_server.namespace.clone(),
+            plugin_entries: None,
+            injection: config.injection.as_deref().map(InjectionValues::read).transpose()?,
+            topology: watch::Sender::new(None),
+        };
         let plugin_entries = cluster.find_plugin_entries(config, drain).await?;
         let ca_secret = if plugin_entries.is_some() {
             cluster.shared_secret()
@@ -152,7 +165,14 @@ impl Kubernetes {
     /// Returns the reviewer of service account tokens.
     #[must_use]
     pub fn token_reviewer(&self) -> Arc<dyn TokenReviewer> {
-        Arc::new(ApiServerReviewer(self.client.clone()))
+        Arc::new(ApiServerReviewer { client: self.client.clone(), topology: self.topology.subscribe() })
+    }
+
+    /// Returns the channels by which the source of objects gets the injection settings, and says which pods are ambient.
+    #[must_use]
+    pub fn ambient_channels(&self) -> AmbientChannels {
+        let injection = self.injection.as_ref().map(|values| values.changes.subscribe());
+        AmbientChannels { injection, topology: self.topology.clone() }
     }
 
     /// Starts to write the trust anchors into all namespaces and the webhook configurations, and to serve the webhooks,
@@ -168,11 +188,15 @@ impl Kubernetes {
         roots: watch::Receiver<String>,
         (tasks, drain): (&mut JoinSet<()>, &Drain),
     ) -> Result<(), Error> {
-        let Self { client, .. } = self;
+        let Self { client, injection, topology, .. } = self;
         let namespaces = Namespaces::watch(&client, tasks, drain);
-        if let Some(file) = &config.injection {
+        if let Some(values) = injection {
             let failures = injection_events::start(&client, &config.common.name, tasks, drain);
-            webhooks::start(config, file, (namespaces.clone(), failures), authority, observability, (tasks, drain))?;
+            let known = namespaces.clone();
+            let injector = Injector::new(Arc::clone(&values.current), Arc::new(move |name: &str| known.labels(name)));
+            let injector = injector.with_failures(failures).with_topology(topology.subscribe());
+            webhooks::start(config, injector, authority, observability, (tasks, drain))?;
+            tasks.spawn(values.follow(drain.clone()));
         }
         tasks.spawn(roots_configmap::run(client.clone(), namespaces, roots.clone(), drain.clone()));
         tasks.spawn(webhook_ca_bundle::run(client, roots, drain.clone()));
@@ -190,26 +214,6 @@ fn root_cause(error: &Error) -> String {
 
 fn trust_domain(config: &Config) -> TrustDomain {
     config.common.cluster.trust_domain(&config.common.mesh)
-}
-
-/// Reviews tokens with the API server.
-struct ApiServerReviewer(Client);
-
-#[tonic::async_trait]
-impl TokenReviewer for ApiServerReviewer {
-    async fn review(&self, token: &str) -> Result<ServiceAccount, TokenReviewError> {
-        match token_review::review(&self.0, token, TOKEN_AUDIENCE).await {
-            Ok(reviewed) => {
-                tracing::debug!(pod = reviewed.pod, namespace = reviewed.namespace, "reviewed the token of a pod");
-                Ok(ServiceAccount { namespace: reviewed.namespace, name: reviewed.service_account })
-            }
-            Err(error @ (ReviewError::Unavailable(_) | ReviewError::Forbidden(_))) => {
-                tracing::warn!(%error, "a token cannot be reviewed");
-                Err(TokenReviewError::Unavailable(error.to_string()))
-            }
-            Err(error) => Err(TokenReviewError::Refused(error.to_string())),
-        }
-    }
 }
 
 impl From<SharedSecretError> for Error {

@@ -254,9 +254,11 @@ impl Reconciler {
     fn tick(&mut self) {
         let now = self.now_ms();
         self.update_readiness();
-        let have_endpoints_changed = self.registry.tick(now);
+        let mut have_endpoints_changed = self.registry.tick(now);
         if let Some(topology) = self.sources.as_ref().and_then(|sources| sources.topology.clone()) {
             self.registry.prune(|registered| pods::find_pod(registered, &topology.workloads).is_some());
+            have_endpoints_changed |=
+                self.registry.prune_ambient(now, |registered| pods::is_ambient(registered, &topology.workloads));
         }
         self.clients.tick(now);
         // The decisions of the previous run stay in force until the other clusters are known.

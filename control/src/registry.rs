@@ -8,6 +8,7 @@
 //! No step passes over the connected workloads: a registration or a disconnect touches its own entry, and a tick the
 //! disconnected ones.
 
+mod ambient;
 pub mod pods;
 mod registration;
 pub mod unregistered;
@@ -20,6 +21,7 @@ use std::{
 
 use isthmus_core::{model::EndpointState, name::EndpointId, persistent_map::PersistentMap};
 
+use self::ambient::{Claim, Claims};
 pub use self::registration::{RegisteredWorkload, RegistrationError, check};
 
 /// Time after which the endpoint of a disconnected sidecar becomes unknown, in milliseconds. Control restarts and
@@ -54,6 +56,7 @@ pub struct Registry {
     by_stream: HashMap<u64, BTreeSet<EndpointId>>,
     /// The workloads without a stream.
     disconnected: BTreeSet<EndpointId>,
+    claims: Claims,
     changed: bool,
     /// The time from which the state file may be written again.
     next_save_at: u64,
@@ -90,6 +93,18 @@ impl Registry {
                     identity: workload.identity,
                 });
             }
+        }
+        if !workload.is_ambient {
+            self.claims.forget(&workload.workload);
+            return Ok(self.put(stream, workload));
+        }
+        let best = self.claims.add(Claim { stream, workload });
+        Ok(self.put(best.stream, best.workload))
+    }
+
+    /// Makes a registration the one in force. Returns true if this changes an endpoint.
+    fn put(&mut self, stream: u64, workload: RegisteredWorkload) -> bool {
+        if let Some(entry) = self.entries.get(&workload.workload) {
             self.changed |= *entry.workload != workload;
             if let Some(workloads) = entry.stream.and_then(|previous| self.by_stream.get_mut(&previous)) {
                 workloads.remove(&workload.workload);
@@ -106,17 +121,20 @@ impl Registry {
         self.disconnected.remove(&id);
         self.by_stream.entry(stream).or_default().insert(id.clone());
         self.entries.insert(id, Entry { workload, stream: Some(stream), disconnected_at: 0 });
-        Ok(changes_endpoint)
+        changes_endpoint
     }
 
-    /// Marks the workload of a closed stream as disconnected, unless it has a newer stream.
-    pub fn disconnected(&mut self, stream: u64, now: u64) {
+    /// Marks the workload of a closed stream as disconnected, unless it has another stream. Returns true if this changes an
+    /// endpoint.
+    pub fn disconnected(&mut self, stream: u64, now: u64) -> bool {
+        let changes_endpoint = self.pass_on(stream);
         for id in self.by_stream.remove(&stream).into_iter().flatten() {
             let Some(entry) = self.entries.get_mut(&id) else { continue };
             entry.stream = None;
             entry.disconnected_at = now;
             self.disconnected.insert(id);
         }
+        changes_endpoint
     }
 
     /// Removes workloads that drained and disconnected, and those that have been disconnected for [`EXPIRE_AFTER`]. Ready
@@ -205,7 +223,7 @@ mod tests {
 
     use super::*;
 
-    fn registration(workload: &str, namespace: &str) -> isthmus_wire::feed::Registration {
+    pub(super) fn registration(workload: &str, namespace: &str) -> isthmus_wire::feed::Registration {
         isthmus_wire::feed::Registration {
             workload: workload.into(),
             namespace: namespace.into(),
@@ -219,7 +237,7 @@ mod tests {
         }
     }
 
-    fn id(namespace: &str, account: &str) -> SpiffeId {
+    pub(super) fn id(namespace: &str, account: &str) -> SpiffeId {
         format!("spiffe://east.mesh.test/ns/{namespace}/sa/{account}").parse().unwrap()
     }
 

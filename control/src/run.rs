@@ -81,6 +81,7 @@ async fn run_until_drained(config: Config, drain: Drain) -> Result<(), Error> {
     let revocations = ca::RevocationSync::open(authority.ca(), identity.clone(), config.ca_dir());
     let revocations = revocations.map_err(|source| Error::Ca { dir: config.ca_dir(), source })?;
     let startup = startup.with_revocation_lists(revocations.lists());
+    let startup = startup.with_ambient(cluster.as_ref().map(Kubernetes::ambient_channels).unwrap_or_default());
     let history = cluster.is_some().then(|| startup.history_source());
     let routes = tonic::service::Routes::new(RateLimitsServer::new(startup.rate_limits()));
     let (reconciler, active_state, exchange) = startup.start_tasks(&mut tasks).await?;

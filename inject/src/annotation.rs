@@ -9,7 +9,10 @@ use std::{
 };
 
 use crate::{
-    names::{INJECT, ISTHMUS_PREFIX, ISTIO_INJECT, ISTIO_REVISION, ISTIO_TEMPLATES, STATUS},
+    names::{
+        DATAPLANE_MODE, INJECT, ISTHMUS_PREFIX, ISTIO_DATAPLANE_MODE, ISTIO_INJECT, ISTIO_REVISION, ISTIO_TEMPLATES,
+        STATUS,
+    },
     pod::Pod,
 };
 
@@ -18,9 +21,13 @@ const ISTIO: &str = "istio.io";
 const ISTIO_TOOL_PREFIXES: [&str; 3] = ["galley.istio.io/", "operator.istio.io/", "install.operator.istio.io/"];
 /// Annotations that other modules read: the choice of injection, and the status.
 const READ_ELSEWHERE: [&str; 5] = [INJECT, ISTIO_INJECT, STATUS, ISTIO_REVISION, ISTIO_TEMPLATES];
-/// Supported labels: the choice of injection, the subzone for locality settings, and those that the sidecar reads for its
-/// metrics.
-const KNOWN_LABELS: [&str; 6] = [
+/// Supported labels: the choice of a waypoint, of injection or of ambient mode, the subzone for locality settings, and
+/// those that the sidecar reads for its metrics.
+const KNOWN_LABELS: [&str; 10] = [
+    "istio.io/use-waypoint",
+    "istio.io/use-waypoint-namespace",
+    DATAPLANE_MODE,
+    ISTIO_DATAPLANE_MODE,
     INJECT,
     ISTIO_INJECT,
     ISTIO_REVISION,
@@ -113,9 +120,25 @@ impl<'a> Annotations<'a> {
         Self { all, labels, read_names: BTreeSet::new(), errors: Vec::new(), warnings: Vec::new() }
     }
 
+    /// Starts to read annotations that were kept of a pod.
+    pub(crate) fn from_map(annotations: &'a BTreeMap<String, String>) -> Self {
+        let all = annotations.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
+        Self { all, labels: BTreeMap::new(), read_names: BTreeSet::new(), errors: Vec::new(), warnings: Vec::new() }
+    }
+
     /// Returns the value of an annotation. If it is invalid, records an error and returns `None`.
     pub fn read<T: FromStr<Err: Display>>(&mut self, key: Key) -> Option<T> {
         let (name, text) = self.find(key)?;
+        self.parse(name, text)
+    }
+
+    /// Does the same for an annotation that has only one name.
+    pub(crate) fn read_named<T: FromStr<Err: Display>>(&mut self, name: &str) -> Option<T> {
+        let text = self.text(name)?;
+        self.parse(name.to_owned(), text)
+    }
+
+    fn parse<T: FromStr<Err: Display>>(&mut self, name: String, text: &str) -> Option<T> {
         match text.parse() {
             Ok(value) => Some(value),
             Err(error) => {

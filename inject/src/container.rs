@@ -101,7 +101,7 @@ fn probe(period: u32, failure_threshold: u32) -> Value {
 /// Follows the `restricted` Pod Security Standard, except for transparent proxying. A socket that accepts connections
 /// for foreign addresses needs NET_ADMIN, and in a container only root gets capabilities. The group is always the
 /// sidecar's.
-fn security_context(mode: Option<InterceptionMode>) -> Value {
+pub(crate) fn security_context(mode: Option<InterceptionMode>) -> Value {
     let transparent = mode == Some(InterceptionMode::Tproxy);
     let mut capabilities = json!({ "drop": ["ALL"] });
     if let Some(fields) = capabilities.as_object_mut().filter(|_| transparent) {

@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// The sidecars of other meshes, by the container names that their injectors use.
-const OTHER_MESHES: [(&str, &str); 4] = [
+pub(crate) const OTHER_MESHES: [(&str, &str); 4] = [
     (ISTIO_PROXY_CONTAINER, "Istio"),
     ("linkerd-proxy", "Linkerd"),
     ("consul-dataplane", "Consul"),
@@ -145,7 +145,7 @@ fn find_conflict(pod: Pod<'_>) -> Option<Refusal> {
 
 /// Returns true if the pod has a container of this name that will run. With image `auto`, it only customises Istio's
 /// sidecar.
-fn has_sidecar(pod: Pod<'_>, container: &str) -> bool {
+pub(crate) fn has_sidecar(pod: Pod<'_>, container: &str) -> bool {
     let mut all = pod.containers();
     all.any(|candidate| name(candidate) == container && !is_placeholder(candidate))
 }

@@ -8,7 +8,7 @@ use crate::{
     pod::name,
 };
 
-const CAPTURE: Key = Key::isthmus("captureDNS");
+pub(crate) const CAPTURE: Key = Key::isthmus("captureDNS");
 const AUTOMATIC_ADDRESSES: Key = Key::isthmus("automaticAddresses");
 /// The beginnings of the variables that the sidecar itself reads.
 const SIDECAR_VARIABLES: [&str; 2] = ["ISTHMUS_", "SSL_CERT_"];

@@ -4,6 +4,7 @@ use isthmus_core::ports;
 use serde_json::{Value, json};
 
 use crate::{
+    ambient,
     annotation::InvalidAnnotation,
     container, gateway, hook,
     names::{
@@ -73,6 +74,8 @@ pub fn inject(pod: &Value, values: &Values) -> Result<Injected, Error> {
 /// The same as [`inject`].
 pub fn inject_template(pod: &Value, workload: Option<&str>, values: &Values) -> Result<Injected, Error> {
     let mut bare = remove(pod)?;
+    // The pod may have been ambient until another webhook asked for a sidecar.
+    let had_ambient_gate = ambient::remove_gate(&mut bare).is_some();
     let is_gateway = gateway::is_requested(Pod(&bare));
     // The placeholder of a gateway stays, and becomes the proxy.
     let placeholders = if is_gateway { vec![] } else { placeholder::take(&mut bare) };
@@ -113,7 +116,8 @@ pub fn inject_template(pod: &Value, workload: Option<&str>, values: &Values) -> 
     }
     let prometheus = settings.metrics.map(|merge| merge.originals);
     let status = Status { prometheus, hooks, pull_secrets, placeholders, ..added.status(made, rewritten.originals) };
-    let is_unchanged = Status::from_pod(Pod(pod))?.is_some_and(|existing| existing.adds_same_as(&status))
+    let is_unchanged = !had_ambient_gate
+        && Status::from_pod(Pod(pod))?.is_some_and(|existing| existing.adds_same_as(&status))
         && added.is_applied_to(pod)
         && pull_secret::missing(pod, &status.pull_secrets).is_empty()
         && !Pod(pod).containers().any(placeholder::is_placeholder);

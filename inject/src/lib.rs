@@ -20,6 +20,7 @@
 //! | [`values`] | the operator's settings for a cluster |
 //! | [`pod`] | a JSON document as a pod |
 //! | [`mod@decide`] | whether a pod gets a sidecar |
+//! | [`ambient`] | whether the proxy of its node serves a pod instead, and the gate of such a pod |
 //! | [`annotation`] | annotations by their Isthmus or Istio name, and errors in their values |
 //! | [`settings`] | the annotations of a pod combined with the operator's values |
 //! | [`traffic`], [`resources`], [`quantity`], [`user_volume`], [`dns`], `image` | parts of the settings |
@@ -32,6 +33,7 @@
 //! | [`mod@patch`] | the difference as a JSON Patch |
 //! | [`workload`], [`manifest`] | pods inside other objects, and files of objects |
 
+pub mod ambient;
 pub mod annotation;
 pub mod container;
 pub mod decide;

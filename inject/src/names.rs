@@ -11,6 +11,10 @@ pub const INJECT: &str = "isthmus.dev/inject";
 pub const ISTIO_INJECT: &str = "sidecar.istio.io/inject";
 /// Istio's equivalent for namespaces: `enabled` or `disabled`.
 pub const ISTIO_INJECTION: &str = "istio-injection";
+/// The label that puts a pod, or all pods of a namespace, into ambient mode: `ambient` or `none`.
+pub const DATAPLANE_MODE: &str = "isthmus.dev/dataplane-mode";
+/// Istio's equivalent.
+pub const ISTIO_DATAPLANE_MODE: &str = "istio.io/dataplane-mode";
 /// The revision of the control plane that injects.
 pub const ISTIO_REVISION: &str = "istio.io/rev";
 /// The status annotation of Istio's injector.

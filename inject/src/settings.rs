@@ -66,7 +66,7 @@ const MERGE_METRICS: Key = Key::prometheus("merge-metrics");
 const STATS_EVICTION: Key = Key::sidecar("statsEvictionInterval");
 const CAPTURE: Key = Key::isthmus("capture");
 const HOLD: Key = Key::isthmus("holdApplicationUntilProxyStarts");
-const CONCURRENCY: Key = Key::isthmus("concurrency");
+pub(crate) const CONCURRENCY: Key = Key::isthmus("concurrency");
 
 impl Settings {
     /// Reads a pod's annotations, and the `placeholder` that customises its sidecar. Returns the settings, and a sentence
@@ -148,7 +148,7 @@ impl Settings {
 }
 
 /// Returns the captured ports, unless their list is too long to tell it to all other sidecars.
-fn captured_ports(traffic: &CaptureRules, warnings: &mut Vec<String>) -> Option<CapturedPorts> {
+pub(crate) fn captured_ports(traffic: &CaptureRules, warnings: &mut Vec<String>) -> Option<CapturedPorts> {
     let ports = traffic.captured_ports()?;
     if ports.listed().len() > CapturedPorts::MAX_LISTED {
         warnings.push(format!(
@@ -223,7 +223,7 @@ impl ProxyConfig {
 }
 
 /// A number of threads.
-struct WorkerCount(u16);
+pub(crate) struct WorkerCount(pub(crate) u16);
 
 impl FromStr for WorkerCount {
     type Err = &'static str;

@@ -90,6 +90,16 @@ impl CaptureRules {
     /// Returns the arguments for `isthmus capture`. Defaults are left out.
     #[must_use]
     pub fn to_args(&self) -> Vec<String> {
+        self.args_excluding(with_proxy_uid)
+    }
+
+    /// Returns the arguments for a pod without a sidecar, in which the sidecar's user and group are like any other.
+    pub(crate) fn to_ambient_args(&self) -> Vec<String> {
+        self.args_excluding(|ids| Some(ids.to_string()))
+    }
+
+    /// `excluded` returns the value of the option for a list of users or groups.
+    fn args_excluding(&self, excluded: fn(&List<UnixId>) -> Option<String>) -> Vec<String> {
         let mode = (self.interception_mode.0 == Some(InterceptionMode::Tproxy)).then(|| "TPROXY".to_owned());
         let options = [
             ("interception-mode", mode),
@@ -100,8 +110,8 @@ impl CaptureRules {
             ("include-outbound-ip-ranges", self.include_outbound_ranges.to_arg()),
             ("exclude-outbound-ip-ranges", self.exclude_outbound_ranges.to_arg()),
             ("exclude-interfaces", self.exclude_interfaces.to_arg()),
-            ("exclude-users", with_proxy_uid(&self.exclude_outbound_users)),
-            ("exclude-groups", with_proxy_uid(&self.exclude_outbound_groups)),
+            ("exclude-users", excluded(&self.exclude_outbound_users)),
+            ("exclude-groups", excluded(&self.exclude_outbound_groups)),
         ];
         let options = options.into_iter().filter_map(|(name, value)| Some(format!("--{name}={}", value?)));
         options.chain(self.capture_all_dns.then(|| "--capture-all-dns".to_owned())).collect()

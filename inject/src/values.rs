@@ -51,6 +51,9 @@ pub struct Values {
     /// Who captures the traffic of a pod, unless its annotation says otherwise.
     #[serde(default, skip_serializing_if = "is_default")]
     pub capture: Capture,
+    /// Ambient mode. `None`: no node agents run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ambient: Option<Ambient>,
     /// Settings of the sidecar that annotations can override.
     #[serde(default)]
     pub proxy: Proxy,
@@ -98,6 +101,31 @@ impl FromStr for Capture {
             "initContainer" => Ok(Self::InitContainer),
             "node" => Ok(Self::Node),
             _ => Err("is neither initContainer nor node; write one of them"),
+        }
+    }
+}
+
+/// Settings of ambient mode, in which the proxy of a node serves pods that have no sidecar.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default, rename_all = "camelCase")]
+pub struct Ambient {
+    /// If false, no pod is ambient, and the agents let those leave that were.
+    pub enabled: bool,
+    /// If true, a new pod gets the init container that holds it until its traffic is captured.
+    pub startup_gate: bool,
+    /// If true, Istio's label `istio.io/dataplane-mode` counts too.
+    pub istio_labels: bool,
+    /// The RuntimeClasses whose pods are never ambient, because their network stack bypasses the capture rules.
+    pub excluded_runtime_classes: BTreeSet<String>,
+}
+
+impl Default for Ambient {
+    fn default() -> Self {
+        Self {
+            enabled: false,
+            startup_gate: true,
+            istio_labels: true,
+            excluded_runtime_classes: ["gvisor", "kata"].map(str::to_owned).into(),
         }
     }
 }
@@ -193,6 +221,7 @@ impl Values {
             revision: revision(),
             excluded_namespaces: BTreeSet::new(),
             capture: Capture::default(),
+            ambient: None,
             proxy: Proxy::default(),
         }
     }

@@ -10,7 +10,9 @@ use std::{
 };
 
 use isthmus_core::persistent_map::PersistentMap;
+use isthmus_inject::ambient::NAMESPACE_LABELS;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::{
     credentials,
@@ -49,6 +51,8 @@ impl ObjectEvent {
 
 /// Pods by name.
 pub type Pods = PersistentMap<NamespacedName, Arc<Pod>>;
+/// The labels for ambient mode of each namespace, by its name.
+pub type DataplaneLabels = PersistentMap<String, Arc<BTreeMap<String, String>>>;
 /// The status of objects, by document name.
 pub type Statuses = PersistentMap<String, Arc<ObjectStatus>>;
 
@@ -58,6 +62,8 @@ pub struct Cache {
     /// Documents by kind and document name.
     documents: BTreeMap<Kind, BTreeMap<String, String>>,
     pods: Pods,
+    /// Read from the documents of the namespaces.
+    dataplane_labels: DataplaneLabels,
     nodes: BTreeMap<String, Node>,
     /// Services that expose the gateways, by document name.
     gateway_services: BTreeMap<String, GatewayService>,
@@ -175,6 +181,12 @@ impl Cache {
     #[must_use]
     pub fn pods(&self) -> &Pods {
         &self.pods
+    }
+
+    /// The labels for ambient mode of all namespaces, also of those that have none.
+    #[must_use]
+    pub fn dataplane_labels(&self) -> &DataplaneLabels {
+        &self.dataplane_labels
     }
 
     /// The pods of a namespace.
@@ -299,6 +311,9 @@ impl Cache {
         if matches!(kind, Kind::Ingress | Kind::IngressClass) {
             self.ingress_classes.apply(&name, &document);
         }
+        if let Some(namespace) = name.strip_prefix("Namespace/") {
+            self.dataplane_labels.set(namespace.to_owned(), Some(dataplane_labels_in(&document)));
+        }
         self.documents.entry(kind).or_default().insert(name, document);
         true
     }
@@ -320,6 +335,9 @@ impl Cache {
             Kind::Pod => self.pods.remove(key).is_some(),
             Kind::Node => self.nodes.remove(&key.name).is_some(),
             _ => {
+                if kind == Kind::Namespace {
+                    self.dataplane_labels.remove(&key.name);
+                }
                 self.gateway_services.remove(&name);
                 self.statuses.remove(&name);
                 self.note_change(kind, &name, vec![]);
@@ -328,6 +346,14 @@ impl Cache {
             }
         }
     }
+}
+
+/// Returns the labels for ambient mode in the document of a namespace.
+fn dataplane_labels_in(document: &str) -> BTreeMap<String, String> {
+    // Only a damaged state file has a document that is not JSON. The parser of objects reports it.
+    let namespace = serde_json::from_str::<Value>(document).ok();
+    let label = |name: &str| Some(namespace.as_ref()?.pointer("/metadata/labels")?.get(name)?.as_str()?.to_owned());
+    NAMESPACE_LABELS.into_iter().filter_map(|name| Some((name.to_owned(), label(name)?))).collect()
 }
 
 #[cfg(test)]

@@ -30,6 +30,8 @@
 //! | `access_review` | what RBAC allows a user |
 //! | [`secret_readers`] | the service accounts whose proxies RBAC allows to have Secrets |
 //! | [`events`] | Kubernetes Events about objects that need attention |
+//! | [`enrolment_events`] | the Events on pods that cannot be ambient |
+//! | [`retiring_pods`] | takes terminating pods of `isthmus-node` out of their DaemonSet |
 //! | [`service_imports`] | ServiceImports, their EndpointSlices and the Services of the cluster proxy, written by the leader |
 //! | [`shared_secret`] | files that all replicas share through a Secret |
 //! | [`roots_configmap`] | the trust roots, in a ConfigMap in every namespace |
@@ -45,6 +47,7 @@ pub mod cache;
 pub mod client;
 pub mod coredns;
 mod credentials;
+pub mod enrolment_events;
 pub mod events;
 pub mod forward_proxy;
 pub mod gateway_addresses;
@@ -64,6 +67,7 @@ mod owner_reference;
 pub mod pod;
 mod reconcile;
 pub mod request_metrics;
+pub mod retiring_pods;
 pub mod roots_configmap;
 pub mod secret_readers;
 pub mod service_imports;

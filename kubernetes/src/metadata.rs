@@ -14,7 +14,7 @@ pub(crate) const REGION_LABEL: &str = "topology.kubernetes.io/region";
 pub(crate) const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 
 /// Label with the component, on all pods and Services of the mesh.
-const COMPONENT_LABEL: &str = "app.kubernetes.io/component";
+pub(crate) const COMPONENT_LABEL: &str = "app.kubernetes.io/component";
 /// Label that distinguishes the mesh's objects from those of other products.
 const NAME_LABEL: (&str, &str) = ("app.kubernetes.io/name", "isthmus");
 

@@ -1,14 +1,16 @@
-//! The fields of a pod that are used: node, addresses, readiness, ports, its name in DNS, and its gate.
+//! The fields of a pod that are used: node, addresses, readiness, ports, its name in DNS, and what its node needs to capture
+//! its traffic.
 
-mod gate;
+mod network;
 
 use std::{collections::BTreeMap, net::IpAddr};
 
 use isthmus_core::{model::EndpointState, ports};
 use kube::api::ObjectMeta;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
-pub use self::gate::PodGate;
+pub use self::network::PodNetwork;
 use crate::gateway_service::Transport;
 
 /// A pod.
@@ -38,9 +40,9 @@ pub struct Pod {
     /// Host ports that lead to the gateway's tunnel port.
     #[serde(default)]
     pub host_ports: BTreeMap<Transport, u16>,
-    /// Its gate, if the agent of its node captures its traffic.
+    /// Its network; `None` if it uses that of its node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub gate: Option<Box<PodGate>>,
+    pub network: Option<Box<PodNetwork>>,
 }
 
 #[derive(Default, Deserialize)]
@@ -108,8 +110,13 @@ impl Pod {
     ///
     /// # Errors
     /// Fails if a field does not have the type that the Kubernetes API defines.
-    pub(crate) fn parse(metadata: ObjectMeta, data: serde_json::Value) -> Result<Option<Self>, serde_json::Error> {
-        let gate = data.get("spec").and_then(|spec| PodGate::parse(metadata.uid.as_deref(), spec)).map(Box::new);
+    pub(crate) fn parse(metadata: ObjectMeta, mut data: Value) -> Result<Option<Self>, serde_json::Error> {
+        if let Some(fields) = data.as_object_mut() {
+            let ObjectMeta { labels, annotations, owner_references, .. } = &metadata;
+            let used = json!({ "labels": labels, "annotations": annotations, "ownerReferences": owner_references });
+            fields.insert("metadata".into(), used);
+        }
+        let network = PodNetwork::parse(metadata.uid.as_deref(), &data).map(Box::new);
         let Raw { spec, status } = serde_json::from_value(data)?;
         if matches!(status.phase.as_str(), "Succeeded" | "Failed") {
             return Ok(None);
@@ -144,7 +151,7 @@ impl Pod {
             hostname,
             subdomain,
             host_ports,
-            gate,
+            network,
         }))
     }
 }
@@ -173,7 +180,6 @@ impl Status {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::{Value, json};
 
     fn running(ready: &str) -> Value {
         json!({

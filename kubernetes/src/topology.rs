@@ -1,5 +1,7 @@
 //! Workloads, gateways and zones of the local cluster, derived from the cache.
 
+pub(crate) mod placement;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
@@ -8,19 +10,21 @@ use std::{
 
 use isthmus_core::{
     changed_keys::is_same,
-    model::{EndpointState, NodePod},
+    model::{EndpointState, NodePod, node_pod::AmbientPod},
     name::{self, EndpointId, Locality},
     persistent_map::PersistentMap,
     ports,
     request::priority::locality::NODE_LABEL,
     statement::GatewayAddresses,
 };
+use isthmus_inject::Values;
 
+use self::placement::{Placement, Rules};
 use crate::{
-    cache::{Cache, Pods},
+    cache::{Cache, DataplaneLabels, Pods},
     gateway_addresses,
     metadata::{NamespacedName, is_mesh_component, locality_from_labels},
-    pod::{Pod, PodGate},
+    pod::Pod,
 };
 
 /// The state of the local cluster.
@@ -38,6 +42,10 @@ pub struct Topology {
     pub node_localities: Arc<BTreeMap<String, Locality>>,
     /// IP addresses of the control replicas, by pod name.
     pub control_replicas: BTreeMap<String, IpAddr>,
+    /// UIDs of the terminating pods that are still in the DaemonSet `isthmus-node`, by pod name.
+    pub terminating_node_pods: BTreeMap<String, String>,
+    /// The injection values, which say which pods are ambient. They are an input: [`Self::next`] applies and keeps them.
+    pub injection: Option<Arc<Values>>,
 }
 
 /// All pods, by name.
@@ -46,6 +54,8 @@ pub struct Workloads {
     by_name: PersistentMap<NamespacedName, Arc<Workload>>,
     /// What they were derived from.
     pods: Pods,
+    dataplane_labels: DataplaneLabels,
+    rules: Rules,
 }
 
 /// The fields of a pod that matter for endpoints.
@@ -69,11 +79,27 @@ pub struct Workload {
     pub hostname: String,
     /// Its `spec.subdomain`; empty if it has none.
     pub subdomain: String,
-    /// What the agent of its node gets, if it has a gate and a node.
+    /// What the agent and the proxy of its node get.
     pub node_pod: Option<Box<NodePod>>,
+    /// Why it is not ambient although a label asks for that.
+    pub ambient_refusal: Option<String>,
+}
+
+impl Workload {
+    /// Returns its details if it is in ambient mode.
+    #[must_use]
+    pub fn ambient(&self) -> Option<&AmbientPod> {
+        self.node_pod.as_ref()?.ambient()
+    }
 }
 
 impl Workloads {
+    /// Returns true if all pods leave ambient mode because the mesh is being uninstalled.
+    #[must_use]
+    pub fn is_uninstalling(&self) -> bool {
+        self.rules.is_uninstalling
+    }
+
     /// Finds the pod that a sidecar registers from `namespace`. The id is the pod's name or `name.namespace`, since pod
     /// names are unique only within a namespace.
     #[must_use]
@@ -106,20 +132,29 @@ impl Workloads {
         self.by_name.values().map(AsRef::as_ref)
     }
 
-    /// Returns the workloads of the cache, whose nodes must be where they were. Only pods that changed cost anything.
-    fn next(self: &Arc<Self>, cache: &Cache) -> Arc<Self> {
-        let mut changes = cache.pods().changes_since(&self.pods, Arc::ptr_eq).peekable();
-        if changes.peek().is_none() {
+    /// Returns the workloads of the cache, whose nodes must be where they were. Only pods that changed cost anything, and
+    /// those of namespaces whose labels for ambient mode changed. Other rules concern all pods.
+    fn next(self: &Arc<Self>, cache: &Cache, rules: Rules) -> Arc<Self> {
+        let changed_pods = cache.pods().changes_since(&self.pods, Arc::ptr_eq);
+        let mut outdated: BTreeSet<&NamespacedName> = changed_pods.map(|(name, _)| name).collect();
+        let relabelled: Vec<_> = cache.dataplane_labels().changes_since(&self.dataplane_labels, Arc::ptr_eq).collect();
+        if rules != self.rules {
+            outdated.extend(cache.pods().keys());
+        } else if outdated.is_empty() && relabelled.is_empty() {
             return Arc::clone(self);
         }
+        outdated
+            .extend(relabelled.into_iter().flat_map(|(namespace, _)| cache.pods_in(namespace)).map(|(name, _)| name));
         let mut by_name = self.by_name.clone();
-        for (name, pod) in changes {
-            match pod {
-                Some(pod) => by_name.insert(name.clone(), Arc::new(workload_from_pod(cache, name, pod))),
-                None => by_name.remove(name),
-            };
+        for name in outdated {
+            by_name.set(name.clone(), cache.pods().get(name).map(|pod| workload_from_pod(cache, &rules, name, pod)));
         }
-        Arc::new(Self { by_name, pods: cache.pods().clone() })
+        Arc::new(Self {
+            by_name,
+            pods: cache.pods().clone(),
+            dataplane_labels: cache.dataplane_labels().clone(),
+            rules,
+        })
     }
 }
 
@@ -138,12 +173,14 @@ impl Topology {
         // Pods have the locality of their nodes, so a change of the nodes derives all pods again.
         let base = if has_same_nodes { self } else { &Self::of_nodes(cache) };
         Self {
-            workloads: base.workloads.next(cache),
+            workloads: base.workloads.next(cache, Rules::new(self.injection.as_ref(), cache, namespace)),
             gateways: local_gateways(cache, namespace),
             advertised_gateways: gateway_addresses::advertised(cache, namespace),
             zones: base.zones.clone(),
             node_localities: Arc::clone(&base.node_localities),
             control_replicas: control_replicas(cache, namespace),
+            terminating_node_pods: terminating_node_pods(cache, namespace),
+            injection: self.injection.clone(),
         }
     }
 
@@ -165,13 +202,14 @@ impl Topology {
     }
 }
 
-fn workload_from_pod(cache: &Cache, name: &NamespacedName, pod: &Pod) -> Workload {
+fn workload_from_pod(cache: &Cache, rules: &Rules, name: &NamespacedName, pod: &Pod) -> Workload {
     let of_node =
         pod.node.as_ref().and_then(|node| cache.node(node)).map(|node| node.locality.clone()).unwrap_or_default();
     let of_pod = locality_from_labels(Some(&pod.labels));
     let either = |node: String, pod: String| if node.is_empty() { pod } else { node };
     // By this label, clients prefer the endpoints on their own node.
     let node = pod.node.clone().map(|node| (NODE_LABEL.to_owned(), node));
+    let Placement { node_pod, refusal } = rules.place(cache, name, pod);
     Workload {
         labels: node.into_iter().chain(pod.labels.clone()).collect(),
         addresses: pod.addresses.clone(),
@@ -182,13 +220,19 @@ fn workload_from_pod(cache: &Cache, name: &NamespacedName, pod: &Pod) -> Workloa
         udp_ports: pod.udp_ports.clone(),
         hostname: pod.hostname.clone(),
         subdomain: pod.subdomain.clone(),
-        node_pod: node_pod(name, pod).map(Box::new),
+        node_pod: node_pod.map(Box::new),
+        ambient_refusal: refusal,
     }
 }
 
-fn node_pod(name: &NamespacedName, pod: &Pod) -> Option<NodePod> {
-    let PodGate { uid, gate } = pod.gate.as_deref()?.clone();
-    Some(NodePod { node: pod.node.clone()?, uid, namespace: name.namespace.clone(), name: name.name.clone(), gate })
+/// Returns the pods of the node agents that are being deleted, by the label with which their DaemonSet selects them.
+fn terminating_node_pods(cache: &Cache, namespace: &str) -> BTreeMap<String, String> {
+    let is_one = |pod: &Pod| {
+        matches!(pod.state, EndpointState::Terminating | EndpointState::Draining)
+            && is_mesh_component("node", |name| pod.labels.get(name).cloned())
+    };
+    let all = cache.pods_in(namespace).filter(|(_, pod)| is_one(pod));
+    all.filter_map(|(name, pod)| Some((name.name.clone(), pod.network.as_ref()?.uid.clone()))).collect()
 }
 
 /// Returns all replicas that have an address, ready or not: starting and terminating ones exchange state too.

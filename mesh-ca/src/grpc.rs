@@ -1,15 +1,17 @@
 //! The gRPC service of the CA, on port 15012.
 //!
 //! On hosts a workload gets its first certificate with an enrolment token, and renews it with the certificate it has.
-//! On Kubernetes it needs a valid service account token each time, so a deleted pod cannot renew.
+//! On Kubernetes it needs a valid service account token each time, so a deleted pod cannot renew. A node proxy
+//! sends its own token, and names the ambient pod of its node whose identity it asks for.
 
 use std::{
     sync::Arc,
     time::{Duration, SystemTime},
 };
 
-use isthmus_core::name::SpiffeId;
+use isthmus_core::name::{SYSTEM_NAMESPACE, SpiffeId};
 use isthmus_runtime::grpc::PeerIdentity;
+pub use isthmus_wire::identity::AmbientPod;
 use isthmus_wire::identity::{
     IssueRequest, IssueResponse,
     certificate_authority_server::{CertificateAuthority, CertificateAuthorityServer},
@@ -20,6 +22,8 @@ use crate::{Ca, CaError};
 
 /// Largest accepted request, in bytes.
 const MAX_REQUEST: usize = 64 * 1024;
+/// The reason for refusing a node proxy outside Kubernetes.
+const NO_AMBIENT_PODS: &str = "this cluster has no ambient pods, which exist only on Kubernetes";
 
 /// The service account that a token belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,6 +43,9 @@ pub enum TokenReviewError {
     /// The review could not be done now.
     #[error("the service account token cannot be reviewed now: {0}")]
     Unavailable(String),
+    /// The token is valid, but its holder may not have the identity of the pod that it has named.
+    #[error("the caller gets no certificate on behalf of a pod: {0}")]
+    Denied(String),
 }
 
 /// Checks service account tokens. On Kubernetes the API server does it, by a `TokenReview`.
@@ -49,6 +56,14 @@ pub trait TokenReviewer: Send + Sync + 'static {
     /// # Errors
     /// Fails if the token is invalid or cannot be reviewed now.
     async fn review(&self, token: &str) -> Result<ServiceAccount, TokenReviewError>;
+
+    /// Returns the service account of an ambient pod, if the token is that of a node proxy on the pod's node.
+    ///
+    /// # Errors
+    /// Fails like [`Self::review`], and if the holder of the token does not serve the pod.
+    async fn review_on_behalf_of(&self, _token: &str, _pod: &AmbientPod) -> Result<ServiceAccount, TokenReviewError> {
+        Err(TokenReviewError::Denied(NO_AMBIENT_PODS.into()))
+    }
 }
 
 /// Creates the gRPC service of a CA. Its listener must request client certificates without requiring them.
@@ -64,27 +79,44 @@ pub struct Service {
 }
 
 impl Service {
-    /// Returns the identity that the caller may get a certificate for: that of its token, or else that of its
-    /// connection.
-    async fn identity_for(&self, peer: Option<SpiffeId>, token: &str) -> Result<SpiffeId, Status> {
+    /// Returns the identity that the caller may get a certificate for: that of the pod that it serves, that of its token, or
+    /// else that of its connection.
+    async fn identity_for(&self, peer: Option<SpiffeId>, request: &IssueRequest) -> Result<SpiffeId, Status> {
+        let token = request.enrolment.as_str();
+        let served = request.on_behalf_of.as_ref();
         let refuse = |error: CaError| to_status(&error);
         match &self.reviewer {
-            Some(reviewer) => self.reviewed_identity(&**reviewer, token).await,
+            Some(reviewer) => self.reviewed_identity(&**reviewer, token, served).await,
+            None if served.is_some() => Err(Status::permission_denied(NO_AMBIENT_PODS)),
             None if token.is_empty() => self.peer_identity(peer).map_err(refuse),
             None => self.ca.verify_enrolment(token, SystemTime::now()).map_err(refuse),
         }
     }
 
-    async fn reviewed_identity(&self, reviewer: &dyn TokenReviewer, token: &str) -> Result<SpiffeId, Status> {
+    async fn reviewed_identity(
+        &self,
+        reviewer: &dyn TokenReviewer,
+        token: &str,
+        served: Option<&AmbientPod>,
+    ) -> Result<SpiffeId, Status> {
         if token.is_empty() {
             let reason =
                 "the caller sent no service account token; a pod needs one for each certificate, also to renew";
             return Err(Status::permission_denied(reason));
         }
-        let account = reviewer.review(token).await.map_err(|error| match error {
+        let reviewed = match served {
+            Some(pod) => reviewer.review_on_behalf_of(token, pod).await,
+            None => reviewer.review(token).await,
+        };
+        let account = reviewed.map_err(|error| match error {
             TokenReviewError::Refused(_) => Status::unauthenticated(error.to_string()),
             TokenReviewError::Unavailable(_) => Status::unavailable(error.to_string()),
+            TokenReviewError::Denied(_) => Status::permission_denied(error.to_string()),
         })?;
+        // No such pod is ambient. The CA does not rely on that, because these identities control the whole mesh.
+        if served.is_some() && account.namespace == SYSTEM_NAMESPACE {
+            return Err(Status::permission_denied(format!("a node proxy gets no identity of {SYSTEM_NAMESPACE}")));
+        }
         SpiffeId::new(self.ca.trust_domain().clone(), &account.namespace, &account.name)
             .map_err(|error| Status::unauthenticated(error.to_string()))
     }
@@ -109,7 +141,7 @@ impl CertificateAuthority for Service {
     async fn issue(&self, request: Request<IssueRequest>) -> Result<Response<IssueResponse>, Status> {
         let peer = PeerIdentity::from_request(&request);
         let request = request.into_inner();
-        let id = self.identity_for(peer, &request.enrolment).await?;
+        let id = self.identity_for(peer, &request).await?;
         let ttl = (request.ttl_seconds > 0).then(|| Duration::from_secs(request.ttl_seconds.into()));
         let response = self.ca.issue(&id, &request.csr, ttl).map_err(|error| to_status(&error))?;
         tracing::debug!(%id, "certificate issued");

@@ -34,5 +34,5 @@ pub mod token;
 
 pub use authority::{Ca, ServerLeaf, Settings, shared};
 pub use error::{CaError, PluginCaError};
-pub use grpc::{ServiceAccount, TokenReviewError, TokenReviewer, service};
+pub use grpc::{AmbientPod, ServiceAccount, TokenReviewError, TokenReviewer, service};
 pub use plugin::PluginCa;

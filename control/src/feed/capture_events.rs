@@ -17,7 +17,7 @@ pub(super) fn to_event(snapshot: &Snapshot, node: &str, reported: &CaptureEvent)
         Kind::Repaired => (
             "CaptureRepaired",
             format!(
-                "the capture rules were missing or changed, so traffic may have bypassed the sidecar; the agent of node \
+                "the capture rules were missing or changed, so traffic may have bypassed the proxy; the agent of node \
                  {node} has restored them. Look for a program that changes the pod's firewall"
             ),
         ),

@@ -30,15 +30,26 @@ pub(super) fn role_of(hello: &Hello, identity: &SpiffeId) -> Result<Role, Status
         WireRole::Proxy | WireRole::Ingress => Ok(Role::Proxy),
         WireRole::Gateway if identity.is_system("gateway") => Ok(Role::Gateway),
         WireRole::Gateway => Err(Status::permission_denied(format!("{identity} is not the identity of a gateway"))),
-        WireRole::NodeAgent if !identity.is_system(node_pod::SERVICE_ACCOUNT) => {
-            Err(Status::permission_denied(format!("{identity} is not the identity of a node agent")))
+        WireRole::NodeAgent | WireRole::NodeProxy if !identity.is_system(node_pod::SERVICE_ACCOUNT) => {
+            Err(Status::permission_denied(format!("{identity} is not the identity of a node agent or node proxy")))
         }
-        WireRole::NodeAgent if hello.node.is_empty() => {
-            Err(Status::invalid_argument("a node agent must name its node"))
+        WireRole::NodeAgent | WireRole::NodeProxy if hello.node.is_empty() => {
+            Err(Status::invalid_argument("a node agent or node proxy must name its node"))
         }
         WireRole::NodeAgent => Ok(Role::NodeAgent),
+        WireRole::NodeProxy => Ok(Role::NodeProxy),
+        // Any workload may claim this role, which gets less than that of a sidecar.
+        WireRole::AmbientPod => match hello.served_by.parse::<EndpointId>() {
+            Ok(_) => Ok(Role::Proxy),
+            Err(error) => Err(Status::invalid_argument(format!("an ambient pod must name its node proxy: {error}"))),
+        },
         WireRole::Unspecified => Err(Status::invalid_argument("a hello must name the caller's role")),
     }
+}
+
+/// Returns the name of the node proxy, if the stream is that of an ambient pod.
+pub(super) fn served_by(hello: &Hello) -> Option<String> {
+    (hello.role() == WireRole::AmbientPod).then(|| hello.served_by.clone())
 }
 
 #[cfg(test)]
@@ -57,5 +68,25 @@ mod tests {
         assert_eq!(role("isthmus-system/sa/node", "n1"), Ok(Role::NodeAgent));
         assert_eq!(role("isthmus-system/sa/node", ""), Err(tonic::Code::InvalidArgument));
         assert_eq!(role("shop/sa/node", "n1"), Err(tonic::Code::PermissionDenied));
+    }
+
+    #[test]
+    fn an_ambient_pod_names_its_node_proxy_and_cannot_be_one() {
+        let role = |role: WireRole, served_by: &str| {
+            let identity = "spiffe://east.mesh.test/ns/shop/sa/cart".parse().unwrap();
+            let hello = Hello {
+                wire_min: 1,
+                wire_max: 2,
+                role: role.into(),
+                name: "cart.shop".into(),
+                node: "n1".into(),
+                served_by: served_by.into(),
+                ..Hello::default()
+            };
+            role_of(&hello, &identity).map_err(|status| status.code())
+        };
+        assert_eq!(role(WireRole::AmbientPod, "proxy.isthmus-node-x7k2p"), Ok(Role::Proxy));
+        assert_eq!(role(WireRole::AmbientPod, ""), Err(tonic::Code::InvalidArgument));
+        assert_eq!(role(WireRole::NodeProxy, ""), Err(tonic::Code::PermissionDenied));
     }
 }

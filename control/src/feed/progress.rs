@@ -15,7 +15,10 @@ use isthmus_wire::{
     feed::{Hello, Resource as WireResource, Role as WireRole},
 };
 
-use super::scoped::Scoped;
+use super::{
+    pod_namespaces::{Change, PodNamespaces},
+    scoped::Scoped,
+};
 use crate::{
     clients::Role,
     reconciler::snapshot_cache::{Audience, Bucket, Difference, Snapshot, VersionedResource},
@@ -74,6 +77,8 @@ pub(super) struct Progress {
     /// The keys that are in no bucket and that this client gets: node, telemetry, filters and security. Each has the
     /// client's version. `Some(0)`: it has none. `None`: not known.
     own: Vec<(String, Option<u64>)>,
+    /// What a node proxy gets in place of the telemetry, filters and security of one namespace.
+    pod_namespaces: Option<PodNamespaces>,
     /// True if the client replaces whole buckets. Older ones need the key of each removed resource.
     replaces_buckets: bool,
     /// The keys in the hello of an older client, until the first message tells it which ones are removed.
@@ -134,7 +139,13 @@ pub(super) struct NeedsHello;
 impl Progress {
     /// Returns what a client has when it connects.
     pub(super) fn new(role: Role, identity: &SpiffeId, mut hello: Hello) -> Self {
+        let is_sidecar = role == Role::Proxy && hello.role() != WireRole::AmbientPod;
+        let pod_namespaces =
+            (role == Role::NodeProxy).then(|| PodNamespaces::new(&hello.node, &mut hello.scoped_versions));
         let (audience, scoped) = match role {
+            Role::Proxy if !is_sidecar => {
+                (Audience::NodeAgents, Scoped::of_ambient_pod(identity, std::mem::take(&mut hello.scoped_versions)))
+            }
             Role::Proxy if hello.reads_traffic_kinds => {
                 let known = std::mem::take(&mut hello.scoped_versions);
                 let audience =
@@ -146,6 +157,9 @@ impl Progress {
                 (Audience::Gateways, Scoped::of_gateway(std::mem::take(&mut hello.scoped_versions)))
             }
             Role::Gateway => (Audience::OlderGateways, Scoped::default()),
+            Role::NodeProxy => {
+                (Audience::Proxies, Scoped::of_node_proxy(&hello.node, std::mem::take(&mut hello.scoped_versions)))
+            }
             Role::NodeAgent => {
                 (Audience::NodeAgents, Scoped::of_node_agent(&hello.node, std::mem::take(&mut hello.scoped_versions)))
             }
@@ -162,14 +176,25 @@ impl Progress {
             vec![UNKNOWN; buckets::COUNT]
         };
         let keys = if replaces_buckets { vec![] } else { versions.into_keys().collect() };
-        let node = (role == Role::Proxy && !node.is_empty()).then(|| format!("node/{node}"));
-        let telemetry = (role == Role::Proxy && reads_telemetry).then(|| [None, Some(namespace)].map(Telemetry::key));
-        let filters = audience.has_policies().then(|| [None, Some(namespace)].map(Filters::key));
-        let security = audience.has_policies().then(|| [None, Some(namespace)].map(Security::key));
+        let node = ((is_sidecar || role == Role::NodeProxy) && !node.is_empty()).then(|| format!("node/{node}"));
+        let telemetry = (is_sidecar && reads_telemetry).then(|| [None, Some(namespace)].map(Telemetry::key));
+        let has_policies = is_sidecar && audience.has_policies();
+        let filters = has_policies.then(|| [None, Some(namespace)].map(Filters::key));
+        let security = has_policies.then(|| [None, Some(namespace)].map(Security::key));
         let of_namespace = [telemetry, filters, security].into_iter().flatten().flatten();
         let own = node.into_iter().chain(of_namespace).map(|key| (key, None)).collect();
         let (pass, partial) = Default::default();
-        Self { audience, scoped, own, replaces_buckets, keys, known: Known::Digests(known), pass, partial }
+        Self {
+            audience,
+            scoped,
+            own,
+            pod_namespaces,
+            replaces_buckets,
+            keys,
+            known: Known::Digests(known),
+            pass,
+            partial,
+        }
     }
 
     /// Adds resources that the client asks for.
@@ -202,6 +227,7 @@ impl Progress {
             self.known = Known::Digests(vec![UNKNOWN; buckets::COUNT]);
             self.own.iter_mut().for_each(|(_, version)| *version = None);
             self.scoped.forget_versions();
+            self.pod_namespaces.iter_mut().for_each(PodNamespaces::forget_versions);
             self.pass = None;
         }
         Ok(())
@@ -225,7 +251,7 @@ impl Progress {
             let stale = std::mem::take(&mut self.keys).into_iter().filter(|key| !self.is_in(snapshot, key));
             part.removals.extend(stale);
         }
-        if next_bucket == 0 && !self.add_scoped(snapshot, &mut part) {
+        if next_bucket == 0 && !(self.add_pod_namespaces(snapshot, &mut part) && self.add_scoped(snapshot, &mut part)) {
             self.pass = Some(Pass { versions, next_bucket });
             return Ok(Some(Part { last: false, ..part }));
         }
@@ -266,6 +292,27 @@ impl Progress {
             difference.upserts.retain(|resource| !resource.key.starts_with("caller-routing/"));
         }
         difference
+    }
+
+    /// Adds what has changed in the namespaces of a node's pods. Returns false if the message is full.
+    fn add_pod_namespaces(&mut self, snapshot: &Snapshot, part: &mut Part) -> bool {
+        let Some(namespaces) = &mut self.pod_namespaces else { return true };
+        for change in namespaces.take_changes(snapshot) {
+            match change {
+                Change::Upsert(resource) => {
+                    part.bytes += resource.json.len();
+                    part.upserts.push(resource);
+                }
+                Change::Removal(key) => {
+                    part.bytes += key.len();
+                    part.removals.push(key);
+                }
+            }
+            if part.bytes > MAX_MESSAGE_BYTES {
+                return false;
+            }
+        }
+        true
     }
 
     /// Adds the scoped resources that have changed. Returns false if the message is full.

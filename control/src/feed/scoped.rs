@@ -1,5 +1,5 @@
 //! The resources that only some clients get: Gateways, credentials and those of the cluster proxy by the identity that a
-//! client has proven, and never by its labels; the pods of headless imports by subscription; and for a node agent, the pods
+//! client has proven, and never by its labels; the pods of headless imports by subscription; and for a node agent or node proxy, the pods
 //! of its node.
 
 use std::{
@@ -37,7 +37,7 @@ pub(super) struct Scoped {
 impl Scoped {
     pub(super) fn new(identity: &SpiffeId, is_ingress: bool, known: HashMap<String, u64>) -> Self {
         let namespace = identity.namespace();
-        let mut prefixes = vec![format!("credential/{namespace}/{}/", identity.service_account())];
+        let mut prefixes = vec![credential_prefix(identity)];
         if is_ingress && SHARED_NAMESPACES.contains(&namespace) {
             prefixes.push("ingress/".into());
         } else if is_ingress {
@@ -64,6 +64,17 @@ impl Scoped {
     /// Returns what the agent of a node gets.
     pub(super) fn of_node_agent(node: &str, known: HashMap<String, u64>) -> Self {
         Self { prefixes: vec![NodePod::key_prefix(node)], known: known.into_iter().collect(), ..Self::default() }
+    }
+
+    /// Returns what the proxy of a node gets. It has the pods of all imports, which any of its pods may ask for.
+    pub(super) fn of_node_proxy(node: &str, known: HashMap<String, u64>) -> Self {
+        let prefixes = vec![Settings::KEY.into(), Pods::KEY_PREFIX.into(), NodePod::key_prefix(node)];
+        Self { prefixes, known: known.into_iter().collect(), ..Self::default() }
+    }
+
+    /// Returns what the stream of an ambient pod gets: only what its node proxy may not have by its own identity.
+    pub(super) fn of_ambient_pod(identity: &SpiffeId, known: HashMap<String, u64>) -> Self {
+        Self { prefixes: vec![credential_prefix(identity)], known: known.into_iter().collect(), ..Self::default() }
     }
 
     /// Adds subscriptions. Any pod can read the pods of an import in DNS, so these need no permission. Other keys are
@@ -126,4 +137,8 @@ impl Scoped {
         }
         removals
     }
+}
+
+fn credential_prefix(identity: &SpiffeId) -> String {
+    format!("credential/{}/{}/", identity.namespace(), identity.service_account())
 }

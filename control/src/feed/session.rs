@@ -15,7 +15,7 @@ use tonic::{Status, Streaming};
 
 use super::{
     capture_events,
-    hello::role_of,
+    hello::{role_of, served_by},
     progress::{NeedsHello, Part, Progress},
     turn::Turn,
 };
@@ -31,6 +31,8 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_REFUSALS: usize = 256;
 /// Time between a rejected registration and the end of its stream.
 const REJECT_DELAY: Duration = Duration::from_secs(1);
+/// The state with which an ambient pod withdraws its registration.
+const REMOVED: &str = "removed";
 
 type Snapshots = watch::Receiver<Option<Arc<Snapshot>>>;
 type Responses = mpsc::Sender<Result<FeedResponse, Status>>;
@@ -59,6 +61,8 @@ pub(super) struct Session {
     stream: u64,
     name: String,
     role: Role,
+    /// True for a stream that a node proxy keeps in the name of a pod.
+    is_ambient: bool,
     /// The node that the client has named.
     node: String,
     events: Option<mpsc::Sender<Event>>,
@@ -92,6 +96,7 @@ impl Session {
             return Err(Status::invalid_argument("a feed stream must start with a hello"));
         };
         let role = role_of(&hello, &identity)?;
+        let served_by = served_by(&hello);
         let stream = reconciler.next_stream();
         if hello.answers_traces {
             reconciler.tracers().add(stream, hello.name.clone(), identity.clone(), out.clone());
@@ -101,6 +106,7 @@ impl Session {
             stream,
             name: hello.name.clone(),
             role,
+            is_ambient: served_by.is_some(),
             node: hello.node.clone(),
             events,
             progress: Progress::new(role, &identity, hello),
@@ -116,7 +122,7 @@ impl Session {
             out,
         };
         let (name, identity) = (session.name.clone(), session.identity.clone());
-        session.send_input(Input::ClientConnected { stream, role, name, identity }).await;
+        session.send_input(Input::ClientConnected { stream, role, name, identity, served_by }).await;
         let ended = session.exchange(&mut requests, drain).await;
         session.reconciler.tracers().remove(stream);
         session.send_input(Input::ClientDisconnected { stream }).await;
@@ -284,6 +290,11 @@ impl Session {
     }
 
     async fn register(&self, registration: isthmus_wire::feed::Registration) -> Result<(), Status> {
+        // From any other stream, the check below refuses this state.
+        if self.is_ambient && registration.state == REMOVED && registration.workload == self.name {
+            self.send_input(Input::Unregister { stream: self.stream }).await;
+            return Ok(());
+        }
         let result = match self.check_registration(&registration) {
             Ok(workload) => self.reconciler.register(self.stream, workload).await,
             Err(reason) => {
@@ -303,7 +314,7 @@ impl Session {
         registration: &isthmus_wire::feed::Registration,
     ) -> Result<registry::RegisteredWorkload, String> {
         if self.role != Role::Proxy {
-            return Err("a gateway or a node agent cannot register a workload".into());
+            return Err("a gateway, a node agent or a node proxy cannot register a workload".into());
         }
         if registration.workload != self.name {
             return Err(format!(
@@ -312,6 +323,8 @@ impl Session {
             ));
         }
         let workload = registry::check(&self.identity, registration).map_err(|error| error.to_string())?;
-        Ok(registry::RegisteredWorkload { is_older: !self.progress.gets_policies(), ..workload })
+        // The node proxy gets the policies of an ambient pod on its own stream.
+        let is_older = !self.is_ambient && !self.progress.gets_policies();
+        Ok(registry::RegisteredWorkload { is_older, is_ambient: self.is_ambient, ..workload })
     }
 }

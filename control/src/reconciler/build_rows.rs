@@ -30,7 +30,7 @@ impl Reconciler {
                 .filter_map(as_endpoints)
                 .flat_map(|endpoints| self.endpoint_rows(endpoints, &regions))
                 .collect(),
-            clients: self.clients.iter().cloned().collect(),
+            clients: self.clients.rows(),
             config: self.config_rows(),
             dns: self
                 .compiled

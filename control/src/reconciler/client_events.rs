@@ -51,9 +51,9 @@ impl EventHub {
             return;
         }
         let event = match input {
-            Input::ClientConnected { stream, role, name, identity } => {
-                state.clients.connect(*stream, *role, name, identity.clone());
-                connected_event(*stream, *role, name, identity.to_string())
+            Input::ClientConnected { stream, role, name, identity, served_by } => {
+                state.clients.connect(*stream, *role, name, identity.clone(), served_by.clone());
+                connected_event(*stream, *role, name, identity.to_string(), served_by.as_deref())
             }
             Input::UpdateSent { stream, nonce, version, keys } => {
                 state.clients.update_sent(*stream, *nonce, *version, keys.clone());
@@ -72,6 +72,10 @@ impl EventHub {
                 let rejected = wire::Registered { stream: *stream, json: vec![], refused: reason.clone() };
                 state.registrations.insert(*stream, rejected.clone());
                 Event::Registered(rejected)
+            }
+            Input::Unregister { stream } => {
+                state.registrations.remove(stream);
+                Event::Unregistered(wire::Unregistered { stream: *stream })
             }
             Input::Report { stream, report, .. } => {
                 Event::Reported(wire::Reported { stream: *stream, report: report.encode_to_vec() })
@@ -119,11 +123,13 @@ pub fn to_event(event: Event) -> ReplicaEvent {
     ReplicaEvent { event: Some(event) }
 }
 
-fn connected_event(stream: u64, role: Role, name: &str, identity: String) -> Event {
+fn connected_event(stream: u64, role: Role, name: &str, identity: String, served_by: Option<&str>) -> Event {
     Event::StreamOpened(wire::StreamOpened {
         stream,
         is_gateway: role == Role::Gateway,
         is_node_agent: role == Role::NodeAgent,
+        is_node_proxy: role == Role::NodeProxy,
+        served_by: served_by.unwrap_or_default().to_owned(),
         name: name.to_owned(),
         identity,
     })
@@ -136,7 +142,13 @@ fn acked_event(stream: u64, nonce: u64, refusals: impl Iterator<Item = (String, 
 /// Returns the events that lead to a client's current state: the accepted updates as one, and each update without a
 /// response.
 fn client_events(stream: u64, client: &Client) -> Vec<Event> {
-    let mut events = vec![connected_event(stream, client.role, &client.name, client.identity.to_string())];
+    let mut events = vec![connected_event(
+        stream,
+        client.role,
+        &client.name,
+        client.identity.to_string(),
+        client.served_by.as_deref(),
+    )];
     if client.acked_version > 0 {
         let keys = client.refusals.keys().cloned().collect();
         events.push(Event::UpdateSent(wire::UpdateSent { stream, nonce: 0, version: client.acked_version, keys }));
@@ -159,7 +171,7 @@ mod tests {
 
     fn connect_input(stream: u64, name: &str) -> Input {
         let identity = "spiffe://east.mesh.test/ns/shop/sa/a".parse().unwrap();
-        Input::ClientConnected { stream, role: Role::Proxy, name: name.into(), identity }
+        Input::ClientConnected { stream, role: Role::Proxy, name: name.into(), identity, served_by: None }
     }
 
     fn event_names(events: &[ReplicaEvent]) -> Vec<&'static str> {

@@ -82,12 +82,12 @@ impl Reconciler {
     /// Handles an input from a client of the feed.
     fn handle_client(&mut self, input: Input) {
         match input {
-            Input::ClientConnected { stream, role, name, identity } => {
+            Input::ClientConnected { stream, role, name, identity, served_by } => {
                 self.metrics.clients.inc();
                 if role == Role::Gateway {
                     self.gateway_streams.insert(stream, name.clone());
                 }
-                self.clients.connect(stream, role, &name, identity);
+                self.clients.connect(stream, role, &name, identity, served_by);
             }
             Input::UpdateSent { stream, nonce, version, keys } => {
                 self.clients.update_sent(stream, nonce, version, keys)
@@ -99,6 +99,7 @@ impl Reconciler {
             Input::Register { stream, workload, reply } => {
                 let _ = reply.send(self.register(stream, *workload));
             }
+            Input::Unregister { stream } => self.unregister(stream),
             Input::RegistrationRejected { stream, reason } => {
                 self.metrics.registrations_refused.inc();
                 self.clients.set_registration(stream, "", Some(reason));
@@ -124,10 +125,21 @@ impl Reconciler {
         result.map(|_| ())
     }
 
+    fn unregister(&mut self, stream: u64) {
+        let now = self.now_ms();
+        // A stream has no client once its node proxy has opened a newer one for the pod.
+        let Some(id) = self.clients.set_left(stream).and_then(|name| name.parse().ok()) else { return };
+        if self.registry.unregister(stream, &id, now) {
+            self.schedule_compile();
+        }
+    }
+
     fn client_disconnected(&mut self, stream: u64) {
         let now = self.now_ms();
         self.metrics.clients.dec();
-        self.registry.disconnected(stream, now);
+        if self.registry.disconnected(stream, now) {
+            self.schedule_compile();
+        }
         self.clients.disconnect(stream, now);
         if let Some(gateway) = self.gateway_streams.remove(&stream)
             && !self.gateway_streams.values().any(|other| *other == gateway)

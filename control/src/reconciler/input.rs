@@ -43,6 +43,8 @@ pub enum Input {
         name: String,
         /// Its verified identity.
         identity: SpiffeId,
+        /// For an ambient pod, the name of its node proxy.
+        served_by: Option<String>,
     },
     /// An update was sent to a client.
     UpdateSent {
@@ -72,6 +74,11 @@ pub enum Input {
         workload: Box<RegisteredWorkload>,
         /// Receives the reason if the registration is rejected.
         reply: oneshot::Sender<Result<(), String>>,
+    },
+    /// The stream of an ambient pod withdraws its registration.
+    Unregister {
+        /// The stream.
+        stream: u64,
     },
     /// A registration was rejected before it reached the reconciler.
     RegistrationRejected {

@@ -1,4 +1,4 @@
-//! The resources for node agents: one for each scheduled pod that has a gate. They depend on nothing but the pods.
+//! The resources for node agents and node proxies. The topology decides which pods have one.
 
 use std::sync::Arc;
 

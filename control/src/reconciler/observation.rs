@@ -139,7 +139,7 @@ impl Reconciler {
 
     fn status(&self) -> Status {
         let connected = |role| self.clients.iter().filter(move |client| client.connected && client.role == role);
-        let is_in_sync = |client: &&Client| client.acked_version >= client.sent_version && client.refusals.is_empty();
+        let is_in_sync = |client: &&Client| self.clients.is_in_sync(client);
         let in_sync = Some(connected(Role::Proxy).filter(is_in_sync).count() as u32);
         Status {
             uptime_ms: self.now_ms(),

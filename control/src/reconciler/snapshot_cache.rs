@@ -108,7 +108,10 @@ impl SnapshotCache {
 #[cfg(test)]
 pub(crate) mod tests {
     use isthmus_core::{
-        model::{ClusterHealth, NodePod, RemoteCluster, node_pod::Gate},
+        model::{
+            ClusterHealth, NodePod, RemoteCluster,
+            node_pod::{Gate, Mode},
+        },
         name::ClusterName,
     };
 
@@ -123,7 +126,14 @@ pub(crate) mod tests {
 
     pub(crate) fn node_pod(node: &str, uid: &str) -> Resource {
         let gate = Gate::default();
-        let pod = NodePod { node: node.into(), uid: uid.into(), namespace: "shop".into(), name: "cart".into(), gate };
+        let pod = NodePod {
+            node: node.into(),
+            uid: uid.into(),
+            namespace: "shop".into(),
+            name: "cart".into(),
+            gate,
+            mode: Mode::Sidecar,
+        };
         Resource::NodePod(Box::new(pod))
     }
 

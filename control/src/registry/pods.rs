@@ -23,12 +23,19 @@ pub fn find_pod<'a>(workload: &RegisteredWorkload, workloads: &'a Workloads) -> 
     is_same.then_some(pod)
 }
 
-/// Returns true once the sidecars of all ready pods have registered. Before that, a control that starts without saved
+/// Returns true if the pod of a registered workload exists, and is in ambient mode.
+#[must_use]
+pub fn is_ambient(workload: &RegisteredWorkload, workloads: &Workloads) -> bool {
+    find_pod(workload, workloads).is_some_and(|pod| pod.ambient().is_some())
+}
+
+/// Returns true once all ready pods with a sidecar or in ambient mode have registered. Before that, a control that starts without saved
 /// state would publish endpoint lists that are wrongly empty.
 #[must_use]
 pub fn have_all_ready_pods_registered(registered: &Endpoints, workloads: &Workloads) -> bool {
-    let is_awaited =
-        |namespace: &str, pod: &Workload| will_register(namespace, pod) && pod.state == EndpointState::Ready;
+    let is_awaited = |namespace: &str, pod: &Workload| {
+        (will_register(namespace, pod) || pod.ambient().is_some()) && pod.state == EndpointState::Ready
+    };
     let has_awaited_pod = |workload: &RegisteredWorkload| {
         find_pod(workload, workloads).is_some_and(|pod| is_awaited(workload.identity.namespace(), pod))
     };
@@ -70,11 +77,12 @@ pub(super) fn merge_pod(workload: RegisteredWorkload, pod: &Workload) -> Registe
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use std::collections::BTreeMap;
 
     use isthmus_config::compile::{self, SidecarState};
     use isthmus_core::name::Locality;
+    use isthmus_inject::{Values, values::Ambient};
     use isthmus_kubernetes::{Cache, Kind, Topology, cache::ObjectEvent, object::WatchedObject};
     use serde_json::{Value, json};
 
@@ -103,12 +111,23 @@ mod tests {
         registered.iter().map(|one| (one.workload.clone(), Arc::clone(one))).collect()
     }
 
+    /// Returns the topology of a cluster in which ambient mode is on.
+    pub(crate) fn ambient_topology(pods: &[Value]) -> Topology {
+        let ambient = Some(Ambient { enabled: true, ..Ambient::default() });
+        let values = Values { ambient, ..Values::new("mesh.test".parse().unwrap(), "east".parse().unwrap()) };
+        Topology { injection: Some(Arc::new(values)), ..Topology::default() }.next(&cache(pods), SYSTEM_NAMESPACE)
+    }
+
     fn topology(pods: &[Value]) -> Topology {
+        Topology::from_cache(&cache(pods), SYSTEM_NAMESPACE)
+    }
+
+    fn cache(pods: &[Value]) -> Cache {
         let parse =
             |object: &Value| WatchedObject::parse(Kind::Pod, serde_json::from_value(object.clone()).unwrap()).unwrap();
         let mut cache = Cache::default();
         cache.apply(ObjectEvent::Listed(Kind::Pod, pods.iter().map(parse).collect()));
-        Topology::from_cache(&cache, "isthmus-system")
+        cache
     }
 
     fn reviews_pod(ip: &str, ready: &str) -> Value {
@@ -131,6 +150,7 @@ mod tests {
             state,
             weight: 1,
             is_older: false,
+            is_ambient: false,
             captured_ports: None,
         }
     }
@@ -198,6 +218,43 @@ mod tests {
         }
         pod["metadata"]["labels"][INJECTED_LABEL] = "1.0".into();
         assert_eq!(all(&pod, &[]), ["reviews-1.shop Unregistered"]);
+    }
+
+    /// Returns the pods of a cluster with one ready pod, which has a value of the label for ambient mode.
+    fn labelled(mode: &str, has_gate: bool) -> Arc<Workloads> {
+        let mut pod = reviews_pod("10.0.0.1", "True");
+        pod["metadata"]["uid"] = "0a".into();
+        pod["metadata"]["labels"]["isthmus.dev/dataplane-mode"] = mode.into();
+        pod["spec"]["nodeName"] = "n1".into();
+        pod["spec"]["initContainers"] =
+            json!(Vec::from_iter(has_gate.then(|| json!({"name": "isthmus-wait", "args": ["wait", "--ambient"]}))));
+        ambient_topology(&[pod]).workloads
+    }
+
+    #[test]
+    fn an_ambient_pod_is_called_in_plaintext_until_it_registers_only_if_it_ran_outside_the_mesh() {
+        use SidecarState::{Absent, Registered, Unregistered};
+        let proxy = [Arc::new(registered("reviews-1.shop", EndpointState::Ready))];
+        assert_eq!(Converter::default().convert(&labelled("ambient", false), &[])[0].sidecar, Absent);
+        let mut converter = Converter::default();
+        for (mode, registrations, expected) in [
+            ("ambient", &[][..], Unregistered),
+            ("none", &[][..], Absent),
+            ("ambient", &[][..], Absent),
+            ("ambient", &[][..], Absent),
+            ("ambient", &proxy[..], Registered),
+            ("ambient", &[][..], Unregistered),
+        ] {
+            assert_eq!(converter.convert(&labelled(mode, true), registrations)[0].sidecar, expected);
+        }
+    }
+
+    #[test]
+    fn an_ambient_pod_is_awaited_after_a_start_also_without_a_gate() {
+        let proxy = [Arc::new(registered("reviews-1.shop", EndpointState::Ready))];
+        assert!(!have_all_ready_pods_registered(&Endpoints::default(), &labelled("ambient", false)));
+        assert!(have_all_ready_pods_registered(&endpoints(&proxy), &labelled("ambient", false)));
+        assert!(have_all_ready_pods_registered(&Endpoints::default(), &labelled("none", true)));
     }
 
     #[test]

@@ -35,6 +35,9 @@ pub struct RegisteredWorkload {
     /// True if its sidecar is of a release that does not enforce security policies.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_older: bool,
+    /// True if it has no sidecar, and the proxy of its node has registered it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_ambient: bool,
     /// The ports for which its sidecar accepts mutual TLS from clients that call its address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub captured_ports: Option<CapturedPorts>,
@@ -141,6 +144,7 @@ pub fn check(
         // A sidecar does not choose its part of the requests.
         weight: 1,
         is_older: false,
+        is_ambient: false,
         captured_ports: captured_ports.transpose()?,
     })
 }

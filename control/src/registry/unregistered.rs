@@ -19,6 +19,9 @@ pub struct UnregisteredPods {
     pods_by_address: ByAddress,
     registered: WorkloadSet,
     registered_by_address: ByAddress,
+    /// The pods that became ambient while they ran, until they register. Their gate has been passed and holds nothing back,
+    /// so clients go on calling them in plaintext. Otherwise labelling a namespace again would be an outage.
+    joining: BTreeSet<WorkloadKey>,
     /// The registered workloads and all other pods.
     all: WorkloadSet,
 }
@@ -33,6 +36,9 @@ impl UnregisteredPods {
         let mut outdated = self.follow_pods(pods);
         outdated.extend(self.follow_registered(registered));
         for key in outdated {
+            if registered.get(&key).is_some() {
+                self.joining.remove(&key);
+            }
             match registered.get(&key).cloned().or_else(|| self.unregistered(&key, trust_domain).map(Arc::new)) {
                 Some(workload) => self.all.insert(workload),
                 None => self.all.remove(&key),
@@ -48,7 +54,9 @@ impl UnregisteredPods {
         for (name, pod) in pods.changes_since(&previous) {
             let Ok(id) = qualify_pod(&name.name, &name.namespace).parse::<EndpointId>() else { continue };
             let key = (name.namespace.as_str().into(), id);
-            for address in previous.get(&name.namespace, &name.name).into_iter().flat_map(|old| &old.addresses) {
+            let old = previous.get(&name.namespace, &name.name).map(Arc::as_ref);
+            self.follow_mode(&key, old, pod);
+            for address in old.into_iter().flat_map(|old| &old.addresses) {
                 self.pods_by_address.remove(*address, &key);
             }
             for address in pod.into_iter().flat_map(|pod| &pod.addresses) {
@@ -57,6 +65,20 @@ impl UnregisteredPods {
             changed.insert(key);
         }
         changed
+    }
+
+    /// Records whether a pod is joining.
+    fn follow_mode(&mut self, key: &WorkloadKey, old: Option<&Pod>, new: Option<&Pod>) {
+        let uid = |pod: &Pod| pod.node_pod.as_ref().map(|pod| pod.uid.clone());
+        match old.zip(new).filter(|(old, new)| new.ambient().is_some() && uid(old) == uid(new)) {
+            Some((old, _)) if old.ambient().is_none() && !old.addresses.is_empty() => {
+                self.joining.insert(key.clone());
+            }
+            Some(_) => {}
+            None => {
+                self.joining.remove(key);
+            }
+        }
     }
 
     /// Returns the keys of the registered workloads that changed, and of the pods at the addresses that they took or left.
@@ -78,12 +100,16 @@ impl UnregisteredPods {
     }
 
     /// Returns the workload for a pod, unless a sidecar has registered at one of its addresses.
-    fn unregistered(&self, (namespace, id): &WorkloadKey, trust_domain: &TrustDomain) -> Option<Workload> {
+    fn unregistered(&self, key: &WorkloadKey, trust_domain: &TrustDomain) -> Option<Workload> {
+        let (namespace, id) = key;
         let pod = self.pods.get(namespace, unqualify_pod(id.as_str(), namespace)?)?;
         if pod.addresses.iter().any(|address| self.registered_by_address.0.contains_key(address)) {
             return None;
         }
-        to_workload(id, namespace, pod, trust_domain)
+        let waits_at_gate = pod.ambient().is_some_and(|pod| pod.has_gate) && !self.joining.contains(key);
+        let is_in_mesh = waits_at_gate || pods::will_register(namespace, pod);
+        let sidecar = if is_in_mesh { SidecarState::Unregistered } else { SidecarState::Absent };
+        to_workload(id, namespace, pod, sidecar, trust_domain)
     }
 }
 
@@ -99,7 +125,13 @@ impl ByAddress {
     }
 }
 
-fn to_workload(id: &EndpointId, namespace: &str, pod: &Pod, trust_domain: &TrustDomain) -> Option<Workload> {
+fn to_workload(
+    id: &EndpointId,
+    namespace: &str,
+    pod: &Pod,
+    sidecar: SidecarState,
+    trust_domain: &TrustDomain,
+) -> Option<Workload> {
     let account = if pod.service_account.is_empty() { "default" } else { &pod.service_account };
     Some(Workload {
         id: id.clone(),
@@ -110,7 +142,7 @@ fn to_workload(id: &EndpointId, namespace: &str, pod: &Pod, trust_domain: &Trust
         state: pod.state,
         weight: 1,
         ports: pod.ports.clone(),
-        sidecar: if pods::will_register(namespace, pod) { SidecarState::Unregistered } else { SidecarState::Absent },
+        sidecar,
         captured_ports: None,
         pod: Some(pods::details(pod)),
     })

@@ -68,6 +68,7 @@ fn on_host(registered: RegisteredWorkload) -> Workload {
         state,
         weight,
         is_older,
+        is_ambient: _,
         captured_ports,
     } = registered;
     let sidecar = if is_older { SidecarState::Older } else { SidecarState::Registered };

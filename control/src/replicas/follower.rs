@@ -96,13 +96,16 @@ impl Follower {
                     Role::Gateway
                 } else if stream_opened.is_node_agent {
                     Role::NodeAgent
+                } else if stream_opened.is_node_proxy {
+                    Role::NodeProxy
                 } else {
                     Role::Proxy
                 };
                 let stream = self.reconciler.next_stream();
                 self.streams.insert(stream_opened.stream, (stream, role));
                 let identity = stream_opened.identity.parse().map_err(decode_error)?;
-                Input::ClientConnected { stream, role, name: stream_opened.name, identity }
+                let served_by = Some(stream_opened.served_by).filter(|name| !name.is_empty());
+                Input::ClientConnected { stream, role, name: stream_opened.name, identity, served_by }
             }
             Event::StreamClosed(stream_closed) => match self.streams.remove(&stream_closed.stream) {
                 Some((stream, _)) => Input::ClientDisconnected { stream },
@@ -118,6 +121,10 @@ impl Follower {
                 Input::UpdateAcked { stream, nonce: answered.nonce, refusals }
             }
             Event::Registered(registered) => return self.registration_input(&registered),
+            Event::Unregistered(unregistered) => {
+                let Some((stream, _)) = self.streams.get(&unregistered.stream).copied() else { return Ok(None) };
+                Input::Unregister { stream }
+            }
             Event::Reported(reported) => {
                 let Some((stream, role)) = self.streams.get(&reported.stream).copied() else { return Ok(None) };
                 let report = Report::decode(reported.report.as_slice()).map_err(decode_error)?;

@@ -57,6 +57,7 @@ pub(super) struct Startup<'a> {
     readiness: Readiness,
     drain: Drain,
     replicas: watch::Sender<Option<ReplicaAddresses>>,
+    ambient: api_server::AmbientChannels,
 }
 
 impl<'a> Startup<'a> {
@@ -93,6 +94,7 @@ impl<'a> Startup<'a> {
             readiness,
             drain,
             replicas: watch::Sender::new(None),
+            ambient: api_server::AmbientChannels::default(),
         }
     }
 
@@ -100,6 +102,11 @@ impl<'a> Startup<'a> {
     pub(super) fn with_revocation_lists(mut self, lists: Vec<String>) -> Self {
         self.settings.core.revocation_lists = lists;
         self
+    }
+
+    /// Connects the source of objects with those that need to know which pods are ambient.
+    pub(super) fn with_ambient(self, ambient: api_server::AmbientChannels) -> Self {
+        Self { ambient, ..self }
     }
 
     /// Returns where a new replica gets the dashboard's history.
@@ -203,6 +210,7 @@ impl<'a> Startup<'a> {
                     compiled,
                     api_server::StatusSenders { leader_status, replicas },
                 )?;
+                let source = source.with_ambient(self.ambient.clone());
                 source.start(gateway_api::injector(self.config.injection.as_deref()), tasks, &self.drain).await?;
             }
         }

@@ -4,6 +4,7 @@
 //! The last valid state is on disk, pods included, so that control can start without the API server. Without that file,
 //! nothing is published until every kind has been listed once.
 
+mod ambient;
 mod documents;
 mod statuses;
 
@@ -18,8 +19,9 @@ use isthmus_core::name::ClusterName;
 use isthmus_kubernetes::{
     self as kubernetes, ApiServerConfig, Cache, Client, Kind, Topology,
     cache::{ObjectEvent, SavedCache},
-    events, gateway_api, ingress_status,
+    enrolment_events, events, gateway_api, ingress_status,
     leader::{self, LeaderElector, LeaderStatus},
+    retiring_pods,
     secret_readers::SecretReaders,
     service_imports,
     status::{self, StatusUpdates},
@@ -35,6 +37,7 @@ use tokio::{
     time::Instant,
 };
 
+pub use self::ambient::AmbientChannels;
 use self::{documents::parse_object, statuses::DesiredStatuses};
 use super::{last_valid::ValidatedFiles, parser::Parser, rejected_policies::RejectedPolicies};
 use crate::{
@@ -107,6 +110,7 @@ pub struct Source {
     compiled: watch::Receiver<Option<Arc<Compiled>>>,
     /// Receivers of the leader status and of the replicas' addresses.
     status_senders: StatusSenders,
+    ambient: AmbientChannels,
     /// The objects of the Gateway API with their statuses.
     gateway_updates: watch::Sender<gateway_api::Updates>,
     ingress_updates: watch::Sender<Arc<ingress_status::Updates>>,
@@ -156,10 +160,17 @@ impl Source {
             last_findings: vec![],
             compiled,
             status_senders,
+            ambient: AmbientChannels::default(),
             gateway_updates: watch::Sender::new(None),
             ingress_updates: watch::Sender::default(),
             persist_at,
         })
+    }
+
+    /// Makes it decide which pods are ambient.
+    #[must_use]
+    pub fn with_ambient(self, ambient: AmbientChannels) -> Self {
+        Self { ambient, ..self }
     }
 
     /// Starts to watch the API server, to take part in the leader election, and to write statuses, ServiceImports
@@ -183,6 +194,7 @@ impl Source {
         tasks.spawn(election.run(leader_status, drain.clone()));
         let (status_sender, status_updates) = watch::channel(StatusUpdates::default());
         let event_sender = events::start(&client, &self.name, tasks, drain);
+        self.start_ambient_tasks(&client, event_sender.clone(), tasks, drain);
         tasks.spawn(status::run(
             client.clone(),
             status_updates,
@@ -223,6 +235,20 @@ impl Source {
         Ok(())
     }
 
+    fn start_ambient_tasks(
+        &self,
+        client: &Client,
+        queue: mpsc::Sender<events::Event>,
+        tasks: &mut JoinSet<()>,
+        drain: &Drain,
+    ) {
+        let topology = self.ambient.topology.subscribe();
+        let leader = self.status_senders.leader_status.subscribe();
+        tasks.spawn(enrolment_events::run(topology.clone(), leader.clone(), queue, drain.clone()));
+        let namespace = self.api_server.namespace.clone();
+        tasks.spawn(retiring_pods::run(client.clone(), namespace, topology, leader, drain.clone()));
+    }
+
     async fn run(
         mut self,
         mut events: mpsc::Receiver<ObjectEvent>,
@@ -240,6 +266,7 @@ impl Source {
                     None => break,
                 },
                 Ok(()) = self.compiled.changed() => self.update_conditions(&status_updates),
+                () = self.ambient.injection_changed() => self.publish().await,
                 () = self.parser.progress() => self.apply_late_documents().await,
                 () = sleep_until(persist_at) => self.persist().await,
                 () = sleep_until(review_at) => if self.update_documents(false).await { self.publish().await },
@@ -338,7 +365,12 @@ impl Source {
         self.persist_within(PERSIST_DELAY + PERSIST_DELAY_BY_OBJECT * if may_wait { count } else { 0 });
         self.invalid = Arc::new(invalid);
         self.revision += 1;
+        let injection = self.ambient.current_injection();
+        if injection != self.topology.injection {
+            Arc::make_mut(&mut self.topology).injection = injection;
+        }
         self.topology = Arc::new(self.topology.next(&self.cache, &self.api_server.namespace));
+        self.ambient.topology.send_replace(Some(Arc::clone(&self.topology)));
         send_if_changed(&self.status_senders.replicas, Some(self.topology.control_replicas.clone()));
         let snapshot = SourceSnapshot {
             loaded: true,

@@ -1,11 +1,20 @@
-//! `/inject`: adds the sidecar to a pod that is being created.
+//! `/inject`: adds the sidecar, or the gate of ambient mode, to a pod that is being created.
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use arc_swap::ArcSwap;
-use isthmus_inject::{Decision, Injected, Namespace, Values, decide, inject, remove};
+use isthmus_inject::{
+    Decision, Injected, Namespace, Values,
+    ambient::{self, Profile},
+    decide,
+    decide::Skip,
+    inject,
+    pod::Pod,
+    remove,
+};
+use isthmus_kubernetes::Topology;
 use serde_json::Value;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 use super::review::{AdmissionRequest, AdmissionResponse};
 
@@ -18,6 +27,7 @@ pub struct Injector {
     values: Arc<ArcSwap<Values>>,
     labels: Arc<NamespaceLabels>,
     failures: Option<mpsc::Sender<InjectionFailure>>,
+    topology: Option<watch::Receiver<Option<Arc<Topology>>>>,
 }
 
 /// A pod that should have a sidecar and has none, or whose sidecar lacks a requested setting.
@@ -53,11 +63,11 @@ pub struct Owner {
 /// The result of a review.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Outcome {
-    /// The pod gets a sidecar.
+    /// The pod gets a sidecar, or the gate of ambient mode.
     Injected(AdmissionResponse),
     /// The pod gets no sidecar, as expected.
     Skipped(AdmissionResponse),
-    /// The pod gets no sidecar although one is expected.
+    /// The pod gets no sidecar although one is expected, or cannot be ambient.
     Failed(AdmissionResponse),
     /// The pod is rejected, because its sidecar would not do what its annotations request.
     Denied(AdmissionResponse),
@@ -69,7 +79,7 @@ impl Injector {
     /// Creates the injector. `values` may be replaced later, and `labels` is called for each pod.
     #[must_use]
     pub fn new(values: Arc<ArcSwap<Values>>, labels: Arc<NamespaceLabels>) -> Self {
-        Self { values, labels, failures: None }
+        Self { values, labels, failures: None, topology: None }
     }
 
     /// Sets the receiver of injection failures. Failures that do not fit into the channel are dropped, so that no pod
@@ -77,6 +87,13 @@ impl Injector {
     #[must_use]
     pub fn with_failures(mut self, failures: mpsc::Sender<InjectionFailure>) -> Self {
         self.failures = Some(failures);
+        self
+    }
+
+    /// Sets the topology, which says whether the mesh is being uninstalled. No pod gets a gate then.
+    #[must_use]
+    pub fn with_topology(mut self, topology: watch::Receiver<Option<Arc<Topology>>>) -> Self {
+        self.topology = Some(topology);
         self
     }
 
@@ -92,8 +109,11 @@ impl Injector {
         }
         let values = self.values.load();
         let Some(labels) = (self.labels)(&request.namespace) else { return Outcome::Unknown };
-        match decide(&request.object, Namespace { name: &request.namespace, labels: &labels }, &values) {
-            Decision::Skip(_) => Outcome::Skipped(AdmissionResponse::allowed()),
+        let namespace = Namespace { name: &request.namespace, labels: &labels };
+        match decide(&request.object, namespace, &values) {
+            // The other revision will add a sidecar, which wins over ambient mode.
+            Decision::Skip(Skip::OtherRevision(_)) => Outcome::Skipped(AdmissionResponse::allowed()),
+            Decision::Skip(_) => self.review_ambient(&request.object, namespace, &values),
             Decision::Refuse(reason) => self.reject(request, reason.to_string()),
             Decision::Inject => match inject(&request.object, &values) {
                 Ok(Injected { pod, warnings }) => {
@@ -107,6 +127,48 @@ impl Injector {
                 Err(error) => Outcome::Denied(AdmissionResponse::denied(format!("no sidecar can be added: {error}"))),
             },
         }
+    }
+
+    /// Adds the gate to an ambient pod. Any other pod loses its gate, which was copied from another pod, or added before
+    /// another webhook changed this one.
+    fn review_ambient(&self, pod: &Value, namespace: Namespace<'_>, values: &Values) -> Outcome {
+        let profile = Profile::from_pod(Pod(pod));
+        let labels = Pod(pod).labels().into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        let without_gate = |response: AdmissionResponse| {
+            let mut patched_object = profile.has_gate.then(|| pod.clone());
+            if let Some(pod) = &mut patched_object {
+                ambient::remove_gate(pod);
+            }
+            AdmissionResponse { patched_object, ..response }
+        };
+        match ambient::decide(&profile, &labels, namespace, values) {
+            ambient::Decision::Enrol(settings) if !self.is_uninstalling() => {
+                let response = AdmissionResponse { warnings: settings.warnings, ..AdmissionResponse::allowed() };
+                if values.ambient.as_ref().is_none_or(|ambient| !ambient.startup_gate) {
+                    return Outcome::Skipped(response);
+                }
+                let mut gated = pod.clone();
+                match ambient::add_gate(&mut gated, values) {
+                    Ok(()) => Outcome::Injected(AdmissionResponse { patched_object: Some(gated), ..response }),
+                    Err(reason) => {
+                        Outcome::Denied(AdmissionResponse::denied(format!("no gate can be added: {reason}")))
+                    }
+                }
+            }
+            ambient::Decision::Enrol(_) | ambient::Decision::Skip(_) => {
+                Outcome::Skipped(without_gate(AdmissionResponse::allowed()))
+            }
+            // Control writes the Event once the pod exists, as it does for a running pod.
+            ambient::Decision::Refuse(reason) => {
+                let warning = format!("this pod is not enrolled in ambient mode: {reason}");
+                Outcome::Failed(without_gate(AdmissionResponse::with_warning(warning)))
+            }
+        }
+    }
+
+    fn is_uninstalling(&self) -> bool {
+        let Some(topology) = &self.topology else { return false };
+        topology.borrow().as_ref().is_some_and(|topology| topology.workloads.is_uninstalling())
     }
 
     /// Returns a pod that cannot have a sidecar without one. An earlier sidecar is removed, which was added by hand, or

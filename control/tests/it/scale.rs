@@ -179,6 +179,7 @@ impl Mesh {
             state: EndpointState::Ready,
             weight: 1,
             is_older: false,
+            is_ambient: false,
             captured_ports: None,
         };
         let object = WatchedObject::parse(Kind::Pod, serde_json::from_value(object).unwrap()).unwrap();

@@ -27,12 +27,7 @@ pub(crate) enum ProbeTarget {
 
 /// Returns the target of a container's probe.
 pub(crate) fn probe_target(probe: &Map<String, Value>, container: &Value) -> ProbeTarget {
-    let handler = HANDLERS.iter().find_map(|key| Some((*key, probe.get(*key)?.as_object()?)));
-    let Some((key, handler)) = handler else { return ProbeTarget::Other };
-    // With a host, the kubelet probes something outside this pod.
-    if handler.get("host").and_then(Value::as_str).is_some_and(|host| !host.is_empty()) {
-        return ProbeTarget::Other;
-    }
+    let Some((key, handler)) = handler_in_pod(probe) else { return ProbeTarget::Other };
     let Some(port) = port(handler.get("port"), container) else {
         return ProbeTarget::Invalid("names a port that the container does not have");
     };
@@ -47,6 +42,19 @@ pub(crate) fn probe_target(probe: &Map<String, Value>, container: &Value) -> Pro
     target.insert("port".into(), port.into());
     let timeout = probe.get("timeoutSeconds").and_then(Value::as_u64).unwrap_or(DEFAULT_TIMEOUT);
     ProbeTarget::Application(key, json!({ key: target, "timeoutSeconds": timeout.min(MAX_TIMEOUT) }))
+}
+
+/// Returns the port of the pod to which the kubelet connects for a probe or a lifecycle hook, if there is one.
+pub(crate) fn port_in_pod(action: &Map<String, Value>, container: &Value) -> Option<u16> {
+    let (_, handler) = handler_in_pod(action)?;
+    port(handler.get("port"), container)
+}
+
+/// Returns the type and the definition of a probe that connects to its pod.
+fn handler_in_pod(probe: &Map<String, Value>) -> Option<(&'static str, &Map<String, Value>)> {
+    let (key, handler) = HANDLERS.iter().find_map(|key| Some((*key, probe.get(*key)?.as_object()?)))?;
+    // With a host, the kubelet probes something outside this pod.
+    handler.get("host").and_then(Value::as_str).is_none_or(str::is_empty).then_some((key, handler))
 }
 
 /// Returns a port by number, or by the name of a container port.

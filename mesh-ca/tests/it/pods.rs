@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use isthmus_ca::{Ca, ServiceAccount, Settings, TokenReviewError, TokenReviewer};
+use isthmus_ca::{AmbientPod, Ca, ServiceAccount, Settings, TokenReviewError, TokenReviewer};
 use isthmus_core::name::{ClusterName, MeshDomain, SpiffeId};
 use isthmus_runtime::{
     config::Common,
@@ -32,6 +32,11 @@ impl TokenReviewer for FakeReviewer {
         self.reviewed_tokens.lock().unwrap().push(token.to_owned());
         let mut answers = self.answers.lock().unwrap();
         if answers.len() > 1 { answers.remove(0) } else { answers[0].clone() }
+    }
+
+    /// Grants whatever is asked for.
+    async fn review_on_behalf_of(&self, _: &str, pod: &AmbientPod) -> Result<ServiceAccount, TokenReviewError> {
+        Ok(ServiceAccount { namespace: pod.namespace.clone(), name: "control".into() })
     }
 }
 
@@ -177,4 +182,21 @@ async fn running_pods_trust_a_root_added_to_their_roots_file() {
     };
     within_a_minute("the new root", learned).await;
     assert_eq!(identity.trust().roots(cluster.ca.trust_domain()).len(), 2);
+}
+
+#[tokio::test]
+async fn a_node_proxy_gets_the_identity_of_a_pod_but_never_one_of_the_mesh_itself() {
+    let cluster = Cluster::new(Duration::from_secs(600), vec![Err(TokenReviewError::Refused("not its own".into()))]);
+    let allowed = AllowedPeers::only(SpiffeId::system(cluster.ca.trust_domain(), "control").unwrap());
+    let Some(EnrolmentSource::Pod(pod)) = &cluster.common.enrolment else { panic!("it is a pod") };
+    let config = tls::anonymous_client_config(cluster.ca.trust_roots(), allowed, &[grpc::ALPN]);
+    let mut client = CertificateAuthorityClient::new(grpc::channel_with(config, &pod.control));
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
+    let csr = rcgen::CertificateParams::default().serialize_request(&key).unwrap().der().to_vec();
+    for (namespace, refusal) in [("shop", None), ("isthmus-system", Some(tonic::Code::PermissionDenied))] {
+        let on_behalf_of = Some(AmbientPod { namespace: namespace.into(), ..AmbientPod::default() });
+        let request = IssueRequest { csr: csr.clone(), enrolment: "node".into(), ttl_seconds: 0, on_behalf_of };
+        let response = within_a_minute("the response", client.issue(request)).await;
+        assert_eq!(response.err().map(|status| status.code()), refusal, "{namespace}");
+    }
 }

@@ -64,7 +64,7 @@ fn serve_ca(caller: Option<&Identity>) -> (CaClient, Ca) {
 }
 
 async fn refused(client: &mut CertificateAuthorityClient<tonic::transport::Channel>, token: &str) -> Status {
-    let request = IssueRequest { csr: csr(), enrolment: token.into(), ttl_seconds: 0 };
+    let request = IssueRequest { csr: csr(), enrolment: token.into(), ..IssueRequest::default() };
     tokio::time::timeout(Duration::from_secs(20), client.issue(request)).await.unwrap().unwrap_err()
 }
 

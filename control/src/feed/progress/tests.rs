@@ -100,6 +100,7 @@ fn expected(snapshot: &Snapshot, role: Role) -> BTreeMap<String, u64> {
         Role::Proxy => !key.starts_with("node/") || key == "node/n1",
         Role::Gateway => !key.starts_with("node/") && !key.starts_with("failover/"),
         Role::NodeAgent => key == "trust" || key.starts_with("node-pod/n1/"),
+        Role::NodeProxy => !key.starts_with("node") || key == "node/n1" || key.starts_with("node-pod/n1/"),
     };
     let all = snapshot.resources().map(|resource| (resource.key.to_string(), resource.version));
     all.filter(|(key, _)| is_for(key)).collect()
@@ -257,6 +258,41 @@ fn an_agent_gets_the_pods_of_its_node_and_no_other_client_gets_any() {
         client.catch_up(cache.snapshot());
         assert_eq!(Vec::from_iter(client.versions.keys()), ["endpoints/shop/s1"]);
     }
+}
+
+#[test]
+fn a_node_proxy_gets_the_namespaces_of_its_pods_and_keeps_them_after_the_pods_are_deleted() {
+    let pod = |node| Arc::new(crate::reconciler::snapshot_cache::tests::node_pod(node, "a"));
+    let of = |namespace: Option<&str>| Telemetry { namespace: namespace.map(Into::into), ..Telemetry::default() };
+    let telemetry = |namespace| Arc::new(Resource::Telemetry(of(namespace).into()));
+    let rest = vec![endpoints(1, 1), node("n1"), telemetry(None), telemetry(Some("shop")), telemetry(Some("bank"))];
+    let with = |pod| rest.iter().cloned().chain([pod]).collect::<Vec<_>>();
+    let mut cache = snapshot(with(pod("n2")));
+    let mut proxy = Client::new(Role::NodeProxy, false);
+    proxy.catch_up(cache.snapshot());
+    assert_eq!(Vec::from_iter(proxy.versions.keys()), ["endpoints/shop/s1", "node/n1", "telemetry/*"]);
+    cache.replace(with(pod("n1"))).unwrap();
+    let part = proxy.progress.next_part(cache.snapshot()).unwrap().unwrap();
+    assert_eq!(Vec::from_iter(part.upserts.iter().map(|one| &*one.key)), ["telemetry/shop", "node-pod/n1/a"]);
+    proxy.apply(&part);
+    cache.replace(rest.clone()).unwrap();
+    proxy.catch_up(cache.snapshot());
+    assert!(proxy.versions.contains_key("telemetry/shop") && !proxy.versions.contains_key("node-pod/n1/a"));
+    cache.replace(vec![]).unwrap();
+    proxy.catch_up(cache.snapshot());
+    assert!(proxy.versions.is_empty());
+}
+
+#[test]
+fn the_stream_of_an_ambient_pod_gets_no_configuration_and_is_told_that_it_has_everything() {
+    let cache = snapshot(vec![endpoints(1, 1), node("n1"), Arc::new(Resource::Telemetry(Telemetry::default().into()))]);
+    let role = WireRole::AmbientPod.into();
+    let hello = Hello { role, reads_traffic_kinds: true, reads_telemetry: true, ..hello(false, "", &BTreeMap::new()) };
+    let mut progress = Progress::new(Role::Proxy, &identity("shop", "cart"), hello);
+    let part = progress.next_part(cache.snapshot()).unwrap().unwrap();
+    assert!(part.is_empty() && part.last, "{part:?}");
+    progress.subscribe(vec!["pods/shop/s1".into()]);
+    assert!(progress.next_part(cache.snapshot()).unwrap().is_none());
 }
 
 fn transit_exclusion(index: u16) -> Arc<Resource> {

@@ -133,7 +133,7 @@ mod tests {
         catalog.endpoints.update(&resources(&["shop/cart"]));
         let mut clients = Clients::default();
         for (account, expected) in [("carts", "shop/cart"), ("batch", "shop/batch")] {
-            clients.connect(1, Role::Proxy, "cart-1", identity(account));
+            clients.connect(1, Role::Proxy, "cart-1", identity(account), None);
             assert_eq!(catalog.name_of(clients.by_stream(1).unwrap()), expected);
         }
     }

@@ -61,7 +61,7 @@ pub enum Audience {
     Gateways,
     /// Gateways of wire version 1. They use no transit, and would reject its exclusions.
     OlderGateways,
-    /// Node agents. They need only the roots, to verify control.
+    /// Node agents, and the streams of ambient pods. They need only the roots, to verify control.
     NodeAgents,
 }
 

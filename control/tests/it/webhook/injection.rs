@@ -197,3 +197,21 @@ async fn clients_verify_the_name_and_accept_a_renewed_certificate() {
     assert_eq!(tls.peer_certificates().unwrap(), server.certificate.chain());
     assert_ne!(long_lived.get_ref().1.peer_certificates(), tls.peer_certificates());
 }
+
+#[tokio::test]
+async fn an_ambient_pod_gets_only_the_gate_and_a_pod_that_cannot_be_ambient_a_warning() {
+    let server = WebhookServer::new(30);
+    let gated = apply_patch(&pod(), &server.review("/inject", pod_creation("mall", &pod())).await);
+    let mut expected = pod();
+    expected["spec"]["initContainers"] = json!([gated["spec"]["initContainers"][0]]);
+    assert_eq!(gated, expected);
+    assert_eq!(gated["spec"]["initContainers"][0]["args"], json!(["wait", "--ambient"]));
+    assert_eq!(server.review("/inject", pod_creation("mall", &gated)).await, json!({ "uid": "8f3a", "allowed": true }));
+    assert_eq!(apply_patch(&gated, &server.review("/inject", pod_creation("plain", &gated)).await), pod());
+
+    let mut sandboxed = pod();
+    sandboxed["spec"]["runtimeClassName"] = "gvisor".into();
+    let response = server.review("/inject", pod_creation("mall", &sandboxed)).await;
+    assert_eq!((&response["allowed"], response.get("patch")), (&json!(true), None));
+    assert!(response["warnings"][0].as_str().unwrap().contains("excludedRuntimeClasses"), "{response}");
+}

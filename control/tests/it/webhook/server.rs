@@ -35,10 +35,11 @@ pub struct WebhookServer {
     roots: RootCertStore,
 }
 
-/// Returns the labels of the known namespaces: `shop` asks for sidecars, `plain` does not.
+/// Returns the labels of the known namespaces: `shop` asks for sidecars, `mall` for ambient mode, `plain` for neither.
 fn labels(namespace: &str) -> Option<BTreeMap<String, String>> {
     match namespace {
         "shop" | "kube-system" => Some(BTreeMap::from([("istio-injection".into(), "enabled".into())])),
+        "mall" => Some(BTreeMap::from([("istio.io/dataplane-mode".into(), "ambient".into())])),
         "plain" => Some(BTreeMap::new()),
         _ => None,
     }
@@ -56,7 +57,8 @@ impl WebhookServer {
         ca.roots().into_iter().for_each(|root| roots.add(root).unwrap());
         let certificate = Certificate::issue(ca, &DNS_NAMES, webhook::certificate::LIFETIME).unwrap();
         let (failure_sender, failures) = mpsc::channel(4);
-        let values = Arc::new(ArcSwap::from_pointee(Values::new(mesh, cluster)));
+        let ambient = Some(isthmus_inject::values::Ambient { enabled: true, ..Default::default() });
+        let values = Arc::new(ArcSwap::from_pointee(Values { ambient, ..Values::new(mesh, cluster) }));
         let injector = Injector::new(values, Arc::new(labels)).with_failures(failure_sender);
         let (metrics, drain) = (Metrics::new(&Registry::new()).unwrap(), Drain::new());
         let listener = listen::tcp(SocketAddr::from(([127, 72, 1, host], 0))).unwrap();

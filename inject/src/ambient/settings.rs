@@ -1,0 +1,84 @@
+//! Combines the annotations of an ambient pod with the operator's values. The annotations for capture are those of a
+//! sidecar, and Istio's for ambient mode.
+
+use isthmus_core::{
+    interception::{InterceptionMode, InterfaceName, List, OptionalMode, Selection},
+    model::{CapturedPorts, node_pod},
+};
+
+use super::profile::Profile;
+use crate::{
+    annotation::{Annotations, Bool, InvalidAnnotation},
+    dns,
+    names::ISTHMUS_PREFIX,
+    settings::{CONCURRENCY, WorkerCount, captured_ports},
+    traffic::CaptureRules,
+    values::Values,
+};
+
+const DNS_CAPTURE: &str = "ambient.istio.io/dns-capture";
+const BYPASS_INBOUND: &str = "ambient.istio.io/bypass-inbound-capture";
+const VIRTUAL_INTERFACES: &str = "istio.io/reroute-virtual-interfaces";
+
+/// The settings of an ambient pod.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Settings {
+    /// The options of `isthmus capture`. They always list the excluded users and groups, because the default there is the
+    /// sidecar's, and an application without a sidecar may run as that user.
+    pub options: Vec<String>,
+    /// The ports at which other proxies may call the pod's address. `None`: they may call only its services.
+    pub captured_ports: Option<CapturedPorts>,
+    /// The number of worker threads; `None`: the node proxy's default.
+    pub concurrency: Option<u16>,
+    /// Settings that are not supported, in a sentence each.
+    pub warnings: Vec<String>,
+}
+
+/// Returns true for an annotation that may be a setting.
+pub(super) fn may_read(name: &str) -> bool {
+    [DNS_CAPTURE, BYPASS_INBOUND, VIRTUAL_INTERFACES].contains(&name)
+        || [ISTHMUS_PREFIX, "traffic.sidecar.istio.io/"].iter().any(|prefix| name.starts_with(prefix))
+}
+
+impl Settings {
+    /// Reads the annotations of a pod.
+    ///
+    /// # Errors
+    /// Returns all annotations with an invalid value.
+    pub(super) fn from_profile(profile: &Profile, values: &Values) -> Result<Self, Vec<InvalidAnnotation>> {
+        let mut annotations = Annotations::from_map(&profile.annotations);
+        let mut rules = CaptureRules::from_annotations(&mut annotations, &values.proxy.traffic);
+        // There is one way to capture an ambient pod, and the application sees the client's address with it.
+        rules.interception_mode = OptionalMode(Some(InterceptionMode::Redirect));
+        if annotations.read_named(BYPASS_INBOUND) == Some(Bool(true)) {
+            rules.include_inbound_ports = Selection::Only(List::default());
+        }
+        if let Some(List(interfaces)) = annotations.read_named::<List<InterfaceName>>(VIRTUAL_INTERFACES) {
+            // The outbound listener is on loopback, where forwarded packets cannot be redirected to. Without the exclusion
+            // they would be taken for inbound connections, and fail.
+            rules.exclude_interfaces.0.extend(interfaces);
+            annotations.warnings.push(format!(
+                "annotation {VIRTUAL_INTERFACES}: the traffic of these interfaces is not captured, and leaves the pod \
+                 without mutual TLS"
+            ));
+        }
+        let by_istio = annotations.read_named::<Bool>(DNS_CAPTURE);
+        let wants_dns = annotations.read::<Bool>(dns::CAPTURE).or(by_istio).is_none_or(|switch| switch.0);
+        // The node proxy does not know the nameservers of its node, so it could not pass such queries on.
+        let captures_dns = wants_dns && !profile.has_nameservers_of_node;
+        rules.capture_all_dns &= captures_dns;
+        let concurrency = annotations.read::<WorkerCount>(CONCURRENCY).map(|threads| threads.0);
+        let captured_ports = captured_ports(&rules, &mut annotations.warnings);
+        if !annotations.errors.is_empty() {
+            return Err(annotations.errors);
+        }
+        let mut options = rules.to_ambient_args();
+        options.extend((!captures_dns).then(|| "--no-dns".to_owned()));
+        Ok(Self { options, captured_ports, concurrency, warnings: annotations.warnings })
+    }
+
+    /// Returns true if an agent accepts the options.
+    pub(super) fn is_within_limit(&self) -> bool {
+        node_pod::are_within_limit(&self.options)
+    }
+}
