@@ -1,6 +1,7 @@
 //! Finds the components that a command sends requests to: processes on this machine, or pods of Kubernetes clusters, which
 //! are reached by port forwarding through the API server. The requests are the same for both.
 
+mod admin_port;
 mod kubernetes;
 
 use std::{fmt, net::SocketAddr};
@@ -17,6 +18,7 @@ use isthmus_localmesh::{
 use serde_json::Value;
 
 use crate::args::{ContextArgs, ControlSelector, MemberSelector, StateDirArg};
+pub use admin_port::AdminPort;
 use kubernetes::KubernetesTarget;
 pub use kubernetes::active_control_pod;
 
@@ -49,10 +51,18 @@ impl fmt::Debug for ControlPlane {
 pub struct TraceSource {
     /// Its name.
     pub workload: String,
-    /// Address of its sidecar's admin port.
-    pub sidecar_admin_address: SocketAddr,
+    /// Where it runs.
+    pub place: SourcePlace,
     /// The control plane of its cluster.
     pub control: ControlPlane,
+}
+
+/// Where the source of a trace runs.
+pub enum SourcePlace {
+    /// On this machine, with the address of its sidecar's admin port.
+    Host(SocketAddr),
+    /// In a pod, which has a sidecar or is ambient.
+    Pod { client: Client, pod: Value },
 }
 
 impl MeshTarget {
@@ -213,8 +223,8 @@ impl MeshTarget {
             let names = cluster.workloads.iter().map(|workload| workload.name.as_str()).collect::<Vec<_>>();
             format!("there is no workload {workload} in {}, only {}", cluster.name, names.join(", "))
         })?;
-        let sidecar_admin_address = SocketAddr::new(cluster.address_of(workload), ports::ADMIN);
-        Ok(TraceSource { workload: workload.name.clone(), sidecar_admin_address, control: control_plane_of(cluster) })
+        let place = SourcePlace::Host(SocketAddr::new(cluster.address_of(workload), ports::ADMIN));
+        Ok(TraceSource { workload: workload.name.clone(), place, control: control_plane_of(cluster) })
     }
 }
 

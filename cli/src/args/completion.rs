@@ -27,7 +27,7 @@ pub fn complete_service() -> ArgValueCompleter {
 /// Completes a role, or the name of a workload.
 pub fn complete_component() -> ArgValueCompleter {
     ArgValueCompleter::new(|typed: &OsStr| {
-        let roles = ["all", "control", "federation", "gateway", "proxy", "node"].map(String::from);
+        let roles = ["all", "control", "federation", "gateway", "proxy", "node", "node-proxy"].map(String::from);
         candidates(typed, workload_names().chain(roles).collect())
     })
 }

@@ -18,7 +18,8 @@ pub enum DiagnosticsCommand {
     Tap(Box<TapArgs>),
     /// Show or change the log level of running components.
     ///
-    /// A change lasts until the process restarts, unless --for or --reset ends it earlier.
+    /// A change lasts until the process restarts, unless --for or --reset ends it earlier. An ambient pod has the
+    /// level of its node's proxy.
     LogLevel(LogLevelArgs),
     /// Write the state, configuration and logs of the mesh into one archive.
     ///
@@ -35,8 +36,8 @@ impl DiagnosticsCommand {
 
 #[derive(Debug, Args)]
 pub struct ComponentSelector {
-    /// Choose all, control, federation, gateway, proxy, node, node=NAME, a workload or NAMESPACE/POD; add @CLUSTER for
-    /// one cluster [default: all].
+    /// Choose all, control, federation, gateway, proxy, node, node=NAME, node-proxy, a workload or NAMESPACE/POD; add
+    /// @CLUSTER for one cluster [default: all].
     #[arg(value_name = "COMPONENT", group = "selection", add = complete_component())]
     pub components: Vec<String>,
     /// Choose the process with this admin port, such as 127.1.2.3:15000, on a host; repeat it for several.
@@ -68,7 +69,7 @@ pub struct BugReportArgs {
     /// Write this file, which must not exist [default: isthmus-bug-report-TIME.tar.gz].
     #[arg(short, long)]
     pub file: Option<PathBuf>,
-    /// Include at most this many sidecars of each cluster, those of pods that are not ready first.
+    /// Include at most this many sidecars and ambient pods of each cluster, those that are not ready first.
     #[arg(long, value_name = "NUMBER", default_value_t = 50)]
     pub max_sidecars: usize,
     /// Include this many of the last lines of each log.

@@ -12,7 +12,7 @@ const HELP_ABOUT: &str = "Show the help of a command, such as `isthmus help clus
 /// Headings, and the commands below each. A test compares them with the commands that exist.
 const GROUPS: [(&str, &[&str]); 9] = [
     ("A mesh on this machine", &["up", "down", "link"]),
-    ("Installation on Kubernetes", &["install", "upgrade", "uninstall", "check", "inject"]),
+    ("Installation on Kubernetes", &["install", "upgrade", "uninstall", "check", "inject", "node"]),
     ("Joining clusters", &["token", "join", "bootstrap"]),
     (
         "State of the mesh",
@@ -35,7 +35,7 @@ const GROUPS: [(&str, &[&str]); 9] = [
     ("This program", &["completion", "man", "version", "help"]),
     (
         "Components, which containers and `isthmus up` run by themselves",
-        &["control", "federation", "gateway", "node-agent", "proxy", "capture", "wait", "app"],
+        &["control", "federation", "gateway", "node-agent", "node-proxy", "proxy", "capture", "wait", "app"],
     ),
 ];
 

@@ -15,7 +15,7 @@ use futures_util::{StreamExt, stream};
 use serde_json::json;
 
 use self::archive::{Archive, Content};
-use super::components::{CONCURRENCY, Component, Inventory, NODE, PROXY};
+use super::components::{CONCURRENCY, Component, Inventory, NODE, NODE_PROXY, PROXY, nodes};
 use crate::{
     args::BugReportArgs,
     kubernetes::check::node_agents::MAX_AGENTS,
@@ -31,7 +31,11 @@ pub async fn run(target: &MeshTarget, args: &BugReportArgs) -> Result<()> {
     stderr::write_line("looking for the components of the mesh");
     let Inventory { mut components, clusters, mut failures } = Inventory::find(target, &args.selector).await?;
     let skipped = limit_role(&mut components, PROXY, args.max_sidecars);
+    // What concerns an ambient pod is in the logs of its node.
+    components.extend(nodes::behind_ambient_pods(&components, &[NODE, NODE_PROXY]));
     let skipped_agents = limit_role(&mut components, NODE, MAX_AGENTS);
+    // The proxies come in the order of their agents, so the count of the agents stands for both.
+    limit_role(&mut components, NODE_PROXY, MAX_AGENTS);
     let mut archive = Archive::create(&path, name)?;
     for (cluster, resources) in &clusters {
         stderr::write_line(format!("reading the resources of {cluster}"));
@@ -76,11 +80,13 @@ fn print_gaps(failures: usize, skipped: usize, skipped_agents: usize) {
         stdout::write_line(format!("parts that could not be read: {failures}; summary.json in the archive says why"));
     }
     if skipped > 0 {
-        stdout::write_line(format!("sidecars left out: {skipped}; name their workloads, or raise --max-sidecars"));
+        stdout::write_line(format!(
+            "sidecars and ambient pods left out: {skipped}; name their workloads, or raise --max-sidecars"
+        ));
     }
     if skipped_agents > 0 {
         stdout::write_line(format!(
-            "node agents left out: {skipped_agents}; choose the agent of a node with node=NAME"
+            "node agents left out, with their proxies: {skipped_agents}; choose those of a node with node=NAME"
         ));
     }
 }

@@ -1,6 +1,8 @@
 //! Finds the processes of a mesh, and selects some by role, name and cluster.
 
-use std::{net::SocketAddr, path::PathBuf, time::Duration};
+pub mod nodes;
+
+use std::{collections::BTreeSet, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, bail};
 use isthmus_client::admin;
@@ -8,11 +10,7 @@ use isthmus_core::{name::SYSTEM_NAMESPACE, ports};
 use isthmus_inject::names::INJECTED_LABEL;
 use isthmus_kubernetes::{
     Client,
-    kubectl::{
-        dynamic::DynamicClient,
-        port_forward::PortForward,
-        reference::{ObjectKind, Reference},
-    },
+    kubectl::{dynamic::DynamicClient, reference::ObjectKind},
 };
 use isthmus_localmesh::{plan::process::Role, state::StateDir};
 use serde_json::Value;
@@ -20,26 +18,32 @@ use serde_json::Value;
 use crate::{
     args::ComponentSelector,
     kubernetes::{
+        ambient::{
+            generation::{PROXY_NAME_PREFIX, has_proxy},
+            locate, membership,
+        },
         check::{
             has_ended,
             node_agents::{self, Urgencies, is_agent, node_of},
         },
-        install::istio_namespace,
-        json::{list_at, text_at},
+        install::{istio_namespace, release},
+        json::{full_name, list_at, text_at},
     },
-    target::MeshTarget,
+    target::{AdminPort, MeshTarget},
 };
 
-/// The role of a sidecar.
+/// The role of a sidecar, and of an ambient pod.
 pub const PROXY: &str = "proxy";
 /// The role of a node agent.
 pub const NODE: &str = node_agents::COMPONENT;
+/// The role of a node proxy.
+pub const NODE_PROXY: &str = "node-proxy";
 /// Processes that are asked at the same time.
 pub const CONCURRENCY: usize = 8;
 /// Limit for one request.
 pub const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A process of the mesh.
+/// A process of the mesh, or what a node proxy does for one ambient pod.
 pub struct Component {
     pub cluster: String,
     /// The name of its process or workload, or `namespace/pod`.
@@ -59,6 +63,12 @@ pub enum Place {
         client: Client,
         pod: Value,
     },
+    /// In the proxy of the pod's node, which is one of these generations.
+    Ambient {
+        client: Client,
+        pod: Value,
+        generations: Arc<[Value]>,
+    },
 }
 
 /// Where the resources of a cluster are.
@@ -77,15 +87,23 @@ pub struct Inventory {
 }
 
 impl Component {
-    /// Returns the address of its admin port. It works as long as the port forward lives.
-    pub async fn admin(&self) -> Result<(SocketAddr, Option<PortForward>)> {
+    /// Returns the way to its admin routes.
+    pub async fn admin(&self) -> Result<AdminPort> {
         match &self.place {
-            Place::Host { admin, .. } => Ok((*admin, None)),
+            Place::Host { admin, .. } => Ok(AdminPort::at(*admin)),
             Place::Pod { client, pod } => {
-                let forward = PortForward::open(client, &serde_json::from_value(pod.clone())?, ports::ADMIN).await?;
-                Ok((forward.address(), Some(forward)))
+                let port = if self.role == NODE_PROXY { ports::NODE_PROXY_ADMIN } else { ports::ADMIN };
+                AdminPort::forward(client, pod, port).await
+            }
+            Place::Ambient { client, pod, generations } => {
+                locate::admin_port(client, pod, &Vec::from_iter(generations.iter())).await
             }
         }
+    }
+
+    /// Returns true for an ambient pod.
+    pub fn is_ambient(&self) -> bool {
+        matches!(self.place, Place::Ambient { .. })
     }
 
     fn matches(&self, pattern: &str) -> bool {
@@ -93,16 +111,20 @@ impl Component {
         let is_named =
             |name: &str| name.strip_prefix(wanted).is_some_and(|rest| rest.is_empty() || rest.starts_with('-'));
         let (namespace, pod) = self.name.split_once('/').unwrap_or(("", &self.name));
+        let is_of_node = [NODE, NODE_PROXY].contains(&self.role.as_str());
         if let Some(node) = wanted.strip_prefix("node=") {
             let is_on_node = matches!(&self.place, Place::Pod { pod, .. } if node_of(pod) == node);
-            return cluster == self.cluster && self.role == NODE && is_on_node;
+            return cluster == self.cluster && is_of_node && is_on_node;
         }
         cluster == self.cluster
             && match wanted {
                 "all" => true,
                 "control" | "federation" | "gateway" | PROXY => wanted == self.role,
                 // For other roles this word stays the name of a workload, as in releases without agents.
-                NODE if self.role == NODE => true,
+                NODE if is_of_node => true,
+                NODE_PROXY if self.role == NODE_PROXY => true,
+                // `isthmus proxy-status` writes this prefix before the pod of a node proxy.
+                _ if self.role == NODE_PROXY && wanted.strip_prefix(PROXY_NAME_PREFIX) == Some(pod) => true,
                 // `isthmus proxy-status` and istioctl write POD.NAMESPACE.
                 _ => is_named(&self.name) || is_named(pod) || wanted.rsplit_once('.') == Some((pod, namespace)),
             }
@@ -181,25 +203,39 @@ impl Inventory {
             vec![]
         });
         injected.retain(|pod| !has_ended(pod));
-        injected.sort_by_key(is_ready);
-        // The agents come after the other components, and those of troubled nodes first, because a report takes only some.
-        let urgencies = Urgencies::new(&injected);
-        system.sort_by_cached_key(|pod| is_agent(pod).then(|| urgencies.of(pod)));
-        let cluster = cluster_name(&objects).await.unwrap_or_else(|| context.to_owned());
-        for pod in system.into_iter().chain(injected) {
-            let namespace = text_at(&pod, "/metadata/namespace");
-            let role = text_at(&pod, "/metadata/labels/app.kubernetes.io~1component");
-            self.components.push(Component {
-                cluster: cluster.clone(),
-                name: format!("{namespace}/{}", text_at(&pod, "/metadata/name")),
-                role: if namespace == SYSTEM_NAMESPACE && !["ingress", "egress", "cluster-proxy"].contains(&role) {
-                    role
-                } else {
-                    PROXY
-                }
-                .to_owned(),
-                place: Place::Pod { client: client.clone(), pod },
+        // The name of the context stands in for a ConfigMap that cannot be read.
+        let config_map = objects.find(&release::config_map()).await.ok().flatten().unwrap_or_default();
+        let mut ambient = vec![];
+        if system.iter().any(|pod| is_agent(pod) && has_proxy(pod)) {
+            ambient = membership::list(&objects, &config_map).await.unwrap_or_else(|error| {
+                self.failures.push(format!("context {context}: the ambient pods are not known: {error:#}"));
+                vec![]
             });
+        }
+        let ambient_names: BTreeSet<_> = ambient.iter().map(full_name).collect();
+        let mut workloads = injected;
+        workloads.extend(ambient);
+        workloads.sort_by_key(is_ready);
+        // The agents come after the other components, and those of troubled nodes first, because a report takes only some.
+        let urgencies = Urgencies::new(&workloads);
+        system.sort_by_cached_key(|pod| is_agent(pod).then(|| urgencies.of(pod)));
+        let cluster = config_map.pointer("/data/cluster").and_then(Value::as_str).unwrap_or(context).to_owned();
+        let generations = nodes::shared_generations(&system);
+        for pod in system.into_iter().chain(workloads) {
+            let has_node_proxy = is_agent(&pod) && has_proxy(&pod);
+            let node_proxy = has_node_proxy.then(|| nodes::of_generation(&cluster, &client, &pod, NODE_PROXY));
+            let name = full_name(&pod);
+            let role = role_of(&pod).to_owned();
+            let client = client.clone();
+            let place = if ambient_names.contains(&name) {
+                // A node without a generation is reported when the pod's proxy is asked for.
+                let generations = generations.get(node_of(&pod)).cloned().unwrap_or_default();
+                Place::Ambient { client, pod, generations }
+            } else {
+                Place::Pod { client, pod }
+            };
+            self.components.push(Component { cluster: cluster.clone(), name, role, place });
+            self.components.extend(node_proxy);
         }
         self.clusters.push((cluster, Resources::ApiServer(objects)));
         Ok(())
@@ -212,10 +248,14 @@ pub async fn in_time<T, E: Into<anyhow::Error>>(request: impl Future<Output = Re
     response.with_context(|| format!("no response within {TIMEOUT:?}"))?.map_err(Into::into)
 }
 
-async fn cluster_name(objects: &DynamicClient) -> Option<String> {
-    let config_map =
-        objects.find(&Reference::namespaced("v1", "ConfigMap", SYSTEM_NAMESPACE, "isthmus")).await.ok()??;
-    config_map.pointer("/data/cluster").and_then(Value::as_str).map(str::to_owned)
+fn role_of(pod: &Value) -> &str {
+    match text_at(pod, "/metadata/labels/app.kubernetes.io~1component") {
+        // A retiring generation has another label.
+        _ if is_agent(pod) => NODE,
+        _ if text_at(pod, "/metadata/namespace") != SYSTEM_NAMESPACE => PROXY,
+        "ingress" | "egress" | "cluster-proxy" => PROXY,
+        role => role,
+    }
 }
 
 fn is_ready(pod: &Value) -> bool {
@@ -251,5 +291,11 @@ mod tests {
         assert!(!agent.matches("proxy") && !agent.matches("node=n1"));
         assert!(component("shop/node-7c9", PROXY).matches("node"));
         assert!(!component("shop/web-7c9", PROXY).matches("node"));
+        let proxy = component("isthmus-system/isthmus-node-x2", NODE_PROXY);
+        for pattern in ["node-proxy", "proxy.isthmus-node-x2"] {
+            assert!(proxy.matches(pattern) && !agent.matches(pattern), "{pattern}");
+        }
+        assert!(proxy.matches("node") && !proxy.matches("proxy"));
+        assert_eq!(role_of(&crate::kubernetes::ambient::generation::fixtures::retiring("old", "n1")), NODE);
     }
 }

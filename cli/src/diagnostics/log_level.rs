@@ -5,10 +5,13 @@ use futures_util::{StreamExt, stream};
 use isthmus_client::admin;
 use serde_json::{Value, json};
 
-use super::components::{CONCURRENCY, Component, Inventory, TIMEOUT};
+use super::components::{CONCURRENCY, Component, Inventory, NODE_PROXY, TIMEOUT, nodes};
 use crate::{
     args::LogLevelArgs,
-    output::table::{self, Column, field},
+    output::{
+        stderr,
+        table::{self, Column, field},
+    },
     target::MeshTarget,
 };
 
@@ -21,7 +24,17 @@ const COLUMNS: [Column; 4] = [
 
 /// Runs the command. A process that fails does not keep the others from being changed.
 pub async fn run(target: &MeshTarget, args: &LogLevelArgs) -> Result<()> {
-    let Inventory { components, mut failures, .. } = Inventory::find(target, &args.selector).await?;
+    let Inventory { mut components, mut failures, .. } = Inventory::find(target, &args.selector).await?;
+    let node_proxies = nodes::behind_ambient_pods(&components, &[NODE_PROXY]);
+    if !node_proxies.is_empty() {
+        stderr::write_line("ambient pods have the log level of their node's proxy, which serves other pods too");
+    }
+    let has_ambient_pods = components.iter().any(Component::is_ambient);
+    components.retain(|component| !component.is_ambient());
+    components.extend(node_proxies);
+    if has_ambient_pods && components.is_empty() {
+        bail!("no node proxy runs on the nodes of these ambient pods; `isthmus check` names the cause");
+    }
     let rows = stream::iter(&components).map(|component| row(component, args)).buffered(CONCURRENCY);
     let rows: Vec<_> = rows.collect().await;
     let failed = rows.iter().filter_map(error_of).count();
@@ -47,7 +60,8 @@ fn error_of(row: &Value) -> Option<&str> {
 }
 
 async fn request(component: &Component, args: &LogLevelArgs) -> Result<Value> {
-    let (address, _forward) = component.admin().await?;
+    let port = component.admin().await?;
+    let address = port.address;
     match &args.level {
         Some(level) => {
             let seconds = args.duration.map(|duration| format!("&seconds={}", duration.as_secs())).unwrap_or_default();

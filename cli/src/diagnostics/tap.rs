@@ -1,4 +1,4 @@
-//! `isthmus tap`: shows the requests of all sidecars of a workload as they end.
+//! `isthmus tap`: shows the requests of all proxies of a workload as they end.
 
 use std::{num::NonZeroU64, time::Duration};
 
@@ -18,11 +18,11 @@ use crate::{
     target::MeshTarget,
 };
 
-/// Sidecars of one command. Each has a connection, on Kubernetes through the API server.
+/// Sidecars and ambient pods of one command. Each has a connection, on Kubernetes through the API server.
 const MAX_SIDECARS: usize = 64;
 const HEADINGS: [&str; 7] = ["TIME (UTC)", "DIR", "FROM", "TO", "STATUS", "DURATION", "REQUEST"];
 
-/// An event with the sidecar that saw it.
+/// An event with the proxy that saw it. For an ambient pod, `sidecar` is the name of that pod too.
 #[derive(Serialize)]
 struct Row<'a> {
     cluster: &'a str,
@@ -31,15 +31,15 @@ struct Row<'a> {
     event: Event,
 }
 
-/// Runs the command until its limit, or until no sidecar is left.
+/// Runs the command until its limit, or until no proxy is left.
 pub async fn run(target: &MeshTarget, args: &TapArgs) -> Result<()> {
     let selector = ComponentSelector { components: args.workloads.clone(), admin: args.admin.clone() };
     let Inventory { components: mut sidecars, mut failures, .. } = Inventory::find(target, &selector).await?;
     sidecars.retain(|component| component.role == PROXY);
     match sidecars.len() {
-        0 => bail!("only sidecars see requests; choose a workload"),
+        0 => bail!("only sidecars see requests, and node proxies those of ambient pods; choose a workload"),
         1..=MAX_SIDECARS => {}
-        count => bail!("{count} sidecars match and the limit is {MAX_SIDECARS}; choose pods, or add @CLUSTER"),
+        count => bail!("{count} proxies match and the limit is {MAX_SIDECARS}; choose pods, or add @CLUSTER"),
     }
     let opened = stream::iter(&sidecars).map(|sidecar| in_time(open(sidecar, args))).buffered(CONCURRENCY);
     let mut taps = vec![];
@@ -58,12 +58,12 @@ pub async fn run(target: &MeshTarget, args: &TapArgs) -> Result<()> {
 }
 
 async fn open<'a>(sidecar: &'a Component, args: &TapArgs) -> Result<impl Stream<Item = Row<'a>> + use<'a>> {
-    let (address, forward) = sidecar.admin().await?;
-    let lines = Lines::post(address, "/tap", &serde_json::to_value(args.filter())?).await?;
+    let port = sidecar.admin().await?;
+    let lines = Lines::post(port.address, &port.path("/tap"), &serde_json::to_value(args.filter())?).await?;
     let (cluster, sidecar) = (sidecar.cluster.as_str(), sidecar.name.as_str());
-    Ok(stream::unfold((lines, forward), move |(mut lines, forward)| async move {
+    Ok(stream::unfold((lines, port), move |(mut lines, port)| async move {
         match lines.read().await.and_then(|line| Ok(serde_json::from_slice(&line)?)) {
-            Ok(event) => Some((Row { cluster, sidecar, event }, (lines, forward))),
+            Ok(event) => Some((Row { cluster, sidecar, event }, (lines, port))),
             Err(error) => {
                 stderr::write_line(format_args!("the tap of {sidecar}@{cluster} has ended: {error:#}"));
                 None
@@ -78,7 +78,7 @@ async fn print(mut rows: impl Stream<Item = Row<'_>> + Unpin, args: &TapArgs) ->
     }
     for _ in 0..args.count.map_or(u64::MAX, NonZeroU64::get) {
         let Some(row) = rows.next().await else {
-            bail!("no sidecar is left; `isthmus proxy-status` lists those that run")
+            bail!("no proxy is left; `isthmus proxy-status` lists those that run")
         };
         let line = if args.output.is_table() { describe(&row.event) } else { serde_json::to_string(&row)? };
         // The reader may have closed the pipe, such as `| head`.

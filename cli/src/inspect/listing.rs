@@ -6,7 +6,10 @@ use serde_json::Value;
 
 use crate::{
     args::{ControlSelector, ListCommand, QueryArgs, parse_service},
-    kubernetes::json::{list_at, text_at},
+    kubernetes::{
+        ambient::generation::{SERVED_BY_KEY, served_by},
+        json::{list_at, text_at},
+    },
     output::{
         OutputFormat,
         table::{self, Column, field, unwrap_list},
@@ -20,7 +23,10 @@ pub async fn run(target: &MeshTarget, command: ListCommand) -> Result<()> {
     match command {
         ListCommand::Clusters(query) => print(target, &query, "/api/clusters", &CLUSTERS).await,
         ListCommand::Services(query) => print(target, &query, "/api/services", &SERVICES).await,
-        ListCommand::ProxyStatus(query) => print(target, &query, "/api/proxies", &PROXIES).await,
+        ListCommand::ProxyStatus(query) => {
+            let rows = fetch(target, &query.selector, "/api/proxies").await?;
+            table::print(&rows, query.output, &proxy_columns(&rows))
+        }
         ListCommand::Config(query) if query.output.output == OutputFormat::Json => {
             print(target, &query, "/api/config", &[]).await
         }
@@ -173,6 +179,14 @@ const PROXIES: [Column; 7] = [
     ("ERRORS", format_rejections),
 ];
 
+/// Returns the columns of `proxy-status`. Only a cluster with ambient pods gets the one that names their node proxies.
+fn proxy_columns(rows: &Value) -> Vec<Column> {
+    const SERVED_BY: Column = ("SERVED BY", |row| field(row, SERVED_BY_KEY));
+    let has_ambient_pods = list_at(rows, "").iter().any(|row| served_by(row).is_some());
+    let [leading @ .., errors] = PROXIES;
+    leading.into_iter().chain(has_ambient_pods.then_some(SERVED_BY)).chain([errors]).collect()
+}
+
 /// Returns the resources that a client has rejected, and why control has rejected its registration.
 fn format_rejections(row: &Value) -> String {
     let registration = field(row, "registration_refused");
@@ -199,6 +213,14 @@ mod tests {
         assert_eq!(cells(&row), ["600.0 ms", "transit through eu for 5s", "the path is up; eu carries the link"]);
         let of_earlier_release = json!({"why": "the path is up", "rtt_us": 30_000, "transport": "quic"});
         assert_eq!(cells(&of_earlier_release), ["30.0 ms", "quic", "the path is up"]);
+    }
+
+    #[test]
+    fn only_a_cluster_with_ambient_pods_has_a_column_for_their_node_proxies() {
+        let render = |rows: Value| table::render(&rows, &proxy_columns(&rows)).unwrap();
+        assert!(!render(json!([{ "name": "web.shop", SERVED_BY_KEY: null }])).contains("SERVED BY"));
+        let table = render(json!([{ "name": "web.shop", SERVED_BY_KEY: "proxy.isthmus-node-x2" }]));
+        assert!(table.contains("SERVED BY") && table.contains("proxy.isthmus-node-x2"), "{table}");
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Gets what one proxy knows: from its admin port, or by compiling files.
 
-use std::{collections::BTreeMap, net::SocketAddr};
+use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, bail};
 use isthmus_client::admin;
@@ -21,7 +21,7 @@ use crate::{
     diagnostics::components::{Inventory, PROXY},
     kubernetes::json::list_at,
     output::stderr,
-    target::MeshTarget,
+    target::{AdminPort, MeshTarget},
 };
 
 /// The service account of a pod that names none.
@@ -59,30 +59,30 @@ pub async fn of_workload(target: &MeshTarget, workload: Option<&str>, source: &P
     if proxies.len() > 1 {
         stderr::write_line(format_args!("{} proxies match; this is {}@{}", proxies.len(), chosen.name, chosen.cluster));
     }
-    let (address, _port_forward) = chosen.admin().await?;
+    let port = chosen.admin().await?;
     let advice =
         || format!("the proxy of {} does not describe itself; restart it if it is of an earlier release", chosen.name);
-    of_running(address, settings(address).await.with_context(advice)?).await
+    of_running(&port, settings(&port).await.with_context(advice)?).await
 }
 
 /// Returns the settings of the proxy with this admin port.
 ///
 /// # Errors
 /// Fails if it does not respond, or is of a release without them.
-pub async fn settings(address: SocketAddr) -> Result<Proxy> {
-    Ok(serde_json::from_value(admin::get_json(address, "/workload").await?)?)
+pub async fn settings(port: &AdminPort) -> Result<Proxy> {
+    Ok(serde_json::from_value(port.get_json("/workload").await?)?)
 }
 
 /// Returns the view of the proxy with this admin port. Resources that only a later release knows are left out.
 ///
 /// # Errors
 /// Fails if it does not respond.
-pub async fn of_running(address: SocketAddr, proxy: Proxy) -> Result<ProxyView> {
+pub async fn of_running(port: &AdminPort, proxy: Proxy) -> Result<ProxyView> {
     // The view reads host names as that proxy does.
     if let Some(domain) = &proxy.cluster_domain {
         domain.set_for_process();
     }
-    let dump: BTreeMap<String, Value> = serde_json::from_value(admin::get_json(address, "/config_dump").await?)?;
+    let dump: BTreeMap<String, Value> = serde_json::from_value(port.get_json("/config_dump").await?)?;
     Ok(ProxyView::new(proxy, dump.into_values().filter_map(|body| serde_json::from_value(body).ok())))
 }
 

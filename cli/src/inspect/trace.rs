@@ -1,4 +1,4 @@
-//! `isthmus trace`: a sidecar sends a request and reports every hop.
+//! `isthmus trace`: the proxy of a workload sends a request and reports every hop.
 
 use anyhow::{Context, Result, bail, ensure};
 use isthmus_client::admin;
@@ -9,9 +9,12 @@ use serde_json::Value;
 use super::{proxy_view, url::percent_encode};
 use crate::{
     args::{TraceArgs, parse_service},
-    kubernetes::json::{list_at, text_at},
+    kubernetes::{
+        ambient::locate,
+        json::{list_at, text_at},
+    },
     output::table::{self, Column, field},
-    target::MeshTarget,
+    target::{AdminPort, MeshTarget, SourcePlace},
 };
 
 /// Runs `isthmus trace`.
@@ -24,15 +27,20 @@ pub async fn run(target: &MeshTarget, trace: TraceArgs) -> Result<()> {
     })?;
     let source = target.trace_source(workload, cluster).await?;
     let destination = Destination::parse(&trace.to)?;
+    let proxy = match &source.place {
+        SourcePlace::Host(address) => AdminPort::at(*address),
+        SourcePlace::Pod { client, pod } => locate::proxy_of(client, pod).await?,
+    };
     // A sidecar of an earlier release does not name its namespace. Only names without one need it.
-    let settings = proxy_view::settings(source.sidecar_admin_address).await.unwrap_or_default();
-    let view = proxy_view::of_running(source.sidecar_admin_address, settings).await;
-    let view = view.with_context(|| format!("the sidecar of {} does not respond", source.workload))?;
+    let settings = proxy_view::settings(&proxy).await.unwrap_or_default();
+    let view = proxy_view::of_running(&proxy, settings).await;
+    let view = view.with_context(|| format!("the proxy of {} does not respond", source.workload))?;
     let (host, port) = destination.resolve(&view, &source.control.cluster)?;
     let path = format!("/trace?host={host}&port={port}&path={}", percent_encode(&destination.path));
-    let response = admin::get_json(source.sidecar_admin_address, &path)
+    let response = proxy
+        .get_json(&path)
         .await
-        .with_context(|| format!("the sidecar of {} did not trace {host}:{port}", source.workload))?;
+        .with_context(|| format!("the proxy of {} did not trace {host}:{port}", source.workload))?;
     let mut hops = response.get("hops").cloned().unwrap_or(response);
     // The trace is of use without the reasons, so a control plane that is down is no error.
     if list_at(&hops, "").iter().any(is_failed_gateway)

@@ -25,10 +25,12 @@
 //! | [`istio_objects`] | objects of root namespaces, unsupported kinds, and labels of nodes |
 //! | [`sidecar_startup`] | sidecars that do not start |
 //! | [`node_agent`] | pods that wait for the node agent, nodes without one, and its CNI plugin |
+//! | [`ambient`] | ambient pods that are not enrolled, and the proxies of their nodes |
 //! | [`ports`] | ports that other pods occupy |
 //! | [`mesh_status`] | federation, remote clusters, proxies and configuration |
 
 mod admission;
+mod ambient;
 mod certificates;
 mod clock;
 mod clusterset;
@@ -57,9 +59,10 @@ use crate::{
     output::{OutputArgs, OutputFormat, stdout},
     target::MeshTarget,
 };
+pub use finding::join_some;
 use finding::{Finding, Severity};
 pub use node_agent::pods as node_agents;
-pub use scope::{has_ended, sidecar_image};
+pub use scope::{has_ended, is_edge_proxy, sidecar_image};
 
 /// Checks a cluster and prints the findings.
 ///
@@ -69,7 +72,11 @@ pub async fn run(target: &MeshTarget, output: OutputArgs) -> Result<()> {
     let facts = collect::facts(target).await?;
     let mut findings = facts.failures.clone();
     findings.extend(prerequisites::findings(&facts.prerequisites));
-    findings.extend(facts.prerequisites.pods.iter().flat_map(|pods| ports::findings(pods)));
+    if let Some(pods) = &facts.prerequisites.pods {
+        let namespaces = scope::namespaces(&facts.environment.injector, &facts.environment.namespaces, pods);
+        let ambient_pods = namespaces.iter().flat_map(|namespace| namespace.ambient_pods.iter().copied());
+        findings.extend(ports::findings(pods, &ambient_pods.map(super::json::full_name).collect()));
+    }
     findings.extend(clock::findings(&facts.clocks));
     findings.extend(environment::findings(&facts.environment, &facts.prerequisites));
     findings.extend(istio_objects::findings(
@@ -82,6 +89,7 @@ pub async fn run(target: &MeshTarget, output: OutputArgs) -> Result<()> {
         &facts.node_agents,
         facts.clocks.api_server.unwrap_or(facts.clocks.local),
     ));
+    findings.extend(facts.ambient().iter().flat_map(|ambient| ambient::findings(ambient, &facts.survey)));
     match &facts.installed {
         None if !facts.is_install_state_known => {}
         None => findings.push(

@@ -16,3 +16,8 @@ pub fn text_at<'a>(object: &'a Value, pointer: &str) -> &'a str {
 pub fn list_at<'a>(object: &'a Value, pointer: &str) -> &'a [Value] {
     object.pointer(pointer).and_then(Value::as_array).map_or(&[], Vec::as_slice)
 }
+
+/// Returns `namespace/name` of an object.
+pub fn full_name(object: &Value) -> String {
+    format!("{}/{}", text_at(object, "/metadata/namespace"), text_at(object, "/metadata/name"))
+}

@@ -19,7 +19,7 @@ use isthmus_kubernetes::{
 };
 use serde_json::Value;
 
-use super::{ControlPlane, TraceSource};
+use super::{ControlPlane, SourcePlace, TraceSource};
 use crate::{args::ContextArgs, output::table::field};
 
 /// Kubernetes clusters, by the contexts of a kubeconfig; `None` is the current context.
@@ -136,8 +136,8 @@ impl KubernetesTarget {
                     None => (None, workload),
                 };
                 let pod = port_forward::find_workload_pod(&client, namespace, name).await?;
-                let sidecar_admin_address = self.forward_port(&client, &pod, ports::ADMIN).await?;
-                return Ok(TraceSource { workload: port_forward::pod_name(&pod), sidecar_admin_address, control });
+                let place = SourcePlace::Pod { client, pod: serde_json::to_value(&pod)? };
+                return Ok(TraceSource { workload: port_forward::pod_name(&pod), place, control });
             }
         }
         bail!("no given context leads to {cluster}; add its context with --context")

@@ -3,7 +3,6 @@
 use std::{
     fs::{self, File},
     io::{Read, Seek, SeekFrom},
-    net::SocketAddr,
     path::{Path, PathBuf},
 };
 
@@ -23,14 +22,20 @@ use serde_json::Value;
 
 use super::archive::{Content, Files};
 use crate::{
-    diagnostics::components::{Component, NODE, PROXY, Place, Resources, TIMEOUT, in_time},
-    kubernetes::json::{list_at, text_at},
+    diagnostics::components::{Component, NODE, NODE_PROXY, PROXY, Place, Resources, TIMEOUT, in_time},
+    kubernetes::{
+        ambient::generation::{self, has_proxy},
+        json::{list_at, text_at},
+    },
+    target::AdminPort,
 };
 
 /// The most that is read of the end of a log file.
 const MAX_LOG_BYTES: u64 = 16 << 20;
 
 const COMMON_ROUTES: [&str; 3] = ["certificates", "logging", "readyz"];
+/// What a node proxy has for each of its pods. The other routes are those of its process.
+const AMBIENT_POD_ROUTES: [&str; 3] = ["certificates", "config_dump", "workload"];
 const CONTROL_ROUTES: [&str; 11] = [
     "config_dump",
     "api/authority",
@@ -114,7 +119,7 @@ pub async fn component(component: &Component, log_lines: u32) -> Files {
             let log = end_of_file(log).map(|text| own_lines(&text, log_lines));
             files.extend([("process.log".into(), log), ("config.json".into(), yaml_file(config))]);
         }
-        Place::Pod { client, pod } => {
+        Place::Pod { client, pod } | Place::Ambient { client, pod, .. } => {
             let objects = DynamicClient::new(client.clone(), "isthmus");
             files.extend(pod_logs(&objects, pod, &component.role, log_lines).await);
             files.push(("pod.json".into(), Ok(Content::Json(pod.clone()))));
@@ -124,26 +129,37 @@ pub async fn component(component: &Component, log_lines: u32) -> Files {
 }
 
 async fn admin_port(component: &Component) -> Result<Files> {
-    let (address, _forward) = component.admin().await?;
-    // A process that does not answer this is not asked for the rest.
-    let mut files = vec![("version.json".into(), Ok(Content::Json(admin::get_json(address, "/version").await?)))];
-    let routes: &[&str] = match component.role.as_str() {
-        "control" => &CONTROL_ROUTES,
-        "federation" => &["status"],
-        "gateway" => &["tunnels"],
-        NODE => &["pods"],
-        _ => &["config_dump"],
+    let port = component.admin().await?;
+    let mut files = vec![];
+    let routes = if component.is_ambient() {
+        AMBIENT_POD_ROUTES.to_vec()
+    } else {
+        // A process that does not answer this is not asked for the rest.
+        files.push(("version.json".into(), Ok(Content::Json(port.get_json("/version").await?))));
+        [&COMMON_ROUTES[..], routes_of_role(component)].concat()
     };
-    for route in COMMON_ROUTES.iter().chain(routes) {
-        files.push((format!("{route}.json"), admin::get_json(address, &format!("/{route}")).await.map(Content::Json)));
+    for route in routes {
+        files.push((format!("{route}.json"), port.get_json(&format!("/{route}")).await.map(Content::Json)));
     }
-    files.push(("metrics.txt".into(), metrics(address).await));
+    files.push(("metrics.txt".into(), metrics(&port).await));
     Ok(files)
 }
 
+fn routes_of_role(component: &Component) -> &'static [&'static str] {
+    match component.role.as_str() {
+        "control" => &CONTROL_ROUTES,
+        "federation" => &["status"],
+        "gateway" => &["tunnels"],
+        NODE if matches!(&component.place, Place::Pod { pod, .. } if has_proxy(pod)) => &["pods", "generation"],
+        NODE => &["pods"],
+        NODE_PROXY => &["pods", "config_dump"],
+        _ => &["config_dump"],
+    }
+}
+
 /// Reads the metrics without the buckets of requests, which are most of a sidecar's text.
-async fn metrics(address: SocketAddr) -> Result<Content> {
-    let text = String::from_utf8(admin::get_bytes(address, "/metrics", TIMEOUT).await?)?;
+async fn metrics(port: &AdminPort) -> Result<Content> {
+    let text = String::from_utf8(admin::get_bytes(port.address, &port.path("/metrics"), TIMEOUT).await?)?;
     let is_bucket = |line: &str| line.starts_with("istio_") && line.contains("_bucket{");
     Ok(Content::Text(text.split_inclusive('\n').filter(|line| !is_bucket(line)).collect()))
 }
@@ -159,6 +175,10 @@ async fn pod_logs(objects: &DynamicClient, pod: &Value, role: &str, lines: u32) 
     {
         let name = text_at(status, "/name");
         if role == PROXY && !is_own_pod && ![CAPTURE_CONTAINER, WAIT_CONTAINER, proxy_container(pod)].contains(&name) {
+            continue;
+        }
+        // The agent and the proxy of a node share their pod, and each has its own folder.
+        if [NODE, NODE_PROXY].contains(&role) && (name == generation::PROXY_CONTAINER) != (role == NODE_PROXY) {
             continue;
         }
         let earlier = status.pointer("/lastState/terminated").map(|_| (true, "previous.log"));

@@ -27,6 +27,10 @@ pub struct Certificates {
     pub pods: Vec<PodCertificates>,
     /// The number of pods with a sidecar.
     pub sidecar_count: usize,
+    /// The number of running ambient pods.
+    pub ambient_count: usize,
+    /// The number of ambient pods among `pods`.
+    pub asked_ambient: usize,
     /// The number of node agents.
     pub agent_count: usize,
     /// The number of node agents among `pods`.
@@ -102,9 +106,13 @@ fn leaf_findings(certificates: &Certificates, now: i64) -> Vec<Finding> {
             0 => String::new(),
             all => format!(" with {} of {all} node agents", certificates.asked_agents),
         };
+        let ambient = match certificates.ambient_count {
+            0 => String::new(),
+            all => format!(", {} of {all} ambient pods", certificates.asked_ambient),
+        };
         let message = format!(
-            "{valid} are renewed in time (the mesh's own pods{agents}, and {checked} of {total} sidecars); the first \
-             expires in {expiry}"
+            "{valid} are renewed in time (the mesh's own pods{agents}{ambient}, and {checked} of {total} sidecars); \
+             the first expires in {expiry}"
         );
         findings.push(Finding::ok(SUBJECT, message));
     }

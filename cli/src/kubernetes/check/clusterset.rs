@@ -38,11 +38,12 @@ pub fn findings(clusterset: &Clusterset, system: &SystemObjects) -> Vec<Finding>
     findings
 }
 
-/// Nothing here is an error, because pods with a sidecar resolve the zone anyway.
+/// Nothing here is an error, because sidecars and node proxies resolve the zone anyway.
 fn dns_findings(clusterset: &Clusterset) -> Vec<Finding> {
     let Some(config_maps) = &clusterset.config_maps else { return vec![] };
     let Some(address) = clusterset.address else {
-        let message = format!("there is no Service {SYSTEM_NAMESPACE}/{SERVICE}, so only sidecars resolve {ZONE}");
+        let message =
+            format!("there is no Service {SYSTEM_NAMESPACE}/{SERVICE}, so only pods of the mesh resolve {ZONE}");
         return vec![Finding::warning(SUBJECT, message).remedy("run `isthmus upgrade` or `helm upgrade` to create it")];
     };
     let config = clusterset.managed.clone().unwrap_or_default();
@@ -78,13 +79,13 @@ fn missing_zone_finding(files: &Files<'_>, config: &CorednsConfig, address: IpAd
         Finding::note(
             SUBJECT,
             format!(
-                "{} has no Corefile, so it is not known whether pods without a sidecar resolve {ZONE}",
+                "{} has no Corefile, so it is not known whether pods outside the mesh resolve {ZONE}",
                 config.reference()
             ),
         )
         .remedy(format!("let the cluster's DNS forward {ZONE} to {address}; the lines for CoreDNS are printed below"))
     } else {
-        Finding::note(SUBJECT, format!("only pods with a sidecar resolve {ZONE}")).remedy(format!(
+        Finding::note(SUBJECT, format!("only pods of the mesh resolve {ZONE}")).remedy(format!(
             "set dns.coredns.enabled=true, or add the lines that are printed below to the Corefile in {}",
             config.reference()
         ))

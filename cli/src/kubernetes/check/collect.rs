@@ -1,5 +1,6 @@
 //! Queries the API server, and the mesh through it. A failed query becomes a finding, and the others continue.
 
+mod ambient;
 mod clusterset;
 mod environment;
 mod node_agent;
@@ -21,6 +22,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::{
+    ambient::{Ambient, Survey},
     certificates::{Certificates, MAX_SIDECARS, PodCertificates},
     clock::{self, Clocks},
     clusterset::Clusterset,
@@ -29,7 +31,10 @@ use super::{
     finding::Finding,
     istio_objects::IstioObjects,
     mesh_status::{self, MeshStatus},
-    node_agent::{pods::is_agent, report::Report},
+    node_agent::{
+        pods::{is_agent, is_deleted},
+        report::Report,
+    },
     prerequisites::{self, Prerequisites},
     scope,
 };
@@ -39,6 +44,7 @@ use crate::{
         install::{
             cluster::{KubernetesCluster, PART_OF_SELECTOR},
             manifests, release,
+            render::injection_values,
         },
         istio_objects,
         json::text_at,
@@ -70,6 +76,22 @@ pub struct Facts {
     pub node_agents: BTreeMap<String, Report>,
     /// The mesh, if it is installed.
     pub installed: Option<InstalledMesh>,
+    /// The answers of the nodes of some ambient pods.
+    pub survey: Survey,
+}
+
+impl Facts {
+    /// Returns the pods that a label asks for ambient mode. `None` if the settings of the installation are not known, which
+    /// is a finding of its own.
+    pub fn ambient(&self) -> Option<Ambient<'_>> {
+        let is_invalid = self.installed.as_ref().is_some_and(|it| injection_values(&it.config_map).is_err());
+        if !self.is_install_state_known || is_invalid {
+            return None;
+        }
+        let Environment { injector, namespaces, .. } = &self.environment;
+        let proxies = self.installed.as_ref().and_then(|installed| installed.status.proxies.as_ref());
+        Some(Ambient::new(&injector.values, namespaces, self.prerequisites.pods.as_deref()?, proxies))
+    }
 }
 
 /// The objects and the status of an installed mesh.
@@ -174,7 +196,7 @@ pub async fn facts(target: &MeshTarget) -> Result<Facts> {
             ..collect_installed(target, &cluster, &mut collector, config_map, &prerequisites, &node_agents).await
         }),
     };
-    Ok(Facts {
+    let mut facts = Facts {
         failures: collector.into_findings(),
         is_install_state_known,
         prerequisites,
@@ -183,7 +205,31 @@ pub async fn facts(target: &MeshTarget) -> Result<Facts> {
         istio_objects,
         node_agents,
         installed,
-    })
+        survey: Survey::new(),
+    };
+    add_ambient_facts(target, &mut facts).await?;
+    Ok(facts)
+}
+
+/// This comes last, because control's list of proxies says which nodes need a look.
+async fn add_ambient_facts(target: &MeshTarget, facts: &mut Facts) -> Result<()> {
+    let MeshTarget::Kubernetes(kubernetes) = target else { return Ok(()) };
+    let Some(pods) = facts.ambient() else { return Ok(()) };
+    if pods.generations_to_ask().is_empty() {
+        return Ok(());
+    }
+    let client = kubernetes.single_client().await?;
+    let survey = ambient::survey(&client, &pods).await;
+    let of_pods = ambient::certificates(&client, &pods).await;
+    let count = pods.running_pods().count();
+    drop(pods);
+    facts.survey = survey;
+    if let Some(InstalledMesh { certificates, .. }) = &mut facts.installed {
+        certificates.ambient_count = count;
+        certificates.asked_ambient = of_pods.len();
+        certificates.pods.extend(of_pods);
+    }
+    Ok(())
 }
 
 async fn collect_istio_objects(collector: &mut Collector<'_>, config_map: Option<&Value>) -> IstioObjects {
@@ -360,10 +406,11 @@ async fn collect_certificates(
     Certificates {
         pods: certificates,
         sidecar_count: injected.len(),
-        agent_count: system.pods.iter().filter(|pod| is_agent(pod)).count(),
+        agent_count: system.pods.iter().filter(|pod| is_agent(pod) && !is_deleted(pod)).count(),
         asked_agents: node_agents.len(),
         ca_status,
         revocations,
+        ..Certificates::default()
     }
 }
 

@@ -9,7 +9,7 @@ use serde_json::json;
 use super::{
     collect::InstalledMesh,
     finding::{Finding, Severity, join_some},
-    node_agent::pods::{DAEMON_SET, has_gate},
+    node_agent::pods::{DAEMON_SET, has_gate, is_agent, is_deleted},
     test_pod,
 };
 use crate::kubernetes::{
@@ -37,6 +37,10 @@ pub fn findings(installed: &InstalledMesh) -> Vec<Finding> {
 fn node_agent_finding(installed: &InstalledMesh) -> Option<Finding> {
     if !installed.system.workloads.iter().any(|workload| text_at(workload, "/metadata/name") == DAEMON_SET) {
         let values = injection_values(&installed.config_map).ok()?;
+        if values.ambient.as_ref().is_some_and(|ambient| ambient.enabled) {
+            let finding = Finding::error(DAEMON_SET, "it does not exist, but ambient.enabled needs its proxies");
+            return Some(finding.remedy("run `isthmus upgrade` or `helm upgrade` to restore it"));
+        }
         let injected = inject(&test_pod::manifest("", &json!({}), &[]), &values).ok()?;
         return has_gate(&injected.pod).then(|| {
             Finding::error(DAEMON_SET, "it does not exist, but injection.capture=node makes new pods wait for it")
@@ -80,7 +84,8 @@ fn version_findings(installed: &InstalledMesh) -> Vec<Finding> {
     let sidecar_image = text_at(&installed.config_map, "/data/image");
     // There is an agent on every node, so one finding stands for all pods of an image.
     let mut others = BTreeMap::<&str, Vec<&str>>::new();
-    for pod in &installed.system.pods {
+    // An old generation keeps its image until it ends. The check of ambient pods names it.
+    for pod in installed.system.pods.iter().filter(|pod| !(is_agent(pod) && is_deleted(pod))) {
         let image = list_at(pod, "/spec/containers").first().map_or("", |container| text_at(container, "/image"));
         if image != sidecar_image {
             others.entry(image).or_default().push(text_at(pod, "/metadata/name"));

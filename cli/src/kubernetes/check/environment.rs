@@ -41,11 +41,13 @@ pub fn findings(environment: &Environment, prerequisites: &Prerequisites) -> Vec
         exports: &environment.exports,
     };
     findings.extend(network_policies::findings(network, &namespaces));
-    let may_select_sidecars = |policy: &&Value| match text_at(policy, "/metadata/namespace") {
+    let may_select_proxies = |policy: &&Value| match text_at(policy, "/metadata/namespace") {
         "" => true,
-        name => namespaces.iter().any(|namespace| namespace.name == name && namespace.is_meshed()),
+        name => namespaces
+            .iter()
+            .any(|namespace| namespace.name == name && (namespace.is_meshed() || namespace.has_ambient_pods())),
     };
-    let other_policies: Vec<_> = environment.other_policies.iter().filter(may_select_sidecars).collect();
+    let other_policies: Vec<_> = environment.other_policies.iter().filter(may_select_proxies).collect();
     findings.extend(platform::other_policies_finding(&other_policies));
     findings.extend(environment.cilium.iter().map(platform::cilium_finding));
     findings.extend(prerequisites.crds.as_deref().and_then(platform::openshift_finding));

@@ -7,6 +7,8 @@ use crate::output::table;
 
 /// The most names that a message lists.
 const MAX_NAMES: usize = 10;
+/// A text of a component or of Kubernetes is cut to this number of characters.
+const MAX_DETAIL_LENGTH: usize = 300;
 
 /// The severity of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -102,6 +104,11 @@ pub fn join_some(names: &[impl AsRef<str>]) -> String {
         0 => first,
         more => format!("{first} and {more} more"),
     }
+}
+
+/// Makes a text of a component or of Kubernetes fit into a message.
+pub fn shorten(text: &str) -> String {
+    text.trim().chars().take(MAX_DETAIL_LENGTH).map(|it| if it.is_control() { ' ' } else { it }).collect()
 }
 
 /// Renders a table with one row for each finding, and its remedy in the row below. Lines to add follow, and then the

@@ -72,6 +72,8 @@ fn webhook_finding(
         Outcome::WebhookFailed(reason) => {
             Some(Finding::error(SUBJECT, format!("pods with a sidecar cannot be created: {reason}")).remedy(remedy()))
         }
+        // A cluster with ambient pods may never want a sidecar, and its namespaces may well refuse one.
+        Outcome::Refused(_) if namespaces.iter().any(ScopedNamespace::has_ambient_pods) => None,
         // No namespace has sidecars yet. Those that do are judged by the check of their admission.
         Outcome::Refused(reason) if !is_meshed(name) => Some(
             Finding::warning(SUBJECT, format!("namespace {name} would refuse pods with a sidecar: {reason}"))
@@ -87,12 +89,15 @@ fn sidecar_findings(namespaces: &[ScopedNamespace<'_>], injector: &Injector) -> 
     let mut findings = vec![];
     let mut current = 0;
     for namespace in namespaces {
+        // An ambient pod is in the mesh, even if its replacement will get a sidecar.
+        let ambient: BTreeSet<_> = namespace.ambient_pods.iter().map(|pod| text_at(pod, "/metadata/name")).collect();
         let mut missing = vec![];
         let mut outdated = vec![];
         for pod in &namespace.pods {
             match sidecar_image(pod) {
                 Some(found) if found == image => current += 1,
                 Some(_) => outdated.push(text_at(pod, "/metadata/name")),
+                None if ambient.contains(text_at(pod, "/metadata/name")) => {}
                 None if !scope::is_edge_proxy(pod) && injector.selects(namespace.object, pod) => {
                     missing.push(text_at(pod, "/metadata/name"));
                 }
@@ -148,6 +153,15 @@ mod tests {
     #[test]
     fn no_sidecar_is_missed_in_a_namespace_that_is_left_to_istio() {
         assert_eq!(check(&["injection.istioLabels=false"], &[pod("b", "x")])[0].severity, Severity::Ok);
+    }
+
+    #[test]
+    fn an_ambient_pod_lacks_no_sidecar() {
+        let injector = ambient_injector();
+        let labels = json!({ "istio-injection": "enabled", "istio.io/dataplane-mode": "ambient" });
+        let namespaces = [namespace("b", labels)];
+        let found = sidecar_findings(&scope::namespaces(&injector, &namespaces, &[pod("b", "x")]), &injector);
+        assert_eq!(found[0].severity, Severity::Ok);
     }
 
     #[test]

@@ -7,7 +7,10 @@ use serde_json::Value;
 
 use super::finding::{Finding, join_some};
 use crate::{
-    kubernetes::json::{list_at, text_at},
+    kubernetes::{
+        ambient::generation::{PROXY_NAME_PREFIX, served_by},
+        json::{list_at, text_at},
+    },
     output::table::{field, format_micros, format_value},
 };
 
@@ -148,17 +151,50 @@ fn proxy_findings(rows: &Value, pods: &BTreeSet<String>) -> Vec<Finding> {
     // Control lists a proxy for a while after its pod was deleted. The name of a gateway has no namespace.
     let exists = |row: &&Value| {
         let name = text_at(row, "/name");
+        let name = name.strip_prefix(PROXY_NAME_PREFIX).filter(|_| is_node_proxy(row)).unwrap_or(name);
         is_true(row, "connected") || pods.contains(name) || pods.contains(&format!("{name}.{SYSTEM_NAMESPACE}"))
     };
     let is_agent = |row: &&Value| text_at(row, "/role") == "nodeAgent";
-    let (agents, proxies): (Vec<_>, Vec<_>) = list_at(rows, "").iter().filter(exists).partition(is_agent);
+    let (agents, others): (Vec<_>, Vec<_>) = list_at(rows, "").iter().filter(exists).partition(is_agent);
+    let (node_proxies, mut proxies): (Vec<&Value>, Vec<&Value>) =
+        others.into_iter().partition(|row| is_node_proxy(row));
+    // A pod that has left ambient mode stays listed for a while. One that should be enrolled is a finding of its own.
+    proxies.retain(|row| served_by(row).is_none() || is_true(row, "connected"));
     let mut findings: Vec<_> = proxies.iter().filter_map(|row| proxy_finding(row)).collect();
+    findings.extend(node_proxy_findings(&node_proxies));
     if findings.is_empty() {
         let message = format!("all {} are connected and have the latest configuration", proxies.len());
         findings.push(Finding::ok("Proxies", message));
     }
     findings.extend(node_agent_findings(&agents));
     findings
+}
+
+fn is_node_proxy(row: &Value) -> bool {
+    text_at(row, "/role") == "nodeProxy"
+}
+
+/// Returns one finding for each kind of problem. It stands for the ambient pods of these proxies too.
+fn node_proxy_findings(rows: &[&Value]) -> Vec<Finding> {
+    const SUBJECT: &str = "Node proxies";
+    let names = |has_problem: fn(&Value) -> bool| {
+        let names: Vec<_> = rows.iter().filter(|row| has_problem(row)).map(|row| text_at(row, "/name")).collect();
+        (!names.is_empty()).then(|| join_some(&names))
+    };
+    let rejecting = names(|row| refusals(row).is_some()).zip(rows.iter().find_map(|row| refusals(row)));
+    let rejecting = rejecting.map(|(names, first)| {
+        Finding::error(SUBJECT, format!("configuration from control is rejected by {names}: {}", format_value(first)))
+            .remedy(
+                "upgrade them, in case that they are of another release; `isthmus node retire NODE` ends an old one",
+            )
+    });
+    let disconnected = names(|row| !is_true(row, "connected")).map(|names| {
+        Finding::warning(SUBJECT, format!("not connected to control, so they keep their last configuration: {names}"))
+            .remedy("see their logs; they must reach port 15012 of Service isthmus-control")
+    });
+    let behind = names(|row| is_true(row, "connected") && row.get("sent") != row.get("acked"))
+        .map(|names| Finding::note(SUBJECT, format!("the latest configuration is not applied yet by {names}")));
+    [rejecting, disconnected, behind].into_iter().flatten().collect()
 }
 
 /// Returns one finding for each kind of problem, because there is an agent on every node. An agent that is behind is not
@@ -198,6 +234,10 @@ fn proxy_finding(row: &Value) -> Option<Finding> {
         return Some(
             Finding::error(subject, format!("control rejects its registration: {reason}")).remedy("restart its pod"),
         );
+    }
+    if served_by(row).is_some() {
+        // The rest of this row repeats that of its node proxy.
+        return None;
     }
     if let Some(rejected) = refusals(row) {
         let message = format!("it rejects configuration from control: {}", format_value(rejected));
@@ -385,6 +425,26 @@ mod tests {
         assert_eq!(
             severities(&config_findings(&json!([{ "file": "a", "in_force": true, "errors": [] }]))),
             [Severity::Ok]
+        );
+    }
+
+    #[test]
+    fn a_node_proxy_is_reported_once_for_all_its_pods() {
+        use crate::kubernetes::ambient::generation::SERVED_BY_KEY;
+        let pods = ["isthmus-node-a.isthmus-system", "web.shop", "left.shop"].map(String::from).into();
+        let check = |is_connected: bool| {
+            let name = "proxy.isthmus-node-a";
+            let rows = serde_json::json!([
+                { "name": name, "role": "nodeProxy", "connected": is_connected, "sent": 2, "acked": 1 },
+                { "name": "web.shop", "connected": is_connected, "sent": 2, "acked": 1, SERVED_BY_KEY: name },
+                { "name": "left.shop", "connected": false, SERVED_BY_KEY: name },
+            ]);
+            proxy_findings(&rows, &pods).into_iter().map(|finding| finding.message).collect::<Vec<_>>()
+        };
+        assert_eq!(check(true), ["the latest configuration is not applied yet by proxy.isthmus-node-a"]);
+        assert_eq!(
+            check(false),
+            ["not connected to control, so they keep their last configuration: proxy.isthmus-node-a"]
         );
     }
 }

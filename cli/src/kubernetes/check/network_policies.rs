@@ -2,7 +2,7 @@
 //!
 //! A NetworkPolicy sees the port on the wire. Sidecars call each other at port 15006, so a rule that names the ports of
 //! an application stops matching once both ends have a sidecar. Sidecars also connect to control and to the gateways,
-//! and node agents to control.
+//! and node agents to control. Ambient pods count as sidecars, except that they need no way to control.
 //!
 //! | module | content |
 //! | --- | --- |
@@ -40,7 +40,7 @@ pub fn findings(network: Network<'_>, namespaces: &[ScopedNamespace<'_>]) -> Vec
     let mut findings = vec![];
     let mut count = 0;
     for (namespace, policies) in by_namespace(network.policies) {
-        let components = [&workloads.control, &workloads.gateway].into_iter().chain(&workloads.node_agent);
+        let components = [&workloads.control, &workloads.gateway].into_iter().chain(&workloads.node_agents);
         let components = components.filter(|_| namespace == SYSTEM_NAMESPACE);
         let subjects: Vec<_> = workloads.of_namespace(namespace).iter().chain(components).collect();
         if subjects.is_empty() {
@@ -98,12 +98,13 @@ fn ingress_gaps<'a>(
     match subject.role {
         Role::Control | Role::Gateway => {
             let port = if subject.role == Role::Control { ports::CONTROL } else { ports::GATEWAY_LOCAL };
-            if !subject.is_on_host_network && workloads.all().any(|caller| !admits(caller, port)) {
+            let mut callers = workloads.all().filter(|it| it.role != Role::Ambient || subject.role == Role::Gateway);
+            if !subject.is_on_host_network && callers.any(|caller| !admits(caller, port)) {
                 missing.push(Gap::FromSidecars(port));
             }
             // The rule for sidecars admits every caller, so the agents need their own only without it.
             let is_isolated_control = subject.role == Role::Control && !subject.is_on_host_network;
-            if is_isolated_control && missing.is_empty() && workloads.node_agent.iter().any(|it| !admits(it, port)) {
+            if is_isolated_control && missing.is_empty() && workloads.node_agents.iter().any(|it| !admits(it, port)) {
                 missing.push(Gap::FromNodeAgents);
             }
         }
@@ -111,7 +112,7 @@ fn ingress_gaps<'a>(
         Role::NodeAgent => {}
         // Its clients connect to the ports of its Gateways.
         Role::EdgeProxy => {}
-        Role::Sidecar => {
+        Role::Sidecar | Role::Ambient => {
             let (open, others): (Vec<_>, Vec<_>) = rules.iter().partition(|it| it.has_port(ports::INBOUND, subject));
             let is_blocked = |caller: &Workload<'_>| !open.iter().any(|rule: &Rule<'_>| rule.has_peer(caller));
             blocked = others;
@@ -135,16 +136,17 @@ fn egress_gaps<'a>(
         return (vec![], vec![]);
     }
     let reaches = |target: &Workload<'_>, port| rules.iter().any(|it| it.has_port(port, target) && it.has_peer(target));
-    let is_target = |rule: &Rule<'_>, target: &Workload<'_>| target.role == Role::Sidecar && rule.leads_to(target);
+    let is_target = |rule: &Rule<'_>, target: &Workload<'_>| target.role.is_application() && rule.leads_to(target);
     let is_blocked = |rule: &&Rule<'a>| {
         rule.any_peer(workloads, |target| is_target(rule, target) && !reaches(target, ports::INBOUND))
     };
     let is_agent = subject.role == Role::NodeAgent;
     let mut missing = vec![];
-    if !rules.iter().any(Rule::may_admit_dns) {
+    let calls_control = subject.role != Role::Ambient;
+    if calls_control && !rules.iter().any(Rule::may_admit_dns) {
         missing.push(if is_agent { Gap::NodeAgentsToDns } else { Gap::ToDns });
     }
-    if !reaches(&workloads.control, ports::CONTROL) {
+    if calls_control && !reaches(&workloads.control, ports::CONTROL) {
         missing.push(if is_agent { Gap::NodeAgentsToControl } else { Gap::ToControl });
     }
     if is_agent {

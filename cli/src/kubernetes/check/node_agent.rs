@@ -19,6 +19,7 @@ mod tests;
 use std::collections::BTreeMap;
 
 use isthmus_core::name::SYSTEM_NAMESPACE;
+use isthmus_inject::{ambient::Profile, pod::Pod};
 use serde_json::Value;
 
 use self::{
@@ -27,7 +28,7 @@ use self::{
     report::Report,
 };
 use super::finding::{Finding, join_some};
-use crate::kubernetes::json::text_at;
+use crate::kubernetes::json::full_name;
 
 const SUBJECT: &str = "Node agents";
 /// A gate that has waited more seconds is an error. An agent needs about a second, or some more on a new node.
@@ -57,6 +58,8 @@ pub fn findings(pods: &[Value], reports: &BTreeMap<String, Report>, now: i64) ->
                 let waited = Some(now.saturating_sub(since));
                 uncaptured.push(Uncaptured { pod, waited, cause: Cause::of(pod, agent, report) });
             }
+            // Once an ambient pod runs, its own check judges it and its node.
+            Some(Gate::Passed) if Profile::from_pod(Pod(pod)).has_gate && agent.is_some() => started += 1,
             Some(Gate::Passed) if !agent.is_some_and(is_serving) => unattended.push(pod),
             Some(Gate::Passed) => match Cause::of(pod, agent, report) {
                 cause @ Cause::Failed { .. } => uncaptured.push(Uncaptured { pod, waited: None, cause }),
@@ -73,10 +76,6 @@ pub fn findings(pods: &[Value], reports: &BTreeMap<String, Report>, now: i64) ->
         findings.push(Finding::ok(SUBJECT, message));
     }
     findings
-}
-
-fn name_of(pod: &Value) -> String {
-    format!("{}/{}", text_at(pod, "/metadata/namespace"), text_at(pod, "/metadata/name"))
 }
 
 /// Joins the first nodes of some pods for a message.
@@ -117,7 +116,7 @@ fn uncaptured_findings(mut uncaptured: Vec<Uncaptured<'_>>) -> Vec<Finding> {
 }
 
 fn group_finding(first: &Uncaptured<'_>, others: usize) -> Finding {
-    let pod = name_of(first.pod);
+    let pod = full_name(first.pod);
     let node = node_of(first.pod);
     let state = match first.waited {
         Some(seconds) => format!("{pod} has waited {seconds} s for the agent of node {node}"),
@@ -137,7 +136,7 @@ fn unattended_finding(pods: &[&Value]) -> Option<Finding> {
     if pods.is_empty() {
         return None;
     }
-    let names: Vec<_> = pods.iter().copied().map(name_of).collect();
+    let names: Vec<_> = pods.iter().copied().map(full_name).collect();
     let message = format!(
         "no agent is ready on {}, so these pods would not start again after a reboot, and nothing repairs their rules: {}",
         join_nodes(pods.iter().copied()),

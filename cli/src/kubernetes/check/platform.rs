@@ -31,10 +31,10 @@ pub fn cilium_finding(config: &Value) -> Finding {
     // The replacement of kube-proxy switches the socket load balancer on, whatever `bpf-lb-sock` says.
     let translates_in_sockets = is_on("kube-proxy-replacement") || is_on("bpf-lb-sock");
     if !translates_in_sockets || is_on("bpf-lb-sock-hostns-only") {
-        return Finding::ok(SUBJECT, "it leaves the addresses of Services to the sidecars");
+        return Finding::ok(SUBJECT, "it leaves the addresses of Services to the mesh's proxies");
     }
-    let message = "its socket load balancer replaces the addresses of Services before sidecars see them, so calls get no \
-                   routes and no failover, and clusterset.local does not resolve";
+    let message = "its socket load balancer replaces the addresses of Services before sidecars and node proxies see \
+                   them, so calls get no routes and no failover, and clusterset.local does not resolve";
     Finding::error(SUBJECT, message).remedy(format!(
         "set socketLB.hostNamespaceOnly=true in Cilium's chart (bpf-lb-sock-hostns-only in ConfigMap {}/cilium-config), \
          and restart its agents",
@@ -51,7 +51,8 @@ pub fn other_policies_finding(policies: &[&Value]) -> Option<Finding> {
     let names: Vec<_> = policies.iter().map(name).collect();
     (!names.is_empty()).then(|| {
         Finding::note("Policies of the network plugin", format!("not checked: {}", join_some(&names))).remedy(
-            "they must admit port 15006 between sidecars and from the gateways, 15012 of control, and 15444 of the gateways",
+            "they must admit port 15006 between the pods of the mesh and from the gateways, 15012 of control, and 15444 of \
+             the gateways",
         )
     })
 }

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::kubernetes::{
     install::cluster::PART_OF_SELECTOR,
-    json::{list_at, text_at},
+    json::{full_name, list_at, text_at},
 };
 
 /// The ports of a sidecar. It cannot start if an application in its pod listens on one of them.
@@ -21,10 +21,11 @@ const SIDECAR_PORTS: [u16; 7] =
 /// The maximum number of pods that a finding names.
 const MAX_LISTED: usize = 10;
 
-/// Checks the ports that pods declare. Others are not visible in the API.
-pub fn findings(pods: &[Value]) -> Vec<Finding> {
+/// Checks the ports that pods declare. Others are not visible in the API. `ambient` has the `namespace/name` of the ambient
+/// pods, which get no sidecar.
+pub fn findings(pods: &[Value], ambient: &BTreeSet<String>) -> Vec<Finding> {
     let mut findings = vec![];
-    findings.extend(sidecar_conflicts(pods));
+    findings.extend(sidecar_conflicts(pods, ambient));
     findings.extend(gateway_conflicts(pods));
     if findings.is_empty() {
         findings.push(Finding::ok("Ports", "no pod declares a port that sidecars or gateways need"));
@@ -32,14 +33,13 @@ pub fn findings(pods: &[Value]) -> Vec<Finding> {
     findings
 }
 
-fn sidecar_conflicts(pods: &[Value]) -> Option<Finding> {
+fn sidecar_conflicts(pods: &[Value], ambient: &BTreeSet<String>) -> Option<Finding> {
     let mut conflicts = BTreeMap::<String, BTreeSet<u16>>::new();
     for pod in pods.iter().filter(|pod| may_get_sidecar(pod)) {
         let ports: BTreeSet<_> =
             declared_ports(pod, "containerPort").filter(|port| SIDECAR_PORTS.contains(port)).collect();
-        if !ports.is_empty() {
-            let name = format!("{}/{}", text_at(pod, "/metadata/namespace"), text_at(pod, "/metadata/name"));
-            conflicts.insert(name, ports);
+        if !ports.is_empty() && !ambient.contains(&full_name(pod)) {
+            conflicts.insert(full_name(pod), ports);
         }
     }
     let describe = |(pod, ports): (&String, &BTreeSet<u16>)| format!("{pod} on {}", join_ports(ports));
@@ -96,6 +96,10 @@ mod tests {
     use super::*;
     use crate::kubernetes::check::finding::Severity;
 
+    fn findings(pods: &[Value]) -> Vec<Finding> {
+        super::findings(pods, &BTreeSet::new())
+    }
+
     fn pod(namespace: &str, ports: Value) -> Value {
         json!({ "metadata": { "name": "a", "namespace": namespace }, "spec": { "nodeName": "n1", "containers": [{ "ports": ports }] } })
     }
@@ -106,6 +110,8 @@ mod tests {
         let found = findings(std::slice::from_ref(&conflicting));
         assert_eq!((found.len(), found[0].severity), (1, Severity::Warning));
         assert!(found[0].message.ends_with("shop/a on 15021") && found[0].remedy.is_some(), "{found:?}");
+        let ambient = super::findings(std::slice::from_ref(&conflicting), &["shop/a".into()].into());
+        assert_eq!(ambient[0].severity, Severity::Ok);
         let mut on_host_network = conflicting.clone();
         on_host_network["spec"]["hostNetwork"] = true.into();
         let mut injected = conflicting.clone();

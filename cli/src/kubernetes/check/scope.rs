@@ -3,14 +3,19 @@
 use std::collections::BTreeMap;
 
 use isthmus_inject::{
-    Decision, Namespace, Values, decide,
+    Decision, Namespace, Values,
+    ambient::Obstacle,
+    decide,
     names::{INJECT, ISTIO_REVISION},
     status::proxy_container,
 };
 use serde_json::{Value, json};
 
 use super::selector::{labels_of, matches};
-use crate::kubernetes::json::{list_at, text_at};
+use crate::kubernetes::{
+    ambient::membership::{Decider, Membership, Reason, label_map},
+    json::{list_at, text_at},
+};
 
 /// What decides whether a pod gets a sidecar.
 #[derive(Debug)]
@@ -34,8 +39,7 @@ impl Injector {
         if self.webhooks.as_ref().is_some_and(|webhooks| !list_at(webhooks, "/webhooks").iter().any(is_called)) {
             return false;
         }
-        let labels = labels_of(namespace).as_object().into_iter().flatten();
-        let labels = labels.map(|(key, value)| (key.clone(), text_at(value, "").to_owned())).collect();
+        let labels = label_map(namespace);
         let namespace = Namespace { name: text_at(namespace, "/metadata/name"), labels: &labels };
         decide(pod, namespace, &self.values) == Decision::Inject
     }
@@ -61,6 +65,10 @@ pub struct ScopedNamespace<'a> {
     pub pods: Vec<&'a Value>,
     /// Those of its pods that have a sidecar or should have one.
     pub meshed_pods: Vec<&'a Value>,
+    /// True if its pods are ambient without a label of their own.
+    pub is_ambient: bool,
+    /// Those of its pods that are ambient. Before the installation, these are the pods that the labels ask for.
+    pub ambient_pods: Vec<&'a Value>,
 }
 
 impl ScopedNamespace<'_> {
@@ -68,18 +76,33 @@ impl ScopedNamespace<'_> {
     pub fn is_meshed(&self) -> bool {
         self.is_injected || !self.meshed_pods.is_empty()
     }
+
+    /// Returns true if its pods are ambient, or some of them.
+    pub fn has_ambient_pods(&self) -> bool {
+        self.is_ambient || !self.ambient_pods.is_empty()
+    }
 }
 
 /// Returns all namespaces that are not being deleted.
 pub fn namespaces<'a>(injector: &Injector, namespaces: &'a [Value], pods: &'a [Value]) -> Vec<ScopedNamespace<'a>> {
     let mut pods = by_namespace(pods.iter().filter(|pod| !has_ended(pod)));
+    let decider = Decider::new(&injector.values);
+    let is_planned = injector.webhooks.is_none() && injector.values.ambient.is_none();
+    let is_ambient = |namespace: &Value, pod: &Value| match decider.membership(namespace, pod) {
+        Membership::Ambient => true,
+        Membership::Declined(Reason::Disabled | Reason::Obstacle(Obstacle::Ztunnel)) => is_planned,
+        Membership::Declined(_) | Membership::NotRequested => false,
+    };
     let scoped = |object: &'a Value| {
         let name = text_at(object, "/metadata/name");
         let pods = pods.remove(name).unwrap_or_default();
         let is_meshed =
             |pod: &&Value| !is_edge_proxy(pod) && (sidecar_image(pod).is_some() || injector.selects(object, pod));
         let meshed_pods = pods.iter().copied().filter(is_meshed).collect();
-        ScopedNamespace { name, object, is_injected: injector.selects(object, &json!({})), pods, meshed_pods }
+        let ambient_pods = pods.iter().copied().filter(|pod| is_ambient(object, pod)).collect();
+        let is_injected = injector.selects(object, &json!({}));
+        let is_ambient = !is_injected && is_ambient(object, &json!({}));
+        ScopedNamespace { name, object, is_injected, pods, meshed_pods, is_ambient, ambient_pods }
     };
     namespaces.iter().filter(|object| object.pointer("/metadata/deletionTimestamp").is_none()).map(scoped).collect()
 }
@@ -129,6 +152,13 @@ pub mod fixtures {
         let find = |kind, name| objects.iter().find(|it| it.matches(kind, name)).map(|it| it.document.clone());
         let values = render::injection_values(&find("ConfigMap", "isthmus").unwrap()).unwrap();
         Injector { values, webhooks: find("MutatingWebhookConfiguration", "isthmus-injection") }
+    }
+
+    /// Returns the injector of an installation with ambient mode.
+    pub fn ambient_injector() -> Injector {
+        let mut injector = injector(&[]);
+        injector.values.ambient = Some(isthmus_inject::values::Ambient { enabled: true, ..Default::default() });
+        injector
     }
 
     /// Returns a namespace with these labels, and the label that the API server adds.

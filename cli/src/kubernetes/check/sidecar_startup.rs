@@ -46,7 +46,9 @@ fn namespace_finding(namespace: &str, pods: &[(&str, &str, String)]) -> Option<F
     };
     let remedy =
         format!("see `kubectl -n {namespace} logs {pod} -c {container}` and `kubectl describe pod`{requirements}");
-    Some(Finding::error(format!("Sidecars in {namespace}"), message).remedy(remedy))
+    // Ambient pods have a gate too.
+    let subject = if *container == WAIT_CONTAINER { "Gates" } else { "Sidecars" };
+    Some(Finding::error(format!("{subject} in {namespace}"), message).remedy(remedy))
 }
 
 /// Returns the container of the sidecar that does not start, and the reason.

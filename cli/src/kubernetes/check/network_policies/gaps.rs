@@ -11,7 +11,10 @@ use super::{
     workload::{Workload, component_labels},
 };
 use crate::kubernetes::{
-    check::{finding::Finding, node_agent::pods::COMPONENT},
+    check::{
+        finding::Finding,
+        node_agent::pods::{COMPONENT, RETIRING_COMPONENT},
+    },
     json::text_at,
 };
 
@@ -95,10 +98,14 @@ impl Gap<'_> {
     fn describe(&self) -> String {
         match self {
             Self::Rule(rule) => {
-                format!("calls {} sidecars, which use port {}", rule.direction.peers_field(), ports::INBOUND)
+                format!(
+                    "calls {} sidecars and ambient pods, which use port {}",
+                    rule.direction.peers_field(),
+                    ports::INBOUND
+                )
             }
             Self::FromGateways => format!("calls from other clusters (port {}, from the gateways)", ports::INBOUND),
-            Self::FromSidecars(port) => format!("connections of sidecars to port {port}"),
+            Self::FromSidecars(port) => format!("connections of the mesh's proxies to port {port}"),
             Self::ToDns => "DNS, which sidecars need to find control".into(),
             Self::ToControl => format!("port {} of control, without which sidecars do not start", ports::CONTROL),
             Self::ToGateways => format!("calls to other clusters (port {} of the gateways)", ports::GATEWAY_LOCAL),
@@ -126,7 +133,9 @@ impl Gap<'_> {
             Self::Rule(blocked) => rule(blocked.peers, ports::INBOUND),
             Self::FromGateways => rule(&component("gateway"), ports::INBOUND),
             Self::FromSidecars(port) => rule(&[], port),
-            Self::FromNodeAgents => rule(&component(COMPONENT), ports::CONTROL),
+            Self::FromNodeAgents => {
+                rule(&[component(COMPONENT), component(RETIRING_COMPONENT)].concat(), ports::CONTROL)
+            }
             Self::ToDns | Self::NodeAgentsToDns => {
                 json!({ "ports": (["UDP", "TCP"].map(|it| json!({ "port": DNS_PORT, "protocol": it }))) })
             }

@@ -11,10 +11,11 @@ use crate::kubernetes::{
     install::manifests,
 };
 
-/// The injected namespaces `shop` and `bank`, and `tools` without sidecars.
+/// The injected namespaces `shop` and `bank`, the ambient namespace `mall`, and `tools` outside the mesh.
 struct Cluster {
     pods: Vec<Value>,
     exports: Vec<Value>,
+    injector: scope::Injector,
 }
 
 impl Cluster {
@@ -22,17 +23,18 @@ impl Cluster {
         let mut server = pod("shop", "server");
         server["status"] = json!({ "podIP": "10.1.0.7" });
         let pods = vec![server, pod("shop", "client"), pod("bank", "teller"), pod("tools", "prometheus")];
-        Self { pods, exports: vec![] }
+        Self { pods, exports: vec![], injector: injector(&[]) }
     }
 
     fn warnings(&self, policies: &[Value]) -> Vec<Finding> {
         let injected = json!({ "istio-injection": "enabled" });
         let mut all = vec![namespace("shop", injected.clone()), namespace("bank", injected)];
         all.extend(["tools", SYSTEM_NAMESPACE].map(|name| namespace(name, json!({}))));
+        all.push(namespace("mall", json!({ "istio.io/dataplane-mode": "ambient" })));
         let spec = json!({ "selector": { "app": "server" }, "ports": [{ "port": 80, "targetPort": 8080 }] });
         let services = [json!({ "metadata": { "namespace": "shop", "name": "server" }, "spec": spec })];
         let network = Network { policies, services: &services, exports: &self.exports };
-        let mut found = findings(network, &scope::namespaces(&injector(&[]), &all, &self.pods));
+        let mut found = findings(network, &scope::namespaces(&self.injector, &all, &self.pods));
         found.retain(|finding| finding.severity != Severity::Ok);
         found
     }
@@ -65,7 +67,7 @@ fn to_server(rules: Value) -> [Value; 1] {
     [policy(app("server"), Direction::Ingress, rules)]
 }
 
-const FROM_SIDECARS: &str = "it blocks calls from sidecars, which use port 15006";
+const FROM_SIDECARS: &str = "it blocks calls from sidecars and ambient pods, which use port 15006";
 
 #[test]
 fn the_remedy_admits_the_same_callers_at_the_port_of_sidecars() {
@@ -138,7 +140,7 @@ fn limited_egress_has_to_reach_dns_control_and_what_the_pod_may_call() {
 
 #[test]
 fn a_namespace_without_pods_is_checked_too() {
-    let empty = Cluster { pods: vec![], exports: vec![] };
+    let empty = Cluster { pods: vec![], ..Cluster::new() };
     assert!(empty.check(&[policy(json!({}), Direction::Egress, json!([]))]).contains("15012"));
     assert_eq!(empty.check(&to_server(json!([{ "ports": [{ "port": 8080 }] }]))), FROM_SIDECARS);
 }
@@ -174,4 +176,31 @@ fn node_agents_have_to_reach_control_if_there_are_any() {
     assert!(cluster.check(&only_sidecars).contains("node agents to port 15012"));
     let of_chart: Vec<_> = manifests::network_policies().unwrap().into_iter().map(|object| object.document).collect();
     assert_eq!(cluster.check(&of_chart), "");
+}
+
+#[test]
+fn ambient_pods_need_port_15006_but_no_way_to_control() {
+    let in_mall = |direction: Direction, rules: Value| {
+        let mut policy = policy(json!({}), direction, rules);
+        policy["metadata"]["namespace"] = "mall".into();
+        [policy]
+    };
+    let only_application = in_mall(Direction::Ingress, json!([{ "ports": [{ "port": 8080 }, { "port": 15008 }] }]));
+    let mut cluster = Cluster::new();
+    cluster.pods.push(pod("mall", "till"));
+    assert_eq!(cluster.check(&only_application), "", "ambient mode is off");
+    cluster.injector = ambient_injector();
+    assert_eq!(cluster.check(&only_application), FROM_SIDECARS);
+    assert_eq!(cluster.check(&in_mall(Direction::Egress, json!([]))), "");
+}
+
+#[test]
+fn control_has_to_admit_the_generations_that_an_upgrade_replaces() {
+    let agents = json!({ "podSelector": { "matchLabels": workload::component_labels("node") } });
+    let mut policy = policy(json!({}), Direction::Ingress, json!([{ "from": [agents] }]));
+    policy["metadata"]["namespace"] = SYSTEM_NAMESPACE.into();
+    policy["spec"]["ingress"][0]["from"].as_array_mut().unwrap().extend(["shop", "bank"].map(in_namespace));
+    let mut cluster = Cluster::new();
+    cluster.pods.push(crate::kubernetes::ambient::generation::fixtures::generation("isthmus-node-a", "n1"));
+    assert!(cluster.check(&[policy]).contains("node agents to port 15012"));
 }

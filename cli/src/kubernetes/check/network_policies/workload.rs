@@ -10,8 +10,9 @@ use isthmus_core::name::SYSTEM_NAMESPACE;
 use serde_json::{Value, json};
 
 use crate::kubernetes::{
+    ambient::generation::has_proxy,
     check::{
-        node_agent::pods::COMPONENT,
+        node_agent::pods::{COMPONENT, RETIRING_COMPONENT},
         scope::{ScopedNamespace, by_namespace, is_edge_proxy},
         selector::{example_labels, labels_of, matches},
     },
@@ -34,12 +35,22 @@ pub struct Network<'a> {
 pub enum Role {
     /// An application with a sidecar.
     Sidecar,
+    /// An application that the proxy of its node serves. That proxy calls control from its own pod, and everything else
+    /// from the application's.
+    Ambient,
     /// An ingress or an egress gateway.
     EdgeProxy,
     Control,
     /// The gateway between clusters.
     Gateway,
     NodeAgent,
+}
+
+impl Role {
+    /// Returns true if the mesh calls such a pod at port 15006.
+    pub fn is_application(self) -> bool {
+        matches!(self, Self::Sidecar | Self::Ambient)
+    }
 }
 
 /// Pods with the same labels.
@@ -65,8 +76,8 @@ pub struct Workloads<'a> {
     pub proxies: BTreeMap<&'a str, Vec<Workload<'a>>>,
     pub control: Workload<'a>,
     pub gateway: Workload<'a>,
-    /// The node agents, if there are any.
-    pub node_agent: Option<Workload<'a>>,
+    /// The node agents, if there are any. With ambient mode, the generations that an upgrade replaces follow.
+    pub node_agents: Vec<Workload<'a>>,
 }
 
 impl<'a> Workload<'a> {
@@ -143,8 +154,7 @@ impl<'a> Workloads<'a> {
         }
         let control = Workload::component(Role::Control, "control", namespaces);
         let gateway = Workload::component(Role::Gateway, "gateway", namespaces);
-        let node_agent = Workload::running_component(Role::NodeAgent, COMPONENT, namespaces);
-        Self { proxies, control, gateway, node_agent }
+        Self { proxies, control, gateway, node_agents: node_agents(namespaces) }
     }
 
     /// Returns the workloads with a proxy in one namespace.
@@ -156,6 +166,20 @@ impl<'a> Workloads<'a> {
     pub fn all(&self) -> impl Iterator<Item = &Workload<'a>> {
         self.proxies.values().flatten()
     }
+}
+
+fn node_agents<'a>(namespaces: &[ScopedNamespace<'a>]) -> Vec<Workload<'a>> {
+    let mut workloads = Vec::from_iter(Workload::running_component(Role::NodeAgent, COMPONENT, namespaces));
+    let system = namespaces.iter().filter(|namespace| namespace.name == SYSTEM_NAMESPACE);
+    if system.flat_map(|namespace| &namespace.pods).any(|pod| has_proxy(pod))
+        && let Some(mut retiring) = Workload::running_component(Role::NodeAgent, COMPONENT, namespaces)
+        && let Some(component) = retiring.labels.get_mut("app.kubernetes.io/component")
+    {
+        // Control changes this label at the next upgrade, and the pod then still needs its feed.
+        *component = RETIRING_COMPONENT.into();
+        workloads.push(retiring);
+    }
+    workloads
 }
 
 /// Returns the labels that select the pods of one of the mesh's components.
@@ -175,17 +199,20 @@ fn is_global(object: &Value) -> bool {
 
 fn running<'a>(namespace: &ScopedNamespace<'a>) -> Vec<Workload<'a>> {
     let sidecars = namespace.meshed_pods.iter().map(|pod| (Role::Sidecar, *pod));
+    let ambient = namespace.ambient_pods.iter().map(|pod| (Role::Ambient, *pod));
     let edge_proxies = namespace.pods.iter().filter(|pod| is_edge_proxy(pod)).map(|pod| (Role::EdgeProxy, *pod));
     let mut seen = BTreeSet::new();
-    let distinct = sidecars.chain(edge_proxies).filter(|(_, pod)| seen.insert(labels_of(pod).to_string()));
+    let distinct =
+        sidecars.chain(ambient).chain(edge_proxies).filter(|(_, pod)| seen.insert(labels_of(pod).to_string()));
     distinct.map(|(role, pod)| Workload::of_pod(role, namespace, pod)).collect()
 }
 
-/// Returns the workloads that the policies of an injected namespace select, but that have no pod at the moment.
+/// Returns the workloads that the policies of an injected or ambient namespace select, but that have no pod at the moment.
 fn planned<'a>(namespace: &ScopedNamespace<'a>, policies: &[&Value]) -> Vec<Workload<'a>> {
-    if !namespace.is_injected {
+    if !namespace.is_injected && !namespace.is_ambient {
         return vec![];
     }
+    let role = if namespace.is_injected { Role::Sidecar } else { Role::Ambient };
     let mut selectors = vec![&Value::Null];
     for policy in policies {
         let rules = list_at(policy, "/spec/ingress").iter().chain(list_at(policy, "/spec/egress"));
@@ -201,7 +228,6 @@ fn planned<'a>(namespace: &ScopedNamespace<'a>, policies: &[&Value]) -> Vec<Work
     if examples.len() > 1 {
         examples.retain(|labels| *labels != json!({}));
     }
-    let workload =
-        |labels| Workload::planned(Role::Sidecar, namespace.name, labels_of(namespace.object).clone(), labels);
+    let workload = |labels| Workload::planned(role, namespace.name, labels_of(namespace.object).clone(), labels);
     examples.into_iter().map(workload).collect()
 }

@@ -9,10 +9,10 @@ use super::{
     pods::{DAEMON_SET, is_serving},
     report::Report,
 };
-use crate::kubernetes::json::{list_at, text_at};
-
-/// A text of an agent or of Kubernetes is cut to this number of characters.
-const MAX_DETAIL_LENGTH: usize = 300;
+use crate::kubernetes::{
+    check::finding::shorten,
+    json::{list_at, text_at},
+};
 
 /// Why a pod is not captured. `agent` is the name of the agent's pod.
 #[derive(Debug)]
@@ -34,6 +34,10 @@ pub enum Cause<'a> {
     },
     /// The agent still looks for the pod's network namespace.
     NotFound {
+        agent: &'a str,
+    },
+    /// The agent has found an ambient pod, and waits until a node proxy serves it.
+    NotServed {
         agent: &'a str,
     },
     /// The agent could not write the rules.
@@ -63,6 +67,7 @@ impl<'a> Cause<'a> {
         match text_at(row, "/state") {
             "failed" => Self::Failed { agent, error: text_at(row, "/error") },
             "captured" => Self::NoEffect,
+            "enrolling" | "elsewhere" => Self::NotServed { agent },
             _ => Self::NotFound { agent },
         }
     }
@@ -83,6 +88,7 @@ impl<'a> Cause<'a> {
             Self::NoAnswer { agent, error } => format!("the agent {agent} does not answer: {}", shorten(error)),
             Self::Unknown { agent } => format!("control has not told the agent {agent} of the pod"),
             Self::NotFound { agent } => format!("the agent {agent} finds no process of the pod"),
+            Self::NotServed { agent } => format!("the agent {agent} waits until the node proxy serves the pod"),
             Self::Failed { agent, error } => format!("the agent {agent} reports: {}", shorten(error)),
             Self::NoEffect => "the agent has written the rules, but the gate's connection does not meet them".into(),
         }
@@ -107,6 +113,9 @@ impl<'a> Cause<'a> {
                 )
             }
             Self::Unknown { agent } => format!("{}; {reach_control}", log(agent)),
+            Self::NotServed { agent } => {
+                format!("see `kubectl -n {SYSTEM_NAMESPACE} logs {agent} -c proxy`; {reach_control}")
+            }
             Self::NotFound { agent } => format!("{}; {own_capture}", log(agent)),
             Self::Failed { agent, .. } => format!("{}; it keeps trying, so the pod needs no restart", log(agent)),
             Self::NotAsked { agent } | Self::NoAnswer { agent, .. } => {
@@ -126,14 +135,12 @@ fn unready_reason(agent: &Value) -> String {
     if let Some(condition) = list_at(agent, "/status/conditions").iter().find(is_unscheduled) {
         return format!("it cannot be scheduled: {}", shorten(text_at(condition, "/message")));
     }
-    match (text_at(agent, "/status/containerStatuses/0/state/waiting/reason"), text_at(agent, "/status/phase")) {
+    // With ambient mode the pod has two containers, and either keeps it from being ready.
+    let mut reasons = list_at(agent, "/status/containerStatuses").iter().map(|it| text_at(it, "/state/waiting/reason"));
+    match (reasons.find(|reason| !reason.is_empty()).unwrap_or_default(), text_at(agent, "/status/phase")) {
         ("", "Running") => "it has no list of pods from control yet, or its node is down".into(),
         ("", "Failed" | "Succeeded") => "it has ended".into(),
         ("", _) => "it has not started yet".into(),
         (reason, _) => shorten(reason),
     }
-}
-
-fn shorten(text: &str) -> String {
-    text.trim().chars().take(MAX_DETAIL_LENGTH).map(|it| if it.is_control() { ' ' } else { it }).collect()
 }

@@ -18,6 +18,8 @@ use crate::kubernetes::{
 pub const DAEMON_SET: &str = "isthmus-node";
 /// The agents' label `app.kubernetes.io/component`.
 pub const COMPONENT: &str = "node";
+/// The value that control gives that label when an upgrade has replaced the pod.
+pub const RETIRING_COMPONENT: &str = "node-retiring";
 /// The most agents of a cluster that a command asks. Each request goes through the API server.
 pub const MAX_AGENTS: usize = 20;
 
@@ -75,19 +77,20 @@ impl<'a> Urgencies<'a> {
     }
 }
 
-/// Returns true for the pod of a node agent.
+/// Returns true for the pod of a node agent, of any generation.
 pub fn is_agent(pod: &Value) -> bool {
     text_at(pod, "/metadata/namespace") == SYSTEM_NAMESPACE
         && text_at(pod, "/metadata/labels/app.kubernetes.io~1name") == "isthmus"
-        && text_at(pod, "/metadata/labels/app.kubernetes.io~1component") == COMPONENT
+        && [COMPONENT, RETIRING_COMPONENT].contains(&text_at(pod, "/metadata/labels/app.kubernetes.io~1component"))
 }
 
-/// Returns true if an agent is ready. One that is being deleted may still show as ready, but has stopped.
+/// Returns true if an agent is ready. One that is being deleted may still show as ready, but has stopped, or is being replaced.
 pub fn is_serving(agent: &Value) -> bool {
     has_condition(agent, "Ready") && !is_deleted(agent)
 }
 
-fn is_deleted(pod: &Value) -> bool {
+/// Returns true if a pod is being deleted.
+pub fn is_deleted(pod: &Value) -> bool {
     pod.pointer("/metadata/deletionTimestamp").is_some()
 }
 
