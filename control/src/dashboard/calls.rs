@@ -132,9 +132,9 @@ fn unhandled(call: &Call) -> Refusal {
     match call {
         Call::Trace { request, .. } => Refusal::new(
             StatusCode::NOT_FOUND,
-            format!("no sidecar of {} that can send a trace is connected", request.from),
+            format!("no proxy of {} that can send a trace is connected", request.from),
         )
-        .remedy("`isthmus proxy-status` lists the sidecars; for those of earlier releases use `isthmus trace`"),
+        .remedy("`isthmus proxy-status` lists the proxies; for sidecars of earlier releases use `isthmus trace`"),
         Call::Start(_) | Call::Cancel { .. } => Refusal::unavailable("no active replica of control has responded")
             .remedy("check what is in force, then try again"),
     }

@@ -1,4 +1,4 @@
-//! Lets a sidecar of this replica send a traced request.
+//! Lets a sidecar of this replica send a traced request. An ambient pod has a stream of its own, so it counts as one.
 
 mod hops;
 

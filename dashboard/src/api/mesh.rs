@@ -172,7 +172,7 @@ pub struct Cluster {
     pub capacity_rps: Option<f64>,
     /// Its endpoints.
     pub endpoints: EndpointCount,
-    /// Its sidecars.
+    /// Its sidecars and ambient pods.
     pub proxies: ProxyCount,
     /// Its gateways.
     pub gateways: Vec<Gateway>,
@@ -189,7 +189,7 @@ pub struct EndpointCount {
     pub total: u32,
 }
 
-/// The number of sidecars.
+/// The number of sidecars and ambient pods.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ProxyCount {
     /// Those that have accepted the current configuration.

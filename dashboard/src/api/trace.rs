@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// A GET that a sidecar is to send in the name of its workload.
+/// A GET that a proxy is to send in the name of its workload.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TraceRequest {
@@ -19,7 +19,7 @@ pub struct TraceRequest {
     pub path: Option<String>,
 }
 
-/// One request, as the sidecar of its client measured it.
+/// One request, as the proxy of its client measured it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Trace {
     /// As in the request.
@@ -40,7 +40,7 @@ pub struct Trace {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum HopKind {
-    /// The sidecar of the client.
+    /// The proxy of the client.
     Client,
     /// The lookup of the service's name.
     Name,
@@ -52,7 +52,7 @@ pub enum HopKind {
     Gateway,
     /// One way between two clusters, estimated as half the round trip of the tunnel.
     Link,
-    /// The endpoint with its sidecar.
+    /// The endpoint with its proxy.
     Server,
     /// The response, or the reason why there is none.
     Answer,

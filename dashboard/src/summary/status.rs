@@ -24,7 +24,7 @@ pub(super) const MAX_CLUSTERS: usize = 256;
 pub struct Status {
     /// For how long its control plane has run.
     pub uptime_ms: u64,
-    /// Its sidecars.
+    /// Its sidecars and ambient pods.
     pub proxies: ProxyCount,
     /// The names of its connected gateways.
     pub gateways: Vec<String>,

@@ -57,7 +57,8 @@ pub(super) fn from_steps(steps: Vec<Step>, local: &str) -> Vec<Hop> {
 
 fn to_hop(step: Step, cluster: &str) -> Hop {
     let (kind, title) = match step.hop.as_str() {
-        "sidecar" => (HopKind::Client, format!("Sidecar of {}", step.what)),
+        // The proxy of a node has the same name for this step of an ambient pod.
+        "sidecar" => (HopKind::Client, format!("Proxy of {}", step.what)),
         "name" => (HopKind::Name, step.what),
         "route" => (HopKind::Route, format!("Route {}", step.what)),
         "limit" => (HopKind::Decision, format!("Rate limit of {}", step.what)),

@@ -855,7 +855,7 @@ export interface Cluster {
    */
   name: string;
   /**
-   * Its sidecars.
+   * Its sidecars and ambient pods.
    */
   proxies: ProxyCount;
   /**
@@ -926,7 +926,7 @@ export interface Gateway {
   name: string;
 }
 /**
- * The number of sidecars.
+ * The number of sidecars and ambient pods.
  */
 export interface ProxyCount {
   /**
@@ -1608,7 +1608,7 @@ export interface TokenRevoked {
   id: string;
 }
 /**
- * One request, as the sidecar of its client measured it.
+ * One request, as the proxy of its client measured it.
  */
 export interface Trace {
   /**
@@ -1674,7 +1674,7 @@ export interface Hop {
   us: number;
 }
 /**
- * A GET that a sidecar is to send in the name of its workload.
+ * A GET that a proxy is to send in the name of its workload.
  */
 export interface TraceRequest {
   /**

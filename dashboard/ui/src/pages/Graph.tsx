@@ -57,7 +57,7 @@ const COLUMNS: Column<Edge>[] = [
 
 function summary(edges: Edge[]): string {
   const failing = edges.filter(isFailing).map((edge) => `${edge.from} to ${edge.to}`);
-  if (edges.length === 0) return "No calls in the last seconds. Send a request through a sidecar, and it appears here.";
+  if (edges.length === 0) return "No calls in the last seconds. Send a request through the mesh, and it appears here.";
   return failing.length
     ? `${plural(failing.length, "call fails", "calls fail")}: ${listed(failing, 2)}.`
     : `None of ${plural(edges.length, "call")} fails.`;

@@ -86,7 +86,7 @@ function clusterColumns({ clusters }: Mesh): Column<Service>[] {
 function summary(services: Service[]): string {
   const affected = services.filter((service) => serviceState(service) !== "healthy").length;
   if (services.length === 0)
-    return "No services yet. Deploy a workload with a sidecar and a Service, and it appears here.";
+    return "No services yet. Deploy a workload in the mesh with a Service, and it appears here.";
   return `${affected || "None"} of ${plural(services.length, "service")} ${affected > 1 ? "are" : "is"} affected.`;
 }
 

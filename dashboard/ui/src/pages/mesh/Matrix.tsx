@@ -116,7 +116,7 @@ function ServiceRow({ service, columns }: { service: Service; columns: ClusterGr
 
 function Remainder({ count }: { count: number }) {
   if (count === 0)
-    return <Note>No services yet. Deploy a workload with a sidecar and a Service, and it appears here.</Note>;
+    return <Note>No services yet. Deploy a workload in the mesh with a Service, and it appears here.</Note>;
   return count > MAX_SERVICES ? (
     <Note>
       The first {MAX_SERVICES}, affected ones first. <a href="#/services">All {number(count)} services</a>
