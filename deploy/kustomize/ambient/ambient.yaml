@@ -187,8 +187,8 @@ spec:
               cpu: 20m
               memory: 32Mi
           # Any response is enough: a restart does not help a process that waits for something.
-          startupProbe: {httpGet: {path: /healthz, port: 15021}, periodSeconds: 1, failureThreshold: 60}
-          livenessProbe: {httpGet: {path: /healthz, port: 15021}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
+          startupProbe: {httpGet: {path: /healthz, port: 15021}, periodSeconds: 1, failureThreshold: 60, terminationGracePeriodSeconds: 5}
+          livenessProbe: {httpGet: {path: /healthz, port: 15021}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6, terminationGracePeriodSeconds: 5}
           readinessProbe: {httpGet: {path: /healthz/ready, port: 15021}, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 3}
           ports:
             # The health ports of this pod are not declared, because Prometheus would scrape them.
@@ -229,8 +229,8 @@ spec:
               cpu: 100m
               memory: 128Mi
           # Any response is enough: a restart does not help a process that waits for something.
-          startupProbe: {httpGet: {path: /healthz, port: 15032}, periodSeconds: 1, failureThreshold: 60}
-          livenessProbe: {httpGet: {path: /healthz, port: 15032}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
+          startupProbe: {httpGet: {path: /healthz, port: 15032}, periodSeconds: 1, failureThreshold: 60, terminationGracePeriodSeconds: 5}
+          livenessProbe: {httpGet: {path: /healthz, port: 15032}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6, terminationGracePeriodSeconds: 5}
           ports:
             - {name: proxy-metrics, containerPort: 15031, protocol: TCP}
           # It parses the traffic of pods, so it shares no directory with the node, and can write none that the agent reads.

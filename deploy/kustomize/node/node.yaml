@@ -185,8 +185,8 @@ spec:
               cpu: 20m
               memory: 32Mi
           # Any response is enough: a restart does not help a process that waits for something.
-          startupProbe: {httpGet: {path: /healthz, port: health}, periodSeconds: 1, failureThreshold: 60}
-          livenessProbe: {httpGet: {path: /healthz, port: health}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
+          startupProbe: {httpGet: {path: /healthz, port: health}, periodSeconds: 1, failureThreshold: 60, terminationGracePeriodSeconds: 5}
+          livenessProbe: {httpGet: {path: /healthz, port: health}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6, terminationGracePeriodSeconds: 5}
           readinessProbe: {httpGet: {path: /healthz/ready, port: health}, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 3}
           ports:
             - {name: metrics, containerPort: 15020, protocol: TCP}

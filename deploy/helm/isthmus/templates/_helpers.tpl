@@ -218,9 +218,11 @@ securityContext:
   {{- end }}
 resources:
   {{- toYaml .values.resources | nindent 2 }}
+{{- /* In ambient mode these containers outlive SIGTERM, and one that hangs must not get the pod's whole grace period. */}}
+{{- $grace := ternary ", terminationGracePeriodSeconds: 5" "" (or (eq .component "node") $isNodeProxy) }}
 # Any response is enough: a restart does not help a process that waits for something.
-startupProbe: {httpGet: {path: /healthz, port: {{ $health }}}, periodSeconds: 1, failureThreshold: 60}
-livenessProbe: {httpGet: {path: /healthz, port: {{ $health }}}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
+startupProbe: {httpGet: {path: /healthz, port: {{ $health }}}, periodSeconds: 1, failureThreshold: 60{{ $grace }}}
+livenessProbe: {httpGet: {path: /healthz, port: {{ $health }}}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6{{ $grace }}}
 {{- /* The agent is ready only while its proxy is connected, so it speaks for both. */}}
 {{- if not $isNodeProxy }}
 readinessProbe: {httpGet: {path: /healthz/ready, port: {{ $health }}}, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 3}
