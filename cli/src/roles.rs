@@ -52,7 +52,18 @@ pub fn run(role: RoleCommand) -> Result<()> {
         RoleCommand::NodeAgent(file) => {
             let config = load_config::<isthmus_node::Config>(&file.config)?;
             process::prepare("node", config.common.log.as_deref())?;
-            run_until_drained(single_threaded_runtime()?, async |drain| Ok(isthmus_node::run(config, drain).await?))
+            let runtime = single_threaded_runtime()?;
+            let deadline = config.drain_deadline();
+            run_with_drain_deadline(runtime, deadline, async |drain| Ok(isthmus_node::run(config, drain).await?))
+        }
+        RoleCommand::NodeProxy(file) => {
+            let config = load_config::<isthmus_proxy::node::Config>(&file.config)?;
+            use_cluster_domain_of_pod();
+            process::prepare("node-proxy", config.common.log.as_deref())?;
+            // The kubelet ends it when the grace period of its pod is over.
+            run_with_drain_deadline(single_threaded_runtime()?, Duration::MAX, async |drain| {
+                Ok(isthmus_proxy::node::serve(config, drain).await?)
+            })
         }
         RoleCommand::Proxy(args) => {
             proxy_program::exec_if_installed();

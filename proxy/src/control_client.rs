@@ -1,33 +1,37 @@
 //! The connection to control: receives configuration, registers the workload, and sends load reports.
 
+mod follower;
 mod readiness;
 
 use std::{
+    collections::BTreeMap,
     net::SocketAddr,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
-use arc_swap::ArcSwapOption;
 use isthmus_core::{
     model::{CapturedPorts, without_secrets},
     name::HostScope,
     ports,
-    request::priority::locality::NODE_LABEL,
 };
 use isthmus_runtime::{
     drain::Drain,
     feed::{self, Body, ClusterLoadReport, Registration, Report, Reporter, ServiceLoadReport, Updates},
+    network::Network,
     readiness::{Condition, Readiness},
     wall_clock::to_unix_ms,
 };
-use tokio::{net::TcpStream, time::Instant};
+use tokio::time::Instant;
 
-use self::readiness::LocalReadiness;
+pub(crate) use self::{
+    follower::{ConfigDump, Follower},
+    readiness::LocalReadiness,
+};
 use crate::{
     clock::now,
     config::Config,
-    snapshot::{Addressing, Builder, ServiceState, Snapshot},
+    snapshot::{Builder, ServiceState},
     telemetry::Metrics,
     upstream::cluster::RequestCounts,
     worker::Shared,
@@ -40,69 +44,35 @@ const IDLE_REPORT_EVERY: u32 = 120;
 /// Time between probes of the application: before it accepts connections, and after.
 const PROBE_INTERVALS: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(1));
 /// Time between two looks for services that are not called any more.
-const RELEASE_INTERVAL: Duration = Duration::from_secs(60);
+pub(crate) const RELEASE_INTERVAL: Duration = Duration::from_secs(60);
 /// The longest time for which the first messages of a large change wait for the others. Each snapshot with new names
 /// rebuilds the addresses and DNS names of all services.
-const MAX_STAGED: Duration = Duration::from_millis(500);
+pub(crate) const MAX_STAGED: Duration = Duration::from_millis(500);
 /// Limit for one probe.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The configuration in force, for the admin port's configuration dump.
-pub(crate) type ConfigDump = Arc<ArcSwapOption<Snapshot>>;
-
 /// Returns the resources as JSON, by key.
 pub(crate) fn dump_as_json(dump: &ConfigDump) -> serde_json::Value {
-    let resources = dump.load_full().map(|snapshot| snapshot.resources()).unwrap_or_default();
+    resources_as_json(dump.load_full().map(|snapshot| snapshot.resources()).unwrap_or_default())
+}
+
+pub(crate) fn resources_as_json(resources: BTreeMap<String, Body>) -> serde_json::Value {
     let parse = |(key, body): (String, Body)| Some((key, serde_json::from_slice(&body.json()).ok()?));
     without_secrets(serde_json::Value::Object(resources.into_iter().filter_map(parse).collect()))
 }
 
-/// Puts the staged policies in force. The admin port and DNS keep answering while large ones are indexed.
-async fn publish_policies(shared: &Arc<Shared>) {
-    if !shared.policies.is_slow_to_publish() {
-        return shared.policies.publish(&shared.config, &shared.jwt_keys);
-    }
-    let shared = Arc::clone(shared);
-    let indexing = tokio::task::spawn_blocking(move || shared.policies.publish(&shared.config, &shared.jwt_keys));
-    if let Err(Ok(panic)) = indexing.await.map_err(tokio::task::JoinError::try_into_panic) {
-        std::panic::resume_unwind(panic);
-    }
-}
-
 /// Applies every update of the feed until the process closes, and lets go of what no request has used for long.
 pub(crate) async fn follow_feed(shared: Arc<Shared>, mut updates: Updates, dump: ConfigDump, has_feed: Condition) {
-    let config = shared.config.clone();
-    let builder =
-        Builder::new(config.common.clone(), config.workers).identified_by(move |it| config.is_this_workload(it));
-    let mut labels = shared.config.labels.clone();
-    labels.entry(NODE_LABEL.into()).or_insert_with(|| shared.config.node.clone());
-    let mut builder = builder.in_namespace(&shared.config.namespace).selected_by(&labels);
-    builder = builder.with_addressing(Addressing::of(&shared.config));
-    if shared.config.automatic_addresses == Some(false) {
-        builder = builder.without_automatic_addresses();
-    }
+    let mut builder = Builder::of(&shared.config);
+    let follower = Follower { shared: Arc::clone(&shared), dump };
     let mut readiness = LocalReadiness::default();
     let mut releases = tokio::time::interval(RELEASE_INTERVAL);
-    let publish = |snapshot: Snapshot| {
-        // Before the snapshot, whose new generation makes open connections look at their ports again.
-        if shared.config.is_sidecar() {
-            shared.servers.stage_inbound(&snapshot.scope.ingress);
-            shared.publish_servers();
-        }
-        let snapshot = Arc::new(snapshot);
-        dump.store(Some(Arc::clone(&snapshot)));
-        let previous = shared.snapshot.load_full();
-        if previous.generation != snapshot.generation {
-            shared.replaced.add(previous, now());
-        }
-        shared.publish(snapshot);
-    };
     let mut staged_until = None;
     loop {
         let update = tokio::select! {
             () = tokio::time::sleep_until(staged_until.unwrap_or_else(Instant::now)), if staged_until.is_some() => {
                 staged_until = None;
-                publish(builder.apply(vec![], &[], false));
+                follower.publish(builder.apply(vec![], &[], false));
                 continue;
             }
             update = updates.next() => update,
@@ -113,24 +83,11 @@ pub(crate) async fn follow_feed(shared: Arc<Shared>, mut updates: Updates, dump:
             }
         };
         let Some(update) = update else { return };
-        let changed = update.upserts.iter().map(|upsert| &upsert.resource);
-        if readiness.became_unready(changed, |endpoint| shared.config.is_this_workload(endpoint)) {
-            shared.set_unready();
-        }
-        let refusals = shared.credentials.update(&update.upserts, &update.removals);
-        shared.servers.stage(&update.upserts, &update.removals);
-        shared.outputs.update(&update.upserts, &update.removals);
-        shared.filters.update(&shared.config, &update.upserts, &update.removals);
-        shared.policies.stage(&update.upserts, &update.removals);
+        readiness.follow(&shared, update.upserts.iter().map(|upsert| &upsert.resource));
+        let refusals = follower.stage(&update.upserts, &update.removals);
         if update.complete {
             staged_until = None;
-            // A port is offered only after its policies, and their JWT keys may come from one of the new services.
-            let _paused = shared.jwt_keys.pause().await;
-            let snapshot = builder.apply(update.upserts, &update.removals, true);
-            publish_policies(&shared).await;
-            publish(snapshot);
-            shared.publish_servers();
-            shared.configured.send_replace(true);
+            follower.complete(builder.apply(update.upserts, &update.removals, true)).await;
             has_feed.set_ready();
         } else {
             staged_until.get_or_insert_with(|| Instant::now() + MAX_STAGED);
@@ -153,9 +110,10 @@ pub(crate) async fn register(config: Config, readiness: Readiness, reporter: Rep
         return;
     };
     let application = SocketAddr::new(config.application, port);
+    let network = Network::default();
     let mut last = None;
     loop {
-        let probe = tokio::time::timeout(PROBE_TIMEOUT, TcpStream::connect(application));
+        let probe = tokio::time::timeout(PROBE_TIMEOUT, network.connect(application));
         let is_ready = probe.await.is_ok_and(|connected| connected.is_ok());
         if last != Some(is_ready) {
             last = Some(is_ready);
@@ -169,7 +127,7 @@ pub(crate) async fn register(config: Config, readiness: Readiness, reporter: Rep
     }
 }
 
-fn registration(config: &Config, state: &str) -> Registration {
+pub(crate) fn registration(config: &Config, state: &str) -> Registration {
     // Without capture, the sidecar could not tell a connection to its own application from a call to its own address,
     // and would call itself in a loop.
     let captured_ports = config.captured_ports.as_ref().filter(|_| config.capture.is_some());

@@ -8,13 +8,32 @@ use parking_lot::RwLock;
 use rustls::{crypto::aws_lc_rs, sign::CertifiedKey};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 
+/// The file by which many DestinationRules name the public roots. The image of every proxy has it.
+const PUBLIC_ROOTS: &str = "/etc/ssl/certs/ca-certificates.crt";
+
 /// The last valid version of each credential, by name.
 #[derive(Default)]
-pub(crate) struct Credentials(RwLock<HashMap<String, Arc<Pem>>>);
+pub(crate) struct Credentials {
+    by_name: RwLock<HashMap<String, Arc<Pem>>>,
+    /// True if the files of this process are not those of the workload.
+    is_on_node: bool,
+}
 
 impl Credentials {
+    pub(crate) fn new(is_on_node: bool) -> Self {
+        Self { is_on_node, ..Self::default() }
+    }
+
+    /// Fails for a file that an object must not make this proxy read. A node proxy has the keys of all its pods.
+    pub(crate) fn check_file(&self, path: &str) -> Result<(), String> {
+        if self.is_on_node && !["", PUBLIC_ROOTS].contains(&path) {
+            return Err(format!("{path} cannot be read for a pod in ambient mode; name a Secret by credentialName"));
+        }
+        Ok(())
+    }
+
     pub(crate) fn get(&self, name: &str) -> Option<Arc<Pem>> {
-        self.0.read().get(name).cloned()
+        self.by_name.read().get(name).cloned()
     }
 
     /// Applies an update of the feed. Returns the keys of invalid credentials, with the reasons.
@@ -25,12 +44,12 @@ impl Credentials {
             let pem = &credential.pem;
             match (!pem.private_key.is_empty()).then(|| certified_key(pem)) {
                 Some(Err(reason)) => refusals.push((upsert.key.to_string(), reason)),
-                _ => drop(self.0.write().insert(credential.name.clone(), Arc::new(pem.clone()))),
+                _ => drop(self.by_name.write().insert(credential.name.clone(), Arc::new(pem.clone()))),
             }
         }
         // The name follows namespace and service account.
         for name in removals.iter().filter_map(|key| key.strip_prefix("credential/")?.splitn(3, '/').nth(2)) {
-            self.0.write().remove(name);
+            self.by_name.write().remove(name);
         }
         refusals
     }

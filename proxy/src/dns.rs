@@ -10,6 +10,7 @@ use std::{
     sync::Arc,
 };
 
+use futures_util::future::join_all;
 use isthmus_core::{
     mcs::PodName,
     name::{HostScope, ServiceName},
@@ -21,6 +22,7 @@ use isthmus_runtime::{
     dns::{self, Fetch, Host, HostTable, PodLookup, Services, Upstream, Zone},
     drain::Drain,
 };
+use tokio::net::{TcpListener, UdpSocket};
 
 use crate::{snapshot::Snapshot, subscription::fetch_pods, worker::Shared};
 
@@ -66,6 +68,17 @@ async fn serve_captured(shared: &Arc<Shared>, drain: &Drain) {
     }
 }
 
+/// Serves the redirected queries of an ambient pod, on sockets in its network. It ends only when it is dropped.
+pub(crate) async fn serve_pod(shared: &Arc<Shared>, sockets: Vec<(UdpSocket, TcpListener)>, nameservers: &[IpAddr]) {
+    let upstream = Upstream::in_network(shared.network().clone(), nameservers);
+    let zone = Zone::clusterset_only();
+    let drain = &shared.drain;
+    let serve =
+        |(udp, tcp)| dns::serve_forwarding_sockets(udp, tcp, zone.clone(), Some(upstream.clone()), drain.clone());
+    // The zone comes first, so that it has its names before the first query is read.
+    tokio::join!(biased; update_zone(shared, AnswerMode::ClusterSetIps, &zone, drain), join_all(sockets.into_iter().map(serve)));
+}
+
 /// The names that are answered, and their addresses.
 #[derive(Clone, Copy)]
 enum AnswerMode {
@@ -99,7 +112,8 @@ async fn update_zone(shared: &Arc<Shared>, mode: AnswerMode, zone: &Zone, drain:
 /// Returns the hosts to answer. `None`: the snapshot is not complete yet.
 fn build_table(mode: AnswerMode, snapshot: &Snapshot, services: impl Services) -> Option<HostTable> {
     let external = snapshot.external_hosts.iter().map(|host| (host.host.clone(), addresses(mode, snapshot, host)));
-    snapshot.synced.then(|| HostTable::new(services).with_external(external))
+    let external = snapshot.external_addresses(|| Arc::new(external.collect()));
+    snapshot.synced.then(|| HostTable::new(services).with_shared_external(external))
 }
 
 /// Returns the addresses of the host of a ServiceEntry. Without any, the next DNS server answers for it.

@@ -16,7 +16,6 @@ use isthmus_wire::{
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
     task::JoinHandle,
 };
 
@@ -68,7 +67,7 @@ async fn follow_gateway(shared: Arc<Shared>, gateway: SocketAddr) {
 async fn subscribe(shared: &Shared, gateway: SocketAddr, backoff: &mut Backoff) -> io::Result<()> {
     let request =
         shared.connector.subscribe_frame().ok_or_else(|| io::Error::other("there is no gateway credential yet"))?;
-    let mut stream = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(gateway)).await??;
+    let mut stream = tokio::time::timeout(CONNECT_TIMEOUT, shared.network().connect(gateway)).await??;
     stream.set_nodelay(true)?;
     stream.write_all(&request).await?;
     let mut buffer = BytesMut::new();

@@ -5,9 +5,9 @@ mod timeouts;
 use std::time::Duration;
 
 use isthmus_http::{Service, Settings, Transport};
-use isthmus_runtime::drain::Drain;
 
 pub(crate) use self::timeouts::IdleTimeouts;
+use crate::worker::Shared;
 
 /// Time from the start of a drain until idle connections are closed. Peers learn of the drain in this time.
 pub(crate) const DRAIN_PROPAGATION: Duration = Duration::from_millis(500);
@@ -24,11 +24,12 @@ const SETTINGS: Settings =
 
 /// Completes when a drain has started and peers had time to learn of it. It never completes if the drain started before
 /// the call: a client that still opens connections has not learned of the drain, and is served as usual.
-pub(crate) async fn drain_announced(drain: &Drain) {
-    if drain.is_draining() {
+pub(crate) async fn drain_announced(shared: &Shared) {
+    // The next connection of a retired pod reaches another proxy, or none.
+    if shared.drain.is_draining() && !shared.is_retired() {
         std::future::pending::<()>().await;
     }
-    drain.draining().await;
+    shared.drain.draining().await;
     tokio::time::sleep(DRAIN_PROPAGATION).await;
 }
 

@@ -9,11 +9,13 @@
 //! Each worker is a thread with its own listeners, connections and metric handles. Only what must hold for the whole
 //! process, such as the open requests of an endpoint, is shared (docs/architecture/decisions.md, 20). The decisions themselves are
 //! pure functions of `isthmus-core`. Without an application, the same code is an ingress, or the cluster proxy for pods
-//! without a sidecar.
+//! without a sidecar. For many workloads at once, it is the proxy of a node.
 //!
 //! | module | purpose |
 //! | --- | --- |
 //! | `run` | starts the process and its worker threads |
+//! | [`node`] | the process that serves all ambient pods of a node |
+//! | `background`, `description` | the other tasks of a worker; what `isthmus explain` asks of a workload |
 //! | `config` | configuration, from a file or from the environment of an injected pod |
 //! | `listeners` | accepts clients: the explicit proxy, the addresses of services, redirected traffic |
 //! | `outbound` | finds the service that the application calls, and records the call |
@@ -45,6 +47,9 @@
 //! | `detect` | tells HTTP from other protocols by a client's first bytes |
 //! | `http_server`, `headers`, `response`, `local_reply`, `body`, `copy`, `idle` | pieces that `inbound` and `outbound` share |
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests are the clients and servers around a proxy"))]
+
+mod background;
 mod body;
 mod callout;
 mod canonical;
@@ -53,6 +58,7 @@ mod config;
 mod control_client;
 mod copy;
 mod credentials;
+mod description;
 mod detect;
 mod dns;
 mod error;
@@ -72,6 +78,7 @@ mod jwks;
 pub mod jwt;
 mod listeners;
 mod local_reply;
+pub mod node;
 mod outbound;
 mod policies;
 mod refusal_reason;

@@ -7,6 +7,7 @@ mod connect;
 mod external;
 mod frontends;
 mod ingress;
+pub(crate) mod pod;
 mod silent;
 mod transparent;
 
@@ -42,7 +43,6 @@ use crate::{
         stream::{self, ServiceConnection},
     },
     route::destination::Called,
-    security,
     snapshot::ServiceState,
     telemetry::details::Downstream,
     upstream::connect::InnerProtocol,
@@ -58,7 +58,6 @@ const CONFIGURATION_WAIT: Duration = Duration::from_secs(2);
 
 /// Runs the listeners of a worker. Returns when all are open, or, without traffic capture, when the drain starts.
 pub(crate) async fn run(worker: Rc<Worker>, drain: Drain) -> Result<(), Error> {
-    tokio::task::spawn_local(security::review_on_changes(Rc::clone(&worker)));
     if worker.shared.config.is_sidecar() {
         return run_sidecar(worker, drain).await;
     }
@@ -157,7 +156,7 @@ where
 
 /// Serves HTTP requests of the application.
 async fn serve_outbound_http<S: Transport + 'static>(worker: Rc<Worker>, entry: Rc<ClientEntry>, stream: S) {
-    let drain = worker.shared.drain.clone();
+    let shared = Arc::clone(&worker.shared);
     let downstream = worker.downstream(&stream);
     let port = match &*entry {
         ClientEntry::Service(_, port, _) => Some(*port),
@@ -166,7 +165,7 @@ async fn serve_outbound_http<S: Transport + 'static>(worker: Rc<Worker>, entry: 
     };
     let timeouts =
         IdleTimeouts::of(&worker.shared.filters.connection_settings(Direction::Outbound, port.as_slice(), ""));
-    serve_http(stream, OutboundService { worker, entry, downstream }, timeouts, drain_announced(&drain)).await;
+    serve_http(stream, OutboundService { worker, entry, downstream }, timeouts, drain_announced(&shared)).await;
 }
 
 #[derive(Clone)]
@@ -189,6 +188,10 @@ impl Service for OutboundService {
 
     fn refuse(&self, refusal: Refusal) -> Response {
         outbound::refuse(&self.worker, &self.downstream, &refusal)
+    }
+
+    fn keeps_idle_connections(&self) -> bool {
+        self.worker.shared.is_retired()
     }
 }
 

@@ -29,6 +29,8 @@ pub(crate) enum RefusalReason {
     UnknownAddress,
     /// The client runs as a user who may not act as the workload.
     OtherUser,
+    /// An ambient pod has as many connections as it may have.
+    Limit,
     /// A security check refused the client.
     Security(security::Reason),
 }
@@ -52,6 +54,7 @@ impl RefusalReason {
             Self::OwnPort => "own_port",
             Self::Loop => "loop",
             Self::UnknownAddress => "unknown_address",
+            Self::Limit => "connection_limit",
             Self::OtherUser => "other_user",
             Self::Security(reason) => reason.label(),
         }

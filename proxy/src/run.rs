@@ -1,6 +1,5 @@
 //! Starts a sidecar and waits for its end: enrolment, the tasks of the main thread, the worker threads.
 
-mod description;
 mod workers;
 
 use std::{sync::Arc, time::Duration};
@@ -15,9 +14,10 @@ use isthmus_runtime::{
 use tokio::runtime::Builder;
 
 use crate::{
+    background::Duties,
     config::Config,
     control_client::{self, ConfigDump},
-    dns,
+    description, dns,
     error::Error,
     gateway_client,
     http_server::DRAIN_PROPAGATION,
@@ -64,13 +64,13 @@ pub async fn serve(config: Config, drain: Drain) -> Result<(), Error> {
     ingress::drain::fail_readiness_on_drain(&config, &readiness, &drain);
     drain.close_after(Duration::from_secs(config.drain_deadline_seconds.into()));
     let (trace_sender, trace_receiver) = trace::channel();
-    let duties = (trace_receiver, exports, jwks::Fetcher::new(&registry)?);
+    let duties = Duties { traces: trace_receiver, exports, keys: jwks::Fetcher::new(&registry)? };
     let dump = ConfigDump::default();
     let admin = admin.commands(trace::routes(trace_sender.clone()).merge(outputs.taps.routes())).config_dump({
         let dump = Arc::clone(&dump);
         move || control_client::dump_as_json(&dump)
     });
-    let admin = admin.router(description::routes(&config, Arc::clone(&outputs)));
+    let admin = admin.router(description::routes(&config, description::fixed_listeners(&config), Arc::clone(&outputs)));
     let admin = admin.health(probes::routes(&config.probes, config.application, config.capture));
     let mut admin = admin.metrics(metrics.clone());
     if let Some(scraper) = Scraper::new(&config, &registry)? {
@@ -91,7 +91,7 @@ pub async fn serve(config: Config, drain: Drain) -> Result<(), Error> {
     // The connections of a pod come from its address anyway.
     let own_address = (!is_in_pod).then_some(config.common.address);
     let connector = Connector::new(identity.clone(), &metadata).with_own_address(own_address);
-    let shared = Shared::new(config.clone(), connector, labels, outputs, drain.clone());
+    let shared = Shared::new(config.clone(), connector, labels, outputs, Arc::default(), drain.clone());
     let (name, node) = (config.common.name.clone(), config.node.clone());
     let hello = feed::Hello { role: config.feed_role(), name, node };
     let cache = config.common.state_dir.join("feed");

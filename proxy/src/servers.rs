@@ -205,7 +205,9 @@ impl Inputs {
                         )
                     }),
                     CredentialSource::Files { chain, key, roots, revocations } => {
-                        self.files.read([chain, key, roots, revocations])
+                        let paths = [chain, key, roots, revocations];
+                        paths.iter().try_for_each(|path| credentials.check_file(path))?;
+                        self.files.read(paths)
                     }
                 });
                 let material = material.inspect_err(warn).ok()?;

@@ -4,14 +4,23 @@
 //! [`ServiceState`] that requests need only of those that are called ([`entry`]). State that must survive an update, such
 //! as the open requests of an endpoint, is shared between snapshots. [`Builder`] makes them, and rebuilds only what an
 //! update changes.
+//!
+//! ```text
+//!  feed ─► catalog ─┬─► externals, for each viewpoint ─► view of a workload ─► snapshot
+//!                   └────────────────────────────────────────┘
+//! ```
+//! The [`Catalog`] exists once in a process, however many workloads it serves. A [`View`] adds only what its workload has
+//! called, or serves itself.
 
 mod addresses;
 mod addressing;
 mod build;
 mod builder;
+mod catalog;
 mod declared_ports;
 mod entry;
 mod exporters;
+mod externals;
 mod frontends;
 #[cfg(test)]
 mod import_tests;
@@ -25,11 +34,13 @@ mod replaced;
 mod routed_names;
 mod scope;
 mod services;
+mod view;
+mod viewpoint;
 mod workloads;
 
 use std::{
     collections::BTreeMap,
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -38,26 +49,29 @@ use std::{
 
 use isthmus_core::{
     failover_policy::WhenNothingHealthy,
-    model::{Endpoints, Mesh, Service, SidecarScope, UdpTargets, Workload},
+    model::{Endpoints, Mesh, Resource, Service, SidecarScope, UdpTargets, Workload},
     name::{EndpointId, HostScope, ServiceName},
     request::{external_hosts::ExternalHosts, retry_budget::RetryBudget, route::RouteTable},
 };
-use isthmus_runtime::feed::Body;
+use isthmus_runtime::{config::Common, dns::ExternalAddresses, feed::Body};
 use parking_lot::Mutex;
 
 use self::{
-    addresses::AddressIndex, build::Context, declared_ports::DeclaredPorts, pod_addresses::PodAddresses,
-    pods::HeadlessPods, routed_names::RoutedNames, services::Services, workloads::Workloads,
+    addresses::AddressIndex, build::Context, declared_ports::DeclaredPorts, externals::Externals,
+    pod_addresses::PodAddresses, pods::HeadlessPods, routed_names::RoutedNames, services::Services,
+    workloads::Workloads,
 };
 pub(crate) use self::{
     addressing::Addressing,
     builder::Builder,
+    catalog::{Catalog, CatalogBuilder, Changes},
     frontends::{Frontend, Frontends, ListenAddress},
     inputs::Summary,
     original_dst::{Destination, service_destination},
     pods::PodPort,
     priorities::{Balancer, Priorities, ServicePriorities},
     replaced::Replaced,
+    view::View,
 };
 use crate::{
     telemetry::DestinationService,
@@ -153,6 +167,7 @@ pub(crate) struct Snapshot {
     pub(crate) mesh: Option<Mesh>,
     services: Services,
     addresses: AddressIndex,
+    externals: Externals,
     workloads: Workloads,
     pod_addresses: PodAddresses,
     /// The addresses at which the proxy listens for services and pods.
@@ -176,6 +191,27 @@ pub(crate) struct Snapshot {
 }
 
 impl Snapshot {
+    pub(crate) fn empty(common: Common, workers: usize) -> Self {
+        Self {
+            mesh: None,
+            services: Services::default(),
+            addresses: AddressIndex::default(),
+            externals: Externals::default(),
+            workloads: Workloads::default(),
+            pod_addresses: PodAddresses::default(),
+            frontends: Frontends::default(),
+            declared_ports: DeclaredPorts::default(),
+            external_hosts: Arc::default(),
+            routed_names: Arc::default(),
+            scope: Arc::default(),
+            context: Arc::new(Context::new(common, workers)),
+            others: Arc::default(),
+            synced: false,
+            generation: 0,
+            names_version: 0,
+        }
+    }
+
     /// Returns a service.
     pub(crate) fn service(&self, name: &ServiceName) -> Option<Arc<ServiceState>> {
         self.state_of(self.entry(name)?)
@@ -189,7 +225,8 @@ impl Snapshot {
 
     /// Returns the names, addresses and ports of all services.
     pub(crate) fn summaries(&self) -> impl Iterator<Item = (&ServiceName, &Summary)> {
-        self.services.iter().filter(|entry| entry.exists()).map(|entry| (&entry.name, &entry.summary))
+        let entries = self.services.iter().map(|entry| self.externals.seen(entry));
+        entries.filter(|entry| entry.exists()).map(|entry| (&entry.name, &entry.summary))
     }
 
     /// Returns the names, addresses and ports of a service.
@@ -209,7 +246,19 @@ impl Snapshot {
 
     /// Returns the services that this workload has called lately.
     pub(crate) fn called_services(&self) -> impl Iterator<Item = Arc<ServiceState>> {
-        self.context.called_names().into_iter().filter_map(|name| self.entry(&name)?.built_state())
+        self.context.called_names().into_iter().filter_map(|name| self.entry(&name)?.built_state(&self.context))
+    }
+
+    /// Returns the addresses that DNS gives for the hosts of ServiceEntries. Workloads that see the same hosts share them.
+    pub(crate) fn external_addresses(&self, build: impl FnOnce() -> ExternalAddresses) -> ExternalAddresses {
+        let [without_ipv4, with_ipv4] = &*self.externals.dns_addresses;
+        Arc::clone(if self.has_ipv4() { with_ipv4 } else { without_ipv4 }.get_or_init(build))
+    }
+
+    /// Returns the resources with the endpoints of the services that have one at this address.
+    pub(crate) fn endpoints_of_services_at(&self, address: IpAddr) -> Vec<Resource> {
+        let endpoints = |name| inputs::parse(self.entry(name)?.inputs.get(inputs::Kind::Endpoints));
+        self.with_endpoint_at(address).filter_map(endpoints).collect()
     }
 
     /// Returns all resources as control encoded them, by key.

@@ -47,7 +47,7 @@ fn root() -> String {
 }
 
 pub(crate) type TraceReceiver = mpsc::Receiver<(TraceRequest, oneshot::Sender<Vec<Hop>>)>;
-type TraceSender = mpsc::Sender<(TraceRequest, oneshot::Sender<Vec<Hop>>)>;
+pub(crate) type TraceSender = mpsc::Sender<(TraceRequest, oneshot::Sender<Vec<Hop>>)>;
 
 /// Returns the channel from the admin port to the first worker.
 pub(crate) fn channel() -> (TraceSender, TraceReceiver) {

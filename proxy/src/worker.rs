@@ -1,4 +1,5 @@
-//! The state of a worker thread, and the state that all workers share.
+//! The state of one workload on a worker thread, and the state that all workers of that workload share. A sidecar has one
+//! workload, and a node proxy one for each pod.
 
 use std::{
     cell::RefCell,
@@ -12,11 +13,12 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use isthmus_core::name::ClusterName;
+use isthmus_core::{interception::InterceptionMode, name::ClusterName};
 use isthmus_http::Transport;
 use isthmus_runtime::{
     drain::Drain,
     feed::{RefusalLog, Reporter},
+    network::Network,
 };
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -31,7 +33,9 @@ use crate::{
     policies::Policies,
     servers::Servers,
     snapshot::{Replaced, Snapshot},
-    telemetry::{DestinationService, PeerLabels, Telemetry, details::Downstream, outputs::Outputs},
+    telemetry::{
+        DestinationService, Metrics, PeerLabels, Telemetry, details::Downstream, outputs::Outputs, signals::Signals,
+    },
     upstream::{
         connect::Connector,
         path::{PathState, PathUpdates},
@@ -47,8 +51,10 @@ pub(crate) struct LoadStats {
     pub(crate) unanswered: u64,
 }
 
-/// The state that all workers share.
+/// The state that all workers of a workload share.
 pub(crate) struct Shared {
+    /// Tells the workloads of a process apart.
+    pub(crate) id: u64,
     pub(crate) config: Config,
     pub(crate) snapshot: ArcSwap<Snapshot>,
     pub(crate) replaced: Replaced,
@@ -59,7 +65,8 @@ pub(crate) struct Shared {
     pub(crate) credentials: Credentials,
     pub(crate) servers: Servers,
     pub(crate) jwt_keys: KeyStore,
-    pub(crate) path_updates: PathUpdates,
+    /// All workloads of a process have the same paths.
+    pub(crate) path_updates: Arc<PathUpdates>,
     pub(crate) outputs: Arc<Outputs>,
     /// The labels of this workload in metrics.
     pub(crate) workload_labels: Arc<PeerLabels>,
@@ -69,7 +76,7 @@ pub(crate) struct Shared {
     pub(crate) passthrough: Arc<DestinationService>,
     pub(crate) load_stats: Mutex<BTreeMap<ClusterName, LoadStats>>,
     pub(crate) refusals: RefusalLog,
-    /// Tells when the process drains and when it ends.
+    /// Tells when the workload drains and when it ends.
     pub(crate) drain: Drain,
     /// The open connections that a drain waits for.
     pub(crate) in_flight: InFlight,
@@ -98,21 +105,24 @@ impl Shared {
         connector: Connector,
         workload_labels: PeerLabels,
         outputs: Arc<Outputs>,
+        path_updates: Arc<PathUpdates>,
         drain: Drain,
     ) -> Arc<Self> {
+        static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         Arc::new(Self {
+            id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
             snapshot: ArcSwap::from_pointee(Snapshot::empty(config.common.clone(), config.workers)),
             replaced: Replaced::default(),
             filters: Filters::default(),
             policies: Policies::default(),
             tokens: Tokens::new(connector.identity().clone(), config.control.clone()),
+            credentials: Credentials::new(connector.network.is_of_pod()),
             config,
             connector,
-            credentials: Credentials::default(),
             servers: Servers::default(),
             outputs,
             jwt_keys: KeyStore::default(),
-            path_updates: PathUpdates::default(),
+            path_updates,
             workload_labels: Arc::new(workload_labels),
             no_upstream: "".into(),
             passthrough: Arc::new(DestinationService::passthrough()),
@@ -127,6 +137,21 @@ impl Shared {
             unready: watch::Sender::new(0),
             next_gateway: AtomicU64::new(0),
         })
+    }
+
+    pub(crate) fn network(&self) -> &Network {
+        &self.connector.network
+    }
+
+    /// Returns the mode by which the source of connections to the application is chosen. An ambient pod sees the addresses
+    /// of its clients, because entering the mesh must not change what a running application sees.
+    pub(crate) fn application_source(&self) -> Option<InterceptionMode> {
+        if self.network().is_of_pod() { Some(InterceptionMode::Tproxy) } else { self.config.capture }
+    }
+
+    /// Returns true if this node proxy takes no new connections for the pod, while the pod itself goes on.
+    pub(crate) fn is_retired(&self) -> bool {
+        self.network().is_of_pod() && self.drain.is_draining()
     }
 
     /// Puts a new snapshot in force.
@@ -217,6 +242,17 @@ pub(crate) struct Worker {
 }
 
 impl Worker {
+    pub(crate) fn new(number: usize, shared: Arc<Shared>, metrics: Metrics) -> Rc<Self> {
+        let telemetry = Telemetry::new(metrics, Signals::new(&shared.outputs));
+        Rc::new(Self {
+            number,
+            shared,
+            pools: Pools::default(),
+            remote_pool: RemotePool::default(),
+            telemetry: RefCell::new(telemetry),
+        })
+    }
+
     /// Returns the labels of a host outside the mesh.
     pub(crate) fn external_host(&self, authority: &str) -> Arc<DestinationService> {
         let labels = self.telemetry.borrow_mut().external_hosts.labels(authority, now());

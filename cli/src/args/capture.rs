@@ -1,4 +1,4 @@
-//! Options of `isthmus capture`.
+//! Options of `isthmus capture` and `isthmus wait`.
 
 use clap::Args;
 use isthmus_capture::{Backend, Options};
@@ -13,4 +13,13 @@ pub struct CaptureArgs {
     /// Print the rules without applying them
     #[arg(long)]
     pub print: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct WaitArgs {
+    #[command(flatten)]
+    pub options: Options,
+    /// Wait for the proxy of the node; the pod's annotations say what is captured
+    #[arg(long, exclusive = true)]
+    pub ambient: bool,
 }

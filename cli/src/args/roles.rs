@@ -21,6 +21,8 @@ pub enum RoleCommand {
     Gateway(ConfigArgs),
     /// Run a node's agent, which redirects the traffic of its pods (needs root).
     NodeAgent(ConfigArgs),
+    /// Run a node's proxy, which serves its pods in ambient mode.
+    NodeProxy(ConfigArgs),
     /// Run a workload's sidecar.
     Proxy(ProxyArgs),
     /// Run a service of the demo application.

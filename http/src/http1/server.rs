@@ -44,7 +44,7 @@ pub(crate) async fn serve<S: Service>(
     let timer = pin!(tokio::time::sleep(settings.idle_timeout));
     let mut server = Server { connection, settings, timer, shutdown, is_shutting_down: false };
     loop {
-        match server.next_request().await {
+        match server.next_request(&service).await {
             Ok(Some(request)) => {
                 if !server.handle(request, &service).await {
                     break;
@@ -84,7 +84,7 @@ impl<F> Drop for Server<'_, F> {
 
 impl<F: Future<Output = ()>> Server<'_, F> {
     /// Waits for the next request. `None`: the connection ends.
-    async fn next_request(&mut self) -> Result<Option<ReceivedRequest>, HeadError> {
+    async fn next_request(&mut self, service: &impl Service) -> Result<Option<ReceivedRequest>, HeadError> {
         let (mut end, idle_since, mut head_since) = (EndFinder::default(), Instant::now(), None);
         std::future::poll_fn(|context| {
             loop {
@@ -99,7 +99,7 @@ impl<F: Future<Output = ()>> Server<'_, F> {
                     Poll::Pending => {}
                 }
                 drop(connection);
-                if self.poll_shutdown(context) && is_idle {
+                if self.poll_shutdown(context) && is_idle && !service.keeps_idle_connections() {
                     return Poll::Ready(Ok(None));
                 }
                 let deadline = if is_idle {

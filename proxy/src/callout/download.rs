@@ -79,11 +79,12 @@ impl Download<'_> {
     }
 
     async fn connect(&self) -> io::Result<Box<dyn Transport>> {
+        let network = self.worker.shared.network();
         let dial = async |address: SocketAddr| {
-            local_address::refuse(address.ip())?;
-            Dial::external(address).connect().await
+            local_address::refuse(network, address.ip()).await?;
+            Dial::external(address).connect(network).await
         };
-        let mut addresses: Vec<_> = tokio::net::lookup_host((self.url.host.as_str(), self.url.port)).await?.collect();
+        let mut addresses = network.resolve(&self.url.host, self.url.port).await?;
         let last = addresses.pop().ok_or_else(|| io::Error::other("DNS has no address for it"))?;
         for address in addresses {
             if let Ok(Ok(stream)) = tokio::time::timeout(NEXT_ADDRESS_AFTER, dial(address)).await {

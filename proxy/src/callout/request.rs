@@ -27,7 +27,7 @@ const MAX_RESPONSE: usize = 64 << 10;
 
 /// Returns the body of a gRPC call.
 pub(crate) fn grpc_message(message: &[u8]) -> Bytes {
-    [&[0][..], &(message.len() as u32).to_be_bytes(), message].concat().into()
+    isthmus_http::memory::charged([&[0][..], &(message.len() as u32).to_be_bytes(), message].concat().into())
 }
 
 /// Returns a POST request, in HTTP/2 if it is gRPC.
@@ -70,9 +70,9 @@ pub(crate) async fn send(
         let outcome = route_request(worker, &state, scope, port, request(), &HopRecorder::default()).await.outcome;
         return Ok((outcome.response.map_err(|_| outcome.detail)?, outcome.guard));
     }
-    let addresses = tokio::net::lookup_host((host, port)).await.map_err(|error| error.to_string())?;
+    let addresses = worker.shared.network().resolve(host, port).await.map_err(|error| error.to_string())?;
     let mut reason = "its name has no usable address".to_owned();
-    for address in addresses.filter(|address| !worker.shared.config.is_own_port(*address)) {
+    for address in addresses.into_iter().filter(|address| !worker.shared.config.is_own_port(*address)) {
         let request = request();
         let version = request.head.version;
         match send_plain(worker, Dial::external(address), &request.into(), version).await {

@@ -9,6 +9,8 @@ use isthmus_core::{
     name::ServiceName,
 };
 
+use crate::worker::Shared;
+
 /// The readiness of this workload, by service.
 #[derive(Debug, Default)]
 pub(crate) struct LocalReadiness {
@@ -16,8 +18,15 @@ pub(crate) struct LocalReadiness {
 }
 
 impl LocalReadiness {
+    /// Applies changed resources, and tells the inbound connections if the workload has become unready.
+    pub(crate) fn follow<'a>(&mut self, shared: &Shared, changed: impl Iterator<Item = &'a Resource>) {
+        if self.became_unready(changed, |endpoint| shared.config.is_this_workload(endpoint)) {
+            shared.set_unready();
+        }
+    }
+
     /// Applies changed resources. Returns true if a service used this workload before and none does now.
-    pub(crate) fn became_unready<'a>(
+    fn became_unready<'a>(
         &mut self,
         changed: impl Iterator<Item = &'a Resource>,
         is_this_workload: impl Fn(&Endpoint) -> bool,

@@ -183,14 +183,14 @@ impl Connecting {
             return meshed.connect_to_sidecar(InnerProtocol::Tcp).await.map_err(io::Error::other);
         }
         if self.server.as_ref().is_some_and(|server| server.refuses_local_addresses) {
-            local_address::refuse(address.ip())?;
+            local_address::refuse(shared.network(), address.ip()).await?;
         }
         // The policies of an egress gateway name workloads by their addresses too.
         let own = shared.connector.own_address.filter(|_| self.service.namespace() == SYSTEM_NAMESPACE);
         if own.is_none() || shared.snapshot.load().workload_capturing(address).is_some() {
             return connect_by_address(shared, Dial::external(address)).await;
         }
-        let stream = own_address::connect(own, address).await?;
+        let stream = own_address::connect(shared.network(), own, address).await?;
         let _ = stream.set_nodelay(true);
         Ok((Box::new(stream), Peer::new(None, None, Metadata::default())))
     }

@@ -21,7 +21,7 @@ pub(crate) async fn connect_by_address(shared: &Shared, dial: Dial) -> io::Resul
     // A connection with a chosen source is one to this sidecar's own application.
     let is_outbound = dial.source == SourceAddress::Any;
     let Some(workload) = is_outbound.then(|| shared.snapshot.load().workload_capturing(dial.to)).flatten() else {
-        let stream = dial.connect().await?;
+        let stream = dial.connect(shared.network()).await?;
         let peer = Peer::new(None, None, Metadata::default()).reached_by(&stream, String::new());
         return Ok((Box::new(stream), peer));
     };

@@ -44,6 +44,7 @@ impl IdleTimeouts {
 pub(super) trait AnyService {
     fn call_boxed(&self, request: Request) -> LocalBoxFuture<'static, Response>;
     fn refuse_request(&self, refusal: Refusal) -> Response;
+    fn keeps_idle(&self) -> bool;
 }
 
 impl<S: Service + 'static> AnyService for S {
@@ -53,6 +54,10 @@ impl<S: Service + 'static> AnyService for S {
 
     fn refuse_request(&self, refusal: Refusal) -> Response {
         self.refuse(refusal)
+    }
+
+    fn keeps_idle(&self) -> bool {
+        self.keeps_idle_connections()
     }
 }
 
@@ -135,6 +140,10 @@ impl Service for Timed {
 
     fn refuse(&self, refusal: Refusal) -> Response {
         self.0.service.refuse_request(refusal)
+    }
+
+    fn keeps_idle_connections(&self) -> bool {
+        self.0.service.keeps_idle()
     }
 }
 

@@ -56,7 +56,8 @@ impl Application {
         let table = worker.shared.servers.table.load();
         let to = table.inbound.get(&address.port()).map_or(address, |port| port.listener.application(address));
         // Replies from a loopback address cannot be routed to the client's.
-        let dial = Dial::application(to, worker.shared.config.capture, Some(client).filter(|_| !to.ip().is_loopback()));
+        let dial =
+            Dial::application(to, worker.shared.application_source(), Some(client).filter(|_| !to.ip().is_loopback()));
         let protocol = declared_protocol(&worker.shared.snapshot.load(), &table, address, to.port());
         // A listener of the Sidecar object decides for its own port.
         let translates_grpc_web =

@@ -16,6 +16,8 @@ use parking_lot::Mutex;
 use prometheus::{IntGauge, Registry};
 use tokio::net::TcpStream;
 
+use isthmus_runtime::network::Network;
+
 use crate::{config::Config, upstream::dial::Dial};
 
 /// The field in which Prometheus tells how long it waits.
@@ -83,8 +85,10 @@ impl Scraper {
 
     /// Istio scrapes `localhost`, so an application in a pod may listen there only.
     async fn connect(&self) -> io::Result<TcpStream> {
-        match self.dial.connect().await {
-            Err(_) if self.is_pod => TcpStream::connect((loopback(self.dial.to.ip()), self.dial.to.port())).await,
+        match self.dial.connect(&Network::default()).await {
+            Err(_) if self.is_pod => {
+                Network::default().connect((loopback(self.dial.to.ip()), self.dial.to.port()).into()).await
+            }
             connected => connected,
         }
     }

@@ -82,7 +82,7 @@ async fn serve_undeclared<S>(
 ) where
     S: Transport + 'static,
 {
-    let mut server = if is_undecided { Some(Server::connect(&application).await) } else { None };
+    let mut server = if is_undecided { Some(Server::connect(&worker, &application).await) } else { None };
     if let Some(Server { stream: Ok(stream), .. }) = &mut server {
         stream.set_reset_on_close(true);
         client.set_reset_on_close(true);
@@ -110,9 +110,9 @@ struct Server {
 }
 
 impl Server {
-    async fn connect(application: &Application) -> Self {
+    async fn connect(worker: &Worker, application: &Application) -> Self {
         let began = Instant::now();
-        Self { began, stream: application.dial.connect().await.map(Rewind::new) }
+        Self { began, stream: application.dial.connect(worker.shared.network()).await.map(Rewind::new) }
     }
 }
 
@@ -152,7 +152,7 @@ where
     };
     let server = match server {
         Some(server) => server,
-        None => Server::connect(application).await,
+        None => Server::connect(worker, application).await,
     };
     let ending = match server.stream {
         Ok(stream) => copy(worker, (caller, application), &permit, &mut record, client, stream).await,

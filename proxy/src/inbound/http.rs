@@ -44,11 +44,11 @@ where
         Err(reason) => return caller.record_refusal(&worker, reason),
     };
     let has_sidecar = caller.has_sidecar();
-    let drain = worker.shared.drain.clone();
+    let shared = Arc::clone(&worker.shared);
     let mut unready = worker.shared.unready();
     let shutdown = async move {
         tokio::select! {
-            () = drain_announced(&drain) => {}
+            () = drain_announced(&shared) => {}
             // A client's sidecar can use other endpoints. A client without one keeps its connection, as it would
             // without a mesh.
             Ok(()) = unready.changed(), if has_sidecar => tokio::time::sleep(DRAIN_PROPAGATION).await,
@@ -67,6 +67,10 @@ struct InboundService {
 impl Service for InboundService {
     fn call(&self, request: Request) -> impl Future<Output = Response> + 'static {
         handle_request(Rc::clone(&self.worker), Rc::clone(&self.caller), request)
+    }
+
+    fn keeps_idle_connections(&self) -> bool {
+        self.worker.shared.is_retired()
     }
 
     fn refuse(&self, refusal: Refusal) -> Response {

@@ -20,7 +20,7 @@ use crate::{
     config::Config,
     security,
     snapshot::tests::{common, upsert},
-    telemetry::{Metrics, PeerLabels, Telemetry, outputs::Outputs, signals::Signals},
+    telemetry::{Metrics, PeerLabels, outputs::Outputs},
     upstream::connect::Connector,
     worker::Shared,
 };
@@ -34,9 +34,15 @@ fn worker() -> Rc<Worker> {
     let leaf = ca.issue_local(&SpiffeId::new(ca.trust_domain().clone(), "shop", "cart").unwrap()).unwrap();
     let connector = Connector::new(Identity::new(leaf, ca.trust_roots()), &Metadata::default());
     let (outputs, _) = Outputs::new(&config, &Default::default()).unwrap();
-    let telemetry = Telemetry::new(Metrics::new(&Default::default(), None).unwrap(), Signals::new(&outputs)).into();
-    let shared = Shared::new(config, connector, PeerLabels::new(Metadata::default(), None), outputs, Drain::new());
-    Rc::new(Worker { number: 0, shared, pools: Default::default(), remote_pool: Default::default(), telemetry })
+    let shared = Shared::new(
+        config,
+        connector,
+        PeerLabels::new(Metadata::default(), None),
+        outputs,
+        Default::default(),
+        Drain::new(),
+    );
+    Worker::new(0, shared, Metrics::new(&Default::default(), None).unwrap())
 }
 
 /// Completes the feed with a PeerAuthentication that is STRICT for the workloads with these labels.

@@ -25,7 +25,7 @@ use crate::{
         Builder,
         tests::{common, upsert},
     },
-    telemetry::{Metrics, PeerLabels, Telemetry, outputs::Outputs, signals::Signals},
+    telemetry::{Metrics, PeerLabels, outputs::Outputs},
     upstream::{connect::Connector, dial::Dial},
     worker::Shared,
 };
@@ -51,14 +51,20 @@ fn sidecar(account: &str, authorities: &[&Ca]) -> Rc<Worker> {
     authorities.iter().for_each(|ca| roots.replace(ca.trust_domain(), ca.roots()));
     let connector = Connector::new(Identity::new(leaf, roots), &Metadata::default());
     let (outputs, _) = Outputs::new(&config, &Default::default()).unwrap();
-    let telemetry = Telemetry::new(Metrics::new(&Default::default(), None).unwrap(), Signals::new(&outputs)).into();
-    let shared = Shared::new(config, connector, PeerLabels::new(Metadata::default(), None), outputs, Drain::new());
+    let shared = Shared::new(
+        config,
+        connector,
+        PeerLabels::new(Metadata::default(), None),
+        outputs,
+        Default::default(),
+        Drain::new(),
+    );
     let peers = vec![PeerPolicy { mode: Some(MtlsMode::Strict), ..Default::default() }];
     let security = Security { namespace: Some("shop".into()), peers, ..Default::default() };
     shared.policies.stage(&[upsert(Resource::Security(security.into()))], &[]);
     shared.policies.publish(&shared.config, &shared.jwt_keys);
     shared.configured.send_replace(true);
-    Rc::new(Worker { number: 0, shared, pools: Default::default(), remote_pool: Default::default(), telemetry })
+    Worker::new(0, shared, Metrics::new(&Default::default(), None).unwrap())
 }
 
 /// Opens a stream from the client to a port of the server's application.

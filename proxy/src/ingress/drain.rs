@@ -40,6 +40,6 @@ pub(super) async fn connection_ends(shared: &Shared) {
     match late {
         // A connection that came during the drain would otherwise keep the process until the deadline, and be cut there.
         Some(duration) => tokio::time::sleep(duration).await,
-        None => drain_announced(&shared.drain).await,
+        None => drain_announced(shared).await,
     }
 }

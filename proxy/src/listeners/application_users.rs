@@ -75,7 +75,7 @@ pub(super) async fn refuse_http(worker: &Rc<Worker>, stream: TcpStream) {
         "this is the proxy of workload {workload}, and your user may not send requests in its name; add the user to \
          application_users in the configuration of its sidecar\n"
     );
-    serve_http(stream, Forbidden(text.into()), None, drain_announced(&worker.shared.drain)).await;
+    serve_http(stream, Forbidden(text.into()), None, drain_announced(&worker.shared)).await;
 }
 
 /// Answers every request with 403.

@@ -70,7 +70,8 @@ pub(super) async fn serve(worker: Rc<Worker>, downstream: Rc<Downstream>, reques
         let called = CalledService { worker, state, scope, port };
         return Box::pin(called.connect(&target, downstream, request.body)).await;
     }
-    let connected = tokio::time::timeout(CONNECT_TIMEOUT, dial::connect_to_host(host, port)).await;
+    let connected =
+        tokio::time::timeout(CONNECT_TIMEOUT, dial::connect_to_host(worker.shared.network(), host, port)).await;
     let server = match connected.map_err(io::Error::from).flatten() {
         Ok(server) => server,
         Err(error) => return refuse(ResponseFlag::UpstreamConnectionFailure, &error.to_string()),

@@ -115,7 +115,7 @@ pub(super) async fn pass_through(worker: &Worker, mut client: impl Transport, to
         return Box::pin(pass_to_workload(worker, client, to, record)).await;
     }
     worker.telemetry.borrow_mut().record_opened(&mut record);
-    let connecting = async { Dial::external(real_address(worker, to).await?).connect().await };
+    let connecting = async { Dial::external(real_address(worker, to).await?).connect(worker.shared.network()).await };
     match tokio::time::timeout(CONNECT_TIMEOUT, connecting).await {
         Ok(Ok(mut server)) => {
             record.details.upstream = Some(Upstream::new(&server, String::new()));

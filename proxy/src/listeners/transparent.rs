@@ -55,7 +55,7 @@ pub(super) fn listen(
     Ok(())
 }
 
-async fn serve_inbound(
+pub(super) async fn serve_inbound(
     worker: Rc<Worker>,
     mode: InterceptionMode,
     acceptor: TlsAcceptor,
@@ -64,7 +64,10 @@ async fn serve_inbound(
 ) {
     match original_destination(&stream, mode) {
         Ok(to) if to.port() == ports::INBOUND => inbound::serve(worker, acceptor, handshake_slots, stream).await,
-        Ok(to) if ports::SIDECAR.contains(&to.port()) => refuse(&worker, &stream, "inbound", RefusalReason::OwnPort),
+        // In an ambient pod, the other ports of a sidecar belong to the application.
+        Ok(to) if ports::SIDECAR.contains(&to.port()) && !worker.shared.network().is_of_pod() => {
+            refuse(&worker, &stream, "inbound", RefusalReason::OwnPort);
+        }
         Ok(to) => inbound::serve_plaintext(worker, stream, to, SERVER_FIRST_TIMEOUT).await,
         Err(_) => refuse(&worker, &stream, "inbound", RefusalReason::HalfOpen),
     }
@@ -75,13 +78,13 @@ fn original_destination(stream: &TcpStream, mode: InterceptionMode) -> io::Resul
     if mode == InterceptionMode::Tproxy { stream.local_addr() } else { redirected_from(stream) }
 }
 
-fn refuse(worker: &Worker, stream: &TcpStream, port: &str, reason: RefusalReason) {
+pub(super) fn refuse(worker: &Worker, stream: &TcpStream, port: &str, reason: RefusalReason) {
     reason.count(worker, port);
     // As if no server listened, and not as if it had closed in order.
     stream.reset();
 }
 
-async fn serve_outbound(worker: Rc<Worker>, client: TcpStream) {
+pub(super) async fn serve_outbound(worker: Rc<Worker>, client: TcpStream) {
     let (Ok(to), Ok(local)) = (original_destination(&client, InterceptionMode::Redirect), client.local_addr()) else {
         return;
     };

@@ -42,13 +42,14 @@ pub(crate) fn is_mesh_host(host: &str) -> bool {
 pub(crate) async fn real_address(worker: &Worker, to: SocketAddr) -> io::Result<SocketAddr> {
     let host = worker.shared.snapshot.load().external_hosts.with_automatic_address(to.ip()).map(|one| one.host.clone());
     match host {
-        Some(host) => first_address(&host, to.port()).await,
+        Some(host) => first_address(worker, &host, to.port()).await,
         None => Ok(to),
     }
 }
 
-async fn first_address(host: &str, port: u16) -> io::Result<SocketAddr> {
-    tokio::net::lookup_host((host, port)).await?.next().ok_or_else(|| io::Error::other("the name has no address"))
+async fn first_address(worker: &Worker, host: &str, port: u16) -> io::Result<SocketAddr> {
+    let addresses = worker.shared.network().resolve(host, port).await?;
+    addresses.first().copied().ok_or_else(|| io::Error::other("the name has no address"))
 }
 
 /// Returns the response to a CONNECT request that `REGISTRY_ONLY` refuses.
@@ -88,7 +89,7 @@ pub(super) async fn to_unknown(
     }
     let resolved = match original {
         Some(to) => real_address(worker, to).await,
-        None => first_address(host, port.unwrap_or(80)).await,
+        None => first_address(worker, host, port.unwrap_or(80)).await,
     };
     let address = match resolved {
         Ok(address) => address,

@@ -27,9 +27,12 @@ use crate::{
 const EXPORT_GRACE: Duration = Duration::from_millis(750);
 
 thread_local! {
-    static OPEN: RefCell<BTreeMap<u64, Weak<OpenCall>>> = const { RefCell::new(BTreeMap::new()) };
-    static NEXT_ID: Cell<u64> = const { Cell::new(0) };
+    static OPEN: RefCell<BTreeMap<CallId, Weak<OpenCall>>> = const { RefCell::new(BTreeMap::new()) };
+    static NEXT_NUMBER: Cell<u64> = const { Cell::new(0) };
 }
+
+/// The workload of a call, and a number. A thread of a node proxy has the calls of many pods, each under its own policies.
+type CallId = (u64, u64);
 
 /// What was admitted.
 pub(super) enum Subject {
@@ -49,7 +52,7 @@ pub(super) enum Waiter {
 
 /// An admitted call.
 pub(super) struct OpenCall {
-    id: u64,
+    id: CallId,
     pub(super) arrival: Arrival,
     pub(super) subject: Subject,
     pub(super) passed: RefCell<Passed>,
@@ -59,8 +62,14 @@ pub(super) struct OpenCall {
 }
 
 impl OpenCall {
-    pub(super) fn register(arrival: Arrival, subject: Subject, passed: Passed, decisions: Rc<Decisions>) -> Rc<Self> {
-        let id = NEXT_ID.replace(NEXT_ID.get() + 1);
+    pub(super) fn register(
+        worker: &Worker,
+        arrival: Arrival,
+        subject: Subject,
+        passed: Passed,
+        decisions: Rc<Decisions>,
+    ) -> Rc<Self> {
+        let id = (worker.shared.id, NEXT_NUMBER.replace(NEXT_NUMBER.get() + 1));
         let [server, upload] = [(); 2].map(|()| RefCell::new(Waker::noop().clone()));
         let call = Rc::new(Self { id, arrival, subject, passed: RefCell::new(passed), decisions, server, upload });
         OPEN.with_borrow_mut(|open| open.insert(id, Rc::downgrade(&call)));
@@ -150,7 +159,7 @@ pub(crate) async fn review_on_changes(worker: Rc<Worker>) {
     let (mut policies, mut servers) = (shared.policies.changes(), shared.servers.changes());
     let mut trust = shared.connector.identity().trust_changes();
     loop {
-        open_calls().for_each(|call| call.review(&worker));
+        open_calls(&worker).for_each(|call| call.review(&worker));
         tokio::select! {
             Ok(()) = policies.changed() => {}
             Ok(()) = servers.changed() => {}
@@ -168,7 +177,7 @@ async fn follow_exports(worker: Rc<Worker>) {
             && call.arrival.client.lacks_export(&worker.shared.snapshot.load())
     };
     while changes.changed().await.is_ok() {
-        let lacking: Vec<_> = open_calls().filter(lacks_export).map(|call| Rc::downgrade(&call)).collect();
+        let lacking: Vec<_> = open_calls(&worker).filter(lacks_export).map(|call| Rc::downgrade(&call)).collect();
         if !lacking.is_empty() {
             tokio::time::sleep(EXPORT_GRACE).await;
         }
@@ -178,6 +187,7 @@ async fn follow_exports(worker: Rc<Worker>) {
     }
 }
 
-fn open_calls() -> impl Iterator<Item = Rc<OpenCall>> {
-    OPEN.with_borrow(|open| open.values().filter_map(Weak::upgrade).collect::<Vec<_>>()).into_iter()
+fn open_calls(worker: &Worker) -> impl Iterator<Item = Rc<OpenCall>> + use<> {
+    let own = (worker.shared.id, 0)..=(worker.shared.id, u64::MAX);
+    OPEN.with_borrow(|open| open.range(own).filter_map(|(_, call)| call.upgrade()).collect::<Vec<_>>()).into_iter()
 }

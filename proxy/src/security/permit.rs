@@ -43,7 +43,7 @@ impl Permit {
     ) -> Self {
         let (response_headers, may_have_waited) =
             (std::mem::take(&mut passed.response_headers), !passed.policies.passes_all());
-        let call = OpenCall::register(arrival, subject, passed, decisions);
+        let call = OpenCall::register(worker, arrival, subject, passed, decisions);
         // A review while it waited for keys or for an authorizer has not seen it.
         if may_have_waited {
             call.review(worker);

@@ -2,7 +2,10 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
-    sync::{Arc, atomic::AtomicU64},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use isthmus_core::{
@@ -36,6 +39,8 @@ use crate::{
 /// What the states of all services depend on besides their own resources.
 #[derive(Clone)]
 pub(super) struct Context {
+    /// Tells the states of this workload from those of the others in the process.
+    pub(super) workload: u64,
     /// Grows whenever a state may have to be built anew.
     pub(super) version: u64,
     pub(super) common: Arc<Common>,
@@ -45,13 +50,9 @@ pub(super) struct Context {
     pub(super) namespace: Arc<str>,
     /// The labels of the workload.
     pub(super) labels: Arc<BTreeMap<String, String>>,
-    /// Returns true for the endpoints that are this workload.
-    pub(super) is_own: Arc<dyn Fn(&Endpoint) -> bool + Send + Sync>,
     pub(super) workers: usize,
     pub(super) addressing: Addressing,
-    /// False if the pod has turned off the automatic addresses of ServiceEntries.
-    pub(super) has_automatic_addresses: bool,
-    pub(super) clusters: BTreeMap<ClusterName, RemoteCluster>,
+    pub(super) clusters: Arc<BTreeMap<ClusterName, RemoteCluster>>,
     /// The services that were called lately. All snapshots share it. Building the state of one locks that one alone.
     pub(super) called: Arc<Mutex<BTreeMap<ServiceName, Arc<Mutex<Retained>>>>>,
 }
@@ -115,18 +116,18 @@ impl Retained {
 
 impl Context {
     pub(super) fn new(common: Common, workers: usize) -> Self {
+        static NEXT_WORKLOAD: AtomicU64 = AtomicU64::new(0);
         let (version, labels, clusters, called) = Default::default();
         let (locality, namespace) = (common.locality.clone(), "".into());
         Self {
+            workload: NEXT_WORKLOAD.fetch_add(1, Ordering::Relaxed),
             version,
             labels,
             locality,
             namespace,
-            is_own: Arc::new(|_| false),
             common: Arc::new(common),
             workers,
             addressing: Addressing::default(),
-            has_automatic_addresses: true,
             clusters,
             called,
         }

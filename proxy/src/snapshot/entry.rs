@@ -1,31 +1,37 @@
-//! One service: its resources as control encoded them, and its [`ServiceState`] from the first request until it has been
-//! unused for long.
+//! One service: its resources as control encoded them, and a [`ServiceState`] for each workload that calls it, from the
+//! first request until it has been unused for long.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU8, Ordering},
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Arc,
+        atomic::{AtomicU8, Ordering},
+    },
 };
 
 use arc_swap::ArcSwapOption;
-use isthmus_core::{
-    model::{HostDefinition, SidecarScope},
-    name::ServiceName,
-};
+use isthmus_core::{model::HostDefinition, name::ServiceName};
 
 use super::{
     ServiceState,
     build::{Context, Imported},
     inputs::{Inputs, Kind, Parsed, Summary},
+    viewpoint::Viewpoint,
 };
 use crate::telemetry::DestinationService;
 
 /// The calls of [`Entry::release_if_unused`] without a request between them, after which the state is dropped.
 const MAX_IDLE: u8 = 10;
 
+/// The state of the service for one workload.
+#[derive(Clone)]
 struct Built {
+    workload: u64,
     /// The version of the context that it was built in.
     context: u64,
     state: Arc<ServiceState>,
+    /// How often the state was found unused since the last request.
+    idle: Arc<AtomicU8>,
 }
 
 /// A service in a snapshot.
@@ -33,42 +39,37 @@ pub(super) struct Entry {
     pub(super) name: ServiceName,
     pub(super) inputs: Inputs,
     pub(super) summary: Summary,
-    /// True if the workload's namespace is not among those that may call the service. The workload may still serve it.
-    pub(super) is_hidden: bool,
-    built: ArcSwapOption<Built>,
-    /// How often the state was found unused since the last request.
-    idle: AtomicU8,
+    /// The namespaces that may call the service. `None`: all.
+    pub(super) export_to: Option<Arc<BTreeSet<String>>>,
+    built: ArcSwapOption<Vec<Built>>,
 }
 
 impl Entry {
-    /// Creates the entry for new resources of a service. If the state was in use, it is built anew at once.
-    pub(super) fn new(
-        name: &ServiceName,
-        (inputs, parsed): (Inputs, Parsed),
-        old: Option<&Arc<Self>>,
-        context: &Context,
-        scope: &SidecarScope,
-    ) -> Self {
-        let is_same = old.is_some_and(|old| {
-            [Kind::Service, Kind::Endpoints, Kind::Unmeshed, Kind::Import]
-                .iter()
-                .all(|kind| old.inputs.get(*kind) == inputs.get(*kind))
-        });
-        let is_hidden = match old.filter(|old| old.inputs.get(Kind::GeneralRouting) == inputs.get(Kind::GeneralRouting))
-        {
-            Some(old) => old.is_hidden,
-            None => inputs.hides_from(&context.namespace, &parsed),
+    /// Creates the entry for new resources of a service. That of an external host has a summary only [`Self::seen_from`] a
+    /// viewpoint.
+    pub(super) fn new(name: ServiceName, inputs: Inputs, mut parsed: Parsed, old: Option<&Self>) -> Self {
+        let has_same_routing = |old: &&Self| old.inputs.get(Kind::GeneralRouting) == inputs.get(Kind::GeneralRouting);
+        let export_to = match old.filter(has_same_routing) {
+            Some(old) => old.export_to.clone(),
+            None => inputs.export_to(&mut parsed).map(Arc::new),
         };
-        let summary = match old.filter(|_| is_same && inputs.get(Kind::Service).is_some()) {
+        let summary = match old.filter(|old| old.inputs.has_same_service(&inputs)) {
             Some(old) => old.summary.clone(),
-            None => inputs.summary(context, scope, parsed),
+            None if inputs.is_external() => Summary::default(),
+            None => inputs.summary(&Viewpoint::default(), parsed),
         };
-        let idle = AtomicU8::new(old.map_or(0, |old| old.idle.load(Ordering::Relaxed)));
-        let entry = Self { name: name.clone(), inputs, summary, is_hidden, built: ArcSwapOption::empty(), idle };
-        if old.is_some_and(|old| old.built.load().is_some()) {
-            entry.build(context);
+        Self { name, inputs, summary, export_to, built: ArcSwapOption::empty() }
+    }
+
+    /// Returns the entry of an external host as workloads with this viewpoint see it.
+    pub(super) fn seen_from(&self, viewpoint: &Viewpoint) -> Self {
+        Self {
+            name: self.name.clone(),
+            inputs: self.inputs.clone(),
+            summary: self.inputs.summary(viewpoint, Parsed::default()),
+            export_to: self.export_to.clone(),
+            built: ArcSwapOption::empty(),
         }
-        entry
     }
 
     /// Returns true if the service itself is known, and not only its endpoints.
@@ -76,28 +77,37 @@ impl Entry {
         self.inputs.get(Kind::Service).is_some() || self.summary.external.is_some()
     }
 
+    /// Returns true if a definition of an external host is the one that the summary is about.
+    pub(super) fn is_chosen(&self, definition: &HostDefinition) -> bool {
+        self.summary.external.as_ref().is_some_and(|chosen| chosen.namespace == definition.namespace)
+    }
+
     /// Returns the state for a request.
     pub(super) fn state(&self, context: &Context) -> Option<Arc<ServiceState>> {
-        if self.idle.load(Ordering::Relaxed) != 0 {
-            self.idle.store(0, Ordering::Relaxed);
-        }
-        match &*self.built.load() {
-            Some(built) if built.context >= context.version => Some(Arc::clone(&built.state)),
-            _ => self.build(context),
+        let current = self.with_built(context, |built| {
+            if built.idle.load(Ordering::Relaxed) != 0 {
+                built.idle.store(0, Ordering::Relaxed);
+            }
+            (built.context >= context.version).then(|| Arc::clone(&built.state))
+        });
+        current.flatten().or_else(|| self.build(context, Arc::default()))
+    }
+
+    /// Builds the state at once if the workload used that of `old`, so that its next request does not wait.
+    pub(super) fn take_over(&self, old: &Self, context: &Context) {
+        if let Some(idle) = old.with_built(context, |built| Arc::clone(&built.idle)) {
+            self.build(context, idle);
         }
     }
 
-    fn build(&self, context: &Context) -> Option<Arc<ServiceState>> {
+    fn build(&self, context: &Context, idle: Arc<AtomicU8>) -> Option<Arc<ServiceState>> {
         let retained = context.retained(&self.name);
         let mut retained = retained.lock();
-        if let Some(built) = &*self.built.load()
-            && built.context >= context.version
-        {
-            return Some(Arc::clone(&built.state));
+        if let Some(built) = self.with_built(context, Built::clone).filter(|built| built.context >= context.version) {
+            return Some(built.state);
         }
-        let external = self.summary.external.as_ref();
-        let is_chosen = |one: &HostDefinition| external.is_some_and(|chosen| chosen.namespace == one.namespace);
-        let (service, endpoints, definition) = self.inputs.read(&context.namespace, is_chosen, Parsed::default())?;
+        let (service, endpoints, definition) =
+            self.inputs.read(&context.namespace, |one| self.is_chosen(one), Parsed::default())?;
         let imported = Imported {
             import: self.summary.import.as_deref(),
             pods: self.inputs.pods(),
@@ -110,30 +120,52 @@ impl Entry {
             state.destination_services.fill(Arc::new(DestinationService::service_entry(&host, &namespace)));
         }
         let state = Arc::new(state);
-        self.built.store(Some(Arc::new(Built { context: context.version, state: Arc::clone(&state) })));
+        let built = Built { workload: context.workload, context: context.version, state: Arc::clone(&state), idle };
+        self.set_built(context, Some(&built));
         Some(state)
     }
 
-    /// Returns the state if the service is in use.
-    pub(super) fn built_state(&self) -> Option<Arc<ServiceState>> {
-        self.built.load().as_ref().map(|built| Arc::clone(&built.state))
+    /// Returns the state if the workload uses the service.
+    pub(super) fn built_state(&self, context: &Context) -> Option<Arc<ServiceState>> {
+        self.with_built(context, |built| Arc::clone(&built.state))
     }
 
     /// Takes the state over into a new context that changes nothing for it.
     pub(super) fn keep_state(&self, context: &Context) {
-        if let Some(state) = self.built_state() {
-            self.built.store(Some(Arc::new(Built { context: context.version, state })));
+        if let Some(built) = self.with_built(context, Built::clone) {
+            self.set_built(context, Some(&Built { context: context.version, ..built }));
         }
     }
 
-    /// Drops the state if no request used it since the last calls, and none uses it now. Returns true then.
-    pub(super) fn release_if_unused(&self) -> bool {
-        let is_in_use = self.built.load().as_ref().is_some_and(|built| Arc::strong_count(&built.state) > 1);
-        if self.idle.fetch_add(1, Ordering::Relaxed) < MAX_IDLE || is_in_use {
+    /// Drops the state if no request used it since the last calls, and none uses it now. Returns true if there is none then.
+    pub(super) fn release_if_unused(&self, context: &Context) -> bool {
+        let is_used = |built: &Built| {
+            let idle = built.idle.load(Ordering::Relaxed);
+            built.idle.store(idle.saturating_add(1), Ordering::Relaxed);
+            idle < MAX_IDLE || Arc::strong_count(&built.state) > 1
+        };
+        if self.with_built(context, is_used) == Some(true) {
             return false;
         }
-        self.built.store(None);
-        self.idle.store(0, Ordering::Relaxed);
+        self.release(context);
         true
+    }
+
+    /// Drops the state of a workload.
+    pub(super) fn release(&self, context: &Context) {
+        self.set_built(context, None);
+    }
+
+    fn with_built<T>(&self, context: &Context, read: impl FnOnce(&Built) -> T) -> Option<T> {
+        self.built.load().as_deref()?.iter().find(|built| built.workload == context.workload).map(read)
+    }
+
+    /// Other workloads may set their states at the same time.
+    fn set_built(&self, context: &Context, new: Option<&Built>) {
+        self.built.rcu(|all| {
+            let others = all.as_deref().into_iter().flatten().filter(|built| built.workload != context.workload);
+            let all: Vec<_> = others.chain(new).cloned().collect();
+            (!all.is_empty()).then(|| Arc::new(all))
+        });
     }
 }

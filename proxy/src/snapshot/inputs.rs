@@ -1,22 +1,21 @@
 //! The resources of one service as control encoded them, and what is read from them.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     net::{IpAddr, Ipv4Addr},
     sync::Arc,
 };
 
 use isthmus_core::{
     model::{
-        Endpoints, Failover, HostDefinition, Import, Pods, Resource, Service, SidecarScope, TrafficPolicy, UdpTargets,
-        cluster_proxy::Listeners, port_protocol,
+        Endpoints, Failover, HostDefinition, Import, Pods, Resource, Service, TrafficPolicy, UdpTargets,
+        cluster_proxy::Listeners,
     },
     request::external_hosts::ExternalHost,
-    statement::Protocol,
 };
 use isthmus_runtime::feed::Body;
 
-use super::build::Context;
+use super::viewpoint::Viewpoint;
 
 /// The resources of a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -39,7 +38,8 @@ pub(super) enum Kind {
     External,
     Terminating,
     Failover,
-    /// The routes, subsets and policy for callers in the workload's namespace, if those of the service do not apply.
+    /// The routes, subsets and policy for callers in one namespace, if those of the service do not apply. A node proxy has one
+    /// such resource for each namespace.
     CallerRouting,
     /// The same for all other callers, if the service has only a part of it.
     GeneralRouting,
@@ -63,8 +63,6 @@ pub(crate) struct Summary {
     pub(super) cluster_ips: Box<[IpAddr]>,
     /// The addresses of its local endpoints.
     pub(super) workload_ips: Box<[IpAddr]>,
-    /// Its target ports at this workload, if that is an endpoint, with their protocols.
-    pub(super) own_ports: Box<[(u16, Protocol)]>,
     pub(crate) external: Option<Arc<ExternalSummary>>,
     /// `None`: its `svc.clusterset.local` name needs no more than the fields above.
     pub(super) import: Option<Arc<Import>>,
@@ -112,17 +110,47 @@ impl Inputs {
         }
     }
 
-    pub(super) fn set(&mut self, kind: Kind, body: Option<Body>) {
-        match kind {
-            Kind::Service => self.service = body,
-            Kind::Endpoints => self.endpoints = body,
-            Kind::Failover => self.failover = body,
-            _ => {
-                let kept = self.others.iter().filter(|(other, _)| *other != kind).cloned();
-                self.others = kept.chain(body.map(|body| (kind, body))).collect();
-                self.others.sort_by_key(|(kind, _)| *kind);
-            }
+    /// Replaces or removes the resource with a key. Returns true if that changes anything.
+    pub(super) fn set(&mut self, kind: Kind, key: &str, body: Option<Body>) -> bool {
+        let known = match kind {
+            Kind::Service => &mut self.service,
+            Kind::Endpoints => &mut self.endpoints,
+            Kind::Failover => &mut self.failover,
+            _ => return self.set_other(kind, key, body),
+        };
+        let has_changed = *known != body;
+        *known = body;
+        has_changed
+    }
+
+    fn set_other(&mut self, kind: Kind, key: &str, body: Option<Body>) -> bool {
+        let is_replaced =
+            |(other, known): &&(Kind, Body)| *other == kind && (kind != Kind::CallerRouting || known.key() == key);
+        if self.others.iter().find(is_replaced).map(|(_, known)| known) == body.as_ref() {
+            return false;
         }
+        let kept = self.others.iter().filter(|other| !is_replaced(other)).cloned();
+        self.others = kept.chain(body.map(|body| (kind, body))).collect();
+        self.others.sort_by(|one, other| (one.0, one.1.key()).cmp(&(other.0, other.1.key())));
+        true
+    }
+
+    /// Returns true if it is a host of ServiceEntries or an ExternalName, which each workload may see differently.
+    pub(super) fn is_external(&self) -> bool {
+        self.service.is_none() && self.get(Kind::External).is_some()
+    }
+
+    /// Returns true if both have the same service, with the same endpoints and addresses.
+    pub(super) fn has_same_service(&self, other: &Self) -> bool {
+        let kinds = [Kind::Service, Kind::Endpoints, Kind::Unmeshed, Kind::External, Kind::Import];
+        kinds.iter().all(|kind| self.get(*kind) == other.get(*kind))
+    }
+
+    /// Returns the routing that applies to callers in a namespace, unless that of the service does.
+    fn routing_for(&self, namespace: &str) -> Option<&Body> {
+        let mut of_callers = self.others.iter().filter(|(kind, _)| *kind == Kind::CallerRouting);
+        let own = of_callers.find(|(_, body)| body.key().split('/').nth(1) == Some(namespace));
+        own.map(|(_, body)| body).or_else(|| self.get(Kind::GeneralRouting))
     }
 
     /// Returns the service with its routing and all endpoints, as callers in a namespace see it. If it is a host of
@@ -142,9 +170,7 @@ impl Inputs {
             }
             _ => return None,
         };
-        if let Some(Resource::CallerRouting(routing)) =
-            parse(self.get(Kind::CallerRouting).or(self.get(Kind::GeneralRouting)))
-        {
+        if let Some(Resource::CallerRouting(routing)) = parse(self.routing_for(namespace)) {
             service = service.with_routing(routing.into_routing());
         }
         service.grpc_web_ports.extend(definition.iter().flat_map(|definition| &definition.grpc_web_ports));
@@ -164,13 +190,11 @@ impl Inputs {
         Some((service, endpoints, definition))
     }
 
-    /// Returns true if callers in a namespace do not know the service.
-    pub(super) fn hides_from(&self, namespace: &str, parsed: &Parsed) -> bool {
-        let Some(body) = self.get(Kind::GeneralRouting) else { return false };
-        let hides = |resource: &Resource| matches!(resource, Resource::CallerRouting(all) if all.hides_from(namespace));
-        match parsed.0.iter().find(|(known, _)| known == body) {
-            Some((_, resource)) => hides(resource),
-            None => body.resource().as_ref().is_some_and(hides),
+    /// Returns the namespaces whose callers know the service. `None`: all.
+    pub(super) fn export_to(&self, parsed: &mut Parsed) -> Option<BTreeSet<String>> {
+        match parsed.take_or_parse(Some(self.get(Kind::GeneralRouting)?))? {
+            Resource::CallerRouting(all) => all.export_to,
+            _ => None,
         }
     }
 
@@ -214,18 +238,19 @@ impl Inputs {
         }
     }
 
-    pub(super) fn summary(&self, context: &Context, scope: &SidecarScope, parsed: Parsed) -> Summary {
+    pub(super) fn summary(&self, viewpoint: &Viewpoint, parsed: Parsed) -> Summary {
+        let Viewpoint { namespace, scope, has_automatic_addresses } = viewpoint;
         let imports = |one: &HostDefinition, port| scope.imports(&one.namespace, &[&one.host], port);
         // Only the routes of an external host say how it is called.
         let mut inputs = self.clone();
         if self.service.is_some() {
-            inputs.set(Kind::CallerRouting, None);
-            inputs.set(Kind::GeneralRouting, None);
+            let is_routing = |kind: &Kind| matches!(kind, Kind::CallerRouting | Kind::GeneralRouting);
+            inputs.others = self.others.iter().filter(|(kind, _)| !is_routing(kind)).cloned().collect();
         }
-        let read = inputs.read(&context.namespace, |one| imports(one, None), parsed);
+        let read = inputs.read(namespace, |one| imports(one, None), parsed);
         let Some((service, endpoints, definition)) = read else { return Summary::default() };
         let external = definition.map(|mut definition| {
-            definition.automatic_address &= context.has_automatic_addresses;
+            definition.automatic_address &= *has_automatic_addresses;
             let mut host = ExternalHost::new(&service, &definition);
             host.ports.retain(|port, _| imports(&definition, Some(*port)));
             let HostDefinition { namespace, subject_alt_names, alias_of, routes_only, has_own_rule, .. } = definition;
@@ -248,12 +273,7 @@ impl Inputs {
         workload_ips.sort_unstable();
         workload_ips.dedup();
         let is_local = !service.clusterset || service.exported.is_some() || !workload_ips.is_empty();
-        let own = endpoints.local.iter().find(|endpoint| (context.is_own)(endpoint)).into_iter();
-        let own_ports = own.flat_map(|endpoint| &endpoint.targets);
         Summary {
-            own_ports: own_ports
-                .map(|(port, target)| (*target, port_protocol(&service, *port).unwrap_or_default()))
-                .collect(),
             clusterset: service.clusterset,
             has_cluster_host: is_local && external.as_ref().is_none_or(|external| external.alias_of.is_some()),
             address_index: service.address_index,

@@ -1,6 +1,9 @@
 //! Resolves the original destination of captured connections, which name no host.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+};
 
 use isthmus_core::{
     clusterset_ip,
@@ -39,7 +42,7 @@ impl Snapshot {
         if let Some((service, pod)) = self.pod_addresses.owner(address) {
             return Destination::Pod(service.clone(), pod.clone());
         }
-        if let Some((name, scope)) = self.addresses.service_at(address)
+        if let Some((name, scope)) = self.service_at(address)
             && let Some(state) = self.callable(name, to.port())
         {
             return match service_destination(Arc::clone(&state), scope, to.port()) {
@@ -68,9 +71,21 @@ impl Snapshot {
         self.endpoints_at(at).find_map(|(_, endpoint, has_sidecar)| has_sidecar.then_some(endpoint))
     }
 
+    /// Returns the service with this cluster IP or ClusterSet IP. Of several, the first by name.
+    fn service_at(&self, address: IpAddr) -> Option<(&ServiceName, HostScope)> {
+        let found =
+            [&self.addresses, &self.externals.addresses].into_iter().filter_map(|index| index.service_at(address));
+        found.min_by_key(|(name, _)| *name)
+    }
+
+    /// Returns the services with an endpoint at this address: the Services by name, and then the hosts of ServiceEntries.
+    pub(super) fn with_endpoint_at(&self, address: IpAddr) -> impl Iterator<Item = &ServiceName> {
+        self.addresses.with_endpoint_at(address).chain(self.externals.addresses.with_endpoint_at(address))
+    }
+
     /// Returns the endpoints with this address and target port, and for each whether it has a sidecar.
     fn endpoints_at(&self, at: SocketAddr) -> impl Iterator<Item = (&ServiceName, ServiceEndpoint, bool)> {
-        self.addresses.with_endpoint_at(at.ip()).filter_map(move |name| {
+        self.with_endpoint_at(at.ip()).filter_map(move |name| {
             let state = self.service(name)?;
             let mut endpoints = state.endpoints.local.iter().enumerate();
             let (index, endpoint) = endpoints.find(|(_, endpoint)| endpoint.address.ip() == at.ip())?;

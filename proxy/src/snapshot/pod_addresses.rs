@@ -11,12 +11,21 @@ use isthmus_core::{
     service_address,
 };
 
-use super::{Addressing, build::Context};
-
 /// The most pods of one service that keep their addresses while they are away, as during a restart.
 const MAX_ABSENT: usize = 64;
 /// The lowest address index of a pod on a host. Services take theirs from the bottom of the range.
 const FIRST_POD_INDEX: u16 = 128;
+
+/// Where the addresses come from.
+#[derive(Clone, Copy)]
+pub(super) enum Range {
+    /// The virtual addresses that traffic capture redirects. They are the same for every workload.
+    Virtual,
+    /// The loopback addresses of the workload of a host that has this address.
+    OfWorkload(IpAddr),
+    /// The proxy gives out none.
+    Empty,
+}
 
 /// The addresses of the pods of one service.
 #[derive(Clone, Debug, Default)]
@@ -58,7 +67,7 @@ impl PodAddresses {
     }
 
     /// Follows the pods of a service. `None`: it has none any more.
-    pub(super) fn update(&mut self, service: &ServiceName, pods: Option<&Pods>, context: &Context) {
+    pub(super) fn update(&mut self, service: &ServiceName, pods: Option<&Pods>, range: Range) {
         let known = self.by_service.remove(service).map(Arc::unwrap_or_clone).unwrap_or_default();
         let ServicePods { mut assigned, proxy_ips } = known;
         for address in proxy_ips {
@@ -79,7 +88,7 @@ impl PodAddresses {
         for pod in &pods.pods {
             let owner = || Some((service.clone(), pod.name.clone()));
             if !assigned.contains_key(&pod.name)
-                && let Some(address) = self.free_address(service, &pod.name, context)
+                && let Some(address) = self.free_address(service, &pod.name, range)
             {
                 assigned.insert(pod.name.clone(), address);
                 self.owners.insert(address, owner());
@@ -89,26 +98,26 @@ impl PodAddresses {
             proxy_ips.extend(&pod.proxy_ips);
         }
         let without_address = pods.pods.iter().filter(|pod| !assigned.contains_key(&pod.name)).count();
-        if without_address > 0 && context.addressing == Addressing::Listeners {
+        if without_address > 0 && matches!(range, Range::OfWorkload(_)) {
             tracing::warn!(%service, without_address, "this host has no address left for some pods; call them through the HTTP proxy");
         }
         self.by_service.insert(service.clone(), Arc::new(ServicePods { assigned, proxy_ips }));
     }
 
-    fn free_address(&self, service: &ServiceName, pod: &PodName, context: &Context) -> Option<IpAddr> {
+    fn free_address(&self, service: &ServiceName, pod: &PodName, range: Range) -> Option<IpAddr> {
         let is_free = |address: &IpAddr| !self.owners.contains_key(address);
         let mut candidates = pod_candidates(service, pod);
-        match context.addressing {
-            Addressing::Captured => candidates.map(IpAddr::V4).find(is_free),
-            Addressing::Listeners => {
+        match range {
+            Range::Virtual => candidates.map(IpAddr::V4).find(is_free),
+            Range::OfWorkload(workload) => {
                 let indexes = FIRST_POD_INDEX..=*service_address::INDEXES.end();
                 let count = indexes.len();
                 let first = usize::try_from(candidates.next()?.to_bits()).unwrap_or_default() % count;
                 let indexes = indexes.cycle().skip(first).take(count);
-                let addresses = indexes.filter_map(|index| service_address::on_workload(context.common.address, index));
+                let addresses = indexes.filter_map(|index| service_address::on_workload(workload, index));
                 addresses.map(IpAddr::V4).find(is_free)
             }
-            Addressing::ClusterProxy | Addressing::Routes => None,
+            Range::Empty => None,
         }
     }
 }

@@ -21,7 +21,7 @@ impl Snapshot {
     pub(super) fn imports(&self, entry: &Entry, port: u16) -> bool {
         let name = &entry.name;
         match &entry.summary.external {
-            _ if entry.is_hidden => false,
+            _ if self.is_hidden(entry) => false,
             Some(external) => external.host.ports.contains_key(&port),
             None if self.scope.egress.is_empty() => true,
             None => self.scope.imports_service(name, Some(port)),
@@ -35,7 +35,7 @@ impl Snapshot {
 
     /// Returns a service if the workload's routes may lead to it.
     pub(crate) fn routable(&self, name: &ServiceName) -> Option<Arc<ServiceState>> {
-        self.state_of(self.entry(name).filter(|entry| !entry.is_hidden)?)
+        self.state_of(self.entry(name).filter(|entry| !self.is_hidden(entry))?)
     }
 
     /// Returns the service with this host name and the name's scope, if the workload may call this port.
@@ -65,7 +65,7 @@ impl Snapshot {
 
     /// Says why a name of the mesh cannot be called.
     pub(crate) fn why_unknown(&self, host: &str) -> String {
-        if let Some((entry, _)) = self.entry_by_host(host, None).filter(|(entry, _)| entry.is_hidden) {
+        if let Some((entry, _)) = self.entry_by_host(host, None).filter(|(entry, _)| self.is_hidden(entry)) {
             let namespace = &self.context.namespace;
             return format!("Service {} is hidden; add {namespace} to its networking.istio.io/exportTo", entry.name);
         }
@@ -81,13 +81,18 @@ impl Snapshot {
     }
 
     pub(super) fn entry(&self, name: &ServiceName) -> Option<&Arc<Entry>> {
-        self.services.get(name.namespace(), name.name())
+        self.services.get(name.namespace(), name.name()).map(|entry| self.externals.seen(entry))
+    }
+
+    /// Returns true if the workload's namespace is not among those that may call a service. The workload may still serve it.
+    fn is_hidden(&self, entry: &Entry) -> bool {
+        entry.export_to.as_ref().is_some_and(|namespaces| !namespaces.contains(&*self.context.namespace))
     }
 
     pub(super) fn entry_by_host(&self, host: &str, port: Option<u16>) -> Option<(&Arc<Entry>, HostScope)> {
         let find = |host: &str| {
             let (name, namespace, scope) = split_host(host)?;
-            let entry = self.services.get(namespace, name)?;
+            let entry = self.externals.seen(self.services.get(namespace, name)?);
             let exists = match &entry.summary.external {
                 Some(external) => external.host.host == host,
                 None => scope == HostScope::Cluster || entry.summary.clusterset,

@@ -1,6 +1,6 @@
 //! The services by name, in a table whose clones share almost everything: a change copies one of its buckets.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use super::entry::Entry;
 
@@ -9,12 +9,15 @@ const BUCKETS: usize = 4096;
 
 #[derive(Clone)]
 pub(super) struct Services {
-    buckets: Vec<Arc<[Arc<Entry>]>>,
+    buckets: Arc<Vec<Arc<[Arc<Entry>]>>>,
 }
 
 impl Default for Services {
     fn default() -> Self {
-        Self { buckets: vec![Arc::default(); BUCKETS] }
+        // The first snapshot of every workload is empty.
+        static EMPTY: LazyLock<Services> =
+            LazyLock::new(|| Services { buckets: Arc::new(vec![Arc::default(); BUCKETS]) });
+        EMPTY.clone()
     }
 }
 
@@ -36,14 +39,18 @@ impl Services {
 
     /// Adds an entry, or replaces the one of the same name.
     pub(super) fn insert(&mut self, entry: Arc<Entry>) {
-        let Some(bucket) = self.buckets.get_mut(index_of(entry.name.namespace(), entry.name.name())) else { return };
+        let Some(bucket) =
+            Arc::make_mut(&mut self.buckets).get_mut(index_of(entry.name.namespace(), entry.name.name()))
+        else {
+            return;
+        };
         let others = bucket.iter().filter(|other| other.name != entry.name);
         *bucket = others.chain([&entry]).cloned().collect();
     }
 
     pub(super) fn remove(&mut self, namespace: &str, name: &str) {
         if self.get(namespace, name).is_some()
-            && let Some(bucket) = self.buckets.get_mut(index_of(namespace, name))
+            && let Some(bucket) = Arc::make_mut(&mut self.buckets).get_mut(index_of(namespace, name))
         {
             *bucket = bucket.iter().filter(|entry| !is(entry, namespace, name)).cloned().collect();
         }

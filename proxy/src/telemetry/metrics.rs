@@ -23,7 +23,7 @@ use super::decisions::DecisionCounter;
 /// Time without use after which a label set is forgotten, unless the configuration says otherwise.
 const DEFAULT_EVICTION: Duration = Duration::from_secs(3600);
 
-/// The metrics of the process.
+/// The metrics of one workload.
 #[derive(Clone)]
 pub(crate) struct Metrics {
     stores: Arc<[Store]>,
@@ -100,8 +100,20 @@ impl Metrics {
     }
 
     fn text(&self, format: Format) -> Pieces {
-        let families: Vec<_> =
-            self.stores.iter().map(|store| text::pieces(store.family, store.all(), format)).collect();
+        Self::merged_text(&[("".into(), self.clone())], format)
+    }
+
+    /// Returns the metrics of several workloads, each with the text of a label that tells its series from the others'.
+    pub(crate) fn merged_text(workloads: &[(Arc<str>, Self)], format: Format) -> Pieces {
+        let of_family = |(index, family)| {
+            let mut all = vec![];
+            for (label, metrics) in workloads {
+                let series = metrics.stores.get(index).map(Store::all).unwrap_or_default();
+                all.extend(series.into_iter().map(|series| (Arc::clone(label), series)));
+            }
+            text::pieces(family, all, format)
+        };
+        let families: Vec<_> = FAMILIES.iter().enumerate().map(of_family).collect();
         Box::new(families.into_iter().flatten())
     }
 }

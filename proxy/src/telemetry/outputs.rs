@@ -145,7 +145,7 @@ impl Outputs {
     }
 
     /// Takes the current labels of the workload.
-    pub(super) fn set_labels(&self, labels: BTreeMap<String, String>) {
+    pub(crate) fn set_labels(&self, labels: BTreeMap<String, String>) {
         if **self.labels.load() != labels {
             self.labels.store(Arc::new(labels));
             self.rebuild(&self.resources.lock());

@@ -1,13 +1,9 @@
 //! The way of a flow to its endpoint: a UDP socket in the local cluster, or a connection to a local gateway.
 
-use std::{
-    cell::RefCell,
-    io,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
-    time::Duration,
-};
+use std::{cell::RefCell, io, net::SocketAddr, time::Duration};
 
 use bytes::{Bytes, BytesMut};
+use isthmus_runtime::network::Network;
 use isthmus_wire::{
     datagram,
     frame::{self, Kind},
@@ -37,9 +33,8 @@ pub(super) enum Upstream {
 impl Upstream {
     /// Sends the first datagram of a flow to a local endpoint.
     pub(super) async fn to_endpoint(to: SocketAddr, first: &[u8]) -> io::Result<Self> {
-        let any: IpAddr = if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-        let socket = UdpSocket::bind((any, 0)).await?;
-        socket.connect(to).await?;
+        // Only a sidecar on a host and the cluster proxy carry UDP, so the network is that of the process.
+        let socket = Network::default().connect_udp(to).await?;
         socket.send(first).await?;
         Ok(Self::Socket(socket))
     }
@@ -54,7 +49,7 @@ impl Upstream {
         let unreachable = |source| ConnectError::Unreachable { to: format!("the local gateway {gateway}"), source };
         let mut opening = BytesMut::from(connector.sign_header(header).ok_or(ConnectError::NoGateway)?);
         datagram::encode_into(first, &mut opening);
-        let connecting = tokio::time::timeout(GATEWAY_CONNECT_TIMEOUT, TcpStream::connect(gateway));
+        let connecting = tokio::time::timeout(GATEWAY_CONNECT_TIMEOUT, connector.network.connect(gateway));
         let mut stream = connecting.await.map_err(io::Error::from).flatten().map_err(unreachable)?;
         stream.set_nodelay(true).map_err(unreachable)?;
         let mut received = BytesMut::new();

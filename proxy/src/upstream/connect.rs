@@ -18,6 +18,7 @@ use isthmus_http::{ReadAhead, batching::TLS_SEND_BUFFER};
 use isthmus_runtime::{
     gateway_credential,
     identity::Identity,
+    network::Network,
     tls::{self, AllowedPeers},
 };
 use isthmus_wire::{
@@ -130,6 +131,8 @@ pub(crate) struct Connector {
     configs: Mutex<Vec<CachedConfig>>,
     /// The source of connections to workloads. `None`: the kernel chooses.
     pub(crate) own_address: Option<IpAddr>,
+    /// Every socket of the workload comes from here.
+    pub(crate) network: Network,
     pub(crate) resolver: Resolver,
     pub(crate) originator: Originator,
 }
@@ -166,13 +169,18 @@ impl Connector {
             metadata,
             configs: Mutex::new(vec![]),
             own_address: None,
-            resolver: Resolver::new(),
+            network: Network::default(),
+            resolver: Resolver::new(Network::default()),
             originator: Originator::default(),
         }
     }
 
     pub(crate) fn with_own_address(self, own_address: Option<IpAddr>) -> Self {
         Self { own_address, ..self }
+    }
+
+    pub(crate) fn in_network(self, network: Network) -> Self {
+        Self { resolver: Resolver::new(network.clone()), network, ..self }
     }
 
     pub(crate) fn identity(&self) -> &Identity {
@@ -218,7 +226,7 @@ impl Connector {
         };
         let config = self.config(&BTreeSet::from([endpoint.identity.clone()]), inner);
         let connecting = async {
-            let stream = own_address::connect(self.own_address, endpoint.address).await?;
+            let stream = own_address::connect(&self.network, self.own_address, endpoint.address).await?;
             stream.set_nodelay(true)?;
             TlsConnector::from(config).connect(server_name(service, port)?, ReadAhead::new(stream)).await
         };
@@ -236,7 +244,7 @@ impl Connector {
     ) -> io::Result<(DirectStream, ReceivedPreface)> {
         let config = self.config(&BTreeSet::from([workload.identity.clone()]), InnerProtocol::Tcp);
         let name = ServerName::try_from(format!("{port}{WORKLOAD_DOMAIN}")).map_err(io::Error::other)?;
-        let stream = own_address::connect(self.own_address, workload.address).await?;
+        let stream = own_address::connect(&self.network, self.own_address, workload.address).await?;
         stream.set_nodelay(true)?;
         Ok(self.exchange_metadata(TlsConnector::from(config).connect(name, ReadAhead::new(stream)).await?))
     }
@@ -253,7 +261,7 @@ impl Connector {
         let config = self.config(to.identities, to.inner);
         let header = self.sign_header(&to.header).ok_or(ConnectError::NoGateway)?;
         let connect_timeout = if to.header.last_resort { to.answer_timeout } else { GATEWAY_CONNECT_TIMEOUT };
-        let connecting = tokio::time::timeout(connect_timeout, TcpStream::connect(gateway));
+        let connecting = tokio::time::timeout(connect_timeout, self.network.connect(gateway));
         let stream = connecting.await.map_err(io::Error::from).flatten().map_err(unreachable)?;
         stream.set_nodelay(true).map_err(unreachable)?;
         let (prefaced, answer) =

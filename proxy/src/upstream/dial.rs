@@ -6,10 +6,9 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-use socket2::SockRef;
+use isthmus_core::interception::{APPLICATION_SOURCE_V4, APPLICATION_SOURCE_V6, InterceptionMode};
+use isthmus_runtime::network::Network;
 use tokio::net::{TcpSocket, TcpStream};
-
-use isthmus_core::interception::{APPLICATION_SOURCE_V4, APPLICATION_SOURCE_V6, InterceptionMode, SIDECAR_ID};
 
 /// The source address of a connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -51,16 +50,20 @@ impl Dial {
     }
 
     /// Connects.
-    pub(crate) async fn connect(self) -> io::Result<TcpStream> {
+    pub(crate) async fn connect(self, network: &Network) -> io::Result<TcpStream> {
         let stream = match self.source {
-            SourceAddress::Any => TcpStream::connect(self.to).await,
-            SourceAddress::Client(client) => self.connect_from(client, true).await,
+            SourceAddress::Any => network.connect(self.to).await,
+            SourceAddress::Client(client) => {
+                let socket = network.transparent_socket(self.to).await?;
+                self.connect_from(socket, client).await
+            }
             SourceAddress::Sidecar => {
                 let source =
                     if self.to.is_ipv4() { APPLICATION_SOURCE_V4.into() } else { APPLICATION_SOURCE_V6.into() };
-                match self.connect_from(source, false).await {
+                let socket = network.tcp_socket(self.to).await?;
+                match self.connect_from(socket, source).await {
                     // All ports of the source address are in use, or the pod has no address of this family.
-                    Err(error) if is_source_unavailable(&error) => TcpStream::connect(self.to).await,
+                    Err(error) if is_source_unavailable(&error) => network.connect(self.to).await,
                     connected => connected,
                 }
             }
@@ -69,28 +72,24 @@ impl Dial {
         Ok(stream)
     }
 
-    async fn connect_from(self, source: IpAddr, transparent: bool) -> io::Result<TcpStream> {
-        let socket = if self.to.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-        if transparent {
-            let socket = SockRef::from(&socket);
-            match self.to {
-                SocketAddr::V4(_) => socket.set_ip_transparent_v4(true)?,
-                SocketAddr::V6(_) => socket.set_ip_transparent_v6(true)?,
-            }
-            socket.set_mark(SIDECAR_ID)?;
-        }
+    async fn connect_from(self, socket: TcpSocket, source: IpAddr) -> io::Result<TcpStream> {
         socket.bind(SocketAddr::new(source, 0))?;
         socket.connect(self.to).await
     }
 }
 
-/// Connects to a host outside the mesh by its name or address.
-pub(crate) async fn connect_to_host(host: &str, port: u16) -> io::Result<TcpStream> {
+/// Connects to a host outside the mesh by its name or address. Its addresses are tried in turn.
+pub(crate) async fn connect_to_host(network: &Network, host: &str, port: u16) -> io::Result<TcpStream> {
     // An IPv6 address stands in brackets.
     let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
-    let stream = TcpStream::connect((host, port)).await?;
-    let _ = stream.set_nodelay(true);
-    Ok(stream)
+    let mut last_error = io::Error::other("the name has no address");
+    for address in network.resolve(host, port).await? {
+        match Dial::external(address).connect(network).await {
+            Ok(stream) => return Ok(stream),
+            Err(error) => last_error = error,
+        }
+    }
+    Err(last_error)
 }
 
 fn is_source_unavailable(error: &io::Error) -> bool {
@@ -119,7 +118,8 @@ mod tests {
     async fn the_application_sees_the_sidecars_address() {
         let application = TcpListener::bind("127.71.0.1:0").await.unwrap();
         let dial = Dial::application(application.local_addr().unwrap(), Some(InterceptionMode::Redirect), None);
-        let (_stream, accepted) = (dial.connect().await.unwrap(), application.accept().await.unwrap());
+        let (_stream, accepted) =
+            (dial.connect(&Network::default()).await.unwrap(), application.accept().await.unwrap());
         assert_eq!(accepted.1.ip(), APPLICATION_SOURCE_V4);
     }
 }

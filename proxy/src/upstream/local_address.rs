@@ -3,14 +3,15 @@
 
 use std::{
     io::{self, ErrorKind},
-    net::{IpAddr, Ipv6Addr, UdpSocket},
+    net::{IpAddr, Ipv6Addr},
 };
 
 use isthmus_core::jwt::is_local_everywhere;
+use isthmus_runtime::network::Network;
 
 /// Fails for an address of this host or its link. The caller must dial this very address, and not its name.
-pub(crate) fn refuse(address: IpAddr) -> io::Result<()> {
-    if is_local_everywhere(address) || is_assigned(address.to_canonical())? {
+pub(crate) async fn refuse(network: &Network, address: IpAddr) -> io::Result<()> {
+    if is_local_everywhere(address) || is_assigned(network, address.to_canonical()).await? {
         let remedy = "use a server on another host, or a service with sidecars";
         return Err(io::Error::other(format!("{address} is an address of this host or its link; {remedy}")));
     }
@@ -21,10 +22,14 @@ pub(crate) fn refuse(address: IpAddr) -> io::Result<()> {
 ///
 /// Binding alone proves nothing under `ip_nonlocal_bind`. IPv4 checks the source when it looks up the route, and IPv6
 /// chooses the destination as source if it can (RFC 6724, 5).
-fn is_assigned(address: IpAddr) -> io::Result<bool> {
+async fn is_assigned(network: &Network, address: IpAddr) -> io::Result<bool> {
     let source = if address.is_ipv4() { address } else { Ipv6Addr::UNSPECIFIED.into() };
-    let routed = UdpSocket::bind((source, 0)).and_then(|socket| socket.connect((address, 1)).and(socket.local_addr()));
-    routed.map(|source| source.ip() == address).or_else(|error| match error.kind() {
+    let routed = async {
+        let socket = network.bind_udp((source, 0).into()).await?;
+        socket.connect((address, 1)).await?;
+        socket.local_addr()
+    };
+    routed.await.map(|source| source.ip() == address).or_else(|error| match error.kind() {
         ErrorKind::AddrNotAvailable | ErrorKind::NetworkUnreachable | ErrorKind::InvalidInput => Ok(false),
         _ => Err(error),
     })
@@ -34,8 +39,8 @@ fn is_assigned(address: IpAddr) -> io::Result<bool> {
 mod tests {
     use super::*;
 
-    #[test]
-    fn the_kernel_recognises_an_address_of_this_host() {
-        assert!(is_assigned([127, 0, 0, 2].into()).unwrap());
+    #[tokio::test]
+    async fn the_kernel_recognises_an_address_of_this_host() {
+        assert!(is_assigned(&Network::default(), [127, 0, 0, 2].into()).await.unwrap());
     }
 }

@@ -7,7 +7,8 @@ use std::{
     ops::RangeInclusive,
 };
 
-use tokio::net::{TcpSocket, TcpStream};
+use isthmus_runtime::network::Network;
+use tokio::net::TcpStream;
 
 /// The ports above those that Linux gives to clients by default. A port that `bind` takes from the kernel's range is lost
 /// to all clients of the host until a minute after the close. One of these can serve many destinations at once.
@@ -15,16 +16,16 @@ const SHARED_PORTS: RangeInclusive<u16> = 61_000..=65_535;
 /// How many of these ports are tried before the kernel chooses one.
 const ATTEMPTS: usize = 8;
 
-/// Connects from `own`, if that address can reach the destination. `None`: the kernel chooses.
-pub(crate) async fn connect(own: Option<IpAddr>, to: SocketAddr) -> io::Result<TcpStream> {
-    let Some(own) = own.filter(|own| must_bind(*own, to)) else { return TcpStream::connect(to).await };
+/// Connects from `own`, if that address can reach the destination. `None`: the kernel chooses, as in every pod.
+pub(crate) async fn connect(network: &Network, own: Option<IpAddr>, to: SocketAddr) -> io::Result<TcpStream> {
+    let Some(own) = own.filter(|own| must_bind(*own, to)) else { return network.connect(to).await };
     for _ in 0..ATTEMPTS {
-        match connect_from(SocketAddr::new(own, fastrand::u16(SHARED_PORTS)), to).await {
+        match connect_from(network, SocketAddr::new(own, fastrand::u16(SHARED_PORTS)), to).await {
             Err(error) if matches!(error.kind(), ErrorKind::AddrInUse | ErrorKind::AddrNotAvailable) => {}
             connected => return connected,
         }
     }
-    connect_from(SocketAddr::new(own, 0), to).await
+    connect_from(network, SocketAddr::new(own, 0), to).await
 }
 
 fn must_bind(own: IpAddr, to: SocketAddr) -> bool {
@@ -41,8 +42,8 @@ fn preferred_source(to: SocketAddr) -> io::Result<IpAddr> {
     Ok(socket.local_addr()?.ip())
 }
 
-async fn connect_from(source: SocketAddr, to: SocketAddr) -> io::Result<TcpStream> {
-    let socket = if to.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+async fn connect_from(network: &Network, source: SocketAddr, to: SocketAddr) -> io::Result<TcpStream> {
+    let socket = network.tcp_socket(to).await?;
     socket.set_reuseaddr(true)?;
     socket.bind(source)?;
     socket.connect(to).await
@@ -58,7 +59,7 @@ mod tests {
     async fn the_destination_sees_the_own_address_if_that_can_reach_it() {
         let listener = TcpListener::bind("127.71.0.2:0").await.unwrap();
         for (own, seen) in [("127.71.0.3", "127.71.0.3"), ("127.0.0.1", "127.0.0.1"), ("::1", "127.0.0.1")] {
-            let _stream = connect(own.parse().ok(), listener.local_addr().unwrap()).await.unwrap();
+            let _stream = connect(&Network::default(), own.parse().ok(), listener.local_addr().unwrap()).await.unwrap();
             assert_eq!(listener.accept().await.unwrap().1.ip().to_string(), seen);
         }
     }

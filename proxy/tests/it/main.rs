@@ -7,6 +7,7 @@
     clippy::unwrap_used,
     reason = "a test that fails says so by a panic"
 )]
+#![allow(clippy::disallowed_methods, reason = "tests are the clients and servers around a proxy")]
 
 mod applications;
 mod callers;
@@ -16,6 +17,7 @@ mod failover;
 #[path = "../../../runtime/tests/it/support/frames.rs"]
 mod frames;
 mod gateways;
+mod node_proxy;
 mod shapes;
 mod support;
 mod untrusted_peers;

@@ -4,7 +4,7 @@ use std::{net::SocketAddr, rc::Rc, time::Duration};
 
 use isthmus_core::{jwt::HttpProxy, model::Tunnel};
 use isthmus_http::Target;
-use tokio::{net::lookup_host, time::timeout};
+use tokio::time::timeout;
 
 use super::Download;
 use crate::upstream::{dial::connect_to_host, external::open_tunnel, local_address};
@@ -26,13 +26,15 @@ impl Download<'_> {
     }
 
     pub(super) async fn call_through(&self, proxy: &HttpProxy) -> Result<Vec<u8>, String> {
+        let network = self.worker.shared.network();
         // The HTTP proxy resolves the name itself, so this finds only what is local by the DNS of this host.
-        if let Ok(Ok(mut addresses)) =
-            timeout(LOOKUP_TIMEOUT, lookup_host((self.url.host.as_str(), self.url.port))).await
-        {
-            addresses.try_for_each(|address| local_address::refuse(address.ip())).map_err(|error| error.to_string())?;
+        if let Ok(Ok(addresses)) = timeout(LOOKUP_TIMEOUT, network.resolve(&self.url.host, self.url.port)).await {
+            for address in addresses {
+                local_address::refuse(network, address.ip()).await.map_err(|error| error.to_string())?;
+            }
         }
-        let stream = connect_to_host(&proxy.url.host, proxy.url.port).await.map_err(|error| error.to_string())?;
+        let stream =
+            connect_to_host(network, &proxy.url.host, proxy.url.port).await.map_err(|error| error.to_string())?;
         let mut stream = self.secure(Box::new(stream), &proxy.url).await?;
         if self.url.has_tls {
             let tunnel = Tunnel { host: self.url.host.clone(), port: self.url.port };

@@ -8,6 +8,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode, Version, header};
 use http_body_util::{BodyExt, Empty, Full, Limited};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use isthmus_runtime::network::Network;
 use isthmus_runtime::tls::origination::{Origination, Trust};
 use prost::Message;
 use rustls::{ClientConfig, pki_types::ServerName};
@@ -79,7 +80,7 @@ async fn connect(application: Application, port: &Port) -> Result<(TcpStream, So
     // response in any case, and the hook would be lost.
     let may_wait = || application.hook == Some(Hook::PostStart) && began.elapsed() < START_TIMEOUT;
     loop {
-        match dial.connect().await {
+        match dial.connect(&Network::default()).await {
             Ok(stream) => return Ok((stream, to)),
             Err(error) if error.kind() == io::ErrorKind::ConnectionRefused && may_wait() => {
                 tokio::time::sleep(START_INTERVAL).await;

@@ -1,22 +1,25 @@
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_core::{
     failover_policy::WhenNothingHealthy,
     model::{
-        CallerRouting, ClusterHealth, Endpoint, Endpoints, Failover, FailoverCluster, FailoverTier, Group, ProxyQuotas,
-        Service, TrafficPolicy,
+        ALL_CALLERS, CallerRouting, ClusterHealth, Endpoint, Endpoints, Failover, FailoverCluster, FailoverTier, Group,
+        ProxyQuotas, RemoteCluster, Resource, Service, TrafficPolicy,
     },
-    name::HostScope,
+    name::{HostScope, Locality, ServiceName},
 };
 
 use super::*;
-use crate::snapshot::tests::{common, upsert};
+use crate::snapshot::{
+    ServiceState,
+    tests::{common, upsert},
+};
 
-fn service_name(name: &str) -> ServiceName {
+pub(in crate::snapshot) fn service_name(name: &str) -> ServiceName {
     ServiceName::new("bookinfo", name).unwrap()
 }
 
-fn service(name: &str) -> Upsert {
+pub(in crate::snapshot) fn service(name: &str) -> Upsert {
     upsert(Resource::Service(Service {
         name: service_name(name),
         global: false,
@@ -35,7 +38,7 @@ fn service(name: &str) -> Upsert {
     }))
 }
 
-fn endpoints(name: &str, clusters: &[&str]) -> Upsert {
+pub(in crate::snapshot) fn endpoints(name: &str, clusters: &[&str]) -> Upsert {
     let group = Group {
         zone: "a".into(),
         labels: BTreeMap::new(),
@@ -60,7 +63,7 @@ fn cluster(name: &str, health: ClusterHealth, share: f64) -> Upsert {
     }))
 }
 
-fn failover(name: &str, cluster: &str, share: f64, limit: Option<f64>) -> Upsert {
+pub(in crate::snapshot) fn failover(name: &str, cluster: &str, share: f64, limit: Option<f64>) -> Upsert {
     let cap = limit.map(|default| ProxyQuotas { per_proxy: BTreeMap::new(), default });
     let members = vec![FailoverCluster { name: cluster.parse().unwrap(), weight: 1.0, proxy_quotas: cap }];
     upsert(Resource::Failover(Failover {
@@ -124,8 +127,9 @@ fn a_change_of_cluster_health_rebuilds_the_services_with_endpoints_there() {
     let (mut builder, first) = built();
     let ramp = builder.apply(vec![cluster("north", ClusterHealth::Healthy, 0.3)], &[], false);
     assert_eq!(unchanged(&first, &ramp), (true, true), "shares come with the services");
+    let before = ["details", "ratings"].map(|name| (name, state(&ramp, name)));
     let blind = builder.apply(vec![cluster("north", ClusterHealth::ControlUnreachable, 0.3)], &[], false);
-    assert_eq!(unchanged(&ramp, &blind), (true, false));
+    assert_eq!(before.map(|(name, old)| Arc::ptr_eq(&old, &state(&blind, name))), [true, false]);
     let gone = builder.apply(vec![], &["cluster/north".into()], false);
     assert_eq!(shares(&state(&gone, "ratings")), []);
 }

@@ -15,10 +15,10 @@ use super::{
 /// Bytes after which a piece ends with its label set.
 const PIECE: usize = 32 * 1024;
 
-/// Returns the text in pieces of whole lines.
+/// Returns the text in pieces of whole lines. Each series comes with a further label, which may be empty.
 pub(super) fn pieces(
     family: &'static Family,
-    mut all: Vec<Arc<Series>>,
+    mut all: Vec<(Arc<str>, Arc<Series>)>,
     format: Format,
 ) -> impl Iterator<Item = String> {
     let mut header = format.header(family.name, if family.is_counter() { "counter" } else { "histogram" }, family.help);
@@ -28,15 +28,18 @@ pub(super) fn pieces(
         }
         let mut out = std::mem::take(&mut header);
         out.reserve(PIECE * 2);
-        while let Some(series) = all.pop_if(|_| out.len() < PIECE) {
-            write_series(&mut out, family, &series, format).ok()?;
+        while let Some((label, series)) = all.pop_if(|_| out.len() < PIECE) {
+            write_series(&mut out, family, &label, &series, format).ok()?;
         }
         Some(out)
     })
 }
 
-fn write_series(out: &mut String, family: &Family, series: &Series, format: Format) -> fmt::Result {
-    let (name, labels, total) = (family.name, &series.labels, series.total.load(Relaxed));
+fn write_series(out: &mut String, family: &Family, label: &str, series: &Series, format: Format) -> fmt::Result {
+    let name = family.name;
+    let total = series.total.load(Relaxed);
+    let separator = if label.is_empty() || series.labels.is_empty() { "" } else { "," };
+    let labels = format!("{}{separator}{label}", series.labels);
     if family.is_counter() {
         return writeln!(out, "{name}{{{labels}}} {total}");
     }

@@ -1,12 +1,19 @@
-//! Resolves the hosts of endpoints by the system's resolver. Only hosts that are called are looked up. Requests do not wait
+//! Resolves the hosts of endpoints by the workload's resolver. Only hosts that are called are looked up. Requests do not wait
 //! for a host that is in use, and its last addresses stay while DNS fails.
 
-use std::{collections::HashMap, io, net::IpAddr, sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    io,
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
 
 use futures_util::{
     FutureExt as _,
     future::{BoxFuture, Shared},
 };
+use isthmus_runtime::network::Network;
 use parking_lot::Mutex;
 
 use crate::clock::now;
@@ -39,9 +46,10 @@ pub(crate) struct Resolver {
 }
 
 impl Resolver {
-    pub(crate) fn new() -> Self {
-        let look_up = |host: String| async move {
-            Ok(tokio::net::lookup_host((host, 0)).await?.map(|address| address.ip()).collect())
+    pub(crate) fn new(network: Network) -> Self {
+        let look_up = move |host: String| {
+            let network = network.clone();
+            async move { Ok(network.resolve(&host, 0).await?.iter().map(SocketAddr::ip).collect()) }
         };
         Self { hosts: Mutex::default(), look_up: Box::new(move |host| look_up(host).boxed()) }
     }

@@ -93,10 +93,10 @@ async fn read_certificates(settings: &ClientTls, credentials: &Credentials) -> i
     let mut pem = match &settings.credential_name {
         Some(name) => read_secret(credentials, name)?,
         None => Pem {
-            chain: read_file(settings.certificate_file.as_ref().filter(|_| is_mutual)).await?,
-            private_key: read_file(settings.key_file.as_ref().filter(|_| is_mutual)).await?,
-            roots: read_file(ca_file).await?,
-            revocations: read_file(settings.crl_file.as_ref()).await?,
+            chain: read_file(credentials, settings.certificate_file.as_ref().filter(|_| is_mutual)).await?,
+            private_key: read_file(credentials, settings.key_file.as_ref().filter(|_| is_mutual)).await?,
+            roots: read_file(credentials, ca_file).await?,
+            revocations: read_file(credentials, settings.crl_file.as_ref()).await?,
         },
     };
     if let Some(name) = &settings.ca_credential_name {
@@ -126,9 +126,10 @@ fn read_secret(credentials: &Credentials, name: &str) -> io::Result<Pem> {
     })
 }
 
-async fn read_file(path: Option<&String>) -> io::Result<String> {
+async fn read_file(credentials: &Credentials, path: Option<&String>) -> io::Result<String> {
     let mut text = String::new();
     let Some(path) = path else { return Ok(text) };
+    credentials.check_file(path).map_err(io::Error::other)?;
     let reading = async {
         let metadata = tokio::fs::metadata(path).await?;
         if !metadata.is_file() || metadata.len() > MAX_FILE {

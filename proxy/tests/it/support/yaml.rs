@@ -183,7 +183,7 @@ pub fn mesh_config(fields: &str) -> String {
 }
 
 /// Returns the first of two free cluster numbers. A socket keeps other tests from them until this process ends.
-fn claim_numbers() -> u8 {
+pub fn claim_numbers() -> u8 {
     let claim = |number: &u8| TcpListener::bind(SocketAddr::from(([127, *number, 0, 1], PORT))).map(std::mem::forget);
     (10..180).step_by(2).find(|number| claim(number).is_ok()).unwrap()
 }

@@ -15,12 +15,12 @@ use isthmus_runtime::listen;
 
 use crate::{config::Config, telemetry::outputs::Outputs};
 
-pub(super) fn routes(config: &Config, outputs: Arc<Outputs>) -> Router {
+pub(crate) fn routes(config: &Config, listeners: Vec<FixedListener>, outputs: Arc<Outputs>) -> Router {
     let proxy = Proxy {
         namespace: config.namespace.clone(),
         labels: config.labels.clone(),
         ingress_ports: config.ingress.as_ref().map(|ingress| ingress.target_ports.iter().copied().collect()),
-        listeners: if config.is_sidecar() { sidecar_listeners(config) } else { vec![] },
+        listeners,
         host_address: config.capture.is_none().then_some(config.common.address),
         service_account: config.service_account.clone(),
         address: Some(config.common.address),
@@ -33,6 +33,11 @@ pub(super) fn routes(config: &Config, outputs: Arc<Outputs>) -> Router {
         std::future::ready(Json(Proxy { current_labels, ..proxy.clone() }))
     };
     Router::new().route("/workload", get(describe))
+}
+
+/// Returns the listeners that a proxy with one workload has whatever the feed says.
+pub(crate) fn fixed_listeners(config: &Config) -> Vec<FixedListener> {
+    if config.is_sidecar() { sidecar_listeners(config) } else { vec![] }
 }
 
 fn sidecar_listeners(Config { common, capture, listeners, .. }: &Config) -> Vec<FixedListener> {

@@ -1,0 +1,199 @@
+//! One proxy serves several pods, each as its own sidecar would, and hands them over without cutting a connection.
+
+mod agent;
+
+use std::{net::SocketAddr, sync::atomic::Ordering};
+
+use isthmus_core::{
+    model::{
+        Resource,
+        security::{Security, Target, Targeted, authorization::AuthorizationPolicy},
+    },
+    ports::EXPLICIT_PROXY,
+    statement::{Port, Protocol},
+};
+use isthmus_wire::node::{
+    Instance,
+    agent_message::Message::{Remove, Retire},
+    held::Phase,
+    proxy_message::Message,
+};
+use tokio::{
+    io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
+    net::TcpStream,
+};
+
+use self::agent::{Generation, Pod};
+use crate::support::{
+    Cluster, PORT, Sidecar, TIMEOUT, echo, endpoint, eventually, http, metric, resources,
+    yaml::{TCP_PORT, claim_numbers, connect},
+};
+
+const DETAILS: &str = "details.bookinfo.svc.clusterset.local";
+
+/// The ambient pods `details` and `cart`, in two namespaces, and a caller with a sidecar.
+struct Mesh {
+    cluster: Cluster,
+    details: Pod,
+    cart: Pod,
+    caller: Sidecar,
+    resources: Vec<Resource>,
+}
+
+impl Mesh {
+    async fn start() -> Self {
+        let cluster = Cluster::new("east", claim_numbers());
+        let details = Pod::new(&cluster, "bookinfo", "details", 1);
+        let cart = Pod::new(&cluster, "shop", "cart", 2);
+        http::application(details.port(PORT), "details").await;
+        echo::serve_tcp(details.port(TCP_PORT), "details").await;
+        let mut served = endpoint(&cluster, "details.bookinfo", "details", 1);
+        served.targets.insert(TCP_PORT, TCP_PORT);
+        let mut resources = resources(&cluster, &[], vec![served], vec![]);
+        for resource in &mut resources {
+            if let Resource::Service(service) = resource {
+                service.ports.push(Port { name: "tcp".into(), port: TCP_PORT, protocol: Protocol::Tcp });
+            }
+        }
+        let caller = cluster.sidecar("curl", "curl", 3, resources.clone());
+        Self { cluster, details, cart, caller, resources }
+    }
+
+    async fn generation(&self, index: u8) -> Generation {
+        Generation::start(&self.cluster, index, &[&self.details, &self.cart], self.resources.clone()).await
+    }
+
+    fn explicit_proxy(&self) -> SocketAddr {
+        self.caller.port(EXPLICIT_PROXY)
+    }
+
+    /// Sends a request to `details` that no proxy would send twice.
+    async fn post(&self) {
+        let (status, _) =
+            http::request("POST", self.explicit_proxy(), &format!("http://{DETAILS}:{PORT}/")).await.unwrap();
+        assert!(status.contains(" 200"), "{status}");
+    }
+
+    /// Opens a TCP connection to `details`.
+    async fn open_stream(&self) -> Stream {
+        let mut stream = Stream(BufReader::new(connect(self.explicit_proxy()).await));
+        let head = format!("CONNECT {DETAILS}:{TCP_PORT} HTTP/1.1\r\nHost: {DETAILS}\r\n\r\n");
+        stream.0.write_all(head.as_bytes()).await.unwrap();
+        while stream.line().await.expect("the application greets") != "details\n" {}
+        stream
+    }
+}
+
+struct Stream(BufReader<TcpStream>);
+
+impl Stream {
+    async fn line(&mut self) -> Option<String> {
+        let mut line = String::new();
+        let read = tokio::time::timeout(TIMEOUT, self.0.read_line(&mut line)).await.unwrap();
+        read.is_ok_and(|bytes| bytes > 0).then_some(line)
+    }
+
+    async fn echoes(&mut self) -> bool {
+        self.0.write_all(b"word\n").await.is_ok() && self.line().await.as_deref() == Some("word\n")
+    }
+}
+
+fn deny_all(namespace: &str) -> Resource {
+    let denial = Targeted { targets: vec![Target::default()], policy: AuthorizationPolicy::deny_all(namespace, "all") };
+    let security = Security { namespace: Some(namespace.into()), authorization: vec![denial], ..Security::default() };
+    Resource::Security(security.into())
+}
+
+#[tokio::test]
+async fn each_pod_has_its_own_identity_metrics_and_sockets() {
+    let mesh = Mesh::start().await;
+    let proxy = mesh.generation(4).await;
+    assert_eq!(proxy.socket_requests.load(Ordering::Relaxed), 0, "an idle pod holds no spare socket");
+
+    let hops = proxy.get(&format!("/pods/shop/cart/trace?host={DETAILS}&port={PORT}")).await;
+    for identity in ["/ns/shop/sa/cart", "/ns/bookinfo/sa/details"] {
+        assert!(hops.contains(identity), "{hops}");
+    }
+    assert_eq!(proxy.socket_requests.load(Ordering::Relaxed), 2, "one for each pod");
+
+    let has_request = || async {
+        let metrics = proxy.get("/metrics").await;
+        let line = metrics.lines().find(|line| line.starts_with("istio_requests_total") && line.contains("sa/cart"));
+        line.filter(|line| line.contains(r#"served_pod="details.bookinfo""#)).map(drop).ok_or(metrics.clone())
+    };
+    eventually("the request is counted for the pod that has served it", has_request).await;
+    let metrics = proxy.get("/metrics").await;
+    assert_eq!(metric(&metrics, "isthmus_node_proxy_pods", "serving"), 2);
+    let mut headers: Vec<_> = metrics.lines().filter(|line| line.starts_with("# TYPE")).collect();
+    headers.sort_unstable();
+    assert!(headers.windows(2).all(|pair| pair[0] != pair[1]), "each metric stands once: {headers:?}");
+}
+
+#[tokio::test]
+async fn a_policy_ends_the_connections_of_its_pod_and_not_those_of_a_neighbour() {
+    let mesh = Mesh::start().await;
+    let _proxy = mesh.generation(4).await;
+    let control = &mesh.cluster.fake_control;
+    eventually("the caller, the node and both pods have streams", || async {
+        (control.streams() >= 4).then_some(()).ok_or_else(|| control.streams().to_string())
+    })
+    .await;
+    let mut stream = mesh.open_stream().await;
+
+    control.apply(&[&deny_all("shop")], vec![]).await;
+    mesh.post().await;
+    assert!(stream.echoes().await);
+
+    control.apply(&[&deny_all("bookinfo")], vec![]).await;
+    assert_eq!(stream.line().await, None);
+}
+
+#[tokio::test]
+async fn the_next_generation_takes_new_connections_and_the_old_one_ends_with_its_last() {
+    let mesh = Mesh::start().await;
+    let mut old = mesh.generation(4).await;
+    let mut old_stream = mesh.open_stream().await;
+    mesh.post().await;
+
+    let new = mesh.generation(5).await;
+    old.drain.trigger().drain("SIGTERM");
+    for id in [1, 2] {
+        old.send(Retire(Instance { id })).await;
+    }
+    assert_eq!(old.next().await.0, Message::Idle(Instance { id: 2 }), "cart has no connection");
+    // The caller's pooled connections move to the new generation with their next requests.
+    eventually("the old generation has only the stream left", || async {
+        mesh.post().await;
+        let pods = old.get("/pods").await;
+        pods.contains(r#""phase":"retired","connections":1,"#).then_some(()).ok_or(pods)
+    })
+    .await;
+    let mut new_stream = mesh.open_stream().await;
+    assert!(old_stream.echoes().await && !old.process.is_finished());
+
+    drop(old_stream);
+    tokio::time::timeout(TIMEOUT, &mut old.process).await.unwrap().unwrap();
+    assert!(new_stream.echoes().await);
+    mesh.post().await;
+    drop(new);
+}
+
+#[tokio::test]
+async fn a_restarted_agent_gets_the_listeners_back_and_can_remove_a_pod() {
+    let mesh = Mesh::start().await;
+    let mut proxy = mesh.generation(4).await;
+    let mut stream = mesh.open_stream().await;
+
+    proxy.restart_agent().await;
+    for pod in [&mesh.details, &mesh.cart] {
+        let (Message::Held(held), mut descriptors) = proxy.next().await else { panic!("{} is not held", pod.name) };
+        assert_eq!(held.phase(), Phase::Serving);
+        let listener = std::net::TcpListener::from(descriptors.remove(0));
+        assert_eq!(listener.local_addr().unwrap(), pod.listener.local_addr().unwrap());
+    }
+    assert!(matches!(proxy.next().await.0, Message::Synced(_)));
+    assert!(stream.echoes().await);
+
+    proxy.send(Remove(Instance { id: 1 })).await;
+    assert_eq!(stream.line().await, None);
+}
