@@ -79,7 +79,7 @@ pub fn scenarios() -> Vec<Scenario> {
         ),
         scenario!(
             Processes,
-            true,
+            false,
             "a survivor dies while it carries another's load",
             cluster_failure::fallback_cluster_dies
         ),
@@ -99,10 +99,10 @@ pub fn scenarios() -> Vec<Scenario> {
             federation::control_unreachable
         ),
         scenario!(Processes, false, "the same for a minute", federation::control_unreachable_for_a_minute),
-        scenario!(Processes, true, "only its federation member dies", federation::federation_member_down),
+        scenario!(Processes, false, "only its federation member dies", federation::federation_member_down),
         scenario!(Processes, true, "the federation loses its quorum", federation::no_quorum),
         scenario!(Processes, false, "all its members die", federation::no_members),
-        scenario!(Processes, true, "two thirds of a cluster's endpoints become unready", health::partly_unready),
+        scenario!(Processes, false, "two thirds of a cluster's endpoints become unready", health::partly_unready),
         scenario!(Processes, true, "a cluster answers with errors", health::errors),
         scenario!(Processes, false, "a cluster answers ten times slower", health::slow),
         scenario!(
