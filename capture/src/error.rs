@@ -57,6 +57,12 @@ pub enum Error {
         /// The failure of iptables.
         iptables: Box<Self>,
     },
+    /// nft has not applied the rules of ambient mode.
+    #[error(
+        "ambient mode needs nftables with connection tracking zones, and the modules nft_redir, nft_nat, nft_ct, \
+         nft_fib_inet and nft_reject_inet: {0}"
+    )]
+    Ambient(Box<Self>),
     /// The kernel has rejected an address or a route.
     #[error("cannot add {what}: {cause}{}", if *.cause == Errno::PERM { PRIVILEGE_REMEDY } else { "" })]
     Netlink {

@@ -15,10 +15,12 @@
 //! | `rules` | the rules |
 //! | [`nft`], [`iptables`] | the rules as text |
 //! | [`mod@apply`], `program` | runs nft or iptables, and checks the result |
+//! | [`ambient`], [`probes`] | the rules of a pod without a sidecar, and those on its node for its probes; nftables only |
 //! | `netlink` | the address and routes that the sidecar needs |
 //! | [`gate`] | lets a pod without privileges learn that its rules are active |
 //! | [`error`] | the failures, each with its remedy |
 
+pub mod ambient;
 pub mod apply;
 pub mod error;
 pub mod gate;
@@ -26,6 +28,7 @@ pub mod iptables;
 mod netlink;
 pub mod nft;
 pub mod options;
+pub mod probes;
 mod program;
 mod rules;
 pub mod settings;

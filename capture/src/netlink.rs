@@ -2,7 +2,7 @@
 //!
 //! - The IPv6 address from which it connects to its application. In IPv4, all of 127.0.0.0/8 exists already. A pod
 //!   without IPv6 does not get it, because resolvers would conclude from it that the pod has IPv6.
-//! - With TPROXY, the route by which responses to a client's address return to the sidecar.
+//! - With TPROXY and in ambient mode, the route by which responses to a client's address return to the sidecar.
 
 use std::net::Ipv6Addr;
 
@@ -36,15 +36,20 @@ const AF_INET6: u8 = 10;
 /// # Errors
 /// If the kernel rejects a request, with the remedy.
 pub(crate) fn prepare(mode: InterceptionMode) -> Result<(), Error> {
+    prepare_with_mark((mode == InterceptionMode::Tproxy).then_some(SIDECAR_ID))
+}
+
+/// Adds the address, and the routes for responses that have this mark.
+pub(crate) fn prepare_with_mark(mark: Option<u32>) -> Result<(), Error> {
     let add = |what, message: Vec<u8>| send_request(&message).map_err(|cause| Error::Netlink { what, cause });
     let has_ipv6 = std::fs::read_to_string(IPV6_ADDRESSES).is_ok_and(|addresses| has_global_ipv6(&addresses));
     if has_ipv6 {
         add("the address ::6 to lo, which the sidecar needs for IPv6", add_address_message(APPLICATION_SOURCE_V6))?;
     }
-    if mode == InterceptionMode::Tproxy {
+    if let Some(mark) = mark {
         for family in [AF_INET].into_iter().chain(has_ipv6.then_some(AF_INET6)) {
-            for message in [add_local_route_message(family), add_mark_rule_message(family)] {
-                add("the route for responses to client addresses, which TPROXY needs", message)?;
+            for message in [add_local_route_message(family), add_mark_rule_message(family, mark)] {
+                add("the route for responses to client addresses, which TPROXY and ambient mode need", message)?;
             }
         }
     }
@@ -76,9 +81,10 @@ fn add_local_route_message(family: u8) -> Vec<u8> {
 
 /// Returns the request for the rule that applies this route to marked packets: `fib_rule_hdr` with `FR_ACT_TO_TBL`,
 /// `FRA_PRIORITY`, `FRA_FWMARK`, `FRA_TABLE`. With a fixed priority, the kernel recognizes an existing rule.
-fn add_mark_rule_message(family: u8) -> Vec<u8> {
+fn add_mark_rule_message(family: u8, mark: u32) -> Vec<u8> {
     let head = [family, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0];
-    let (mark, table) = (SIDECAR_ID.to_ne_bytes(), ROUTE_TABLE.to_ne_bytes());
+    let mark = mark.to_ne_bytes();
+    let table = ROUTE_TABLE.to_ne_bytes();
     encode_message(RTM_NEWRULE, &head, &[(6, &mark), (10, &mark), (15, &table)])
 }
 
@@ -139,7 +145,7 @@ mod tests {
         for message in [
             add_address_message(APPLICATION_SOURCE_V6),
             add_local_route_message(AF_INET),
-            add_mark_rule_message(AF_INET6),
+            add_mark_rule_message(AF_INET6, SIDECAR_ID),
         ] {
             let length = u32::from_ne_bytes(message[..4].try_into().unwrap());
             assert_eq!(usize::try_from(length), Ok(message.len()));

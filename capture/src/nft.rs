@@ -8,13 +8,12 @@ use crate::{
 };
 
 /// The table of the rules. It contains nothing else.
-const TABLE: &str = "inet isthmus";
+pub(crate) const TABLE: &str = "inet isthmus";
 
 /// The input for `nft -f -`.
 #[must_use]
 pub fn render(settings: &Settings) -> String {
-    // The table is declared before it is deleted, so that the same text works whether it exists or not.
-    let mut text = format!("table {TABLE}\ndelete table {TABLE}\ntable {TABLE} {{\n");
+    let mut text = format!("{}table {TABLE} {{\n", deletion(TABLE));
     for (number, chain) in chains(settings).iter().enumerate() {
         let separator = if number == 0 { "" } else { "\n" };
         // Writing to a string cannot fail.
@@ -27,11 +26,19 @@ pub fn render(settings: &Settings) -> String {
 /// Returns true if the output of `nft list table` has as many rules as the settings, and the table is not switched off. nft
 /// prints rules in a notation of its own, so their texts cannot be compared.
 pub(crate) fn is_complete(settings: &Settings, listing: &str) -> bool {
-    let is_frame = |line: &&str| ["table ", "chain ", "type ", "}"].iter().any(|start| line.starts_with(start));
-    // A flag of the table, such as `dormant`, is one line more too.
-    let found = listing.lines().map(str::trim).filter(|line| !line.is_empty() && !is_frame(line)).count();
     let expected: usize = chains(settings).iter().map(|chain| chain.rules.len()).sum();
-    found == expected
+    count_rules(listing) == expected
+}
+
+/// Counts the rules in the text of a table. A flag of the table, such as `dormant`, counts as one too.
+pub(crate) fn count_rules(text: &str) -> usize {
+    let is_frame = |line: &&str| ["table ", "chain ", "type ", "}"].iter().any(|start| line.starts_with(start));
+    text.lines().map(str::trim).filter(|line| !line.is_empty() && !is_frame(line)).count()
+}
+
+/// Returns the input that deletes a table, whether it exists or not.
+pub(crate) fn deletion(table: &str) -> String {
+    format!("table {table}\ndelete table {table}\n")
 }
 
 fn render_chain(chain: &Chain) -> String {
@@ -49,7 +56,7 @@ fn render_chain(chain: &Chain) -> String {
     text
 }
 
-fn render_rule(rule: &Rule, hook: Hook) -> String {
+pub(crate) fn render_rule(rule: &Rule, hook: Hook) -> String {
     let mut parts: Vec<String> = rule.matches.iter().map(|condition| render_match(condition, hook)).collect();
     parts.push(match rule.target {
         Target::Return => "return".into(),
@@ -61,7 +68,7 @@ fn render_rule(rule: &Rule, hook: Hook) -> String {
     parts.join(" ")
 }
 
-fn render_match(condition: &Match, hook: Hook) -> String {
+pub(crate) fn render_match(condition: &Match, hook: Hook) -> String {
     let interface = match hook {
         Hook::NatOutput | Hook::MangleOutput => "oifname",
         Hook::NatPrerouting | Hook::ManglePrerouting => "iifname",

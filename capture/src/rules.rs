@@ -18,7 +18,16 @@ use crate::settings::{DnsCapture, Settings};
 /// Inbound ports on which the sidecar itself listens.
 const SIDECAR_PORTS: [u16; 5] = [ports::ADMIN, ports::INBOUND, ports::METRICS, ports::HEALTH, ports::PROXY_METRICS];
 /// The port of nameservers.
-const DNS_PORT: u16 = 53;
+pub const DNS_PORT: u16 = 53;
+
+/// The loopback ports to which outbound traffic is redirected.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ListenerPorts {
+    /// For TCP connections.
+    pub outbound: u16,
+    /// For DNS queries, over both transports.
+    pub dns: u16,
+}
 
 /// A condition on a packet. All conditions of a rule must hold.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -91,15 +100,16 @@ pub struct Chain {
 
 /// The chains for these settings.
 pub fn chains(settings: &Settings) -> Vec<Chain> {
-    let mut chains = vec![Chain { hook: Hook::NatOutput, rules: outbound(settings) }];
+    let listeners = ListenerPorts { outbound: ports::OUTBOUND, dns: ports::DNS };
+    let mut chains = vec![Chain { hook: Hook::NatOutput, rules: outbound(settings, listeners) }];
     match settings.mode {
         InterceptionMode::Redirect => {
-            let rules = inbound(settings, Target::Redirect(ports::INBOUND));
+            let rules = inbound(settings, &SIDECAR_PORTS, Target::Redirect(ports::INBOUND));
             chains.push(Chain { hook: Hook::NatPrerouting, rules });
         }
         InterceptionMode::Tproxy => {
             let mut rules = vec![rule([Match::Loopback, Match::PacketMark], Target::SaveMark)];
-            rules.extend(inbound(settings, Target::Tproxy(ports::INBOUND)));
+            rules.extend(inbound(settings, &SIDECAR_PORTS, Target::Tproxy(ports::INBOUND)));
             chains.push(Chain { hook: Hook::ManglePrerouting, rules });
             let rules = vec![rule([Match::ConnectionMark], Target::SetMark)];
             chains.push(Chain { hook: Hook::MangleOutput, rules });
@@ -124,14 +134,15 @@ fn tcp_to(range: Cidr, target: Target) -> Rule {
     rule([Match::Destination(range), Match::Protocol(Transport::Tcp)], target)
 }
 
-fn outbound(settings: &Settings) -> Vec<Rule> {
-    let (exclude, capture) = (Target::Return, Target::Redirect(ports::OUTBOUND));
+pub fn outbound(settings: &Settings, listeners: ListenerPorts) -> Vec<Rule> {
+    let exclude = Target::Return;
+    let capture = Target::Redirect(listeners.outbound);
     let exclude_interface = |name: &InterfaceName| rule([Match::Interface(name.clone())], exclude);
     // The gate runs as the sidecar's user and connects on loopback, so its rules precede both exclusions.
     let mut rules = if settings.opens_gate { gate() } else { vec![] };
     rules.extend(settings.exclude_users.0.iter().map(|user| rule([Match::User(*user)], exclude)));
     rules.extend(settings.exclude_groups.0.iter().map(|group| rule([Match::Group(*group)], exclude)));
-    rules.extend(dns_queries(settings, true));
+    rules.extend(dns_queries(settings, listeners.dns, true));
     rules.push(rule([Match::Loopback], exclude));
     // The exclusions below do not apply to the addresses of imports, of their pods and of external hosts, because only the
     // sidecar can route them.
@@ -140,7 +151,7 @@ fn outbound(settings: &Settings) -> Vec<Rule> {
     rules.extend(virtual_ranges.flatten().map(|range| tcp_to(range, capture)));
     rules.extend(settings.exclude_interfaces.0.iter().map(exclude_interface));
     rules.extend(settings.exclude_outbound.0.iter().map(|port| tcp_port(port.get(), exclude)));
-    rules.extend(dns_queries(settings, false));
+    rules.extend(dns_queries(settings, listeners.dns, false));
     rules.extend(settings.outbound.0.iter().map(|port| tcp_port(port.get(), capture)));
     rules.extend(settings.exclude_ranges.0.iter().map(|range| rule([Match::Destination(range.network())], exclude)));
     match &settings.ranges {
@@ -151,7 +162,7 @@ fn outbound(settings: &Settings) -> Vec<Rule> {
 }
 
 /// The rules stay for the life of the pod. They match only the sidecar's user or group, so an application can use the port.
-fn gate() -> Vec<Rule> {
+pub fn gate() -> Vec<Rule> {
     let port = Match::Port(Transport::Tcp, ports::GATE);
     let of_owner = |owner| {
         let localhost = Match::Destination(Cidr::new(Ipv4Addr::LOCALHOST.into(), 32)?);
@@ -161,8 +172,9 @@ fn gate() -> Vec<Rule> {
 }
 
 /// Redirects DNS queries to nameservers on loopback, or to all others.
-fn dns_queries(settings: &Settings, on_loopback: bool) -> Vec<Rule> {
-    let (transports, target) = ([Transport::Udp, Transport::Tcp], Target::Redirect(ports::DNS));
+fn dns_queries(settings: &Settings, listener: u16, on_loopback: bool) -> Vec<Rule> {
+    let transports = [Transport::Udp, Transport::Tcp];
+    let target = Target::Redirect(listener);
     if settings.exclude_outbound.0.iter().any(|port| port.get() == DNS_PORT) {
         return vec![];
     }
@@ -181,10 +193,10 @@ fn dns_queries(settings: &Settings, on_loopback: bool) -> Vec<Rule> {
     }
 }
 
-fn inbound(settings: &Settings, capture: Target) -> Vec<Rule> {
+pub fn inbound(settings: &Settings, own_ports: &[u16], capture: Target) -> Vec<Rule> {
     let exclude = Target::Return;
     let exclude_interface = |name: &InterfaceName| rule([Match::Interface(name.clone())], exclude);
-    let excluded_ports = SIDECAR_PORTS.into_iter().chain(settings.exclude_inbound.0.iter().map(|port| port.get()));
+    let excluded_ports = own_ports.iter().copied().chain(settings.exclude_inbound.0.iter().map(|port| port.get()));
     let mut rules = vec![rule([Match::Loopback], exclude)];
     rules.extend(settings.exclude_interfaces.0.iter().map(exclude_interface));
     rules.extend(excluded_ports.map(|port| tcp_port(port, exclude)));

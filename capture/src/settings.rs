@@ -78,7 +78,13 @@ impl Settings {
         if args.exclude_users.0.is_empty() && args.exclude_groups.0.is_empty() {
             return Err(Error::NobodyExcluded);
         }
-        Ok(Self {
+        Ok(Self::without_sidecar(args, nameservers))
+    }
+
+    /// Returns the settings of an ambient pod. It need not exclude any user, because its proxy is known by a mark.
+    #[must_use]
+    pub fn without_sidecar(args: &Options, nameservers: Vec<IpAddr>) -> Self {
+        Self {
             mode: args.interception_mode,
             inbound: args.include_inbound_ports.clone(),
             exclude_inbound: args.exclude_inbound_ports.clone(),
@@ -95,7 +101,7 @@ impl Settings {
                 (false, false) => DnsCapture::Nameservers(nameservers),
             },
             opens_gate: false,
-        })
+        }
     }
 }
 

@@ -11,19 +11,19 @@ use isthmus_core::{
 use isthmus_runtime::drain::Drain;
 use tokio::time::{Instant, sleep};
 
-use crate::output::stdout;
+use crate::{args::WaitArgs, output::stdout};
 
 /// The time between two attempts.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The time between two lines about the wait.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Waits until the pod's traffic is captured. The agent reads `options` from the pod's specification.
+/// Waits until the pod's traffic is captured. The agent reads the options from the pod's specification.
 ///
 /// # Errors
 /// Fails if the agent would refuse the options, if the gate's port is in use, or after a signal.
-pub async fn run(options: &Options) -> Result<()> {
-    check(options)?;
+pub async fn run(args: &WaitArgs) -> Result<()> {
+    check(&args.options)?;
     let gate = Gate::bind().with_context(|| {
         format!(
             "cannot listen on 127.0.0.1:{GATE_LISTENER}; no container that starts before this one may use that port"
@@ -31,7 +31,7 @@ pub async fn run(options: &Options) -> Result<()> {
     })?;
     // The first process of a container ignores a signal that it does not handle, and the pod would take long to delete.
     let drain = Drain::from_signals(Duration::ZERO)?;
-    if drain.unless_draining(wait_until_open(&gate)).await.is_none() {
+    if drain.unless_draining(wait_until_open(&gate, args.ambient)).await.is_none() {
         bail!("stopped before the node agent had captured the pod's traffic");
     }
     stdout::write_line("captured by the node agent");
@@ -48,15 +48,16 @@ fn check(options: &Options) -> Result<()> {
     Ok(())
 }
 
-async fn wait_until_open(gate: &Gate) {
+async fn wait_until_open(gate: &Gate, is_ambient: bool) {
+    let and_proxy = if is_ambient { " and for the node proxy to serve it" } else { "" };
     let began = Instant::now();
     let mut report_at = began + REPORT_INTERVAL;
     while !gate.is_open() {
         if Instant::now() >= report_at {
             report_at += REPORT_INTERVAL;
             stdout::write_line(format!(
-                "waiting for the node agent to capture this pod's traffic, for {} s; is a pod of the DaemonSet \
-                 isthmus-node ready on this node? `isthmus check` and the Events of this pod name the cause",
+                "waiting for the node agent to capture this pod's traffic{and_proxy}, for {} s; is a pod of the \
+                 DaemonSet isthmus-node ready on this node? `isthmus check` and the Events of this pod name the cause",
                 began.elapsed().as_secs()
             ));
         }

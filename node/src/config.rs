@@ -1,9 +1,17 @@
 //! The configuration of a node agent.
 
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
-use isthmus_runtime::config::Common;
+use isthmus_runtime::{config::Common, drain::GRACE_PERIOD};
 use serde::Deserialize;
+
+/// The directory of the node that all generations of its agent share.
+pub(crate) const RUN_DIRECTORY: &str = "/var/run/isthmus-node";
+/// In ambient mode the pod's grace period ends the drain, and this time is longer than any.
+const AMBIENT_DRAIN: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// The configuration file of a node agent.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -20,6 +28,25 @@ pub struct Config {
     /// Where the CNI plugin is installed. `None`: it is not used.
     #[serde(default)]
     pub cni: Option<CniConfig>,
+    /// The settings of ambient mode. `None`: the node has no proxy.
+    #[serde(default)]
+    pub ambient: Option<AmbientConfig>,
+}
+
+impl Config {
+    /// Returns the longest time from the first signal until the agent ends.
+    #[must_use]
+    pub fn drain_deadline(&self) -> Duration {
+        if self.ambient.is_some() { AMBIENT_DRAIN } else { GRACE_PERIOD }
+    }
+}
+
+/// The settings of ambient mode.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AmbientConfig {
+    /// The socket at which the proxy calls the agent, as a path of the agent's container.
+    pub proxy_socket: PathBuf,
 }
 
 /// The directories of the CNI plugin, as paths of the node.
@@ -36,7 +63,7 @@ pub struct CniConfig {
 }
 
 fn socket() -> PathBuf {
-    "/var/run/isthmus-node/cni.sock".into()
+    Path::new(RUN_DIRECTORY).join("cni.sock")
 }
 
 /// The directory below which each directory of the node has its own path.

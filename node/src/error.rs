@@ -28,12 +28,39 @@ pub enum Error {
         /// The error of the system.
         source: io::Error,
     },
-    /// The socket for the CNI plugin cannot be created.
-    #[error("cannot listen on {}; mount its directory from the node, or turn cni.enabled off", .path.display())]
-    Socket {
-        /// The path of the socket.
+    /// The directory that the generations share cannot be written.
+    #[error("cannot create {}; mount the node's /var/run/isthmus-node writable", .path.display())]
+    RunDirectory {
+        /// The path.
         path: PathBuf,
         /// The error of the system.
         source: io::Error,
     },
+    /// The socket for the proxy cannot be created.
+    #[error("cannot listen on {}; mount one emptyDir there in the agent and in the proxy", .path.display())]
+    ProxySocket {
+        /// The path.
+        path: PathBuf,
+        /// The error of the system.
+        source: io::Error,
+    },
+    /// The state directory cannot be written.
+    #[error("cannot write {}; the state directory may be full", .path.display())]
+    State {
+        /// The path.
+        path: PathBuf,
+        /// The error of the system.
+        source: io::Error,
+    },
+    /// The directory of the socket for the CNI plugin is missing.
+    #[error("cannot listen on {}; mount its directory from the node, or turn cni.enabled off", .path.display())]
+    Socket {
+        /// The path.
+        path: PathBuf,
+        /// The error of the system.
+        source: io::Error,
+    },
+    /// The thread that makes sockets cannot start.
+    #[error("cannot start the thread that makes the sockets of pods")]
+    Supply(#[source] io::Error),
 }

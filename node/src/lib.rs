@@ -9,18 +9,22 @@
 //! pod, and never lets it run outside the mesh. The plugin only makes the rules come earlier.
 //!
 //! The agent is privileged, and therefore small. It reads no traffic, has no access to the API server, and takes from a
-//! tenant only the options of the gate. It keeps no descriptor of a namespace, which would keep that namespace alive. Rules
-//! stay when it stops.
+//! tenant only the options of the gate. A descriptor keeps its namespace alive, so the agent keeps one only for a pod without a
+//! sidecar, and only while the pod has processes. Rules stay when it stops.
 //!
 //! | module | purpose |
 //! | --- | --- |
 //! | [`mod@run`], [`config`], [`error`], `metrics` | the process, its configuration, its errors, its metrics |
-//! | `pods` | decides when to look for a pod, and when to check its rules |
+//! | `pods` | decides when to look for a pod with a sidecar, and when to check its rules |
 //! | `service` | carries those decisions out |
+//! | [`ambient`] | pods without a sidecar, the proxy of the node, and the generations of an upgrade |
+//! | `announcer` | metrics, log and Events about a pod |
 //! | [`procfs`] | finds the network namespace of a pod |
 //! | [`namespace`], `nameservers` | makes the rules active in a namespace; the nameservers whose queries they redirect |
 //! | [`cni`] | the CNI plugin, its installation, and the socket at which it calls |
 
+pub mod ambient;
+mod announcer;
 pub mod cni;
 pub mod config;
 pub mod error;

@@ -1,7 +1,7 @@
 //! Works out the nameservers that the kubelet gives a pod. The pod's own `resolv.conf` may not exist yet, and its tenant
 //! can replace it.
 
-use std::{io, net::IpAddr};
+use std::{collections::BTreeSet, io, net::IpAddr};
 
 use isthmus_core::model::node_pod::{DnsPolicy, Gate};
 use isthmus_runtime::dns;
@@ -28,9 +28,9 @@ pub(crate) fn of_pod(gate: &Gate, procfs: &Procfs) -> io::Result<Vec<IpAddr>> {
 fn merge(files: &[String], configured: &[IpAddr]) -> Vec<IpAddr> {
     // A resolver on the node's loopback is out of a pod's reach.
     let inherited = files.iter().flat_map(|text| dns::nameservers(text)).filter(|server| !server.is_loopback());
-    let mut servers: Vec<_> = inherited.chain(configured.iter().copied()).collect();
-    servers.sort_unstable();
-    servers.dedup();
+    // The order stays, because the node proxy asks them in it.
+    let mut seen = BTreeSet::new();
+    let servers: Vec<_> = inherited.chain(configured.iter().copied()).filter(|server| seen.insert(*server)).collect();
     if servers.is_empty() { dns::nameservers("") } else { servers }
 }
 

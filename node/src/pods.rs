@@ -1,4 +1,4 @@
-//! The pods of the node, and what is due for each. It has no I/O and no clock: the time is an argument.
+//! The pods of the node that have a sidecar, and what is due for each. It has no I/O and no clock: the time is an argument.
 //!
 //! ```text
 //!           found             rules active
@@ -13,21 +13,23 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::model::NodePod;
+use isthmus_core::model::{NodePod, node_pod::Mode};
 use serde::Serialize;
 
 use crate::{namespace::Outcome, procfs::Sandbox};
 
 /// The time between two checks of a pod's rules.
-const CHECK_INTERVAL: Duration = Duration::from_secs(30);
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// The time after a first failure. It doubles up to [`CHECK_INTERVAL`].
 const FIRST_RETRY: Duration = Duration::from_secs(1);
 /// The time between two searches while a pod is about to get its sandbox.
-const FAST_SEARCH: Duration = Duration::from_millis(50);
+pub(crate) const FAST_SEARCH: Duration = Duration::from_millis(50);
 /// After this time a pod waits for something else, such as a volume, and is looked for less often.
-const FAST_SEARCH_PERIOD: Duration = Duration::from_secs(10);
+pub(crate) const FAST_SEARCH_PERIOD: Duration = Duration::from_secs(10);
 /// The time between two searches otherwise. Each also notices the sandboxes that are gone.
-const SLOW_SEARCH: Duration = Duration::from_secs(1);
+pub(crate) const SLOW_SEARCH: Duration = Duration::from_secs(1);
+/// A search is followed by a pause this many times as long, so that it takes a tenth of a core even among many processes.
+pub(crate) const SEARCH_PAUSE_FACTOR: u32 = 9;
 
 /// The state of a pod's capture.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -39,28 +41,68 @@ pub(crate) enum State {
     Captured,
     /// Its rules cannot be checked or written.
     Failed,
+    /// It is ambient and has listeners, but the proxy does not serve all of its traffic yet.
+    Enrolling,
+    /// It is no longer ambient, and the proxy still has connections of it.
+    Leaving,
+    /// Another generation of the agent looks after it.
+    Elsewhere,
 }
 
 impl State {
-    pub(crate) const ALL: [Self; 3] = [Self::Waiting, Self::Captured, Self::Failed];
+    pub(crate) const ALL: [Self; 6] =
+        [Self::Waiting, Self::Captured, Self::Failed, Self::Enrolling, Self::Leaving, Self::Elsewhere];
 
     pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::Waiting => "waiting",
             Self::Captured => "captured",
             Self::Failed => "failed",
+            Self::Enrolling => "enrolling",
+            Self::Leaving => "leaving",
+            Self::Elsewhere => "elsewhere",
         }
     }
 }
 
 /// A pod in `GET /pods`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
 pub(crate) struct Row {
     namespace: String,
     name: String,
     uid: String,
     pub(crate) state: State,
-    error: Option<String>,
+    pub(crate) error: Option<String>,
+    mode: &'static str,
+    /// The connections of an ambient pod that were open before its rules.
+    pub(crate) older_connections: usize,
+}
+
+impl Row {
+    pub(crate) fn new(pod: &NodePod, state: State, error: Option<String>) -> Self {
+        let mode = match pod.mode {
+            Mode::Sidecar => "sidecar",
+            Mode::Ambient(_) => "ambient",
+            Mode::Outside { .. } => "outside",
+        };
+        let NodePod { namespace, name, uid, .. } = pod;
+        Self {
+            namespace: namespace.clone(),
+            name: name.clone(),
+            uid: uid.clone(),
+            state,
+            error,
+            mode,
+            older_connections: 0,
+        }
+    }
+
+    /// Shows that another generation checks this pod.
+    pub(crate) fn leave_to_leader(&mut self) {
+        self.state = State::Elsewhere;
+        self.error = None;
+    }
 }
 
 /// The order to make the rules of a pod active.
@@ -75,6 +117,8 @@ pub(crate) struct Check {
 pub(crate) enum Event {
     /// A sandbox has got its rules.
     Captured,
+    /// A sandbox has got its rules while the CNI plugin waited.
+    CapturedByPlugin,
     /// A sandbox had lost its rules, and has them again.
     Repaired,
     /// A check has failed.
@@ -207,7 +251,7 @@ impl Pods {
                 Phase::Found(Found { was_captured: true, .. }) => (State::Captured, None),
                 Phase::Found(_) | Phase::Searching { .. } => (State::Waiting, None),
             };
-            Row { namespace: pod.namespace.clone(), name: pod.name.clone(), uid: pod.uid.clone(), state, error }
+            Row::new(pod, state, error)
         };
         self.0.values().map(row).collect()
     }

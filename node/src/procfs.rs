@@ -38,6 +38,13 @@ pub struct Sandbox {
     namespace: NamespaceId,
 }
 
+impl Sandbox {
+    /// Returns the inode of the namespace.
+    pub(crate) fn inode(self) -> u64 {
+        self.namespace.inode
+    }
+}
+
 /// The `/proc` of the node.
 #[derive(Clone, Debug)]
 pub struct Procfs {
@@ -59,13 +66,28 @@ impl Procfs {
     /// Returns the sandboxes of those of these pods that have a process, by UID.
     #[must_use]
     pub fn find(&self, uids: &BTreeSet<String>) -> BTreeMap<String, Sandbox> {
-        let entries = fs::read_dir(&self.root).into_iter().flatten().flatten();
-        let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
-        let mut candidates: Vec<_> = pids.filter_map(|pid| self.candidate(pid, uids)).collect();
+        let mut candidates: Vec<_> = self.pids().filter_map(|pid| self.candidate(pid, uids)).collect();
         // The oldest process is that of the sandbox, or the gate. A later one may have a namespace of its own, as the
         // containers of a build do. Of equal keys the map keeps the last.
         candidates.sort_by_key(|(started, _, sandbox)| std::cmp::Reverse((*started, sandbox.pid)));
         candidates.into_iter().map(|(_, uid, sandbox)| (uid, sandbox)).collect()
+    }
+
+    /// Returns the user of the kubelet. It is root unless a process of that name says otherwise.
+    pub(crate) fn kubelet_user(&self) -> u32 {
+        let is_kubelet = |pid: &u32| {
+            self.read(*pid, "comm").is_some_and(|name| name.trim_end() == "kubelet")
+                && self.namespace_of(*pid) == Some(self.host_namespace)
+                // A process of a pod can have any name.
+                && self.read(*pid, "cgroup").is_some_and(|cgroups| pod_uids(&cgroups).next().is_none())
+        };
+        let users = self.pids().filter(is_kubelet).filter_map(|pid| fs::metadata(self.path(pid, "")).ok());
+        users.map(|process| process.uid()).min().unwrap_or(0)
+    }
+
+    fn pids(&self) -> impl Iterator<Item = u32> {
+        let entries = fs::read_dir(&self.root).into_iter().flatten().flatten();
+        entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
     }
 
     /// Returns the start time, the pod and the sandbox of a process. `None`: it has ended, or is of no use.
@@ -95,6 +117,11 @@ impl Procfs {
     /// Returns true if a network namespace is that of the node.
     pub(crate) fn is_host(&self, namespace: &File) -> io::Result<bool> {
         Ok(NamespaceId::from(namespace.metadata()?) == self.host_namespace)
+    }
+
+    /// Opens the network namespace of the node.
+    pub(crate) fn open_host_namespace(&self) -> io::Result<File> {
+        File::open(self.path(1, "ns/net"))
     }
 
     /// Opens a file of the node for reading. Its symbolic links lead to files of the node too.

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use axum::{Json, Router, routing::get};
 use isthmus_runtime::{
     admin::Admin,
     drain::Drain,
@@ -11,20 +10,34 @@ use isthmus_runtime::{
     readiness::Readiness,
 };
 use parking_lot::Mutex;
-use tokio::{task::JoinSet, time::Instant};
+use tokio::{
+    sync::{mpsc, watch},
+    task::JoinSet,
+    time::Instant,
+};
 
 use crate::{
+    ambient::{
+        self,
+        handover::Directory,
+        service::Parts,
+        status::{self, Status},
+    },
+    announcer::Announcer,
     cni::{Installer, server::Server},
-    config::Config,
+    config::{Config, RUN_DIRECTORY},
     error::Error,
-    metrics::{Metrics, plugin_installed},
+    metrics::{Metrics, plugin_installed, proxy_connected},
     namespace::Namespaces,
     pods::Pods,
     procfs::Procfs,
     service::Service,
 };
 
-/// Runs a node agent until the drain.
+/// The most inputs that wait for the service of ambient pods. Their senders wait when it is full.
+const INPUT_QUEUE: usize = 256;
+
+/// Runs a node agent until the drain has begun and its proxy, if it has one, serves nothing any more.
 ///
 /// # Errors
 /// [`Error`] if it lacks a mount or a privilege, if a port is in use, or if it gets no certificate.
@@ -37,10 +50,19 @@ pub async fn run(config: Config, drain: Drain) -> Result<(), Error> {
     let metrics = Metrics::new(&registry)?;
     let readiness = Readiness::new();
     let has_pods = readiness.require("feed");
+    let proxy_is_connected = readiness.require("proxy");
+    let handover_is_done = readiness.require("handover");
+    let (inputs, input_queue) = mpsc::channel(INPUT_QUEUE);
+    let (publisher, status) = watch::channel(Status::default());
+    if config.ambient.is_some() {
+        let status = status.clone();
+        proxy_connected(&registry, move || status.borrow().has_proxy)?;
+    }
     let pods = Arc::<Mutex<Pods>>::default();
     let certificates = admin.certificates();
     let mut tasks = JoinSet::new();
-    tasks.spawn(admin.router(routes(Arc::clone(&pods))).serve(registry.clone(), readiness, drain.clone()));
+    let routes = status::routes(Arc::clone(&pods), status.clone(), inputs.clone());
+    tasks.spawn(admin.router(routes).serve(registry.clone(), readiness, drain.clone()));
 
     let identity = match enrolment::enrol(common, &drain).await {
         Err(EnrolError::Drained) => return Ok(()),
@@ -50,23 +72,48 @@ pub async fn run(config: Config, drain: Drain) -> Result<(), Error> {
     let hello = feed::Hello { role: feed::Role::NodeAgent, name: common.name.clone(), node: config.node.clone() };
     let (updates, reporter) =
         feed::subscribe(&identity, &config.control, hello, common.state_dir.join("feed"), drain.clone());
+    let announcer = Announcer { metrics: metrics.clone(), reporter };
+    let path = config.host_root.join(RUN_DIRECTORY).join("generations");
+    let generations = Directory { path, own_name: common.name.clone() };
+    let parts = Parts {
+        procfs: procfs.clone(),
+        namespaces: namespaces.clone(),
+        directory: generations.clone(),
+        announcer: announcer.clone(),
+        sidecars: Arc::clone(&pods),
+        inputs: inputs.clone(),
+        status: publisher,
+        proxy_is_connected,
+        handover_is_done,
+    };
+    let ambient = ambient::service::Service::start(&config, parts, &mut tasks)?;
+    let end = Drain::new();
     let mut installation = None;
     if let Some(cni) = &config.cni {
-        let server = Server { pods: Arc::clone(&pods), namespaces: namespaces.clone(), metrics: metrics.clone() };
-        tasks.spawn(server.listen(&config.host_root.join(&cni.socket))?);
+        let server =
+            Server { pods: Arc::clone(&pods), namespaces: namespaces.clone(), metrics, ambient: inputs.clone() };
+        tasks.spawn(server.listen(config.host_root.join(&cni.socket), status.clone())?);
         let installer = Installer::new(cni.clone(), config.host_root.clone(), procfs.clone());
-        installation = Some(tokio::spawn(installer.run(plugin_installed(&registry)?, drain.clone())));
+        installation = Some(tokio::spawn(installer.run(plugin_installed(&registry)?, status.clone(), end.clone())));
     }
     tracing::info!(node = config.node, "the node agent runs");
-    let service = Service { pods, procfs, namespaces, metrics, reporter, has_pods, started_at: Instant::now() };
-    drain.unless_draining(service.run(updates)).await;
-    if let Some(installation) = installation {
-        // It takes the plugin out of the node's configuration before it ends.
-        let _ = installation.await;
+    let started_at = Instant::now();
+    let service = Service { pods, procfs, namespaces, announcer, ambient: inputs, status, has_pods, started_at };
+    tokio::select! {
+        () = service.run(updates) => {}
+        () = ambient.run(input_queue, drain.clone()) => {}
+        () = drain.closed() => {}
+    }
+    generations.leave();
+    end.trigger().close("the agent ends");
+    if let Some(installation) = installation
+        && let Ok(Some(installer)) = installation.await
+    {
+        // Each generation asks after it has left, so two that end together cannot both rely on the other.
+        let others = generations.describe_all(&[]).await;
+        if !others.iter().any(|other| other.generation.has_plugin) {
+            installer.remove_entry();
+        }
     }
     Ok(())
-}
-
-fn routes(pods: Arc<Mutex<Pods>>) -> Router {
-    Router::new().route("/pods", get(move || std::future::ready(Json(pods.lock().rows()))))
 }

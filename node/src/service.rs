@@ -1,24 +1,27 @@
-//! Carries out what [`Pods`] decides: it follows the feed, searches the node's processes, and runs the checks.
+//! Carries out what [`Pods`] decides: it follows the feed, searches the node's processes, and runs the checks. It passes
+//! the pods without a sidecar on to [`crate::ambient`].
 
 use std::{sync::Arc, time::Duration};
 
-use isthmus_core::model::{NodePod, Resource};
+use isthmus_core::model::{NodePod, Resource, node_pod::Mode};
 use isthmus_runtime::{
-    feed::{CaptureEvent, Report, Reporter, Update, Updates, capture_event::Kind},
+    feed::{Update, Updates},
     readiness::Condition,
 };
 use parking_lot::Mutex;
-use tokio::{task::JoinSet, time::Instant};
-
-use crate::{
-    metrics::Metrics,
-    namespace::{Namespaces, Outcome},
-    pods::{Check, Event, Pods},
-    procfs::Procfs,
+use tokio::{
+    sync::{mpsc, watch},
+    task::JoinSet,
+    time::Instant,
 };
 
-/// A search is followed by a pause this many times as long, so that it takes a tenth of a core even among many processes.
-const SEARCH_PAUSE_FACTOR: u32 = 9;
+use crate::{
+    ambient::{input::Input, status::Status},
+    announcer::Announcer,
+    namespace::{Namespaces, Outcome},
+    pods::{Check, Pods, SEARCH_PAUSE_FACTOR},
+    procfs::Procfs,
+};
 
 /// A check with its result. `None`: the sandbox was gone.
 type Checked = (Check, Option<Result<Outcome, String>>);
@@ -29,8 +32,9 @@ pub(crate) struct Service {
     pub(crate) pods: Arc<Mutex<Pods>>,
     pub(crate) procfs: Procfs,
     pub(crate) namespaces: Namespaces,
-    pub(crate) metrics: Metrics,
-    pub(crate) reporter: Reporter,
+    pub(crate) announcer: Announcer,
+    pub(crate) ambient: mpsc::Sender<Input>,
+    pub(crate) status: watch::Receiver<Status>,
     /// Set once the list of pods is known.
     pub(crate) has_pods: Condition,
     pub(crate) started_at: Instant,
@@ -40,16 +44,19 @@ impl Service {
     /// Runs until the feed ends.
     pub(crate) async fn run(self, mut updates: Updates) {
         let mut checks = JoinSet::new();
+        let mut status = self.status.clone();
         let mut searched_at = Instant::now();
         let mut min_pause = Duration::ZERO;
         loop {
             let search_at = searched_at + self.pods.lock().search_interval(self.now()).max(min_pause);
+            let was_leader = self.status.borrow().is_leader;
             tokio::select! {
                 update = updates.next() => match update {
-                    Some(update) => self.apply(update),
+                    Some(update) => self.apply(update).await,
                     None => return,
                 },
                 Some(Ok(checked)) = checks.join_next() => self.record(checked),
+                Ok(()) = status.changed(), if !was_leader => {}
                 () = tokio::time::sleep_until(search_at) => {
                     let began = Instant::now();
                     self.search().await;
@@ -57,11 +64,13 @@ impl Service {
                     min_pause = (searched_at - began) * SEARCH_PAUSE_FACTOR;
                 }
             }
-            let mut pods = self.pods.lock();
-            for check in pods.take_checks(self.now()) {
+            // Two releases may differ in their rules, and each would take those of the other for damage.
+            if !self.status.borrow().is_leader {
+                continue;
+            }
+            for check in self.pods.lock().take_checks(self.now()) {
                 checks.spawn(run_check(self.procfs.clone(), self.namespaces.clone(), check));
             }
-            self.metrics.count_pods(&pods.rows());
         }
     }
 
@@ -69,16 +78,22 @@ impl Service {
         self.started_at.elapsed()
     }
 
-    fn apply(&self, update: Update) {
-        let mut pods = self.pods.lock();
-        for key in update.removals.iter().filter(|key| key.starts_with(NodePod::KEY_PREFIX)) {
-            pods.remove(key.rsplit('/').next().unwrap_or(key));
+    async fn apply(&self, update: Update) {
+        let keys = update.removals.iter().filter(|key| key.starts_with(NodePod::KEY_PREFIX));
+        let removals: Vec<_> = keys.map(|key| key.rsplit('/').next().unwrap_or(key).to_owned()).collect();
+        for uid in &removals {
+            self.pods.lock().remove(uid);
         }
+        let mut upserts: Vec<NodePod> = vec![];
         for upsert in update.upserts {
-            if let Resource::NodePod(pod) = upsert.resource {
-                pods.insert(*pod, self.now());
+            match upsert.resource {
+                Resource::NodePod(pod) if pod.mode == Mode::Sidecar => self.pods.lock().insert(*pod, self.now()),
+                Resource::NodePod(pod) => upserts.push(*pod),
+                _ => {}
             }
         }
+        // That service is gone only while the agent ends.
+        let _ = self.ambient.send(Input::Feed { upserts, removals, is_complete: update.complete }).await;
         if update.complete {
             self.has_pods.set_ready();
         }
@@ -106,31 +121,7 @@ impl Service {
     fn record(&self, (check, result): Checked) {
         let Some(result) = result else { return self.pods.lock().lost(&check, self.now()) };
         let Some(event) = self.pods.lock().checked(&check, result, self.now()) else { return };
-        let NodePod { namespace, name, .. } = &*check.pod;
-        match event {
-            Event::Captured => {
-                self.metrics.captures_by_scan.inc();
-                tracing::info!(namespace, pod = name, "captured the traffic of a pod");
-            }
-            Event::Repaired => {
-                self.metrics.repairs.inc();
-                tracing::warn!(namespace, pod = name, "restored the rules of a pod, which were missing or changed");
-                self.report(&check.pod, Kind::Repaired, String::new());
-            }
-            Event::Failed { cause, is_new } => {
-                self.metrics.failures.inc();
-                if is_new {
-                    tracing::error!(namespace, pod = name, cause, "cannot capture the traffic of a pod");
-                }
-                // Each failure is reported, because a report is lost while control is away, and Events expire.
-                self.report(&check.pod, Kind::Failed, cause);
-            }
-        }
-    }
-
-    fn report(&self, pod: &NodePod, kind: Kind, cause: String) {
-        let event = CaptureEvent { pod_uid: pod.uid.clone(), kind: kind.into(), cause };
-        self.reporter.report(Report { capture_events: vec![event], ..Report::default() });
+        self.announcer.announce(&check.pod, event);
     }
 }
 

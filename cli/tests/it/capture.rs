@@ -1,5 +1,6 @@
 //! Tests of traffic capture with real rules and programs, in pods that are network namespaces. They need root.
 
+mod ambient;
 mod egress;
 mod mesh;
 mod network;

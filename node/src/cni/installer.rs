@@ -1,15 +1,18 @@
 //! Keeps the plugin installed while the agent runs.
 //!
-//! The entry in the node's configuration is removed when the agent stops, so every way of uninstalling removes it. The
-//! program stays, because the runtime calls it once more for each sandbox that was made with it.
+//! Only the leading generation installs. The entry in the node's configuration is removed when the last agent with the
+//! plugin stops, so every way of uninstalling removes it. The program stays, because the runtime calls it once more for
+//! each sandbox that was made with it.
 
 use std::{path::PathBuf, time::Duration};
 
 use isthmus_runtime::{drain::Drain, logs::OnChange};
 use prometheus::IntGauge;
+use tokio::sync::watch;
 
 use super::{conflist, program};
 use crate::{
+    ambient::status::Status,
     config::{CniConfig, HostRoot},
     procfs::Procfs,
 };
@@ -32,15 +35,25 @@ impl Installer {
         Self { config, host_root, procfs, files: vec![] }
     }
 
-    /// Runs until the drain. A failure does not end the agent, which captures pods without the plugin too.
-    pub(crate) async fn run(mut self, is_installed: IntGauge, drain: Drain) {
+    /// Runs until `end` drains, and returns itself. A failure does not end the agent, which captures pods without the
+    /// plugin too.
+    pub(crate) async fn run(
+        mut self,
+        is_installed: IntGauge,
+        mut status: watch::Receiver<Status>,
+        end: Drain,
+    ) -> Option<Self> {
         let mut last_failure = OnChange::default();
         loop {
+            let leading = async { status.wait_for(|status| status.is_leader).await.is_ok() };
+            if end.unless_draining(leading).await != Some(true) {
+                return Some(self);
+            }
             let attempt = tokio::task::spawn_blocking(move || {
                 let result = self.ensure_program().and_then(|()| self.ensure_entry());
                 (self, result)
             });
-            let Ok((installer, result)) = attempt.await else { return };
+            let (installer, result) = attempt.await.ok()?;
             self = installer;
             is_installed.set(result.is_ok().into());
             match result {
@@ -50,8 +63,8 @@ impl Installer {
                 }
                 Err(_) => {}
             }
-            if drain.unless_draining(tokio::time::sleep(INTERVAL)).await.is_none() {
-                return self.remove_entry();
+            if end.unless_draining(tokio::time::sleep(INTERVAL)).await.is_none() {
+                return Some(self);
             }
         }
     }
@@ -104,7 +117,7 @@ impl Installer {
         Ok(())
     }
 
-    fn remove_entry(&self) {
+    pub(crate) fn remove_entry(&self) {
         if let Err(error) = conflist::remove(&self.host_root.join(&self.config.conf_dir)) {
             tracing::warn!(%error, "the plugin stays in the CNI configuration of the node");
         }

@@ -3,20 +3,23 @@
 use std::{
     fs::{self, Permissions},
     io,
-    os::unix::fs::PermissionsExt,
-    path::Path,
+    os::unix::fs::{MetadataExt, PermissionsExt},
+    path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
 };
 
+use isthmus_runtime::logs::OnChange;
 use parking_lot::Mutex;
 use tokio::{
     io::Interest,
     net::{UnixListener, UnixStream},
+    sync::{mpsc, oneshot, watch},
 };
 
 use super::request::Request;
 use crate::{
+    ambient::{input::Input, status::Status},
     error::Error,
     metrics::Metrics,
     namespace::{Namespaces, Outcome},
@@ -34,17 +37,43 @@ pub(crate) struct Server {
     pub(crate) pods: Arc<Mutex<Pods>>,
     pub(crate) namespaces: Namespaces,
     pub(crate) metrics: Metrics,
+    pub(crate) ambient: mpsc::Sender<Input>,
+}
+
+/// A listener, and the inode of its file.
+struct Bound {
+    listener: UnixListener,
+    inode: u64,
 }
 
 impl Server {
-    /// Creates the socket, and returns the task that serves it.
-    pub(crate) fn listen(self, path: &Path) -> Result<impl Future<Output = ()> + use<>, Error> {
-        let listener = bind(path).map_err(|source| Error::Socket { path: path.to_owned(), source })?;
+    /// Returns the task that serves the socket. It takes the path over whenever this generation leads and another has it.
+    pub(crate) fn listen(
+        self,
+        path: PathBuf,
+        mut status: watch::Receiver<Status>,
+    ) -> Result<impl Future<Output = ()>, Error> {
+        fs::metadata(path.parent().unwrap_or(&path)).map_err(|source| Error::Socket { path: path.clone(), source })?;
         Ok(async move {
+            let mut bound: Option<Bound> = None;
+            let mut last_failure = OnChange::default();
             loop {
-                match listener.accept().await {
-                    Ok((stream, _)) => drop(tokio::spawn(self.clone().serve(stream))),
-                    Err(_) => tokio::time::sleep(ACCEPT_DELAY).await,
+                let has_path = |bound: &Bound| fs::metadata(&path).is_ok_and(|file| file.ino() == bound.inode);
+                if status.borrow().is_leader && !bound.as_ref().is_some_and(has_path) {
+                    match bind(&path).map_err(|error| error.to_string()) {
+                        Ok(new) => bound = Some(new),
+                        Err(cause) if last_failure.is_new(&cause) => {
+                            tracing::warn!(cause, "cannot listen for the CNI plugin; pods are captured without it");
+                        }
+                        Err(_) => {}
+                    }
+                }
+                tokio::select! {
+                    Some(accepted) = async { Some(bound.as_ref()?.listener.accept().await) } => match accepted {
+                        Ok((stream, _)) => drop(tokio::spawn(self.clone().serve(stream))),
+                        Err(_) => tokio::time::sleep(ACCEPT_DELAY).await,
+                    },
+                    changed = status.changed() => if changed.is_err() { return },
                 }
             }
         })
@@ -57,8 +86,14 @@ impl Server {
                 Ok(received) => received,
                 Err(error) => return tracing::warn!(%error, "cannot read a request of the CNI plugin"),
             };
-        // Most unknown pods are outside the mesh, and must not wait. One that control has yet to send is found later.
-        let Some(pod) = self.pods.lock().get(&request.pod_uid).cloned() else { return };
+        let with_sidecar = self.pods.lock().get(&request.pod_uid).cloned();
+        let Some(pod) = with_sidecar else {
+            let (done, ended) = oneshot::channel();
+            // Neither a failure nor the end of the agent may hold the pod up.
+            let _ = self.ambient.send(Input::Plugin { uid: request.pod_uid, namespace, done }).await;
+            let _ = ended.await;
+            return;
+        };
         // The search finds this sandbox too. Its check records the state, and reports a failure that persists.
         match self.namespaces.capture(namespace, pod.gate.clone()).await {
             Ok(Outcome::Captured | Outcome::Repaired) => {
@@ -75,12 +110,13 @@ impl Server {
 }
 
 /// Takes the path over in one step. During an upgrade the previous agent still listens there.
-fn bind(path: &Path) -> io::Result<UnixListener> {
-    let temporary = path.with_extension("new");
-    // It exists only if an agent has ended right here.
-    let _ = fs::remove_file(&temporary);
+fn bind(path: &Path) -> io::Result<Bound> {
+    // Two generations may both lead for a moment.
+    let directory = tempfile::tempdir_in(path.parent().unwrap_or(path))?;
+    let temporary = directory.path().join("socket");
     let listener = UnixListener::bind(&temporary)?;
     fs::set_permissions(&temporary, Permissions::from_mode(0o600))?;
+    let inode = fs::metadata(&temporary)?.ino();
     fs::rename(&temporary, path)?;
-    Ok(listener)
+    Ok(Bound { listener, inode })
 }

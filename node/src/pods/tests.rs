@@ -10,7 +10,14 @@ fn at(seconds: u64) -> Duration {
 }
 
 fn cart() -> NodePod {
-    NodePod { node: "n1".into(), uid: "a".into(), namespace: "shop".into(), name: "cart".into(), gate: Gate::default() }
+    NodePod {
+        node: "n1".into(),
+        uid: "a".into(),
+        namespace: "shop".into(),
+        name: "cart".into(),
+        gate: Gate::default(),
+        mode: Mode::Sidecar,
+    }
 }
 
 /// Returns a pod whose sandbox was found at the time 0, and its first check.
@@ -80,7 +87,11 @@ fn a_failure_is_shown_and_retried_ever_later_until_a_check_succeeds() {
         assert_eq!([pods.take_checks(at(now - 1)).len(), pods.take_checks(at(now)).len()], [0, 1], "after {now} s");
     }
     let row = serde_json::to_string(&pods.rows()).unwrap();
-    assert_eq!(row, r#"[{"namespace":"shop","name":"cart","uid":"a","state":"failed","error":"no module"}]"#);
+    let expected = concat!(
+        r#"[{"namespace":"shop","name":"cart","uid":"a","state":"failed","error":"no module","#,
+        r#""mode":"sidecar","olderConnections":0}]"#
+    );
+    assert_eq!(row, expected);
     pods.checked(&check, Ok(Outcome::Captured), at(now));
     assert_eq!(state(&pods), State::Captured);
 }
