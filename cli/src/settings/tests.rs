@@ -43,7 +43,7 @@ fn chart_values_are_settings_or_have_a_replacement() {
 fn invalid_settings_are_rejected_with_the_valid_ones() {
     assert!(error_of("gateway.replicas").contains("KEY=VALUE"));
     let unknown = error_of("gateway.replica=2");
-    assert!(unknown.contains("only cluster.region") && unknown.contains("gateway.replicas"), "{unknown}");
+    assert!(unknown.contains("only ambient.drainSeconds") && unknown.contains("gateway.replicas"), "{unknown}");
     assert!(error_of("gateway.replicas.a=2").contains("there is no setting"));
     assert!(error_of("image.tag=1").contains("--image NAME:TAG"));
     for invalid in [

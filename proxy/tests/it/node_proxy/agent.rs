@@ -19,8 +19,9 @@ use isthmus_core::{
 };
 use isthmus_proxy::{AccessLog, Format, node};
 use isthmus_runtime::{
+    config::Common,
     drain::Drain,
-    enrolment,
+    enrolment::{self, Enrolment, EnrolmentSource, PodEnrolment},
     packet_socket::{self, Connection},
 };
 use isthmus_wire::node::{Add, AgentMessage, Listener, ProxyMessage, Sockets, agent_message, proxy_message::Message};
@@ -87,12 +88,12 @@ impl Generation {
         for pod in pods {
             let account = format!("{}/{}", pod.namespace, pod.name);
             let saved = cluster.sidecar_config(&format!("{}-{index}", pod.name), &account, index, trust.clone()).common;
-            let renewal = Drain::new();
-            enrolment::enrol(&saved, &renewal).await.unwrap();
-            renewal.trigger().close("the node proxy takes over");
+            save_identity(&saved).await;
             std::fs::rename(&saved.state_dir, own.common.state_dir.join("pods").join(pod.name)).unwrap();
         }
         let mut common = own.common;
+        save_identity(&common).await;
+        common.enrolment = Some(enrolment_of_pod(&common));
         common.admin = Some(serde_json::from_value(serde_json::json!({"commands": "tcp"})).unwrap());
         let socket = common.state_dir.join("agent.sock");
         let admin = SocketAddr::new(common.address, ports::NODE_PROXY_ADMIN);
@@ -158,6 +159,22 @@ impl Drop for Generation {
     fn drop(&mut self) {
         self.drain.trigger().close("the test is over");
     }
+}
+
+async fn save_identity(common: &Common) {
+    let renewal = Drain::new();
+    enrolment::enrol(common, &renewal).await.unwrap();
+    renewal.trigger().close("the node proxy takes over");
+}
+
+/// Returns the files that Kubernetes would mount. The token of a host would name one identity, and no other is loaded with it.
+fn enrolment_of_pod(common: &Common) -> EnrolmentSource {
+    let Enrolment { trust_domain, roots, control, .. } = common.enrolment.as_ref().unwrap().read().unwrap();
+    let service_account_token = common.state_dir.join("token");
+    let roots_file = common.state_dir.join("mounted-roots.pem");
+    std::fs::write(&service_account_token, "a.b.c").unwrap();
+    std::fs::write(&roots_file, roots.concat()).unwrap();
+    EnrolmentSource::Pod(PodEnrolment { service_account_token, roots: roots_file, trust_domain, control })
 }
 
 async fn read(
