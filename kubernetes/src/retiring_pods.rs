@@ -3,7 +3,8 @@
 //! wait as long.
 //!
 //! The pod gets another value of the label that the DaemonSet selects by. The ServiceAccount `node` becomes its controlling
-//! owner, because `kubectl drain` refuses a pod without one.
+//! owner, because `kubectl drain` refuses a pod without one. These are two patches: the DaemonSet's controller counts its
+//! pods again only for a change of a terminating pod that it still owns.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -14,7 +15,7 @@ use kube::{
     Api, Client,
     api::{Patch, PatchParams},
 };
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::sync::watch;
 
 use crate::{
@@ -35,6 +36,15 @@ const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(500), Duration
 /// The UIDs of pods, by name.
 type Pods = BTreeMap<String, String>;
 
+/// The pods that this replica has worked on.
+#[derive(Default)]
+struct Progress {
+    /// They may have their new label, and so be missing from the topology, but they lack their new owner.
+    begun: Pods,
+    /// They have both, but the watch has not reported their new label yet.
+    done: Pods,
+}
+
 /// Patches each such pod once while this replica is the leader, until the drain.
 pub async fn run(
     client: Client,
@@ -44,12 +54,12 @@ pub async fn run(
     drain: Drain,
 ) {
     let mut schedule = Schedule::new(Duration::MAX, RETRY_DELAYS);
-    let mut patched = Pods::new();
+    let mut progress = Progress::default();
     loop {
         let is_leader = leader.borrow_and_update().is_leader();
         let current = topology.borrow_and_update().clone().filter(|_| is_leader);
         let terminating = current.map(|current| current.terminating_node_pods.clone()).unwrap_or_default();
-        let Some(result) = drain.unless_draining(retire(&client, &namespace, &terminating, &mut patched)).await else {
+        let Some(result) = drain.unless_draining(retire(&client, &namespace, &terminating, &mut progress)).await else {
             return;
         };
         let has_failed = result.is_err();
@@ -72,28 +82,29 @@ pub async fn run(
     }
 }
 
-/// Patches the pods that are not among `patched`, which has those whose new label the watch has not reported yet.
-async fn retire(client: &Client, namespace: &str, terminating: &Pods, patched: &mut Pods) -> Result<(), String> {
-    patched.retain(|name, uid| terminating.get(name) == Some(&*uid));
-    let due: Vec<_> = terminating.iter().filter(|(name, _)| !patched.contains_key(*name)).collect();
-    if due.is_empty() {
+/// Patches the pods that are not done.
+async fn retire(client: &Client, namespace: &str, terminating: &Pods, progress: &mut Progress) -> Result<(), String> {
+    let Progress { begun, done } = progress;
+    done.retain(|name, uid| terminating.get(name) == Some(&*uid));
+    begun.extend(terminating.clone().into_iter().filter(|(name, _)| !done.contains_key(name)));
+    if begun.is_empty() {
         return Ok(());
     }
     let accounts = Api::<ServiceAccount>::namespaced(client.clone(), namespace);
     let account = found(accounts.get(SERVICE_ACCOUNT)).await?;
     // The account is gone if the agents are being uninstalled. No rollout waits for their pods then.
     let Some(owner_uid) = account.and_then(|account| account.metadata.uid) else {
-        patched.clone_from(terminating);
+        done.append(begun);
         return Ok(());
     };
     let pods = Api::<Pod>::namespaced(client.clone(), namespace);
-    let how = PatchParams { field_manager: Some(FIELD_MANAGER.into()), ..PatchParams::default() };
     let mut first_error = None;
-    for (name, uid) in due {
-        match found(pods.patch(name, &how, &Patch::Merge(patch(uid, &owner_uid)))).await {
-            Ok(_) => {
+    for (name, uid) in begun.clone() {
+        match release(&pods, &name, &uid, &owner_uid).await {
+            Ok(()) => {
                 tracing::debug!(pod = name, "a terminating pod has left the DaemonSet isthmus-node");
-                patched.insert(name.clone(), uid.clone());
+                begun.remove(&name);
+                done.insert(name, uid);
             }
             Err(reason) => {
                 first_error.get_or_insert_with(|| format!("pod {name}: {reason}"));
@@ -113,8 +124,8 @@ async fn found<T>(request: impl Future<Output = Result<T, kube::Error>>) -> Resu
     }
 }
 
-/// Returns the merge patch. A UID cannot change, so the API server refuses it for another pod of the same name.
-fn patch(pod_uid: &str, owner_uid: &str) -> Value {
+/// Sends both patches. A UID cannot change, so the API server refuses them for another pod of the same name.
+async fn release(pods: &Api<Pod>, name: &str, uid: &str, owner_uid: &str) -> Result<(), String> {
     let owner = json!({
         "apiVersion": "v1",
         "kind": "ServiceAccount",
@@ -122,7 +133,13 @@ fn patch(pod_uid: &str, owner_uid: &str) -> Value {
         "uid": owner_uid,
         "controller": true,
     });
-    json!({ "metadata": { "uid": pod_uid, "labels": { COMPONENT_LABEL: RETIRING_COMPONENT }, "ownerReferences": [owner] } })
+    let label = json!({ "metadata": { "uid": uid, "labels": { COMPONENT_LABEL: RETIRING_COMPONENT } } });
+    let ownership = json!({ "metadata": { "uid": uid, "ownerReferences": [owner] } });
+    let how = PatchParams { field_manager: Some(FIELD_MANAGER.into()), ..PatchParams::default() };
+    for patch in [label, ownership] {
+        found(pods.patch(name, &how, &Patch::Merge(patch))).await?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -139,7 +156,7 @@ mod tests {
     };
 
     #[tokio::test]
-    async fn only_a_terminating_pod_of_the_daemon_set_is_patched_and_only_once() {
+    async fn only_a_terminating_pod_of_the_daemon_set_gets_its_two_patches_and_only_once() {
         let mut cluster = Cluster::new();
         for (name, component, is_deleted) in
             [("old", "node", true), ("new", "node", false), ("older", RETIRING_COMPONENT, true)]
@@ -157,13 +174,11 @@ mod tests {
             std::future::ready(Ok::<_, Infallible>(Response::new(Body::from(object.into_bytes()))))
         };
         let client = Client::new(tower::service_fn(serve), "default");
-        let mut patched = Pods::new();
+        let mut progress = Progress::default();
         for _ in 0..2 {
-            retire(&client, "mesh", &cluster.topology.terminating_node_pods, &mut patched).await.unwrap();
+            retire(&client, "mesh", &cluster.topology.terminating_node_pods, &mut progress).await.unwrap();
         }
-        assert_eq!(
-            *requests.lock().unwrap(),
-            ["GET /api/v1/namespaces/mesh/serviceaccounts/node", "PATCH /api/v1/namespaces/mesh/pods/old"]
-        );
+        let patch = "PATCH /api/v1/namespaces/mesh/pods/old";
+        assert_eq!(*requests.lock().unwrap(), ["GET /api/v1/namespaces/mesh/serviceaccounts/node", patch, patch]);
     }
 }
