@@ -20,12 +20,14 @@ use super::{
     windows::Windows,
 };
 use crate::{
-    Exchange, Request, Reset, Response, Rewind, Service, Settings, Transport, limits::MAX_HEADER_LIST,
+    Exchange, Request, Reset, Response, Rewind, Service, Settings, Transport, limits::MAX_HEADER_LIST, memory::Charge,
     read_ahead::read_in_pieces,
 };
 
 /// Bytes that a client may send of one body before the next hop takes them.
 const STREAM_WINDOW: u32 = 1 << 20;
+/// What the state of an open request costs in a budget. Without it, streams that carry no data would be free.
+const STREAM_COST: usize = 4 << 10;
 
 /// Serves the requests of a connection, each in a task of its own.
 pub(crate) async fn serve<S: Service + Clone + 'static>(
@@ -83,6 +85,7 @@ pub(crate) async fn serve<S: Service + Clone + 'static>(
 
 /// Answers one request.
 async fn handle<S: Service>(service: S, request: Request, mut respond: SendResponse<Bytes>, last: Rc<Notify>) {
+    let _charge = Charge::new(STREAM_COST);
     let method = request.head.method.clone();
     let exchange = request.exchange.clone();
     let mut call = pin!(service.call(request));

@@ -10,7 +10,7 @@ use std::{
 };
 
 use isthmus_core::interception::InterceptionMode;
-use isthmus_runtime::slots::Slots;
+use isthmus_runtime::{open_files, slots::Slots};
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::{OwnedSemaphorePermit, Semaphore},
@@ -24,9 +24,12 @@ use crate::{refusal_reason::RefusalReason, worker::Worker};
 
 /// The most connections of a pod in each direction. Each has two of the descriptors that all pods of the node share.
 const MAX_CONNECTIONS: usize = 20_000;
+/// Under a low limit of open files, the connections of a pod take at most half of it: a quarter in each direction.
+const FILES_BY_CONNECTION: usize = 8;
 
 /// Counts the connections of one pod, on all its workers.
 pub(crate) struct Connections {
+    limit: usize,
     inbound: Arc<Semaphore>,
     outbound: Arc<Semaphore>,
     refused: AtomicU64,
@@ -34,14 +37,15 @@ pub(crate) struct Connections {
 
 impl Default for Connections {
     fn default() -> Self {
-        let permits = || Arc::new(Semaphore::new(MAX_CONNECTIONS));
-        Self { inbound: permits(), outbound: permits(), refused: AtomicU64::new(0) }
+        let limit = MAX_CONNECTIONS.min(open_files::limit() / FILES_BY_CONNECTION);
+        let permits = || Arc::new(Semaphore::new(limit));
+        Self { limit, inbound: permits(), outbound: permits(), refused: AtomicU64::new(0) }
     }
 }
 
 impl Connections {
     pub(crate) fn open(&self) -> usize {
-        2 * MAX_CONNECTIONS - self.inbound.available_permits() - self.outbound.available_permits()
+        2 * self.limit - self.inbound.available_permits() - self.outbound.available_permits()
     }
 
     /// Returns how many were refused at the limit.

@@ -23,7 +23,7 @@ use super::{
     distribution::Delivery,
     link::{Notice, Notices, Order},
     listeners::Listeners,
-    scheduler::Scheduler,
+    scheduler::{MEMORY_CEILING, Scheduler},
     status::{Phase, PodName, Status},
 };
 use crate::{control_client::registration, upstream::path::PathUpdates, worker::Shared};
@@ -135,6 +135,12 @@ impl Instance {
         }
         // A receiver must not be awaited again after its end.
         threads.retain(|thread| !thread.is_terminated());
+        if self.status.account.has_hit_ceiling() {
+            let mebibytes = MEMORY_CEILING >> 20;
+            return Err(format!(
+                "its connections held more than {mebibytes} MiB and were closed; look for slow readers"
+            ));
+        }
         Err("a worker of the pod has failed; see the log of the node proxy".into())
     }
 

@@ -29,6 +29,9 @@ use self::queue::FairQueue;
 
 /// The bytes that the connections of a pod may buffer before they are held back.
 const MEMORY_LIMIT: usize = 64 << 20;
+/// The floors of its connections can take a pod beyond that limit. Beyond this one it loses all its connections, as it would
+/// with a sidecar at its memory limit. Otherwise the kernel would end the process, with the connections of all pods.
+pub(super) const MEMORY_CEILING: usize = 8 * MEMORY_LIMIT;
 /// After turns of this length the thread looks for I/O, because a pod that has just got a request may be next.
 const IO_INTERVAL: Duration = Duration::from_micros(100);
 
@@ -36,12 +39,18 @@ const IO_INTERVAL: Duration = Duration::from_micros(100);
 pub(super) struct Account {
     nanoseconds: AtomicU64,
     passed_over: AtomicU64,
+    has_hit_ceiling: AtomicBool,
     pub(super) memory: Arc<Budget>,
 }
 
 impl Default for Account {
     fn default() -> Self {
-        Self { nanoseconds: AtomicU64::new(0), passed_over: AtomicU64::new(0), memory: Budget::new(MEMORY_LIMIT) }
+        Self {
+            nanoseconds: AtomicU64::new(0),
+            passed_over: AtomicU64::new(0),
+            has_hit_ceiling: AtomicBool::new(false),
+            memory: Budget::new(MEMORY_LIMIT),
+        }
     }
 }
 
@@ -49,6 +58,11 @@ impl Account {
     /// Returns the time of its turns.
     pub(super) fn time(&self) -> Duration {
         Duration::from_nanos(self.nanoseconds.load(Ordering::Relaxed))
+    }
+
+    /// Returns true if a thread has ended the pod at [`MEMORY_CEILING`].
+    pub(super) fn has_hit_ceiling(&self) -> bool {
+        self.has_hit_ceiling.load(Ordering::Relaxed)
     }
 
     /// Returns how often it still had work after a turn, and another pod came first.
@@ -211,19 +225,28 @@ impl Turns {
         running.waker.is_woken.swap(false, Ordering::AcqRel);
         let waker = Waker::from(Arc::clone(&running.waker));
         let began = Instant::now();
-        // The last poll drops the set with all its tasks.
         let polled =
             memory::within(&running.account.memory, || running.tasks.as_mut().poll(&mut Context::from_waker(&waker)));
         let turn = began.elapsed();
         running.account.nanoseconds.fetch_add(turn.as_nanos().try_into().unwrap_or(u64::MAX), Ordering::Relaxed);
         self.queue.charge(pod, turn);
-        if polled.is_ready() {
-            self.queue.remove(pod);
-            self.count.fetch_sub(1, Ordering::Relaxed);
-            self.pods.remove(&pod);
+        let is_too_large = running.account.memory.used() > MEMORY_CEILING;
+        if is_too_large {
+            running.account.has_hit_ceiling.store(true, Ordering::Relaxed);
+        }
+        if polled.is_ready() || is_too_large {
+            self.remove(pod);
         }
         self.collect_woken();
         true
+    }
+
+    fn remove(&mut self, pod: u64) {
+        self.queue.remove(pod);
+        self.count.fetch_sub(1, Ordering::Relaxed);
+        if let Some(running) = self.pods.remove(&pod) {
+            memory::within(&running.account.memory, || drop(running.tasks));
+        }
     }
 }
 
@@ -269,6 +292,18 @@ mod tests {
         drop(stop);
         assert!(busy_end.await.is_err() && task_end.await.is_err());
         assert!(busy.time() > Duration::ZERO);
+    }
+
+    #[tokio::test]
+    async fn a_pod_beyond_the_ceiling_loses_its_tasks() {
+        let scheduler = Scheduler::start(1).unwrap();
+        let account = Arc::<Account>::default();
+        let hoard = || async {
+            let _charge = memory::Charge::new(MEMORY_CEILING + 1);
+            std::future::pending::<()>().await;
+        };
+        assert!(scheduler.run(work(hoard), &account).remove(0).await.is_err());
+        assert!(account.has_hit_ceiling() && account.memory.used() == 0);
     }
 
     #[tokio::test]
