@@ -20,6 +20,10 @@ BOTH = "/status/200"
 ONLY_GATEWAY = "/status/201"
 ONLY_SELECTOR = "/status/202"
 SERVICE_AND_SELECTOR = "/status/203"
+# The route adds a header for this path, which both stages allow.
+ROUTED = "/routed"
+# The route rewrites this path to one that both stages allow. Istio's waypoint denies it before it routes.
+REWRITTEN = "/rewritten"
 
 
 def ambient_waypoints(mesh: Mesh) -> None:
@@ -32,10 +36,10 @@ def ambient_waypoints(mesh: Mesh) -> None:
         own.start(own.server_node.server(own), *clients(own))
 
         own.expect("the Gateway is accepted", lambda: conditions(own).get("Accepted"), "True")
-        allowed = {BOTH: 200, ONLY_GATEWAY: 403, ONLY_SELECTOR: 403, SERVICE_AND_SELECTOR: 203}
+        allowed = {BOTH: 200, ONLY_GATEWAY: 403, ONLY_SELECTOR: 403, SERVICE_AND_SELECTOR: 203, REWRITTEN: 403}
         for client in FRIENDS:
             own.expect(f"both stages judge {client}", lambda: own.statuses(client, "echo", list(allowed)), allowed)
-            own.expect(f"the route applies to {client}", lambda: own.call(client, "echo", "/routed")["path"], "/rewritten")
+            own.expect(f"the route applies to {client}", lambda: "x-routed" in str(own.call(client, "echo", ROUTED)), True)
         # In Istio, a client outside the mesh passes the waypoint by.
         for client in ["stranger", "plain"]:
             denied = dict.fromkeys(allowed, 403)
@@ -90,10 +94,15 @@ def waypoint() -> Json:
 
 def route() -> Json:
     backends = [{"name": "echo", "port": PORT}]
-    rewrite = {"type": "URLRewrite", "urlRewrite": {"path": {"type": "ReplaceFullPath", "replaceFullPath": "/rewritten"}}}
-    routed = {"matches": [{"path": {"type": "PathPrefix", "value": "/routed"}}], "filters": [rewrite], "backendRefs": backends}
+
+    def rule(path: str, change: Json) -> Json:
+        return {"matches": [{"path": {"type": "PathPrefix", "value": path}}], "filters": [change], "backendRefs": backends}
+
+    header = {"type": "RequestHeaderModifier", "requestHeaderModifier": {"add": [{"name": "x-routed", "value": "yes"}]}}
+    rewrite = {"type": "URLRewrite", "urlRewrite": {"path": {"type": "ReplaceFullPath", "replaceFullPath": BOTH}}}
+    rules = [rule(ROUTED, header), rule(REWRITTEN, rewrite), {"backendRefs": backends}]
     parent = {"group": "", "kind": "Service", "name": "echo", "port": PORT}
-    return manifest(f"{GROUP}/v1", "HTTPRoute", "echo", {"parentRefs": [parent], "rules": [routed, {"backendRefs": backends}]})
+    return manifest(f"{GROUP}/v1", "HTTPRoute", "echo", {"parentRefs": [parent], "rules": rules})
 
 
 def policies(own: AmbientNamespace) -> list[Json]:
@@ -106,9 +115,9 @@ def policies(own: AmbientNamespace) -> list[Json]:
     bound = {"targetRefs": [{"group": "", "kind": "Service", "name": "echo"}]}
     selector = {"selector": {"matchLabels": {"app": "echo"}}}
     return [
-        allow("of-gateway", gateway, "friend", [BOTH, ONLY_GATEWAY, "/rewritten"]),
+        allow("of-gateway", gateway, "friend", [BOTH, ONLY_GATEWAY, ROUTED]),
         allow("of-service", bound, "friend", [SERVICE_AND_SELECTOR]),
-        allow("of-workload", selector, WAYPOINT, [BOTH, ONLY_SELECTOR, SERVICE_AND_SELECTOR, "/rewritten"]),
+        allow("of-workload", selector, WAYPOINT, [BOTH, ONLY_SELECTOR, SERVICE_AND_SELECTOR, ROUTED]),
     ]
 
 
