@@ -239,7 +239,7 @@ fn offered_application(
         Called::Service(called) => application_of_service(worker, client, called, address)
             .filter(|application| application.is_endpoint || is_http)
             .ok_or_else(|| format!("{}:{} is not offered to this client here", called.service, called.port)),
-        Called::Workload(port) if config.captured_ports.as_ref().is_some_and(|ports| ports.contains(*port)) => {
+        Called::Workload(port) if worker.shared.captured_ports.load().iter().any(|ports| ports.contains(*port)) => {
             Ok(application_at(worker, SocketAddr::new(config.application, *port), address))
         }
         Called::Workload(port) => Err(format!("port {port} is not captured here")),

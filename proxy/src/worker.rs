@@ -13,7 +13,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use isthmus_core::{interception::InterceptionMode, name::ClusterName};
+use isthmus_core::{interception::InterceptionMode, model::CapturedPorts, name::ClusterName};
 use isthmus_http::Transport;
 use isthmus_runtime::{
     drain::Drain,
@@ -57,6 +57,8 @@ pub(crate) struct Shared {
     pub(crate) id: u64,
     pub(crate) config: Config,
     pub(crate) snapshot: ArcSwap<Snapshot>,
+    /// Those of the configuration, until the annotations of an ambient pod change.
+    pub(crate) captured_ports: ArcSwap<Option<CapturedPorts>>,
     pub(crate) replaced: Replaced,
     pub(crate) filters: Filters,
     pub(crate) policies: Policies,
@@ -112,6 +114,7 @@ impl Shared {
         Arc::new(Self {
             id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
             snapshot: ArcSwap::from_pointee(Snapshot::empty(config.common.clone(), config.workers)),
+            captured_ports: ArcSwap::from_pointee(config.captured_ports.clone()),
             replaced: Replaced::default(),
             filters: Filters::default(),
             policies: Policies::default(),

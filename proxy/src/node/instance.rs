@@ -12,8 +12,8 @@ mod workload;
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use futures_util::future::{join_all, select_all};
-use isthmus_core::model::NodePod;
-use isthmus_runtime::drain::Drain;
+use isthmus_core::model::{CapturedPorts, NodePod};
+use isthmus_runtime::{drain::Drain, feed::Reporter};
 use isthmus_wire::node::Add;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -149,12 +149,23 @@ impl Instance {
         let Some(reporter) = shared.reporter.get() else { return };
         let pod = shared.config.common.name.as_str();
         let mut orders = self.orders.clone();
+        let mut versions = self.pod.clone();
         reporter.register(registration(&shared.config, "ready"));
         self.enter(Phase::Serving);
         let _ = self.node.agent.send(Notice::Serving(self.add.id));
         tracing::info!(pod, "serving a pod");
 
-        let order = orders.wait_for(|order| *order >= Order::Withdraw).await.map_or(Order::Remove, |order| *order);
+        let order = loop {
+            let ambient = versions.borrow_and_update().as_ref().and_then(|pod| pod.ambient().cloned());
+            if let Some(ambient) = ambient {
+                follow_captured_ports(shared, reporter, ambient.captured_ports);
+            }
+            let next_order = async { orders.wait_for(|order| *order >= Order::Withdraw).await.map(|order| *order) };
+            tokio::select! {
+                order = next_order => break order.unwrap_or(Order::Remove),
+                Ok(()) = versions.changed() => {}
+            }
+        };
         if order == Order::Withdraw {
             reporter.register(registration(&shared.config, "removed"));
             self.enter(Phase::Withdrawn);
@@ -191,4 +202,11 @@ impl Instance {
         }
         let _ = self.node.agent.send(Notice::Failed { id: self.add.id, cause });
     }
+}
+
+/// Tells callers which ports have mutual TLS. Unlike a sidecar's, the rules of an ambient pod follow its annotations.
+fn follow_captured_ports(shared: &Shared, reporter: &Reporter, captured_ports: Option<CapturedPorts>) {
+    shared.captured_ports.store(Arc::new(captured_ports.clone()));
+    let config = crate::config::Config { captured_ports, ..shared.config.clone() };
+    reporter.register(registration(&config, "ready"));
 }

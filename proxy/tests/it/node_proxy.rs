@@ -6,7 +6,7 @@ use std::{net::SocketAddr, sync::atomic::Ordering};
 
 use isthmus_core::{
     model::{
-        Resource,
+        CapturedPorts, Resource,
         security::{Security, Target, Targeted, authorization::AuthorizationPolicy},
     },
     ports::EXPLICIT_PROXY,
@@ -14,7 +14,7 @@ use isthmus_core::{
 };
 use isthmus_wire::node::{
     Instance,
-    agent_message::Message::{Remove, Retire},
+    agent_message::Message::{Remove, Retire, Withdraw},
     held::Phase,
     proxy_message::Message,
 };
@@ -61,6 +61,14 @@ impl Mesh {
 
     async fn generation(&self, index: u8) -> Generation {
         Generation::start(&self.cluster, index, &[&self.details, &self.cart], self.resources.clone()).await
+    }
+
+    async fn until_all_have_streams(&self) {
+        eventually("the caller, the node and both pods have streams", || async {
+            let streams = self.cluster.fake_control.streams();
+            (streams >= 4).then_some(()).ok_or_else(|| streams.to_string())
+        })
+        .await;
     }
 
     fn explicit_proxy(&self) -> SocketAddr {
@@ -134,10 +142,7 @@ async fn a_policy_ends_the_connections_of_its_pod_and_not_those_of_a_neighbour()
     let mesh = Mesh::start().await;
     let _proxy = mesh.generation(4).await;
     let control = &mesh.cluster.fake_control;
-    eventually("the caller, the node and both pods have streams", || async {
-        (control.streams() >= 4).then_some(()).ok_or_else(|| control.streams().to_string())
-    })
-    .await;
+    mesh.until_all_have_streams().await;
     let mut stream = mesh.open_stream().await;
 
     control.apply(&[&deny_all("shop")], vec![]).await;
@@ -146,6 +151,29 @@ async fn a_policy_ends_the_connections_of_its_pod_and_not_those_of_a_neighbour()
 
     control.apply(&[&deny_all("bookinfo")], vec![]).await;
     assert_eq!(stream.line().await, None);
+}
+
+#[tokio::test]
+async fn a_pod_registers_again_when_its_captured_ports_change_and_when_it_leaves() {
+    let mesh = Mesh::start().await;
+    let proxy = mesh.generation(4).await;
+    let control = &mesh.cluster.fake_control;
+    let registers = async |state: &str, ports: Option<Vec<u32>>| {
+        eventually("the pod registers", || async {
+            let last = control.registration("cart.shop").ok_or("it has not")?;
+            let is_wanted = last.state == state && last.captured_ports.clone().map(|all| all.ports) == ports;
+            is_wanted.then_some(()).ok_or(format!("{last:?}"))
+        })
+        .await;
+    };
+    registers("ready", None).await;
+    mesh.until_all_have_streams().await;
+
+    control.send_update(&mesh.cart.resource(Some(CapturedPorts::AllExcept([8080].into()))));
+    registers("ready", Some(vec![8080])).await;
+
+    proxy.send(Withdraw(Instance { id: 2 })).await;
+    registers("removed", None).await;
 }
 
 #[tokio::test]

@@ -12,7 +12,7 @@ use std::{
 
 use isthmus_core::{
     model::{
-        NodePod, Resource,
+        CapturedPorts, NodePod, Resource,
         node_pod::{AmbientPod, Mode},
     },
     ports,
@@ -48,8 +48,8 @@ impl Pod {
         SocketAddr::new(self.listener.local_addr().unwrap().ip(), port)
     }
 
-    fn resource(&self) -> Resource {
-        let ambient = AmbientPod { service_account: self.name.into(), ..AmbientPod::default() };
+    pub fn resource(&self, captured_ports: Option<CapturedPorts>) -> Resource {
+        let ambient = AmbientPod { service_account: self.name.into(), captured_ports, ..AmbientPod::default() };
         Resource::NodePod(Box::new(NodePod {
             node: "n1".into(),
             uid: self.name.into(),
@@ -82,7 +82,7 @@ impl Generation {
     /// Starts a proxy at the workload address with this index, and serves the pods. Their ids count from 1.
     pub async fn start(cluster: &Cluster, index: u8, pods: &[&Pod], mut resources: Vec<Resource>) -> Self {
         let trust: Vec<_> = resources.iter().filter(|one| matches!(one, Resource::TrustBundles(_))).cloned().collect();
-        resources.extend(pods.iter().map(|pod| pod.resource()));
+        resources.extend(pods.iter().map(|pod| pod.resource(None)));
         let own = cluster.sidecar_config(&format!("node-{index}"), "isthmus-system/node", index, resources);
         std::fs::create_dir(own.common.state_dir.join("pods")).unwrap();
         for pod in pods {

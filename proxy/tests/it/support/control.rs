@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 use isthmus_core::{model::Resource, request::rate_limit::Buckets};
 use isthmus_runtime::rate_limits;
 use isthmus_wire::feed::{
-    FeedRequest, FeedResponse, Report, Resource as WireResource, ServiceLoadReport, TokenGrant, TokenRequest,
-    feed_request,
+    FeedRequest, FeedResponse, Registration, Report, Resource as WireResource, ServiceLoadReport, TokenGrant,
+    TokenRequest, feed_request,
     feed_server::{Feed, FeedServer},
     rate_limits_server::RateLimits,
 };
@@ -26,6 +26,7 @@ struct State {
     acks: usize,
     feeds: Vec<mpsc::UnboundedSender<Result<FeedResponse, Status>>>,
     reports: Vec<Report>,
+    registrations: Vec<Registration>,
     buckets: Buckets,
     refuses_tokens: bool,
 }
@@ -43,6 +44,11 @@ impl FakeControl {
     /// Returns the number of feeds that sidecars opened.
     pub fn streams(&self) -> usize {
         self.0.lock().unwrap().streams
+    }
+
+    /// Returns the last registration of a workload.
+    pub fn registration(&self, workload: &str) -> Option<Registration> {
+        self.0.lock().unwrap().registrations.iter().rfind(|one| one.workload == workload).cloned()
     }
 
     /// Sends a resource to all connected sidecars.
@@ -111,6 +117,7 @@ impl Feed for FakeControl {
                 let mut state = state.lock().unwrap();
                 match request.request {
                     Some(feed_request::Request::Report(report)) => state.reports.push(report),
+                    Some(feed_request::Request::Registration(registration)) => state.registrations.push(registration),
                     Some(feed_request::Request::Ack(ack)) if ack.nonce == state.nonce => state.acks += 1,
                     _ => {}
                 }
