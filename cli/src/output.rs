@@ -2,11 +2,13 @@
 //!
 //! | module | content |
 //! | --- | --- |
+//! | [`sarif`] | the frame of a log in SARIF |
 //! | [`stdout`] | writes lines with control characters escaped, and ignores a closed pipe |
 //! | [`table`] | renders JSON objects as a table |
 //! | [`terminal`] | the size of the terminal |
 //! | [`time_format`], [`transport`] | times, durations and the transport of a link, for people |
 
+pub mod sarif;
 pub mod stderr;
 pub mod stdout;
 pub mod table;
