@@ -2,6 +2,7 @@
 
 The figures depend on the machine and on the build, so the story checks only that no request fails."""
 
+import math
 import time
 from collections.abc import Callable
 
@@ -16,6 +17,7 @@ from stories.clusterset_setup import server, service_of
 # resolve that name to itself.
 PAIRS = ["quiet", "busy", "sidecar"]
 MEASURED_SECONDS = 12
+CPU_TURNS = 2
 QUIET = "-rate=50"
 # With the rate 0, each worker sends its next request as soon as it has a response.
 FULL_LOAD = "-rate=0 -workers=32 -max-workers=32"
@@ -45,6 +47,8 @@ def compare_latency(own: AmbientNamespace) -> None:
             time.sleep(MEASURED_SECONDS)
         return sent.p99_ms()
 
+    # The first requests compete with the start of the pods and of vegeta, which would flatter every ratio.
+    quiet_p99()
     alone = quiet_p99()
     with requests(own, FULL_LOAD, "caller-busy", "busy"):
         beside = quiet_p99()
@@ -64,8 +68,11 @@ def compare_cpu(own: AmbientNamespace) -> None:
     def of_node() -> float:
         return own.server_node.proxy_metric(CPU) + own.server_node.metric(CPU)
 
-    ambient = micros_per_request(own, "busy", of_node)
-    sidecars = micros_per_request(own, "sidecar", of_sidecars)
+    # Other work on the machine only adds to a cost, so the lowest of several turns counts.
+    ambient = sidecars = math.inf
+    for _ in range(CPU_TURNS):
+        ambient = min(ambient, micros_per_request(own, "busy", of_node))
+        sidecars = min(sidecars, micros_per_request(own, "sidecar", of_sidecars))
     print(f"   CPU a request: {ambient:.0f} µs in the node's proxy and agent, {sidecars:.0f} µs in two sidecars", flush=True)
     print(f"   ambient costs {ambient / sidecars:.2f} times a sidecar pair", flush=True)
 
