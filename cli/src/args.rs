@@ -3,7 +3,7 @@
 //! | module | content |
 //! | --- | --- |
 //! | [`help`] | the top-level help, with commands grouped by purpose |
-//! | [`cluster`], [`dashboard`], [`diagnostics`], [`failover`], [`federation`], [`inspect`], [`install`], [`link`], [`local`], [`node`], [`roles`], [`trust`] | groups of commands |
+//! | [`cluster`], [`dashboard`], [`diagnostics`], [`failover`], [`federation`], [`inspect`], [`install`], [`link`], [`local`], [`migrate`], [`node`], [`roles`], [`trust`] | groups of commands |
 //! | [`capture`], [`inject`], [`tap`] | options of one command each |
 //! | [`context`] | `--context` and `--kubeconfig`, and the commands that accept them |
 //! | [`completion`] | names that the shell completes |
@@ -24,6 +24,7 @@ mod inspect;
 mod install;
 mod link;
 mod local;
+mod migrate;
 mod node;
 mod roles;
 mod service_name;
@@ -48,6 +49,7 @@ pub use inspect::{AnalyzeArgs, AuthzCommand, ExplainArgs, ProxyConfigArgs, Proxy
 pub use install::{InstallArgs, InstallCommand, JoinInstallArgs, RolloutArgs, UninstallArgs, UpgradeArgs};
 pub use link::{LinkCommand, LinkSetArgs, LinkTestArgs, NetworkCommand};
 pub use local::{StateDirArg, UpArgs};
+pub use migrate::{MigrateCheckArgs, MigrateCommand};
 pub use node::NodeCommand;
 pub use roles::{FederationArgs, RoleCommand};
 pub use service_name::parse_service;
@@ -134,6 +136,9 @@ pub enum Command {
     ///
     /// Suggests a solution for each. Exits with 1 if something does not work.
     Check(OutputArgs),
+    /// Prepare the move from a running Istio.
+    #[command(subcommand)]
+    Migrate(MigrateCommand),
     /// Show the agents and proxies of nodes, and end those that an upgrade has replaced.
     #[command(subcommand)]
     Node(NodeCommand),

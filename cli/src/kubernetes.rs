@@ -7,6 +7,7 @@
 //! | [`status`] | `isthmus status` on Kubernetes |
 //! | [`check`] | `isthmus check` |
 //! | [`inject`] | `isthmus inject` |
+//! | [`migrate`] | `isthmus migrate` |
 //! | [`node`] | `isthmus node` |
 //! | [`ambient`] | finds ambient pods, and the node proxies that serve them |
 //! | [`ambient_removal`] | takes all pods out of ambient mode, and ends the node proxies |
@@ -26,6 +27,7 @@ pub mod inject;
 pub mod install;
 mod istio_objects;
 pub mod json;
+pub mod migrate;
 pub mod node;
 mod ownership;
 mod rollout;

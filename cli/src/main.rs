@@ -123,6 +123,7 @@ async fn run(command: Command, contexts: ContextArgs, state: StateDirArg) -> any
         Command::Installation(command) => run_installation(&MeshTarget::kubernetes(contexts), command).await,
         Command::Diagnostics(command) => diagnostics::run(&MeshTarget::resolve(contexts, state)?, command).await,
         Command::Check(output) => check::run(&MeshTarget::kubernetes(contexts), output).await,
+        Command::Migrate(command) => kubernetes::migrate::run(contexts, command).await,
         Command::Node(command) => node::run(&MeshTarget::kubernetes(contexts), command).await,
         Command::Inject(command) => inject::run(contexts, &command).await,
         Command::RemoveAmbient => kubernetes::ambient_removal::run_in_pod().await,

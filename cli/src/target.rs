@@ -19,8 +19,7 @@ use serde_json::Value;
 
 use crate::args::{ContextArgs, ControlSelector, MemberSelector, StateDirArg};
 pub use admin_port::AdminPort;
-use kubernetes::KubernetesTarget;
-pub use kubernetes::active_control_pod;
+pub use kubernetes::{KubernetesTarget, active_control_pod};
 
 /// The mesh that a command uses.
 pub enum MeshTarget {

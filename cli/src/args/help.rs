@@ -12,7 +12,7 @@ const HELP_ABOUT: &str = "Show the help of a command, such as `isthmus help clus
 /// Headings, and the commands below each. A test compares them with the commands that exist.
 const GROUPS: [(&str, &[&str]); 9] = [
     ("A mesh on this machine", &["up", "down", "link"]),
-    ("Installation on Kubernetes", &["install", "upgrade", "uninstall", "check", "inject", "node"]),
+    ("Installation on Kubernetes", &["install", "upgrade", "uninstall", "check", "migrate", "inject", "node"]),
     ("Joining clusters", &["token", "join", "bootstrap"]),
     (
         "State of the mesh",

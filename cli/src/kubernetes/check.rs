@@ -29,7 +29,7 @@
 //! | [`ports`] | ports that other pods occupy |
 //! | [`mesh_status`] | federation, remote clusters, proxies and configuration |
 
-mod admission;
+pub(super) mod admission;
 mod ambient;
 mod certificates;
 mod clock;
@@ -42,12 +42,12 @@ mod finding;
 mod injection;
 mod istio_objects;
 mod mesh_status;
-mod network_policies;
+pub(super) mod network_policies;
 mod node_agent;
 mod platform;
 mod ports;
 mod prerequisites;
-mod scope;
+pub(super) mod scope;
 mod selector;
 mod sidecar_startup;
 mod test_pod;
@@ -59,8 +59,7 @@ use crate::{
     output::{OutputArgs, OutputFormat, stdout},
     target::MeshTarget,
 };
-pub use finding::join_some;
-use finding::{Finding, Severity};
+pub use finding::{Finding, Severity, join_some};
 pub use node_agent::pods as node_agents;
 pub use scope::{has_ended, is_edge_proxy, sidecar_image};
 

@@ -36,9 +36,20 @@ use crate::kubernetes::json::text_at;
 
 /// Checks the policies that select pods of the mesh.
 pub fn findings(network: Network<'_>, namespaces: &[ScopedNamespace<'_>]) -> Vec<Finding> {
+    let checked = of_policies(network, namespaces);
+    let count = checked.len();
+    let mut findings: Vec<_> = checked.into_iter().filter_map(|(_, finding)| finding).collect();
+    if findings.is_empty() && count > 0 {
+        let message = format!("the {count} policies in namespaces of the mesh admit its ports");
+        findings.push(Finding::ok("NetworkPolicies", message));
+    }
+    findings
+}
+
+/// Returns each policy in a namespace of the mesh, with a finding if it blocks a connection.
+pub fn of_policies<'a>(network: Network<'a>, namespaces: &[ScopedNamespace<'a>]) -> Vec<(&'a Value, Option<Finding>)> {
     let workloads = Workloads::new(network, namespaces);
-    let mut findings = vec![];
-    let mut count = 0;
+    let mut checked = vec![];
     for (namespace, policies) in by_namespace(network.policies) {
         let components = [&workloads.control, &workloads.gateway].into_iter().chain(&workloads.node_agents);
         let components = components.filter(|_| namespace == SYSTEM_NAMESPACE);
@@ -46,15 +57,10 @@ pub fn findings(network: Network<'_>, namespaces: &[ScopedNamespace<'_>]) -> Vec
         if subjects.is_empty() {
             continue;
         }
-        count += policies.len();
         let gaps = namespace_gaps(&policies, &subjects, &workloads);
-        findings.extend(policies.iter().filter_map(|policy| gaps.finding(policy, &workloads.control)));
+        checked.extend(policies.iter().map(|policy| (*policy, gaps.finding(policy, &workloads.control))));
     }
-    if findings.is_empty() && count > 0 {
-        let message = format!("the {count} policies in namespaces of the mesh admit its ports");
-        findings.push(Finding::ok("NetworkPolicies", message));
-    }
-    findings
+    checked
 }
 
 fn namespace_gaps<'a>(policies: &[&'a Value], subjects: &[&Workload<'_>], workloads: &Workloads<'_>) -> Gaps<'a> {

@@ -139,7 +139,8 @@ pub(crate) fn asks_for_ambient(object: &Object) -> bool {
 }
 
 /// Says what happens without a key of a pod that changes traffic in Istio. The injector warns of the other keys.
-pub(crate) fn consequence_for_pod(key: &str, value: &str) -> Option<String> {
+#[must_use]
+pub fn consequence_for_pod(key: &str, value: &str) -> Option<String> {
     let consequence = match (key, value) {
         ("security.istio.io/tlsMode", "disabled") => {
             "clients use mutual TLS to each pod with a sidecar; remove the sidecar"

@@ -1,0 +1,40 @@
+//! The checks of a move. Each is a pure function from a mesh to findings.
+//!
+//! | module | content |
+//! | --- | --- |
+//! | [`installation`] | Istio's revisions, its injector and its `meshConfig` |
+//! | [`configuration`], [`reach`] | the objects that the mesh refuses or reads differently, and whom they affect |
+//! | [`security`] | the policies that decide differently on a call between the two meshes |
+//! | [`workloads`] | what the injector says of each workload, and what its restart costs |
+//! | [`environment`] | Pod Security, quotas and NetworkPolicies |
+//! | [`monitoring`] | uses of Envoy's metrics and of the container `istio-proxy` |
+//! | [`clusters`] | services that Istio merges over several clusters |
+
+mod clusters;
+mod configuration;
+mod environment;
+mod installation;
+mod monitoring;
+mod reach;
+mod security;
+mod workloads;
+
+use anyhow::Result;
+
+pub use self::clusters::Endpoints;
+use super::{finding::Finding, mesh::Mesh};
+
+/// Returns the findings of one cluster. `endpoints` covers all clusters.
+///
+/// # Errors
+/// Fails if the configuration cannot be compiled at all.
+pub fn findings<'a>(mesh: &Mesh<'a>, endpoints: &Endpoints<'a>) -> Result<Vec<Finding>> {
+    let mut findings = installation::findings(mesh);
+    findings.extend(configuration::findings(mesh)?);
+    findings.extend(security::findings(mesh));
+    findings.extend(workloads::findings(mesh));
+    findings.extend(environment::findings(mesh));
+    findings.extend(monitoring::findings(mesh));
+    findings.extend(clusters::findings(mesh, endpoints));
+    Ok(findings)
+}

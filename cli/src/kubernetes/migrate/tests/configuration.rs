@@ -1,0 +1,118 @@
+use super::*;
+
+fn wasm_plugin(name: &str, spec: Value) -> Value {
+    object("extensions.istio.io/v1alpha1", "WasmPlugin", name, json!({ "spec": spec }))
+}
+
+fn route(name: &str, host: &str) -> Value {
+    networking(
+        "VirtualService",
+        name,
+        json!({ "hosts": [host], "http": [{ "route": [{ "destination": { "host": host } }] }] }),
+    )
+}
+
+#[test]
+fn an_unsupported_kind_blocks_the_namespaces_that_it_reaches() {
+    let selector = json!({ "selector": { "matchLabels": { "app": "ledger" } } });
+    for (name, spec, affected) in [
+        ("shop/auth", json!({}), Some("shop")),
+        ("istio-system/auth", json!({}), Some("all")),
+        ("istio-system/auth", selector, Some("billing")),
+        ("plain/auth", json!({}), None),
+    ] {
+        let expected = affected.map(|names| format!("error UnsupportedKind WasmPlugin {name}: {names}"));
+        assert_eq!(Cluster::with([wasm_plugin(name, spec)]).findings(), Vec::from_iter(expected));
+    }
+}
+
+#[test]
+fn a_refused_filter_for_gateways_blocks_no_application() {
+    let filter = |context: &str| {
+        let patch = json!({ "operation": "INSERT_BEFORE", "value": { "name": "envoy.filters.http.wasm" } });
+        let patches = json!([{ "applyTo": "HTTP_FILTER", "match": { "context": context }, "patch": patch }]);
+        networking("EnvoyFilter", "istio-system/web", json!({ "configPatches": patches }))
+    };
+    let findings = Cluster::with([filter("SIDECAR_INBOUND")]).findings();
+    assert_eq!(findings, ["error Invalid EnvoyFilter istio-system/web: all"]);
+    assert_eq!(Cluster::with([filter("GATEWAY")]).findings(), [""; 0]);
+}
+
+#[test]
+fn a_route_of_a_third_namespace_blocks_the_callers_that_would_lose_it() {
+    let mut foreign = route("plain/ledger", "ledger.billing.svc.cluster.local");
+    assert_eq!(Cluster::with([foreign.clone()]).findings(), ["error RouteScope VirtualService plain/ledger: all"]);
+    foreign["spec"]["exportTo"] = json!(["shop"]);
+    assert_eq!(Cluster::with([foreign.clone()]).findings(), ["error RouteScope VirtualService plain/ledger: shop"]);
+    foreign["spec"]["exportTo"] = json!(["."]);
+    assert_eq!(Cluster::with([foreign]).findings(), [""; 0]);
+}
+
+#[test]
+fn a_refused_route_blocks_its_callers_and_one_that_leads_nowhere_only_warns() {
+    let mut refused = route("billing/ledger", "ledger");
+    refused["spec"]["http"][0]["timeuot"] = "1s".into();
+    assert_eq!(Cluster::with([refused]).findings(), ["error Invalid VirtualService billing/ledger: all"]);
+    let mut dangling = route("billing/ledger", "ledger");
+    dangling["spec"]["http"][0]["route"][0]["destination"]["subset"] = "v9".into();
+    assert_eq!(Cluster::with([dangling]).findings(), ["warning SubsetNotFound VirtualService billing/ledger: billing"]);
+}
+
+#[test]
+fn an_authorizer_is_found_among_istios_providers() {
+    let spec = json!({ "action": "CUSTOM", "provider": { "name": "opa" }, "rules": [{}] });
+    let mut cluster = Cluster::with([policy("AuthorizationPolicy", "shop/opa", spec)]);
+    assert_eq!(cluster.findings(), ["error ProviderNotFound AuthorizationPolicy shop/opa: shop"]);
+    let authorizer = json!({ "service": "ledger.billing.svc.cluster.local", "port": 8080 });
+    cluster.set_mesh_config(json!({ "extensionProviders": [{ "name": "opa", "envoyExtAuthzGrpc": authorizer }] }));
+    assert_eq!(cluster.findings(), [""; 0]);
+}
+
+#[test]
+fn strict_mode_blocks_the_namespaces_that_inherit_it() {
+    let mode = |name, mode: &str| policy("PeerAuthentication", name, json!({ "mtls": { "mode": mode } }));
+    let mut cluster = Cluster::with([mode("istio-system/default", "STRICT")]);
+    assert_eq!(cluster.findings(), ["error StrictMutualTls PeerAuthentication istio-system/default: billing shop"]);
+    cluster.apply(mode("shop/migration", "PERMISSIVE"));
+    assert_eq!(cluster.findings(), ["error StrictMutualTls PeerAuthentication istio-system/default: billing"]);
+}
+
+#[test]
+fn a_rule_that_forces_istios_tls_blocks_its_callers() {
+    let spec = json!({ "host": "ledger", "trafficPolicy": { "tls": { "mode": "ISTIO_MUTUAL" } } });
+    let cluster = Cluster::with([networking("DestinationRule", "billing/ledger", spec)]);
+    assert_eq!(cluster.findings(), ["error StrictMutualTls DestinationRule billing/ledger: all"]);
+}
+
+#[test]
+fn policies_that_test_the_caller_get_a_warning() {
+    for (source, code) in [
+        (json!({ "principals": ["cluster.local/ns/shop/sa/default"] }), "CallerIdentity"),
+        (json!({ "remoteIpBlocks": ["203.0.113.0/24"] }), "ClientAddress"),
+    ] {
+        let spec = json!({ "rules": [{ "from": [{ "source": source }] }] });
+        let cluster = Cluster::with([policy("AuthorizationPolicy", "billing/callers", spec)]);
+        assert_eq!(cluster.findings(), [format!("warning {code} AuthorizationPolicy billing/callers: billing")]);
+    }
+}
+
+#[test]
+fn a_network_policy_with_only_the_applications_port_blocks_until_the_printed_one_is_added() {
+    let rule = json!({ "from": [{ "namespaceSelector": {} }], "ports": [{ "port": 8080 }] });
+    let spec = json!({ "podSelector": {}, "policyTypes": ["Ingress"], "ingress": [rule] });
+    let mut cluster =
+        Cluster::with([object("networking.k8s.io/v1", "NetworkPolicy", "billing/ports", json!({ "spec": spec }))]);
+    assert_eq!(cluster.findings(), ["error NetworkPolicy NetworkPolicy billing/ports: billing"]);
+    cluster.apply(cluster.report()["clusters"][0]["findings"][0]["manifest"].clone());
+    assert_eq!(cluster.findings(), [""; 0]);
+}
+
+#[test]
+fn rules_and_scrapes_that_rely_on_envoy_get_a_warning() {
+    let monitoring = |kind, spec| object("monitoring.coreos.com/v1", kind, "plain/envoy", json!({ "spec": spec }));
+    let rule = monitoring("PrometheusRule", json!({ "groups": [{ "rules": [{ "expr": "envoy_server_live == 0" }] }] }));
+    let scrape =
+        monitoring("PodMonitor", json!({ "podMetricsEndpoints": [{ "relabelings": [{ "regex": "istio-proxy" }] }] }));
+    let expected = ["PodMonitor", "PrometheusRule"].map(|kind| format!("warning Monitoring {kind} plain/envoy: all"));
+    assert_eq!(Cluster::with([rule, scrape]).findings(), expected);
+}
