@@ -60,7 +60,8 @@ async fn follow_gateway(shared: Arc<Shared>, gateway: SocketAddr) {
         if let Err(error) = outcome {
             tracing::debug!(%gateway, %error, "no path updates from the gateway; reconnecting");
         }
-        tokio::time::sleep(backoff.next()).await;
+        // An upgrade drains the next gateway once this one is ready again, so that is no time to wait.
+        let _ = tokio::time::timeout(backoff.next(), shared.path_updates.next_drain()).await;
     }
 }
 

@@ -18,7 +18,7 @@ use isthmus_http::{Rewind, Transport};
 use crate::{
     forward::{
         ALL_EJECTED, Affinity, Candidates, Connecting, PriorityOrder, RateLimited, Silence, StreamOpener, Target,
-        TriedUpstreams, choose_priority, debug_log, no_usable_endpoint, server_of,
+        TriedUpstreams, choose_priority, debug_log, no_usable_endpoint, server_of, wait_for_path::path_recovers,
     },
     response::Guard,
     snapshot::Priorities,
@@ -102,7 +102,12 @@ pub(crate) async fn open(
         chosen.ok_or_else(|| refuse(ResponseFlag::NoHealthyUpstream, no_usable_endpoint(target)))?;
     let admitted = target.breaker.map(CircuitBreaker::admit_connection).transpose();
     let permit = admitted.map_err(|overflow| refuse(ResponseFlag::UpstreamOverflow, overflow.to_string()))?;
-    let opened = try_priorities(worker, target, priorities, chosen, hash, opening).await?;
+    let mut opened = try_priorities(worker, target, priorities, chosen, hash, opening).await;
+    // As a request does, a connection waits once for a path, which may be missing only between two gateways' restarts.
+    if opened.is_err() && path_recovers(worker, &priorities.list).await {
+        opened = try_priorities(worker, target, priorities, chosen, hash, opening).await;
+    }
+    let opened = opened?;
     Ok(OpenedStream { guard: Some(Box::new((opened.guard, permit))), ..opened })
 }
 

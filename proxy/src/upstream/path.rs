@@ -102,6 +102,19 @@ impl PathUpdates {
         self.changes.subscribe()
     }
 
+    /// Completes when the next gateway begins to drain, counted from this call.
+    pub(crate) fn next_drain(&self) -> impl Future<Output = ()> + use<> {
+        let mut changes = self.changes();
+        async move {
+            // An error means that changes were missed, and a drain may be among them.
+            while let Ok(change) = changes.recv().await {
+                if change.state == PathState::Draining && change.cluster.is_none() {
+                    return;
+                }
+            }
+        }
+    }
+
     /// Calls `find` now and after each change, until it returns something.
     pub(crate) async fn wait_for<T>(&self, mut find: impl FnMut() -> Option<T>) -> T {
         let mut has_changed = self.has_changed.subscribe();

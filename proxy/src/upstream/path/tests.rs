@@ -90,3 +90,14 @@ fn what_a_new_subscription_does_not_list_is_lost() {
     assert_eq!([one.state(), two.state()], [Up, Lost]);
     assert_eq!([updates.state(GATEWAY, &west()), updates.state(GATEWAY, &north)], [Up, Lost]);
 }
+
+#[test]
+fn only_the_drain_of_a_whole_gateway_ends_the_wait_for_one() {
+    let updates = subscribed(2);
+    let mut drain = Box::pin(updates.next_drain());
+    updates.set_tunnel(GATEWAY, &west(), "one", Draining);
+    updates.set_path(GATEWAY, &west(), Draining, Duration::ZERO);
+    assert!(drain.as_mut().now_or_never().is_none());
+    updates.set_gateway(GATEWAY, Draining, 2);
+    assert!(drain.now_or_never().is_some());
+}

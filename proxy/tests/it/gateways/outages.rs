@@ -225,6 +225,30 @@ async fn requests_and_connections_to_the_only_cluster_outlive_an_outage() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_connection_waits_a_moment_for_a_lost_path() {
+    let mesh = TestMesh::new(30, None).await;
+    eventually("a connection that began without a path is served", || async {
+        mesh.set_west(State::Lost, State::Lost);
+        let (status, _) = mesh.send("POST").await.unwrap()?;
+        if !status.contains(" 503") {
+            return Err("the update has not arrived".to_owned());
+        }
+        let mut tcp = mesh.open_tcp().await;
+        tcp.write_all(b"\x00\x01\r\n\r\n").await.map_err(|error| error.to_string())?;
+        let mut buffer = [0; 256];
+        let early = tokio::time::timeout(TIMEOUT / 200, tcp.read(&mut buffer)).await;
+        if early.is_ok() {
+            return Err("it has ended without waiting".to_owned());
+        }
+        mesh.set_west(State::Up, State::Up);
+        // On a stalled machine the wait may have run out by now, and the next round tries again.
+        let read = tcp.read(&mut buffer).await.map_err(|error| error.to_string())?;
+        buffer[..read].ends_with(b"west").then_some(()).ok_or("it was closed".to_owned())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_safe_request_follows_a_new_tunnel_to_the_same_cluster() {
     let mesh = TestMesh::new(27, None).await;
     let request = mesh.hold_in_west("GET").await;
