@@ -22,13 +22,15 @@ use crate::{
     error::Error,
     netlink,
     nft::{self, TABLE},
-    probes, program,
+    program,
     rules::{self, DNS_PORT, Hook, Rule, Target},
     settings::Settings,
 };
 
 /// The mark of the proxy's sockets. An application may run as the proxy's user, so the user cannot tell them apart.
 pub const PROXY_MARK: u32 = SIDECAR_ID;
+/// The source ports by which a pod knows a probe.
+pub(crate) const PROBE_SOURCE_PORTS: &str = "1-1023";
 /// The bits of a mark that are ours. Network plugins use the others.
 const MARK_MASK: u32 = 0xfff;
 /// The mark of replies to a client's address. It differs from [`PROXY_MARK`], or all of the proxy's packets would be
@@ -172,7 +174,7 @@ fn inbound(rules: &Rules, verdict: &str) -> Vec<String> {
     let mut lines = vec![UNLESS_SYN.to_owned()];
     for address in &rules.node_addresses {
         let family = if address.is_ipv4() { "ip" } else { "ip6" };
-        let from_kubelet = format!("{family} saddr {address} tcp sport {}", probes::SOURCE_PORTS);
+        let from_kubelet = format!("{family} saddr {address} tcp sport {PROBE_SOURCE_PORTS}");
         lines.extend(rules.probe_ports.iter().map(|port| format!("{from_kubelet} tcp dport {port} return")));
     }
     let render = |rule: &Rule| {

@@ -8,13 +8,11 @@
 use std::{collections::BTreeSet, net::SocketAddr};
 
 use crate::{
-    ambient::{chain, run_nft},
+    ambient::{PROBE_SOURCE_PORTS, chain, run_nft},
     error::Error,
     nft,
 };
 
-/// The source ports by which a pod knows a probe.
-pub(crate) const SOURCE_PORTS: &str = "1-1023";
 const TABLE: &str = "inet isthmus_probes";
 /// The families as nft names them in a match, and the types of their addresses.
 const FAMILIES: [(&str, &str); 2] = [("ip", "ipv4_addr"), ("ip6", "ipv6_addr")];
@@ -48,8 +46,9 @@ fn render(targets: &BTreeSet<SocketAddr>, kubelet_user: u32) -> String {
         sets +=
             &format!("\tset {set} {{\n\t\ttype {address_type} . inet_service\n\t\telements = {{ {elements} }}\n\t}}\n");
         let to_target = format!("{family} daddr . tcp dport @{set}");
-        rewrites.push(format!("{to_target} tcp flags & (syn | ack) == syn {from_kubelet} snat to :{SOURCE_PORTS}"));
-        guards.push(format!("{to_target} tcp sport {SOURCE_PORTS} fib saddr type local drop"));
+        rewrites
+            .push(format!("{to_target} tcp flags & (syn | ack) == syn {from_kubelet} snat to :{PROBE_SOURCE_PORTS}"));
+        guards.push(format!("{to_target} tcp sport {PROBE_SOURCE_PORTS} fib saddr type local drop"));
     }
     // kube-proxy masquerades at priority 100, and only the first translation of a flow counts.
     let rewrite = chain("rewrite", "nat hook postrouting priority 99", &rewrites);
