@@ -102,12 +102,7 @@ pub(crate) async fn open(
         chosen.ok_or_else(|| refuse(ResponseFlag::NoHealthyUpstream, no_usable_endpoint(target)))?;
     let admitted = target.breaker.map(CircuitBreaker::admit_connection).transpose();
     let permit = admitted.map_err(|overflow| refuse(ResponseFlag::UpstreamOverflow, overflow.to_string()))?;
-    let mut opened = try_priorities(worker, target, priorities, chosen, hash, opening).await;
-    // As a request does, a connection waits once for a path, which may be missing only between two gateways' restarts.
-    if opened.is_err() && path_recovers(worker, &priorities.list).await {
-        opened = try_priorities(worker, target, priorities, chosen, hash, opening).await;
-    }
-    let opened = opened?;
+    let opened = try_priorities(worker, target, priorities, chosen, hash, opening).await?;
     Ok(OpenedStream { guard: Some(Box::new((opened.guard, permit))), ..opened })
 }
 
@@ -124,7 +119,17 @@ async fn try_priorities(
     let list = &priorities.list;
     let mut call = Call::connection(worker.number);
     let mut order = PriorityOrder::new(&worker.shared, list, chosen, hash);
-    while let Some(index) = order.advance() {
+    let mut has_waited = false;
+    loop {
+        let Some(index) = order.advance() else {
+            // As a request does, a connection waits once for a path, which may be missing only between two gateways'
+            // restarts. It remains one call.
+            if std::mem::replace(&mut has_waited, true) || !path_recovers(worker, list).await {
+                break;
+            }
+            order = PriorityOrder::new(&worker.shared, list, chosen, hash);
+            continue;
+        };
         // A connection that has only met a rate limit must not spill into a cluster that was failed over.
         if last_error.is_none() && rate_limited.blocks_fallback(list, chosen, index) {
             continue;

@@ -30,7 +30,7 @@ struct TestMesh {
     west: Gate,
     north: Gate,
     _servers: Vec<Sidecar>,
-    _clusters: [Cluster; 3],
+    clusters: [Cluster; 3],
 }
 
 impl TestMesh {
@@ -63,7 +63,7 @@ impl TestMesh {
         let client = east.sidecar("curl", "curl", index, resources);
         let [west_gate, north_gate] = gates;
         let clusters = [east, west, north];
-        let mesh = Self { client, gateway, west: west_gate, north: north_gate, _servers: servers, _clusters: clusters };
+        let mesh = Self { client, gateway, west: west_gate, north: north_gate, _servers: servers, clusters };
         eventually("the client has subscribed", || async {
             mesh.gateway.has_subscriber().then_some(()).ok_or("not yet".to_owned())
         })
@@ -227,6 +227,7 @@ async fn requests_and_connections_to_the_only_cluster_outlive_an_outage() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_connection_waits_a_moment_for_a_lost_path() {
     let mesh = TestMesh::new(30, None).await;
+    let opened = std::cell::Cell::new(0);
     eventually("a connection that began without a path is served", || async {
         mesh.set_west(State::Lost, State::Lost);
         let (status, _) = mesh.send("POST").await.unwrap()?;
@@ -234,6 +235,7 @@ async fn a_new_connection_waits_a_moment_for_a_lost_path() {
             return Err("the update has not arrived".to_owned());
         }
         let mut tcp = mesh.open_tcp().await;
+        opened.set(opened.get() + 1);
         tcp.write_all(b"\x00\x01\r\n\r\n").await.map_err(|error| error.to_string())?;
         let mut buffer = [0; 256];
         let early = tokio::time::timeout(TIMEOUT / 200, tcp.read(&mut buffer)).await;
@@ -246,6 +248,11 @@ async fn a_new_connection_waits_a_moment_for_a_lost_path() {
         buffer[..read].ends_with(b"west").then_some(()).ok_or("it was closed".to_owned())
     })
     .await;
+    let report = eventually("the first request and the connection are reported as served", || async {
+        let report = mesh.clusters[0].fake_control.load_report("bookinfo/details", "west");
+        if report.requests - report.errors >= 2 { Ok(report) } else { Err(format!("{report:?}")) }
+    });
+    assert!(report.await.calls.unwrap().connections <= opened.get(), "a connection that has waited is one call");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

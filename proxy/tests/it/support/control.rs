@@ -93,6 +93,7 @@ impl FakeControl {
             sum.demand += report.demand;
             sum.rate_limited += report.rate_limited;
             sum.refused += report.refused;
+            sum.calls.get_or_insert_default().connections += report.calls.as_ref().map_or(0, |calls| calls.connections);
             sum.latency.resize(report.latency.len(), 0);
             sum.latency.iter_mut().zip(&report.latency).for_each(|(sum, more)| *sum += more);
         }
