@@ -49,6 +49,7 @@ impl Cluster {
             revocation_lists: vec![],
             commit: String::new(),
             mesh_config: Default::default(),
+            istio: None,
         };
         let workloads = (0..services).map(|index| workload(name, index, EndpointState::Ready)).collect();
         let mut cluster = Self {

@@ -26,6 +26,7 @@
 //! | `waypoints` | what is bound to Istio's waypoints, and the calls that must be denied without them |
 //! | `shared`, `shared_objects`, `shared_sources` | what belongs to no service, and when it is compiled again |
 //! | `workload_resources` | the pods that clients may call by their address |
+//! | `istio_resources` | the pods and waypoints of an Istio that runs beside the mesh |
 //! | `statements` | what the local cluster publishes |
 //! | `check`, `misplaced`, `ambient_namespaces`, [`finding`] | the faults of objects |
 //! | [`root_changes`] | the objects whose reach differs from that in earlier releases |
@@ -41,6 +42,7 @@ mod filters;
 pub mod finding;
 pub mod ingress;
 mod inputs;
+mod istio_resources;
 mod misplaced;
 pub mod root_changes;
 pub mod routing;

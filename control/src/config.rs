@@ -5,7 +5,7 @@ mod address;
 use std::{net::IpAddr, path::PathBuf, time::Duration};
 
 pub use self::address::{Address, InvalidAddress};
-use isthmus_core::{statement::GatewayAddresses, telemetry::MeshConfig};
+use isthmus_core::{model::istio::Installation, statement::GatewayAddresses, telemetry::MeshConfig};
 use isthmus_kubernetes::ApiServerConfig;
 use isthmus_runtime::config::Common;
 use serde::{Deserialize, Serialize};
@@ -77,6 +77,14 @@ pub struct Istio {
     pub cluster_id: String,
     /// If true, Istio has ambient mode, and its proxies call by HBONE too.
     pub ambient: bool,
+}
+
+impl Istio {
+    /// Returns what proxies get of it, before its roots have been read.
+    pub(crate) fn installation(&self) -> Installation {
+        let Self { ca_address, cluster_id, ambient, .. } = self.clone();
+        Installation { ca_address, cluster_id, ambient, roots: None }
+    }
 }
 
 impl Default for Istio {

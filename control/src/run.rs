@@ -39,6 +39,7 @@ use crate::{
     observe::{self, Observer},
     reconciler::{Handle, gauges::GaugeSource, snapshot_cache::Snapshot},
     replicas::{self, grpc::ActiveStateReceiver},
+    sources::istio_roots,
 };
 
 /// The default log filter. kube's own log lines are off: its client logs every failed request as an error, and the
@@ -107,6 +108,14 @@ async fn run_until_drained(config: Config, drain: Drain) -> Result<(), Error> {
         Dashboard { observer, reconciler: reconciler.clone(), exchange, access: Arc::clone(&authors.access) };
     let admin = admin.router(dashboard.start(&config, (&authority, &certificates), (&mut tasks, &drain))?);
     if let Some(cluster) = cluster {
+        if let Some(istio) = &config.istio {
+            tasks.spawn(istio_roots::follow(
+                cluster.client(),
+                istio.namespace.clone(),
+                reconciler.clone(),
+                drain.clone(),
+            ));
+        }
         let observability = Observability { registry: &registry, certificates: &certificates };
         cluster.start(&config, &authority, observability, roots, (&mut tasks, &drain))?;
     }

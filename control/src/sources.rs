@@ -7,6 +7,7 @@ pub mod directory;
 pub mod files;
 pub mod gateway_api;
 mod imports;
+pub mod istio_roots;
 pub mod last_valid;
 mod parser;
 mod rejected_policies;

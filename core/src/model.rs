@@ -11,6 +11,7 @@ mod failover;
 pub mod filter;
 mod import;
 pub mod ingress;
+pub mod istio;
 pub mod node_pod;
 pub mod partial;
 pub mod proxy;
@@ -103,6 +104,12 @@ pub enum Resource {
     Filters(filter::Filters),
     /// The security policies of the mesh, or of a namespace for the proxies in it.
     Security(Box<security::Security>),
+    /// The Istio that runs beside the mesh. There is at most one.
+    IstioSettings(Box<istio::Settings>),
+    /// A pod of that Istio.
+    IstioPod(Box<istio::Pod>),
+    /// A Service behind a waypoint of that Istio.
+    IstioWaypoint(Box<istio::Waypoint>),
     /// The signed heartbeat of the local cluster, which gateways send through their tunnels. There is one.
     #[serde(rename = "lease")]
     Heartbeat {
@@ -163,6 +170,9 @@ impl Resource {
             Self::Credential(credential) => credential.key(),
             Self::Filters(filters) => filter::Filters::key(filters.namespace.as_deref()),
             Self::Security(security) => security::Security::key(security.namespace.as_deref()),
+            Self::IstioSettings(_) => istio::Settings::KEY.into(),
+            Self::IstioPod(pod) => istio::Pod::key(&pod.account.namespace, &pod.id),
+            Self::IstioWaypoint(waypoint) => istio::Waypoint::key(&waypoint.service),
             Self::Heartbeat { .. } => "lease".into(),
         }
     }

@@ -10,6 +10,8 @@ pub const GATE: u16 = 15002;
 pub const GATE_LISTENER: u16 = 15003;
 /// Sidecar: inbound connections, over mesh mTLS or redirected by traffic capture.
 pub const INBOUND: u16 = 15006;
+/// Pod, beside an Istio with ambient mode: HBONE. Traffic capture redirects it to [`INBOUND`], so nothing listens on it.
+pub const HBONE: u16 = 15008;
 /// Control: the configuration feed and the CA.
 pub const CONTROL: u16 = 15012;
 /// Control: admission webhooks.

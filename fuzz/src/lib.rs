@@ -8,6 +8,7 @@
 mod certificates;
 mod datagrams;
 mod http1;
+mod istio_metadata;
 mod jwts;
 mod paths;
 mod proxy_protocol;
@@ -26,6 +27,7 @@ pub const TARGETS: &[(&str, Constructor)] = &[
     ("certificates", certificates::target),
     ("datagrams", datagrams::target),
     ("http1", http1::target),
+    ("istio_metadata", istio_metadata::target),
     ("jwts", jwts::target),
     ("paths", paths::target),
     ("proxy_protocol", proxy_protocol::target),

@@ -55,6 +55,7 @@ pub mod gateway_api;
 pub mod gateway_service;
 mod ingress_classes;
 pub mod ingress_status;
+pub mod istio_roots;
 pub mod kind;
 pub mod kubectl;
 pub mod leader;

@@ -1,11 +1,16 @@
 //! The fields of a pod that are used: node, addresses, readiness, ports, its name in DNS, and what its node needs to capture
 //! its traffic.
 
+mod istio;
 mod network;
 
 use std::{collections::BTreeMap, net::IpAddr};
 
-use isthmus_core::{model::EndpointState, ports};
+use isthmus_core::{
+    model::{EndpointState, istio::Membership},
+    ports,
+};
+use isthmus_inject::pod::Pod as JsonPod;
 use kube::api::ObjectMeta;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -43,6 +48,9 @@ pub struct Pod {
     /// Its network; `None` if it uses that of its node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network: Option<Box<PodNetwork>>,
+    /// The part in Istio's mesh that its labels, annotations and containers stand for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub istio: Option<Box<Membership>>,
 }
 
 #[derive(Default, Deserialize)]
@@ -117,6 +125,7 @@ impl Pod {
             fields.insert("metadata".into(), used);
         }
         let network = PodNetwork::parse(metadata.uid.as_deref(), &data).map(Box::new);
+        let istio = istio::membership(JsonPod(&data)).map(Box::new);
         let Raw { spec, status } = serde_json::from_value(data)?;
         if matches!(status.phase.as_str(), "Succeeded" | "Failed") {
             return Ok(None);
@@ -152,6 +161,7 @@ impl Pod {
             subdomain,
             host_ports,
             network,
+            istio,
         }))
     }
 }

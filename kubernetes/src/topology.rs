@@ -10,7 +10,7 @@ use std::{
 
 use isthmus_core::{
     changed_keys::is_same,
-    model::{EndpointState, NodePod, node_pod::AmbientPod},
+    model::{EndpointState, NodePod, istio, node_pod::AmbientPod},
     name::{self, EndpointId, Locality},
     persistent_map::PersistentMap,
     ports,
@@ -83,6 +83,8 @@ pub struct Workload {
     pub node_pod: Option<Box<NodePod>>,
     /// Why it is not ambient although a label asks for that.
     pub ambient_refusal: Option<String>,
+    /// The part in Istio's mesh that it seems to have.
+    pub istio: Option<Box<istio::Membership>>,
 }
 
 impl Workload {
@@ -218,6 +220,7 @@ fn workload_from_pod(cache: &Cache, rules: &Rules, name: &NamespacedName, pod: &
         state: pod.state,
         ports: pod.ports.clone(),
         udp_ports: pod.udp_ports.clone(),
+        istio: pod.istio.clone(),
         hostname: pod.hostname.clone(),
         subdomain: pod.subdomain.clone(),
         node_pod: node_pod.map(Box::new),

@@ -109,6 +109,9 @@ pub struct Config {
     /// It must have the service account `cluster-proxy` of the system namespace.
     #[serde(default, skip_serializing_if = "is_default")]
     pub cluster_proxy: bool,
+    /// The file with the token for Istio's CA. Without that file, the proxy treats Istio's pods as pods without a sidecar.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub istio_token: Option<PathBuf>,
 }
 
 /// The settings of an ingress.
@@ -179,6 +182,11 @@ impl Config {
         let has_identity = self.namespace == name::SYSTEM_NAMESPACE && self.service_account == SERVICE_ACCOUNT;
         let is_valid = has_identity && self.ingress.is_none() && self.capture.is_none();
         if self.cluster_proxy && !is_valid { Err(Error::InvalidClusterProxy) } else { Ok(()) }
+    }
+
+    /// Returns the file with the token for Istio's CA. Only pods that were created beside Istio have it.
+    pub(crate) fn existing_istio_token(&self) -> Option<&PathBuf> {
+        self.istio_token.as_ref().filter(|file| file.exists())
     }
 
     pub(crate) fn feed_role(&self) -> Role {

@@ -9,9 +9,9 @@ use std::{io, time::Duration};
 use isthmus_http::Rewind;
 use tokio::io::AsyncRead;
 
-pub use self::client_hello::server_name;
+pub use self::client_hello::{ClientHello, read_client_hello};
 use self::request_line::is_blank;
-pub(crate) use self::{opaque::Opaque, request_line::RequestLine};
+pub(crate) use self::{client_hello::server_name, opaque::Opaque, request_line::RequestLine};
 
 const METHODS: [&[u8]; 9] =
     [b"GET ", b"HEAD ", b"POST ", b"PUT ", b"DELETE ", b"CONNECT ", b"OPTIONS ", b"TRACE ", b"PATCH "];
@@ -65,6 +65,11 @@ fn has_method_and_path(line: &[u8]) -> bool {
     let target = words.find(|word| !word.is_empty()).unwrap_or_default();
     !method.iter().any(u8::is_ascii_lowercase)
         && [&b"/"[..], b"*", b"http"].iter().any(|start| target.starts_with(start))
+}
+
+/// Returns true if a client that has been detected as one of HTTP speaks HTTP/2.
+pub(crate) fn is_http2_client(bytes: &[u8]) -> bool {
+    bytes.starts_with(PREFACE)
 }
 
 /// Returns true if the first bytes of a server are a response of HTTP/1, or the settings of HTTP/2, which some servers

@@ -10,6 +10,7 @@
 //! | `connect`, `acquire` | the connection to a local endpoint, and to a remote one |
 //! | `local`, `remote` | one attempt at a local endpoint, or at a remote one through the gateways |
 //! | `external` | the address, TLS and HTTP version of an endpoint without a sidecar |
+//! | `istio` | the connection to a pod or a waypoint of Istio's |
 //! | `plain` | sending without mTLS, to the application and to hosts outside the mesh |
 //! | `workload` | the connection to an address, with mTLS if a pod with a sidecar has it |
 //! | `tcp` | the same loop for a TCP stream |
@@ -27,6 +28,7 @@ mod connect;
 mod debug_log;
 mod external;
 mod hop;
+mod istio;
 mod local;
 mod order;
 mod outcome;
@@ -62,7 +64,7 @@ pub(crate) use self::{
     remote::ORIGINAL_PROTOCOL,
     stream_opener::{MIN_ANSWER_TIMEOUT, StreamOpener},
     target::Target,
-    workload::connect_by_address,
+    workload::{connect_by_address, istio_hop_to},
 };
 use crate::{body::replay::ReplayableBody, clock::now, worker::Worker};
 

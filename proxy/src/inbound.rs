@@ -2,10 +2,13 @@
 
 mod application;
 pub(crate) mod application_metrics;
+mod application_port;
 mod bytes;
 mod caller;
 mod filtering;
+mod hbone;
 mod http;
+mod istio;
 mod port_tls;
 pub(crate) mod probes;
 mod served_pod;
@@ -30,9 +33,10 @@ use rustls::server::Acceptor;
 use tokio::net::TcpStream;
 use tokio_rustls::{LazyConfigAcceptor, TlsAcceptor, server::TlsStream};
 
+pub(crate) use self::application_port::serve_application_port;
 use self::{
     application::{Application, CalledService, application_at, application_of_service},
-    bytes::{confirm, serve_bytes},
+    bytes::{serve_bytes, serve_tls},
     caller::Caller,
     http::proxy_http,
 };
@@ -103,36 +107,6 @@ async fn serve_inner(
         // The client's sidecar has waited for its first bytes already.
         Ok((InnerProtocol::Tcp, caller, stream)) => serve_bytes(worker, caller, stream, Duration::ZERO).await,
         Ok((_, caller, stream)) => proxy_http(worker, caller, stream).await,
-        Err(reason) => reason.count(&worker, "inbound"),
-    }
-}
-
-/// Serves a client without a sidecar that has connected to `to`, unless that port requires mTLS. It may send its first
-/// bytes within `first_bytes_timeout`.
-pub(crate) async fn serve_plaintext(
-    worker: Rc<Worker>,
-    stream: TcpStream,
-    to: SocketAddr,
-    first_bytes_timeout: Duration,
-) {
-    let _ = tokio::time::timeout(HANDSHAKE_TIMEOUT, worker.shared.until_configured()).await;
-    let Some(caller) = Caller::unauthenticated(&worker, &stream, to) else { return };
-    let refusal = caller.arrival(&caller.application.borrow()).check_peer(&worker).err();
-    match refusal {
-        None => serve_bytes(worker, caller, stream, first_bytes_timeout).await,
-        Some(Reason::WithoutTls) => Box::pin(serve_tls(worker, caller, Box::new(stream))).await,
-        Some(reason) => {
-            caller.record_refusal(&worker, reason);
-            stream.reset();
-        }
-    }
-}
-
-/// Serves a client of a port that terminates TLS.
-async fn serve_tls(worker: Rc<Worker>, mut caller: Caller, mut stream: Box<dyn Transport>) {
-    confirm(&mut stream).await;
-    match port_tls::terminate(&worker, &mut caller, stream).await {
-        Ok(stream) => serve_bytes(worker, caller, stream, Duration::ZERO).await,
         Err(reason) => reason.count(&worker, "inbound"),
     }
 }
@@ -283,6 +257,8 @@ fn parse_handshake(stream: &Session, pod: Option<EndpointId>) -> Option<(InnerPr
     Some((protocol, id, service.or_else(|| parse_workload_port(name).map(Called::Workload))?))
 }
 
+#[cfg(test)]
+mod istio_tests;
 #[cfg(test)]
 mod tests;
 #[cfg(test)]

@@ -36,6 +36,7 @@
 //! | `policies` | the security policies that select this workload |
 //! | `control_client` | receives configuration from control, registers the workload, sends load reports |
 //! | `subscription` | asks control for the pods of a headless import, once the application needs them |
+//! | `istio` | the second certificate and the peer metadata, while an Istio runs beside the mesh |
 //! | `gateway_client` | receives path updates from the local gateways |
 //! | `dns` | answers the application's DNS queries for names of the mesh |
 //! | `workload_api` | serves the SPIFFE Workload API to the application |
@@ -45,12 +46,13 @@
 //! | `worker` | the state of one worker, and the state that all workers share |
 //! | `canonical` | the form in which a request is judged and forwarded |
 //! | `detect` | tells HTTP from other protocols by a client's first bytes |
-//! | `http_server`, `headers`, `response`, `local_reply`, `body`, `copy`, `idle` | pieces that `inbound` and `outbound` share |
+//! | `http_server`, `headers`, `response`, `local_reply`, `body`, `body_tunnel`, `copy`, `idle` | pieces that `inbound` and `outbound` share |
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests are the clients and servers around a proxy"))]
 
 mod background;
 mod body;
+mod body_tunnel;
 mod callout;
 mod canonical;
 mod clock;
@@ -74,6 +76,7 @@ mod idle;
 mod in_flight;
 mod inbound;
 mod ingress;
+mod istio;
 mod jwks;
 pub mod jwt;
 mod listeners;
@@ -103,5 +106,9 @@ pub use run::{run, serve};
 
 /// The parsers that the fuzz targets call.
 pub mod parsers {
-    pub use crate::{detect::server_name, upstream::connect::parse_server_name};
+    pub use crate::{
+        detect::{ClientHello, read_client_hello},
+        istio::metadata::{decode as decode_istio_metadata, from_baggage as istio_metadata_from_baggage},
+        upstream::connect::parse_server_name,
+    };
 }

@@ -2,7 +2,10 @@
 
 mod engines;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use arc_swap::ArcSwapOption;
 use isthmus_core::{
@@ -10,8 +13,13 @@ use isthmus_core::{
     model::{
         Resource,
         ingress::Normalization,
-        security::{Applied, MtlsMode, Security, Settings, waypoint::Stage},
+        istio::Account,
+        security::{
+            Applied, MtlsMode, Security, Settings,
+            waypoint::{Binding, Stage},
+        },
     },
+    name::SpiffeId,
     request::authorization::{Engine, TrustDomains},
 };
 use isthmus_runtime::feed::Upsert;
@@ -33,6 +41,15 @@ pub(crate) struct PortPolicies {
     /// All of them must allow a call. Only a port behind a waypoint has more than one, and none is empty.
     pub(crate) stages: Vec<StagePolicies>,
     pub(crate) settings: Settings,
+    /// `None`: the port has no waypoint.
+    after_waypoints: Option<Box<AfterWaypoints>>,
+}
+
+/// What remains to be checked of a call that has passed a waypoint which Istio runs.
+struct AfterWaypoints {
+    accounts: Vec<Account>,
+    /// Only the stage of the workload.
+    policies: Arc<PortPolicies>,
 }
 
 /// The policies that decide together.
@@ -70,7 +87,26 @@ impl PortPolicies {
             mtls: if config.ingress.is_some() { MtlsMode::Permissive } else { applied.mtls(port).mode },
             stages,
             settings,
+            after_waypoints: None,
         }
+    }
+
+    /// Adds the policies for the calls of the waypoints in front of a port, if it has any.
+    fn with_waypoints(self, waypoints: &BTreeSet<Binding<'_>>, policies: impl FnOnce() -> Self) -> Self {
+        let account = |Binding { account, .. }: &Binding<'_>| Account {
+            namespace: account.namespace.to_owned(),
+            name: account.name.to_owned(),
+        };
+        let accounts: Vec<_> = waypoints.iter().map(account).collect();
+        let after =
+            (!accounts.is_empty()).then(|| Box::new(AfterWaypoints { accounts, policies: Arc::new(policies()) }));
+        Self { after_waypoints: after, ..self }
+    }
+
+    /// Returns the policies for a caller with a certificate of Istio's, if it is a waypoint of this port.
+    pub(crate) fn after_waypoint(&self, caller: &SpiffeId) -> Option<Arc<Self>> {
+        let after = self.after_waypoints.as_ref()?;
+        after.accounts.contains(&Account::from(caller)).then(|| Arc::clone(&after.policies))
     }
 
     /// Returns true if every request of an accepted connection passes unchanged.
@@ -185,7 +221,9 @@ impl Policies {
                 content.push((stage.engines.groups_of(port), jwt_rules));
             }
             let key = (content, applied.waypoints(port), applied.mtls(port).mode as u8);
-            let prepare = || Arc::new(PortPolicies::new(&applied, port, &stages, config, keys));
+            let of_stages = |stages: &[&Indexed<'_>]| PortPolicies::new(&applied, port, stages, config, keys);
+            let of_workload = || of_stages(indexed.get(&Stage::Workload).as_slice());
+            let prepare = || Arc::new(of_stages(&stages).with_waypoints(&applied.waypoints(port), of_workload));
             (port, Arc::clone(prepared.entry(key).or_insert_with(prepare)))
         });
         self.ports.store(Some(Arc::new(ports.collect())));

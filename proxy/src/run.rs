@@ -9,7 +9,7 @@ use isthmus_runtime::{
     admin::{Admin, Quit},
     drain::Drain,
     enrolment, feed, metrics,
-    readiness::Readiness,
+    readiness::{Condition, Readiness},
 };
 use tokio::runtime::Builder;
 
@@ -61,6 +61,8 @@ pub async fn serve(config: Config, drain: Drain) -> Result<(), Error> {
     tokio::spawn(Arc::clone(&outputs).follow_rotation());
     let readiness = Readiness::new();
     let has_feed = readiness.require("feed");
+    let needs_istio = config.existing_istio_token().is_some();
+    let has_istio_certificate = needs_istio.then(|| readiness.require("certificate from Istio's CA"));
     ingress::drain::fail_readiness_on_drain(&config, &readiness, &drain);
     drain.close_after(Duration::from_secs(config.drain_deadline_seconds.into()));
     let (trace_sender, trace_receiver) = trace::channel();
@@ -101,6 +103,10 @@ pub async fn serve(config: Config, drain: Drain) -> Result<(), Error> {
     tokio::spawn(trace::serve_control(reporter.trace_calls(), trace_sender));
     tokio::spawn(control_client::register(config, readiness, reporter.clone(), drain.clone()));
     tokio::spawn(control_client::report(Arc::clone(&shared), metrics.clone(), reporter, drain.clone()));
+    if let Some(condition) = has_istio_certificate {
+        tokio::spawn(Arc::clone(&shared).renew_istio_certificate(certificates));
+        tokio::spawn(await_istio_certificate(Arc::clone(&shared), condition));
+    }
     tokio::spawn(follow_pod_labels(Arc::clone(&shared)));
     tokio::spawn(gateway_client::run(Arc::clone(&shared), drain.clone()));
     tokio::spawn(serve_dns(Arc::clone(&shared)));
@@ -121,6 +127,14 @@ async fn serve_dns(shared: Arc<Shared>) {
     if shared.config.is_sidecar() {
         dns::serve(Arc::clone(&shared), shared.drain.clone()).await;
     }
+}
+
+/// Holds the readiness back until Istio's clients can be served. It is not taken away again if the certificate expires,
+/// because the clients of this mesh do not depend on that.
+async fn await_istio_certificate(shared: Arc<Shared>, condition: Condition) {
+    shared.until_configured().await;
+    shared.istio.until_ready().await;
+    condition.set_ready();
 }
 
 async fn follow_certificate_files(shared: Arc<Shared>) {

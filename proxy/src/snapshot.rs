@@ -25,6 +25,7 @@ mod frontends;
 #[cfg(test)]
 mod import_tests;
 mod inputs;
+mod istio;
 mod names;
 mod original_dst;
 mod pod_addresses;
@@ -57,7 +58,7 @@ use isthmus_runtime::{config::Common, dns::ExternalAddresses, feed::Body};
 use parking_lot::Mutex;
 
 use self::{
-    addresses::AddressIndex, build::Context, declared_ports::DeclaredPorts, externals::Externals,
+    addresses::AddressIndex, build::Context, declared_ports::DeclaredPorts, externals::Externals, istio::IstioPeers,
     pod_addresses::PodAddresses, pods::HeadlessPods, routed_names::RoutedNames, services::Services,
     workloads::Workloads,
 };
@@ -169,6 +170,7 @@ pub(crate) struct Snapshot {
     addresses: AddressIndex,
     externals: Externals,
     workloads: Workloads,
+    pub(crate) istio: IstioPeers,
     pod_addresses: PodAddresses,
     /// The addresses at which the proxy listens for services and pods.
     pub(crate) frontends: Frontends,
@@ -198,6 +200,7 @@ impl Snapshot {
             addresses: AddressIndex::default(),
             externals: Externals::default(),
             workloads: Workloads::default(),
+            istio: IstioPeers::default(),
             pod_addresses: PodAddresses::default(),
             frontends: Frontends::default(),
             declared_ports: DeclaredPorts::default(),
@@ -264,7 +267,8 @@ impl Snapshot {
     /// Returns all resources as control encoded them, by key.
     pub(crate) fn resources(&self) -> BTreeMap<String, Body> {
         let bodies = self.services.iter().flat_map(|entry| entry.inputs.bodies()).chain(self.others.values());
-        bodies.chain(self.workloads.bodies()).map(|body| (body.key().to_owned(), body.clone())).collect()
+        let bodies = bodies.chain(self.workloads.bodies()).chain(self.istio.bodies());
+        bodies.map(|body| (body.key().to_owned(), body.clone())).collect()
     }
 }
 

@@ -8,6 +8,7 @@ pub(crate) mod details;
 mod encode;
 mod external_hosts;
 pub(crate) mod head;
+pub(crate) mod istio;
 mod labels;
 pub(crate) mod metadata;
 mod metrics;

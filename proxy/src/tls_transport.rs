@@ -19,7 +19,7 @@ use crate::telemetry::tls;
 /// A TLS connection over another transport.
 pub(crate) struct TlsTransport<S> {
     stream: TlsStream<S>,
-    /// The trust in a server that has an identity of the mesh.
+    /// The trust in a peer that has an identity of the mesh or of Istio.
     trust: TrustWatch,
     /// True if the peer may end its data by closing TCP, without `close_notify`. Many programs do, and Envoy accepts it.
     /// Taken for a break, it would cost them their last bytes.
@@ -35,6 +35,11 @@ impl<S: Transport> TlsTransport<S> {
     /// (RFC 9112, 9.8).
     pub(crate) fn to_server(stream: client::TlsStream<S>, trust: TrustWatch, is_http: bool) -> Self {
         Self::new(stream.into(), trust, !is_http)
+    }
+
+    /// Returns a connection with a proxy of Istio's. It ends its data with `close_notify`, so any other end is a break.
+    pub(crate) fn with_istio(stream: TlsStream<S>, trust: TrustWatch) -> Self {
+        Self::new(stream, trust, false)
     }
 
     fn new(mut stream: TlsStream<S>, trust: TrustWatch, may_omit_close_notify: bool) -> Self {

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `connect`, `preface` | inner connections over mTLS, and the frame that each side sends first |
 //! | `dial` | plaintext connections to the application and to destinations outside the mesh |
+//! | `istio` | how a pod of Istio's is reached |
 //! | `own_address` | the source address of connections to other workloads, on hosts |
 //! | `pool` | idle connections, and connections to remote clusters |
 //! | `circuit_breaker`, `lifetime` | the limits of a `connectionPool`: on what is in flight, and on each connection |
@@ -17,6 +18,7 @@ pub(crate) mod connect;
 pub(crate) mod dial;
 pub(crate) mod endpoint_stats;
 pub(crate) mod external;
+pub(crate) mod istio;
 pub(crate) mod lifetime;
 pub(crate) mod local_address;
 pub(crate) mod own_address;

@@ -16,6 +16,7 @@ use arc_swap::ArcSwap;
 use isthmus_core::{interception::InterceptionMode, model::CapturedPorts, name::ClusterName};
 use isthmus_http::Transport;
 use isthmus_runtime::{
+    admin::Certificates,
     drain::Drain,
     feed::{RefusalLog, Reporter},
     network::Network,
@@ -29,12 +30,14 @@ use crate::{
     credentials::Credentials,
     filters::{Filters, Tokens},
     in_flight::InFlight,
+    istio::{Coexistence, certificate::Renewal},
     jwt::KeyStore,
     policies::Policies,
     servers::Servers,
     snapshot::{Replaced, Snapshot},
     telemetry::{
-        DestinationService, Metrics, PeerLabels, Telemetry, details::Downstream, outputs::Outputs, signals::Signals,
+        DestinationService, Metrics, PeerLabels, Telemetry, details::Downstream, istio::IstioMetrics, outputs::Outputs,
+        signals::Signals,
     },
     upstream::{
         connect::Connector,
@@ -65,6 +68,7 @@ pub(crate) struct Shared {
     pub(crate) tokens: Tokens,
     pub(crate) connector: Connector,
     pub(crate) credentials: Credentials,
+    pub(crate) istio: Coexistence,
     pub(crate) servers: Servers,
     pub(crate) jwt_keys: KeyStore,
     /// All workloads of a process have the same paths.
@@ -120,6 +124,7 @@ impl Shared {
             policies: Policies::default(),
             tokens: Tokens::new(connector.identity().clone(), config.control.clone()),
             credentials: Credentials::new(connector.network.is_of_pod()),
+            istio: Coexistence::new(&config),
             config,
             connector,
             servers: Servers::default(),
@@ -150,6 +155,16 @@ impl Shared {
     /// of its clients, because entering the mesh must not change what a running application sees.
     pub(crate) fn application_source(&self) -> Option<InterceptionMode> {
         if self.network().is_of_pod() { Some(InterceptionMode::Tproxy) } else { self.config.capture }
+    }
+
+    /// Keeps the certificate from Istio's CA until the workload ends.
+    pub(crate) async fn renew_istio_certificate(self: Arc<Self>, certificates: Certificates) {
+        let impersonates = self.network().is_of_pod();
+        let renewal = Renewal { coexistence: &self.istio, config: &self.config, impersonates, certificates };
+        tokio::select! {
+            () = renewal.run() => {}
+            () = self.drain.closed() => {}
+        }
     }
 
     /// Returns true if this node proxy takes no new connections for the pod, while the pod itself goes on.
@@ -260,6 +275,10 @@ impl Worker {
     pub(crate) fn external_host(&self, authority: &str) -> Arc<DestinationService> {
         let labels = self.telemetry.borrow_mut().external_hosts.labels(authority, now());
         labels.unwrap_or_else(|| Arc::clone(&self.shared.passthrough))
+    }
+
+    pub(crate) fn istio_metrics(&self) -> IstioMetrics {
+        self.telemetry.borrow().metrics.istio.clone()
     }
 
     /// Describes the connection of a client without TLS.

@@ -12,7 +12,7 @@ mod ca_client;
 mod identity_file;
 mod local_roots;
 mod pod;
-mod renewal;
+pub(crate) mod renewal;
 
 use std::{
     fmt,

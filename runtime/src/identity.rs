@@ -166,9 +166,14 @@ impl Identity {
     /// without them control could not be reached to correct the mistake.
     pub fn set_trust(&self, mut trust: TrustRoots) {
         let _writer = self.0.trust_writer.lock();
-        let current = self.trust();
-        trust.retain_domain(self.spiffe().trust_domain(), &current);
-        if trust.same_roots(&current) {
+        trust.retain_domain(self.spiffe().trust_domain(), &self.trust());
+        self.replace_trust(trust);
+    }
+
+    /// Replaces the roots, also by none at all.
+    pub(crate) fn replace_trust(&self, trust: TrustRoots) {
+        let _writer = self.0.trust_writer.lock();
+        if trust.same_roots(&self.trust()) {
             return;
         }
         self.0.trust.store(Arc::new(trust));

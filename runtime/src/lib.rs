@@ -15,6 +15,7 @@
 //! | [`identity`], [`enrolment`] | the certificate of a process: getting it, renewing it |
 //! | [`trust`], [`certificate`], [`spiffe`] | roots by trust domain; the content of certificates |
 //! | [`tls`] | TLS 1.3 between SPIFFE identities |
+//! | [`istio`] | the second certificate of a proxy, from an Istio that runs beside the mesh |
 //! | [`trust_report`] | the roots and the issuer that a process reports for rotations |
 //! | [`gateway_credential`] | the credential with which sidecars open streams at gateways |
 //! | [`federation_key`] | the key with which a cluster signs its statements |
@@ -40,6 +41,7 @@ pub mod gateway_credential;
 pub mod grpc;
 pub mod http1;
 pub mod identity;
+pub mod istio;
 pub mod listen;
 pub mod logs;
 pub mod metrics;

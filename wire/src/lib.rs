@@ -31,6 +31,18 @@ pub mod identity {
     tonic::include_proto!("isthmus.identity.v1");
 }
 
+/// Certificates from Istio's CA, and the metadata of Istio's peers.
+#[allow(missing_docs, clippy::all)]
+pub mod istio {
+    tonic::include_proto!("istio.v1.auth");
+
+    impl From<&str> for Value {
+        fn from(text: &str) -> Self {
+            Self { kind: Some(value::Kind::StringValue(text.to_owned())) }
+        }
+    }
+}
+
 /// Messages of tunnels, and those that precede a mesh connection.
 #[allow(missing_docs, clippy::all)]
 pub mod tunnel {

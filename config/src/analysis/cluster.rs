@@ -31,6 +31,7 @@ pub(super) fn compile(files: Files, workloads: &[Arc<Workload>]) -> Result<Compi
         revocation_lists: vec![],
         commit: String::new(),
         mesh_config: MeshConfig::default(),
+        istio: None,
     };
     Ok(compile::compile(&Inputs {
         local_cluster: &local_cluster,

@@ -15,7 +15,7 @@ use isthmus_core::{
 };
 
 use super::{
-    Compiled, Finding, Inputs, LocalCluster, check, cluster_proxy,
+    Compiled, Finding, Inputs, LocalCluster, check, cluster_proxy, compiled,
     ingress::gateway_api,
     inputs::{
         context::Context,
@@ -23,9 +23,10 @@ use super::{
         namespace_limits::NamespaceLimits,
         remote::Remotes,
         service_index::ServiceIndex,
-        workload_changes::WorkloadChanges,
+        workload_changes::{WorkloadChange, WorkloadChanges},
         workloads::Workloads,
     },
+    istio_resources::{self, IstioResources},
     security,
     service::{
         Addresses, Outputs, Sources,
@@ -62,6 +63,7 @@ pub struct Compilation {
     shared_objects: SharedObjects,
     waypoints: Waypoints,
     security: security::Scopes,
+    istio: IstioResources,
     telemetry_overlaps: telemetry::Overlaps,
     /// The region of the cluster and the nodes that the resources of nodes were made from.
     nodes: (String, BTreeMap<String, Locality>),
@@ -95,7 +97,8 @@ impl Compilation {
             outdated.extend(gateway_api::services_with_tls(&self.objects));
         }
         outdated.extend(self.update_remotes(inputs));
-        let workloads = self.update_workloads(inputs, &mut outdated);
+        let changes = self.workloads.update(inputs.workloads);
+        let workloads = self.update_workloads(&changes, &mut outdated);
         outdated.extend(changed_keys(&self.pins, inputs.pins, Vec::eq).into_iter().cloned());
         self.pins.clone_from(inputs.pins);
         let context =
@@ -113,6 +116,7 @@ impl Compilation {
         self.compile_shared_objects(inputs, &Outdated { shared, objects, workloads: &workloads, services: &outdated });
         let (telemetry, telemetry_findings) =
             telemetry::compile(inputs, &self.objects, &self.workloads, &workloads, &mut self.telemetry_overlaps);
+        self.compile_istio(inputs.local_cluster, &changes);
         self.compile_nodes(inputs.local_cluster);
         self.compile_shared(inputs, &context, telemetry);
         let policies_outdated = shared || failover != self.compiled.failover || contents != self.compiled.contents;
@@ -168,6 +172,15 @@ impl Compilation {
         }
     }
 
+    fn compile_istio(&mut self, local_cluster: &LocalCluster, changes: &[WorkloadChange]) {
+        let Self { objects, workloads, waypoints, compiled, istio, .. } = self;
+        let Some(installation) = &local_cluster.istio else { return istio.clear(&mut compiled.resources) };
+        let mesh_config = telemetry::mesh_config(objects, &mut vec![]).unwrap_or(&local_cluster.mesh_config);
+        let mesh = &local_cluster.mesh;
+        let sources = istio_resources::Sources { installation, mesh, mesh_config, workloads, changes, waypoints };
+        istio.update(&sources, &mut compiled.resources);
+    }
+
     fn update_waypoints(&mut self, context: &Context, outdated: &mut BTreeSet<ServiceName>) {
         outdated.extend(self.waypoints.update(&self.objects, &context.roots));
         if self.waypoints.is_empty() {
@@ -188,8 +201,11 @@ impl Compilation {
 
     /// Adds the services that may select the workloads that changed to `outdated`. Returns the changes that concern the
     /// selectors of other objects.
-    fn update_workloads(&mut self, inputs: &Inputs<'_>, outdated: &mut BTreeSet<ServiceName>) -> WorkloadChanges {
-        let changes = self.workloads.update(inputs.workloads);
+    fn update_workloads(
+        &mut self,
+        changes: &[WorkloadChange],
+        outdated: &mut BTreeSet<ServiceName>,
+    ) -> WorkloadChanges {
         changes.iter().for_each(|change| workload_resources::update(&mut self.compiled.resources, change));
         let WorkloadChanges(mut by_namespace) = changes.iter().collect();
         self.entries.update(&self.objects, &mut by_namespace);
@@ -379,12 +395,8 @@ impl Compilation {
         self.compiled.stale_after = super::statements::stale_after(inputs, &self.objects);
     }
 
-    /// Sets a resource, unless it is there already.
     fn put_resource(&mut self, resource: Resource) {
-        let key = resource.key();
-        if self.compiled.resources.get(&*key).is_none_or(|known| **known != resource) {
-            self.compiled.resources.insert(key.into(), Arc::new(resource));
-        }
+        compiled::put(&mut self.compiled.resources, resource);
     }
 
     fn remove_resources(&mut self, kinds: &[&str], service: &ServiceName) {

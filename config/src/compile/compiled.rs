@@ -56,3 +56,11 @@ impl Compiled {
         })
     }
 }
+
+/// Sets a resource, unless it is there already.
+pub(super) fn put(resources: &mut Resources, resource: Resource) {
+    let key = resource.key();
+    if resources.get(key.as_str()).is_none_or(|known| **known != resource) {
+        resources.insert(key.into(), Arc::new(resource));
+    }
+}

@@ -27,7 +27,7 @@ use std::{
 };
 
 use isthmus_core::{
-    model::{ClusterHealth, EndpointState},
+    model::{ClusterHealth, EndpointState, istio},
     name::{ClusterName, EndpointId, Hostname, Locality, MeshDomain, ServiceName, SpiffeId, TrustDomain},
     statement::{GatewayAddresses, content_index::ContentIndex},
     telemetry::MeshConfig,
@@ -89,6 +89,8 @@ pub struct LocalCluster {
     pub commit: String,
     /// Its telemetry providers, unless a file has them.
     pub mesh_config: MeshConfig,
+    /// The Istio that runs beside the mesh, while workloads move from it.
+    pub istio: Option<istio::Installation>,
 }
 
 /// A workload, as its sidecar registered it, or a pod for which no sidecar has.
@@ -129,6 +131,8 @@ pub struct PodDetails {
     pub addresses: Vec<IpAddr>,
     /// The UDP ports of its containers by name.
     pub udp_ports: BTreeMap<String, u16>,
+    /// Its part in Istio's mesh, if it has the state [`SidecarState::Istio`].
+    pub istio: Option<Box<istio::Membership>>,
 }
 
 /// Whether a workload has a sidecar.
@@ -143,6 +147,8 @@ pub enum SidecarState {
     Unregistered,
     /// It has none. Clients connect to the application itself.
     Absent,
+    /// It has a proxy of Istio's, which enforces its policies. Clients connect to it as Istio's proxies do.
+    Istio,
 }
 
 /// A remote cluster: its verified statements, and the decisions on it.

@@ -16,6 +16,7 @@ mod gateway_names;
 mod imports;
 mod incremental;
 mod ingress;
+mod istio;
 mod kubernetes_ingress;
 mod limits;
 mod locality;

@@ -114,6 +114,7 @@ impl Compiler {
         let mut workloads = self.registered.convert(inputs.workloads, pods);
         if let Some(pods) = pods {
             let trust_domain = inputs.settings.cluster.trust_domain(&inputs.settings.mesh);
+            self.unregistered.knows_istio = inputs.settings.istio.is_some();
             workloads = self.unregistered.add_to(workloads, pods, &trust_domain);
             self.node_pods.update(pods);
         }

@@ -31,6 +31,12 @@ impl Reconciler {
                 self.configured.revocation_lists = lists;
                 self.refresh_settings();
             }
+            Input::IstioRoots(roots) => {
+                if let Some(istio) = &mut self.configured.istio {
+                    istio.roots = Some(roots);
+                }
+                self.refresh_settings();
+            }
             Input::RemoteClusters(remote_clusters) => {
                 if !self.remote_clusters.as_ref().is_some_and(|known| known.is_same(&remote_clusters)) {
                     self.reset_rekeyed_clusters(&remote_clusters);

@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use isthmus_core::name::{ClusterName, SpiffeId};
+use isthmus_core::{
+    model::istio,
+    name::{ClusterName, SpiffeId},
+};
 use isthmus_runtime::metrics::Gauges;
 use isthmus_wire::{
     federation::{FederationStatus, SignedStatement},
@@ -33,6 +36,8 @@ pub enum Input {
     CaRoots(Vec<String>),
     /// The revocation lists of the cluster have changed. They are DER in base64.
     RevocationLists(Vec<String>),
+    /// The roots of the Istio that runs beside the mesh have changed.
+    IstioRoots(istio::Roots),
     /// A client of the feed has connected.
     ClientConnected {
         /// The stream.

@@ -89,6 +89,7 @@ mod tests {
             revocation_lists: vec![],
             commit: String::new(),
             mesh_config: Default::default(),
+            istio: None,
         }
     }
 

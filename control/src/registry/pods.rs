@@ -57,6 +57,7 @@ pub(super) fn details(pod: &Workload) -> PodDetails {
         subdomain: pod.subdomain.clone(),
         addresses: pod.addresses.clone(),
         udp_ports: pod.udp_ports.clone(),
+        istio: None,
     }
 }
 
@@ -250,6 +251,25 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn a_pod_is_of_istio_only_beside_an_istio_and_unless_it_is_of_this_mesh() {
+        use SidecarState::{Absent, Istio, Unregistered};
+        for (knows_istio, is_injected, expected) in
+            [(false, false, Absent), (true, false, Istio), (true, true, Unregistered)]
+        {
+            let mut pod = reviews_pod("10.0.0.1", "True");
+            pod["metadata"]["labels"] = json!({"security.istio.io/tlsMode": "istio"});
+            if is_injected {
+                pod["metadata"]["labels"][INJECTED_LABEL] = "0.3.0".into();
+            }
+            let mut converter = Converter::default();
+            converter.unregistered.knows_istio = knows_istio;
+            let workload = converter.convert(&topology(&[pod]).workloads, &[]).remove(0);
+            assert_eq!(workload.sidecar, expected);
+            assert_eq!(workload.pod.as_ref().unwrap().istio.is_some(), expected == Istio);
+        }
+    }
+
+    #[test]
     fn an_ambient_pod_is_awaited_after_a_start_also_without_a_gate() {
         let proxy = [Arc::new(registered("reviews-1.shop", EndpointState::Ready))];
         assert!(!have_all_ready_pods_registered(&Endpoints::default(), &labelled("ambient", false)));
@@ -269,6 +289,7 @@ pub(crate) mod tests {
             subdomain: "reviews".into(),
             addresses: vec!["10.0.0.1".parse().unwrap(), "fd00::1".parse().unwrap()],
             udp_ports: [("dns".into(), 53)].into(),
+            istio: None,
         };
         let pods = topology(&[pod]).workloads;
         for registered in [vec![], vec![Arc::new(registered("reviews-1", EndpointState::Ready))]] {

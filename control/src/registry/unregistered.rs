@@ -1,4 +1,5 @@
-//! The pods for which no sidecar has registered. Those without a sidecar are endpoints that clients reach in plaintext.
+//! The pods for which no sidecar has registered. Those without a sidecar are endpoints that clients reach in plaintext,
+//! unless they have a proxy of an Istio that runs beside the mesh.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -6,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_config::compile::{SidecarState, Workload, WorkloadKey, WorkloadSet};
+use isthmus_config::compile::{PodDetails, SidecarState, Workload, WorkloadKey, WorkloadSet};
 use isthmus_core::name::{EndpointId, SpiffeId, TrustDomain, qualify_pod, unqualify_pod};
 use isthmus_kubernetes::topology::{Workload as Pod, Workloads as Pods};
 
@@ -24,6 +25,8 @@ pub struct UnregisteredPods {
     joining: BTreeSet<WorkloadKey>,
     /// The registered workloads and all other pods.
     all: WorkloadSet,
+    /// True if Istio's pods count as such. It must not change after the first compilation.
+    pub knows_istio: bool,
 }
 
 /// Several workloads have one address if they use the network of their node.
@@ -108,7 +111,13 @@ impl UnregisteredPods {
         }
         let waits_at_gate = pod.ambient().is_some_and(|pod| pod.has_gate) && !self.joining.contains(key);
         let is_in_mesh = waits_at_gate || pods::will_register(namespace, pod);
-        let sidecar = if is_in_mesh { SidecarState::Unregistered } else { SidecarState::Absent };
+        // The pods of this mesh have Istio's labels too, so that Istio's proxies use mutual TLS towards them.
+        let is_of_istio = self.knows_istio && pod.istio.is_some() && pod.ambient().is_none();
+        let sidecar = match (is_in_mesh, is_of_istio) {
+            (true, _) => SidecarState::Unregistered,
+            (false, true) => SidecarState::Istio,
+            (false, false) => SidecarState::Absent,
+        };
         to_workload(id, namespace, pod, sidecar, trust_domain)
     }
 }
@@ -133,6 +142,7 @@ fn to_workload(
     trust_domain: &TrustDomain,
 ) -> Option<Workload> {
     let account = if pod.service_account.is_empty() { "default" } else { &pod.service_account };
+    let istio = pod.istio.clone().filter(|_| sidecar == SidecarState::Istio);
     Some(Workload {
         id: id.clone(),
         identity: SpiffeId::new(trust_domain.clone(), namespace, account).ok()?,
@@ -144,6 +154,6 @@ fn to_workload(
         ports: pod.ports.clone(),
         sidecar,
         captured_ports: None,
-        pod: Some(pods::details(pod)),
+        pod: Some(PodDetails { istio, ..pods::details(pod) }),
     })
 }

@@ -83,6 +83,7 @@ impl<'a> Startup<'a> {
             revocation_lists: vec![],
             commit: isthmus_runtime::version::commit().into(),
             mesh_config: config.mesh_config.clone(),
+            istio: config.istio.as_ref().map(crate::config::Istio::installation),
         };
         let settings = LocalSettings { core: local_cluster, dns_for: config.dns_for };
         Self {

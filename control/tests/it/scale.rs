@@ -85,6 +85,7 @@ impl Control {
             revocation_lists: vec![],
             commit: String::new(),
             mesh_config: Default::default(),
+            istio: None,
         };
         Self {
             settings: LocalSettings { core, dns_for: None },

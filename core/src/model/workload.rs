@@ -67,6 +67,18 @@ impl CapturedPorts {
         };
         is_selected && port != 0 && !ports::SIDECAR.contains(&port)
     }
+
+    /// Returns the ports that are in both sets.
+    #[must_use]
+    pub fn intersection(&self, other: &Self) -> Self {
+        match (self, other) {
+            (Self::AllExcept(first), Self::AllExcept(second)) => Self::AllExcept(first | second),
+            (Self::Only(first), Self::Only(second)) => Self::Only(first & second),
+            (Self::Only(included), Self::AllExcept(excluded)) | (Self::AllExcept(excluded), Self::Only(included)) => {
+                Self::Only(included - excluded)
+            }
+        }
+    }
 }
 
 #[cfg(test)]

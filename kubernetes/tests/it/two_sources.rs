@@ -74,6 +74,7 @@ fn compile_objects(objects: &[Object]) -> Compiled {
         revocation_lists: vec![],
         commit: String::new(),
         mesh_config: Default::default(),
+        istio: None,
     };
     compile(&Inputs {
         local_cluster: &local_cluster,

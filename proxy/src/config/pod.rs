@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fmt, net::IpAddr, path::PathBuf, str::FromStr, 
 
 use isthmus_core::{
     interception::InterceptionMode,
-    model::{CapturedPorts, ingress::Topology},
+    model::{CapturedPorts, ingress::Topology, istio},
     name::{self, Locality, TrustDomain},
 };
 use isthmus_runtime::{
@@ -152,6 +152,8 @@ pub fn parse_config(
                 listeners: vec![],
                 ingress,
                 cluster_proxy,
+                // The cluster proxy serves no pod of Istio's.
+                istio_token: (!cluster_proxy).then(|| istio::TOKEN_FILE.into()),
             })
         }
         _ => Err(ConfigError(inputs.errors)),

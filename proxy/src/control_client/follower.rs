@@ -25,6 +25,7 @@ impl Follower {
         shared.outputs.update(upserts, removals);
         shared.filters.update(&shared.config, upserts, removals);
         shared.policies.stage(upserts, removals);
+        shared.istio.update(&shared.config, upserts, removals);
         refusals
     }
 

@@ -10,7 +10,7 @@ use isthmus_http::{Transport, http2};
 use isthmus_wire::tunnel::Metadata;
 use tokio::io::AsyncWriteExt as _;
 
-use super::{Target, connect_by_address};
+use super::{Target, connect_by_address, istio};
 use crate::{
     telemetry::metadata,
     upstream::{
@@ -24,7 +24,7 @@ use crate::{
     worker::Worker,
 };
 
-type Connected = (Box<dyn Transport>, Peer);
+pub(super) type Connected = (Box<dyn Transport>, Peer);
 
 /// How often a connection that is still being opened checks whether its endpoint is gone. It is the time after which
 /// TCP sends its first packet again, so an endpoint that answers is not given up.
@@ -133,6 +133,12 @@ impl Connecting {
         let (mut stream, peer) = match server.address.as_ref().map_err(|reason| io::Error::other(reason.clone()))? {
             ServerAddress::Sidecar => self.connect_to_sidecar(InnerProtocol::Tcp).await.map_err(io::Error::other)?,
             ServerAddress::Ip(address) => self.connect_to_address(*address).await?,
+            ServerAddress::Istio(address, hop) => {
+                // Istio's sidecar sees only bytes if anything else stands before the requests.
+                let is_wrapped = server.tls.is_some() || !server.header.is_empty();
+                let protocol = if is_wrapped { InnerProtocol::Tcp } else { protocol };
+                Box::pin(istio::connect(&self.worker, *address, hop, protocol)).await?
+            }
             ServerAddress::Host { name, port, preferred } => {
                 let mut addresses = shared.connector.resolver.resolve(name).await.map_err(io::Error::other)?.to_vec();
                 addresses.sort_by_key(|address| Some(*address) != *preferred);
@@ -188,7 +194,7 @@ impl Connecting {
         // The policies of an egress gateway name workloads by their addresses too.
         let own = shared.connector.own_address.filter(|_| self.service.namespace() == SYSTEM_NAMESPACE);
         if own.is_none() || shared.snapshot.load().workload_capturing(address).is_some() {
-            return connect_by_address(shared, Dial::external(address)).await;
+            return connect_by_address(&self.worker, Dial::external(address), InnerProtocol::Tcp).await;
         }
         let stream = own_address::connect(shared.network(), own, address).await?;
         let _ = stream.set_nodelay(true);

@@ -16,7 +16,10 @@ use isthmus_http::{RequestHead, Version, http2};
 use super::Target;
 use crate::{
     telemetry::head::{authority, is_grpc},
-    upstream::external::{Server, ServerAddress, ServerTls, proxy_header},
+    upstream::{
+        external::{Server, ServerAddress, ServerTls, proxy_header},
+        istio::IstioHop,
+    },
     worker::Worker,
 };
 
@@ -42,8 +45,12 @@ pub(crate) fn server_of(
     let name = head.map(|head| split_authority(authority(head)).0).or(client.map(|client| &*client.server_name));
     let call = Call { worker, target, endpoint, name: name.unwrap_or_default().trim_end_matches('.') };
     let addresses = || client.and_then(|client| client.remote.parse().ok().zip(client.local.parse().ok()));
+    let address = call.address().map(|address| call.within_istio(address));
+    // The certificate of this mesh means nothing to Istio. The hop has Istio's own mutual TLS in its place.
+    let is_of_istio = matches!(address, Ok(ServerAddress::Istio(..)));
+    let tls = tls.filter(|tls| !is_of_istio || tls.mode != ClientTlsMode::IstioMutual);
     Some(Rc::new(Server {
-        address: call.address(),
+        address,
         refuses_local_addresses: target.refuses_local_addresses,
         header: policy.proxy_protocol.map(|version| proxy_header(version, addresses())).unwrap_or_default(),
         tls: tls.map(|settings| call.tls(settings.clone())),
@@ -97,6 +104,21 @@ impl Call<'_> {
             },
             Reach::RequestedHost => host(self.concrete_host()?, None),
         })
+    }
+
+    /// Adds the way to a server that is a pod of Istio's.
+    fn within_istio(&self, address: ServerAddress) -> ServerAddress {
+        let shared = &self.worker.shared;
+        let ServerAddress::Ip(to) = address else { return address };
+        let snapshot = shared.snapshot.load();
+        let Some(pod) = snapshot.istio.pod(to.ip()).filter(|_| shared.istio.is_on()) else { return address };
+        let tls = self.target.policy.tls.as_deref();
+        let server_name = || {
+            let Target { port, subset, .. } = self.target;
+            let of_cluster = || format!("outbound_.{port}_.{}_.{}", subset.unwrap_or_default(), self.service_host());
+            tls.and_then(|tls| tls.sni.clone()).unwrap_or_else(of_cluster)
+        };
+        ServerAddress::Istio(to, IstioHop::to_pod(pod, to, tls.map(|tls| tls.mode), server_name))
     }
 
     /// Returns the address that the client chose. A client of the explicit proxy may name one of the ServiceEntry's.

@@ -13,6 +13,7 @@ use super::{
     remote::original_protocol,
 };
 use crate::{
+    istio::metadata::{self, OwnMetadata},
     telemetry::head::authority,
     upstream::{connect::InnerProtocol, external::Server, lifetime::max_idle, pool::Opening},
     worker::Worker,
@@ -40,11 +41,19 @@ pub(super) async fn attempt(
     } else {
         target.is_multiplexed(&request.head)
     };
-    let result = if is_http2 {
-        send_http2(worker, target, endpoint, server, request).await
+    let own_metadata =
+        server.as_ref().filter(|server| server.is_istio_sidecar()).and_then(|_| worker.shared.istio.metadata());
+    let mut result = if is_http2 {
+        send_http2(worker, target, endpoint, server, request, own_metadata.as_deref()).await
     } else {
-        send_http1(worker, target, endpoint, server, request).await
+        send_http1(worker, target, endpoint, server, request, own_metadata.as_deref()).await
     };
+    if own_metadata.is_some()
+        && let Ok((response, peer)) = &mut result
+        && let Some(encoded) = metadata::take(&mut response.headers)
+    {
+        peer.learn(|| metadata::decode(&encoded));
+    }
     target.hops.record(|| {
         let detail = format!("{upstream} in {}", priority.scope);
         Hop::new("endpoint", endpoint.id.to_string(), detail)
@@ -64,6 +73,7 @@ async fn send_http2(
     endpoint: &Endpoint,
     server: Option<Rc<Server>>,
     request: &OutgoingRequest,
+    for_istio: Option<&OwnMetadata>,
 ) -> AttemptResult {
     let head = &request.head;
     let open = || -> Opening {
@@ -74,8 +84,13 @@ async fn send_http2(
         .await?;
     let connection = connection.map_err(AttemptError::not_connected)?;
     target.set_peer(&connection.peer);
-    // Only a sidecar understands the header that names the client's version of HTTP.
-    let additional = if server.is_none() { original_protocol(worker, target, head) } else { &[] };
+    let for_istio = for_istio.map(OwnMetadata::headers);
+    let additional = match (&server, &for_istio) {
+        // Only a sidecar of this mesh understands the header that names the client's version of HTTP.
+        (None, _) => original_protocol(worker, target, head),
+        (_, Some(headers)) => headers.as_slice(),
+        (_, None) => &[],
+    };
     let sending = connection.send(head, additional, request.body.attempt(), &request.exchange);
     Ok((target.within_per_try_timeout(sending).await??, Rc::clone(&connection.peer)))
 }
@@ -86,6 +101,7 @@ async fn send_http1(
     endpoint: &Endpoint,
     server: Option<Rc<Server>>,
     request: &OutgoingRequest,
+    for_istio: Option<&OwnMetadata>,
 ) -> AttemptResult {
     let head = &request.head;
     let settings = target.policy.connection_pool.as_deref();
@@ -106,6 +122,8 @@ async fn send_http1(
         connection.close_after_response();
     }
     target.set_peer(&peer);
-    let sending = connection.send(head, &[], request.body.attempt(), &request.exchange);
+    let for_istio = for_istio.map(OwnMetadata::headers);
+    let additional = for_istio.as_ref().map_or(&[][..], |headers| headers);
+    let sending = connection.send(head, additional, request.body.attempt(), &request.exchange);
     Ok((target.within_per_try_timeout(sending).await??, peer))
 }

@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     upstream::{
+        connect::InnerProtocol,
         dial::Dial,
         lifetime::MAX_IDLE,
         pool::{Opening, Peer, PoolKey},
@@ -55,7 +56,8 @@ async fn send_http1(worker: &Rc<Worker>, dial: Dial, request: &OutgoingRequest, 
     let connection = match may_reuse.then(|| pool.take(MAX_IDLE, is_safe(request.head.method.as_str()))).flatten() {
         Some(connection) => connection,
         None => {
-            let (peer, stream) = connect(worker, dial).await.map_err(AttemptError::not_connected)?;
+            let (peer, stream) =
+                connect(worker, dial, InnerProtocol::Http1).await.map_err(AttemptError::not_connected)?;
             pool.connection(stream, peer)
         }
     };
@@ -67,7 +69,7 @@ async fn send_http2(worker: &Rc<Worker>, dial: Dial, request: &OutgoingRequest) 
     let open = || -> Opening {
         let worker = Rc::clone(worker);
         Box::pin(async move {
-            let (peer, stream) = connect(&worker, dial).await?;
+            let (peer, stream) = connect(&worker, dial, InnerProtocol::Http2).await?;
             let opened = http2::Connection::new(stream, peer, http2::Settings::Unknown).await;
             Ok(Rc::new(opened.map_err(|error| format!("{}: {error}", dial.to))?))
         })
@@ -77,9 +79,13 @@ async fn send_http2(worker: &Rc<Worker>, dial: Dial, request: &OutgoingRequest) 
     Ok((connection.send(&request.head, &[], request.body.attempt(), &request.exchange).await?, peer))
 }
 
-async fn connect(worker: &Worker, dial: Dial) -> Result<(Rc<Peer>, Box<dyn Transport>), Rc<str>> {
+async fn connect(
+    worker: &Worker,
+    dial: Dial,
+    content: InnerProtocol,
+) -> Result<(Rc<Peer>, Box<dyn Transport>), Rc<str>> {
     // It is boxed, so that requests on open connections reserve no room for it.
-    match tokio::time::timeout(CONNECT_TIMEOUT, Box::pin(connect_by_address(&worker.shared, dial))).await {
+    match tokio::time::timeout(CONNECT_TIMEOUT, Box::pin(connect_by_address(worker, dial, content))).await {
         Ok(Ok((stream, peer))) => Ok((Rc::new(peer), stream)),
         Ok(Err(error)) => Err(format!("{}: {error}", dial.to).into()),
         Err(_) => Err(format!("{}: no connection within {CONNECT_TIMEOUT:?}", dial.to).into()),

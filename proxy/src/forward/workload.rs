@@ -1,26 +1,37 @@
 //! Connects to an address that no service decides on. If a pod with a sidecar has that address, the connection has mutual
-//! TLS, whether or not a Service lists the port.
+//! TLS, whether or not a Service lists the port. That also holds for the pods of an Istio that runs beside the mesh.
 
-use std::io;
+use std::{io, net::SocketAddr};
 
 use isthmus_http::Transport;
 use isthmus_runtime::tls;
 use isthmus_wire::tunnel::Metadata;
 
+use super::istio;
 use crate::{
     telemetry::metadata,
     upstream::{
+        connect::InnerProtocol,
         dial::{Dial, SourceAddress},
+        istio::IstioHop,
         pool::Peer,
     },
-    worker::Shared,
+    worker::{Shared, Worker},
 };
 
-/// Opens a TCP stream. The peer has an identity if the stream leads through a sidecar.
-pub(crate) async fn connect_by_address(shared: &Shared, dial: Dial) -> io::Result<(Box<dyn Transport>, Peer)> {
+/// Opens a TCP stream that is to carry `content`. The peer has an identity if the stream leads through a proxy.
+pub(crate) async fn connect_by_address(
+    worker: &Worker,
+    dial: Dial,
+    content: InnerProtocol,
+) -> io::Result<(Box<dyn Transport>, Peer)> {
+    let shared = &worker.shared;
     // A connection with a chosen source is one to this sidecar's own application.
     let is_outbound = dial.source == SourceAddress::Any;
     let Some(workload) = is_outbound.then(|| shared.snapshot.load().workload_capturing(dial.to)).flatten() else {
+        if let Some(hop) = is_outbound.then(|| istio_hop_to(shared, dial.to)).flatten() {
+            return Box::pin(istio::connect(worker, dial.to, &hop, content)).await;
+        }
         let stream = dial.connect(shared.network()).await?;
         let peer = Peer::new(None, None, Metadata::default()).reached_by(&stream, String::new());
         return Ok((Box::new(stream), peer));
@@ -35,4 +46,14 @@ pub(crate) async fn connect_by_address(shared: &Shared, dial: Dial) -> io::Resul
     let assumed = metadata::assumed(workload.id.as_str(), workload.identity.namespace(), cluster, String::new());
     let peer = Peer::new(Some(preface), Some(workload.identity), assumed).reached_by(&stream, String::new());
     Ok((Box::new(stream), peer))
+}
+
+/// Returns the way to an address, if a proxy of Istio's guards it.
+pub(crate) fn istio_hop_to(shared: &Shared, to: SocketAddr) -> Option<IstioHop> {
+    let snapshot = shared.snapshot.load();
+    let hop = match snapshot.istio.pod(to.ip()) {
+        Some(pod) => IstioHop::to_pod(pod, to, None, String::new),
+        None => IstioHop::through(snapshot.istio.waypoint(to.ip())?),
+    };
+    Some(hop).filter(|hop| *hop != IstioHop::Plaintext && shared.istio.is_on())
 }

@@ -13,17 +13,42 @@ use isthmus_core::{request::response_flag::ResponseFlag, statement::Protocol};
 use isthmus_http::{Rewind, Transport};
 use tokio::{io::AsyncWriteExt, net::TcpStream};
 
-use super::{Application, Caller, proxy_http};
+use super::{Application, Caller, port_tls, proxy_http};
 use crate::{
     copy::copy_and_record,
     detect::{Detected, Opaque, detect, detect_within, is_http_server},
-    security::{self, Permit},
+    security::{self, Permit, Reason},
     telemetry::{Record, details::Upstream},
     worker::Worker,
 };
 
 /// How long a client may be silent at an undeclared port whose policies may allow it only requests.
 const RESTRICTED_FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Serves a client whose sidecar, if it has any, is not one of this mesh. It gets a reset if the port does not accept it.
+pub(super) async fn serve_stream<S>(worker: Rc<Worker>, caller: Caller, client: S, first_bytes_timeout: Duration)
+where
+    S: Transport + 'static,
+{
+    let refusal = caller.arrival(&caller.application.borrow()).check_peer(&worker).err();
+    match refusal {
+        None => serve_bytes(worker, caller, client, first_bytes_timeout).await,
+        Some(Reason::WithoutTls) => Box::pin(serve_tls(worker, caller, Box::new(client))).await,
+        Some(reason) => {
+            caller.record_refusal(&worker, reason);
+            client.reset();
+        }
+    }
+}
+
+/// Serves a client of a port that terminates TLS.
+pub(super) async fn serve_tls(worker: Rc<Worker>, mut caller: Caller, mut client: Box<dyn Transport>) {
+    confirm(&mut client).await;
+    match port_tls::terminate(&worker, &mut caller, client).await {
+        Ok(client) => serve_bytes(worker, caller, client, Duration::ZERO).await,
+        Err(reason) => reason.count(&worker, "inbound"),
+    }
+}
 
 /// Serves a client by the protocol of the application's port. If that is not declared, it may send its first bytes
 /// within `first_bytes_timeout` before the application is connected. A client without mTLS gets a reset if the
@@ -67,7 +92,7 @@ where
 
 /// Tells the sidecar of a client that its connection stands, by the metadata that a flush sends. That happens once the
 /// application is connected, or before if the client must speak first.
-pub(super) async fn confirm(client: &mut impl Transport) {
+async fn confirm(client: &mut impl Transport) {
     // The next read reports a failure too.
     let _ = client.flush().await;
 }
@@ -124,7 +149,7 @@ enum Ending {
     Refused,
 }
 
-/// Lets a client without a sidecar see a refusal. A sidecar sees it by the missing end of TLS.
+/// Lets a client without a sidecar of this mesh see a refusal. Such a sidecar sees it by the missing end of TLS.
 fn close(caller: &Caller, client: &impl Transport, ending: Ending) {
     if ending == Ending::Refused && !caller.has_sidecar() {
         client.reset();

@@ -8,8 +8,8 @@ use std::{
 };
 
 use isthmus_core::statement::Protocol;
+use isthmus_http::Transport;
 use isthmus_wire::tunnel::Metadata;
-use tokio::net::TcpStream;
 
 use super::application::{Application, CalledService, application_at, application_of_service};
 use crate::{
@@ -40,8 +40,9 @@ pub(super) struct Caller {
 
 impl Caller {
     /// Returns a client that connected to an address of the application without mTLS. `None`: it has left.
-    pub(super) fn unauthenticated(worker: &Worker, stream: &TcpStream, to: SocketAddr) -> Option<Self> {
-        let (address, generation) = (stream.peer_addr().ok()?, worker.shared.snapshot.load().generation);
+    pub(super) fn unauthenticated(worker: &Worker, stream: &impl Transport, to: SocketAddr) -> Option<Self> {
+        let address = stream.tcp()?.peer_addr().ok()?;
+        let generation = worker.shared.snapshot.load().generation;
         Some(Self {
             client: Rc::new(Client { address: Some(address), ..Client::default() }),
             certificate: None,
@@ -55,8 +56,14 @@ impl Caller {
         })
     }
 
-    pub(super) fn has_sidecar(&self) -> bool {
+    /// Returns true if it has come by mutual TLS, of this mesh or of Istio.
+    pub(super) fn is_authenticated(&self) -> bool {
         self.client.identity.is_some()
+    }
+
+    /// Returns true if it has a proxy of this mesh.
+    pub(super) fn has_sidecar(&self) -> bool {
+        self.is_authenticated() && !self.client.is_from_istio()
     }
 
     /// Tells the security checks how its call arrives.
@@ -108,7 +115,7 @@ impl Caller {
         let peers = [self.peer.labels(), Arc::clone(&worker.shared.workload_labels)];
         let (service, upstream) = (Arc::clone(&application.destination_service), Arc::clone(&application.upstream));
         let mut record = Record::new(Reporter::Destination, peers, service, upstream);
-        record.mutual_tls = self.has_sidecar();
+        record.mutual_tls = self.is_authenticated();
         record.details.decisions = Some(Rc::default());
         record.details.downstream = Some(Rc::clone(&self.downstream));
         record.details.port.set(application.address.port());

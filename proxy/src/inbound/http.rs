@@ -9,7 +9,7 @@ use isthmus_core::{
 };
 use isthmus_http::{Method, Refusal, Request, Response, Service, Transport, Version, headers::CLIENT_CERTIFICATE};
 
-use super::{Application, Caller, filtering::Filtering, tunnel::Tunnel};
+use super::{Application, Caller, filtering::Filtering, istio, tunnel::Tunnel};
 use crate::{
     forward::{self, ORIGINAL_PROTOCOL},
     grpc_web::Translation,
@@ -70,7 +70,9 @@ impl Service for InboundService {
     }
 
     fn keeps_idle_connections(&self) -> bool {
-        self.worker.shared.is_retired()
+        // Istio's proxies do not repeat a request that meets the close of its connection. They close idle connections
+        // themselves once they have learned that the pod is gone.
+        self.worker.shared.is_retired() || self.caller.client.is_from_istio()
     }
 
     fn refuse(&self, refusal: Refusal) -> Response {
@@ -81,6 +83,8 @@ impl Service for InboundService {
 
 async fn handle_request(worker: Rc<Worker>, caller: Rc<Caller>, mut request: Request) -> Response {
     let began = Instant::now();
+    let own_metadata =
+        caller.client.is_from_istio().then(|| istio::exchange_metadata(&worker, &caller, &mut request)).flatten();
     let Some(application) = caller.application(&worker) else { return not_offered(&worker, &caller, began, &request) };
     add_missing_host(&mut request.head, || application.address.to_string());
     let version = set_caller(&worker, &mut request, &caller, application.address.port());
@@ -126,10 +130,14 @@ async fn handle_request(worker: Rc<Worker>, caller: Rc<Caller>, mut request: Req
             Some(translation) => translation.finish(record_at_end(&worker, measurement, record, response, None, None)),
         }
     });
-    match &permit {
+    let mut response = match &permit {
         Some(permit) => permit.respond(responding).await,
         None => responding.await,
+    };
+    if let Some(own) = own_metadata {
+        own.headers().into_iter().for_each(|(name, value)| response.headers.set(name, value));
     }
+    response
 }
 
 /// From whom a request comes, and how the application gets it.

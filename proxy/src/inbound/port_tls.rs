@@ -43,7 +43,7 @@ pub(super) async fn terminate(
     caller.port_certificate =
         chain.first().and_then(|leaf| ClientCertificate::parse(leaf)).map(|leaf| leaf.forwarded());
     // A client with a sidecar is described by the certificate that has given it its identity.
-    if !caller.has_sidecar() {
+    if !caller.is_authenticated() {
         Rc::make_mut(&mut caller.downstream).certificate = PeerCertificate::of(chain);
     }
     caller.client.port_tls.get_or_init(|| Handshake::new(&acceptor, chain));

@@ -84,7 +84,7 @@ async fn call(client: &Worker, server: &Rc<Worker>, port: u16) -> Box<dyn Transp
     let server = Rc::clone(server);
     spawn_local(async move { serve(server, acceptor, Slots::new(1), listener.accept().await.unwrap().0).await });
     let (stream, peer) =
-        connect_by_address(&client.shared, Dial::external(([127, 0, 0, 1], port).into())).await.unwrap();
+        connect_by_address(client, Dial::external(([127, 0, 0, 1], port).into()), InnerProtocol::Tcp).await.unwrap();
     assert_eq!(peer.identity(), Some(&identity.spiffe()));
     stream
 }

@@ -1,8 +1,6 @@
 //! CONNECT at the explicit proxy: the bytes that follow are treated like a connection to the address of the service. The
 //! response is 200 only once that connection stands, unless those bytes decide where it leads.
 
-mod tunnel;
-
 use std::{
     io,
     rc::Rc,
@@ -19,9 +17,9 @@ use isthmus_core::{
 use isthmus_http::{Body, Request, Response, Rewind};
 use tokio::net::TcpStream;
 
-use self::tunnel::Tunnel;
 use super::{serve_client, serve_outbound_http, silent};
 use crate::{
+    body_tunnel::Tunnel,
     copy::{copy_until_idle, idle_timer},
     outbound::{
         ClientEntry, block_connect, is_mesh_host, pod, refuse_connect,

@@ -22,7 +22,7 @@ use super::{SERVER_FIRST_TIMEOUT, serve_outbound_http};
 use crate::{
     copy::{copy_and_record, copy_until_idle, idle_timer},
     detect::{self, Detected},
-    forward::connect_by_address,
+    forward::{connect_by_address, istio_hop_to},
     outbound::{ClientEntry, real_address, stream::ServiceConnection},
     response::unknown_peer,
     route::destination::Called,
@@ -30,7 +30,7 @@ use crate::{
         DestinationService, Record, Reporter,
         details::{Downstream, Upstream},
     },
-    upstream::dial::Dial,
+    upstream::{connect::InnerProtocol, dial::Dial, istio::IstioHop},
     worker::Worker,
 };
 
@@ -112,7 +112,10 @@ pub(super) async fn pass_through(worker: &Worker, mut client: impl Transport, to
     let (began, mut record) = (Instant::now(), new_record(worker, Arc::clone(&worker.shared.passthrough), to, from));
     let is_meshed = worker.shared.snapshot.load().workload_capturing(to).is_some();
     if is_meshed {
-        return Box::pin(pass_to_workload(worker, client, to, record)).await;
+        return Box::pin(pass_to_workload(worker, client, to, InnerProtocol::Tcp, record)).await;
+    }
+    if let Some(hop) = istio_hop_to(&worker.shared, to) {
+        return Box::pin(pass_to_istio(worker, client, to, &hop, record)).await;
     }
     worker.telemetry.borrow_mut().record_opened(&mut record);
     let connecting = async { Dial::external(real_address(worker, to).await?).connect(worker.shared.network()).await };
@@ -139,10 +142,32 @@ pub(super) async fn pass_through(worker: &Worker, mut client: impl Transport, to
     worker.telemetry.borrow_mut().record_closed(&record);
 }
 
-/// Passes a connection to a pod with a sidecar, over mutual TLS.
-async fn pass_to_workload(worker: &Worker, mut client: impl Transport, to: SocketAddr, mut record: Record) {
+/// Passes a connection to a pod or a waypoint of Istio's. At a port without a declared protocol, Istio's sidecar applies
+/// the rules for HTTP only if the handshake announces that.
+async fn pass_to_istio(worker: &Worker, client: impl Transport, to: SocketAddr, hop: &IstioHop, record: Record) {
+    let declared = worker.shared.snapshot.load().declared_protocol(to).unwrap_or(Protocol::Detect);
+    let needs_detection = declared == Protocol::Detect && matches!(hop, IstioHop::Mtls { .. });
+    let timeout = if needs_detection { SERVER_FIRST_TIMEOUT } else { Duration::ZERO };
+    let Ok((detected, client)) = detect::detect_within(client, timeout).await else { return };
+    let content = match detected {
+        Detected::Http if needs_detection && detect::is_http2_client(client.buffer()) => InnerProtocol::Http2,
+        Detected::Http if needs_detection => InnerProtocol::Http1,
+        _ => InnerProtocol::Tcp,
+    };
+    pass_to_workload(worker, client, to, content, record).await;
+}
+
+/// Passes a connection to a pod with a proxy, over mutual TLS.
+async fn pass_to_workload(
+    worker: &Worker,
+    mut client: impl Transport,
+    to: SocketAddr,
+    content: InnerProtocol,
+    mut record: Record,
+) {
     let began = Instant::now();
-    let connected = tokio::time::timeout(CONNECT_TIMEOUT, connect_by_address(&worker.shared, Dial::external(to))).await;
+    let connected =
+        tokio::time::timeout(CONNECT_TIMEOUT, connect_by_address(worker, Dial::external(to), content)).await;
     match connected.map_err(std::io::Error::from).flatten() {
         Ok((mut server, peer)) => {
             record.mutual_tls = peer.identity().is_some();

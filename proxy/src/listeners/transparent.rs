@@ -4,7 +4,8 @@
 //! or a pod of a headless import, gets the bytes over mTLS, because the client chose it. A Service without sidecars, routes and rules is
 //! passed through unread. [`external`] has everything else, including the ports of pods that no Service lists.
 //!
-//! Inbound: connections to the sidecar's port 15006 carry mTLS. All others are plaintext for the application.
+//! Inbound: connections to the sidecar's port 15006 carry mTLS. All others are for the application, in plaintext or from a
+//! proxy of Istio's.
 
 use std::{io, net::SocketAddr, rc::Rc};
 
@@ -68,7 +69,7 @@ pub(super) async fn serve_inbound(
         Ok(to) if ports::SIDECAR.contains(&to.port()) && !worker.shared.network().is_of_pod() => {
             refuse(&worker, &stream, "inbound", RefusalReason::OwnPort);
         }
-        Ok(to) => inbound::serve_plaintext(worker, stream, to, SERVER_FIRST_TIMEOUT).await,
+        Ok(to) => inbound::serve_application_port(worker, handshake_slots, stream, to, SERVER_FIRST_TIMEOUT).await,
         Err(_) => refuse(&worker, &stream, "inbound", RefusalReason::HalfOpen),
     }
 }

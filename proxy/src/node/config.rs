@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, net::IpAddr, num::NonZeroUsize, path::PathBuf};
 use isthmus_core::{
     interception::InterceptionMode,
     model::{
-        NodePod,
+        NodePod, istio,
         node_pod::{AmbientPod, SERVICE_ACCOUNT},
     },
     name::{SYSTEM_NAMESPACE, qualify_pod},
@@ -79,6 +79,7 @@ impl Config {
             listeners: vec![],
             ingress: None,
             cluster_proxy: false,
+            istio_token: None,
         }
     }
 
@@ -100,6 +101,8 @@ impl Config {
             application: address,
             access_log: self.access_log.clone(),
             captured_ports: ambient.captured_ports.clone(),
+            // Only a pod that was created beside Istio has the label. The others go on calling Istio's pods in plaintext.
+            istio_token: istio::has_label(&ambient.labels, istio::TLS_MODE_LABEL).then(|| istio::TOKEN_FILE.into()),
             ..self.own_workload()
         }
     }

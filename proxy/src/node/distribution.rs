@@ -126,7 +126,11 @@ impl Distribution {
 fn is_selectable(resource: &Resource) -> bool {
     matches!(
         resource,
-        Resource::Security(_) | Resource::Filters(_) | Resource::Telemetry(_) | Resource::IngressSettings(_)
+        Resource::Security(_)
+            | Resource::Filters(_)
+            | Resource::Telemetry(_)
+            | Resource::IngressSettings(_)
+            | Resource::IstioSettings(_)
     )
 }
 

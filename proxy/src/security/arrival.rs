@@ -39,10 +39,16 @@ impl Arrival {
         let policies = worker.shared.policies.of_port(self.destination.port()).ok_or(Reason::NotReady)?;
         match &self.client.proof {
             Proof::None if policies.mtls == MtlsMode::Strict => Err(Reason::Plaintext),
-            Proof::Mesh(peer) if peer.check().is_err() => Err(Reason::Untrusted),
+            Proof::Mesh(peer) | Proof::Istio(peer) if peer.check().is_err() => Err(Reason::Untrusted),
             Proof::External(is_trusted) if !is_trusted() => Err(Reason::Untrusted),
-            _ => self.check_port_tls(worker).map(|()| policies),
+            _ => self.check_port_tls(worker).map(|()| self.remaining(policies)),
         }
+    }
+
+    /// Returns the policies that have yet to judge the call. A waypoint that Istio runs has applied its own.
+    fn remaining(&self, policies: Arc<PortPolicies>) -> Arc<PortPolicies> {
+        let caller = self.client.identity.as_ref().filter(|_| self.client.is_from_istio());
+        caller.and_then(|caller| policies.after_waypoint(caller)).unwrap_or(policies)
     }
 
     /// Checks that a client has passed the TLS of its port, if a Sidecar object gives that any.
@@ -61,6 +67,7 @@ impl Arrival {
         let doubts = self.doubts(worker, None);
         authorization::Call {
             peer: self.client.identity.as_ref().filter(|_| has_tls),
+            is_from_istio: self.client.is_from_istio(),
             source_ip,
             // The address of an ingress must not admit a client that the ingress has not named.
             remote_ip: self.original_client.or(source_ip).filter(|_| doubts.remote != Doubt::Any),

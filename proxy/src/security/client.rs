@@ -34,11 +34,17 @@ pub(crate) enum Proof {
     #[default]
     None,
     Mesh(VerifiedPeer),
+    /// One from the CA of an Istio that runs beside the mesh.
+    Istio(VerifiedPeer),
     /// One that a server of an ingress has accepted. The function tells whether it still does.
     External(Box<dyn Fn() -> bool>),
 }
 
 impl Client {
+    pub(crate) fn is_from_istio(&self) -> bool {
+        matches!(self.proof, Proof::Istio(_))
+    }
+
     /// Returns true if its certificate does not count at a port with this mode. Istio's sidecars send plaintext to a port
     /// with DISABLE. Between clusters the mode is always STRICT.
     pub(crate) fn counts_as_plaintext(&self, mode: MtlsMode) -> bool {

@@ -151,19 +151,21 @@ fn bare_record(worker: &Worker, head: &Rc<RequestHead>) -> Record {
     record.with_request(Head::new(head), "http", 0)
 }
 
-/// Reviews the open calls of this worker after each change of policies, of the mesh's roots and revocation lists, or of
-/// the listeners.
+/// Reviews the open calls of this worker after each change of policies, of roots and revocation lists, or of the
+/// listeners.
 pub(crate) async fn review_on_changes(worker: Rc<Worker>) {
     tokio::task::spawn_local(follow_exports(Rc::clone(&worker)));
     let shared = &worker.shared;
     let (mut policies, mut servers) = (shared.policies.changes(), shared.servers.changes());
     let mut trust = shared.connector.identity().trust_changes();
+    let mut istio = shared.istio.changes();
     loop {
         open_calls(&worker).for_each(|call| call.review(&worker));
         tokio::select! {
             Ok(()) = policies.changed() => {}
             Ok(()) = servers.changed() => {}
             Ok(()) = trust.changed() => {}
+            Ok(()) = istio.changed() => {}
             else => return,
         }
     }

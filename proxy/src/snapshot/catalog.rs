@@ -7,7 +7,7 @@ use std::{
 };
 
 use isthmus_core::{
-    model::{ALL_CALLERS, Mesh, RemoteCluster, Resource},
+    model::{ALL_CALLERS, Mesh, RemoteCluster, Resource, istio},
     name::{ClusterName, Locality, ServiceName},
     persistent_map::PersistentMap,
 };
@@ -19,6 +19,7 @@ use super::{
     entry::Entry,
     externals::Viewpoints,
     inputs::{Inputs, Kind, Parsed},
+    istio::IstioPeers,
     pod_addresses::{PodAddresses, Range},
     services::Services,
     workloads::Workloads,
@@ -37,6 +38,7 @@ pub(crate) struct Catalog {
     pub(super) external: PersistentMap<ServiceName, ()>,
     pub(super) viewpoints: Viewpoints,
     pub(super) workloads: Workloads,
+    pub(super) istio: IstioPeers,
     /// Empty without traffic capture, where each workload has addresses of its own.
     pub(super) pod_addresses: PodAddresses,
     pub(super) clusters: Arc<BTreeMap<ClusterName, RemoteCluster>>,
@@ -163,6 +165,9 @@ impl CatalogBuilder {
     fn set_other(&mut self, staged: &mut Staged, key: Arc<str>, new: Option<(Resource, Body)>) {
         if key.starts_with("workload/") {
             return self.catalog.workloads.set(key, new);
+        }
+        if key.starts_with(istio::KEY_PREFIX) && &*key != istio::Settings::KEY {
+            return self.catalog.istio.set(key, new);
         }
         let known = self.catalog.others.get(&key);
         if known == new.as_ref().map(|(_, body)| body) {

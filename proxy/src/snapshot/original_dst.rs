@@ -29,7 +29,7 @@ pub(crate) enum Destination {
     Pod(ServiceName, PodName),
     /// A ClusterSet IP or port that no service has.
     Unassigned,
-    /// A Service or its pod without a sidecar.
+    /// A Service or its pod without a sidecar of this mesh, or a Service behind a waypoint of Istio's.
     Passthrough,
     /// No Service that the workload knows. It may be the host of a ServiceEntry.
     Unknown,
@@ -46,6 +46,12 @@ impl Snapshot {
             && let Some(state) = self.callable(name, to.port())
         {
             return match service_destination(Arc::clone(&state), scope, to.port()) {
+                // Istio's waypoint applies the routes, and picks the endpoint.
+                Destination::Service(..) | Destination::Passthrough if self.istio.waypoint(to.ip()).is_some() => {
+                    Destination::Passthrough
+                }
+                // Only with the endpoint does the proxy know how to reach it.
+                Destination::Passthrough if self.has_endpoint_of_istio(&state) => Destination::Service(state, scope),
                 // Its requests are read, because they may be for an ExternalName Service with routes.
                 Destination::Passthrough if self.routed_names.lead_to(name) && may_be_http(&state, to.port()) => {
                     Destination::Service(state, scope)
@@ -69,6 +75,21 @@ impl Snapshot {
     /// Returns the service that a workload with a sidecar offers at this address and port. Of several, the first by name.
     pub(crate) fn workload_by_address(&self, at: SocketAddr) -> Option<ServiceEndpoint> {
         self.endpoints_at(at).find_map(|(_, endpoint, has_sidecar)| has_sidecar.then_some(endpoint))
+    }
+
+    /// Returns the protocol that a Service declares for this port of one of its endpoints.
+    pub(crate) fn declared_protocol(&self, at: SocketAddr) -> Option<Protocol> {
+        self.endpoints_at(at).find_map(|(_, (state, _, port), _)| port_protocol(&state.service, port))
+    }
+
+    /// Returns true if a pod with this address is an endpoint of a service, and is not in Istio's mesh.
+    pub(crate) fn is_known_outside_istio(&self, address: IpAddr) -> bool {
+        self.with_endpoint_at(address).next().is_some() && self.istio.pod(address).is_none()
+    }
+
+    fn has_endpoint_of_istio(&self, state: &ServiceState) -> bool {
+        let is_of_istio = |endpoint: &Endpoint| self.istio.pod(endpoint.address.ip()).is_some();
+        !self.istio.is_empty() && state.endpoints.local.iter().any(is_of_istio)
     }
 
     /// Returns the service with this cluster IP or ClusterSet IP. Of several, the first by name.

@@ -1,29 +1,38 @@
 //! The metadata that workloads exchange before their first byte. It feeds labels and never authorization
 //! (docs/architecture/decisions.md, 21).
 
+use std::collections::BTreeMap;
+
 use isthmus_core::name;
 use isthmus_wire::tunnel::Metadata;
 
 use crate::config::Config;
 
-/// Returns the metadata of this workload. Canonical service and revision come from the same labels, in the same order,
-/// as in Istio.
+/// Returns the metadata of this workload.
 pub(crate) fn workload_metadata(config: &Config) -> Metadata {
+    Metadata {
+        cluster: config.common.cluster.to_string(),
+        zone: config.common.locality.zone.clone(),
+        ..of_labels(config.workload(), &config.namespace, &config.labels)
+    }
+}
+
+/// Returns the metadata of a workload without its location. Canonical service and revision come from the same labels, in
+/// the same order, as in Istio.
+pub(crate) fn of_labels(workload: &str, namespace: &str, labels: &BTreeMap<String, String>) -> Metadata {
     let label = |names: &[&str]| {
-        let all = names.iter().filter_map(|name| config.labels.get(*name));
+        let all = names.iter().filter_map(|name| labels.get(*name));
         all.into_iter().find(|value| !value.is_empty()).cloned()
     };
     let canonical = label(&["service.istio.io/canonical-name", "app.kubernetes.io/name", "app"]);
     let revision = label(&["service.istio.io/canonical-revision", "app.kubernetes.io/version", "version"]);
     Metadata {
-        workload: config.workload().to_owned(),
-        namespace: config.namespace.clone(),
+        workload: workload.to_owned(),
+        namespace: namespace.to_owned(),
         app: label(&["app", "app.kubernetes.io/name"]).unwrap_or_default(),
         version: label(&["version", "app.kubernetes.io/version"]).unwrap_or_default(),
-        canonical_service: canonical.unwrap_or_else(|| config.workload().to_owned()),
+        canonical_service: canonical.unwrap_or_else(|| workload.to_owned()),
         canonical_revision: revision.unwrap_or_default(),
-        cluster: config.common.cluster.to_string(),
-        zone: config.common.locality.zone.clone(),
         ..Metadata::default()
     }
 }

@@ -18,7 +18,7 @@ use prometheus::{IntCounter, IntCounterVec, Opts, Registry};
 
 pub(super) use self::recorder::Recorder;
 use self::{family::FAMILIES, series::Store};
-use super::decisions::DecisionCounter;
+use super::{decisions::DecisionCounter, istio::IstioMetrics};
 
 /// Time without use after which a label set is forgotten, unless the configuration says otherwise.
 const DEFAULT_EVICTION: Duration = Duration::from_secs(3600);
@@ -38,6 +38,7 @@ pub(crate) struct Metrics {
     pub(crate) udp_flows: IntCounterVec,
     pub(crate) udp_datagrams: IntCounterVec,
     pub(crate) udp_dropped: IntCounterVec,
+    pub(crate) istio: IstioMetrics,
 }
 
 impl Metrics {
@@ -55,6 +56,7 @@ impl Metrics {
             stores: FAMILIES.iter().map(Store::new).collect(),
             eviction: eviction_seconds.map_or(DEFAULT_EVICTION, |seconds| Duration::from_secs(seconds.get().into())),
             overflow,
+            istio: IstioMetrics::new(registry)?,
             refused: counter(
                 "isthmus_proxy_refused_total",
                 "Refused connections, by port and reason.",

@@ -14,6 +14,7 @@ pub(crate) use self::{
     resolver::Resolver,
     tls::{Originator, ServerTls},
 };
+use super::istio::IstioHop;
 
 /// How to connect to a server. Requests share a connection only if all of this is equal.
 #[derive(PartialEq, Eq, Hash)]
@@ -29,12 +30,21 @@ pub(crate) struct Server {
     pub(crate) tunnel: Option<Box<Tunnel>>,
 }
 
+impl Server {
+    /// Returns true if a sidecar of Istio's reads the requests.
+    pub(crate) fn is_istio_sidecar(&self) -> bool {
+        matches!(self.address, Ok(ServerAddress::Istio(_, IstioHop::Mtls { .. })))
+    }
+}
+
 /// Where a server is.
 #[derive(PartialEq, Eq, Hash)]
 pub(crate) enum ServerAddress {
     /// Behind the sidecar of the endpoint.
     Sidecar,
     Ip(SocketAddr),
+    /// At this address of a pod of Istio's.
+    Istio(SocketAddr, IstioHop),
     /// At any address of a host, of which `preferred` is tried first.
     Host {
         name: String,

@@ -63,9 +63,17 @@ impl Peer {
         self.identity.as_ref()
     }
 
-    /// Returns true once the peer has sent its metadata.
+    /// Returns true once the peer has sent its metadata. A proxy of Istio's has an identity, and sends none on a stream.
     pub(crate) fn is_known(&self) -> bool {
-        self.preface.as_ref().is_some_and(|preface| preface.get().is_some())
+        self.preface.as_ref().map_or(self.identity.is_some(), |preface| preface.get().is_some())
+    }
+
+    /// Takes the metadata that a proxy of Istio's has sent in headers. It is read only once for a connection.
+    pub(crate) fn learn(&self, read: impl FnOnce() -> Option<Metadata>) {
+        self.labels.get_or_init(|| {
+            let metadata = read().unwrap_or_else(|| self.assumed.clone());
+            Arc::new(PeerLabels::new(metadata, self.identity.as_ref()))
+        });
     }
 
     /// Returns true if the peer is a sidecar whose metadata has not arrived yet.
@@ -105,8 +113,10 @@ impl Peer {
 pub(crate) struct PoolKey {
     address: SocketAddr,
     source: SourceAddress,
-    /// The service, its port, and the identity of the endpoint, for an inner connection. `None`: a plaintext connection.
-    service: Option<(ServiceName, u16, SpiffeId)>,
+    /// The service and its port, for a connection to an endpoint.
+    service: Option<(ServiceName, u16)>,
+    /// The identity of the server. `None`: a plaintext connection.
+    identity: Option<SpiffeId>,
     /// When the `connectionPool` changes, requests take new connections.
     settings: Option<Arc<ConnectionPool>>,
     server: Option<Rc<Server>>,
@@ -115,18 +125,17 @@ pub(crate) struct PoolKey {
 impl PoolKey {
     /// Returns the key of inner connections to an endpoint.
     pub(crate) fn for_service(address: SocketAddr, service: ServiceName, port: u16, identity: SpiffeId) -> Self {
-        Self {
-            address,
-            source: SourceAddress::Any,
-            service: Some((service, port, identity)),
-            settings: None,
-            server: None,
-        }
+        Self { service: Some((service, port)), ..Self::for_workload(address, identity) }
+    }
+
+    /// Returns the key of connections that carry tunnels to one workload.
+    pub(crate) fn for_workload(address: SocketAddr, identity: SpiffeId) -> Self {
+        Self { identity: Some(identity), ..Self::plain(Dial::external(address)) }
     }
 
     /// Returns the key of plaintext connections.
     pub(crate) fn plain(dial: Dial) -> Self {
-        Self { address: dial.to, source: dial.source, service: None, settings: None, server: None }
+        Self { address: dial.to, source: dial.source, service: None, identity: None, settings: None, server: None }
     }
 
     pub(crate) fn with_server(self, server: Option<Rc<Server>>) -> Self {

@@ -175,6 +175,7 @@ impl Cluster {
             automatic_addresses: None,
             ingress: None,
             cluster_proxy: false,
+            istio_token: None,
             listeners: vec![],
             capture: None,
             workload: None,

@@ -25,7 +25,7 @@ pub struct Certificates(Arc<Mutex<Vec<(&'static str, ReadCertificate)>>>);
 /// One certificate, as `GET /certificates` shows it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Row {
-    /// `leaf`, `authority` or `webhook`.
+    /// `leaf`, `authority`, `webhook` or `istio`.
     pub certificate: &'static str,
     /// Unix time in seconds.
     pub not_before: u64,
@@ -40,6 +40,11 @@ impl Certificates {
     /// Adds a certificate. `validity` returns the start and the end of its validity.
     pub fn add(&self, name: &'static str, validity: impl Fn() -> (SystemTime, SystemTime) + Send + Sync + 'static) {
         self.0.lock().push((name, Box::new(move || (validity(), None))));
+    }
+
+    /// Removes a certificate that is no longer used.
+    pub fn remove(&self, name: &str) {
+        self.0.lock().retain(|(own, _)| *own != name);
     }
 
     /// Adds the certificate of this process.

@@ -88,7 +88,7 @@ async fn renew(client: &CaClient, identity: &Identity) -> Result<(), String> {
 
 /// Returns the time of the renewal: half of the remaining life, ±10 %, so that the certificates of a cluster are not
 /// all renewed at once. `random` is between 0 and 1.
-fn renewal_time(leaf: &Leaf, now: SystemTime, random: f64) -> SystemTime {
+pub(crate) fn renewal_time(leaf: &Leaf, now: SystemTime, random: f64) -> SystemTime {
     let remaining = leaf.not_after.duration_since(now).unwrap_or_default();
     now + remaining.mul_f64(0.5 * (0.9 + 0.2 * random)).max(MIN_INTERVAL)
 }

@@ -115,7 +115,10 @@ impl Workload {
     pub(crate) fn endpoint(&self, state: EndpointState, targets: BTreeMap<u16, u16>) -> Option<Endpoint> {
         let (reach, port) = match self.sidecar {
             SidecarState::Registered | SidecarState::Older => (Reach::Sidecar, self.address.port()),
-            SidecarState::Absent => (Reach::Address, targets.values().next().copied().unwrap_or_default()),
+            // Proxies find the pods of Istio by their addresses, whichever service or entry has led them there.
+            SidecarState::Absent | SidecarState::Istio => {
+                (Reach::Address, targets.values().next().copied().unwrap_or_default())
+            }
             SidecarState::Unregistered => return None,
         };
         Some(Endpoint {

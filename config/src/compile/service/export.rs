@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     compile::{
-        Inputs, Workload,
+        Inputs, SidecarState, Workload,
         cluster_proxy::ClusterProxy,
         finding::{Finding, Kind},
         inputs::local_objects::Located,
@@ -126,7 +126,9 @@ impl<'a> Exporter<'a> {
         // A tenant can write any address into an EndpointSlice or a WorkloadEntry, and would then reach it from the system
         // namespace (CVE-2021-25740). Files are written by whoever runs the mesh.
         let is_trusted = self.workload(endpoint).is_some() || self.trusts_addresses;
-        endpoint.reach == Reach::Address && is_trusted
+        // Istio would judge the calls of other clusters as those of the cluster proxy.
+        let is_of_istio = self.workload(endpoint).is_some_and(|workload| workload.sidecar == SidecarState::Istio);
+        endpoint.reach == Reach::Address && is_trusted && !is_of_istio
     }
 
     fn workload(&self, endpoint: &Endpoint) -> Option<&'a Workload> {

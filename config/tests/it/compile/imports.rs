@@ -55,7 +55,7 @@ fn pod(cluster: &str, index: usize, addresses: &[&str]) -> Workload {
     let addresses = ips(addresses);
     let address = (addresses[0], 15006).into();
     let hostname = format!("db-{index}").parse().ok();
-    let details = PodDetails { hostname, subdomain: "details".into(), addresses, udp_ports: BTreeMap::new() };
+    let details = PodDetails { hostname, subdomain: "details".into(), addresses, ..PodDetails::default() };
     Workload { address, pod: Some(details), ..workload(cluster, index, "a") }
 }
 

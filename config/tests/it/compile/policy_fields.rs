@@ -168,3 +168,26 @@ fn providers_audit_and_dry_run_are_reported_and_decide_nothing() {
     let dry_run: Vec<_> = decision.dry_run.iter().map(|one| (one.action.name(), one.would_deny())).collect();
     assert_eq!(dry_run, [("CUSTOM", false), ("DENY", true), ("ALLOW", true)]);
 }
+
+#[test]
+fn a_caller_from_istio_has_its_usual_names_and_may_be_in_any_cluster() {
+    // The field, its value, and whether an ALLOW and a DENY match with the field and with its not-form.
+    for (field, value, expected) in [
+        ("from.principals", "cluster.local/ns/a/sa/b", [true, false, true, false]),
+        ("from.principals", "old/ns/a/sa/b", [true, false, true, false]),
+        ("from.principals", "cluster.local/ns/a/sa/c", [false, true, false, true]),
+        ("from.namespaces", "a", [true, false, true, false]),
+        ("from.serviceAccounts", "a/b", [true, false, true, false]),
+        ("from.principals", "east.mesh/ns/a/sa/b", [false, false, true, true]),
+        ("from.trustDomains", "east.mesh", [false, false, true, true]),
+        ("from.clusters", "west", [false, false, true, true]),
+        ("from.clusters", "*", [false, false, true, true]),
+    ] {
+        let [plain, negated] = forms(field, value);
+        let cases = [("ALLOW", &plain), ("ALLOW", &negated), ("DENY", &plain), ("DENY", &negated)];
+        for peer in ["cluster.local", "old"] {
+            let found = cases.map(|(action, rule)| matches(action, rule, &format!("istio= peer={peer}/ns/a/sa/b")));
+            assert_eq!(found, expected, "{field} {value} {peer}");
+        }
+    }
+}

@@ -77,6 +77,7 @@ impl Cluster {
             revocation_lists: vec![],
             commit: String::new(),
             mesh_config: Default::default(),
+            istio: None,
         };
         let workloads = zones.iter().enumerate().map(|(index, zone)| workload(name, index, zone)).collect();
         let (remote_clusters, operators, address_indexes, now_ms, pins) = Default::default();

@@ -241,6 +241,12 @@ fn only_proxies_that_read_them_get_the_resources_of_pods() {
         assert_eq!(client.versions.contains_key("terminating/shop/s1"), gets_it, "{role:?} {reads_workloads}");
     }
     assert!(Audience::Proxies.gets("workload/shop/a") && !Audience::ProxiesWithoutWorkloads.gets("workload/shop/a"));
+    assert!(Audience::Proxies.gets("istio/settings"));
+    for audience in
+        [Audience::ProxiesWithoutWorkloads, Audience::OlderSidecars, Audience::Gateways, Audience::NodeAgents]
+    {
+        assert!(!audience.gets("istio/settings"), "{audience:?}");
+    }
 }
 
 #[test]

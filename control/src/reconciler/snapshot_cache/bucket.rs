@@ -52,8 +52,8 @@ impl Difference {
 pub enum Audience {
     /// Sidecars and ingresses, which get all but the exclusions of transit.
     Proxies,
-    /// Sidecars and ingresses of releases that would reject the resources of single pods, of terminating endpoints and of
-    /// imports.
+    /// Sidecars and ingresses of releases that would reject the resources of single pods, of terminating endpoints, of
+    /// imports and of Istio.
     ProxiesWithoutWorkloads,
     /// Sidecars of releases that know only services of the mesh, and would reject the rest.
     OlderSidecars,
@@ -94,7 +94,9 @@ impl Audience {
         // The names of hosts outside the mesh may have characters that no Service has.
         let is_service = |name: &str| !name.bytes().any(|byte| matches!(byte, b'.' | b'*' | b'_'));
         match (self, kind) {
-            (Self::ProxiesWithoutWorkloads, kind) => !matches!(kind, "workload" | "terminating" | "import" | "udp"),
+            (Self::ProxiesWithoutWorkloads, kind) => {
+                !matches!(kind, "workload" | "terminating" | "import" | "udp" | "istio")
+            }
             (Self::NodeAgents, kind) => kind == "trust",
             (Self::Gateways, "udp") => true,
             (_, "mesh" | "trust" | "cluster") => true,

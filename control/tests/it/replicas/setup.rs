@@ -182,6 +182,7 @@ impl Cluster {
             revocation_lists: vec![],
             commit: String::new(),
             mesh_config: Default::default(),
+            istio: None,
         };
         LocalSettings { core, dns_for: None }
     }

@@ -6,7 +6,7 @@ use smallvec::SmallVec;
 
 use super::{
     address_doubts::{ANY_ADDRESS, AddressDoubts, Doubt},
-    trust_domains::TrustDomains,
+    trust_domains::{ANY_CLUSTER, TrustDomains},
 };
 use crate::{
     model::ingress::Normalization,
@@ -24,6 +24,8 @@ use crate::{
 pub struct Call<'a> {
     /// The identity in the caller's verified certificate.
     pub peer: Option<&'a SpiffeId>,
+    /// True if Istio has issued that certificate. Its clusters share a root, so the caller may be in any of them.
+    pub is_from_istio: bool,
     /// The address of the connection's peer.
     pub source_ip: Option<IpAddr>,
     /// The address of the original client, by trusted `X-Forwarded-For` or the PROXY protocol, or else the peer's.
@@ -96,10 +98,15 @@ impl<'a> Attributes<'a> {
         let Call { peer, port, sni, http, .. } = *self.call;
         let mut plain = |text: &str| visit(text, Form::Plain);
         match attribute {
-            Attribute::Principal => self.principals(peer?).for_each(plain),
-            Attribute::TrustDomain => self.principals(peer?).filter_map(|name| name.split('/').next()).for_each(plain),
+            Attribute::Principal => self.principals(peer?).for_each(|(name, form)| visit(name, form)),
+            Attribute::TrustDomain => {
+                for (name, form) in self.principals(peer?) {
+                    visit(name.split('/').next()?, form);
+                }
+            }
             Attribute::Namespace => plain(peer?.namespace()),
             Attribute::ServiceAccount => plain(&[peer?.namespace(), peer?.service_account()].join("/")),
+            Attribute::Cluster if self.call.is_from_istio => visit(peer.map(|_| ANY_CLUSTER)?, Form::Derived),
             Attribute::Cluster => plain(self.trust_domains.cluster_of(peer?.trust_domain().as_str())?),
             Attribute::Port => plain(itoa::Buffer::new().format(port)),
             Attribute::Sni => plain(sni?),
@@ -128,10 +135,21 @@ impl<'a> Attributes<'a> {
     }
 
     /// Returns the caller's principal under each name of its trust domain.
-    fn principals(&self, peer: &SpiffeId) -> impl Iterator<Item = &str> {
+    fn principals(&self, peer: &SpiffeId) -> impl Iterator<Item = (&str, Form)> {
+        let domains = self.trust_domains;
+        let is_from_istio = self.call.is_from_istio;
         let principal = |domain: &String| [domain, "ns", peer.namespace(), "sa", peer.service_account()].join("/");
-        let all = || self.trust_domains.names_of(peer.trust_domain().as_str()).iter().map(principal).collect();
-        self.principals.get_or_init(all).iter().map(String::as_str)
+        let all = || {
+            let domain = peer.trust_domain().as_str();
+            let names = if is_from_istio { domains.names_in_istio(domain) } else { domains.names_of(domain) };
+            names.iter().map(principal).collect()
+        };
+        // Istio's certificate does not prove that the caller is in a cluster of this mesh, but it may be.
+        let is_unproven = move |name: &str| {
+            is_from_istio && name.split('/').next().is_some_and(|domain| domains.cluster_of(domain).is_some())
+        };
+        let with_form = move |name| (name, if is_unproven(name) { Form::Derived } else { Form::Plain });
+        self.principals.get_or_init(all).iter().map(String::as_str).map(with_form)
     }
 }
 

@@ -3,6 +3,7 @@
 use super::{
     address_doubts::ANY_ADDRESS,
     call::{Attributes, Form},
+    trust_domains::ANY_CLUSTER,
 };
 use crate::{
     model::security::authorization as model,
@@ -66,6 +67,9 @@ impl Condition {
         };
         if key.is_caller_address() && !adverse.is_empty() {
             adverse.push(Pattern::Exact(ANY_ADDRESS.into()));
+        }
+        if *key == Attribute::Cluster && !adverse.is_empty() {
+            adverse.push(Pattern::Exact(ANY_CLUSTER.into()));
         }
         Some(parsed)
     }

@@ -10,7 +10,7 @@ pub(super) fn domains(aliases: &[&str]) -> TrustDomains {
 }
 
 /// Makes a call of words such as `path=/a`. Names that begin with `x` are headers, and `tcp=` makes it a connection.
-/// `ip?=` and `remote?=` are doubts, with an address or `any`.
+/// `ip?=` and `remote?=` are doubts, with an address or `any`. `istio=` makes Istio the issuer of the peer's certificate.
 pub(super) fn with_call<T>(words: &str, use_call: impl FnOnce(&Call<'_>) -> T) -> T {
     let pairs = words.split(' ').filter_map(|word| word.split_once('='));
     let get = |name| pairs.clone().find(|(own, _)| *own == name).map(|(_, value)| value);
@@ -32,5 +32,18 @@ pub(super) fn with_call<T>(words: &str, use_call: impl FnOnce(&Call<'_>) -> T) -
     let claims = claims.as_ref();
     let http = get("tcp").is_none().then_some(&head);
     let sni = get("sni");
-    use_call(&Call { peer, source_ip, remote_ip, doubts, destination_ip, port, sni, http, claims, further_claims })
+    let is_from_istio = get("istio").is_some();
+    use_call(&Call {
+        peer,
+        is_from_istio,
+        source_ip,
+        remote_ip,
+        doubts,
+        destination_ip,
+        port,
+        sni,
+        http,
+        claims,
+        further_claims,
+    })
 }

@@ -2,10 +2,15 @@
 
 use smallvec::{SmallVec, smallvec};
 
-use crate::name::{ClusterName, MeshDomain};
+use crate::{
+    model::istio::DEFAULT_TRUST_DOMAIN,
+    name::{ClusterName, MeshDomain},
+};
 
 /// Istio's default trust domain. In a policy it stands for all trust domains of the mesh.
-const CLUSTER_LOCAL: &str = "cluster.local";
+const CLUSTER_LOCAL: &str = DEFAULT_TRUST_DOMAIN;
+/// The cluster of a caller that could be in any. Each list of clusters that counts against a caller also has this value.
+pub(super) const ANY_CLUSTER: &str = "any cluster";
 
 /// The trust domains of the mesh, `<cluster>.<mesh>`, as one cluster sees them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,6 +44,13 @@ impl TrustDomains {
         names.extend(is_alias.then(|| self.cluster.trust_domain(&self.mesh).to_string()));
         let is_local = is_alias || cluster == Some(self.cluster.as_str());
         names.extend(self.aliases.iter().filter(|alias| is_local || self.cluster_of(alias).is_none()).cloned());
+        names
+    }
+
+    /// Returns the names for a trust domain of Istio's: the domain itself, and all names of the local one.
+    pub(super) fn names_in_istio(&self, domain: &str) -> SmallVec<[String; 2]> {
+        let mut names = self.names_of(self.cluster.trust_domain(&self.mesh).as_str());
+        names.push(domain.to_owned());
         names
     }
 }

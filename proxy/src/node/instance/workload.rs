@@ -3,7 +3,9 @@
 use std::{
     collections::{BTreeMap, HashMap},
     net::IpAddr,
+    pin::pin,
     sync::Arc,
+    time::Duration,
 };
 
 use axum::{Json, Router, routing::get};
@@ -42,6 +44,10 @@ use crate::{
     upstream::connect::Connector,
     worker::Shared,
 };
+
+/// How long a pod waits for Istio's CA. A running pod has no traffic at all until a restarted node proxy serves it, so an
+/// outage of that CA must not hold it up for long.
+const ISTIO_CERTIFICATE_WAIT: Duration = Duration::from_secs(10);
 
 /// The resources of the pod's own stream, by key.
 type OwnResources = Arc<Mutex<BTreeMap<String, Body>>>;
@@ -102,6 +108,7 @@ impl Workload {
         let (trace_sender, traces) = trace::channel();
         tokio::spawn(trace::serve_control(reporter.trace_calls(), trace_sender.clone()));
         tokio::spawn(control_client::report(Arc::clone(&shared), metrics.clone(), reporter, drain.clone()));
+        tokio::spawn(Arc::clone(&shared).renew_istio_certificate(certificates.clone()));
         let (sender, deliveries) = mpsc::unbounded_channel();
         let _ = node.subscriptions.send(Subscription::Begin(Arc::clone(&shared), sender));
 
@@ -124,11 +131,20 @@ impl Workload {
         &self.follower.shared
     }
 
-    /// Follows both feeds until each has been complete.
+    /// Follows both feeds until each has been complete, and waits for the certificate from Istio's CA if there is to be one.
     pub(super) async fn until_configured(&mut self) {
         while !(self.has_own_resources && *self.shared().configured.borrow()) {
             let event = self.next_event().await;
             self.apply(event).await;
+        }
+        let shared = Arc::clone(self.shared());
+        let mut certificate = pin!(tokio::time::timeout(ISTIO_CERTIFICATE_WAIT, shared.istio.until_ready()));
+        loop {
+            tokio::select! {
+                biased;
+                _ = &mut certificate => return,
+                event = self.next_event() => self.apply(event).await,
+            }
         }
     }
 

@@ -253,6 +253,7 @@ fn settings(cluster: &Cluster) -> LocalCluster {
         revocation_lists: vec![],
         commit: String::new(),
         mesh_config: Default::default(),
+        istio: None,
     }
 }
 

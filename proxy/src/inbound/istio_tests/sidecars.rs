@@ -1,0 +1,156 @@
+//! The mutual TLS of Istio's sidecars, in both directions.
+
+use std::net::{IpAddr, SocketAddr};
+
+use isthmus_core::model::{CapturedPorts, istio::Proxy, security::MtlsMode};
+use isthmus_http::Version;
+use serde_json::json;
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+};
+use tokio_rustls::TlsConnector;
+
+use super::{
+    authority::Authority,
+    envoy::{self, Listener},
+    run,
+    sidecar::{Sidecar, get, http_application, listen, only_cart, pod, security, tcp_application},
+};
+use crate::{
+    detect::read_client_hello,
+    forward::connect_by_address,
+    istio::metadata,
+    upstream::{connect::InnerProtocol, dial::Dial},
+};
+
+const SERVER_NAME: &str = "outbound_.9080_.v1_.db.shop.svc.cluster.local";
+const TCP: &[&str] = &["istio-peer-exchange", "istio"];
+const HTTP1: &[&str] = &["istio-http/1.1", "istio", "http/1.1"];
+
+/// A client in Istio's mesh: its service account, its ALPN list, and the address that it calls.
+struct Client(&'static str, &'static [&'static str], SocketAddr);
+
+/// Starts Envoy, and returns it with an address for each client at which plaintext enters.
+async fn clients(istio: &Authority, at: [u8; 4], clients: &[Client]) -> (tokio::process::Child, Vec<SocketAddr>) {
+    let mut listeners = vec![];
+    let mut clusters = vec![];
+    for (Client(account, alpn, to), port) in clients.iter().zip(10000..) {
+        let name = port.to_string();
+        clusters.push(envoy::tls_cluster(&name, *to, &istio.tls_context(account, alpn), SERVER_NAME));
+        listeners.push(Listener { address: (at, port).into(), chains: vec![envoy::tcp_chain(&name, json!({}))] });
+    }
+    (envoy::start(&listeners, &clusters).await, listeners.iter().map(|listener| listener.address).collect())
+}
+
+#[tokio::test]
+async fn requests_with_each_of_istios_alpn_lists_are_judged_by_their_principal() {
+    run(async {
+        let istio = Authority::start();
+        let sidecar = Sidecar::start(&istio, vec![only_cart()]).await;
+        let to = sidecar.capture(http_application().await).await;
+        let cases = [
+            (Client("cart", HTTP1, to), Version::Http11, 200),
+            (Client("cart", &["istio-h2", "istio", "h2"], to), Version::Http2, 200),
+            (Client("cart", &["istio"], to), Version::Http11, 200),
+            (Client("cart", &["istio", "h2"], to), Version::Http2, 200),
+            (Client("thief", HTTP1, to), Version::Http11, 403),
+        ];
+        let expected = cases.each_ref().map(|(_, version, status)| (*version, *status));
+        let (_envoy, entrances) = clients(&istio, [127, 72, 0, 1], &cases.map(|(client, ..)| client)).await;
+        let own = sidecar.worker.shared.istio.metadata().unwrap();
+        for (entrance, (version, status)) in entrances.into_iter().zip(expected) {
+            let stream = Box::new(TcpStream::connect(entrance).await.unwrap());
+            let (mut response, seen) = get(stream, version, &own.headers()).await;
+            assert_eq!(response.status.as_u16(), status, "{entrance}");
+            assert!(metadata::decode(&metadata::take(&mut response.headers).unwrap()).is_some());
+            let client = "By=spiffe://cluster.local/ns/shop/sa/db;URI=spiffe://cluster.local/ns/shop/sa/cart\n";
+            assert_eq!(seen.contains(client), status == 200, "{seen}");
+            assert!(!seen.contains("x-envoy-peer-metadata"), "{seen}");
+        }
+        assert_eq!(sidecar.count("isthmus_istio_connections_total", &["inbound", "mtls"]), 5);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_server_may_speak_first_and_a_client_may_close_its_half() {
+    run(async {
+        let istio = Authority::start();
+        let sidecar = Sidecar::start(&istio, vec![only_cart()]).await;
+        let to = sidecar.capture(tcp_application().await).await;
+        let (_envoy, entrances) =
+            clients(&istio, [127, 72, 0, 2], &[Client("cart", TCP, to), Client("thief", TCP, to)]).await;
+
+        let mut stream = TcpStream::connect(entrances[0]).await.unwrap();
+        assert_eq!(stream.read_u8().await.unwrap(), b'+');
+        stream.write_all(b"\0bytes").await.unwrap();
+        stream.shutdown().await.unwrap();
+        let mut echoed = vec![];
+        stream.read_to_end(&mut echoed).await.unwrap();
+        assert_eq!(echoed, b"\0bytes", "no record of metadata comes before the bytes");
+
+        for denied in [entrances[1], to] {
+            let mut stream = TcpStream::connect(denied).await.unwrap();
+            stream.write_all(b"\0bytes").await.unwrap();
+            stream.read_u8().await.unwrap_err();
+        }
+        assert_eq!(sidecar.count("isthmus_proxy_refused_total", &["plaintext"]), 1);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn plaintext_and_the_applications_own_tls_pass_a_permissive_port() {
+    run(async {
+        let istio = Authority::start();
+        let sidecar = Sidecar::start(&istio, vec![security(MtlsMode::Permissive, vec![])]).await;
+        let mut silent = TcpStream::connect(sidecar.capture(tcp_application().await).await).await.unwrap();
+        assert_eq!(silent.read_u8().await.unwrap(), b'+');
+
+        let (sender, mut hellos) = tokio::sync::mpsc::unbounded_channel();
+        let application = listen(move |stream| {
+            let sender = sender.clone();
+            async move { sender.send(read_client_hello(&mut isthmus_http::Rewind::new(stream)).await).unwrap() }
+        });
+        let stream = TcpStream::connect(sidecar.capture(application.await).await).await.unwrap();
+        let config = istio.identity("cluster.local/ns/shop/sa/cart").client_config([].into(), &[b"istiod", b"h2"]);
+        TlsConnector::from(config).connect("db".try_into().unwrap(), stream).await.unwrap_err();
+        assert_eq!(hellos.recv().await.unwrap().unwrap().protocols, [&b"istiod"[..], b"h2"]);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_sidecar_of_istios_learns_the_protocol_and_must_have_the_identity_of_its_pod() {
+    run(async {
+        let istio = Authority::start();
+        let [cart, reused]: [IpAddr; 2] = [[127, 72, 0, 3].into(), [127, 72, 0, 4].into()];
+        let proxy = || Proxy::Sidecar(CapturedPorts::AllExcept([].into()));
+        let sidecar = Sidecar::start(&istio, vec![pod("cart", cart, proxy()), pod("bank", reused, proxy())]).await;
+        let context = istio.tls_context("cart", &["istio-peer-exchange", "h2", "http/1.1"]);
+        let http = envoy::http_chain(&json!({"match": {"prefix": "/"}, "direct_response": {"status": 218}}));
+        let chains = vec![
+            envoy::with_tls(http, &context, &["istio-http/1.0", "istio-http/1.1", "istio-h2"]),
+            envoy::with_tls(envoy::tcp_chain("application", json!({})), &context, &[]),
+        ];
+        let listeners = [cart, reused].map(|ip| Listener { address: (ip, 9080).into(), chains: chains.clone() });
+        let _envoy = envoy::start(&listeners, &[envoy::cluster("application", tcp_application().await)]).await;
+        let connect =
+            |ip, content| connect_by_address(&sidecar.worker, Dial::external(SocketAddr::new(ip, 9080)), content);
+
+        for (content, version) in [(InnerProtocol::Http1, Version::Http11), (InnerProtocol::Http2, Version::Http2)] {
+            let (stream, peer) = connect(cart, content).await.unwrap();
+            assert_eq!(peer.labels().principal(), "spiffe://cluster.local/ns/shop/sa/cart");
+            assert_eq!(get(stream, version, &[]).await.0.status.as_u16(), 218);
+        }
+        let (mut stream, _) = connect(cart, InnerProtocol::Tcp).await.unwrap();
+        assert_eq!(stream.read_u8().await.unwrap(), b'+');
+
+        let error = connect(reused, InnerProtocol::Tcp).await.err().unwrap().to_string();
+        assert!(error.contains("sa/cart") && error.contains("sa/bank"), "{error}");
+        assert_eq!(sidecar.count("isthmus_istio_connections_total", &["outbound", "mtls"]), 3);
+        assert_eq!(sidecar.count("isthmus_istio_handshake_failures_total", &["outbound"]), 1);
+    })
+    .await;
+}
