@@ -74,7 +74,7 @@ groups:
           runbook: docs/alerts/member-disconnected.md
       - alert: IsthmusCertificateNotRenewed
         expr: |
-          (isthmus_certificate_expiry_timestamp_seconds{certificate="leaf"} - time())
+          (isthmus_certificate_expiry_timestamp_seconds{certificate=~"leaf|istio"} - time())
           / (isthmus_certificate_expiry_timestamp_seconds - isthmus_certificate_start_timestamp_seconds) < 0.25
         for: 2m
         labels: {severity: critical}
