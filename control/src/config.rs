@@ -59,6 +59,35 @@ pub struct Config {
     /// The dashboard.
     #[serde(default)]
     pub dashboard: Dashboard,
+    /// The Istio that runs in the same cluster while workloads move from it. `None`: there is none, and its roots are
+    /// not trusted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub istio: Option<Istio>,
+}
+
+/// An installation of Istio next to this mesh. The defaults are those of Istio's own charts.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(deny_unknown_fields, default, rename_all = "camelCase")]
+pub struct Istio {
+    /// The namespace of istiod, which has the ConfigMaps `istio-ca-root-cert` and `istio-ca-crl`.
+    pub namespace: String,
+    /// The address (`host:port`) of Istio's certificate authority. Its certificate is verified for that host.
+    pub ca_address: String,
+    /// Istio's name of this cluster.
+    pub cluster_id: String,
+    /// If true, Istio has ambient mode, and its proxies call by HBONE too.
+    pub ambient: bool,
+}
+
+impl Default for Istio {
+    fn default() -> Self {
+        Self {
+            namespace: "istio-system".into(),
+            ca_address: "istiod.istio-system.svc:15012".into(),
+            cluster_id: "Kubernetes".into(),
+            ambient: false,
+        }
+    }
 }
 
 /// Settings of the dashboard.
@@ -185,6 +214,14 @@ mod tests {
         let config = parse_with("kubernetes: {}\nadvertise_gateways: {udp: [\"u.example:443\"], tcp: []}").unwrap();
         assert_eq!(config.advertise_gateways, GatewayAddresses { udp: vec!["u.example:443".into()], tcp: vec![] });
         assert!(parse_with("kubernetes: {}").unwrap().advertise_gateways.is_empty());
+    }
+
+    #[test]
+    fn the_section_istio_is_optional_and_has_the_defaults_of_istio() {
+        assert_eq!(parse_with("kubernetes: {}").unwrap().istio, None);
+        let config = parse_with("kubernetes: {}\nistio: {clusterId: east, caAddress: \"csr.certs.svc:443\"}").unwrap();
+        let expected = Istio { cluster_id: "east".into(), ca_address: "csr.certs.svc:443".into(), ..Istio::default() };
+        assert_eq!(config.istio, Some(expected));
     }
 
     #[test]

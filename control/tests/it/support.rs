@@ -104,6 +104,7 @@ impl TestCluster {
             zones: vec!["us-east-a".into(), "us-east-b".into()],
             injection: None,
             webhook_port: None,
+            istio: None,
             ca: Ca::default(),
         }
     }
