@@ -162,6 +162,11 @@ impl<'a> Annotations<'a> {
         Some(text)
     }
 
+    /// Takes these labels as supported.
+    pub(crate) fn accept_labels(&mut self, names: &[&str]) {
+        self.labels.retain(|name, _| !names.contains(name));
+    }
+
     /// Adds a warning for each annotation or label for a mesh that was not read. To be called last.
     pub fn report_unread(&mut self) {
         let is_read = |name: &str| self.read_names.contains(name) || READ_ELSEWHERE.contains(&name);

@@ -79,7 +79,7 @@ pub(crate) fn proxy(settings: &Settings, values: &Values, probes: &Map<String, V
         "resources": settings.resources.to_json(),
         "securityContext": security_context(settings.traffic.interception_mode.0),
         "readinessProbe": probe(READINESS_PERIOD, READINESS_FAILURE_THRESHOLD),
-        "volumeMounts": volume::mounts(&settings.user_volumes),
+        "volumeMounts": volume::mounts(settings),
         "terminationMessagePolicy": "FallbackToLogsOnError",
     });
     // Containers after a sidecar wait for its startup probe only.

@@ -3,7 +3,8 @@
 //! 1. Pods in the namespaces of Kubernetes and the mesh never get one, nor those in namespaces that the operator excludes.
 //! 2. A `false` of the pod or of its namespace is final.
 //! 3. For the pod itself, labels override annotations, and the names of Isthmus override Istio's.
-//! 4. A namespace chooses by `isthmus.dev/inject`, `istio-injection` or `istio.io/rev`, in this order.
+//! 4. A namespace chooses by `isthmus.dev/inject`, `istio-injection` or `istio.io/rev`, in this order. With
+//!    `isthmus.dev/inject=istio-labelled`, only its pods that have a label get a sidecar.
 //! 5. Without a revision, the one called `default` is meant.
 //! 6. If neither chooses, the policy decides.
 //!
@@ -15,10 +16,10 @@ use std::{collections::BTreeMap, fmt};
 use serde_json::Value;
 
 use crate::{
-    gateway,
+    gateway, istio,
     names::{
-        INJECT, ISTIO_INJECT, ISTIO_INJECTION, ISTIO_PROXY_CONTAINER, ISTIO_REVISION, ISTIO_STATUS, ISTIO_TEMPLATES,
-        MIRROR_POD, SYSTEM_NAMESPACES,
+        INJECT, ISTIO_INJECT, ISTIO_INJECTION, ISTIO_LABELLED, ISTIO_PROXY_CONTAINER, ISTIO_REVISION, ISTIO_STATUS,
+        ISTIO_TEMPLATES, MIRROR_POD, SYSTEM_NAMESPACES,
     },
     placeholder::is_placeholder,
     pod::{Pod, name},
@@ -67,6 +68,10 @@ pub enum Skip {
     NamespaceOptedOut(&'static str),
     /// Another revision of the control plane injects it. `None`: the default revision, and this is another one.
     OtherRevision(Option<String>),
+    /// A running Istio injects it.
+    LeftToIstio,
+    /// Its namespace leaves the choice to the labels of pods, and it has none.
+    NotLabelled,
     /// Nothing requests a sidecar, and the policy is `disabled`.
     NotRequested,
 }
@@ -80,6 +85,8 @@ pub enum Refusal {
     Windows,
     /// Istio has already injected the pod.
     HasIstio,
+    /// The labels also ask a running Istio for its sidecar.
+    BothMeshes,
     /// The pod has the sidecar of another mesh.
     OtherMesh {
         /// The name of the mesh.
@@ -116,6 +123,24 @@ pub fn decide(pod: &Value, namespace: Namespace<'_>, values: &Values) -> Decisio
     match decide_by_labels(pod, namespace.labels, values) {
         Decision::Inject => find_conflict(pod).map_or(Decision::Inject, Decision::Refuse),
         other => other,
+    }
+}
+
+/// Decides for a pod that is being created, which the injector of a running Istio sees after this mesh's. A pod that Istio
+/// will inject is left to Istio, so that it never gets both sidecars.
+#[must_use]
+pub fn decide_at_admission(pod: &Value, namespace: Namespace<'_>, values: &Values) -> Decision {
+    let decision = decide(pod, namespace, values);
+    let pod = Pod(pod);
+    let is_for_istio = values.istio.is_some() && istio::is_injected_by_istio(pod, namespace.labels);
+    if !is_for_istio || matches!(decision, Decision::Skip(_)) {
+        return decision;
+    }
+    let is_requested = pod.label(INJECT).is_some() || namespace.labels.contains_key(INJECT);
+    if is_requested && !gateway::is_requested(pod) {
+        Decision::Refuse(Refusal::BothMeshes)
+    } else {
+        Decision::Skip(Skip::LeftToIstio)
     }
 }
 
@@ -160,9 +185,17 @@ fn decide_by_labels(pod: Pod<'_>, labels: &BTreeMap<String, String>, values: &Va
         Ok(choice) => choice,
         Err(refusal) => return Decision::Refuse(refusal),
     };
+    let has_own_label = pod.label(INJECT) == Some("true");
     match (by_pod, by_namespace) {
         (_, Some(NamespaceChoice::OptOut(key))) => Decision::Skip(Skip::NamespaceOptedOut(key)),
         (_, Some(NamespaceChoice::OptIn)) => for_revision(None, values),
+        // A revision in the pod's label is one of the Istio that injected it before.
+        (_, Some(NamespaceChoice::ByLabel)) if has_own_label || istio::has_istios_request(pod) => {
+            for_revision(None, values)
+        }
+        (_, Some(NamespaceChoice::ByLabel)) => Decision::Skip(Skip::NotLabelled),
+        // Next to a running Istio, the revisions in labels are Istio's.
+        _ if has_own_label && values.istio.is_some() && values.revision == DEFAULT_REVISION => Decision::Inject,
         (_, Some(NamespaceChoice::Revision(revision))) => for_revision(Some(revision), values),
         (by_pod, None) => match (pod.label(ISTIO_REVISION), by_pod) {
             (Some(revision), _) => for_revision(Some(revision), values),
@@ -199,13 +232,19 @@ fn pod_choice(pod: Pod<'_>) -> Result<Option<(&'static str, bool)>, Refusal> {
 
 enum NamespaceChoice<'a> {
     OptIn,
+    ByLabel,
     OptOut(&'static str),
     Revision(&'a str),
 }
 
 fn namespace_choice(labels: &BTreeMap<String, String>) -> Result<Option<NamespaceChoice<'_>>, Refusal> {
-    let switches =
-        [(INJECT, "true", "false", "true or false"), (ISTIO_INJECTION, "enabled", "disabled", "enabled or disabled")];
+    if labels.get(INJECT).is_some_and(|value| value == ISTIO_LABELLED) {
+        return Ok(Some(NamespaceChoice::ByLabel));
+    }
+    let switches = [
+        (INJECT, "true", "false", "true, false or istio-labelled"),
+        (ISTIO_INJECTION, "enabled", "disabled", "enabled or disabled"),
+    ];
     for (key, yes, no, allowed) in switches {
         match labels.get(key) {
             None => {}
@@ -228,6 +267,13 @@ impl fmt::Display for Skip {
             Self::NamespaceOptedOut(key) => write!(f, "its namespace opts out with the label {key}"),
             Self::OtherRevision(Some(revision)) => write!(f, "it is for revision {revision}"),
             Self::OtherRevision(None) => write!(f, "it is for revision {DEFAULT_REVISION}, as it names none"),
+            Self::LeftToIstio => f.write_str("Istio injects it"),
+            Self::NotLabelled => {
+                write!(
+                    f,
+                    "its namespace has {INJECT}={ISTIO_LABELLED}, and the pod lacks the label {ISTIO_INJECT}: \"true\""
+                )
+            }
             Self::NotRequested => {
                 write!(f, "no sidecar is requested; to add one, label the namespace {ISTIO_INJECTION}=enabled")
             }
@@ -253,6 +299,11 @@ impl fmt::Display for Refusal {
                 f,
                 "the pod has Istio's sidecar already (annotation {ISTIO_STATUS}), and two sidecars would redirect to \
                  each other; take its namespace out of Istio's injection first"
+            ),
+            Self::BothMeshes => write!(
+                f,
+                "the labels of the pod or its namespace also ask for Istio's sidecar, so the pod is left to Istio; run \
+                 `isthmus migrate move`, or label the namespace {ISTIO_INJECTION}=disabled and {INJECT}=true"
             ),
             Self::OtherMesh { mesh, container } => write!(
                 f,

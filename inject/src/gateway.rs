@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 
 use crate::{
-    container,
+    container, istio,
     names::{ISTIO_PROXY_CONTAINER, ISTIO_TEMPLATES},
     placeholder,
     pod::{Pod, list_at, name, object_at},
@@ -48,8 +48,12 @@ pub(crate) fn inject(mut pod: Value, settings: &Settings, values: &Values) -> Op
             _ => {}
         }
     }
-    add_missing(list_at(spec, "volumes")?, &volume::volumes(&settings.user_volumes));
+    add_missing(list_at(spec, "volumes")?, &volume::volumes(settings));
     pull_secret::add(&mut pod, &values.image_pull_secrets);
+    if values.istio.is_some() {
+        let labels = istio::gateway_labels(Pod(&pod), settings.workload.as_deref());
+        istio::set_labels(&mut pod, labels);
+    }
     if settings.metrics.is_some() {
         prometheus::redirect(object_at(pod.get_mut("metadata")?, "annotations")?);
     }

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::{
     ambient,
     annotation::InvalidAnnotation,
-    container, gateway, hook,
+    container, gateway, hook, istio,
     names::{
         CAPTURE_CONTAINER, INJECTED_LABEL, ISTIO_PROXY_CONTAINER, ISTIO_STATUS, PROXY_CONTAINER, PROXY_UID, STATUS,
         WAIT_CONTAINER,
@@ -92,7 +92,7 @@ pub fn inject_template(pod: &Value, workload: Option<&str>, values: &Values) -> 
         return Ok(Injected { pod: gateway::inject(bare, &settings, values).unwrap_or_else(|| pod.clone()), warnings });
     }
     check_names(view, &settings)?;
-    warnings.extend(uid_conflicts(view).chain(port_conflicts(view)).chain(dns_conflict(view, values)));
+    warnings.extend(uid_conflicts(view).chain(port_conflicts(view, values)).chain(dns_conflict(view, values)));
     let pull_secrets = pull_secret::missing(&bare, &values.image_pull_secrets);
     let made = Status::missing_fields(&bare, !pull_secrets.is_empty());
     let mut rewritten = RewrittenProbes::default();
@@ -104,7 +104,7 @@ pub fn inject_template(pod: &Value, workload: Option<&str>, values: &Values) -> 
     warnings.extend(rewritten.warnings);
     let mut added = SidecarSpec {
         containers: container::containers(&settings, values, &rewritten.handlers),
-        volumes: volume::volumes(&settings.user_volumes),
+        volumes: volume::volumes(&settings),
     };
     let clients = &settings.workload_api_clients;
     if !clients.is_empty() {
@@ -115,10 +115,17 @@ pub fn inject_template(pod: &Value, workload: Option<&str>, values: &Values) -> 
         warnings.extend(placeholder::apply(&placeholders, sidecar));
     }
     let prometheus = settings.metrics.map(|merge| merge.originals);
-    let status = Status { prometheus, hooks, pull_secrets, placeholders, ..added.status(made, rewritten.originals) };
+    let mut status =
+        Status { prometheus, hooks, pull_secrets, placeholders, ..added.status(made, rewritten.originals) };
+    if let Some(istio) = &values.istio {
+        let labels = istio::workload_labels(Pod(&bare), settings.workload.as_deref(), istio);
+        status.labels = istio::set_labels(&mut bare, labels);
+        status.delayed = istio::delay_shutdown(&mut bare, settings.shutdown_delay_seconds);
+    }
     let is_unchanged = !had_ambient_gate
         && Status::from_pod(Pod(pod))?.is_some_and(|existing| existing.adds_same_as(&status))
         && added.is_applied_to(pod)
+        && status.labels.keys().all(|key| Pod(pod).label(key) == Pod(&bare).label(key))
         && pull_secret::missing(pod, &status.pull_secrets).is_empty()
         && !Pod(pod).containers().any(placeholder::is_placeholder);
     let pod = if is_unchanged && workload_api::has_clients(Pod(pod), clients, settings.container) {
@@ -157,7 +164,7 @@ fn check_names(pod: Pod<'_>, settings: &Settings) -> Result<(), Error> {
             return Err(name_taken("spec.containers or spec.initContainers", container));
         }
     }
-    let added = volume::volumes(&settings.user_volumes);
+    let added = volume::volumes(settings);
     let clash = pod
         .volumes()
         .find(|volume| name(volume) == workload_api::VOLUME || added.iter().any(|item| name(item) == name(volume)));
@@ -180,10 +187,12 @@ fn uid_conflicts(pod: Pod<'_>) -> impl Iterator<Item = String> {
 }
 
 /// Warns about containers with a port of the sidecar. Only one of both can listen on it.
-fn port_conflicts(pod: Pod<'_>) -> impl Iterator<Item = String> {
+fn port_conflicts<'a>(pod: Pod<'a>, values: &Values) -> impl Iterator<Item = String> + use<'a> {
     let ports = |container| Value::get(container, "ports").and_then(Value::as_array).into_iter().flatten();
     let number = |port: &Value| port.get("containerPort").and_then(Value::as_u64);
-    let is_sidecar_port = |number: &u64| ports::SIDECAR.iter().any(|sidecar_port| u64::from(*sidecar_port) == *number);
+    let hbone = values.istio.as_ref().filter(|istio| istio.ambient).map(|_| istio::HBONE_PORT);
+    let is_sidecar_port =
+        move |number: &u64| ports::SIDECAR.iter().chain(&hbone).any(|sidecar_port| u64::from(*sidecar_port) == *number);
     let conflicts = pod.containers().flat_map(move |container| {
         ports(container).filter_map(number).filter(is_sidecar_port).map(move |port| (container, port))
     });

@@ -9,8 +9,8 @@
 //!           ├──────► Skip: no sidecar was requested, or the pod or its namespace opted out
 //!           └──────► Refuse: a sidecar was requested but cannot work; the pod stays unchanged, and a message says why
 //! ```
-//! Always true: nothing that the user wrote is lost, except for rewritten probes, hooks and Prometheus annotations and
-//! Istio's placeholders, whose originals are in the pod's status annotation.
+//! Always true: nothing that the user wrote is lost, except for rewritten probes, hooks and Prometheus annotations,
+//! Istio's label for ambient mode and its placeholders, whose originals are in the pod's status annotation.
 //! Injecting a pod twice is the same as injecting it once. The additions of an older release are removed
 //! exactly before new ones are added.
 //!
@@ -28,6 +28,7 @@
 //! | [`probe`], `hook` | the kubelet's probes and lifecycle hooks, redirected through the sidecar |
 //! | [`prometheus`] | the annotations for Prometheus, pointed at the sidecar |
 //! | [`container`], [`volume`], `pull_secret`, `sidecar` | the additions to a pod |
+//! | [`istio`] | the labels and hooks of pods next to a running Istio |
 //! | [`status`] | the list of additions, for their removal |
 //! | [`mod@inject`] | adds the sidecar, and removes it |
 //! | [`mod@patch`] | the difference as a JSON Patch |
@@ -42,6 +43,7 @@ mod gateway;
 mod hook;
 mod image;
 pub mod inject;
+pub mod istio;
 pub mod manifest;
 pub mod names;
 pub mod patch;

@@ -7,7 +7,9 @@ use isthmus_core::name::SYSTEM_NAMESPACE;
 pub const ISTHMUS_PREFIX: &str = "isthmus.dev/";
 /// The label or annotation that enables the sidecar of a pod, or of all pods of a namespace: `"true"` or `"false"`.
 pub const INJECT: &str = "isthmus.dev/inject";
-/// Istio's equivalent for pods.
+/// The value of [`INJECT`] for a namespace in which only the pods with Istio's labels get a sidecar.
+pub const ISTIO_LABELLED: &str = "istio-labelled";
+/// Istio's equivalent of [`INJECT`] for pods.
 pub const ISTIO_INJECT: &str = "sidecar.istio.io/inject";
 /// Istio's equivalent for namespaces: `enabled` or `disabled`.
 pub const ISTIO_INJECTION: &str = "istio-injection";

@@ -13,6 +13,7 @@ use crate::{
     annotation::{Annotations, Bool, InvalidAnnotation, Key},
     dns::{self, Dns},
     image::Image,
+    istio,
     names::{CAPTURE_CONTAINER, ISTIO_PROXY_CONTAINER, ISTIO_TEMPLATES, PROXY_CONFIG, PROXY_CONTAINER},
     pod::Pod,
     prometheus::Merge,
@@ -58,6 +59,10 @@ pub struct Settings {
     pub container: &'static str,
     /// The further volumes of its proxy.
     pub user_volumes: UserVolumes,
+    /// If true, its proxy gets a token for Istio's certificate authority.
+    pub has_istio_token: bool,
+    /// Seconds for which the application keeps running after the deletion of the pod, next to a running Istio.
+    pub shutdown_delay_seconds: u64,
 }
 
 const IMAGE: Key = Key::sidecar("proxyImage");
@@ -115,7 +120,12 @@ impl Settings {
             workload_api_clients: workload_api::clients(pod, &mut annotations),
             container: if values.proxy.istio_names == Some(true) { ISTIO_PROXY_CONTAINER } else { PROXY_CONTAINER },
             user_volumes: UserVolumes::from_annotations(&mut annotations),
+            has_istio_token: values.istio.is_some(),
+            shutdown_delay_seconds: istio::shutdown_delay(pod, &mut annotations),
         };
+        if values.istio.is_some() {
+            annotations.accept_labels(&istio::LABELS);
+        }
         if let Some(reason) = settings.obstacle_to_node_capture().filter(|_| !is_gateway) {
             settings.capture = Capture::InitContainer;
             annotations.warnings.push(format!(

@@ -7,6 +7,7 @@ use serde_json::{Map, Value};
 
 use crate::{
     annotation::Annotations,
+    istio::{self, OriginalLabels},
     names::{INJECTED_LABEL, ISTIO_PROXY_CONTAINER, ISTIO_STATUS, PREFIX, PROXY_CONTAINER, STATUS},
     placeholder::{self, Placeholder},
     pod::{Pod, name},
@@ -46,6 +47,12 @@ pub struct Status {
     /// The original lifecycle hooks.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub hooks: Hooks,
+    /// The labels that were set for Istio's proxies.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: OriginalLabels,
+    /// The containers that got a `preStop` hook, which delays their shutdown.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub delayed: BTreeSet<String>,
     /// The added pull secrets.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pull_secrets: Vec<String>,
@@ -142,6 +149,8 @@ impl Status {
             placeholder::restore(pod, &self.placeholders);
         }
         pull_secret::remove(pod, &self.pull_secrets);
+        istio::restore_labels(pod, &self.labels);
+        istio::remove_delay(pod, &self.delayed);
         let annotations = pod.pointer_mut("/metadata/annotations").and_then(Value::as_object_mut);
         if let Some((annotations, originals)) = annotations.zip(self.prometheus.as_ref()) {
             prometheus::restore(annotations, originals);

@@ -54,6 +54,9 @@ pub struct Values {
     /// Ambient mode. `None`: no node agents run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ambient: Option<Ambient>,
+    /// The Istio that runs in the same cluster while workloads move from it. `None`: there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub istio: Option<Istio>,
     /// Settings of the sidecar that annotations can override.
     #[serde(default)]
     pub proxy: Proxy,
@@ -127,6 +130,22 @@ impl Default for Ambient {
             istio_labels: true,
             excluded_runtime_classes: ["gvisor", "kata"].map(str::to_owned).into(),
         }
+    }
+}
+
+/// An installation of Istio next to this mesh.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Istio {
+    /// The namespace of istiod.
+    pub namespace: String,
+    /// If true, Istio has ambient mode, and its proxies call by HBONE too.
+    pub ambient: bool,
+}
+
+impl Default for Istio {
+    fn default() -> Self {
+        Self { namespace: "istio-system".into(), ambient: false }
     }
 }
 
@@ -222,6 +241,7 @@ impl Values {
             excluded_namespaces: BTreeSet::new(),
             capture: Capture::default(),
             ambient: None,
+            istio: None,
             proxy: Proxy::default(),
         }
     }

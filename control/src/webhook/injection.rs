@@ -6,9 +6,8 @@ use arc_swap::ArcSwap;
 use isthmus_inject::{
     Decision, Injected, Namespace, Values,
     ambient::{self, Profile},
-    decide,
-    decide::Skip,
-    inject,
+    decide::{Skip, decide_at_admission},
+    inject, istio,
     pod::Pod,
     remove,
 };
@@ -110,9 +109,11 @@ impl Injector {
         let values = self.values.load();
         let Some(labels) = (self.labels)(&request.namespace) else { return Outcome::Unknown };
         let namespace = Namespace { name: &request.namespace, labels: &labels };
-        match decide(&request.object, namespace, &values) {
-            // The other revision will add a sidecar, which wins over ambient mode.
-            Decision::Skip(Skip::OtherRevision(_)) => Outcome::Skipped(AdmissionResponse::allowed()),
+        match decide_at_admission(&request.object, namespace, &values) {
+            // The other revision or Istio will add a sidecar, which wins over ambient mode.
+            Decision::Skip(Skip::OtherRevision(_) | Skip::LeftToIstio) => {
+                Outcome::Skipped(AdmissionResponse::allowed())
+            }
             Decision::Skip(_) => self.review_ambient(&request.object, namespace, &values),
             Decision::Refuse(reason) => self.reject(request, reason.to_string()),
             Decision::Inject => match inject(&request.object, &values) {
@@ -144,10 +145,14 @@ impl Injector {
         match ambient::decide(&profile, &labels, namespace, values) {
             ambient::Decision::Enrol(settings) if !self.is_uninstalling() => {
                 let response = AdmissionResponse { warnings: settings.warnings, ..AdmissionResponse::allowed() };
-                if values.ambient.as_ref().is_none_or(|ambient| !ambient.startup_gate) {
-                    return Outcome::Skipped(response);
-                }
                 let mut gated = pod.clone();
+                if let Err(error) = istio::prepare_ambient_pod(&mut gated, values) {
+                    return Outcome::Denied(AdmissionResponse::denied(error.to_string()));
+                }
+                if values.ambient.as_ref().is_none_or(|ambient| !ambient.startup_gate) {
+                    let patched_object = (gated != *pod).then_some(gated);
+                    return Outcome::Skipped(AdmissionResponse { patched_object, ..response });
+                }
                 match ambient::add_gate(&mut gated, values) {
                     Ok(()) => Outcome::Injected(AdmissionResponse { patched_object: Some(gated), ..response }),
                     Err(reason) => {
@@ -235,5 +240,45 @@ impl Outcome {
 impl fmt::Debug for Injector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Injector").field("values", &self.values).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use isthmus_inject::values::{Ambient, Istio};
+    use serde_json::json;
+
+    use super::*;
+
+    /// Reviews a new pod next to a running Istio, with ambient mode on and its gate off.
+    fn review(namespace_labels: Value) -> Outcome {
+        let values = Values {
+            ambient: Some(Ambient { enabled: true, startup_gate: false, ..Ambient::default() }),
+            istio: Some(Istio::default()),
+            ..Values::new("mesh.example".parse().unwrap(), "us-east".parse().unwrap())
+        };
+        let labels = move |_: &str| serde_json::from_value(namespace_labels.clone()).ok();
+        let request = json!({
+            "uid": "1", "kind": { "group": "", "version": "v1", "kind": "Pod" }, "operation": "CREATE",
+            "namespace": "shop", "object": { "spec": { "containers": [{ "name": "app" }] } },
+        });
+        let injector = Injector::new(Arc::new(ArcSwap::from_pointee(values)), Arc::new(labels));
+        injector.review(&serde_json::from_value(request).unwrap())
+    }
+
+    #[test]
+    fn next_to_istio_an_ambient_pod_gets_its_labels_also_without_a_gate() {
+        let outcome = review(json!({ "isthmus.dev/dataplane-mode": "ambient" }));
+        let pod = outcome.response().unwrap().patched_object.as_ref().unwrap();
+        assert_eq!(pod["metadata"]["labels"]["security.istio.io/tlsMode"], "istio");
+        assert_eq!(pod["spec"].get("initContainers"), None);
+    }
+
+    #[test]
+    fn a_pod_that_istio_injects_stays_as_it_is() {
+        let of_istio = review(json!({ "istio-injection": "enabled", "isthmus.dev/dataplane-mode": "ambient" }));
+        assert_eq!(of_istio, Outcome::Skipped(AdmissionResponse::allowed()));
+        let of_both = review(json!({ "istio-injection": "enabled", "isthmus.dev/inject": "true" }));
+        assert!(matches!(of_both, Outcome::Failed(_)), "{of_both:?}");
     }
 }

@@ -10,6 +10,7 @@
 
 mod ambient;
 mod annotations;
+mod beside_istio;
 mod decisions;
 mod golden;
 mod istio_workloads;
