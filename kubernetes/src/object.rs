@@ -6,7 +6,7 @@
 
 mod manager;
 
-use isthmus_config::resource::{config_map::CLASS_LABEL, slice};
+use isthmus_config::resource::{config_map::CLASS_LABEL, istio::service_entry::ALLOCATED_ANNOTATION, slice};
 use kube::core::DynamicObject;
 use serde_json::{Map, Value, json};
 
@@ -80,7 +80,7 @@ fn to_document(kind: Kind, key: &NamespacedName, object: DynamicObject) -> Resul
         Value::Object(fields) => fields,
         _ => Map::new(),
     };
-    fields.remove("status");
+    let status = fields.remove("status");
     if kind == Kind::Namespace {
         fields.remove("spec");
     }
@@ -91,6 +91,11 @@ fn to_document(kind: Kind, key: &NamespacedName, object: DynamicObject) -> Resul
         labels.retain(|label, _| label == slice::SERVICE_NAME_LABEL);
         // Controllers write the time of their last change there.
         annotations.clear();
+    }
+    if kind == Kind::ServiceEntry {
+        annotations.remove(ALLOCATED_ANNOTATION);
+        let allocated = status.as_ref().and_then(allocated_addresses);
+        annotations.extend(allocated.map(|addresses| (ALLOCATED_ANNOTATION.into(), addresses)));
     }
     if kind.is_credential() {
         credentials::retain_known_entries(kind, &mut fields);
@@ -116,6 +121,13 @@ fn to_document(kind: Kind, key: &NamespacedName, object: DynamicObject) -> Resul
     fields.insert("metadata".into(), metadata.into());
     // One line per field, because parse errors quote the line they occurred in.
     serde_json::to_string_pretty(&fields)
+}
+
+/// Returns the addresses that Istio has given to the hosts of a ServiceEntry, as the value of [`ALLOCATED_ANNOTATION`].
+fn allocated_addresses(status: &Value) -> Option<String> {
+    let pair = |item: &Value| Some(format!("{}={}", item.get("host")?.as_str()?, item.get("value")?.as_str()?));
+    let pairs: Vec<_> = status.get("addresses")?.as_array()?.iter().filter_map(pair).collect();
+    (!pairs.is_empty()).then(|| pairs.join(","))
 }
 
 /// Keeps the addresses, conditions and hostnames of a slice's endpoints; zone and node come from the pods.
@@ -197,6 +209,22 @@ mod tests {
         assert_eq!(read.service.as_deref(), Some("db"));
         assert_eq!(read.endpoints[0].hostname.as_deref(), Some("db-0"));
         assert_eq!((read.endpoints[0].conditions.ready, read.ports[0].port), (Some(true), Some(5432)));
+    }
+
+    #[test]
+    fn a_service_entry_keeps_the_addresses_that_istio_has_allocated() {
+        let addresses = [("a.example", "2001:2::1"), ("a.example", "240.240.0.1"), ("b.example", "10.0.0.1")]
+            .map(|(host, value)| json!({"host": host, "value": value}));
+        let entry = json!({"apiVersion": "networking.istio.io/v1", "kind": "ServiceEntry",
+            "metadata": {"name": "a", "namespace": "n"}, "status": {"addresses": addresses},
+            "spec": {"hosts": ["a.example", "b.example"], "resolution": "DNS", "ports": [{"number": 1, "name": "a"}]}});
+        let ObjectContent::Document(text) = parse(Kind::ServiceEntry, entry).content else { panic!() };
+        let object = isthmus_config::resource::parse_documents("f", &text).remove(0).unwrap();
+        let of = |host| {
+            isthmus_config::resource::istio::service_entry::allocated_address(&object.metadata.annotations, host)
+        };
+        assert_eq!(of("a.example"), Some([240, 240, 0, 1].into()));
+        assert_eq!(of("b.example"), None, "it is not an automatic address");
     }
 
     #[test]

@@ -23,7 +23,9 @@ use crate::{
     resource::{
         Body,
         istio::{
-            service_entry::{AUTOALLOCATE_LABEL, Location, Resolution, ServiceEntrySpec, parse_block},
+            service_entry::{
+                AUTOALLOCATE_LABEL, Location, Resolution, ServiceEntrySpec, allocated_address, parse_block,
+            },
             workload_entry::WorkloadEntrySpec,
         },
         kubernetes::ServiceSpec,
@@ -173,12 +175,15 @@ impl Entry<'_> {
             && spec.resolution != Resolution::None
             && (!self.host.starts_with('*') || spec.resolution == Resolution::DynamicDns)
             && metadata.labels.get(AUTOALLOCATE_LABEL).is_none_or(|value| !value.eq_ignore_ascii_case("false"));
+        // Istio allocates from the same range. With its address, a host has the same one in the pods of both meshes.
+        let allocated = allocated_address(&metadata.annotations, &self.host).filter(|_| automatic_address);
+        let written = spec.addresses.iter().filter_map(|text| parse_block(text));
         HostDefinition {
             host: self.host.clone(),
             namespace: metadata.namespace.clone(),
             export_to: if spec.is_exported_to_all() { vec![] } else { export_to.cloned().collect() },
-            addresses: spec.addresses.iter().filter_map(|text| parse_block(text)).collect(),
-            automatic_address,
+            addresses: written.chain(allocated.map(Into::into)).collect(),
+            automatic_address: automatic_address && allocated.is_none(),
             ports,
             grpc_web_ports: spec.ports.iter().filter(|port| is_grpc_web_entry(port)).map(|port| port.number).collect(),
             endpoints: self.endpoints(),

@@ -3,7 +3,10 @@
 use std::{collections::BTreeMap, net::IpAddr};
 
 use ipnet::IpNet;
-use isthmus_core::name::{InvalidName, ServiceName};
+use isthmus_core::{
+    name::{InvalidName, ServiceName},
+    request::external_hosts::is_automatic,
+};
 use serde::Deserialize;
 
 use super::workload_entry::WorkloadEntrySpec;
@@ -18,6 +21,9 @@ const OPAQUE_PROTOCOLS: [&str; 5] = ["TCP", "MONGO", "MYSQL", "REDIS", "UDP"];
 const NAMING_PROTOCOLS: [&str; 8] = ["", "HTTP", "HTTP_PROXY", "GRPC-WEB", "HTTP2", "GRPC", "HTTPS", "TLS"];
 /// The label that turns automatic addresses off with `false`.
 pub const AUTOALLOCATE_LABEL: &str = "networking.istio.io/enable-autoallocate-ip";
+/// The annotation in which the document of an object from the API server has Istio's `status.addresses`: pairs
+/// `host=address`, separated by commas.
+pub const ALLOCATED_ANNOTATION: &str = "isthmus.dev/allocated-addresses";
 
 /// `spec` of a ServiceEntry.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
@@ -111,6 +117,14 @@ pub fn service_of_host(host: &str, namespace: &str) -> Result<ServiceName, Inval
         None if host.contains(['.', '*']) => ServiceName::of_host(host),
         None => ServiceName::new(namespace, &host.to_ascii_lowercase()),
     }
+}
+
+/// Returns the automatic address that Istio has given to a host, from the annotations of its ServiceEntry.
+#[must_use]
+pub fn allocated_address(annotations: &BTreeMap<String, String>, host: &str) -> Option<IpAddr> {
+    let pairs = annotations.get(ALLOCATED_ANNOTATION)?.split(',').filter_map(|pair| pair.split_once('='));
+    let of_host = pairs.filter(|(name, _)| name.trim_end_matches('.').eq_ignore_ascii_case(host));
+    of_host.filter_map(|(_, address)| address.parse().ok()).find(|address| is_automatic(*address))
 }
 
 /// Parses an address or a CIDR block.

@@ -54,6 +54,19 @@ fn endpoints(compiled: &Compiled) -> [Vec<String>; 2] {
 }
 
 #[test]
+fn the_address_that_istio_has_allocated_replaces_the_automatic_one() {
+    let host = |spec: &str| {
+        let annotations = "annotations: {isthmus.dev/allocated-addresses: 'api.example.com=240.240.0.7'}, name:";
+        let text = entry("bookinfo/api", spec).replacen("name:", annotations, 1);
+        seen_from(&cluster(&[&text]).compile(), "bookinfo").unwrap()
+    };
+    let allocated = host("resolution: DNS");
+    assert_eq!(allocated.addresses, ["240.240.0.7/32".parse().unwrap()]);
+    assert!(!allocated.automatic_address);
+    assert_eq!(host("resolution: DNS, addresses: [192.0.2.1]").addresses, ["192.0.2.1/32".parse().unwrap()]);
+}
+
+#[test]
 fn endpoints_without_a_sidecar_are_neither_exported_nor_in_what_older_releases_read() {
     let machine = |name, spec| object("WorkloadEntry", name, &format!("labels: {{app: details}}, {spec}"));
     let plain = machine("bookinfo/plain", "address: 10.1.0.1, ports: {http: 81}");
