@@ -8,6 +8,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use isthmus_core::model::ingress::GatewayNames;
+use isthmus_inject::values::Istio;
 use isthmus_runtime::drain::Drain;
 use kube::{Client, api::Patch};
 use serde_json::{Value, json};
@@ -33,12 +34,13 @@ pub struct Updates {
 }
 
 impl Updates {
-    /// Reads both from the cache. There are none while the ingress has no load balancer.
+    /// Reads both from the cache. There are none while the ingress has no load balancer. `istio` is the Istio that
+    /// is known to run, in whatever namespace.
     #[must_use]
-    pub fn from_cache(cache: &Cache) -> Self {
+    pub fn from_cache(cache: &Cache, istio: Option<&Istio>) -> Self {
         let addresses = own_service(cache).map(|service| service.load_balancer.clone()).unwrap_or_default();
         let ingresses = cache.object_statuses().filter(|it| it.kind == Kind::Ingress && !addresses.is_empty());
-        let has_istiod = has_istiod(cache);
+        let has_istiod = istio.is_some() || has_istiod(cache);
         let is_own = |ingress: &&ObjectStatus| {
             let name = ingress.key.document_name(ingress.kind);
             let has_other_writer = has_istiod || !ingress.load_balancer.is_empty() && !ingress.has_own_load_balancer;
@@ -106,7 +108,7 @@ async fn write(client: &Client, updates: &Updates, written: &mut BTreeSet<String
     let mut result = Ok(());
     for ingress in due {
         match patch_status(client, ingress, &patch).await {
-            Ok(()) => drop(written.insert(ingress.uid.clone())),
+            Ok(_) => drop(written.insert(ingress.uid.clone())),
             Err(error) => result = Err(format!("{}: {error}", ingress.key.document_name(ingress.kind))),
         }
     }
@@ -131,7 +133,7 @@ mod tests {
     }
 
     fn outdated_names(cache: &Cache) -> Vec<String> {
-        Updates::from_cache(cache).outdated().map(|ingress| ingress.key.name.clone()).collect()
+        Updates::from_cache(cache, None).outdated().map(|ingress| ingress.key.name.clone()).collect()
     }
 
     #[test]
@@ -155,6 +157,8 @@ mod tests {
             apply(&mut cache, Kind::Ingress, ("shop", name), ingress);
         }
         assert_eq!(outdated_names(&cache), ["by-mesh", "moved", "new"]);
+        let elsewhere = Istio { namespace: "mesh".into(), ..Istio::default() };
+        assert!(Updates::from_cache(&cache, Some(&elsewhere)).outdated().map(|it| &it.key.name).eq(["moved"]));
         apply(&mut cache, Kind::Service, ("istio-system", "istiod-canary"), json!({"spec": {}}));
         assert_eq!(outdated_names(&cache), ["moved"]);
     }
@@ -182,7 +186,7 @@ mod tests {
         }
         assert!(cache.documents().map(|(name, _)| name).eq(["Secret/shop/istio", "Ingress/shop/istio"]));
         let outdated =
-            |cache: &Cache| Vec::from_iter(Updates::from_cache(cache).outdated().map(|it| it.key.name.clone()));
+            |cache: &Cache| Vec::from_iter(Updates::from_cache(cache, None).outdated().map(|it| it.key.name.clone()));
         assert_eq!(outdated(&cache), [""; 0]);
         let status = |address| json!({"loadBalancer": {"ingress": [address]}});
         let service = json!({"spec": {}, "status": status(json!({"ip": "192.0.2.1", "ipMode": "VIP"}))});

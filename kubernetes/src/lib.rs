@@ -24,6 +24,7 @@
 //! | [`namespaces`] | the current namespaces, for admission reviews and for writers |
 //! | [`leader`] | leader election among the replicas of control |
 //! | [`status`] | status conditions of the objects that the mesh validates |
+//! | [`istio_objects`] | the objects that concern only the pods of a running Istio |
 //! | [`gateway_api`] | the GatewayClass, the proxies of Gateways, and the statuses of the Gateway API |
 //! | `ingress_classes`, [`ingress_status`] | which Ingresses the mesh serves, and their addresses |
 //! | `credentials` | what is kept of Secrets and ConfigMaps |
@@ -55,6 +56,7 @@ pub mod gateway_api;
 pub mod gateway_service;
 mod ingress_classes;
 pub mod ingress_status;
+pub mod istio_objects;
 pub mod kind;
 pub mod kubectl;
 pub mod leader;

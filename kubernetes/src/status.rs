@@ -108,7 +108,9 @@ async fn reconcile_once(client: &Client, backlog: &mut Backlog, events: &mpsc::S
     let mut result = Ok(());
     for (name, update) in backlog.due.clone() {
         match write_status(client, &update).await {
-            Ok(()) => {
+            // The watch reports the object's new version, which makes the update due again.
+            Ok(Patched::Outdated) => drop(backlog.due.remove(&name)),
+            Ok(Patched::Written) => {
                 update.to_event().into_iter().for_each(|event| drop(events.try_send(event)));
                 backlog.mark_written(name);
             }
@@ -118,9 +120,9 @@ async fn reconcile_once(client: &Client, backlog: &mut Backlog, events: &mpsc::S
     result
 }
 
-async fn write_status(client: &Client, update: &StatusUpdate) -> Result<(), String> {
+async fn write_status(client: &Client, update: &StatusUpdate) -> Result<Patched, String> {
     if !update.object.kind.has_status() {
-        return Ok(());
+        return Ok(Patched::Written);
     }
     let patch = update.to_patch(Timestamp::now());
     // Where the list of conditions is not a map by type, server-side apply would remove the conditions of other
@@ -129,8 +131,19 @@ async fn write_status(client: &Client, update: &StatusUpdate) -> Result<(), Stri
     patch_status(client, &update.object, &patch).await
 }
 
+/// The result of a patch that needs no other attempt.
+pub(crate) enum Patched {
+    Written,
+    /// The object was deleted, or has changed since the version in the patch. The watch reports both.
+    Outdated,
+}
+
 /// Patches the status of an object.
-pub(crate) async fn patch_status(client: &Client, object: &ObjectStatus, patch: &Patch<Value>) -> Result<(), String> {
+pub(crate) async fn patch_status(
+    client: &Client,
+    object: &ObjectStatus,
+    patch: &Patch<Value>,
+) -> Result<Patched, String> {
     let (resource, key) = (object.kind.api_resource(&object.version), &object.key);
     let api: Api<DynamicObject> = match key.namespace.as_str() {
         "" => Api::all_with(client.clone(), &resource),
@@ -139,9 +152,8 @@ pub(crate) async fn patch_status(client: &Client, object: &ObjectStatus, patch: 
     let params = PatchParams { force: matches!(patch, Patch::Apply(_)), ..PatchParams::apply(FIELD_MANAGER) };
     let response = tokio::time::timeout(REQUEST_TIMEOUT, api.patch_status(&key.name, &params, patch)).await;
     match response {
-        Ok(Ok(_)) => Ok(()),
-        // The object was deleted, or has changed since the version in the patch. The watch reports both.
-        Ok(Err(kube::Error::Api(status))) if matches!(status.code, 404 | 409) => Ok(()),
+        Ok(Ok(_)) => Ok(Patched::Written),
+        Ok(Err(kube::Error::Api(status))) if matches!(status.code, 404 | 409) => Ok(Patched::Outdated),
         Ok(Err(kube::Error::Api(status))) if status.code == 403 => {
             Err(format!("{}; the role needs `patch` of {}/status", status.message, object.kind.plural()))
         }
@@ -201,6 +213,17 @@ mod tests {
         for (updates, due) in [(updates.clone(), 1), (updates, 1), (StatusUpdates::default(), 0)] {
             backlog.follow(updates);
             assert_eq!(backlog.due.len(), due);
+        }
+    }
+
+    #[test]
+    fn an_update_that_lost_a_race_is_due_again_with_the_next_version() {
+        let mut backlog = Backlog::default();
+        for version in ["7", "8"] {
+            let object =
+                ObjectStatus { resource_version: Some(version.into()), ..object_status(Kind::ServiceEntry, 1, &[]) };
+            backlog.follow([("one".into(), Arc::new(status_update(object, true)))].into());
+            assert!(backlog.due.remove("one").is_some(), "{version}");
         }
     }
 

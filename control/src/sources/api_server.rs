@@ -396,16 +396,21 @@ impl Source {
         let is_current =
             |compiled: &Arc<Compiled>| compiled.revision == self.revision && !compiled.partial && self.parser.is_idle();
         let Some(compiled) = compiled.filter(is_current) else { return };
-        // Pods change all the time, and conditions do not depend on them.
-        if !std::mem::take(&mut self.objects_changed) && self.last_findings == compiled.diagnostics {
+        let istio = self.topology.injection.as_ref().and_then(|values| values.istio.as_ref());
+        // Pods change all the time, and conditions depend on them only next to a running Istio.
+        if !std::mem::take(&mut self.objects_changed)
+            && self.last_findings == compiled.diagnostics
+            && !self.statuses.has_outdated_owners(&self.cache, istio)
+        {
             return;
         }
         self.last_findings.clone_from(&compiled.diagnostics);
-        let (statuses, findings) = (self.cache.statuses(), &compiled.diagnostics);
-        send_if_changed(status_updates, self.statuses.update(statuses, &self.validated_files, findings, &self.cluster));
+        let findings = &compiled.diagnostics;
+        let updates = self.statuses.update(&self.cache, istio, &self.validated_files, findings, &self.cluster);
+        send_if_changed(status_updates, updates);
         let gateway_updates = super::gateway_api::updates(&self.cache, &self.invalid, &compiled.gateway_statuses);
         send_if_changed(&self.gateway_updates, gateway_updates);
-        send_if_changed(&self.ingress_updates, Arc::new(ingress_status::Updates::from_cache(&self.cache)));
+        send_if_changed(&self.ingress_updates, Arc::new(ingress_status::Updates::from_cache(&self.cache, istio)));
     }
 
     async fn persist(&mut self) {

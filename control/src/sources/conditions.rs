@@ -32,6 +32,13 @@ pub fn status_update(
     Some(StatusUpdate { object: object.clone(), conditions: result.conditions(), last_valid: None })
 }
 
+/// Returns the conditions of an object that has errors or findings, but concerns only the pods of a running Istio.
+pub(super) fn left_to_istio() -> Vec<DesiredCondition> {
+    let message = "it selects only pods of Istio; `isthmus migrate check` says what it would do after a move";
+    let unknown = |condition_type| DesiredCondition::new(condition_type, None, "LeftToIstio", message.into());
+    [ACCEPTED, RESOLVED_REFS, PROGRAMMED].map(unknown).into()
+}
+
 /// The errors and findings of one object.
 struct ObjectFindings<'a> {
     is_export: bool,

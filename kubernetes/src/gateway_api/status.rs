@@ -165,6 +165,15 @@ mod tests {
     }
 
     #[test]
+    fn the_entries_of_istio_for_the_same_parent_stay() {
+        let parent = json!(ParentRef::new(GROUP, "Gateway", "shop", "edge"));
+        let of_istio = ["istio.io/gateway-controller", "istio.io/mesh-controller"]
+            .map(|name| json!({"controllerName": name, "parentRef": parent, "conditions": [{"type": "Accepted"}]}));
+        let status = written(1, &json!({"parents": of_istio}), true).unwrap();
+        assert_eq!(items(&status, "parents").split_last().unwrap().1, of_istio);
+    }
+
+    #[test]
     fn a_waypoint_is_programmed_without_a_pod_and_loses_the_address_that_istio_gave_it() {
         let current = json!({"addresses": [{"type": "IPAddress", "value": "10.96.0.9"}]});
         let object = ObjectStatus { whole_status: Some(("7".into(), current)), ..object_status(Kind::Gateway, 1, &[]) };

@@ -46,6 +46,8 @@ pub struct ObjectStatus {
     pub conditions: BTreeMap<String, Condition>,
     /// Conditions of other controllers.
     pub foreign_conditions: Vec<Value>,
+    /// The `resourceVersion` that those are of, for the kinds whose conditions are written as one list.
+    pub resource_version: Option<String>,
     /// The `resourceVersion` and all of `status`, for the kinds of the Gateway API.
     pub whole_status: Option<(String, Value)>,
     /// The addresses of a Service or an Ingress at its load balancer, each with its field: `ip` or `hostname`.
@@ -175,6 +177,7 @@ impl ObjectStatus {
             generation: object.metadata.generation.unwrap_or(0),
             conditions: mesh_conditions.iter().filter_map(read).collect(),
             foreign_conditions,
+            resource_version: object.metadata.resource_version.clone().filter(|_| !is_merged_by_type(kind)),
             load_balancer: load_balancer(&object.data),
             has_own_load_balancer: has_own_load_balancer(object),
             last_valid: last_valid.filter(|_| kind.is_security()).map(String::from),
@@ -224,12 +227,15 @@ impl StatusUpdate {
     pub(crate) fn to_event(&self) -> Option<Event> {
         let accepted = self.conditions.iter().find(|condition| condition.condition_type == ACCEPTED)?;
         let is_good = accepted.status == Some(true) && (self.object.kind.has_status() || accepted.reason == ACCEPTED);
+        // An object that is left to Istio is neither accepted nor rejected.
+        accepted.status?;
         let is_known = self.object.conditions.get(ACCEPTED).is_some_and(|current| accepted.matches(current));
         let (about, note) = (self.object.to_regarding(), accepted.truncated_message());
         (!is_good && !is_known).then_some(Event { regarding: about, reason: accepted.reason, action: "Accept", note })
     }
 
-    /// Returns the status patch. Where conditions are not merged by type, it includes those of other controllers.
+    /// Returns the status patch. Where conditions are not merged by type, it includes those of other controllers,
+    /// and the `resourceVersion`, so that it fails if one of them has written meanwhile.
     pub(crate) fn to_patch(&self, now: Timestamp) -> Value {
         let to_json = |condition: &DesiredCondition| {
             condition.to_json(self.object.conditions.get(condition.condition_type), self.object.generation, now)
@@ -239,6 +245,9 @@ impl StatusUpdate {
         let mut metadata = json!({"name": self.object.key.name});
         if let (false, Some(fields)) = (self.object.key.namespace.is_empty(), metadata.as_object_mut()) {
             fields.insert("namespace".into(), self.object.key.namespace.as_str().into());
+        }
+        if let Some((version, fields)) = self.object.resource_version.as_deref().zip(metadata.as_object_mut()) {
+            fields.insert("resourceVersion".into(), version.into());
         }
         let mut status = BTreeMap::from([("conditions", json!(conditions))]);
         // In a merge patch, null removes the field.
@@ -251,10 +260,15 @@ impl StatusUpdate {
         })
     }
 
-    /// Returns true if server-side apply merges conditions by type. Istio's CRDs treat the list as one value.
+    /// Returns true if server-side apply merges the conditions of the object by type.
     pub(crate) fn is_merged_by_type(&self) -> bool {
-        !self.object.kind.group().ends_with(".istio.io")
+        is_merged_by_type(self.object.kind)
     }
+}
+
+/// Istio's CRDs treat the list of conditions as one value.
+fn is_merged_by_type(kind: Kind) -> bool {
+    !kind.group().ends_with(".istio.io")
 }
 
 /// Returns true if the API server lists the mesh as the manager of the addresses in a status.
@@ -336,6 +350,30 @@ pub(crate) mod tests {
             assert_eq!(written.len(), count, "{kind}");
             assert_eq!(written.contains(&foreign), count == 4);
         }
+    }
+
+    #[test]
+    fn the_patch_of_an_object_of_istio_keeps_what_istio_wrote_and_fails_after_a_later_write() {
+        let of_istio = ["ZtunnelAccepted", "WaypointAccepted", "istio.io/WaypointBound"]
+            .map(|name| json!({"type": name, "status": "True", "reason": "Accepted"}));
+        let object = json!({
+            "apiVersion": "security.istio.io/v1", "kind": "AuthorizationPolicy",
+            "metadata": {"name": "a", "namespace": "shop", "resourceVersion": "7"},
+            "status": {"conditions": of_istio, "validationMessages": [{"level": "WARNING"}]},
+        });
+        let object = ObjectStatus::parse(Kind::AuthorizationPolicy, &serde_json::from_value(object).unwrap()).unwrap();
+        let patch = status_update(object, true).to_patch(Timestamp::UNIX_EPOCH);
+        assert_eq!(patch["metadata"]["resourceVersion"], "7");
+        assert_eq!(patch["status"]["conditions"].as_array().unwrap()[..3], of_istio);
+        // A merge patch leaves the fields that it does not name.
+        assert!(patch["status"].as_object().unwrap().keys().all(|key| key == "conditions" || key == LAST_VALID));
+    }
+
+    #[test]
+    fn an_object_that_is_neither_accepted_nor_rejected_gets_no_event() {
+        let conditions = vec![DesiredCondition::new(ACCEPTED, None, "LeftToIstio", String::new())];
+        let update = StatusUpdate { object: object_status(Kind::EnvoyFilter, 1, &[]), conditions, last_valid: None };
+        assert_eq!(update.to_event(), None);
     }
 
     #[test]
