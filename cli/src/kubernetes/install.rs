@@ -220,12 +220,27 @@ async fn removes_node_agent(cluster: &KubernetesCluster, objects: &[Manifest]) -
     Ok(!is_kept && cluster.objects.find(&daemon_set).await?.is_some())
 }
 
+/// Refuses Istio's names for the sidecar while istio-cni runs.
+async fn check_istio_cni(cluster: &KubernetesCluster, release: &Release) -> Result<()> {
+    if !render::istio::shares_names(&release.settings) {
+        return Ok(());
+    }
+    let kind = ObjectKind::new("apps/v1", "DaemonSet");
+    match cluster.objects.list(&kind, None, "k8s-app=istio-cni-node").await {
+        Ok(found) if !found.is_empty() => bail!(render::istio::NAMES_BESIDE_CNI),
+        // An installation needs no permission to list the DaemonSets of other namespaces.
+        Err(error) if error.code != Some(403) => Err(error.into()),
+        _ => Ok(()),
+    }
+}
+
 /// Applies all objects of a release, deletes those that only the previous one had, and waits until all workloads are
 /// ready.
 async fn roll_out(cluster: &KubernetesCluster, release: &Release, rollout: &RolloutArgs) -> Result<()> {
     let mut progress = Progress::new(rollout.output, rollout.dry_run);
     let objects = render::manifests(release, cluster.owns_namespace().await?)?;
     istio_namespace::check_names_are_free(&cluster.objects, &objects).await?;
+    check_istio_cni(cluster, release).await?;
     let installed = cluster.objects.find(&release::config_map()).await?;
     let obstacles = match installed {
         Some(_) => obstacles::find(&cluster.objects, &objects).await?,

@@ -1,7 +1,7 @@
 //! All settings, with their names in the chart, their types and a short description. `values.yaml` of the chart describes
 //! them in detail.
 
-use super::value_type::{SWITCH, Values, is_cidr, is_directory, is_key, is_name};
+use super::value_type::{SWITCH, Values, is_cidr, is_directory, is_host_and_port, is_key, is_name};
 
 /// A setting.
 pub struct SettingSpec {
@@ -139,6 +139,22 @@ static AMBIENT_SETTINGS: [SettingSpec; 6] = [
     spec("ambient.istioLabels", SWITCH, "whether the label istio.io/dataplane-mode counts"),
     spec("ambient.resources", Values::Amounts, "resource requests and limits of a node proxy"),
     spec("ambient.startupGate", SWITCH, "whether an init container holds a new ambient pod until it is served"),
+];
+
+static ISTIO_SETTINGS: [SettingSpec; 5] = [
+    spec("istio.ambient", SWITCH, "whether the running Istio has ambient mode"),
+    spec(
+        "istio.caAddress",
+        Values::Matching(is_host_and_port, "a DNS name with a port, such as istiod.istio-system.svc:15012"),
+        "address of Istio's certificate authority",
+    ),
+    spec(
+        "istio.clusterId",
+        Values::Matching(is_key, "a name of letters, digits, '-', '_' and '.'"),
+        "Istio's name of this cluster",
+    ),
+    spec("istio.coexist", SWITCH, "whether the proxies of the mesh and of a running Istio call each other"),
+    spec("istio.namespace", NAME, "namespace of istiod"),
 ];
 
 const OTHER_SETTINGS: [SettingSpec; 60] = [
@@ -321,6 +337,7 @@ pub fn all() -> impl Iterator<Item = &'static SettingSpec> {
         .chain(&PLATFORM_SETTINGS)
         .chain(&NODE_SETTINGS)
         .chain(&AMBIENT_SETTINGS)
+        .chain(&ISTIO_SETTINGS)
 }
 
 /// Finds a setting by its name. For an entry of a map, returns the map and the path of the entry in it. A dot inside a key

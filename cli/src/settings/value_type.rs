@@ -129,6 +129,12 @@ pub fn is_name(text: &str) -> bool {
     (1..=63).contains(&text.len()) && text.chars().all(is_allowed) && !text.starts_with('-') && !text.ends_with('-')
 }
 
+/// Returns true for a DNS name with a port.
+pub fn is_host_and_port(text: &str) -> bool {
+    let is_port = |port: &str| !port.starts_with(['0', '+']) && port.parse::<u16>().is_ok();
+    text.rsplit_once(':').is_some_and(|(host, port)| host.split('.').all(is_name) && is_port(port))
+}
+
 /// Returns true for a valid key of a ConfigMap.
 pub fn is_key(text: &str) -> bool {
     (1..=253).contains(&text.len()) && text.chars().all(|char| char.is_ascii_alphanumeric() || "-_.".contains(char))

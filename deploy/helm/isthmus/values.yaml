@@ -337,6 +337,20 @@ crds:
 # namespace is created if it is missing, and never deleted. It needs its own copy of image.pullSecrets.
 meshConfig: {}
 
+istio:
+  # An Istio runs in this cluster, and the proxies of both meshes call each other with mutual TLS while workloads move. Istio's
+  # roots are trusted for as long as this is on. It implies injection.istioLabels=false, and istioCRDs.enabled must be off.
+  coexist: false
+  # The namespace of istiod. Control reads Istio's roots there.
+  namespace: istio-system
+  # Istio's certificate authority, from which each proxy gets a second certificate. A revision has istiod-REVISION, and
+  # istio-csr has an address of its own.
+  caAddress: istiod.istio-system.svc:15012
+  # Istio's name of this cluster, its value global.multiCluster.clusterName.
+  clusterId: Kubernetes
+  # Istio has ambient mode, so the pods of this mesh also accept HBONE. It implies ambient.istioLabels=false.
+  ambient: false
+
 istioCRDs:
   # Installs the CRDs of Istio's networking, security and telemetry kinds, for clusters without Istio.
   enabled: false

@@ -14,6 +14,7 @@
 //! | [`dns`] | the zone `clusterset.local` in the cluster's DNS |
 //! | [`sidecars`] | defaults of sidecars |
 //! | [`webhook_selectors`] | which pods the injection webhook matches |
+//! | [`istio`] | the time next to a running Istio |
 //! | [`optional`] | objects that can be left out or added |
 //! | [`platform`] | clusters with a private control plane, and OpenShift |
 //! | [`permissions`] | where control may read Secrets and deploy proxies |
@@ -26,6 +27,7 @@ mod federation;
 mod gateway_names;
 mod gateways;
 mod ingress;
+pub mod istio;
 mod mesh_config;
 mod node;
 mod optional;
@@ -54,20 +56,22 @@ use crate::settings::Setting;
 /// # Errors
 /// If names or settings are invalid together.
 pub fn manifests(release: &Release, owns_namespace: bool) -> Result<Vec<Manifest>> {
-    federation::check_timing(&release.settings)?;
+    let settings = istio::with_implied_settings(&release.settings)?;
+    federation::check_timing(&settings)?;
     let mut objects = manifests::all()?;
-    optional::add_proxies(&mut objects, &release.settings)?;
-    node::add(&mut objects, &release.settings)?;
-    let config = mesh_config::set(&mut objects, &release.settings)?;
-    for setting in release.settings.iter().filter(|setting| setting.name() != mesh_config::NAME) {
+    optional::add_proxies(&mut objects, &settings)?;
+    node::add(&mut objects, &settings)?;
+    let config = mesh_config::set(&mut objects, &settings)?;
+    for setting in settings.iter().filter(|setting| setting.name() != mesh_config::NAME) {
         apply_setting(&mut objects, setting)?;
     }
-    ambient::set(&mut objects, &release.settings)?;
-    ambient_webhooks::set(&mut objects, &release.settings)?;
-    platform::set(&mut objects, &release.settings)?;
-    permissions::set(&mut objects, &release.settings)?;
-    cluster_proxy::configure_control(&mut objects, &release.settings)?;
-    dns::set(&mut objects, &release.settings)?;
+    ambient::set(&mut objects, &settings)?;
+    istio::set(&mut objects, &settings)?;
+    ambient_webhooks::set(&mut objects, &settings)?;
+    platform::set(&mut objects, &settings)?;
+    permissions::set(&mut objects, &settings)?;
+    cluster_proxy::configure_control(&mut objects, &settings)?;
+    dns::set(&mut objects, &settings)?;
     set_names(&mut objects, release)?;
     annotate_config_digest(&mut objects)?;
     let config_map = &find_mut(&mut objects, "ConfigMap", "isthmus")?.document;
@@ -127,8 +131,8 @@ fn apply_setting(objects: &mut Vec<Manifest>, setting: &Setting) -> Result<()> {
         ("node", field) => node::set(objects, field, setting),
         // `node::add` has applied them.
         ("cni", _) | ("injection", "capture") => Ok(()),
-        // `ambient`, `ambient_webhooks`, `platform` and `dns` apply them later.
-        ("ambient", _) | ("injection", "enabled") => Ok(()),
+        // `ambient`, `ambient_webhooks`, `istio`, `platform` and `dns` apply them later.
+        ("ambient" | "istio", _) | ("injection", "enabled") => Ok(()),
         ("control", "hostNetwork" | "webhookPort") | ("podSecurity" | "dns", _) => Ok(()),
         ("control", "replicas") => roles::set_replicas(objects, "control", value),
         ("control", "leafTtlSeconds") => set_number(objects, "leaf_ttl_seconds: 86400", value),

@@ -35,7 +35,7 @@ A pod that asks for a sidecar is left out even if no webhook for sidecars select
 {{- $default := eq .Values.injection.revision "default" }}
 {{- $injectsUnlabelled := and $default (eq .Values.injection.policy "enabled") }}
 {{- /* Such webhooks for sidecars also select pods that opt out by Istio's labels, and control gives those their gate. */}}
-{{- $ignoresIstio := and .Values.injection.enabled (not .Values.injection.istioLabels) }}
+{{- $ignoresIstio := and .Values.injection.enabled (not (include "isthmus.hasIstioLabels" .)) }}
 
 {{- $withoutSidecar := list (list "pod-opt-out" list (list $ownNo)) (list "namespace-opt-out" (list $ownNo) (list $ownNotNo)) }}
 {{- if not (and $ignoresIstio $injectsUnlabelled) }}
@@ -44,6 +44,13 @@ A pod that asks for a sidecar is left out even if no webhook for sidecars select
 {{- end }}
 {{- if not (and $ignoresIstio $default) }}
 {{- $withoutSidecar = append $withoutSidecar (list "mixed-opt-out" (list (dict "key" $own "operator" "Exists") $ownNotNo) (list $ownAbsent $podNo)) }}
+{{- end }}
+{{- if include "isthmus.istio" . }}
+{{- $labelled := list (dict "key" $own "operator" "In" "values" (list "istio-labelled")) }}
+{{- if and $ignoresIstio $default }}
+{{- $withoutSidecar = append $withoutSidecar (list "labelled-opt-out" $labelled (list $ownAbsent $podNo)) }}
+{{- end }}
+{{- $withoutSidecar = append $withoutSidecar (list "not-labelled" $labelled (list $ownAbsent $podAbsent $revAbsent)) }}
 {{- end }}
 {{- if not $injectsUnlabelled }}
 {{- $withoutSidecar = append $withoutSidecar (list "unlabelled" (list $ownAbsent $nsAbsent $revAbsent) (list $ownAbsent $podAbsent $revAbsent)) }}

@@ -18,6 +18,7 @@
 {{- end }}
 {{- include "isthmus.checkNames" . }}
 {{- include "isthmus.checkNode" . }}
+{{- include "isthmus.checkIstio" . }}
 {{- $webhookPort := include "isthmus.webhookPort" . | int }}
 {{- if has $webhookPort (list 15000 15012 15020 15021 15053 15070) }}
 {{- fail (printf "control.webhookPort: control uses port %d for something else; choose another" $webhookPort) }}
@@ -80,6 +81,9 @@ labels:
   {{- if and .proxy (ne .component "cluster-proxy") }}
   istio: {{ .component }}gateway
   app: istio-{{ .component }}gateway
+  {{- end }}
+  {{- if and .proxy (include "isthmus.istio" .root) (not (hasKey (.values.podLabels | default dict) "istio.io/dataplane-mode")) }}
+  istio.io/dataplane-mode: none
   {{- end }}
   {{- with .values.podLabels }}
   {{- toYaml . | nindent 2 }}

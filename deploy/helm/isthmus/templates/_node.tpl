@@ -22,6 +22,7 @@ earlier release lack the defaults of values.yaml.
   "resources" (dict "requests" (dict "cpu" "100m" "memory" "128Mi") "limits" (dict "memory" "2Gi"))
   "drainSeconds" 86400 }}
 {{- range $key, $value := .Values.ambient }}{{ $_ := set $ambient $key $value }}{{ end }}
+{{- if (include "isthmus.istio" . | default "{}" | fromJson).ambient }}{{ $_ := set $ambient "istioLabels" false }}{{ end }}
 {{- $_ := set $node "enabled" (or $node.enabled $ambient.enabled) }}
 {{- toYaml (dict "node" $node "cni" $cni "ambient" $ambient) }}
 {{- end }}

@@ -24,6 +24,9 @@ mesh.yaml: |
     {{- if $values.node.enabled }}
     ambient: {{ pick $values.ambient "enabled" "startupGate" "istioLabels" "excludedRuntimeClasses" | toJson }}
     {{- end }}
+    {{- with include "isthmus.istio" . }}
+    istio: {{ pick (fromJson .) "namespace" "ambient" | toJson }}
+    {{- end }}
     controlAddress: isthmus-control.isthmus-system.svc:15012
     revision: {{ .Values.injection.revision | quote }}
     policy: {{ .Values.injection.policy }}
@@ -50,6 +53,9 @@ control.yaml: |
   {{- end }}
   {{- if ne (include "isthmus.webhookPort" .) "15017" }}
   webhook_port: {{ include "isthmus.webhookPort" . }}
+  {{- end }}
+  {{- with include "isthmus.istio" . }}
+  istio: {{ . }}
   {{- end }}
   # Control creates it and stores it in the Secret isthmus-federation-key.
   federation_key: /var/lib/isthmus/federation/key.der

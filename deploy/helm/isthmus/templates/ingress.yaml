@@ -94,6 +94,9 @@ spec:
             - {name: certificates, mountPath: /etc/istio/{{ $component }}gateway-certs, readOnly: true}
             - {name: ca-certificates, mountPath: /etc/istio/{{ $component }}gateway-ca-certs, readOnly: true}
             {{- include "isthmus.identityMounts" $ | nindent 12 }}
+            {{- if include "isthmus.istio" $ }}
+            {{- include "isthmus.istioTokenMount" $ | nindent 12 }}
+            {{- end }}
       volumes:
         - name: pod
           downwardAPI:
@@ -109,6 +112,9 @@ spec:
         - name: ca-certificates
           secret: {secretName: istio-{{ $component }}gateway-ca-certs, optional: true, defaultMode: 288}
         {{- include "isthmus.identityVolumes" $ | nindent 8 }}
+        {{- if include "isthmus.istio" $ }}
+        {{- include "isthmus.istioTokenVolume" $ | nindent 8 }}
+        {{- end }}
 {{- if $values.podDisruptionBudget.enabled }}
 ---
 apiVersion: policy/v1

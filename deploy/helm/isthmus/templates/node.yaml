@@ -90,6 +90,9 @@ spec:
             - {name: proxy-tmp, mountPath: /tmp}
             {{- include "isthmus.identityMounts" . | nindent 12 }}
             - {name: agent-socket, mountPath: /var/run/isthmus-agent, readOnly: true}
+            {{- if include "isthmus.istio" . }}
+            {{- include "isthmus.istioTokenMount" . | nindent 12 }}
+            {{- end }}
         {{- end }}
       volumes:
         - name: configuration
@@ -120,5 +123,8 @@ spec:
           hostPath: {path: {{ $values.cni.binDir }}, type: Directory}
         - name: cni-conf
           hostPath: {path: {{ $values.cni.confDir }}, type: Directory}
+        {{- end }}
+        {{- if and $role.isAmbient (include "isthmus.istio" .) }}
+        {{- include "isthmus.istioTokenVolume" (dict "tokenSeconds" 172800) | nindent 8 }}
         {{- end }}
 {{- end }}

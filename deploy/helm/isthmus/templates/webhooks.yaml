@@ -30,7 +30,8 @@ out here, so neither Helm nor GitOps tools see a difference.
   admissionReviewVersions: [v1]
 {{- end -}}
 {{- define "isthmus.injectionWebhooks" -}}
-{{- $istio := .Values.injection.istioLabels }}
+{{- $istio := not (empty (include "isthmus.hasIstioLabels" .)) }}
+{{- $coexists := not (empty (include "isthmus.istio" .)) }}
 {{- $revision := .Values.injection.revision }}
 {{- $default := eq $revision "default" }}
 {{- /* Labels that exist and do not opt out. Invalid values are selected too, so that the webhook can report them. */ -}}
@@ -50,7 +51,8 @@ out here, so neither Helm nor GitOps tools see a difference.
   {{- if $default }}
   # isthmus.dev/inject on the namespace, and not on the pod.
   {{- $pod := ternary (list $ownAbsent $podNotNo) (list $ownAbsent) $istio }}
-  {{- include "isthmus.webhook" (dict "root" . "name" "namespace" "namespace" $ownAsks "object" $pod) | nindent 2 }}
+  {{- $forAll := ternary (list (first $ownAsks) (dict "key" $own "operator" "NotIn" "values" (list "false" "istio-labelled"))) $ownAsks $coexists }}
+  {{- include "isthmus.webhook" (dict "root" . "name" "namespace" "namespace" $forAll "object" $pod) | nindent 2 }}
   # isthmus.dev/inject on both.
   {{- include "isthmus.webhook" (dict "root" . "name" "both" "namespace" $ownAsks "object" $ownAsks) | nindent 2 }}
   {{- end }}
@@ -73,11 +75,18 @@ out here, so neither Helm nor GitOps tools see a difference.
   {{- $pod := ternary (list $ownAbsent $podAbsent $revAbsent) (list $ownAbsent) $istio }}
   {{- include "isthmus.webhook" (dict "root" . "name" "everybody" "namespace" $silent "object" $pod) | nindent 2 }}
   {{- end }}
+  {{- if and $default $coexists }}
+  # isthmus.dev/inject=istio-labelled on the namespace, and one of Istio's labels on the pod.
+  {{- $labelled := list (dict "key" $own "operator" "In" "values" (list "istio-labelled")) }}
+  {{- include "isthmus.webhook" (dict "root" . "name" "labelled-pod" "namespace" $labelled "object" (prepend $podAsks $ownAbsent)) | nindent 2 }}
+  {{- include "isthmus.webhook" (dict "root" . "name" "labelled-revision" "namespace" $labelled "object" (list $ownAbsent $podAbsent (dict "key" "istio.io/rev" "operator" "Exists"))) | nindent 2 }}
+  {{- end }}
 {{- end -}}
 {{- $ambient := (include "isthmus.nodeValues" . | fromYaml).ambient }}
 {{- $webhooks := "" }}
 {{- if .Values.injection.enabled }}{{ $webhooks = include "isthmus.injectionWebhooks" . }}{{ end }}
-{{- if and $ambient.enabled $ambient.startupGate }}{{ $webhooks = print $webhooks (include "isthmus.ambientWebhooks" .) }}{{ end }}
+{{- /* Next to Istio, ambient pods get labels even if they get no gate. */}}
+{{- if and $ambient.enabled (or $ambient.startupGate (include "isthmus.istio" .)) }}{{ $webhooks = print $webhooks (include "isthmus.ambientWebhooks" .) }}{{ end }}
 {{- if $webhooks }}
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingWebhookConfiguration

@@ -130,6 +130,33 @@ fn an_ambient_pod_matches_one_webhook_unless_it_asks_for_a_sidecar() {
 }
 
 #[test]
+fn next_to_istio_a_labelled_namespace_has_webhooks_only_for_the_pods_that_change() {
+    let mut values = Values::new("mesh.test".parse().unwrap(), "us-east".parse().unwrap());
+    values.istio = Some(Default::default());
+    let webhooks = webhooks("istio.coexist=true ambient.enabled=true ambient.startupGate=false");
+    let labels = [("isthmus.dev/inject", "istio-labelled"), ("istio-injection", "disabled")];
+    let namespace = Labels::from(labels.map(|(label, value)| (label.to_owned(), value.to_owned())));
+    for pod in pod_labels() {
+        let document = json!({ "metadata": { "labels": pod }, "spec": { "containers": [] } });
+        let is_injected =
+            decide(&document, Namespace { name: "shop", labels: &namespace }, &values) == Decision::Inject;
+        assert_eq!(matching_webhooks(&webhooks, ("shop", &namespace), &pod), usize::from(is_injected), "{pod:?}");
+        assert_eq!(matching_webhooks(&webhooks, ("shop", &with_ambient_label(&namespace)), &pod), 1, "{pod:?}");
+    }
+}
+
+#[test]
+fn next_to_istio_no_webhook_matches_the_pods_of_istio() {
+    let webhooks = webhooks("istio.coexist=true istio.ambient=true ambient.enabled=true");
+    for (mut namespace, pod) in namespace_and_pod_labels() {
+        namespace.insert("istio.io/dataplane-mode".into(), "ambient".into());
+        if [&namespace, &pod].iter().all(|labels| !labels.contains_key("isthmus.dev/inject")) {
+            assert_eq!(matching_webhooks(&webhooks, ("shop", &namespace), &pod), 0, "{namespace:?} {pod:?}");
+        }
+    }
+}
+
+#[test]
 fn the_first_label_for_the_dataplane_mode_decides() {
     let keys = ["isthmus.dev/dataplane-mode", "istio.io/dataplane-mode"];
     let combinations = label_combinations(&keys.map(|key| (key, ["ambient", "none"])));

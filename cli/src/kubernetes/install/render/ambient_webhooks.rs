@@ -6,10 +6,11 @@
 //! sidecar is left out even if no webhook for sidecars selects it, as next to Istio, because control would inject it.
 
 use anyhow::{Context, Result};
+use isthmus_inject::names::ISTIO_LABELLED;
 use serde_json::{Value, json};
 
 use super::{
-    Manifest, Setting, ambient, find_mut,
+    Manifest, Setting, ambient, find_mut, istio,
     optional::{self, INJECTION_WEBHOOK},
     set_at, value_of,
     webhook_selectors::{INJECT_LABEL, WEBHOOK_SUFFIX, selects_by_name},
@@ -33,7 +34,9 @@ struct Selection {
 /// a webhook for sidecars.
 pub(super) fn set(objects: &mut Vec<Manifest>, settings: &[Setting]) -> Result<()> {
     let injects_sidecars = value_of(settings, "injection.enabled") != Some("false");
-    if !(ambient::is_enabled(settings) && ambient::has_startup_gate(settings)) {
+    // Next to Istio, ambient pods get labels even if they get no gate.
+    let changes_pods = ambient::has_startup_gate(settings) || istio::coexists(settings);
+    if !(ambient::is_enabled(settings) && changes_pods) {
         return if injects_sidecars { Ok(()) } else { optional::remove_injection_webhook(objects) };
     }
     let configuration = &mut find_mut(objects, INJECTION_WEBHOOK.0, INJECTION_WEBHOOK.1)?.document;
@@ -95,7 +98,15 @@ fn without_sidecar(settings: &[Setting], injects_sidecars: bool) -> Vec<Selectio
     }
     if !(ignores_istio && is_default_revision) {
         let exists = json!({ "key": INJECT_LABEL, "operator": "Exists" });
-        all.push(Selection { name: "mixed-opt-out", namespace: vec![exists, own_not_no], pod: istio_pod_no });
+        all.push(Selection { name: "mixed-opt-out", namespace: vec![exists, own_not_no], pod: istio_pod_no.clone() });
+    }
+    if istio::coexists(settings) {
+        let labelled = vec![is(INJECT_LABEL, ISTIO_LABELLED)];
+        if ignores_istio && is_default_revision {
+            all.push(Selection { name: "labelled-opt-out", namespace: labelled.clone(), pod: istio_pod_no });
+        }
+        let pod = [INJECT_LABEL, ISTIO_POD_LABEL, REVISION_LABEL].map(absent).into();
+        all.push(Selection { name: "not-labelled", namespace: labelled, pod });
     }
     if !injects_unlabelled {
         all.push(Selection {

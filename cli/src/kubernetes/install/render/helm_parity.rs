@@ -9,7 +9,7 @@ use super::*;
 use crate::settings;
 
 /// Settings that are tested together. Each setting is in at least one case.
-const CASES: [&[&str]; 26] = [
+const CASES: [&[&str]; 32] = [
     &[],
     &[
         "cluster.region=r1",
@@ -158,6 +158,26 @@ const CASES: [&[&str]; 26] = [
     &["ambient.enabled=true", "ambient.istioLabels=false", "injection.istioLabels=false", "injection.policy=enabled"],
     &["ambient.enabled=true", "injection.istioLabels=false", "injection.revision=canary", "injection.policy=enabled"],
     &["ambient.enabled=true", "node.enabled=false", "injection.policy=enabled", "injection.excludedNamespaces=infra"],
+    &["istio.coexist=false", "istio.ambient=true", "istio.namespace=mesh", "ambient.enabled=true"],
+    &["istio.coexist=true", "node.enabled=true", "injection.proxy.istioNames=true", "injection.istioLabels=true"],
+    &[
+        "istio.coexist=true",
+        "istio.ambient=true",
+        "istio.namespace=mesh",
+        "istio.caAddress=istiod-canary.mesh.svc:443",
+        "istio.clusterId=East_1",
+        "ambient.enabled=true",
+        "cni.enabled=true",
+        "ingress.enabled=true",
+        "egress.enabled=true",
+        "clusterProxy.enabled=true",
+        "control.webhookPort=9443",
+        "injection.excludedNamespaces=infra",
+        "injection.timeoutSeconds=5",
+    ],
+    &["istio.coexist=true", "ambient.enabled=true", "ambient.startupGate=false", "injection.policy=enabled"],
+    &["istio.coexist=true", "ambient.enabled=true", "injection.enabled=false"],
+    &["istio.coexist=true", "ambient.enabled=true", "injection.revision=canary"],
 ];
 
 /// Settings of the ingress and the egress gateway. The cluster proxy has them too, except those of the Service.

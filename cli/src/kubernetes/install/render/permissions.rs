@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::{Manifest, Setting, entry_at, find_mut, is_workload, replace_in_config, set_at};
 use crate::kubernetes::json::list_at;
 
-const CONTROL: &str = "isthmus-control";
+pub(super) const CONTROL: &str = "isthmus-control";
 /// The start of the section `kubernetes` in `control.yaml`.
 const SECTION: &str = "kubernetes: {namespace: isthmus-system";
 
@@ -65,7 +65,7 @@ fn limit(objects: &mut Vec<Manifest>, suffix: &str, resources: &[&str], namespac
 }
 
 /// Adds an object under a name, before the workloads.
-fn add(objects: &mut Vec<Manifest>, mut document: Value, name: &Value) -> Result<()> {
+pub(super) fn add(objects: &mut Vec<Manifest>, mut document: Value, name: &Value) -> Result<()> {
     set_at(&mut document, &["metadata", "name"], name.clone())?;
     let reference = Reference::from_document(&document).context("an object of the base manifests has no kind")?;
     let position = objects.iter().position(is_workload).unwrap_or(objects.len());

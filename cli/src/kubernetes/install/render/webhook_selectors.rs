@@ -1,6 +1,7 @@
 //! Pure: settings of the injection webhooks, mainly which pods they match.
 
 use anyhow::{Context, Result};
+use isthmus_inject::names::{ISTIO_INJECT, ISTIO_LABELLED, ISTIO_REVISION};
 use serde_json::{Value, json};
 
 use super::{Manifest, array_items_mut, optional::INJECTION_WEBHOOK, replace_in_config, set_at};
@@ -108,6 +109,36 @@ pub(super) fn set_revision(objects: &mut [Manifest], revision: &str) -> Result<(
                     expressions.filter(|expression| expression.get("values") == Some(&json!(["default"])));
                 with_revision.try_for_each(|expression| set_at(expression, &["values"], json!([revision])))?;
             }
+        }
+    }
+    Ok(())
+}
+
+/// Matches only the pods with one of Istio's labels in namespaces with `isthmus.dev/inject=istio-labelled`, so that their
+/// other pods start while control is down. Only the revision `default` has webhooks for the namespace's label.
+pub(super) fn narrow_labelled_namespaces(objects: &mut [Manifest]) -> Result<()> {
+    let condition = |label: &str, operator: &str| json!({ "key": label, "operator": operator });
+    let of_values =
+        |label: &str, operator: &str, values: Value| json!({ "key": label, "operator": operator, "values": values });
+    let by_label = [condition(ISTIO_INJECT, "Exists"), of_values(ISTIO_INJECT, "NotIn", json!(["false"]))];
+    let by_revision = [condition(ISTIO_INJECT, "DoesNotExist"), condition(ISTIO_REVISION, "Exists")];
+    for configuration in webhook_configurations(objects) {
+        let Some(webhooks) = configuration.get_mut("webhooks").and_then(Value::as_array_mut) else { continue };
+        let Some(for_all) = webhooks.iter_mut().find(|webhook| has_name(webhook, "namespace")) else { continue };
+        let mut model = for_all.clone();
+        let expressions = array_items_mut(for_all, "/namespaceSelector/matchExpressions");
+        for expression in expressions.filter(|expression| expression.get("values") == Some(&json!(["false"]))) {
+            set_at(expression, &["values"], json!(["false", ISTIO_LABELLED]))?;
+        }
+        let expressions = model.pointer_mut("/namespaceSelector/matchExpressions").and_then(Value::as_array_mut);
+        let expressions = expressions.context("a webhook of the base manifests has no namespaceSelector")?;
+        expressions.retain(selects_by_name);
+        expressions.push(of_values(INJECT_LABEL, "In", json!([ISTIO_LABELLED])));
+        for (name, [first, second]) in [("labelled-pod", &by_label), ("labelled-revision", &by_revision)] {
+            set_at(&mut model, &["name"], json!(format!("{name}{WEBHOOK_SUFFIX}")))?;
+            let of_pod = json!([condition(INJECT_LABEL, "DoesNotExist"), first, second]);
+            set_at(&mut model, &["objectSelector", "matchExpressions"], of_pod)?;
+            webhooks.push(model.clone());
         }
     }
     Ok(())
