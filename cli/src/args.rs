@@ -49,7 +49,7 @@ pub use inspect::{AnalyzeArgs, AuthzCommand, ExplainArgs, ProxyConfigArgs, Proxy
 pub use install::{InstallArgs, InstallCommand, JoinInstallArgs, RolloutArgs, UninstallArgs, UpgradeArgs};
 pub use link::{LinkCommand, LinkSetArgs, LinkTestArgs, NetworkCommand};
 pub use local::{StateDirArg, UpArgs};
-pub use migrate::{MigrateCheckArgs, MigrateCommand};
+pub use migrate::{MigrateBackArgs, MigrateCheckArgs, MigrateCommand, MigrateFinishArgs, MigrateMoveArgs};
 pub use node::NodeCommand;
 pub use roles::{FederationArgs, RoleCommand};
 pub use service_name::parse_service;
@@ -136,7 +136,7 @@ pub enum Command {
     ///
     /// Suggests a solution for each. Exits with 1 if something does not work.
     Check(OutputArgs),
-    /// Prepare the move from a running Istio.
+    /// Move from a running Istio, one namespace at a time.
     #[command(subcommand)]
     Migrate(MigrateCommand),
     /// Show the agents and proxies of nodes, and end those that an upgrade has replaced.

@@ -20,6 +20,7 @@
 //! | [`clusterset`] | `clusterset.local` in the cluster's DNS, and UDP ports that need the cluster proxy |
 //! | [`exposure`] | the gateways' load balancers and advertised addresses |
 //! | [`trust`] | root certificates, and whether all namespaces and webhooks have them |
+//! | [`coexistence`] | the roots of a running Istio, while the mesh trusts them |
 //! | [`certificates`] | certificates that were not renewed, and the authority that signs |
 //! | [`injection`] | the injection webhook, and sidecars that are missing or outdated |
 //! | [`istio_objects`] | objects of root namespaces, unsupported kinds, and labels of nodes |
@@ -32,8 +33,9 @@
 pub(super) mod admission;
 mod ambient;
 mod certificates;
-mod clock;
+pub(super) mod clock;
 mod clusterset;
+mod coexistence;
 mod collect;
 mod components;
 mod environment;
@@ -100,6 +102,7 @@ pub async fn run(target: &MeshTarget, output: OutputArgs) -> Result<()> {
             findings.extend(exposure::findings(&installed.exposure, facts.prerequisites.cloud()));
             findings.extend(clusterset::findings(&installed.clusterset, &installed.system));
             findings.extend(trust::findings(installed, clock::now()));
+            findings.extend(coexistence::finding(&installed.config_map));
             findings.extend(certificates::findings(&installed.certificates, clock::now()));
             findings.extend(injection::findings(installed, &facts.environment));
             findings.extend(sidecar_startup::findings(&installed.pods));

@@ -95,7 +95,8 @@ fn config_maps_of(template: &Value) -> Vec<&str> {
     names
 }
 
-fn destinations_of(virtual_service: &Value) -> Vec<&str> {
+/// Returns the hosts to which a VirtualService leads.
+pub fn destinations_of(virtual_service: &Value) -> Vec<&str> {
     let rules = ["/spec/http", "/spec/tls", "/spec/tcp"].into_iter().flat_map(|path| list_at(virtual_service, path));
     rules.flat_map(|rule| list_at(rule, "/route")).map(|route| text_at(route, "/destination/host")).collect()
 }

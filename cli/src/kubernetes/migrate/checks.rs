@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | [`installation`] | Istio's revisions, its injector and its `meshConfig` |
 //! | [`configuration`], [`reach`] | the objects that the mesh refuses or reads differently, and whom they affect |
-//! | [`security`] | the policies that decide differently on a call between the two meshes |
+//! | [`security`] | the policies that decide differently after a move |
 //! | [`workloads`] | what the injector says of each workload, and what its restart costs |
 //! | [`environment`] | Pod Security, quotas and NetworkPolicies |
 //! | [`monitoring`] | uses of Envoy's metrics and of the container `istio-proxy` |

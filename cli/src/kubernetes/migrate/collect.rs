@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result};
 use futures_util::{StreamExt, TryStreamExt, stream};
-use isthmus_kubernetes::kubectl::{dynamic::DynamicClient, reference::ObjectKind};
+use isthmus_kubernetes::kubectl::{dynamic::DynamicClient, kubeconfig, reference::ObjectKind};
 use serde_json::Value;
 
 use super::objects::Objects;
@@ -48,6 +48,10 @@ pub async fn clusters(mut contexts: ContextArgs) -> Result<Vec<Objects>> {
     // A cluster that is given twice would seem to share all its services with another cluster.
     contexts.context.sort();
     contexts.context.dedup();
+    // The printed commands name the context, so that they stay right when the current one changes.
+    if !contexts.is_given() {
+        contexts.context.extend(kubeconfig::current_context());
+    }
     let target = KubernetesTarget::new(contexts);
     let mut clusters = vec![];
     for context in target.contexts() {
@@ -60,7 +64,11 @@ pub async fn clusters(mut contexts: ContextArgs) -> Result<Vec<Objects>> {
     Ok(clusters)
 }
 
-async fn list_all(client: &DynamicClient) -> Result<Vec<Value>> {
+/// Lists the objects of one cluster.
+///
+/// # Errors
+/// Fails if any kind cannot be listed.
+pub async fn list_all(client: &DynamicClient) -> Result<Vec<Value>> {
     let definitions = ObjectKind::new("apiextensions.k8s.io/v1", "CustomResourceDefinition");
     let definitions = client.list(&definitions, None, "").await?;
     let built_in = BUILT_IN_KINDS.iter().map(|(version, kind)| ObjectKind::new(version, kind));

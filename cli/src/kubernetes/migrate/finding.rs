@@ -19,8 +19,10 @@ pub struct Finding {
     pub reason: String,
     /// What to do, unless the reason says so.
     pub remedy: Option<String>,
-    /// The namespaces that it affects. `None` stands for all namespaces of the cluster.
-    pub namespaces: Option<BTreeSet<String>>,
+    /// The namespaces that it affects.
+    pub namespaces: BTreeSet<String>,
+    /// True if it affects every namespace of the cluster. The report then lists them in `namespaces`.
+    pub all_namespaces: bool,
     /// An object that the remedy asks to apply.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub manifest: Option<Value>,
@@ -36,7 +38,8 @@ impl Finding {
             object: title(object),
             reason: reason.into(),
             remedy: None,
-            namespaces: Some([namespace.to_owned()].into()),
+            namespaces: [namespace.to_owned()].into(),
+            all_namespaces: false,
             manifest: None,
         }
     }
@@ -46,10 +49,10 @@ impl Finding {
     }
 
     pub fn in_namespaces<'a>(self, namespaces: impl IntoIterator<Item = &'a str>) -> Self {
-        Self { namespaces: Some(namespaces.into_iter().map(String::from).collect()), ..self }
+        Self { namespaces: namespaces.into_iter().map(String::from).collect(), all_namespaces: false, ..self }
     }
 
     pub fn in_all_namespaces(self) -> Self {
-        Self { namespaces: None, ..self }
+        Self { namespaces: BTreeSet::new(), all_namespaces: true, ..self }
     }
 }

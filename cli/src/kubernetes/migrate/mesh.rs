@@ -16,7 +16,7 @@ use super::{
 };
 use crate::kubernetes::install::render::injection_values;
 
-/// A namespace that has workloads in Istio's mesh, or whose label asks for sidecars.
+/// A namespace that has workloads in Istio's mesh, or whose labels ask for it.
 #[derive(Debug)]
 pub struct Namespace<'a> {
     pub object: &'a Value,
@@ -64,13 +64,13 @@ impl<'a> Mesh<'a> {
     /// Fails if the cluster has no Istio, or if the settings of either mesh cannot be read.
     pub fn new(objects: &'a Objects, services_of_all_clusters: &BTreeSet<ServiceKey<'a>>) -> Result<Self> {
         let istio = Istio::find(objects)?;
-        let mut workloads = workload::by_namespace(objects, &istio);
+        let mut workloads = workload::by_namespace(objects, istio.injects_by_default());
         let calls = Calls::find(objects, &workloads, services_of_all_clusters);
         let mut namespaces = BTreeMap::new();
         let mut outside = vec![];
         for object in objects.of_kind("Namespace") {
             let workloads = workloads.remove(name_of(object)).unwrap_or_default();
-            if workload::is_labelled(object) || workloads.iter().any(|workload| workload.mode.is_some()) {
+            if workload::asks_for_istio(object) || workloads.iter().any(|workload| workload.mode.is_some()) {
                 namespaces.insert(name_of(object), Namespace { object, workloads });
             } else {
                 outside.extend(workloads);
@@ -90,6 +90,11 @@ impl<'a> Mesh<'a> {
         };
         let is_installed = installation.is_some();
         Ok(Self { objects, istio, namespaces, outside, calls, mesh_config, values, injection, is_installed })
+    }
+
+    /// Returns true if the installation has ambient mode turned on.
+    pub fn has_ambient_mode(&self) -> bool {
+        self.injection.ambient.as_ref().is_some_and(|ambient| ambient.enabled)
     }
 
     /// Returns all workloads of the cluster.

@@ -6,6 +6,26 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use petgraph::{Graph, algo::kosaraju_scc, graph::NodeIndex};
+use serde::Serialize;
+
+/// Namespaces that may move in any order among themselves.
+#[derive(Debug, Default, Serialize)]
+pub struct Step<'a> {
+    pub namespaces: Vec<&'a str>,
+    /// The groups of them that call each other, so that none of a group can come first.
+    pub cycles: Vec<Vec<&'a str>>,
+    /// True if the namespaces have only Istio's gateways, which are replaced and not moved.
+    pub gateways: bool,
+}
+
+impl Step<'_> {
+    /// Drops all namespaces but these.
+    pub fn retain(&mut self, names: &BTreeSet<&str>) {
+        self.namespaces.retain(|name| names.contains(name));
+        self.cycles.iter_mut().for_each(|cycle| cycle.retain(|name| names.contains(name)));
+        self.cycles.retain(|cycle| cycle.len() > 1);
+    }
+}
 
 /// Returns the steps of the move. The namespaces of one step do not depend on each other, or call each other in a cycle.
 ///
@@ -14,7 +34,7 @@ pub fn steps<'a>(
     applications: &BTreeSet<&'a str>,
     gateways: &BTreeSet<&'a str>,
     calls: &BTreeSet<(&'a str, &'a str)>,
-) -> Vec<Vec<&'a str>> {
+) -> Vec<Step<'a>> {
     let mut graph = Graph::<&str, ()>::new();
     let nodes: BTreeMap<_, _> = applications.iter().map(|&name| (name, graph.add_node(name))).collect();
     for (caller, callee) in calls {
@@ -22,17 +42,25 @@ pub fn steps<'a>(
             graph.add_edge(*caller, *callee, ());
         }
     }
-    let mut step_of = BTreeMap::<NodeIndex, usize>::new();
+    let mut number_of = BTreeMap::<NodeIndex, usize>::new();
+    let mut steps = BTreeMap::<usize, Step<'a>>::new();
     // The components come callees first. So every callee outside a component has its step, and none inside it has.
     for component in kosaraju_scc(&graph) {
         let callees = component.iter().flat_map(|node| graph.neighbors(*node));
-        let step = callees.filter_map(|callee| step_of.get(&callee)).max().map_or(0, |last| last + 1);
-        step_of.extend(component.into_iter().map(|node| (node, step)));
+        let number = callees.filter_map(|callee| number_of.get(&callee)).max().map_or(0, |last| last + 1);
+        let mut names: Vec<_> = component.iter().filter_map(|node| graph.node_weight(*node).copied()).collect();
+        names.sort_unstable();
+        number_of.extend(component.into_iter().map(|node| (node, number)));
+        let step = steps.entry(number).or_default();
+        step.namespaces.extend(&names);
+        if names.len() > 1 {
+            step.cycles.push(names);
+        }
     }
-    let mut steps = BTreeMap::<_, Vec<_>>::new();
-    for (name, node) in nodes {
-        steps.entry(step_of.get(&node)).or_default().push(name);
+    for step in steps.values_mut() {
+        step.namespaces.sort_unstable();
+        step.cycles.sort_unstable();
     }
-    let last = Some(Vec::from_iter(gateways.iter().copied())).filter(|names| !names.is_empty());
-    steps.into_values().chain(last).collect()
+    let last = Step { namespaces: gateways.iter().copied().collect(), cycles: vec![], gateways: true };
+    steps.into_values().chain([last]).filter(|step| !step.namespaces.is_empty()).collect()
 }

@@ -15,7 +15,7 @@ use super::{
     finding::Finding,
     mesh::Mesh,
     objects::{Objects, name_of, namespace_of},
-    order,
+    order::{self, Step},
     workload::Mode,
 };
 use crate::kubernetes::check::join_some;
@@ -24,7 +24,7 @@ use crate::kubernetes::check::join_some;
 pub struct Report<'a> {
     pub clusters: Vec<ClusterReport<'a>>,
     /// The steps of the move, each with its namespaces. A namespace moves in all clusters before the next step begins.
-    pub order: Vec<Vec<&'a str>>,
+    pub order: Vec<Step<'a>>,
 }
 
 #[derive(Debug, Serialize)]
@@ -35,6 +35,9 @@ pub struct ClusterReport<'a> {
     pub installed: bool,
     /// The values of the chart that continue Istio's settings.
     pub values: Value,
+    /// What istiod's `CA_TRUSTED_NODE_ACCOUNTS` must become for this mesh's ambient mode, unless it is sufficient.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub trusted_node_accounts: Option<String>,
     pub namespaces: Vec<NamespaceReport<'a>>,
     /// The findings, errors first.
     pub findings: Vec<Finding>,
@@ -73,8 +76,8 @@ pub fn build<'a>(clusters: &'a [Objects], chosen: &[String]) -> Result<Report<'a
         reports.push(cluster_report(mesh, checks::findings(mesh, &endpoints)?, &covered));
     }
     let mut order = steps(&meshes);
-    order.iter_mut().for_each(|step| step.retain(|name| covered.contains(name)));
-    order.retain(|step| !step.is_empty());
+    order.iter_mut().for_each(|step| step.retain(&covered));
+    order.retain(|step| !step.namespaces.is_empty());
     Ok(Report { clusters: reports, order })
 }
 
@@ -88,7 +91,7 @@ fn covered_namespaces<'a>(meshes: &[Mesh<'a>], chosen: &[String]) -> Result<BTre
     Ok(names)
 }
 
-fn steps<'a>(meshes: &[Mesh<'a>]) -> Vec<Vec<&'a str>> {
+fn steps<'a>(meshes: &[Mesh<'a>]) -> Vec<Step<'a>> {
     let namespaces = || meshes.iter().flat_map(|mesh| &mesh.namespaces);
     let applications: BTreeSet<_> =
         namespaces().filter(|(_, it)| !it.has_only_gateways()).map(|(name, _)| *name).collect();
@@ -107,20 +110,16 @@ fn cluster_report<'a>(mesh: &Mesh<'a>, mut findings: Vec<Finding>, covered: &BTr
         namespaces.insert(name, NamespaceReport { name, workloads, errors: 0, warnings: 0 });
     }
     // An object in a namespace outside the mesh configures no proxy, unless it reaches other namespaces.
-    for affected in findings.iter_mut().filter_map(|finding| finding.namespaces.as_mut()) {
-        affected.retain(|name| namespaces.contains_key(name.as_str()));
+    for finding in &mut findings {
+        finding.namespaces.retain(|name| namespaces.contains_key(name.as_str()));
     }
-    findings.retain(|finding| finding.namespaces.as_ref().is_none_or(|affected| !affected.is_empty()));
+    findings.retain(|finding| finding.all_namespaces || !finding.namespaces.is_empty());
     findings.sort_by_cached_key(|finding| (Reverse(finding.level), finding.namespaces.clone(), finding.object.clone()));
-    let for_all = |level| findings.iter().filter(|it| it.namespaces.is_none() && it.level == level).count();
-    let errors_for_all = for_all(Level::Error);
-    let warnings_for_all = for_all(Level::Warning);
-    for namespace in namespaces.values_mut() {
-        namespace.errors = errors_for_all;
-        namespace.warnings = warnings_for_all;
-    }
-    for finding in &findings {
-        for name in finding.namespaces.iter().flatten() {
+    for finding in &mut findings {
+        if finding.all_namespaces {
+            finding.namespaces = namespaces.keys().map(|name| (*name).to_owned()).collect();
+        }
+        for name in &finding.namespaces {
             let Some(namespace) = namespaces.get_mut(name.as_str()) else { continue };
             namespace.errors += usize::from(finding.level == Level::Error);
             namespace.warnings += usize::from(finding.level == Level::Warning);
@@ -130,6 +129,7 @@ fn cluster_report<'a>(mesh: &Mesh<'a>, mut findings: Vec<Finding>, covered: &BTr
         context: mesh.objects.context.as_deref(),
         installed: mesh.is_installed,
         values: mesh.values.clone(),
+        trusted_node_accounts: mesh.istio.needed_node_accounts(),
         namespaces: namespaces.into_values().collect(),
         findings,
     }

@@ -2,8 +2,13 @@
 
 mod clusters;
 mod configuration;
+mod ending;
+mod errors;
 mod forms;
 mod installation;
+mod model;
+mod moves;
+mod plans;
 mod workloads;
 
 use serde_json::{Value, json};
@@ -32,6 +37,10 @@ fn policy(kind: &str, name: &str, spec: Value) -> Value {
     object("security.istio.io/v1", kind, name, json!({ "spec": spec }))
 }
 
+fn wasm_plugin(name: &str, spec: Value) -> Value {
+    object("extensions.istio.io/v1alpha1", "WasmPlugin", name, json!({ "spec": spec }))
+}
+
 fn namespace(name: &str, mut labels: Value) -> Value {
     labels["kubernetes.io/metadata.name"] = name.into();
     object("v1", "Namespace", name, json!({ "metadata": { "labels": labels } }))
@@ -57,6 +66,13 @@ fn template(name: &str) -> Value {
 
 fn workload(kind: &str, name: &str) -> Value {
     object("apps/v1", kind, name, json!({ "spec": { "replicas": 2, "template": template(name) } }))
+}
+
+fn istiod(variables: Value) -> Value {
+    let mut istiod = workload("Deployment", "istio-system/istiod");
+    let variables = variables.as_object().unwrap().iter().map(|(name, value)| json!({ "name": name, "value": value }));
+    istiod["spec"]["template"]["spec"]["containers"][0]["env"] = variables.collect();
+    istiod
 }
 
 fn owned(mut object: Value, kind: &str, name: &str) -> Value {
@@ -132,8 +148,8 @@ impl Cluster {
 fn summaries(cluster: &Value) -> Vec<String> {
     let summary = |finding: &Value| {
         let text = |key: &str| finding[key].as_str().unwrap();
-        let names = finding["namespaces"].as_array().map(|all| Vec::from_iter(all.iter().filter_map(Value::as_str)));
-        let names = names.map_or("all".into(), |names| names.join(" "));
+        let names = Vec::from_iter(finding["namespaces"].as_array().unwrap().iter().filter_map(Value::as_str));
+        let names = if finding["all_namespaces"] == true { "all".into() } else { names.join(" ") };
         format!("{} {} {}: {names}", text("level"), text("code"), text("object"))
     };
     cluster["findings"].as_array().unwrap().iter().map(summary).collect()

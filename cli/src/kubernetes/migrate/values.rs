@@ -3,7 +3,10 @@
 use isthmus_config::{analysis::Level, resource::read_documents};
 use serde_json::{Map, Value, json};
 
-use super::{finding::Finding, istio::Istio};
+use super::{
+    finding::Finding,
+    istio::{DEFAULT_CA_ADDRESS, DEFAULT_CLUSTER_ID, DEFAULT_NAMESPACE, Istio},
+};
 use crate::kubernetes::json::{list_at, text_at};
 
 /// The fields that only configure Istio's own processes, so that nothing changes without them.
@@ -126,7 +129,19 @@ fn merge(target: &mut Value, addition: &Value) {
 
 /// Returns the values of the chart.
 pub fn chart_values(istio: &Istio<'_>, mesh_config: &MeshConfig, needs_node_agent: bool) -> Value {
-    let mut values = json!({ "meshConfig": mesh_config.accepted, "injection": { "istioLabels": false } });
+    let mut values = json!({ "meshConfig": mesh_config.accepted, "istio": { "coexist": true } });
+    for (name, value, default) in [
+        ("namespace", istio.namespace(), DEFAULT_NAMESPACE),
+        ("caAddress", istio.ca_address(), DEFAULT_CA_ADDRESS),
+        ("clusterId", istio.cluster_id(), DEFAULT_CLUSTER_ID),
+    ] {
+        if value != default {
+            merge(&mut values, &json!({ "istio": { name: value } }));
+        }
+    }
+    if istio.has_ambient_mode() {
+        merge(&mut values, &json!({ "istio": { "ambient": true } }));
+    }
     if needs_node_agent {
         merge(&mut values, &json!({ "node": { "enabled": true }, "injection": { "capture": "node" } }));
     }

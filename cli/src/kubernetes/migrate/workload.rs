@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_inject::names::{
-    INJECTED_LABEL, ISTIO_DATAPLANE_MODE, ISTIO_INJECT, ISTIO_INJECTION, ISTIO_PROXY_CONTAINER, ISTIO_REVISION,
-    ISTIO_STATUS, ISTIO_TEMPLATES,
+    ISTIO_DATAPLANE_MODE, ISTIO_INJECT, ISTIO_INJECTION, ISTIO_PROXY_CONTAINER, ISTIO_REVISION, ISTIO_STATUS,
+    ISTIO_TEMPLATES,
 };
 use serde::Serialize;
 use serde_json::Value;
 
 use super::{
-    istio::Istio,
     objects::{Objects, annotation, kind_of, label, name_of, namespace_of},
+    side::{Side, has_proxy_role, is_on_host_network},
 };
 use crate::kubernetes::{
     check::has_ended,
@@ -51,11 +51,25 @@ pub struct Workload<'a> {
     pub mode: Option<Mode>,
 }
 
+impl Workload<'_> {
+    /// Returns its kind and its name, such as `Deployment web`.
+    pub fn key(&self) -> String {
+        format!("{} {}", kind_of(self.object), name_of(self.object))
+    }
+
+    /// Returns true for a gateway whose proxy comes from an injector, so that the namespace's labels choose its mesh.
+    pub fn is_injected_gateway(&self) -> bool {
+        annotation(self.template, ISTIO_TEMPLATES) == Some("gateway")
+    }
+}
+
 /// The kind and the name of an object in a known namespace.
 type Key<'a> = (&'a str, &'a str);
 
 /// Returns the workloads of each namespace, but not Istio's node proxies and waypoints, which do not move.
-pub fn by_namespace<'a>(objects: &'a Objects, istio: &Istio<'_>) -> BTreeMap<&'a str, Vec<Workload<'a>>> {
+///
+/// `injects_by_default` is true if the label of a namespace is enough for its pods to get Istio's sidecars.
+pub fn by_namespace(objects: &Objects, injects_by_default: bool) -> BTreeMap<&str, Vec<Workload<'_>>> {
     let mut candidates = BTreeMap::<_, Vec<_>>::new();
     for (kind, path) in KINDS {
         for object in objects.of_kind(kind) {
@@ -70,7 +84,7 @@ pub fn by_namespace<'a>(objects: &'a Objects, istio: &Istio<'_>) -> BTreeMap<&'a
         own.retain(|workload| !has_proxy_role(workload.template, "ztunnel"));
         own.retain(|workload| !has_proxy_role(workload.template, "waypoint"));
         for workload in &mut own {
-            workload.mode = mode(workload, namespace, istio);
+            workload.mode = mode(workload, namespace, injects_by_default);
         }
         workloads.insert(name_of(namespace), own);
     }
@@ -106,18 +120,21 @@ fn with_their_pods<'a>(candidates: Vec<Workload<'a>>) -> Vec<Workload<'a>> {
     workloads
 }
 
-fn mode(workload: &Workload<'_>, namespace: &Value, istio: &Istio<'_>) -> Option<Mode> {
+fn mode(workload: &Workload<'_>, namespace: &Value, injects_by_default: bool) -> Option<Mode> {
     let template = workload.template;
-    let is_ours = |pod: &&Value| label(pod, INJECTED_LABEL).is_some();
+    let is_ours = |pod: &&Value| Side::of(pod, namespace) == Some(Side::Isthmus);
     if !workload.pods.is_empty() && workload.pods.iter().all(is_ours) {
         return None;
     }
-    if annotation(template, ISTIO_TEMPLATES) == Some("gateway") || has_proxy_role(template, "router") {
+    if workload.is_injected_gateway() || has_proxy_role(template, "router") {
         return Some(Mode::Gateway);
     }
     // Running pods show what Istio did, also by selectors of its own. Labels show what it will do with new pods.
     let has_sidecar = |pod: &&Value| annotation(pod, ISTIO_STATUS).is_some();
-    if has_sidecar(&template) || workload.pods.iter().any(has_sidecar) || is_injected(template, namespace, istio) {
+    if has_sidecar(&template)
+        || workload.pods.iter().any(has_sidecar)
+        || is_injected(template, namespace, injects_by_default)
+    {
         return Some(Mode::Sidecar);
     }
     let dataplane = label(template, ISTIO_DATAPLANE_MODE).or_else(|| label(namespace, ISTIO_DATAPLANE_MODE));
@@ -125,7 +142,7 @@ fn mode(workload: &Workload<'_>, namespace: &Value, istio: &Istio<'_>) -> Option
 }
 
 /// Decides as the selectors of Istio's webhooks do.
-fn is_injected(template: &Value, namespace: &Value, istio: &Istio<'_>) -> bool {
+fn is_injected(template: &Value, namespace: &Value, injects_by_default: bool) -> bool {
     if is_on_host_network(template) || label(namespace, ISTIO_INJECTION) == Some("disabled") {
         return false;
     }
@@ -133,7 +150,7 @@ fn is_injected(template: &Value, namespace: &Value, istio: &Istio<'_>) -> bool {
         Some(choice) => choice == "true",
         None if is_labelled(namespace) => match annotation(template, ISTIO_INJECT) {
             Some(choice) => choice == "true",
-            None => istio.injects_by_default(),
+            None => injects_by_default,
         },
         // Without a label on the namespace, Istio's webhook is not called for an annotation.
         None => label(template, ISTIO_REVISION).is_some(),
@@ -148,23 +165,14 @@ pub fn is_labelled(namespace: &Value) -> bool {
     }
 }
 
-fn is_on_host_network(template: &Value) -> bool {
-    template.pointer("/spec/hostNetwork") == Some(&Value::Bool(true))
-}
-
-/// Returns true if a pod runs `pilot-agent proxy ROLE` or its counterpart in ztunnel.
-fn has_proxy_role(template: &Value, role: &str) -> bool {
-    let is_proxy = |container: &Value| name_of_container(container) == ISTIO_PROXY_CONTAINER;
-    list_at(template, "/spec/containers").iter().any(|it| is_proxy(it) && text_at(it, "/args/1") == role)
-}
-
-fn name_of_container(container: &Value) -> &str {
-    text_at(container, "/name")
+/// Returns true if a namespace asks for Istio's sidecars or for its ambient mode.
+pub fn asks_for_istio(namespace: &Value) -> bool {
+    is_labelled(namespace) || label(namespace, ISTIO_DATAPLANE_MODE) == Some("ambient")
 }
 
 /// Returns the containers and init containers of a pod, but not those that Istio has added.
 pub fn own_containers(template: &Value) -> impl Iterator<Item = &Value> {
     let containers = list_at(template, "/spec/initContainers").iter().chain(list_at(template, "/spec/containers"));
     let added = [ISTIO_PROXY_CONTAINER, "istio-init", "istio-validation"];
-    containers.filter(move |container| !added.contains(&name_of_container(container)))
+    containers.filter(move |container| !added.contains(&text_at(container, "/name")))
 }

@@ -80,7 +80,9 @@ fn of_object(message: &Message, object: &Value, mesh: &Mesh<'_>) -> Finding {
     }
     let remedy = "change or remove the object, or leave the namespaces that need it with Istio";
     let error = finding(message, Level::Error, object).remedy(remedy);
-    if reach::is_applied_by_callers(object) {
+    if kind == "DestinationRule" && reach::is_applied_by_callers(object) {
+        reach::of_destination_rule(error, object, mesh)
+    } else if reach::is_applied_by_callers(object) {
         reach::of_export(error, object)
     } else {
         reach::of_selector(error, object, mesh)

@@ -9,7 +9,7 @@ use crate::kubernetes::{
     json::list_at,
     migrate::{
         finding::Finding,
-        istio::{Istio, read_entry},
+        istio::{Istio, NODE_ACCOUNT, TRUSTED_NODE_ACCOUNTS, read_entry},
         mesh::Mesh,
         objects::{label, title},
     },
@@ -21,7 +21,26 @@ pub fn findings(mesh: &Mesh<'_>) -> Vec<Finding> {
     if let Some((config_map, settings)) = &mesh.istio.injector {
         findings.extend(injector_findings(config_map, settings));
     }
+    findings.extend(shared_container_name(mesh));
+    findings.extend(untrusted_node_proxies(mesh));
     findings.into_iter().map(Finding::in_all_namespaces).chain(second_injector(mesh)).collect()
+}
+
+fn shared_container_name(mesh: &Mesh<'_>) -> Option<Finding> {
+    (mesh.istio.has_cni_plugin && mesh.injection.proxy.istio_names == Some(true)).then(|| {
+        let reason =
+            "Isthmus gives its sidecars Istio's names, so Istio's CNI plugin would write its rules into their pods";
+        let remedy = "run `isthmus upgrade --unset injection.proxy.istioNames`, and set it again once Istio is removed";
+        Finding::new(Level::Error, "Injection", mesh.istio.config_map, reason).remedy(remedy)
+    })
+}
+
+fn untrusted_node_proxies(mesh: &Mesh<'_>) -> Option<Finding> {
+    let accounts = mesh.istio.needed_node_accounts().filter(|_| mesh.has_ambient_mode())?;
+    let reason =
+        format!("{TRUSTED_NODE_ACCOUNTS} lacks {NODE_ACCOUNT}, so ambient pods of Isthmus get no certificate from it");
+    let remedy = format!("set {TRUSTED_NODE_ACCOUNTS}={accounts} before you move a namespace with --ambient");
+    Some(Finding::new(Level::Warning, "NodeAccount", mesh.istio.istiod?, reason).remedy(remedy))
 }
 
 fn differing_revision(istio: &Istio<'_>, other: &Value) -> Option<Finding> {
@@ -69,6 +88,6 @@ fn second_injector(mesh: &Mesh<'_>) -> Option<Finding> {
     let taken = mesh.namespaces.iter().filter(|(_, namespace)| is_taken(namespace.object)).map(|(name, _)| *name);
     let reason =
         "Isthmus injects the namespaces that have Istio's label, so their new pods may change the mesh unasked";
-    let remedy = "run `isthmus upgrade --set injection.istioLabels=false`";
+    let remedy = "run `isthmus upgrade --set istio.coexist=true`";
     Some(Finding::new(Level::Error, "Injection", configuration, reason).remedy(remedy).in_namespaces(taken))
 }

@@ -5,6 +5,7 @@ use serde_json::Value;
 use crate::kubernetes::{
     json::{list_at, text_at},
     migrate::{
+        calls::{ServiceKey, destinations_of},
         finding::Finding,
         mesh::{Mesh, Namespace},
         objects::{kind_of, label, namespace_of},
@@ -66,4 +67,36 @@ pub fn of_export(finding: Finding, object: &Value) -> Finding {
         return finding.in_all_namespaces();
     }
     finding.in_namespaces(exported.into_iter().map(|name| if name == "." { namespace_of(object) } else { name }))
+}
+
+/// Extends a finding to the namespaces that call the host of its DestinationRule, and that apply the rule.
+pub fn of_destination_rule(finding: Finding, rule: &Value, mesh: &Mesh<'_>) -> Finding {
+    let own = namespace_of(rule);
+    // The objects do not show who calls a wildcard or a host outside the cluster.
+    let Some(service) = service_of(text_at(rule, "/spec/host"), own, mesh) else { return of_export(finding, rule) };
+    // Istio looks for a rule in the caller's namespace, in that of the service, and in the root namespace.
+    if own != service.0 && own != mesh.istio.root_namespace() {
+        return finding;
+    }
+    let callers = mesh.calls.namespaces.iter().filter(|(_, callee)| *callee == service.0).map(|(caller, _)| *caller);
+    let mut affected: Vec<_> = callers.chain([service.0]).collect();
+    let is_routed_by_gateway = |route: &Value| {
+        list_at(route, "/spec/gateways").iter().any(|gateway| gateway != "mesh")
+            && destinations_of(route).iter().any(|host| service_of(host, namespace_of(route), mesh) == Some(service))
+    };
+    if mesh.objects.of_kind("VirtualService").iter().any(is_routed_by_gateway) {
+        affected.extend(mesh.namespaces.iter().filter(|(_, it)| it.has(Mode::Gateway)).map(|(name, _)| *name));
+    }
+    let exported = of_export(finding.clone(), rule);
+    affected.retain(|name| exported.all_namespaces || exported.namespaces.contains(*name));
+    finding.in_namespaces(affected)
+}
+
+/// Returns the Service of the cluster that a host in an object of `namespace` names.
+fn service_of<'a>(host: &'a str, namespace: &'a str, mesh: &Mesh<'_>) -> Option<ServiceKey<'a>> {
+    let mut labels = host.split('.');
+    let name = labels.next()?;
+    let namespace = labels.next().unwrap_or(namespace);
+    let is_of_cluster = labels.next().is_none_or(|label| label == "svc");
+    (is_of_cluster && mesh.objects.find("Service", namespace, name).is_some()).then_some((namespace, name))
 }

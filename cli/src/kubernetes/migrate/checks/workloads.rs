@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::LazyLock};
 use isthmus_config::{analysis::Level, resource::istio::metadata_keys::consequence_for_pod};
 use isthmus_inject::{
     Decision, decide, inject,
-    names::{INJECT, ISTIO_STATUS},
+    names::{INJECT, ISTIO_DATAPLANE_MODE, ISTIO_STATUS},
 };
 use regex::Regex;
 use serde_json::Value;
@@ -16,7 +16,7 @@ use crate::kubernetes::{
     migrate::{
         finding::Finding,
         mesh::{Mesh, Namespace},
-        objects::{annotation, kind_of, name_of, namespace_of, strings},
+        objects::{annotation, kind_of, label, name_of, namespace_of, strings},
         workload::{Mode, Workload, is_labelled, own_containers},
     },
 };
@@ -35,6 +35,7 @@ pub fn findings(mesh: &Mesh<'_>) -> Vec<Finding> {
         }
         for workload in namespace.in_mode(Mode::Sidecar).chain(namespace.in_mode(Mode::Ambient)) {
             findings.extend(restart(workload));
+            findings.extend(selected_by_mode(workload));
         }
         findings.extend(namespace.in_mode(Mode::Gateway).map(gateway));
         findings.extend(partly_injected(namespace, mesh));
@@ -133,33 +134,43 @@ fn restart(workload: &Workload<'_>) -> Option<Finding> {
     Some(Finding::new(Level::Warning, "Restart", object, reason).remedy(remedy))
 }
 
+fn selected_by_mode(workload: &Workload<'_>) -> Option<Finding> {
+    let selected = workload.object.pointer("/spec/selector/matchLabels")?.get(ISTIO_DATAPLANE_MODE)?;
+    (selected != "none").then(|| {
+        let reason = format!("its selector has {ISTIO_DATAPLANE_MODE}, which moved pods have with the value none");
+        let remedy = "create the workload again without that label in its selector";
+        Finding::new(Level::Error, "Injection", workload.object, reason).remedy(remedy)
+    })
+}
+
 fn gateway(workload: &Workload<'_>) -> Finding {
     let reason = "it is a gateway of Istio, which serves its clients until they use another address";
     let remedy = "keep it until the applications have moved, and then set ingress.enabled or egress.enabled";
     Finding::new(Level::Info, "Gateway", workload.object, reason).remedy(remedy)
 }
 
-/// Reports a namespace in which the label of this mesh would give a sidecar to workloads that have none in Istio.
+/// Reports a namespace in which only the workloads with Istio's label have a sidecar.
 fn partly_injected(namespace: &Namespace<'_>, mesh: &Mesh<'_>) -> Option<Finding> {
-    if !namespace.has(Mode::Sidecar) || is_labelled(namespace.object) && mesh.istio.injects_by_default() {
+    let is_whole = is_labelled(namespace.object) && mesh.istio.injects_by_default();
+    if !namespace.has(Mode::Sidecar) || is_whole || label(namespace.object, INJECT).is_some() {
         return None;
     }
     let outside = namespace.workloads.iter().filter(|workload| workload.mode.is_none());
     let names: Vec<_> = outside.map(|workload| name_of(workload.object)).collect();
     (!names.is_empty()).then(|| {
-        let reason =
-            format!("Istio injects only some workloads, and a label on the namespace would add {}", join_some(&names));
-        let remedy = "give the label isthmus.dev/inject=true to the pod templates that have Istio's sidecar";
-        Finding::new(Level::Warning, "Injection", namespace.object, reason).remedy(remedy)
+        let reason = format!(
+            "Istio injects only some workloads; `migrate move` sets {INJECT}=istio-labelled, which leaves out {}",
+            join_some(&names)
+        );
+        Finding::new(Level::Info, "Injection", namespace.object, reason)
     })
 }
 
 fn ambient(namespace: &Namespace<'_>) -> Option<Finding> {
     let object: &Value = namespace.object;
     namespace.has(Mode::Ambient).then(|| {
-        let reason = "Istio's ztunnel serves its pods, and resets their connections when it lets them go";
-        let remedy =
-            "move it to sidecars by a rolling restart, and remove istio.io/dataplane-mode after the last old pod";
-        Finding::new(Level::Warning, "Ambient", object, reason).remedy(remedy)
+        let reason = "Istio's ztunnel serves its pods, which moved pods reach by HBONE; they move by a restart too";
+        let remedy = "`migrate move` gives them sidecars; add --ambient to keep them without";
+        Finding::new(Level::Info, "Ambient", object, reason).remedy(remedy)
     })
 }

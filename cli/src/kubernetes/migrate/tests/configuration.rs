@@ -1,9 +1,5 @@
 use super::*;
 
-fn wasm_plugin(name: &str, spec: Value) -> Value {
-    object("extensions.istio.io/v1alpha1", "WasmPlugin", name, json!({ "spec": spec }))
-}
-
 fn route(name: &str, host: &str) -> Value {
     networking(
         "VirtualService",
@@ -69,31 +65,36 @@ fn an_authorizer_is_found_among_istios_providers() {
 }
 
 #[test]
-fn strict_mode_blocks_the_namespaces_that_inherit_it() {
-    let mode = |name, mode: &str| policy("PeerAuthentication", name, json!({ "mtls": { "mode": mode } }));
-    let mut cluster = Cluster::with([mode("istio-system/default", "STRICT")]);
-    assert_eq!(cluster.findings(), ["error StrictMutualTls PeerAuthentication istio-system/default: billing shop"]);
-    cluster.apply(mode("shop/migration", "PERMISSIVE"));
-    assert_eq!(cluster.findings(), ["error StrictMutualTls PeerAuthentication istio-system/default: billing"]);
+fn strict_mode_and_policies_that_name_callers_are_no_findings() {
+    let tls = json!({ "host": "ledger", "trafficPolicy": { "tls": { "mode": "ISTIO_MUTUAL" } } });
+    let rules = json!([{ "from": [{ "source": { "principals": ["cluster.local/ns/shop/sa/default"] } }] }]);
+    let cluster = Cluster::with([
+        policy("PeerAuthentication", "istio-system/default", json!({ "mtls": { "mode": "STRICT" } })),
+        networking("DestinationRule", "billing/ledger", tls),
+        policy("AuthorizationPolicy", "billing/callers", json!({ "rules": rules })),
+    ]);
+    assert_eq!(cluster.findings(), [""; 0]);
 }
 
 #[test]
-fn a_rule_that_forces_istios_tls_blocks_its_callers() {
-    let spec = json!({ "host": "ledger", "trafficPolicy": { "tls": { "mode": "ISTIO_MUTUAL" } } });
-    let cluster = Cluster::with([networking("DestinationRule", "billing/ledger", spec)]);
-    assert_eq!(cluster.findings(), ["error StrictMutualTls DestinationRule billing/ledger: all"]);
+fn a_refused_destination_rule_blocks_only_the_namespaces_that_call_its_host_and_apply_it() {
+    let refused = |name| {
+        networking("DestinationRule", name, json!({ "host": "ledger.billing.svc.cluster.local", "subsetz": [] }))
+    };
+    let mut cluster = Cluster::with([refused("billing/ledger")]);
+    assert_eq!(cluster.findings(), ["error Invalid DestinationRule billing/ledger: billing"]);
+    cluster.container()["args"] = json!(["--ledger=ledger.billing:8080"]);
+    assert_eq!(cluster.findings(), ["error Invalid DestinationRule billing/ledger: billing shop"]);
+    cluster.get("DestinationRule billing/ledger")["spec"]["exportTo"] = json!(["."]);
+    assert_eq!(cluster.findings(), ["error Invalid DestinationRule billing/ledger: billing"]);
+    assert_eq!(Cluster::with([refused("shop/ledger")]).findings(), ["error Invalid DestinationRule shop/ledger: shop"]);
 }
 
 #[test]
-fn policies_that_test_the_caller_get_a_warning() {
-    for (source, code) in [
-        (json!({ "principals": ["cluster.local/ns/shop/sa/default"] }), "CallerIdentity"),
-        (json!({ "remoteIpBlocks": ["203.0.113.0/24"] }), "ClientAddress"),
-    ] {
-        let spec = json!({ "rules": [{ "from": [{ "source": source }] }] });
-        let cluster = Cluster::with([policy("AuthorizationPolicy", "billing/callers", spec)]);
-        assert_eq!(cluster.findings(), [format!("warning {code} AuthorizationPolicy billing/callers: billing")]);
-    }
+fn a_policy_that_tests_the_original_client_gets_a_warning() {
+    let spec = json!({ "rules": [{ "from": [{ "source": { "remoteIpBlocks": ["203.0.113.0/24"] } }] }] });
+    let cluster = Cluster::with([policy("AuthorizationPolicy", "billing/callers", spec)]);
+    assert_eq!(cluster.findings(), ["warning ClientAddress AuthorizationPolicy billing/callers: billing"]);
 }
 
 #[test]

@@ -10,7 +10,7 @@ impl Cluster {
     }
 
     /// Adds the objects of the chart that say how the mesh injects.
-    fn install(&mut self, settings: &[String]) {
+    pub(super) fn install(&mut self, settings: &[String]) {
         let settings: Vec<_> = settings.iter().map(|text| text.parse().unwrap()).collect();
         let manifests = render::manifests(&Release::new("east", "mesh.local", None, &settings), true).unwrap();
         for (kind, name) in [("ConfigMap", "isthmus"), ("MutatingWebhookConfiguration", "isthmus-injection")] {
@@ -38,7 +38,7 @@ fn the_values_keep_what_the_mesh_reads_and_each_other_field_is_named() {
         "enablePrometheusMerge": false,
         "defaultProviders": { "tracing": ["otel"] },
         "extensionProviders": [{ "name": "dog", "datadog": { "service": "agent", "port": 8126 } }, collector],
-        "defaultConfig": { "discoveryAddress": "istiod:15012", "proxyMetadata": {}, "tracing": { "sampling": 5 } },
+        "defaultConfig": { "discoveryAddress": "istiod-canary.istio-system.svc:15012", "proxyMetadata": {}, "tracing": { "sampling": 5 } },
     }));
     let mesh_config = json!({
         "rootNamespace": "istio-system",
@@ -48,8 +48,9 @@ fn the_values_keep_what_the_mesh_reads_and_each_other_field_is_named() {
         "extensionProviders": [collector],
         "defaultConfig": { "tracing": { "sampling": 5 } },
     });
-    let injection = json!({ "istioLabels": false, "proxy": { "enablePrometheusMerge": false } });
-    assert_eq!(cluster.values(), json!({ "meshConfig": mesh_config, "injection": injection }));
+    let injection = json!({ "proxy": { "enablePrometheusMerge": false } });
+    let istio = json!({ "coexist": true, "caAddress": "istiod-canary.istio-system.svc:15012" });
+    assert_eq!(cluster.values(), json!({ "meshConfig": mesh_config, "injection": injection, "istio": istio }));
     let report = cluster.report();
     let findings = report["clusters"][0]["findings"].as_array().unwrap();
     let fields: Vec<_> = findings.iter().map(|it| it["reason"].as_str().unwrap().split(':').next().unwrap()).collect();
@@ -91,7 +92,7 @@ fn pod_security_asks_for_the_node_agent_and_blocks_an_installation_without_it() 
     assert_eq!(cluster.findings(), [""; 0]);
     let settings = values::settings(&cluster.values());
     assert!(settings.contains(&"injection.capture=node".to_owned()), "{settings:?}");
-    cluster.install(&["injection.istioLabels=false".into()]);
+    cluster.install(&["istio.coexist=true".into()]);
     assert_eq!(cluster.findings(), ["error Admission Namespace shop: shop"]);
     cluster.install(&settings);
     assert_eq!(cluster.findings(), [""; 0]);
@@ -102,4 +103,25 @@ fn an_installation_that_answers_to_istios_labels_blocks() {
     let mut cluster = Cluster::new();
     cluster.install(&[]);
     assert_eq!(cluster.findings(), ["error Injection MutatingWebhookConfiguration isthmus-injection: billing shop"]);
+}
+
+#[test]
+fn the_values_name_istios_cluster_and_its_authority() {
+    let variables = json!({ "CLUSTER_ID": "east", "PILOT_ENABLE_AMBIENT": "true" });
+    let values = json!({ "global": { "caAddress": "istio-csr.cert-manager.svc:443" } }).to_string();
+    let injector = config_map("istio-system/istio-sidecar-injector", json!({ "values": values }));
+    let expected =
+        json!({ "coexist": true, "clusterId": "east", "ambient": true, "caAddress": "istio-csr.cert-manager.svc:443" });
+    assert_eq!(Cluster::with([istiod(variables), injector]).values()["istio"], expected);
+}
+
+#[test]
+fn ambient_mode_needs_istiod_to_trust_the_node_proxies() {
+    let mut cluster = Cluster::with([istiod(json!({ "CA_TRUSTED_NODE_ACCOUNTS": "istio-system/ztunnel" }))]);
+    assert_eq!(cluster.report()["clusters"][0]["trusted_node_accounts"], "istio-system/ztunnel,isthmus-system/node");
+    assert_eq!(cluster.findings(), [""; 0]);
+    cluster.install(&["istio.coexist=true".into(), "ambient.enabled=true".into()]);
+    assert_eq!(cluster.findings(), ["warning NodeAccount Deployment istio-system/istiod: all"]);
+    cluster.apply(istiod(json!({ "CA_TRUSTED_NODE_ACCOUNTS": "isthmus-system/node" })));
+    assert_eq!(cluster.findings(), [""; 0]);
 }

@@ -18,6 +18,14 @@ fn a_workload_that_would_get_no_sidecar_blocks() {
 }
 
 #[test]
+fn a_selector_that_moved_pods_would_not_match_blocks() {
+    let mut cluster = Cluster::new();
+    let selector = json!({ "matchLabels": { "istio.io/dataplane-mode": "ambient" } });
+    cluster.get("Deployment shop/web")["spec"]["selector"] = selector;
+    assert_eq!(cluster.findings(), ["error Injection Deployment shop/web: shop"]);
+}
+
+#[test]
 fn an_annotation_without_effect_gets_one_warning() {
     let findings = with_annotations(json!({ "sidecar.istio.io/bootstrapOverride": "custom" })).findings();
     assert!(matches!(&findings[..], [only] if only.starts_with("warning ")), "{findings:?}");
@@ -63,20 +71,20 @@ fn workloads_that_a_restart_does_not_move_cleanly_get_a_warning() {
 }
 
 #[test]
-fn a_namespace_in_which_single_pods_ask_for_a_sidecar_gets_a_warning() {
+fn a_namespace_in_which_single_pods_ask_for_a_sidecar_is_reported() {
     let mut asking = workload("Deployment", "plain/asking");
     asking["spec"]["template"]["metadata"]["labels"]["sidecar.istio.io/inject"] = "true".into();
     let mut cluster = Cluster::with([asking]);
     assert_eq!(cluster.findings(), [""; 0]);
     cluster.apply(workload("Deployment", "plain/other"));
-    assert_eq!(cluster.findings(), ["warning Injection Namespace plain: plain"]);
+    assert_eq!(cluster.findings(), ["info Injection Namespace plain: plain"]);
 }
 
 #[test]
 fn an_ambient_namespace_is_reported_and_blocked_by_a_gateway_to_other_networks() {
     let labelled = namespace("plain", json!({ "istio.io/dataplane-mode": "ambient" }));
     let mut cluster = Cluster::with([labelled, workload("Deployment", "plain/cart")]);
-    assert_eq!(cluster.findings(), ["warning Ambient Namespace plain: plain"]);
+    assert_eq!(cluster.findings(), ["info Ambient Namespace plain: plain"]);
     let spec = json!({ "gatewayClassName": "istio-east-west", "listeners": [{ "name": "mesh", "port": 15008, "protocol": "HBONE" }] });
     cluster.apply(object("gateway.networking.k8s.io/v1", "Gateway", "istio-system/east-west", json!({ "spec": spec })));
     assert_eq!(cluster.findings()[0], "error AmbientNetworks Gateway istio-system/east-west: plain");
@@ -98,5 +106,12 @@ fn callees_move_first_a_cycle_moves_together_and_gateways_move_last() {
     cluster.apply(config_map("accounts/settings", json!({ "app.ini": "ledger = ledger.billing.svc.cluster.local\n" })));
     let volumes = json!([{ "name": "settings", "configMap": { "name": "settings" } }]);
     cluster.get("Deployment accounts/users")["spec"]["template"]["spec"]["volumes"] = volumes;
-    assert_eq!(cluster.report()["order"], json!([["accounts", "audit", "billing"], ["shop"], ["istio-system"]]));
+    let clusters = [cluster.objects("east")];
+    let text = crate::kubernetes::migrate::text::render(&report::build(&clusters, &[]).unwrap());
+    let expected = [
+        "  1. accounts, audit, billing (in any order: accounts and billing call each other; no other call between them was found)",
+        "  2. shop",
+        "  3. Last, replace Istio's gateways in istio-system with the ingress of Isthmus (ingress.enabled)",
+    ];
+    assert!(text.ends_with(&expected.join("\n")), "{text}");
 }
