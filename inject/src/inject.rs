@@ -190,7 +190,7 @@ fn uid_conflicts(pod: Pod<'_>) -> impl Iterator<Item = String> {
 fn port_conflicts<'a>(pod: Pod<'a>, values: &Values) -> impl Iterator<Item = String> + use<'a> {
     let ports = |container| Value::get(container, "ports").and_then(Value::as_array).into_iter().flatten();
     let number = |port: &Value| port.get("containerPort").and_then(Value::as_u64);
-    let hbone = values.istio.as_ref().filter(|istio| istio.ambient).map(|_| istio::HBONE_PORT);
+    let hbone = values.accepts_hbone().then_some(ports::HBONE);
     let is_sidecar_port =
         move |number: &u64| ports::SIDECAR.iter().chain(&hbone).any(|sidecar_port| u64::from(*sidecar_port) == *number);
     let conflicts = pod.containers().flat_map(move |container| {

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use isthmus_core::model::istio::{TLS_MODE_LABEL, TUNNEL_LABEL};
 use serde_json::{Value, json};
 
 use crate::{
@@ -18,13 +19,11 @@ pub const TOKEN_AUDIENCE: &str = "istio-ca";
 pub const TOKEN_DIRECTORY: &str = "/var/run/secrets/isthmus-istio";
 /// The volume of that token.
 pub const TOKEN_VOLUME: &str = "isthmus-istio-token";
-/// The port at which a pod accepts HBONE.
-pub const HBONE_PORT: u16 = 15008;
 
 /// With the value `istio`, Istio's sidecars and gateways call the pod with mutual TLS.
-const TLS_MODE: &str = "security.istio.io/tlsMode";
+const TLS_MODE: &str = TLS_MODE_LABEL.0;
 /// With the value `http`, ztunnel and waypoints call the pod by HBONE.
-const TUNNEL: &str = "networking.istio.io/tunnel";
+const TUNNEL: &str = TUNNEL_LABEL.0;
 /// The name and the revision of the pod's service in Istio's metrics.
 const CANONICAL_NAME: &str = "service.istio.io/canonical-name";
 const CANONICAL_REVISION: &str = "service.istio.io/canonical-revision";
@@ -82,9 +81,9 @@ pub fn prepare_ambient_pod(pod: &mut Value, values: &Values) -> Result<(), Inval
 /// Returns the labels of a pod that accepts mutual TLS from Istio's proxies. As in Istio, the pod's own values win.
 pub(crate) fn workload_labels(pod: Pod<'_>, workload: Option<&str>, istio: &Istio) -> BTreeMap<&'static str, String> {
     let mut labels = gateway_labels(pod, workload);
-    labels.insert(TLS_MODE, pod.label(TLS_MODE).unwrap_or("istio").into());
+    labels.insert(TLS_MODE, pod.label(TLS_MODE).unwrap_or(TLS_MODE_LABEL.1).into());
     if istio.ambient {
-        labels.insert(TUNNEL, pod.label(TUNNEL).unwrap_or("http").into());
+        labels.insert(TUNNEL, pod.label(TUNNEL).unwrap_or(TUNNEL_LABEL.1).into());
     }
     labels
 }

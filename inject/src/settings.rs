@@ -98,7 +98,7 @@ impl Settings {
         resources.fit_into(pod);
         let interception_mode = config.interception_mode.unwrap_or(values.proxy.traffic.interception_mode);
         let traffic = CaptureRules { interception_mode, ..values.proxy.traffic.clone() };
-        let traffic = CaptureRules::from_annotations(&mut annotations, &traffic);
+        let traffic = CaptureRules::from_annotations(&mut annotations, &traffic).with_hbone(values.accepts_hbone());
         let hold = annotations.read::<Bool>(HOLD).map(|switch| switch.0);
         let concurrency = annotations.read::<WorkerCount>(CONCURRENCY).map(|threads| threads.0);
         let merges = annotations.read::<Bool>(MERGE_METRICS).map(|switch| switch.0);

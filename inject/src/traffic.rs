@@ -6,6 +6,7 @@ use std::{collections::BTreeSet, fmt, str::FromStr};
 use isthmus_core::{
     interception::{Cidr, InterceptionMode, InterfaceName, List, OptionalMode, Port, SIDECAR_ID, Selection, UnixId},
     model::CapturedPorts,
+    ports,
 };
 use serde::{Deserialize, Serialize};
 
@@ -75,6 +76,14 @@ impl CaptureRules {
             exclude_outbound_groups: or(annotations, EXCLUDE_GROUPS, &values.exclude_outbound_groups),
             capture_all_dns: annotations.read(CAPTURE_ALL_DNS).map_or(values.capture_all_dns, |Bool(all)| all),
         }
+    }
+
+    /// Adds the port of HBONE to a list of captured ports, if Istio's ambient mode calls the pod.
+    pub(crate) fn with_hbone(mut self, is_called_by_hbone: bool) -> Self {
+        if is_called_by_hbone && let Selection::Only(ports) = &mut self.include_inbound_ports {
+            ports.0.extend(Port::new(ports::HBONE));
+        }
+        self
     }
 
     /// Returns the captured ports of the application. `None`: nothing is captured.

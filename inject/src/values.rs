@@ -201,6 +201,11 @@ struct MeshYaml {
 }
 
 impl Values {
+    /// Returns true if pods accept HBONE, because an Istio with ambient mode runs beside the mesh.
+    pub(crate) fn accepts_hbone(&self) -> bool {
+        self.istio.as_ref().is_some_and(|istio| istio.ambient)
+    }
+
     /// Reads the section `injection` of a `mesh.yaml`.
     ///
     /// # Errors

@@ -47,7 +47,8 @@ impl Settings {
     /// Returns all annotations with an invalid value.
     pub(super) fn from_profile(profile: &Profile, values: &Values) -> Result<Self, Vec<InvalidAnnotation>> {
         let mut annotations = Annotations::from_map(&profile.annotations);
-        let mut rules = CaptureRules::from_annotations(&mut annotations, &values.proxy.traffic);
+        let mut rules =
+            CaptureRules::from_annotations(&mut annotations, &values.proxy.traffic).with_hbone(values.accepts_hbone());
         // There is one way to capture an ambient pod, and the application sees the client's address with it.
         rules.interception_mode = OptionalMode(Some(InterceptionMode::Redirect));
         if annotations.read_named(BYPASS_INBOUND) == Some(Bool(true)) {

@@ -58,11 +58,22 @@ fn a_pod_gets_the_labels_by_which_istio_calls_it() {
 }
 
 #[test]
+fn a_list_of_captured_ports_gets_the_port_of_hbone() {
+    let mut original = pod(json!({}));
+    original["metadata"]["annotations"] = json!({"traffic.sidecar.istio.io/includeInboundPorts": "80"});
+    for (ambient, expected) in [(false, "--include-inbound-ports=80\""), (true, "--include-inbound-ports=80,15008\"")] {
+        let injected = inject(&original, &beside(ambient)).unwrap().pod.to_string();
+        assert!(injected.contains(expected), "{injected}");
+    }
+}
+
+#[test]
 fn only_the_sidecar_has_the_token_for_istios_authority() {
     let injected = inject(&pod(json!({})), &beside(false)).unwrap().pod;
     let spec = &injected["spec"];
     let mount = spec["initContainers"][1]["volumeMounts"].as_array().unwrap().last().unwrap();
     assert_eq!(mount["mountPath"], TOKEN_DIRECTORY);
+    assert_eq!(format!("{TOKEN_DIRECTORY}/token"), isthmus_core::model::istio::TOKEN_FILE);
     let volume = spec["volumes"].as_array().unwrap().iter().find(|volume| volume["name"] == mount["name"]).unwrap();
     let token = &volume["projected"]["sources"][0]["serviceAccountToken"];
     assert_eq!([&token["audience"], &token["path"]], ["istio-ca", "token"]);

@@ -133,10 +133,10 @@ fn overdue_finding(pod: &str, row: &Value, now: i64) -> Option<Finding> {
         return None;
     }
     let (namespace, pod_name) = pod.split_once('/').unwrap_or(("isthmus-system", pod));
-    let remedy = format!(
-        "see why in `kubectl -n {namespace} logs {pod_name} --all-containers`; the pod must reach port 15012 of \
-         Service isthmus-control"
-    );
+    let issuer =
+        if name == "istio" { "Istio's certificate authority" } else { "port 15012 of Service isthmus-control" };
+    let remedy =
+        format!("see why in `kubectl -n {namespace} logs {pod_name} --all-containers`; the pod must reach {issuer}");
     Some(if remaining <= 0 {
         let message = format!("the {name} certificate of {pod} expired {} ago", format_duration(-remaining));
         Finding::error(SUBJECT, message).remedy(remedy)

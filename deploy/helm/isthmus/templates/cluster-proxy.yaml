@@ -50,9 +50,6 @@ spec:
             - {name: pod, mountPath: /var/run/isthmus/pod, readOnly: true}
             - {name: state, mountPath: /var/lib/isthmus}
             {{- include "isthmus.identityMounts" . | nindent 12 }}
-            {{- if include "isthmus.istio" . }}
-            {{- include "isthmus.istioTokenMount" . | nindent 12 }}
-            {{- end }}
       volumes:
         - name: pod
           downwardAPI:
@@ -63,9 +60,6 @@ spec:
         - name: state
           emptyDir: {medium: Memory}
         {{- include "isthmus.identityVolumes" . | nindent 8 }}
-        {{- if include "isthmus.istio" . }}
-        {{- include "isthmus.istioTokenVolume" . | nindent 8 }}
-        {{- end }}
 {{- if dig "podDisruptionBudget" "enabled" true $values }}
 ---
 apiVersion: policy/v1

@@ -80,7 +80,7 @@ pub(super) fn set(objects: &mut Vec<Manifest>, settings: &[Setting]) -> Result<(
     replace_in_config(objects, "\nca: {", &format!("\nistio: {}\nca: {{", json!(istio)))?;
     allow_reading_roots(objects, &istio.namespace)?;
     webhook_selectors::narrow_labelled_namespaces(objects)?;
-    for name in ["isthmus-ingress", "isthmus-egress", "isthmus-cluster-proxy"] {
+    for name in ["isthmus-ingress", "isthmus-egress"] {
         let Ok(Manifest { document, .. }) = find_mut(objects, "Deployment", name) else { continue };
         let mode = entry_at(document, &["spec", "template", "metadata", "labels", ISTIO_DATAPLANE_MODE])?;
         if mode.is_null() {
@@ -171,7 +171,7 @@ mod tests {
             names.sort();
             names
         };
-        assert_eq!(mounting(&format!("{PROXIES} istio.coexist=true")), ["cluster-proxy", "egress", "ingress", "proxy"]);
+        assert_eq!(mounting(&format!("{PROXIES} istio.coexist=true")), ["egress", "ingress", "proxy"]);
         assert_eq!(mounting(&format!("{PROXIES} istio.ambient=true")), [""; 0]);
     }
 
