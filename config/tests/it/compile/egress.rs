@@ -61,9 +61,10 @@ fn the_address_that_istio_has_allocated_replaces_the_automatic_one() {
         seen_from(&cluster(&[&text]).compile(), "bookinfo").unwrap()
     };
     let allocated = host("resolution: DNS");
-    assert_eq!(allocated.addresses, ["240.240.0.7/32".parse().unwrap()]);
+    assert_eq!(format!("{:?}", allocated.addresses), "[240.240.0.7/32]");
     assert!(!allocated.automatic_address);
-    assert_eq!(host("resolution: DNS, addresses: [192.0.2.1]").addresses, ["192.0.2.1/32".parse().unwrap()]);
+    let written = host("resolution: DNS, addresses: [192.0.2.1]");
+    assert_eq!(format!("{:?}", written.addresses), "[192.0.2.1/32]");
 }
 
 #[test]
