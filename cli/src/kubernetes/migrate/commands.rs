@@ -1,6 +1,6 @@
 //! Runs `move`, `back`, `status` and `finish`: reads a cluster, asks the pure modules, and prints or acts.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use anyhow::{Result, bail};
 use isthmus_config::analysis::Level;
@@ -154,18 +154,18 @@ pub async fn finish(contexts: ContextArgs, args: &MigrateFinishArgs) -> Result<(
         api.patch(&reference, &patch).await?;
         api.report("taken over", &reference.to_string());
     }
-    if status.coexist {
-        end_coexistence(&api, target, args).await?;
-    }
+    end_coexistence(&api, target, status.coexist, args.timeout).await?;
     api.report("done", "istio.coexist is off, so no proxy of Isthmus trusts Istio's roots");
     stdout::write_line(format!("\n{}", finish::removal_steps(&objects)));
     Ok(())
 }
 
-async fn end_coexistence(api: &ApiServer, target: KubernetesTarget, args: &MigrateFinishArgs) -> Result<()> {
+async fn end_coexistence(api: &ApiServer, target: KubernetesTarget, is_on: bool, timeout: Duration) -> Result<()> {
     let again = "and then `isthmus migrate finish` again";
     match Installation::from_config_map(api.objects.find(&release::config_map()).await?.as_ref())? {
+        // An interrupted upgrade may have turned the value off and not replaced control, so it is repeated.
         Installation::Managed(installed) if installed.version == VERSION => {}
+        _ if !is_on => return Ok(()),
         // An upgrade would also install the release of this program, which nobody has asked for.
         Installation::Managed(installed) => bail!(
             "the cluster runs release {}, and this is {VERSION}; use the command of that release, or run `isthmus upgrade \
@@ -184,7 +184,7 @@ async fn end_coexistence(api: &ApiServer, target: KubernetesTarget, args: &Migra
     let rollout = RolloutArgs {
         image: None,
         set: vec![COEXISTENCE_OFF.parse()?],
-        wait: args.timeout,
+        wait: timeout,
         no_wait: false,
         dry_run: false,
         output: OutputArgs { output: OutputFormat::Table },
