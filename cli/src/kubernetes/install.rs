@@ -68,11 +68,16 @@ pub async fn install(target: &MeshTarget, install: InstallArgs) -> Result<()> {
     roll_out(&cluster, &release, &rollout).await?;
     if !rollout.dry_run && rollout.output.is_table() {
         let name = &release.cluster;
+        let adding = if render::istio::coexists(&release.settings) {
+            "isthmus migrate move NAMESPACE                                  move a namespace from Istio"
+        } else {
+            "kubectl label namespace NAMESPACE istio-injection=enabled       add sidecars to new pods of a namespace"
+        };
         stdout::write_line(format_args!(
             "\n{name} is installed. Next, with its --context:\n\
              isthmus check                                                   find problems and their remedies\n\
              isthmus token create --cluster OTHER                            create a token with which OTHER can join\n\
-             kubectl label namespace NAMESPACE istio-injection=enabled       add sidecars to new pods of a namespace"
+             {adding}"
         ));
     }
     Ok(())

@@ -26,7 +26,8 @@ const UNREACHED_FLAGS: [&str; 7] = ["UH", "UF", "UC", "UR", "URX", "NR", "NC"];
 /// The statuses of gRPC that stand for a 5xx.
 const GRPC_FAILURES: [&str; 6] = ["2", "4", "12", "13", "14", "15"];
 /// The reasons of `isthmus_proxy_refused_total` that mean a failure of mutual TLS.
-const HANDSHAKE_REFUSALS: [&str; 5] = ["plaintext", "untrusted", "handshake", "unnamed", "not_offered"];
+const HANDSHAKE_REFUSALS: [&str; 6] =
+    ["plaintext", "untrusted", "handshake", "no_certificate", "unnamed", "not_offered"];
 
 /// Numbers of requests and TCP connections.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -75,7 +76,9 @@ impl Tally {
                     tally = tally.plus(Self { handshakes: sample.value, ..Self::default() });
                 }
                 "isthmus_istio_handshake_failures_total" => {
-                    tally = tally.plus(Self { calls: sample.value, handshakes: sample.value, ..Self::default() });
+                    // An inbound failure is among the refused connections too.
+                    let handshakes = if sample.label("direction") == "outbound" { sample.value } else { 0 };
+                    tally = tally.plus(Self { calls: sample.value, handshakes, ..Self::default() });
                 }
                 _ => {}
             }

@@ -32,7 +32,7 @@ fn is_on(settings: &[Setting], key: &str) -> bool {
 }
 
 /// Returns `istio.coexist`.
-pub(super) fn coexists(settings: &[Setting]) -> bool {
+pub fn coexists(settings: &[Setting]) -> bool {
     is_on(settings, "istio.coexist")
 }
 

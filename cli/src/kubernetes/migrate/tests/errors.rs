@@ -88,6 +88,7 @@ fn failures_of_grpc_of_tcp_and_of_handshakes_count() {
         + "istio_tcp_connections_opened_total{reporter=\"source\",response_flags=\"UF\"} 2\n\
            istio_tcp_connections_closed_total{reporter=\"source\",response_flags=\"UF\"} 2\n\
            isthmus_istio_handshake_failures_total{direction=\"inbound\"} 4\n\
+           isthmus_proxy_refused_total{port=\"inbound\",reason=\"handshake\"} 4\n\
            isthmus_proxy_refused_total{port=\"inbound\",reason=\"plaintext\"} 8\n\
            isthmus_proxy_refused_total{port=\"inbound\",reason=\"own_port\"} 16\n";
     assert_eq!(tally(vec![], "shop/web", &metrics), Tally { calls: 57, failed: 3, handshakes: 12, ..Tally::default() });
