@@ -62,7 +62,7 @@ async fn call(worker: &Rc<Worker>, bytes: &str) -> (TcpStream, TcpListener) {
     let mut client = TcpStream::connect(sidecar.local_addr().unwrap()).await.unwrap();
     client.write_all(bytes.as_bytes()).await.unwrap();
     let (captured, to) = (sidecar.accept().await.unwrap().0, application.local_addr().unwrap());
-    spawn_local(serve_plaintext(Rc::clone(worker), captured, to, Duration::from_secs(60)));
+    spawn_local(serve_application_port(Rc::clone(worker), Slots::new(1), captured, to, Duration::from_secs(60)));
     (client, application)
 }
 
