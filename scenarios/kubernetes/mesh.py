@@ -19,11 +19,17 @@ class Mesh:
         self.image: str = options.image
         self.client: str = options.client
         self.fault: str | None = options.fault
-        self.first, self.second = clusters[:2]
+        self.first = clusters[0]
         # `isthmus join` installs this cluster, and Helm installs the others.
         self.last = clusters[-1]
         # The metrics of each replica of control, by the UID of its pod.
         self.control_metrics: dict[str, str] = {}
+
+    @property
+    def second(self) -> Cluster:
+        if len(self.clusters) < 2:
+            raise Skipped("needs two clusters")
+        return self.clusters[1]
 
     @property
     def third(self) -> Cluster:

@@ -31,7 +31,12 @@ from stories import (
     ingress,
     install,
     invalid_objects,
+    istio_faults,
+    istio_hbone,
+    istio_move,
     istio_pods,
+    istio_protocols,
+    istio_two_clusters,
     least_privilege,
     node_capture,
     node_faults,
@@ -122,5 +127,18 @@ STORIES: list[Callable[[Mesh], None]] = [
     ca_rotation.ca_rotation,
     permissions.narrowed,
     *AMBIENT,
+]
+# Each of these installs Istio and Isthmus as it needs them, on clusters of the test bed that have no other mesh.
+BESIDE_ISTIO: list[Callable[[Mesh], None]] = [
+    istio_move.istio_baseline_restart,
+    istio_protocols.istio_baseline_protocols,
+    istio_move.istio_move,
+    istio_protocols.istio_protocols,
+    istio_hbone.istio_hbone,
+    istio_faults.istio_faults_istiod,
+    istio_faults.istio_faults_errors,
+    istio_faults.istio_faults_killed,
+    istio_faults.istio_faults_certificates,
+    istio_two_clusters.istio_two_clusters,
 ]
 END = install.uninstall

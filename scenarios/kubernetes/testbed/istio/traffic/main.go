@@ -1,7 +1,7 @@
 // traffic sends requests at a constant rate and records every result, or serves requests.
 //
 //	traffic send -results DIRECTORY [-name NAME] [-rate N] URL...   calls each http, https or tcp URL until SIGTERM
-//	traffic serve                                                   answers at port 9080; with 500 if $FAIL is not empty
+//	traffic serve                                                   answers at port 9080; if $FAIL is set, with 500 except at /health
 //
 // A sender appends to a file outside its pod, so the results outlast the pods that a migration replaces.
 package main
@@ -60,10 +60,10 @@ func main() {
 
 func serve() {
 	log.Fatal(http.ListenAndServe(":9080", http.HandlerFunc(func(response http.ResponseWriter, request *http.Request) {
-		if os.Getenv("FAIL") != "" {
+		if os.Getenv("FAIL") != "" && request.URL.Path != "/health" {
 			response.WriteHeader(http.StatusInternalServerError)
 		}
-		fmt.Fprintln(response, request.Header.Get("X-Forwarded-Client-Cert"))
+		fmt.Fprintln(response, "served")
 	})))
 }
 
