@@ -155,7 +155,9 @@ mod tests {
     #[test]
     fn the_headers_keep_their_form_and_are_read_back() {
         let own = own();
-        assert_eq!(own.encoded, GOLDEN.trim());
+        // Protobuf leaves the order of a map's entries to the library.
+        let parsed = |encoded: &str| Struct::decode(STANDARD.decode(encoded).unwrap().as_slice()).unwrap();
+        assert_eq!(parsed(&own.encoded), parsed(GOLDEN.trim()));
         assert_eq!(own.id, "sidecar~127.0.0.1~curl.shop~shop.svc.cluster.local");
         let read = decode(GOLDEN.trim().as_bytes()).unwrap();
         let fields = [&read.workload, &read.namespace, &read.cluster, &read.app, &read.canonical_revision];

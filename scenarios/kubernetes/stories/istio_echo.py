@@ -37,7 +37,9 @@ class Answer:
     output: str
 
     def field(self, name: str) -> str | None:
-        found = re.search(rf"\] {name}=(\S+)", self.output)
+        # Over a WebSocket, the status follows the echoed message on the same line.
+        start = "" if name == "StatusCode" else r"\] "
+        found = re.search(rf"{start}{name}=(\S+)", self.output)
         return found[1] if found else None
 
     @property

@@ -25,10 +25,9 @@ KINDS = ["virtualservices", "destinationrules", "gateways", "serviceentries"]
 OBJECTS = ",".join(
     [*(f"{kind}.networking.istio.io" for kind in KINDS), "authorizationpolicies", "peerauthentications", "ingresses"]
 )
-# The stranger's denials are errors to `move`: up to a third of the calls to a server, and all of its own. The story judges
-# every request itself.
-MOVE_SHOP = ["move", SHOP, WATCH, "--max-errors=60"]
-MOVE_NEIGHBOURS = ["move", NEIGHBOURS, WATCH, "--max-errors=100"]
+# The limit of errors is the default, so `move` must see that Istio denies the stranger too.
+MOVE_SHOP = ["move", SHOP, WATCH]
+MOVE_NEIGHBOURS = ["move", NEIGHBOURS, WATCH]
 FINISH = ["finish", "--quiet-period=15s"]
 
 
