@@ -42,7 +42,9 @@ class Result:
     @property
     def was_denied(self) -> bool:
         if self.url.startswith("tcp://"):
-            return self.body.startswith("no greeting") and self.body.endswith(("EOF", "connection reset by peer"))
+            # Envoy judges a connection at the client's first byte, so Istio lets the server's greeting through.
+            is_unanswered = self.body.startswith(("no greeting", 'the server returned ""'))
+            return is_unanswered and self.body.endswith(("EOF", "connection reset by peer"))
         return self.status == 403
 
     def __str__(self) -> str:

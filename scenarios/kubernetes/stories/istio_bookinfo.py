@@ -32,7 +32,7 @@ NEIGHBOURS = "neighbours"
 # The senders in pods. No policy names the stranger.
 STRANGER = "stranger"
 SENDERS = [f"caller-in-{SHOP}", f"caller-in-{NEIGHBOURS}", STRANGER]
-ISTIO_INGRESS = principal(ISTIO_SYSTEM, "istio-ingressgateway-service-account")
+ISTIO_INGRESS = principal(ISTIO_SYSTEM, "istio-ingressgateway")
 # The share of reviews-v1 in istio_bookinfo.yaml.
 SHARE_OF_V1 = 0.75
 # Each of these is in requests or responses of the applications.

@@ -68,7 +68,8 @@ def istio_move(mesh: Mesh) -> None:
                 with checks.that("Istio is undisturbed after all moves"):
                     check_kept(before, snapshot(cluster))
                 with checks.that("finish refuses while Istio's ingress gateway runs"):
-                    migrate(mesh, cluster, *FINISH, succeeds=False)
+                    if "istio-ingressgateway" not in migrate(mesh, cluster, *FINISH, succeeds=False):
+                        raise Failed("its output does not name the gateway")
                 with bookinfo.phase("the move of the ingress"):
                     enable_ingress(mesh, bookinfo)
                     our_visitors.enter_context(bookinfo.visitors(SYSTEM))

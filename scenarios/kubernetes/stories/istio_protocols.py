@@ -137,6 +137,8 @@ def check_protocols(client: Namespace, server: Namespace, capture: Path) -> None
         found = {"outcome": answer.outcome, "protocol": answer.field("Proto"), "caller": answer.caller}
         if (seen := found | {"plaintext": bool(readable[word])}) != expected:
             wrong.append(f"{protocol} under {mode}: {seen} instead of {expected}: {answer}")
+        if "x-forwarded-proto:https" in answer.output.lower():
+            wrong.append(f"{protocol} under {mode}: the application is told that its caller has used HTTPS")
     fail_if_any(wrong)
 
 
