@@ -5,6 +5,8 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 /// The field by which a proxy names the client of a request (Envoy). Only the last proxy before a server sets it, so it
 /// never passes in trailers, which some servers add to the fields of the head.
 pub const CLIENT_CERTIFICATE: &str = "x-forwarded-client-cert";
+/// The header that tells an application whether the first client has used `http` or `https`.
+pub const FORWARDED_PROTO: &str = "x-forwarded-proto";
 
 /// The place of one field in the text.
 #[derive(Clone, Copy, Debug)]

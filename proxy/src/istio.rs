@@ -5,11 +5,13 @@
 //! | --- | --- |
 //! | `certificate` | gets the certificate from Istio's CA, and renews it |
 //! | `metadata` | the headers by which proxies tell each other their labels for metrics |
+//! | `request` | the headers of a request that Istio's servers rely on |
 //! | `inbound::istio`, `inbound::hbone` | serve Istio's clients |
 //! | `forward::istio`, `upstream::istio` | decide how a pod of Istio's is reached, and connect to it |
 
 pub(crate) mod certificate;
 pub(crate) mod metadata;
+pub(crate) mod request;
 
 use std::{path::PathBuf, sync::Arc};
 

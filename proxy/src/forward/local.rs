@@ -3,6 +3,7 @@
 use std::{pin::pin, rc::Rc, time::Instant};
 
 use isthmus_core::{model::Endpoint, request::response_flag::is_safe};
+use isthmus_http::RequestHead;
 
 use super::{
     Candidates, Connecting, Hop, Outcome, OutgoingRequest, Target, TriedUpstreams,
@@ -13,7 +14,7 @@ use super::{
     remote::original_protocol,
 };
 use crate::{
-    istio::metadata::{self, OwnMetadata},
+    istio::{metadata, request::for_istio},
     telemetry::head::authority,
     upstream::{connect::InnerProtocol, external::Server, lifetime::max_idle, pool::Opening},
     worker::Worker,
@@ -43,10 +44,18 @@ pub(super) async fn attempt(
     };
     let own_metadata =
         server.as_ref().filter(|server| server.is_istio_sidecar()).and_then(|_| worker.shared.istio.metadata());
+    let head_for_istio = server.as_ref().filter(|server| server.is_of_istio()).map(|_| {
+        let mut head = Box::new(for_istio(&worker.shared.config, &request.head));
+        for (name, value) in own_metadata.iter().flat_map(|own| own.headers()) {
+            head.headers.set(name, value);
+        }
+        head
+    });
+    let head = head_for_istio.as_deref().unwrap_or(&request.head);
     let mut result = if is_http2 {
-        send_http2(worker, target, endpoint, server, request, own_metadata.as_deref()).await
+        send_http2(worker, target, endpoint, server, request, head).await
     } else {
-        send_http1(worker, target, endpoint, server, request, own_metadata.as_deref()).await
+        send_http1(worker, target, endpoint, server, request, head).await
     };
     if own_metadata.is_some()
         && let Ok((response, peer)) = &mut result
@@ -73,9 +82,8 @@ async fn send_http2(
     endpoint: &Endpoint,
     server: Option<Rc<Server>>,
     request: &OutgoingRequest,
-    for_istio: Option<&OwnMetadata>,
+    head: &RequestHead,
 ) -> AttemptResult {
-    let head = &request.head;
     let open = || -> Opening {
         Box::pin(Connecting::new(worker, target, endpoint, authority(head)).with_server(server.clone()).open_http2())
     };
@@ -84,13 +92,8 @@ async fn send_http2(
         .await?;
     let connection = connection.map_err(AttemptError::not_connected)?;
     target.set_peer(&connection.peer);
-    let for_istio = for_istio.map(OwnMetadata::headers);
-    let additional = match (&server, &for_istio) {
-        // Only a sidecar of this mesh understands the header that names the client's version of HTTP.
-        (None, _) => original_protocol(worker, target, head),
-        (_, Some(headers)) => headers.as_slice(),
-        (_, None) => &[],
-    };
+    // Only a sidecar of this mesh understands the header that names the client's version of HTTP.
+    let additional = if server.is_none() { original_protocol(worker, target, head) } else { &[] };
     let sending = connection.send(head, additional, request.body.attempt(), &request.exchange);
     Ok((target.within_per_try_timeout(sending).await??, Rc::clone(&connection.peer)))
 }
@@ -101,9 +104,8 @@ async fn send_http1(
     endpoint: &Endpoint,
     server: Option<Rc<Server>>,
     request: &OutgoingRequest,
-    for_istio: Option<&OwnMetadata>,
+    head: &RequestHead,
 ) -> AttemptResult {
-    let head = &request.head;
     let settings = target.policy.connection_pool.as_deref();
     let pool = worker.pools.http1(pool_key(target, endpoint).with_server(server.clone()));
     let mut idle = std::iter::from_fn(|| pool.take(max_idle(settings), is_safe(head.method.as_str())));
@@ -122,8 +124,6 @@ async fn send_http1(
         connection.close_after_response();
     }
     target.set_peer(&peer);
-    let for_istio = for_istio.map(OwnMetadata::headers);
-    let additional = for_istio.as_ref().map_or(&[][..], |headers| headers);
-    let sending = connection.send(head, additional, request.body.attempt(), &request.exchange);
+    let sending = connection.send(head, &[], request.body.attempt(), &request.exchange);
     Ok((target.within_per_try_timeout(sending).await??, peer))
 }

@@ -4,14 +4,15 @@
 use std::{rc::Rc, time::Duration};
 
 use isthmus_core::request::response_flag::is_safe;
-use isthmus_http::{Transport, Version, http2};
+use isthmus_http::{RequestHead, Transport, Version, http2};
 
 use super::{
     OutgoingRequest,
     attempt_error::{AttemptError, AttemptResult},
-    connect_by_address,
+    connect_by_address, istio_hop_to,
 };
 use crate::{
+    istio::request::for_istio,
     upstream::{
         connect::InnerProtocol,
         dial::Dial,
@@ -33,12 +34,16 @@ pub(crate) async fn send_plain(
     request: &OutgoingRequest,
     version: Version,
 ) -> AttemptResult {
+    let shared = &worker.shared;
+    let is_of_istio = shared.istio.is_on() && istio_hop_to(shared, dial.to).is_some();
+    let head_for_istio = is_of_istio.then(|| Box::new(for_istio(&shared.config, &request.head)));
+    let head = head_for_istio.as_deref().unwrap_or(&request.head);
     let mut attempts = 1;
     loop {
         let sent = match version {
-            Version::Http2 => send_http2(worker, dial, request).await,
+            Version::Http2 => send_http2(worker, dial, request, head).await,
             // The last attempt takes a new connection, which cannot be stale.
-            _ => send_http1(worker, dial, request, attempts < MAX_ATTEMPTS).await,
+            _ => send_http1(worker, dial, request, head, attempts < MAX_ATTEMPTS).await,
         };
         let can_retry = |error: &AttemptError| error.is_stale_connection() && request.body.reserve();
         match sent {
@@ -51,9 +56,15 @@ pub(crate) async fn send_plain(
     }
 }
 
-async fn send_http1(worker: &Rc<Worker>, dial: Dial, request: &OutgoingRequest, may_reuse: bool) -> AttemptResult {
+async fn send_http1(
+    worker: &Rc<Worker>,
+    dial: Dial,
+    request: &OutgoingRequest,
+    head: &RequestHead,
+    may_reuse: bool,
+) -> AttemptResult {
     let pool = worker.pools.http1(PoolKey::plain(dial));
-    let connection = match may_reuse.then(|| pool.take(MAX_IDLE, is_safe(request.head.method.as_str()))).flatten() {
+    let connection = match may_reuse.then(|| pool.take(MAX_IDLE, is_safe(head.method.as_str()))).flatten() {
         Some(connection) => connection,
         None => {
             let (peer, stream) =
@@ -62,10 +73,10 @@ async fn send_http1(worker: &Rc<Worker>, dial: Dial, request: &OutgoingRequest, 
         }
     };
     let peer = Rc::clone(&connection.peer);
-    Ok((connection.send(&request.head, &[], request.body.attempt(), &request.exchange).await?, peer))
+    Ok((connection.send(head, &[], request.body.attempt(), &request.exchange).await?, peer))
 }
 
-async fn send_http2(worker: &Rc<Worker>, dial: Dial, request: &OutgoingRequest) -> AttemptResult {
+async fn send_http2(worker: &Rc<Worker>, dial: Dial, request: &OutgoingRequest, head: &RequestHead) -> AttemptResult {
     let open = || -> Opening {
         let worker = Rc::clone(worker);
         Box::pin(async move {
@@ -76,7 +87,7 @@ async fn send_http2(worker: &Rc<Worker>, dial: Dial, request: &OutgoingRequest) 
     };
     let connection = worker.pools.http2(PoolKey::plain(dial), open).await.map_err(AttemptError::not_connected)?;
     let peer = Rc::clone(&connection.peer);
-    Ok((connection.send(&request.head, &[], request.body.attempt(), &request.exchange).await?, peer))
+    Ok((connection.send(head, &[], request.body.attempt(), &request.exchange).await?, peer))
 }
 
 async fn connect(

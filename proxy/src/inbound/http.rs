@@ -235,7 +235,8 @@ fn set_caller(worker: &Worker, request: &mut Request, caller: &Caller, port: u16
     let counts_as_mtls =
         worker.shared.policies.of_port(port).is_some_and(|port| !caller.client.counts_as_plaintext(port.mtls));
     let own = caller.certificate.as_ref().filter(|_| counts_as_mtls).map(String::as_bytes);
-    let forwarded = is_own_ingress(worker, caller).then(|| head.headers.value_of(CLIENT_CERTIFICATE)).flatten();
+    let is_gateway = is_own_ingress(worker, caller) || istio::is_gateway(worker, caller);
+    let forwarded = is_gateway.then(|| head.headers.value_of(CLIENT_CERTIFICATE)).flatten();
     let outside = caller.port_certificate.as_ref().map(String::as_bytes);
     // If the request also has the certificate of a client outside the mesh, that certificate comes first.
     let both = outside.or(forwarded).zip(own).map(|(first, own)| [first, own].join(&b','));

@@ -9,7 +9,10 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::{model::security::MtlsMode, name::SpiffeId};
+use isthmus_core::{
+    model::{istio::Proxy, security::MtlsMode},
+    name::SpiffeId,
+};
 use isthmus_http::{ReadAhead, Request, Rewind, Transport};
 use isthmus_runtime::{istio::IstioIdentity, slots::Slots, tls};
 use isthmus_wire::tunnel::Metadata;
@@ -152,6 +155,16 @@ impl IstioClient {
             generation: Cell::new(snapshot.generation),
         }
     }
+}
+
+/// Returns true if the caller is a gateway of Istio's in this cluster. Its requests may name the certificate of its own client.
+pub(super) fn is_gateway(worker: &Worker, caller: &Caller) -> bool {
+    let Some(identity) = caller.client.identity.as_ref().filter(|_| caller.client.is_from_istio()) else {
+        return false;
+    };
+    let snapshot = worker.shared.snapshot.load();
+    // An east-west gateway passes on the TLS of other clients, which have its address and not its identity.
+    snapshot.istio.pod(caller.address).is_some_and(|pod| pod.proxy == Proxy::Gateway && pod.account == identity.into())
 }
 
 /// Takes the metadata of Istio's proxy out of its request. Returns that of this workload if the response is to have it.

@@ -12,13 +12,12 @@ use isthmus_core::{
 };
 use isthmus_http::{
     Body, Headers, RequestHead, Response,
-    headers::{CLIENT_CERTIFICATE, is_spelling},
+    headers::{CLIENT_CERTIFICATE, FORWARDED_PROTO, is_spelling},
 };
 
 use crate::{canonical::canonicalize, headers::EXTERNAL_ADDRESS, response::RESPONSE_FLAGS};
 
 const FORWARDED_FOR: &str = "x-forwarded-for";
-const FORWARDED_PROTO: &str = "x-forwarded-proto";
 const REQUEST_ID: &str = "x-request-id";
 const OWN_PREFIX: &str = "x-isthmus-";
 /// The flags of responses whose text was configured, or is about the request alone.

@@ -31,6 +31,11 @@ pub(crate) struct Server {
 }
 
 impl Server {
+    /// Returns true if it is a pod of Istio's, or lies behind a waypoint of Istio's.
+    pub(crate) fn is_of_istio(&self) -> bool {
+        matches!(self.address, Ok(ServerAddress::Istio(..)))
+    }
+
     /// Returns true if a sidecar of Istio's reads the requests.
     pub(crate) fn is_istio_sidecar(&self) -> bool {
         matches!(self.address, Ok(ServerAddress::Istio(_, IstioHop::Mtls { .. })))

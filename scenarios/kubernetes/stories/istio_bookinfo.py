@@ -172,9 +172,11 @@ class Bookinfo:
 
     def check_capture(self) -> None:
         client = self.plain.address("client")
+        # The kubelet's probes of the server are plaintext too.
+        without_mesh = {client, self.plain.address("echo")}
 
         def is_plain(flow: packets.Flow) -> bool:
-            return client in (flow.source, flow.destination)
+            return bool(without_mesh & {flow.source, flow.destination})
 
         for word, flows in packets.flows_with(self.capture, WORDS).items():
             # There was one call at the beginning of the capture, and one at its end.

@@ -60,7 +60,10 @@ async fn istios_root_vouches_neither_for_a_cluster_of_the_mesh_nor_at_its_port()
         let mesh_port = listen(move |stream| {
             let serving = crate::inbound::serve(Rc::clone(&worker), acceptor.clone().into(), Slots::new(1), stream);
             let served = served.clone();
-            async move { served.send(serving.await).unwrap() }
+            async move {
+                serving.await;
+                served.send(()).unwrap();
+            }
         });
         // This client accepts the mesh's certificate, so that the server gets to see Istio's.
         let mut config = tls::client_config(own, tls::AllowedPeers::Any, &[]).as_ref().clone();

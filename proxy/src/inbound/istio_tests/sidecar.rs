@@ -158,12 +158,16 @@ impl Service for HeaderEcho {
     }
 }
 
-/// Sends one request on a connection, and returns the response with its body as text.
-pub(super) async fn get(stream: Box<dyn Transport>, version: Version, fields: &[(&str, &[u8])]) -> (Response, String) {
+pub(super) fn request_head(version: Version) -> RequestHead {
     let mut headers = Headers::new();
     headers.append("host", b"db");
     let target = isthmus_http::Target::new(b"/");
-    let head = RequestHead { method: Method::GET, target, version, scheme: None, headers, is_upgrade: false };
+    RequestHead { method: Method::GET, target, version, scheme: None, headers, is_upgrade: false }
+}
+
+/// Sends one request on a connection, and returns the response with its body as text.
+pub(super) async fn get(stream: Box<dyn Transport>, version: Version, fields: &[(&str, &[u8])]) -> (Response, String) {
+    let head = request_head(version);
     let exchange = Exchange::default();
     let mut response = if version == Version::Http2 {
         let connection = http2::Connection::new(stream, (), http2::Settings::Generous).await.unwrap();
@@ -172,13 +176,18 @@ pub(super) async fn get(stream: Box<dyn Transport>, version: Version, fields: &[
         let pool = Rc::new(http1::Pool::default());
         pool.connection(stream, ()).send(&head, fields, Body::empty(), &exchange).await.unwrap()
     };
+    let text = text_of(&mut response).await;
+    (response, text)
+}
+
+pub(super) async fn text_of(response: &mut Response) -> String {
     let mut text = vec![];
     while let Some(frame) = std::future::poll_fn(|context| response.body.poll_frame(context)).await {
         if let isthmus_http::body::Frame::Data(data) = frame.unwrap() {
             text.extend(data);
         }
     }
-    (response, String::from_utf8(text).unwrap())
+    String::from_utf8(text).unwrap()
 }
 
 /// Returns a policy that allows one service account of `shop`, by the principal that it has in Istio.

@@ -1,9 +1,15 @@
 //! The mutual TLS of Istio's sidecars, in both directions.
 
-use std::net::{IpAddr, SocketAddr};
+use std::{
+    net::{IpAddr, SocketAddr},
+    rc::Rc,
+};
 
 use isthmus_core::model::{CapturedPorts, istio::Proxy, security::MtlsMode};
-use isthmus_http::Version;
+use isthmus_http::{
+    Body, Exchange, Request, Version,
+    headers::{CLIENT_CERTIFICATE, FORWARDED_PROTO},
+};
 use serde_json::json;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -15,11 +21,13 @@ use super::{
     authority::Authority,
     envoy::{self, Listener},
     run,
-    sidecar::{Sidecar, get, http_application, listen, only_cart, pod, security, tcp_application},
+    sidecar::{
+        Sidecar, get, http_application, listen, only_cart, pod, request_head, security, tcp_application, text_of,
+    },
 };
 use crate::{
     detect::read_client_hello,
-    forward::connect_by_address,
+    forward::{connect_by_address, send_plain},
     istio::metadata,
     upstream::{connect::InnerProtocol, dial::Dial},
 };
@@ -69,6 +77,51 @@ async fn requests_with_each_of_istios_alpn_lists_are_judged_by_their_principal()
             assert!(!seen.contains("x-envoy-peer-metadata"), "{seen}");
         }
         assert_eq!(sidecar.count("isthmus_istio_connections_total", &["inbound", "mtls"]), 5);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn only_a_gateway_of_istios_may_name_the_certificate_of_its_own_client() {
+    run(async {
+        let istio = Authority::start();
+        let gateway = pod("ingress", [127, 0, 0, 1].into(), Proxy::Gateway);
+        let sidecar = Sidecar::start(&istio, vec![gateway, security(MtlsMode::Strict, vec![])]).await;
+        let to = sidecar.capture(http_application().await).await;
+        let (_envoy, entrances) =
+            clients(&istio, [127, 72, 0, 20], &[Client("ingress", HTTP1, to), Client("cart", HTTP1, to)]).await;
+        for (entrance, begin) in entrances.into_iter().zip(["Subject=\"CN=visitor\",By=", "By="]) {
+            let stream = Box::new(TcpStream::connect(entrance).await.unwrap());
+            let (_, seen) = get(stream, Version::Http11, &[(CLIENT_CERTIFICATE, b"Subject=\"CN=visitor\"")]).await;
+            assert!(seen.contains(&format!("{CLIENT_CERTIFICATE}: {begin}")), "{seen}");
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn an_application_behind_istios_sidecar_sees_the_scheme_and_no_forged_certificate() {
+    run(async {
+        let istio = Authority::start();
+        let cart = SocketAddr::from(([127, 72, 0, 21], 9080));
+        let proxy = Proxy::Sidecar(CapturedPorts::AllExcept([].into()));
+        let sidecar = Sidecar::start(&istio, vec![pod("cart", cart.ip(), proxy)]).await;
+        let mut http = envoy::http_chain(&json!({"match": {"prefix": "/"}, "route": {"cluster": "application"}}));
+        http["filters"][0]["typed_config"]["forward_client_cert_details"] = "APPEND_FORWARD".into();
+        let chains = vec![envoy::with_tls(http, &istio.tls_context("cart", &["http/1.1"]), &[])];
+        let application = envoy::cluster("application", http_application().await);
+        let _envoy = envoy::start(&[Listener { address: cart, chains }], &[application]).await;
+
+        for (said, scheme) in [("x-other", "http"), (FORWARDED_PROTO, "https")] {
+            let mut head = request_head(Version::Http11);
+            head.headers.append(said, b"https");
+            head.headers.append(CLIENT_CERTIFICATE, b"URI=forged");
+            let request = Request { head: Rc::new(head), body: Body::empty(), exchange: Exchange::default() }.into();
+            let sent = send_plain(&sidecar.worker, Dial::external(cart), &request, Version::Http11).await;
+            let seen = text_of(&mut sent.ok().unwrap().0).await;
+            assert!(seen.contains(&format!("{FORWARDED_PROTO}: {scheme}\n")), "{seen}");
+            assert!(seen.contains(CLIENT_CERTIFICATE) && !seen.contains("forged"), "{seen}");
+        }
     })
     .await;
 }

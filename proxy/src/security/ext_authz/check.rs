@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_http::RequestHead;
+use isthmus_http::{RequestHead, headers::FORWARDED_PROTO};
 
 use super::buffer::Excerpt;
 use crate::security::client::Call;
 
 /// Says whether the authorizer got only the start of the body.
 pub(super) const PARTIAL_BODY: &str = "x-envoy-auth-partial-body";
-const FORWARDED_PROTO: &str = "x-forwarded-proto";
 
 /// A request that is being checked.
 pub(super) struct Check<'a> {
