@@ -177,7 +177,7 @@ def through_tunnel(cluster: Cluster, files: Path, address: str) -> echo.Answer:
 
 
 def own_ports(cluster: Cluster, sidecar: str) -> list[str]:
-    """Returns the client's arguments for the ports at which Isthmus speaks its own protocols."""
+    """Returns the client's arguments for the ports at which Isthmus asks for a certificate of its own."""
 
     def address(component: str) -> str:
         pods = cluster.get("-n", SYSTEM, "pods")["items"]
@@ -188,7 +188,6 @@ def own_ports(cluster: Cluster, sidecar: str) -> list[str]:
         f"--alpn=isthmus-tcp/1 tcp://{sidecar}:15006",
         f"--alpn=isthmus-http1/1,istio tcp://{sidecar}:15006",
         f"--alpn=isthmus-tunnel-h2/1 tcp://{address('gateway')}:15443",
-        f"--alpn=h2 tcp://{address('gateway')}:15444",
         f"--alpn=h2 tcp://{address('control')}:15012",
         f"--alpn=h2 tcp://{address('federation')}:15050",
     ]

@@ -108,7 +108,10 @@ fn annotate_config_digest(objects: &mut [Manifest]) -> Result<()> {
     for object in objects.iter_mut().filter(|object| is_workload(object)) {
         let role = object.reference.name.trim_start_matches("isthmus-");
         let role_file = format!("{role}.yaml");
-        let mut used: Vec<_> = ["cluster", "mesh", "image", "mesh.yaml", &role_file].map(|key| data.get(key)).into();
+        let mut used: Vec<_> = ["cluster", "mesh", "image", &role_file].map(|key| data.get(key)).into();
+        if role == "control" {
+            used.push(data.get("mesh.yaml"));
+        }
         if role == "node" {
             used.push(data.get(ambient::PROXY_FILE));
         }

@@ -158,6 +158,9 @@ fn pods_are_replaced_only_when_their_configuration_changes() {
     };
     assert_eq!(digests(&[]), digests(&["gateway.replicas=5"]));
     assert!(digests(&[]).iter().zip(digests(&["log=debug"])).all(|(before, after)| *before != after));
+    let beside_istio = digests(&["istio.coexist=true"]);
+    let replaced = digests(&[]).iter().zip(beside_istio).filter(|(before, after)| *before != after).count();
+    assert_eq!(replaced, 1, "only control reads mesh.yaml");
 }
 
 #[test]
