@@ -81,9 +81,9 @@ labels:
   {{- if and .proxy (ne .component "cluster-proxy") }}
   istio: {{ .component }}gateway
   app: istio-{{ .component }}gateway
-  {{- end }}
-  {{- if and .proxy (include "isthmus.istio" .root) (not (hasKey (.values.podLabels | default dict) "istio.io/dataplane-mode")) }}
+  {{- if and (include "isthmus.istio" .root) (not (hasKey (.values.podLabels | default dict) "istio.io/dataplane-mode")) }}
   istio.io/dataplane-mode: none
+  {{- end }}
   {{- end }}
   {{- with .values.podLabels }}
   {{- toYaml . | nindent 2 }}
