@@ -275,6 +275,8 @@ fn chosen_workloads(snapshot: &Snapshot<'_>, chosen: Option<&str>) -> Result<Vec
             bail!("{} has no workload {chosen}; it has {known}", name_of(snapshot.namespace));
         }
         waiting.retain(|workload| is_chosen(workload));
+        let has_moved = snapshot.workloads_on(Side::Isthmus).into_iter().any(is_chosen);
+        ensure!(has_moved || !waiting.is_empty(), "{chosen} has no pod that Istio serves; choose another workload");
         if let Some(obstacle) = waiting.iter().find_map(|workload| restart::obstacle(workload)) {
             bail!("{chosen} cannot be restarted: {obstacle}");
         }

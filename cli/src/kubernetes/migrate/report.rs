@@ -85,7 +85,10 @@ fn covered_namespaces<'a>(meshes: &[Mesh<'a>], chosen: &[String]) -> Result<BTre
     let mut names: BTreeSet<_> = meshes.iter().flat_map(|mesh| mesh.namespaces.keys().copied()).collect();
     if let Some(unknown) = chosen.iter().find(|name| !names.contains(name.as_str())) {
         let known = if names.is_empty() { "no namespace".into() } else { join_some(&Vec::from_iter(names)) };
-        bail!("Istio serves no workload in a namespace {unknown}; it serves {known}");
+        bail!(
+            "Istio serves no workload in a namespace {unknown}; it serves {known}, and `isthmus migrate status` lists \
+             the namespaces that have moved"
+        );
     }
     names.retain(|name| chosen.is_empty() || chosen.iter().any(|one| one == name));
     Ok(names)

@@ -14,6 +14,7 @@ use crate::kubernetes::{
         finding::Finding,
         mesh::Mesh,
         objects::name_of,
+        side::Side,
         workload::{Mode, Workload},
     },
 };
@@ -33,7 +34,7 @@ pub fn findings(mesh: &Mesh<'_>) -> Vec<Finding> {
     findings
 }
 
-/// Returns all namespaces, with sidecars in the pods that Istio serves.
+/// Returns all namespaces, with sidecars in the pods that either mesh serves.
 fn after_the_move<'a>(mesh: &Mesh<'a>) -> Vec<ScopedNamespace<'a>> {
     let mut pods = by_namespace(mesh.objects.of_kind("Pod").iter().filter(|pod| !check::has_ended(pod)));
     let is_application = |workload: &&Workload<'a>| matches!(workload.mode, Some(Mode::Sidecar | Mode::Ambient));
@@ -42,12 +43,18 @@ fn after_the_move<'a>(mesh: &Mesh<'a>) -> Vec<ScopedNamespace<'a>> {
         let name = name_of(object);
         let moving = mesh.namespaces.get(name).filter(|namespace| !namespace.has_only_gateways());
         let applications = moving.into_iter().flat_map(|namespace| &namespace.workloads).filter(is_application);
+        let pods = pods.remove(name).unwrap_or_default();
+        let is_ours = |pod: &&Value| Side::of(pod, object) == Some(Side::Isthmus);
+        // A caller that has moved already reaches a callee at another port once the callee moves too.
+        let moved = pods.iter().copied().filter(is_ours);
+        let to_move = applications.flat_map(|workload| workload.pods.iter().copied()).filter(|pod| !is_ours(pod));
+        let meshed_pods = to_move.chain(moved).collect();
         namespaces.push(ScopedNamespace {
             name,
             object,
             is_injected: moving.is_some(),
-            pods: pods.remove(name).unwrap_or_default(),
-            meshed_pods: applications.flat_map(|workload| workload.pods.iter().copied()).collect(),
+            pods,
+            meshed_pods,
             is_ambient: false,
             ambient_pods: vec![],
         });

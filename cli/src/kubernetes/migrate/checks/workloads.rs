@@ -16,10 +16,13 @@ use crate::kubernetes::{
     migrate::{
         finding::Finding,
         mesh::{Mesh, Namespace},
-        objects::{annotation, kind_of, label, name_of, namespace_of, strings},
+        objects::{annotation, kind_of, label, namespace_of, strings},
         workload::{Mode, Workload, is_labelled, own_containers},
     },
 };
+
+const EXCLUDE_INBOUND_PORTS: &str = "traffic.sidecar.istio.io/excludeInboundPorts";
+const INCLUDE_INBOUND_PORTS: &str = "traffic.sidecar.istio.io/includeInboundPorts";
 
 /// A request to Envoy's admin port or to Istio's agent, with the first segment of its path.
 #[expect(clippy::expect_used, reason = "the expression is a constant, which the tests use")]
@@ -32,6 +35,7 @@ pub fn findings(mesh: &Mesh<'_>) -> Vec<Finding> {
         for workload in namespace.in_mode(Mode::Sidecar) {
             findings.extend(injection(workload, mesh));
             findings.extend(admin_requests(workload));
+            findings.extend(excluded_ports(workload, mesh));
         }
         for workload in namespace.in_mode(Mode::Sidecar).chain(namespace.in_mode(Mode::Ambient)) {
             findings.extend(restart(workload));
@@ -98,6 +102,18 @@ fn admin_requests(workload: &Workload<'_>) -> Vec<Finding> {
     paths.into_iter().filter_map(of_path).collect()
 }
 
+fn excluded_ports(workload: &Workload<'_>, mesh: &Mesh<'_>) -> Option<Finding> {
+    let excluded = annotation(workload.template, EXCLUDE_INBOUND_PORTS).filter(|ports| !ports.trim().is_empty());
+    let included = annotation(workload.template, INCLUDE_INBOUND_PORTS).filter(|ports| ports.trim() != "*");
+    let has_policies = !mesh.objects.of_kind("AuthorizationPolicy").is_empty();
+    (has_policies && excluded.or(included).is_some()).then(|| {
+        let reason = "it keeps ports from its sidecar, but moved callers of its Services pass that sidecar and its \
+                      AuthorizationPolicies at these ports too";
+        let remedy = "if a policy selects the workload, let it allow these ports";
+        Finding::new(Level::Warning, "ExcludedPort", workload.object, reason).remedy(remedy)
+    })
+}
+
 fn restart(workload: &Workload<'_>) -> Option<Finding> {
     let object = workload.object;
     let has_one_replica = object.pointer("/spec/replicas").is_none_or(|replicas| replicas == 1);
@@ -145,7 +161,11 @@ fn selected_by_mode(workload: &Workload<'_>) -> Option<Finding> {
 
 fn gateway(workload: &Workload<'_>) -> Finding {
     let reason = "it is a gateway of Istio, which serves its clients until they use another address";
-    let remedy = "keep it until the applications have moved, and then set ingress.enabled or egress.enabled";
+    let mut remedy =
+        "keep it until the applications have moved, and then set ingress.enabled or egress.enabled".to_owned();
+    if workload.is_injected_gateway() {
+        remedy.push_str(", or let it keep its address with `migrate move --gateways`");
+    }
     Finding::new(Level::Info, "Gateway", workload.object, reason).remedy(remedy)
 }
 
@@ -156,7 +176,7 @@ fn partly_injected(namespace: &Namespace<'_>, mesh: &Mesh<'_>) -> Option<Finding
         return None;
     }
     let outside = namespace.workloads.iter().filter(|workload| workload.mode.is_none());
-    let names: Vec<_> = outside.map(|workload| name_of(workload.object)).collect();
+    let names: Vec<_> = outside.map(Workload::key).collect();
     (!names.is_empty()).then(|| {
         let reason = format!(
             "Istio injects only some workloads; `migrate move` sets {INJECT}=istio-labelled, which leaves out {}",

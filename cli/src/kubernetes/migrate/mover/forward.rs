@@ -72,7 +72,10 @@ impl<A: Api> Mover<'_, A> {
         self.patch_namespace(json!({ "labels": changes, "annotations": { RECORD: null } })).await?;
         match left {
             0 => self.api.report("done", &format!("{name} has moved to Isthmus")),
-            _ => self.api.report("done", &format!("new pods of {name} join Isthmus; run the move again for the rest")),
+            _ => self.api.report(
+                "done",
+                &format!("new pods of {name} join Isthmus; the workloads above still have pods of Istio"),
+            ),
         }
         Ok(())
     }

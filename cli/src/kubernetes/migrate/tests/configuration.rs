@@ -109,6 +109,21 @@ fn a_network_policy_with_only_the_applications_port_blocks_until_the_printed_one
 }
 
 #[test]
+fn a_network_policy_blocks_also_if_its_caller_has_moved_already() {
+    let from = json!({ "namespaceSelector": { "matchLabels": { "kubernetes.io/metadata.name": "moved" } } });
+    let rule = json!({ "from": [from], "ports": [{ "port": 8080 }] });
+    let spec = json!({ "podSelector": {}, "policyTypes": ["Ingress"], "ingress": [rule] });
+    let mut caller = object("v1", "Pod", "moved/web", template("moved/web"));
+    caller["metadata"]["labels"]["isthmus.dev/injected"] = "true".into();
+    let cluster = Cluster::with([
+        namespace("moved", json!({ "istio-injection": "disabled", "isthmus.dev/inject": "true" })),
+        caller,
+        object("networking.k8s.io/v1", "NetworkPolicy", "billing/ports", json!({ "spec": spec })),
+    ]);
+    assert_eq!(cluster.findings(), ["error NetworkPolicy NetworkPolicy billing/ports: billing"]);
+}
+
+#[test]
 fn rules_and_scrapes_that_rely_on_envoy_get_a_warning() {
     let monitoring = |kind, spec| object("monitoring.coreos.com/v1", kind, "plain/envoy", json!({ "spec": spec }));
     let rule = monitoring("PrometheusRule", json!({ "groups": [{ "rules": [{ "expr": "envoy_server_live == 0" }] }] }));

@@ -33,7 +33,7 @@ fn only_the_chosen_namespaces_are_reported_and_can_block() {
     assert!(billing.blocked_namespaces().is_empty() && billing.clusters[0].findings.is_empty());
     assert_eq!(billing.order[0].namespaces, ["billing"]);
     let error = report::build(&clusters, &["shpo".into()]).unwrap_err().to_string();
-    assert_eq!(error, "Istio serves no workload in a namespace shpo; it serves billing, shop");
+    assert!(error.starts_with("Istio serves no workload in a namespace shpo; it serves billing, shop,"), "{error}");
 }
 
 #[test]

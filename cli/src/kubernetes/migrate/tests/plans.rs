@@ -43,6 +43,8 @@ fn a_wrong_name_is_refused() {
     assert_refused(&model, "shpo", "east has no namespace shpo");
     assert_refused(&model, "plain", "Istio serves no workload in plain");
     assert_refused(&model, "shop --workload wbe", "shop has no workload wbe; it has cart, web");
+    model.apply(object("v1", "Pod", "shop/plain", template("shop/plain")));
+    assert_refused(&model, "shop --workload plain", "plain has no pod that Istio serves");
     model.apply(pod_with_sidecar("shop/bare"));
     assert_refused(&model, "shop --workload bare", "bare cannot be restarted");
 }

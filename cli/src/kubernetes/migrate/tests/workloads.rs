@@ -115,3 +115,18 @@ fn callees_move_first_a_cycle_moves_together_and_gateways_move_last() {
     ];
     assert!(text.ends_with(&expected.join("\n")), "{text}");
 }
+
+#[test]
+fn ports_that_pass_by_the_sidecar_get_a_warning_if_there_are_policies() {
+    for (name, ports, is_reported) in [
+        ("excludeInboundPorts", "8081", true),
+        ("includeInboundPorts", "80", true),
+        ("includeInboundPorts", "*", false),
+    ] {
+        let mut cluster = with_annotations(json!({ format!("traffic.sidecar.istio.io/{name}"): ports }));
+        assert_eq!(cluster.findings(), [""; 0]);
+        cluster.apply(policy("AuthorizationPolicy", "shop/all", json!({ "rules": [{}] })));
+        let expected = is_reported.then_some("warning ExcludedPort Deployment shop/web: shop");
+        assert_eq!(cluster.findings(), Vec::from_iter(expected), "{name}: {ports}");
+    }
+}
