@@ -29,6 +29,7 @@ mod debug_log;
 mod external;
 mod hop;
 mod istio;
+mod istio_mutual;
 mod local;
 mod order;
 mod outcome;

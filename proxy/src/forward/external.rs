@@ -13,7 +13,7 @@ use isthmus_core::{
 };
 use isthmus_http::{RequestHead, Version, http2};
 
-use super::Target;
+use super::{Target, istio_mutual};
 use crate::{
     telemetry::head::{authority, is_grpc},
     upstream::{
@@ -32,9 +32,19 @@ pub(crate) fn server_of(
     head: Option<&RequestHead>,
 ) -> Option<Rc<Server>> {
     let policy = target.policy;
+    let mut behind = None;
+    if let Some(tls) = &policy.tls {
+        let snapshot = worker.shared.snapshot.load();
+        behind = istio_mutual::pod_behind(&snapshot, tls, endpoint, target.port);
+        let server = behind.as_ref().map_or(endpoint, |(pod, _)| pod);
+        if let Some(reason) = istio_mutual::unlisted_server(&snapshot, tls, server) {
+            return Some(Rc::new(Server::refused(reason)));
+        }
+    }
+    let has_sidecar = behind.as_ref().map_or(endpoint, |(pod, _)| pod).has_sidecar();
     let tls = policy.tls.as_deref().filter(|tls| match tls.mode {
         ClientTlsMode::Disable => false,
-        ClientTlsMode::IstioMutual => !endpoint.has_sidecar(),
+        ClientTlsMode::IstioMutual => !has_sidecar,
         ClientTlsMode::Simple | ClientTlsMode::Mutual => true,
     });
     let tunnel = policy.tunnel.as_ref().filter(|_| head.is_none());
@@ -45,7 +55,8 @@ pub(crate) fn server_of(
     let name = head.map(|head| split_authority(authority(head)).0).or(client.map(|client| &*client.server_name));
     let call = Call { worker, target, endpoint, name: name.unwrap_or_default().trim_end_matches('.') };
     let addresses = || client.and_then(|client| client.remote.parse().ok().zip(client.local.parse().ok()));
-    let address = call.address().map(|address| call.within_istio(address));
+    let address = behind.map_or_else(|| call.address(), |(_, address)| Ok(ServerAddress::Ip(address)));
+    let address = address.map(|address| call.within_istio(address));
     // The certificate of this mesh means nothing to Istio. The hop has Istio's own mutual TLS in its place.
     let is_of_istio = matches!(address, Ok(ServerAddress::Istio(..)));
     let tls = tls.filter(|tls| !is_of_istio || tls.mode != ClientTlsMode::IstioMutual);

@@ -245,6 +245,9 @@ fn set_caller(worker: &Worker, request: &mut Request, caller: &Caller, port: u16
     if let Some(value) = both.as_deref().or(own).or(outside) {
         head.headers.append(CLIENT_CERTIFICATE, value);
     }
+    if caller.client.is_from_istio() {
+        return istio::version_for_application(head, worker.shared.snapshot.load().declared_ports.protocols(port));
+    }
     // The sidecar has offered HTTP/2 in the TLS of the port. That says nothing about the application.
     let has_negotiated = caller.client.port_tls.get().is_some() && !is_grpc(&head.headers);
     if was_http1 || has_negotiated { Version::Http11 } else { head.version }

@@ -12,8 +12,9 @@ use std::{
 use isthmus_core::{
     model::{istio::Proxy, security::MtlsMode},
     name::SpiffeId,
+    statement::Protocol,
 };
-use isthmus_http::{ReadAhead, Request, Rewind, Transport};
+use isthmus_http::{ReadAhead, Request, RequestHead, Rewind, Transport, Version, http2};
 use isthmus_runtime::{istio::IstioIdentity, slots::Slots, tls};
 use isthmus_wire::tunnel::Metadata;
 use rustls::pki_types::CertificateDer;
@@ -29,7 +30,7 @@ use crate::{
     },
     refusal_reason::RefusalReason,
     security::{Client, Proof},
-    telemetry::{certificate::PeerCertificate, details::Downstream, istio::Direction},
+    telemetry::{certificate::PeerCertificate, details::Downstream, head::is_grpc, istio::Direction},
     tls_transport::TlsTransport,
     upstream::pool::Peer,
     worker::Worker,
@@ -165,6 +166,17 @@ pub(super) fn is_gateway(worker: &Worker, caller: &Caller) -> bool {
     let snapshot = worker.shared.snapshot.load();
     // An east-west gateway passes on the TLS of other clients, which have its address and not its identity.
     snapshot.istio.pod(caller.address).is_some_and(|pod| pod.proxy == Proxy::Gateway && pod.account == identity.into())
+}
+
+/// Returns the version of HTTP in which the application gets a request from Istio. A DestinationRule may make Istio's client
+/// choose another version than the port's, and the client relies on the server's sidecar to convert it back.
+pub(super) fn version_for_application(head: &RequestHead, declared: impl Iterator<Item = Protocol>) -> Version {
+    let version_of = |protocol| match protocol {
+        Protocol::Http if !is_grpc(&head.headers) => Version::Http11,
+        Protocol::Http2 | Protocol::Grpc if http2::can_carry(head) => Version::Http2,
+        _ => head.version,
+    };
+    declared.map(version_of).reduce(|one, other| if one == other { one } else { head.version }).unwrap_or(head.version)
 }
 
 /// Takes the metadata of Istio's proxy out of its request. Returns that of this workload if the response is to have it.

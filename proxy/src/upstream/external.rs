@@ -31,6 +31,11 @@ pub(crate) struct Server {
 }
 
 impl Server {
+    /// Returns a server to which each attempt to connect fails for this reason.
+    pub(crate) fn refused(reason: String) -> Self {
+        Self { address: Err(reason), refuses_local_addresses: false, header: vec![], tls: None, tunnel: None }
+    }
+
     /// Returns true if it is a pod of Istio's, or lies behind a waypoint of Istio's.
     pub(crate) fn is_of_istio(&self) -> bool {
         matches!(self.address, Ok(ServerAddress::Istio(..)))

@@ -19,8 +19,10 @@ from stories.istio_setup import (
     certificate,
     fail_if_any,
     install_isthmus,
+    manifest,
     peer_authentication,
     principal,
+    service,
 )
 
 THEIRS, OURS = "with-istio", "with-isthmus"
@@ -78,6 +80,9 @@ def check_all(sides: list[Namespace], directory: Path) -> None:
             check_protocols(client, server, directory / f"{client.name}-to-{server.name}.pcap")
         with checks.that(f"{len(RULES)} rules of {server.name} judge {client.name} over HTTP and TCP"):
             check_rules(client, server)
+        with checks.that(f"{server.name} gets HTTP/1.1 from {client.name} under h2UpgradePolicy"):
+            (answer,) = echo.call(client, [echo.arguments("HTTP/1.1", f"upgraded.{server.name}")])
+            fail_if_any([] if answer.field("Proto") == "HTTP/1.1" else [str(answer)])
     for server in sides:
         with checks.that(f"{server.name} refuses plaintext under STRICT, and only there"):
             check_plaintext(plain, server)
@@ -105,6 +110,9 @@ def deploy(side: Namespace, files: Path) -> None:
     for mode in MODES:
         echo.deploy_server(side, mode.lower(), files)
     echo.deploy_client(side, files)
+    upgraded = service("strict", {"http": echo.PORTS["http"]}) | {"metadata": {"name": "upgraded"}}
+    rule = {"host": "upgraded", "trafficPolicy": {"connectionPool": {"http": {"h2UpgradePolicy": "UPGRADE"}}}}
+    side.apply(upgraded, manifest("networking.istio.io/v1", "DestinationRule", "upgraded", rule))
 
 
 def reaches_all(client: Namespace, server: Namespace) -> bool:

@@ -5,7 +5,10 @@ use std::{
     rc::Rc,
 };
 
-use isthmus_core::model::{CapturedPorts, istio::Proxy, security::MtlsMode};
+use isthmus_core::{
+    model::{CapturedPorts, istio::Proxy, security::MtlsMode},
+    statement::Protocol,
+};
 use isthmus_http::{
     Body, Exchange, Request, Version,
     headers::{CLIENT_CERTIFICATE, FORWARDED_PROTO},
@@ -28,6 +31,7 @@ use super::{
 use crate::{
     detect::read_client_hello,
     forward::{connect_by_address, send_plain},
+    inbound::istio::version_for_application,
     istio::metadata,
     upstream::{connect::InnerProtocol, dial::Dial},
 };
@@ -124,6 +128,23 @@ async fn an_application_behind_istios_sidecar_sees_the_scheme_and_no_forged_cert
         }
     })
     .await;
+}
+
+#[test]
+fn the_declared_protocol_decides_in_which_version_the_application_gets_a_request_from_istio() {
+    use Protocol::{Detect, Grpc, Http, Http2};
+    for (sent, content_type, declared, expected) in [
+        (Version::Http2, "text/plain", &[Http][..], Version::Http11),
+        (Version::Http2, "application/grpc", &[Http], Version::Http2),
+        (Version::Http2, "text/plain", &[Http, Detect], Version::Http2),
+        (Version::Http2, "text/plain", &[], Version::Http2),
+        (Version::Http11, "text/plain", &[Http2, Grpc], Version::Http2),
+        (Version::Http11, "text/plain", &[Http, Http2], Version::Http11),
+    ] {
+        let mut head = request_head(sent);
+        head.headers.append("content-type", content_type.as_bytes());
+        assert_eq!(version_for_application(&head, declared.iter().copied()), expected, "{sent:?} at {declared:?}");
+    }
 }
 
 #[tokio::test]

@@ -243,3 +243,28 @@ async fn requests_leave_through_an_egress_gateway_that_originates_tls() {
     mesh.apply(&objects("another")).await;
     assert_fails(&get(&mesh, HOST).await, 503, "/sa/another");
 }
+
+#[tokio::test]
+async fn istio_mutual_reaches_a_service_that_an_entry_names_and_only_the_listed_accounts() {
+    let (mut mesh, _) = start().await;
+    let endpoints =
+        "location: MESH_INTERNAL, resolution: DNS, endpoints: [{address: details.bookinfo.svc.cluster.local}]";
+    let objects = |names: &str| {
+        let policy = format!("trafficPolicy: {{tls: {{mode: ISTIO_MUTUAL, subjectAltNames: [{names}]}}}}");
+        entry("details.global", "HTTP", crate::support::PORT, endpoints)
+            + &object("DestinationRule", "global", &format!("host: details.global, {policy}"))
+            + &object("DestinationRule", "details", &format!("host: details, {policy}"))
+    };
+    let hosts = ["details.global", "details.bookinfo.svc.cluster.local:9080"];
+    for names in ["", "'spiffe://cluster.local/ns/bookinfo/sa/details'"] {
+        mesh.apply(&objects(names)).await;
+        for host in hosts {
+            let received = get(&mesh, host).await.received();
+            assert!(received.header("x-forwarded-client-cert").ends_with("/sa/curl"), "{host}: {received:?}");
+        }
+    }
+    mesh.apply(&objects("'spiffe://cluster.local/ns/bookinfo/sa/ratings'")).await;
+    for host in hosts {
+        assert_fails(&get(&mesh, host).await, 503, "bookinfo/details, which subjectAltNames");
+    }
+}
