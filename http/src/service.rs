@@ -14,10 +14,10 @@ pub trait Service {
     /// Answers a request that cannot be read. The connection is closed after it.
     fn refuse(&self, refusal: Refusal) -> Response;
 
-    /// Returns true if an idle HTTP/1.1 connection stays open after its shutdown has begun. The next response then ends it
+    /// Returns for how long an idle HTTP/1.1 connection stays open after its shutdown has begun. A response in that time ends it
     /// with `Connection: close`, so the close cannot meet a request that is on its way.
-    fn keeps_idle_connections(&self) -> bool {
-        false
+    fn idle_grace(&self) -> Duration {
+        Duration::ZERO
     }
 }
 

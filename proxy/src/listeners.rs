@@ -190,8 +190,8 @@ impl Service for OutboundService {
         outbound::refuse(&self.worker, &self.downstream, &refusal)
     }
 
-    fn keeps_idle_connections(&self) -> bool {
-        self.worker.shared.is_retired()
+    fn idle_grace(&self) -> Duration {
+        if self.worker.shared.is_retired() { Duration::MAX } else { Duration::ZERO }
     }
 }
 

@@ -96,6 +96,8 @@ pub(crate) struct Shared {
     generation: watch::Sender<u64>,
     /// Counts how often this workload became unready.
     unready: watch::Sender<u64>,
+    /// True while this workload is an endpoint of services, and none of them uses it.
+    is_unused: watch::Sender<bool>,
     next_gateway: AtomicU64,
 }
 
@@ -143,6 +145,7 @@ impl Shared {
             listening: watch::Sender::new(0),
             generation: watch::Sender::new(0),
             unready: watch::Sender::new(0),
+            is_unused: watch::Sender::new(false),
             next_gateway: AtomicU64::new(0),
         })
     }
@@ -192,6 +195,16 @@ impl Shared {
     /// Notifies inbound connections that this workload became unready.
     pub(crate) fn set_unready(&self) {
         self.unready.send_modify(|count| *count += 1);
+    }
+
+    pub(crate) fn set_unused(&self, is_unused: bool) {
+        self.is_unused.send_if_modified(|known| std::mem::replace(known, is_unused) != is_unused);
+    }
+
+    /// Completes once no service uses this workload, and at once if none does now.
+    pub(crate) async fn until_unused(&self) {
+        // The sender lives as long as `self`.
+        let _ = self.is_unused.subscribe().wait_for(|is_unused| *is_unused).await;
     }
 
     /// Changes when this workload becomes unready.

@@ -42,7 +42,7 @@ pub(crate) async fn serve<S: Service>(
     buffered.input = input;
     let connection = Rc::new(RefCell::new(buffered));
     let timer = pin!(tokio::time::sleep(settings.idle_timeout));
-    let mut server = Server { connection, settings, timer, shutdown, is_shutting_down: false };
+    let mut server = Server { connection, settings, timer, shutdown, shutdown_at: None };
     loop {
         match server.next_request(&service).await {
             Ok(Some(request)) => {
@@ -72,7 +72,8 @@ struct Server<'a, F> {
     /// Set anew only when it expires, and not with each request.
     timer: Pin<&'a mut Sleep>,
     shutdown: Pin<&'a mut F>,
-    is_shutting_down: bool,
+    /// When the shutdown began.
+    shutdown_at: Option<Instant>,
 }
 
 impl<F> Drop for Server<'_, F> {
@@ -99,11 +100,13 @@ impl<F: Future<Output = ()>> Server<'_, F> {
                     Poll::Pending => {}
                 }
                 drop(connection);
-                if self.poll_shutdown(context) && is_idle && !service.keeps_idle_connections() {
+                if self.poll_shutdown(context) && is_idle && service.idle_grace().is_zero() {
                     return Poll::Ready(Ok(None));
                 }
                 let deadline = if is_idle {
-                    idle_since + self.settings.idle_timeout
+                    let timeout = idle_since + self.settings.idle_timeout;
+                    let end_of_grace = self.shutdown_at.and_then(|began| began.checked_add(service.idle_grace()));
+                    end_of_grace.map_or(timeout, |end| end.min(timeout))
                 } else {
                     *head_since.get_or_insert_with(Instant::now) + self.settings.head_timeout
                 };
@@ -122,10 +125,10 @@ impl<F: Future<Output = ()>> Server<'_, F> {
 
     /// Returns true once the connection must end after the open request.
     fn poll_shutdown(&mut self, context: &mut Context<'_>) -> bool {
-        if !self.is_shutting_down {
-            self.is_shutting_down = self.shutdown.as_mut().poll(context).is_ready();
+        if self.shutdown_at.is_none() && self.shutdown.as_mut().poll(context).is_ready() {
+            self.shutdown_at = Some(Instant::now());
         }
-        self.is_shutting_down
+        self.shutdown_at.is_some()
     }
 
     /// Answers one request. Returns true if the connection can be used again.
@@ -149,7 +152,7 @@ impl<F: Future<Output = ()>> Server<'_, F> {
         let is_read = self.connection.borrow().body.is_complete();
         // A client that asked first may skip its body after this response, so what follows would be ambiguous.
         let is_ambiguous = !is_read && may_skip_body;
-        let is_last = response.is_last || self.is_shutting_down || is_ambiguous || exchange.is_half_closed();
+        let is_last = response.is_last || self.shutdown_at.is_some() || is_ambiguous || exchange.is_half_closed();
         let persists = persists && !is_last;
         let is_switched = Response::switches(response.status, &method);
         self.connection.borrow_mut().decide_switch(is_switched);

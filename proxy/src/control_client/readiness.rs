@@ -23,6 +23,7 @@ impl LocalReadiness {
         if self.became_unready(changed, |endpoint| shared.config.is_this_workload(endpoint)) {
             shared.set_unready();
         }
+        shared.set_unused(self.is_unused());
     }
 
     /// Applies changed resources. Returns true if a service used this workload before and none does now.
@@ -40,7 +41,11 @@ impl LocalReadiness {
                 None => drop(self.usable.remove(&endpoints.service)),
             }
         }
-        was_usable && !self.usable.is_empty() && !self.is_usable()
+        was_usable && self.is_unused()
+    }
+
+    fn is_unused(&self) -> bool {
+        !self.usable.is_empty() && !self.is_usable()
     }
 
     fn is_usable(&self) -> bool {

@@ -44,7 +44,7 @@ impl IdleTimeouts {
 pub(super) trait AnyService {
     fn call_boxed(&self, request: Request) -> LocalBoxFuture<'static, Response>;
     fn refuse_request(&self, refusal: Refusal) -> Response;
-    fn keeps_idle(&self) -> bool;
+    fn grace(&self) -> Duration;
 }
 
 impl<S: Service + 'static> AnyService for S {
@@ -56,8 +56,8 @@ impl<S: Service + 'static> AnyService for S {
         self.refuse(refusal)
     }
 
-    fn keeps_idle(&self) -> bool {
-        self.keeps_idle_connections()
+    fn grace(&self) -> Duration {
+        self.idle_grace()
     }
 }
 
@@ -142,8 +142,8 @@ impl Service for Timed {
         self.0.service.refuse_request(refusal)
     }
 
-    fn keeps_idle_connections(&self) -> bool {
-        self.0.service.keeps_idle()
+    fn idle_grace(&self) -> Duration {
+        self.0.service.grace()
     }
 }
 

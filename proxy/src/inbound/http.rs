@@ -1,7 +1,13 @@
 //! Inbound HTTP requests. The application learns the client's identity from `x-forwarded-client-cert`, which only the
 //! sidecar can set.
 
-use std::{net::IpAddr, pin::pin, rc::Rc, sync::Arc, time::Instant};
+use std::{
+    net::IpAddr,
+    pin::pin,
+    rc::Rc,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use isthmus_core::{
     model::filter::Direction,
@@ -44,6 +50,7 @@ where
         Err(reason) => return caller.record_refusal(&worker, reason),
     };
     let has_sidecar = caller.has_sidecar();
+    let is_from_istio = caller.client.is_from_istio();
     let shared = Arc::clone(&worker.shared);
     let mut unready = worker.shared.unready();
     let shutdown = async move {
@@ -52,6 +59,9 @@ where
             // A client's sidecar can use other endpoints. A client without one keeps its connection, as it would
             // without a mesh.
             Ok(()) = unready.changed(), if has_sidecar => tokio::time::sleep(DRAIN_PROPAGATION).await,
+            // Behind Istio's east-west gateway, a client never learns that this pod is leaving. That gateway may also
+            // learn of it after this proxy, so connections that come later end too.
+            () = shared.until_unused(), if is_from_istio => tokio::time::sleep(DRAIN_PROPAGATION).await,
         }
     };
     let service = InboundService { worker, caller: Rc::new(caller) };
@@ -69,10 +79,14 @@ impl Service for InboundService {
         handle_request(Rc::clone(&self.worker), Rc::clone(&self.caller), request)
     }
 
-    fn keeps_idle_connections(&self) -> bool {
-        // Istio's proxies do not repeat a request that meets the close of its connection. They close idle connections
-        // themselves once they have learned that the pod is gone.
-        self.worker.shared.is_retired() || self.caller.client.is_from_istio()
+    fn idle_grace(&self) -> Duration {
+        if self.worker.shared.is_retired() {
+            Duration::MAX
+        } else if self.caller.client.is_from_istio() {
+            istio::IDLE_GRACE
+        } else {
+            Duration::ZERO
+        }
     }
 
     fn refuse(&self, refusal: Refusal) -> Response {

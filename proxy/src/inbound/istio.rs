@@ -40,6 +40,10 @@ use crate::{
 /// record before its bytes.
 const HTTP_PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 
+/// How long an idle connection of Istio's outlasts the start of its shutdown. Istio's proxies do not repeat a request that meets
+/// the close of its connection, so a busy connection ends with a response. The others end before the application stops.
+pub(super) const IDLE_GRACE: Duration = Duration::from_secs(2);
+
 /// Returns the ClientHello of a client that is a sidecar of Istio's. The bytes of any client stay in the stream.
 pub(super) async fn hello(
     worker: &Worker,

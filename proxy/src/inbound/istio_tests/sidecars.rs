@@ -148,6 +148,33 @@ fn the_declared_protocol_decides_in_which_version_the_application_gets_a_request
 }
 
 #[tokio::test]
+async fn a_pod_that_leaves_ends_the_connections_of_istio_also_those_that_come_later() {
+    run(async {
+        let istio = Authority::start();
+        let sidecar = Sidecar::start(&istio, vec![only_cart()]).await;
+        let to = sidecar.capture(http_application().await).await;
+        let (_envoy, entrances) = clients(&istio, [127, 72, 0, 22], &[Client("cart", HTTP1, to)]).await;
+        let request = b"HEAD / HTTP/1.1\r\nhost: db\r\n\r\n";
+        let ask = async |stream: &mut TcpStream| {
+            stream.write_all(request).await.unwrap();
+            let mut head = vec![];
+            while !head.ends_with(b"\r\n\r\n") {
+                head.push(stream.read_u8().await.unwrap());
+            }
+            String::from_utf8(head).unwrap().to_ascii_lowercase()
+        };
+        let mut idle = TcpStream::connect(entrances[0]).await.unwrap();
+        assert!(!ask(&mut idle).await.contains("connection: close"));
+
+        sidecar.worker.shared.set_unused(true);
+        let mut busy = TcpStream::connect(entrances[0]).await.unwrap();
+        while !ask(&mut busy).await.contains("connection: close") {}
+        assert_eq!(idle.read(&mut [0]).await.unwrap(), 0);
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_server_may_speak_first_and_a_client_may_close_its_half() {
     run(async {
         let istio = Authority::start();

@@ -85,7 +85,7 @@ fn other_clusters_missing(mesh: &Mesh<'_>, endpoints: &Endpoints<'_>) -> Option<
     (endpoints.cluster_count == 1).then(|| {
         let reason = "it names a network, so Istio probably spans further clusters, which were not checked";
         let finding = Finding::new(Level::Warning, "OtherClusters", labelled, reason);
-        finding.remedy("give --context once for each cluster").in_all_namespaces()
+        finding.remedy("run `isthmus migrate check` with a --context for each cluster").in_all_namespaces()
     })
 }
 
