@@ -3,7 +3,7 @@
 use std::{io, net::SocketAddr, rc::Rc, sync::Arc, time::Duration};
 
 use isthmus_core::{
-    model::{ConnectionPool, Endpoint},
+    model::{ConnectionPool, Endpoint, EndpointState},
     name::{SYSTEM_NAMESPACE, ServiceName},
 };
 use isthmus_http::{Transport, http2};
@@ -29,6 +29,12 @@ pub(super) type Connected = (Box<dyn Transport>, Peer);
 /// How often a connection that is still being opened checks whether its endpoint is gone. It is the time after which
 /// TCP sends its first packet again, so an endpoint that answers is not given up.
 const GONE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Returns true if an endpoint has stopped serving since it was picked. A terminating pod still serves, and may only be slow.
+/// Giving up on it would fail the call if it was the only endpoint at the pick, as in the restart of a single replica.
+fn has_stopped(picked: EndpointState, now: EndpointState) -> bool {
+    picked.is_usable() && !now.is_usable() && now != EndpointState::Terminating
+}
 
 /// Returns the key under which the connections to an endpoint are pooled.
 pub(super) fn pool_key(target: &Target<'_>, endpoint: &Endpoint) -> PoolKey {
@@ -92,11 +98,10 @@ impl Connecting {
         }
     }
 
-    /// Ends when the service no longer has the endpoint, or when the endpoint was usable and no longer is.
+    /// Ends when the service no longer has the endpoint, or when the endpoint has stopped serving.
     async fn gone(&self) {
-        let is_same = |now: &Endpoint| {
-            now.address == self.endpoint.address && (now.state.is_usable() || !self.endpoint.state.is_usable())
-        };
+        let is_same =
+            |now: &Endpoint| now.address == self.endpoint.address && !has_stopped(self.endpoint.state, now.state);
         loop {
             tokio::time::sleep(GONE_CHECK_INTERVAL).await;
             let state = self.worker.shared.snapshot.load().service(&self.service);
@@ -215,5 +220,18 @@ impl Connecting {
         let peer =
             Peer::new(Some(preface), Some(endpoint.identity.clone()), assumed).reached_by(&stream, String::new());
         Ok((Box::new(stream), peer))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use EndpointState::{Draining, Ready, Terminating, Unready};
+
+    use super::*;
+
+    #[test]
+    fn a_slow_connection_is_given_up_only_once_its_endpoint_has_stopped_serving() {
+        assert!(has_stopped(Ready, Unready) && has_stopped(Ready, Draining));
+        assert!(!has_stopped(Ready, Terminating) && !has_stopped(Ready, Ready) && !has_stopped(Unready, Unready));
     }
 }
