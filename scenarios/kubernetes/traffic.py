@@ -43,7 +43,7 @@ class Result:
     def was_denied(self) -> bool:
         if self.url.startswith("tcp://"):
             # Envoy judges a connection at the client's first byte, so Istio lets the server's greeting through.
-            is_unanswered = self.body.startswith(("no greeting", 'the server returned ""'))
+            is_unanswered = self.body.startswith(("dial tcp", "no greeting", 'the server returned ""'))
             return is_unanswered and self.body.endswith(("EOF", "connection reset by peer"))
         return self.status == 403
 

@@ -22,6 +22,9 @@ use crate::network::Network;
 
 /// The time that a nameserver has before the next one is asked. Resolvers wait for 5 s in all (resolv.conf(5)).
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// How many times as long the last nameserver has. A failure would make resolvers give the name up, although they wait for 10 s
+/// over their two attempts, and a busy nameserver often answers in that time.
+const LAST_PATIENCE: u32 = 5;
 /// The time for which a nameserver that did not answer is asked after the others. Resolvers that wait for less than
 /// [`ANSWER_TIMEOUT`] would otherwise never get the answer of the next one.
 const SILENCE: Duration = Duration::from_secs(30);
@@ -99,10 +102,13 @@ impl Upstream {
         self.query(question, Transport::Tcp, ANSWER_TIMEOUT).await
     }
 
-    /// Returns the first response that is not a failure, else the first failure. Each nameserver has this time.
+    /// Returns the first response that is not a failure, else the first failure. Each nameserver but the last has this time.
     async fn query(&self, question: &[u8], transport: Transport, limit: Duration) -> Option<Vec<u8>> {
         let mut failure = None;
-        for server in self.in_order(Instant::now()) {
+        let mut servers = self.in_order(Instant::now()).into_iter().peekable();
+        while let Some(server) = servers.next() {
+            let is_last = servers.peek().is_none() && failure.is_none();
+            let limit = if is_last { limit * LAST_PATIENCE } else { limit };
             let exchange = async {
                 match transport {
                     Transport::Udp => exchange_udp(&self.network, server.address, question).await,
@@ -236,6 +242,15 @@ mod tests {
         assert_eq!(answer, Some(vec![7, 8, 0x81, 0x80]));
         let (answer, ..) = tokio::join!(upstream.query_udp(&[7, 9, 1]), serve(&failing, 0x85), serve(&working, 0x82));
         assert_eq!(answer, Some(vec![7, 9, 0x81, 0x85]), "all fail");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_last_nameserver_has_as_long_as_a_resolver_would_give_it() {
+        let servers = [UdpSocket::bind("127.71.0.7:0").await.unwrap(), UdpSocket::bind("127.71.0.8:0").await.unwrap()];
+        let upstream = Upstream::new(servers.each_ref().map(|server| server.local_addr().unwrap()));
+        let began = Instant::now();
+        assert_eq!(upstream.query_udp(&[7, 8, 1]).await, None);
+        assert_eq!(began.elapsed().as_secs(), 2 + 10);
     }
 
     #[tokio::test]
