@@ -11,7 +11,7 @@ from mesh import SYSTEM, Mesh
 
 from stories import node_setup
 from stories.clusterset_setup import wait_for
-from stories.node_setup import AGENTS, CLOSED, DEFAULTS, Node
+from stories.node_setup import AGENTS, DEFAULTS, Node, plaintext_outcome
 from stories.workload_namespace import PORT, Namespace
 
 ISTIO_LABEL = "istio.io/dataplane-mode"
@@ -134,8 +134,7 @@ class AmbientNamespace(Namespace):
         """Checks that a STRICT server closes a connection of the pod `plain`."""
 
         def outcome() -> str:
-            code = self.shell(f"curl -s -m 5 -o /dev/null http://{self.address(server)}:{PORT}/; echo $?", "plain").strip()
-            return "closed" if code in CLOSED else f"curl exits with {code}"
+            return plaintext_outcome(self, self.address(server), seconds=5)
 
         self.expect(f"{server} closes a plaintext connection", outcome, "closed")
 

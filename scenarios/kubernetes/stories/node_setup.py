@@ -23,6 +23,7 @@ SERVER = "echo-v1-strict"
 TCP_PORT = 9000
 # The exit codes of curl for a connection that was accepted and then closed without a response.
 CLOSED = {"52", "55", "56"}
+CONNECT_FAILED = "7"
 # Neither root nor the sidecar's user, which is the default of the mesh's image.
 USER = 1000
 POD_SECURITY = {"runAsNonRoot": True, "runAsUser": USER, "runAsGroup": USER, "seccompProfile": {"type": "RuntimeDefault"}}
@@ -219,9 +220,19 @@ def call_server(own: Namespace, client: str = "client", host: str = "echo") -> N
     expect_mutual_tls(own, eventually(f"{client} reaches {host}", lambda: own.shell(script, client)))
 
 
+def plaintext_outcome(own: Namespace, address: str, seconds: int) -> str:
+    """Calls an address from the pod `plain`. Returns "closed" if the connection was accepted and ended without a response."""
+    log = own.shell(f"curl -sv -m {seconds} -o /dev/null http://{address}:{PORT}/ 2>&1; echo $?", "plain")
+    code = log.split()[-1]
+    # A proxy resets the connection at once. If the reset arrives before curl has looked at the result of `connect`, the
+    # exit code is the same as for a port at which nothing listens, and only the message differs.
+    is_reset_early = code == CONNECT_FAILED and "Connection reset by peer" in log
+    return "closed" if code in CLOSED or is_reset_early else f"curl exits with {code}"
+
+
 def expect_plaintext_refused(own: Namespace) -> None:
     """The server's sidecar closes a connection of the pod `plain`. Without capture, the application would answer."""
     address = own.get("pod", SERVER)["status"]["podIP"]
-    code = own.shell(f"curl -s -m 10 -o /dev/null http://{address}:{PORT}/; echo $?", "plain").strip()
-    if code not in CLOSED:
-        raise Failed(f"{SERVER} has not closed a plaintext connection: curl exits with {code}")
+    outcome = plaintext_outcome(own, address, seconds=10)
+    if outcome != "closed":
+        raise Failed(f"{SERVER} has not closed a plaintext connection: {outcome}")
