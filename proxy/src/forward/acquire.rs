@@ -48,6 +48,13 @@ pub(super) async fn connection(
     let excludes_ejected = target.policy.outlier_detection.rules.is_some() && !ignores_ejections;
     let is_allowed = |connection: &Rc<RemoteConnection>| !excludes_ejected || !connection.endpoint_stats.is_ejected();
     let mut connection = lookup.best_connection(head).await?;
+    // The pool knows only the endpoints to which it has connections. If all of those have failed this request, a new
+    // connection asks the remote gateway for another endpoint. Without one, the pooled connection is still worth a try.
+    if lookup.repeats_needlessly(&connection)
+        && let Ok(other) = lookup.single_use(head).await
+    {
+        connection = other;
+    }
     // The pool has offered an ejected endpoint although the cluster has others. A new connection asks the remote
     // gateway to avoid the ejected endpoints.
     if !is_allowed(&connection) && target.state.remote_endpoints.ejected_count(cluster) < priority.usable as usize {
@@ -97,6 +104,20 @@ impl RemotePoolLookup<'_> {
         } else {
             self.shared_connection(&shared_key).await
         }
+    }
+
+    /// Returns true if the endpoint of a connection has failed the request, and the cluster has one that has not.
+    fn repeats_needlessly(&self, connection: &RemoteConnection) -> bool {
+        let Candidates { target, priority, .. } = self.candidates;
+        let tried = &self.tried.remote;
+        // A lost path is not the fault of the endpoint, and fails so many requests at once that they cannot open a
+        // connection each. The connection of a resend is new already.
+        let is_excused = !self.tried.lost_gateways.is_empty() || self.order.turn == Turn::Resend;
+        if is_excused || !tried.iter().any(|stats| connection.leads_to(stats)) {
+            return false;
+        }
+        let tried_in_service = tried.iter().filter(|stats| !stats.is_ejected()).count();
+        tried_in_service + target.state.remote_endpoints.ejected_count(self.cluster) < priority.usable as usize
     }
 
     fn key(&self, protocol: Protocol) -> RemotePoolKey {

@@ -162,7 +162,7 @@ impl RemoteConnection {
         self.path_state.get() == PathState::Up
     }
 
-    pub(super) fn leads_to(&self, stats: &Arc<EndpointStats>) -> bool {
+    pub(crate) fn leads_to(&self, stats: &Arc<EndpointStats>) -> bool {
         Arc::ptr_eq(&self.endpoint_stats, stats)
     }
 }

@@ -1,0 +1,39 @@
+//! Where the retry of a request goes within a remote cluster.
+
+use std::net::SocketAddr;
+
+use tokio::net::TcpStream;
+
+use super::{URL, server};
+use crate::support::{Cluster, endpoint, eventually, gateway::Gateway, group, http, metric, resources};
+
+/// The pool has one connection when the first attempt fails, and that connection leads to the endpoint that has failed.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_retry_reaches_another_endpoint_of_the_cluster_though_no_connection_to_it_is_open() {
+    let east = Cluster::new("east", 160).with_gateway_at(42);
+    let west = Cluster::new("west", 161);
+    // Its application has ended, as in a pod that terminates.
+    let stopped_endpoint = endpoint(&west, "stopped", "details", 42);
+    let to_stopped = stopped_endpoint.address;
+    let stopped = west.sidecar("stopped", "details", 42, resources(&west, &[&east], vec![stopped_endpoint], vec![]));
+    eventually("the remote sidecar listens", || async {
+        TcpStream::connect(to_stopped).await.map_err(|error| error.to_string())
+    })
+    .await;
+    let _running = server(&west, &east, "running", 43).await;
+    let to_running = SocketAddr::new(west.addresses.workload(43), 15006);
+    let remote_endpoints = vec![("west", vec![("stopped", to_stopped), ("running", to_running)])];
+    let _gateway = Gateway::start(east.gateway(), remote_endpoints).await;
+    let groups = vec![(&west, group(&west, "details", 2))];
+    let client = east.sidecar("curl", "curl", 42, resources(&east, &[&west], vec![], groups));
+
+    let answer = eventually("a first answer", || http::ok(client.port(15080), URL)).await;
+
+    assert_eq!(answer, "running");
+    let attempts = eventually("the failed attempt is counted", || async {
+        let count = metric(&stopped.metrics().await, "istio_requests_total", "response_code=\"503\"");
+        if count > 0 { Ok(count) } else { Err("none yet".to_owned()) }
+    })
+    .await;
+    assert_eq!(attempts, 1, "attempts at the endpoint without an application");
+}
