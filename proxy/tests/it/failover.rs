@@ -79,10 +79,16 @@ impl TestMesh {
 
 /// Starts a sidecar with an endpoint of `details`, and its application.
 async fn server(cluster: &Cluster, east: &Cluster, name: &'static str, index: u8) -> Sidecar {
+    let sidecar = server_sidecar(cluster, east, name, index).await;
+    http::application(sidecar.port(PORT), name).await;
+    sidecar
+}
+
+/// Starts a sidecar with an endpoint of `details`, and waits until it listens.
+async fn server_sidecar(cluster: &Cluster, east: &Cluster, name: &str, index: u8) -> Sidecar {
     let server_endpoint = endpoint(cluster, name, "details", index);
     let inbound = server_endpoint.address;
     let sidecar = cluster.sidecar(name, "details", index, resources(cluster, &[east], vec![server_endpoint], vec![]));
-    http::application(sidecar.port(PORT), name).await;
     eventually("the remote sidecar listens", || async {
         TcpStream::connect(inbound).await.map_err(|error| error.to_string())
     })

@@ -2,10 +2,8 @@
 
 use std::net::SocketAddr;
 
-use tokio::net::TcpStream;
-
-use super::{URL, server};
-use crate::support::{Cluster, endpoint, eventually, gateway::Gateway, group, http, metric, resources};
+use super::{URL, server, server_sidecar};
+use crate::support::{Cluster, eventually, gateway::Gateway, group, http, metric, resources};
 
 /// The pool has one connection when the first attempt fails, and that connection leads to the endpoint that has failed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -13,13 +11,8 @@ async fn a_retry_reaches_another_endpoint_of_the_cluster_though_no_connection_to
     let east = Cluster::new("east", 160).with_gateway_at(42);
     let west = Cluster::new("west", 161);
     // Its application has ended, as in a pod that terminates.
-    let stopped_endpoint = endpoint(&west, "stopped", "details", 42);
-    let to_stopped = stopped_endpoint.address;
-    let stopped = west.sidecar("stopped", "details", 42, resources(&west, &[&east], vec![stopped_endpoint], vec![]));
-    eventually("the remote sidecar listens", || async {
-        TcpStream::connect(to_stopped).await.map_err(|error| error.to_string())
-    })
-    .await;
+    let stopped = server_sidecar(&west, &east, "stopped", 42).await;
+    let to_stopped = SocketAddr::new(west.addresses.workload(42), 15006);
     let _running = server(&west, &east, "running", 43).await;
     let to_running = SocketAddr::new(west.addresses.workload(43), 15006);
     let remote_endpoints = vec![("west", vec![("stopped", to_stopped), ("running", to_running)])];
