@@ -192,6 +192,7 @@ fn service_load_reports(shared: &Shared, metrics: &Metrics) -> Vec<ServiceLoadRe
 
 fn service_load_report(state: &ServiceState, cluster: String, counts: &RequestCounts) -> ServiceLoadReport {
     ServiceLoadReport {
+        declines: vec![],
         service: state.service.name.to_string(),
         cluster,
         requests: counts.requests(),
