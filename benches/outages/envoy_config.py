@@ -1,0 +1,98 @@
+"""The configuration of Envoy, flat and tuned.
+
+Each caller has an upstream cluster of its own for each service. So it balances, ejects and retries by itself, as a sidecar does.
+"""
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+import http2
+from pods import Pod, Service
+from topology import Workload, distance
+from traffic import ORDINARY
+
+Json = dict[str, Any]
+
+LOOPBACK = "127.0.0.1"
+# Four times the usual latency. It leaves time for two retries before the caller gives up.
+PER_TRY_TIMEOUT = "0.8s"
+RETRIES = 2
+OUTLIER_DETECTION = {"consecutive_5xx": 5, "interval": "1s", "base_ejection_time": "10s", "max_ejection_percent": 100}
+
+
+def typed(name: str, **fields: Any) -> Json:
+    return {"@type": f"type.googleapis.com/envoy.{name}", **fields}
+
+
+def address(port: int) -> Json:
+    return {"socket_address": {"address": LOOPBACK, "port_value": port}}
+
+
+def cluster_name(service: Service, caller: Workload) -> str:
+    """The caller also sends this name as its host."""
+    return f"{service.name}.{caller.name}.{caller.cluster}"
+
+
+def endpoints(service: Service, caller: Workload, ports: Mapping[Pod, int], is_tuned: bool) -> Json:
+    """The file from which a cluster reads its endpoints. A tuned cluster has a priority for each distance."""
+    distances = sorted({distance(caller, pod.workload) for pod in service.pods})
+    priorities: dict[int, list[Json]] = {}
+    for pod in service.pods:
+        priority = distances.index(distance(caller, pod.workload)) if is_tuned else 0
+        priorities.setdefault(priority, []).append({"endpoint": {"address": address(ports[pod])}})
+    groups = [{"priority": priority, "lb_endpoints": members} for priority, members in sorted(priorities.items())]
+    assignment = typed("config.endpoint.v3.ClusterLoadAssignment", cluster_name=cluster_name(service, caller), endpoints=groups)
+    return {"resources": [assignment]}
+
+
+def cluster(service: Service, caller: Workload, endpoints_file: Path, is_tuned: bool) -> Json:
+    config: Json = {
+        "name": cluster_name(service, caller),
+        "type": "EDS",
+        "eds_cluster_config": {"eds_config": {"path_config_source": {"path": str(endpoints_file)}}},
+        "lb_policy": "LEAST_REQUEST",
+    }
+    if service.protocol == "grpc":
+        name = "extensions.upstreams.http.v3.HttpProtocolOptions"
+        options = typed(name, explicit_http_config={"http2_protocol_options": {}})
+        config["typed_extension_protocol_options"] = {f"envoy.{name}": options}
+    if is_tuned:
+        config["outlier_detection"] = OUTLIER_DETECTION
+        # Istio lifts Envoy's limit of three concurrent retries too.
+        config["circuit_breakers"] = {"thresholds": [{"max_retries": 1024}]}
+    return config
+
+
+def retry_policy() -> Json:
+    other_priorities = typed("extensions.retry.priority.previous_priorities.v3.PreviousPrioritiesConfig", update_frequency=1)
+    return {
+        "retry_on": "5xx,retriable-status-codes,internal,unavailable,resource-exhausted",
+        "retriable_status_codes": [429],
+        "num_retries": RETRIES,
+        "retry_priority": {"name": "envoy.retry_priorities.previous_priorities", "typed_config": other_priorities},
+    }
+
+
+def virtual_host(name: str, is_tuned: bool) -> Json:
+    action: Json = {"cluster": name, "timeout": "0s"}
+    routes = []
+    if is_tuned:
+        action["retry_policy"] = retry_policy()
+        # Whoever tunes a service knows its slow routes, and gives them no timeout.
+        with_timeout = action | {"retry_policy": retry_policy() | {"per_try_timeout": PER_TRY_TIMEOUT}}
+        routes = [{"match": {"path": path}, "route": with_timeout} for path in (ORDINARY.path, http2.METHOD)]
+    return {"name": name, "domains": [name], "routes": [*routes, {"match": {"prefix": "/"}, "route": action}]}
+
+
+def bootstrap(port: int, virtual_hosts: list[Json], clusters: list[Json]) -> Json:
+    router = {"name": "envoy.filters.http.router", "typed_config": typed("extensions.filters.http.router.v3.Router")}
+    manager = typed(
+        "extensions.filters.network.http_connection_manager.v3.HttpConnectionManager",
+        stat_prefix="callers",
+        route_config={"virtual_hosts": virtual_hosts},
+        http_filters=[router],
+    )
+    filters = [{"name": "envoy.filters.network.http_connection_manager", "typed_config": manager}]
+    listener = {"name": "callers", "address": address(port), "filter_chains": [{"filters": filters}]}
+    return {"node": {"id": "outages", "cluster": "outages"}, "static_resources": {"listeners": [listener], "clusters": clusters}}

@@ -1,0 +1,41 @@
+"""Watches whether the machine keeps up. If it does not, requests wait for a processor, and the figures measure that."""
+
+import asyncio
+import os
+import time
+from pathlib import Path
+
+from results import MachineLoad
+
+TICK_SECONDS = 0.02
+
+
+def describe() -> str:
+    lines = Path("/proc/cpuinfo").read_text().splitlines()
+    model = next((line.partition(":")[2].strip() for line in lines if line.startswith("model name")), os.uname().machine)
+    return f"{len(os.sched_getaffinity(0))} cores of {model}"
+
+
+def idle_seconds() -> float:
+    """The time for which the processors that this process may use have been idle or have waited for a disk, on average."""
+    names = {f"cpu{number}" for number in os.sched_getaffinity(0)}
+    rows = [line.split() for line in Path("/proc/stat").read_text().splitlines()]
+    ticks = [int(row[4]) + int(row[5]) for row in rows if row[0] in names]
+    return sum(ticks) / len(ticks) / os.sysconf("SC_CLK_TCK")
+
+
+async def watch(seconds: float) -> MachineLoad:
+    """Measures how late the event loop wakes a sleeper. That does not show starved proxies, so it measures idle time too."""
+    began = time.monotonic()
+    idle_before = idle_seconds()
+    lags = []
+    while (now := time.monotonic()) < began + seconds:
+        await asyncio.sleep(TICK_SECONDS)
+        lags.append(time.monotonic() - now - TICK_SECONDS)
+    lags.sort()
+    idle_share = (idle_seconds() - idle_before) / (time.monotonic() - began)
+    return MachineLoad(
+        lag_p99_ms=round(1000 * lags[len(lags) * 99 // 100]),
+        lag_max_ms=round(1000 * lags[-1]),
+        cpu_percent=round(100 * (1 - idle_share)),
+    )

@@ -1,0 +1,99 @@
+"""The figures of a run, and their form in JSON. Everything that is printed or drawn is made from these."""
+
+import dataclasses
+import json
+from dataclasses import dataclass, field
+from typing import Any
+
+FORMAT = 1
+
+# A lag of a quarter of a request's work begins to change latencies and queues.
+MAX_LAG_P99_MS = 50
+MAX_LAG_MS = 500
+MAX_CPU_PERCENT = 90
+
+
+@dataclass(frozen=True)
+class Settings:
+    seed: int
+    calm_seconds: int
+    seconds: int
+
+
+@dataclass(frozen=True)
+class MachineLoad:
+    """How busy the machine was during a batch."""
+
+    lag_p99_ms: int
+    lag_max_ms: int
+    cpu_percent: int
+
+    @property
+    def is_too_busy(self) -> bool:
+        return self.lag_p99_ms > MAX_LAG_P99_MS or self.lag_max_ms > MAX_LAG_MS or self.cpu_percent > MAX_CPU_PERCENT
+
+    def describe(self) -> str:
+        return f"CPU {self.cpu_percent} %, event loop {self.lag_p99_ms} ms late at p99 and {self.lag_max_ms} ms at most"
+
+
+@dataclass(frozen=True)
+class Cell:
+    """The figures of one trial. Shares are in percent of the requests that callers sent."""
+
+    situation: str
+    way: str
+    has_delay: bool
+    # An index into `Results.batches`.
+    batch: int
+    # The share that succeeded before its caller gave up.
+    goodput: float
+    # Failed requests count with the time that they took.
+    p99_seconds: float
+    # The share that reached an application in another cluster.
+    abroad: float
+    # The requests that reached the application, for each one sent. In a chain it is the last application.
+    load_factor: float
+    # The number of POSTs and gRPC calls that reached an application more than once.
+    repeated_posts: int
+    statuses: dict[str, int]
+    calm_goodput: float
+    calm_abroad: float
+    # One figure for every 5 s of the measurement.
+    goodput_by_step: list[int]
+    abroad_by_step: list[int]
+
+
+@dataclass
+class Results:
+    date: str
+    machine: str
+    # The versions of the programs "isthmus", "baseline" and "envoy", as far as they were used.
+    versions: dict[str, str]
+    settings: Settings
+    batches: list[MachineLoad] = field(default_factory=list)
+    cells: list[Cell] = field(default_factory=list)
+
+    def cell(self, situation: str, way: str, has_delay: bool = False) -> Cell | None:
+        key = (situation, way, has_delay)
+        return next((cell for cell in self.cells if (cell.situation, cell.way, cell.has_delay) == key), None)
+
+    def to_json(self, summary: dict[str, Any]) -> str:
+        """Puts each cell on a line of its own, so that two runs can be compared with diff."""
+        fields: dict[str, Any] = {"format": FORMAT, "summary": summary} | dataclasses.asdict(self)
+        cells = ",\n".join(f"    {json.dumps(cell)}" for cell in fields.pop("cells"))
+        others = "".join(f'  "{name}": {json.dumps(value)},\n' for name, value in fields.items())
+        return f'{{\n{others}  "cells": [\n{cells}\n  ]\n}}\n'
+
+    @staticmethod
+    def from_json(text: str) -> "Results":
+        fields = json.loads(text)
+        if fields["format"] != FORMAT:
+            raise ValueError(f"its format is {fields['format']}, not {FORMAT}")
+        return Results(
+            date=fields["date"],
+            machine=fields["machine"],
+            versions=fields["versions"],
+            settings=Settings(**fields["settings"]),
+            batches=[MachineLoad(**batch) for batch in fields["batches"]],
+            cells=[Cell(**cell) for cell in fields["cells"]],
+        )
