@@ -85,11 +85,12 @@ class Runner:
             # A collection of this many objects would stop all pods and callers for a tenth of a second.
             gc.disable()
             cleanup.callback(gc.enable)
-            async with asyncio.TaskGroup() as tasks:
-                watching = tasks.create_task(machine.watch(seconds))
-                for trial in batch:
-                    tasks.create_task(trial.run(ways[carrier(trial)]))
-        return watching.result()
+            running = [asyncio.create_task(trial.run(ways[carrier(trial)])) for trial in batch]
+            for task in running:
+                cleanup.callback(task.cancel)
+            load = await machine.watch(seconds)
+            await asyncio.gather(*running)
+        return load
 
     def create(self, carrier: Carrier) -> Way:
         if carrier.program is None:

@@ -26,7 +26,7 @@ class Envoy:
     def __init__(self, binary: Path) -> None:
         self.binary = binary
         self.directory = Path(tempfile.mkdtemp(prefix="outages-envoy-"))
-        self.sockets = Sockets()
+        self.sockets = Sockets(closes_with_peer=True)
         self.deployments: dict[Service, Deployment] = {}
         self.ports: dict[Pod, int] = {}
         self.process: subprocess.Popen[bytes] | None = None
@@ -53,7 +53,7 @@ class Envoy:
         for deployment in deployments:
             for caller in deployment.callers:
                 host = envoy_config.cluster_name(deployment.service, caller)
-                await self.sockets.connect(deployment.service, caller, (LOOPBACK, port), host)
+                self.sockets.connect(deployment.service, caller, (LOOPBACK, port), host)
 
     async def launch(self, config: envoy_config.Json, port: int) -> None:
         config_file = self.directory / "envoy.json"

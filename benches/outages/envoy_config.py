@@ -18,7 +18,9 @@ LOOPBACK = "127.0.0.1"
 # Four times the usual latency. It leaves time for two retries before the caller gives up.
 PER_TRY_TIMEOUT = "0.8s"
 RETRIES = 2
-OUTLIER_DETECTION = {"consecutive_5xx": 5, "interval": "1s", "base_ejection_time": "10s", "max_ejection_percent": 100}
+# Envoy's default of three is too few for a caller whose cluster hangs, and no limit makes every overload a storm of retries.
+MAX_CONCURRENT_RETRIES = 20
+OUTLIER_DETECTION = {"consecutive_5xx": 5, "interval": "1s", "base_ejection_time": "30s", "max_ejection_percent": 100}
 
 
 def typed(name: str, **fields: Any) -> Json:
@@ -59,15 +61,17 @@ def cluster(service: Service, caller: Workload, endpoints_file: Path, is_tuned: 
         config["typed_extension_protocol_options"] = {f"envoy.{name}": options}
     if is_tuned:
         config["outlier_detection"] = OUTLIER_DETECTION
-        # Istio lifts Envoy's limit of three concurrent retries too.
-        config["circuit_breakers"] = {"thresholds": [{"max_retries": 1024}]}
+        # By default an ejection may take a second to reach the balancer.
+        config["common_lb_config"] = {"update_merge_window": "0s"}
+        config["circuit_breakers"] = {"thresholds": [{"max_retries": MAX_CONCURRENT_RETRIES}]}
     return config
 
 
 def retry_policy() -> Json:
     other_priorities = typed("extensions.retry.priority.previous_priorities.v3.PreviousPrioritiesConfig", update_frequency=1)
     return {
-        "retry_on": "5xx,retriable-status-codes,internal,unavailable,resource-exhausted",
+        # A 500 is left to outlier detection. Retrying it would halve the goodput when all clusters fail the same requests.
+        "retry_on": "gateway-error,retriable-status-codes,unavailable,resource-exhausted",
         "retriable_status_codes": [429],
         "num_retries": RETRIES,
         "retry_priority": {"name": "envoy.retry_priorities.previous_priorities", "typed_config": other_priorities},

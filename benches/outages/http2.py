@@ -9,6 +9,7 @@ import struct
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass
 
+from http1 import Address
 from pods import Endpoint
 from traffic import BROKEN
 
@@ -107,8 +108,8 @@ async def serve(endpoint: Endpoint, reader: asyncio.StreamReader, writer: asynci
             call.cancel()
 
 
-class Channel:
-    """One connection of a caller to its proxy, for a whole trial. A caller that gives up resets its stream."""
+class Connection:
+    """A connection of a caller to its proxy. A caller that gives up resets its stream."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.writer = writer
@@ -130,10 +131,12 @@ class Channel:
                     call.set_result(BROKEN)
                 elif frame.ends_stream:
                     call.set_result(200 if frame.stream in with_message else 500)
+        for call in self.calls.values():
+            if not call.done():
+                call.set_result(BROKEN)
+        self.writer.close()
 
     async def call(self, host: str, number: int) -> int:
-        if self.reading.done():
-            return BROKEN
         stream = self.next_stream
         self.next_stream += 2
         self.calls[stream] = asyncio.get_running_loop().create_future()
@@ -157,3 +160,22 @@ class Channel:
     def close(self) -> None:
         self.reading.cancel()
         self.writer.close()
+
+
+class Channel:
+    """Carries all calls of a caller on one connection, and opens another if the proxy closes it."""
+
+    def __init__(self, proxy: Address) -> None:
+        self.proxy = proxy
+        self.connection: Connection | None = None
+        self.connecting = asyncio.Lock()
+
+    async def call(self, host: str, number: int) -> int:
+        async with self.connecting:
+            if self.connection is None or self.connection.reading.done():
+                self.connection = Connection(*await asyncio.open_connection(*self.proxy))
+        return await self.connection.call(host, number)
+
+    def close(self) -> None:
+        if self.connection:
+            self.connection.close()

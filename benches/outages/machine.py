@@ -2,10 +2,12 @@
 
 import asyncio
 import os
+import resource
 import time
 from pathlib import Path
 
 from results import MachineLoad
+from way import BenchmarkError
 
 TICK_SECONDS = 0.02
 
@@ -24,18 +26,28 @@ def idle_seconds() -> float:
     return sum(ticks) / len(ticks) / os.sysconf("SC_CLK_TCK")
 
 
+def check_file_descriptors() -> None:
+    """Ends the run before pods fail to accept connections. The kernel hands out the lowest descriptor that is free."""
+    lowest_free = os.open(os.devnull, os.O_RDONLY)
+    os.close(lowest_free)
+    limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if lowest_free > 0.8 * limit:
+        raise BenchmarkError(f"Pods and callers have nearly {limit} open connections. Raise `ulimit -Hn`, or lower --parallel.")
+
+
 async def watch(seconds: float) -> MachineLoad:
     """Measures how late the event loop wakes a sleeper. That does not show starved proxies, so it measures idle time too."""
     began = time.monotonic()
     idle_before = idle_seconds()
     lags = []
     while (now := time.monotonic()) < began + seconds:
+        check_file_descriptors()
         await asyncio.sleep(TICK_SECONDS)
         lags.append(time.monotonic() - now - TICK_SECONDS)
     lags.sort()
     idle_share = (idle_seconds() - idle_before) / (time.monotonic() - began)
     return MachineLoad(
-        lag_p99_ms=round(1000 * lags[len(lags) * 99 // 100]),
+        lag_p95_ms=round(1000 * lags[len(lags) * 95 // 100]),
         lag_max_ms=round(1000 * lags[-1]),
         cpu_percent=round(100 * (1 - idle_share)),
     )

@@ -107,7 +107,7 @@ class Mesh:
         # Callers need not enter a namespace, because this machine reaches every sidecar without delay.
         for caller in deployment.callers:
             proxy = (self.addresses[caller], PROXY_PORT)
-            await self.sockets.connect(service, caller, proxy, f"{service.name}.{NAMESPACE}.svc.clusterset.local")
+            self.sockets.connect(service, caller, proxy, f"{service.name}.{NAMESPACE}.svc.clusterset.local")
 
     def listener(self, workload: Workload, port: int) -> socket.socket:
         namespace = f"isthmus-{self.number(workload.cluster)}-{workload.cluster}"

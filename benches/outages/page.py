@@ -8,7 +8,7 @@ import oracle
 import tables
 from guards import CHAIN, GUARDS
 from outages import OUTAGES
-from results import MAX_CPU_PERCENT, MAX_LAG_MS, MAX_LAG_P99_MS, Results
+from results import MAX_CPU_PERCENT, MAX_LAG_MS, MAX_LAG_P95_MS, Results
 from summary import scores
 from way import ISTHMUS, BenchmarkError
 
@@ -62,16 +62,16 @@ its score takes the other situations from Isthmus without a policy |
 the pods directly |
 | Envoy tuned | The same, with priorities for the zone, the cluster and each other cluster. Outlier detection ejects a pod for \
 at least {outliers["base_ejection_time"]} after {outliers["consecutive_5xx"]} errors in a row. Attempts on the ordinary route end \
-after {envoy_config.PER_TRY_TIMEOUT}. Timeouts, 5xx, 429 and gRPC errors get {envoy_config.RETRIES} retries in other priorities, \
-whatever their method |
+after {envoy_config.PER_TRY_TIMEOUT}. Timeouts, 502 to 504, 429 and their gRPC statuses get {envoy_config.RETRIES} retries in other priorities, \
+whatever their method, and at most {envoy_config.MAX_CONCURRENT_RETRIES} at once for a caller |
 
 With delay, the round trips are 30 ms from us-east to us-west, 80 ms from us-east to eu-west, and 140 ms between those two. \
 A mesh then runs on the [emulated network](../../docs/failover/network-emulation.md). For Envoy and the oracle each attempt \
 waits for its round trip instead, so they pay for no handshake and no gateway.
 
 Pods work by sleeping, so many trials run at once, as separate services of one mesh or one Envoy. A batch counts as disturbed \
-if the processors were over {MAX_CPU_PERCENT} % busy, or if the event loop of pods and callers was over {MAX_LAG_P99_MS} ms late \
-at p99 or ever {MAX_LAG_MS} ms late.
+if the processors were over {MAX_CPU_PERCENT} % busy, or if the event loop of pods and callers was over {MAX_LAG_P95_MS} ms late \
+at p95 or ever {MAX_LAG_MS} ms late.
 
 The situations are small models of public incident reports, and one run gives no confidence interval. They do not cover large \
 bodies, many callers, or applications that slow down as their concurrency rises."""

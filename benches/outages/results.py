@@ -7,8 +7,8 @@ from typing import Any
 
 FORMAT = 1
 
-# A lag of a quarter of a request's work begins to change latencies and queues.
-MAX_LAG_P99_MS = 50
+# A frequent lag of a quarter of a request's work changes queues. Rare pauses of 100 ms, which virtual machines have, do not.
+MAX_LAG_P95_MS = 50
 MAX_LAG_MS = 500
 MAX_CPU_PERCENT = 90
 
@@ -24,16 +24,16 @@ class Settings:
 class MachineLoad:
     """How busy the machine was during a batch."""
 
-    lag_p99_ms: int
+    lag_p95_ms: int
     lag_max_ms: int
     cpu_percent: int
 
     @property
     def is_too_busy(self) -> bool:
-        return self.lag_p99_ms > MAX_LAG_P99_MS or self.lag_max_ms > MAX_LAG_MS or self.cpu_percent > MAX_CPU_PERCENT
+        return self.lag_p95_ms > MAX_LAG_P95_MS or self.lag_max_ms > MAX_LAG_MS or self.cpu_percent > MAX_CPU_PERCENT
 
     def describe(self) -> str:
-        return f"CPU {self.cpu_percent} %, event loop {self.lag_p99_ms} ms late at p99 and {self.lag_max_ms} ms at most"
+        return f"CPU {self.cpu_percent} %, event loop {self.lag_p95_ms} ms late at p95 and {self.lag_max_ms} ms at most"
 
 
 @dataclass(frozen=True)

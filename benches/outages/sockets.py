@@ -11,10 +11,23 @@ from topology import Workload
 from traffic import Request
 
 
-class Sockets:
-    """The servers and clients of one way."""
+class ClosingProtocol(asyncio.StreamReaderProtocol):
+    """Closes a connection as soon as the peer has closed its half."""
 
-    def __init__(self) -> None:
+    def eof_received(self) -> bool:
+        super().eof_received()
+        return False
+
+
+class Sockets:
+    """The servers and clients of one way.
+
+    A pod keeps a connection until it has answered, because the proxy may only have half-closed it. If the proxy never does
+    that, `closes_with_peer` spares the file descriptors of thousands of abandoned requests.
+    """
+
+    def __init__(self, closes_with_peer: bool = False) -> None:
+        self.protocol = ClosingProtocol if closes_with_peer else asyncio.StreamReaderProtocol
         self.servers: list[asyncio.Server] = []
         self.conversations: set[asyncio.Task[None]] = set()
         self.hosts: dict[tuple[Service, Workload], str] = {}
@@ -29,14 +42,16 @@ class Sockets:
             self.conversations.add(conversation)
             conversation.add_done_callback(self.conversations.discard)
 
-        self.servers.append(await asyncio.start_server(accept, sock=listener, backlog=1024))
+        loop = asyncio.get_running_loop()
+        server = await loop.create_server(lambda: self.protocol(asyncio.StreamReader(), accept), sock=listener, backlog=1024)
+        self.servers.append(server)
 
-    async def connect(self, service: Service, caller: Workload, proxy: http1.Address, host: str) -> None:
+    def connect(self, service: Service, caller: Workload, proxy: http1.Address, host: str) -> None:
         """Lets the caller reach the service as `host` through this proxy."""
         self.hosts[service, caller] = host
         self.pools[service, caller] = http1.Pool(proxy)
         if service.protocol == "grpc":
-            self.channels[service, caller] = http2.Channel(*await asyncio.open_connection(*proxy))
+            self.channels[service, caller] = http2.Channel(proxy)
 
     async def is_ready(self, service: Service, caller: Workload) -> bool:
         with contextlib.suppress(OSError, EOFError):

@@ -91,7 +91,7 @@ def remarks(results: Results) -> list[str]:
         else:
             sentences.append("Isthmus has less goodput than the baseline in no situation.")
     if summary.is_machine_too_busy:
-        worst = max((batch for batch in results.batches if batch.is_too_busy), key=lambda batch: batch.lag_p99_ms)
+        worst = max((batch for batch in results.batches if batch.is_too_busy), key=lambda batch: batch.lag_p95_ms)
         sentences.append(
             f"The machine was too busy ({worst.describe()}), so the figures with ? may be wrong. "
             "Stop other programs, use an optimised build, or lower --parallel."
