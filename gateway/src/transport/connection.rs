@@ -46,8 +46,8 @@ pub struct Stats {
     /// Grows with everything sent that the peer must acknowledge. It stays 0 for TCP, whose acknowledgements only the
     /// kernel sees.
     pub ack_eliciting: u64,
-    /// Grows with every sign that the peer gets what is sent. Of QUIC only acknowledgements count, because other packets
-    /// also arrive if one direction is blocked.
+    /// Grows with every sign that the peer gets what is sent. Of QUIC only newly acknowledged bytes count. If
+    /// just one direction is blocked, the peer's packets still arrive, and they repeat its earlier acknowledgements.
     pub answers: u64,
     /// Bytes that the peer has acknowledged, or that the kernel has taken.
     pub bytes_delivered: u64,
@@ -249,7 +249,7 @@ impl Connection {
     #[must_use]
     pub fn stats(&self) -> Stats {
         match &self.kind {
-            Kind::Quic { connection, signals, .. } => quic_stats(&connection.stats(), signals),
+            Kind::Quic { connection, signals, .. } => quic_stats(connection, signals),
             Kind::Http2 { counters, .. } => {
                 let bytes_received = counters.received.load(Ordering::Relaxed);
                 Stats {
@@ -265,7 +265,10 @@ impl Connection {
     }
 }
 
-fn quic_stats(stats: &quinn::ConnectionStats, signals: &Signals) -> Stats {
+fn quic_stats(connection: &quinn::Connection, signals: &Signals) -> Stats {
+    // This is read first. Else an acknowledgement could be seen before its frame, which would then look unanswered.
+    let bytes_delivered = signals.delivered();
+    let stats = connection.stats();
     let frames = stats.frame_tx;
     // The frames that a peer must acknowledge (RFC 9000, 13.2.1) and that an established tunnel sends. PING is left out,
     // because a packet that probes for a larger MTU has one and is often lost.
@@ -273,8 +276,8 @@ fn quic_stats(stats: &quinn::ConnectionStats, signals: &Signals) -> Stats {
     let of_flow_control = [frames.max_data, frames.max_stream_data, frames.max_streams_bidi];
     Stats {
         ack_eliciting: of_streams.into_iter().chain(of_flow_control).sum(),
-        answers: stats.frame_rx.acks,
-        bytes_delivered: signals.delivered(),
+        answers: bytes_delivered,
+        bytes_delivered,
         bytes_received: stats.udp_rx.bytes,
         is_limited: signals.is_limited(),
         sent_packets: stats.path.sent_packets,

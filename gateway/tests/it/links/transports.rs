@@ -88,6 +88,16 @@ async fn a_gateway_that_cannot_dial_any_more_uses_the_tunnels_of_its_peer_and_sa
 }
 
 #[tokio::test]
+async fn a_tunnel_on_which_only_the_packets_of_the_peer_arrive_is_left() {
+    let mut link = Link::new(&[Transport::Quic, Transport::Tcp], |_| ()).await;
+    // Open streams keep both tunnels at both gateways, so west goes on probing them.
+    let _open = [link.connect_back().await, link.connect_back().await];
+    link.udp.close_inwards();
+    wait_for_finding(&mut link.east_gateway, "udpBlocked").await;
+    link.connect().await.expect_to_carry().await;
+}
+
+#[tokio::test]
 async fn a_link_test_measures_each_transport_in_each_direction() {
     let link = Link::new(&[Transport::Quic, Transport::Tcp], |_| ()).await;
     let request = |phase, transport, seconds| link_test::Request {

@@ -22,6 +22,8 @@ use tokio::{
 pub struct Cable {
     pub address: SocketAddr,
     pulled: Arc<AtomicBool>,
+    /// True if only the datagrams to `to` are dropped.
+    closed_inwards: Arc<AtomicBool>,
     nat: Arc<Mutex<Nat>>,
 }
 
@@ -45,8 +47,14 @@ impl Cable {
         let (backs, tasks) = (HashMap::new(), JoinSet::new());
         let nat = Nat { front: front.clone(), to, pulled: pulled.clone(), source, backs, tasks };
         let nat = Arc::new(Mutex::new(nat));
-        tokio::spawn(forward(front, nat.clone()));
-        Self { address, pulled, nat }
+        let closed_inwards = Arc::<AtomicBool>::default();
+        tokio::spawn(forward(front, nat.clone(), closed_inwards.clone()));
+        Self { address, pulled, closed_inwards, nat }
+    }
+
+    /// Drops the datagrams of clients, as a firewall does, and still forwards those to them.
+    pub fn close_inwards(&self) {
+        self.closed_inwards.store(true, Ordering::Relaxed);
     }
 
     pub fn pull(&self, pulled: bool) {
@@ -65,14 +73,14 @@ impl Cable {
     }
 }
 
-async fn forward(front: Arc<UdpSocket>, nat: Arc<Mutex<Nat>>) {
+async fn forward(front: Arc<UdpSocket>, nat: Arc<Mutex<Nat>>, closed_inwards: Arc<AtomicBool>) {
     let mut packet = vec![0; 65_536];
     while let Ok((length, from)) = front.recv_from(&mut packet).await {
         let (back, pulled) = {
             let mut nat = nat.lock();
             (nat.back_for(from), nat.pulled.load(Ordering::Relaxed))
         };
-        if !pulled {
+        if !pulled && !closed_inwards.load(Ordering::Relaxed) {
             let _ = back.send(&packet[..length]).await;
         }
     }
