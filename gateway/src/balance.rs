@@ -3,13 +3,13 @@
 //! An endpoint matches if it is usable, has the required labels and offers the port; if the header asks for it, unready
 //! endpoints match too. Of those that match, endpoints to avoid and unready ones come last. With an affinity hash,
 //! rendezvous hashing orders the rest; otherwise the endpoint with the fewest open connections comes first, and ties
-//! are broken at random.
+//! are broken at random. A stream that names a hash table gets its endpoint from that table instead.
 
 use std::collections::BTreeMap;
 
 use isthmus_core::{
     hash::rendezvous,
-    model::{Endpoint, EndpointState},
+    model::{Endpoint, EndpointState, HashTableKind},
     name::EndpointId,
 };
 
@@ -28,8 +28,21 @@ pub struct Requirements {
     pub avoid: Vec<String>,
     /// Streams with the same hash go to the same endpoint; 0 for none.
     pub affinity: u64,
+    /// The table that maps the hash to an endpoint, in place of rendezvous hashing.
+    pub hash_table: Option<TableRequest>,
     /// If true, unready endpoints are used when no other matches.
     pub include_unready: bool,
+}
+
+/// What the header of a stream says about the hash table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TableRequest {
+    /// The kind and size of the table.
+    pub kind: HashTableKind,
+    /// The seed of the member that the client wants; 0 if the hash decides.
+    pub member: u64,
+    /// True if the client wants the list of all members.
+    pub lists_members: bool,
 }
 
 impl Requirements {
@@ -37,6 +50,28 @@ impl Requirements {
     #[must_use]
     pub fn allows(&self, state: EndpointState) -> bool {
         state.is_usable() || self.include_unready && state == EndpointState::Unready
+    }
+
+    /// Returns true if an endpoint may be used, and is in the subset and the zone.
+    #[must_use]
+    pub fn selects(&self, endpoint: &Endpoint) -> bool {
+        self.allows(endpoint.state)
+            && (self.zone.is_empty() || self.zone == endpoint.locality.zone)
+            && self.labels.iter().all(|(key, value)| endpoint.labels.get(key) == Some(value))
+    }
+
+    /// Returns true if an endpoint meets all requirements.
+    #[must_use]
+    pub fn matches(&self, endpoint: &Endpoint) -> bool {
+        self.selects(endpoint)
+            && (self.endpoint_id.is_empty() || self.endpoint_id == endpoint.id.as_str())
+            && (self.port == 0 || endpoint.targets.is_empty() || endpoint.targets.contains_key(&self.port))
+    }
+
+    /// Returns true if an endpoint is used only if no other matches.
+    #[must_use]
+    pub fn avoids(&self, endpoint: &Endpoint) -> bool {
+        self.avoid.iter().any(|id| id == endpoint.id.as_str())
     }
 }
 
@@ -48,12 +83,12 @@ pub fn rank<'a>(
     open_connections: impl Fn(&EndpointId) -> usize,
     mut random: impl FnMut() -> u32,
 ) -> Vec<&'a Endpoint> {
-    let is_match = |endpoint: &&Endpoint| matches(endpoint, requirements);
+    let is_match = |endpoint: &&Endpoint| requirements.matches(endpoint);
     let mut keyed: Vec<_> = endpoints
         .into_iter()
         .filter(is_match)
         .map(|endpoint| {
-            let avoided = requirements.avoid.iter().any(|id| id == endpoint.id.as_str());
+            let avoided = requirements.avoids(endpoint);
             let is_not_ready = endpoint.state != EndpointState::Ready;
             let load = match requirements.affinity {
                 0 => (0, open_connections(&endpoint.id)),
@@ -64,14 +99,6 @@ pub fn rank<'a>(
         .collect();
     keyed.sort_by_key(|(key, _)| *key);
     keyed.into_iter().map(|(_, endpoint)| endpoint).collect()
-}
-
-fn matches(endpoint: &Endpoint, requirements: &Requirements) -> bool {
-    requirements.allows(endpoint.state)
-        && (requirements.endpoint_id.is_empty() || requirements.endpoint_id == endpoint.id.as_str())
-        && (requirements.zone.is_empty() || requirements.zone == endpoint.locality.zone)
-        && (requirements.port == 0 || endpoint.targets.is_empty() || endpoint.targets.contains_key(&requirements.port))
-        && requirements.labels.iter().all(|(key, value)| endpoint.labels.get(key) == Some(value))
 }
 
 #[cfg(test)]

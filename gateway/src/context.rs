@@ -15,6 +15,7 @@ use crate::{
     connection_counts::ConnectionCounts,
     drain_gate::DrainGate,
     flow::budget::Budget,
+    hash_tables::HashTables,
     metrics::Metrics,
     snapshot::SnapshotStore,
     transport::quic::{Listener, Quic},
@@ -46,6 +47,8 @@ pub struct Context {
     pub connection_counts: ConnectionCounts,
     /// Open UDP flows by endpoint. Most of them only wait to expire, so they do not count as load for TCP.
     pub flow_counts: ConnectionCounts,
+    /// The tables that map the hashes of streams to endpoints.
+    pub hash_tables: HashTables,
     /// Metric handles.
     pub metrics: Metrics,
     /// The drain of this process.

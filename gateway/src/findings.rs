@@ -39,6 +39,8 @@ pub struct Sample {
     pub is_lossy: bool,
     /// True if streams use the peer's tunnels, although the peer publishes an address for their transport.
     pub cannot_dial: bool,
+    /// True if dialling fails for one of the cluster's gateways, although that gateway runs.
+    pub cannot_dial_one: bool,
     /// True if QUIC works, and TCP to a published address does not.
     pub lacks_tcp: bool,
     /// The largest packet, if larger ones stopped arriving.
@@ -121,6 +123,7 @@ pub struct History {
     interruptions: VecDeque<Instant>,
     congested_since: Option<Instant>,
     cannot_dial_since: Option<Instant>,
+    cannot_dial_one_since: Option<Instant>,
     lacks_tcp_since: Option<Instant>,
     slow_since: Option<Instant>,
     /// The last time at which packets were lost for another reason than their size.
@@ -148,6 +151,7 @@ impl History {
         };
         track(&mut self.congested_since, sample.is_congested);
         track(&mut self.cannot_dial_since, sample.cannot_dial);
+        track(&mut self.cannot_dial_one_since, sample.cannot_dial_one && !sample.cannot_dial);
         track(&mut self.lacks_tcp_since, sample.lacks_tcp);
         // The queue of a full link explains a longer round trip.
         track(&mut self.slow_since, is_slow && !sample.is_congested);
@@ -194,6 +198,13 @@ impl History {
             add(
                 "cannotDial",
                 format!("{cluster} cannot be dialled over {protocol}{reason}: {cause}; its own tunnels carry the link"),
+            );
+        } else if persists(self.cannot_dial_one_since) {
+            let protocol = transport.protocol();
+            let reason = because(transport);
+            add(
+                "cannotDial",
+                format!("a gateway of {cluster} cannot be dialled over {protocol}{reason}; the others carry the link"),
             );
         } else if persists(self.lacks_tcp_since) {
             add(
@@ -263,6 +274,13 @@ mod tests {
         assert_eq!(messages(vec![slow.clone(); 5]), ["the round trip to west rose from 30 to 600 ms"]);
         let full = Sample { is_congested: true, bits_per_second: 95e6, reduced_mtu: Some(1200), ..slow };
         assert_eq!(messages(vec![full; 5]), ["the link to west is full at 95 Mbit/s"], "it explains the rest");
+    }
+
+    #[test]
+    fn one_of_several_gateways_that_cannot_be_dialled_is_named() {
+        let closed = Sample { cannot_dial_one: true, ..up() };
+        let expected = "a gateway of west cannot be dialled over UDP; the others carry the link";
+        assert_eq!(messages(vec![closed; 5]), [expected]);
     }
 
     #[test]

@@ -18,7 +18,7 @@ use self::tcp_endpoint::ConnectedEndpoint;
 use crate::{
     balance::Requirements,
     context::Context,
-    measurement, pipe,
+    hash_tables, measurement, pipe,
     refusal::{reason_name, refuse},
     stream::Stream,
     transit,
@@ -168,6 +168,7 @@ fn authorize(context: &Context, tunnel: &Tunnel, header: &Header) -> Result<Serv
 
 fn requirements(header: &Header) -> Result<Requirements, Refuse> {
     let no_port = |_| refuse(Reason::Forbidden, &format!("{} is not a port", header.port));
+    let hash_table = header.hash_table.as_ref().map_or(Ok(None), hash_tables::parse_request);
     Ok(Requirements {
         port: u16::try_from(header.port).map_err(no_port)?,
         labels: header.labels.iter().map(|(key, value)| (key.clone(), value.clone())).collect(),
@@ -175,6 +176,7 @@ fn requirements(header: &Header) -> Result<Requirements, Refuse> {
         endpoint_id: header.endpoint_id.clone(),
         avoid: header.avoid.clone(),
         affinity: header.affinity,
+        hash_table: hash_table.map_err(|detail| refuse(Reason::Forbidden, &detail))?,
         include_unready: header.include_unready,
     })
 }

@@ -14,7 +14,7 @@
 //! | [`workers`] | the threads that carry tunnels and their streams |
 //! | [`context`], [`snapshot`] | what all parts share; the configuration in force |
 //! | [`outbound`], [`open_stream`], [`path_updates`] | connections of local sidecars (15444/tcp) |
-//! | [`inbound`], [`connection_counts`], [`transit`] | streams of remote gateways |
+//! | [`inbound`], [`connection_counts`], [`hash_tables`], [`transit`] | streams of remote gateways |
 //! | [`edge`], [`member`] | 15443/tcp; federation members of other clusters |
 //! | [`transport`] | QUIC, and HTTP/2 over TLS |
 //! | [`peering`] | tunnels: dialling, accepting, control stream |
@@ -43,6 +43,7 @@ pub mod error;
 pub mod findings;
 pub mod flow;
 pub mod frame_reader;
+pub mod hash_tables;
 pub mod inbound;
 pub mod link_test;
 pub mod measurement;

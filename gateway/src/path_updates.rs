@@ -66,6 +66,7 @@ fn reduce_to_version_1(update: &mut PathUpdate) {
     update.overdue = false;
     update.wire_max = 0;
     update.loss_free = false;
+    update.hash_tables = false;
 }
 
 fn encode(update: &PathUpdate, out: &mut BytesMut) -> Result<(), FrameError> {
@@ -86,7 +87,7 @@ fn changes(before: &ConnectivityMap, after: &ConnectivityMap, local_draining: Op
         }
         updates.extend(tunnel_updates(name, before, after));
     }
-    let lost = PathStatus { state: State::Lost, rtt_us: 0, is_loss_free: false };
+    let lost = PathStatus { state: State::Lost, rtt_us: 0, is_loss_free: false, has_hash_tables: true };
     let gone = Connectivity { path: lost, tunnels: BTreeMap::new() };
     for (name, removed) in before.iter().filter(|(name, _)| !after.contains_key(*name)) {
         updates.push(path_update(name, gone.path));
@@ -107,6 +108,7 @@ fn path_update(cluster: &ClusterName, status: PathStatus) -> PathUpdate {
         state: state.into(),
         rtt_us: status.rtt_us,
         loss_free: status.is_loss_free,
+        hash_tables: status.has_hash_tables,
         ..PathUpdate::default()
     }
 }

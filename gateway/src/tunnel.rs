@@ -78,6 +78,8 @@ pub struct Peer {
     pub version: u32,
     /// The number that it drew at its start. Gateways of version 1 have none.
     pub process: Option<u64>,
+    /// True if it follows the hash table that the header of a stream names.
+    pub has_hash_tables: bool,
 }
 
 impl Peer {

@@ -293,7 +293,12 @@ fn has_changed(before: &BTreeMap<ClusterName, Connectivity>, now: &BTreeMap<Clus
         let difference = before.path.rtt_us.abs_diff(after.path.rtt_us);
         let rtt_changed = difference >= MIN_RTT_CHANGE_US && difference >= before.path.rtt_us / RTT_CHANGE_DIVISOR;
         let loss_changed = before.path.is_loss_free != after.path.is_loss_free;
-        rtt_changed || loss_changed || before.path.state != after.path.state || before.tunnels != after.tunnels
+        let tables_changed = before.path.has_hash_tables != after.path.has_hash_tables;
+        rtt_changed
+            || loss_changed
+            || tables_changed
+            || before.path.state != after.path.state
+            || before.tunnels != after.tunnels
     };
     before.len() != now.len()
         || now.iter().any(|(name, view)| before.get(name).is_none_or(|before| differs(before, view)))

@@ -52,7 +52,7 @@ use isthmus_http::{Exchange, Request, RequestHead};
 
 use self::attempts::Attempts;
 pub(crate) use self::{
-    affinity::Affinity,
+    affinity::{Affinity, RemoteHashing},
     attempt_error::ALL_EJECTED,
     candidates::{Candidates, TriedUpstreams},
     connect::Connecting,

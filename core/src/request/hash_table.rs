@@ -1,5 +1,6 @@
 //! Consistent hashing: maps the hash of a key to an endpoint, so that few keys move when endpoints come and go. The
-//! result depends only on the names and weights of the endpoints, so all proxies agree.
+//! result depends only on the names and weights of the endpoints, so all proxies and gateways agree. It must therefore
+//! stay the same in every release.
 
 use crate::{
     hash::{fnv1a, mix},
@@ -11,6 +12,8 @@ pub const MAX_SIZE: u32 = 131_071;
 /// Up to this number of points, each endpoint has the configured size for itself. Its points then do not depend on the
 /// number of endpoints, and no key moves between two that stay.
 const RING_POINTS: u64 = 65_536;
+/// Limit of the members that a gateway lists for a client in another cluster. So many fit into one frame.
+pub const MAX_LISTED_MEMBERS: usize = 1024;
 
 /// A ring (Karger et al., 1997) or a Maglev table (Eisenbud et al., 2016).
 #[derive(Debug)]
@@ -21,8 +24,32 @@ pub struct HashTable {
     entries: Vec<u32>,
 }
 
+/// What a table needs to know of an endpoint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Member {
+    /// The hash of its name.
+    pub seed: u64,
+    /// Its weight; 0 counts as 1.
+    pub weight: u32,
+}
+
+impl Member {
+    /// Describes the endpoint with this name and weight.
+    #[must_use]
+    pub fn new(name: &str, weight: u32) -> Self {
+        Self { seed: Self::seed_of(name), weight }
+    }
+
+    /// Returns the seed of the endpoint with this name.
+    #[must_use]
+    pub fn seed_of(name: &str) -> u64 {
+        mix(fnv1a(name.bytes()))
+    }
+}
+
+/// A member with its place in the caller's list.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Member {
+struct Numbered {
     seed: u64,
     weight: u64,
     index: u32,
@@ -32,12 +59,14 @@ impl HashTable {
     /// Builds the table for endpoints with these names and weights.
     #[must_use]
     pub fn new<'a>(kind: HashTableKind, endpoints: impl IntoIterator<Item = (&'a str, u32)>) -> Self {
-        let member = |(index, (name, weight)): (u32, (&str, u32))| Member {
-            seed: mix(fnv1a(name.bytes())),
-            weight: weight.max(1).into(),
-            index,
-        };
-        let mut members: Vec<_> = (0..).zip(endpoints).map(member).collect();
+        Self::of_members(kind, endpoints.into_iter().map(|(name, weight)| Member::new(name, weight)))
+    }
+
+    /// Builds the table for these members. The size of a Maglev table must be prime, or building it may take minutes.
+    #[must_use]
+    pub fn of_members(kind: HashTableKind, members: impl IntoIterator<Item = Member>) -> Self {
+        let numbered = |(index, Member { seed, weight })| Numbered { seed, weight: weight.max(1).into(), index };
+        let mut members: Vec<_> = (0..).zip(members).map(numbered).collect();
         members.sort_unstable();
         match (members.iter().map(|member| member.weight).max(), kind) {
             (None, _) => Self { points: vec![], entries: vec![] },
@@ -46,9 +75,9 @@ impl HashTable {
         }
     }
 
-    fn ring(members: &[Member], heaviest: u64, size: u64) -> Self {
+    fn ring(members: &[Numbered], heaviest: u64, size: u64) -> Self {
         let most = size.min(RING_POINTS.max(size).div_ceil(members.len() as u64).next_power_of_two()).max(1);
-        let points_of = |&Member { seed, weight, index }: &Member| {
+        let points_of = |&Numbered { seed, weight, index }: &Numbered| {
             (0..(most * weight).div_ceil(heaviest)).map(move |number| (position(seed.wrapping_add(number)), index))
         };
         let mut all: Vec<_> = members.iter().flat_map(points_of).collect();
@@ -58,7 +87,7 @@ impl HashTable {
     }
 
     /// The endpoints take turns by weight, and each takes the next free entry of its own permutation.
-    fn maglev(members: &[Member], heaviest: u64, size: u32) -> Self {
+    fn maglev(members: &[Numbered], heaviest: u64, size: u32) -> Self {
         let mut entries = vec![None; size as usize];
         let (mut free, size) = (size, u64::from(size));
         let mut cursors: Vec<_> = members.iter().map(|member| member.seed % size).collect();

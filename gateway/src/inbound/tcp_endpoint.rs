@@ -9,7 +9,7 @@ use isthmus_core::{
 };
 use isthmus_wire::{
     frame::{self, Kind},
-    tunnel::{Accept, Header, Reason, Refuse},
+    tunnel::{Accept, HashMembers, Header, Reason, Refuse},
 };
 use tokio::{io::AsyncWriteExt, net::TcpStream, time::Instant};
 
@@ -46,6 +46,8 @@ struct Failed {
 struct Selected {
     endpoint: Endpoint,
     address: SocketAddr,
+    /// The members of the hash table, if the client has asked for them.
+    members: Option<HashMembers>,
 }
 
 /// Connects to an endpoint within `deadline_ms`, or without a limit if that is 0.
@@ -63,7 +65,8 @@ pub(super) async fn connect(
     let mut failed = Failed::default();
     let mut reason = String::new();
     while failed.endpoints.len() < MAX_ENDPOINTS_TRIED && began.elapsed() < limit {
-        let Some((Selected { endpoint, address }, guard)) = select(context, service, requirements, &failed) else {
+        let Some((Selected { endpoint, address, members }, guard)) = select(context, service, requirements, &failed)
+        else {
             break;
         };
         // Half of the remaining time, so that an endpoint that drops packets leaves time for the next one.
@@ -75,6 +78,7 @@ pub(super) async fn connect(
                     endpoint_id: endpoint.id.to_string(),
                     zone: endpoint.locality.zone,
                     gateway: context.name.to_string(),
+                    members,
                     ..Accept::default()
                 };
                 return Ok(ConnectedEndpoint { tcp, accept, guard });
@@ -114,11 +118,15 @@ fn select(
         };
         is_reachable && !failed.endpoints.contains(&endpoint.id)
     };
+    let table = context.hash_tables.of(service, snapshot.local_endpoints(service), requirements);
+    let owner = table.as_ref().and_then(|table| table.owner(|endpoint| is_candidate(&endpoint)));
+    let members = table.and_then(|table| table.listed_members());
     context.connection_counts.choose(|count| {
         let candidates = snapshot.local_endpoints(service).filter(is_candidate);
-        let best = *balance::rank(candidates, requirements, count, || fastrand::u32(..)).first()?;
+        let ranked = || balance::rank(candidates, requirements, count, || fastrand::u32(..));
+        let best = owner.or_else(|| ranked().first().copied())?;
         let address = if best.has_sidecar() { best.address } else { replica? };
-        Some((best.id.clone(), Selected { endpoint: best.clone(), address }))
+        Some((best.id.clone(), Selected { endpoint: best.clone(), address, members }))
     })
 }
 

@@ -11,7 +11,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use isthmus_core::name::{EndpointId, ServiceName};
+use isthmus_core::{
+    model::Endpoint,
+    name::{EndpointId, ServiceName},
+};
 use isthmus_wire::tunnel::{Accept, Reason, Refuse};
 use socket2::SockRef;
 use tokio::{
@@ -190,11 +193,15 @@ impl Search {
     fn select(&self, context: &Context) -> Option<Selected> {
         let snapshot = context.snapshots.current();
         let targets = snapshot.udp_targets.get(&self.service)?;
-        let candidates = snapshot
-            .local_endpoints(&self.service)
-            .filter(|endpoint| !self.tried.contains(&endpoint.id) && targets.target(self.port, &endpoint.id).is_some());
+        let is_candidate = |endpoint: &Endpoint| {
+            !self.tried.contains(&endpoint.id) && targets.target(self.port, &endpoint.id).is_some()
+        };
+        let table = context.hash_tables.of(&self.service, snapshot.local_endpoints(&self.service), &self.requirements);
+        let owner = table.and_then(|table| table.owner(is_candidate));
+        let candidates = snapshot.local_endpoints(&self.service).filter(|endpoint| is_candidate(endpoint));
         let (endpoint, load) = context.flow_counts.choose(|count| {
-            let best = *balance::rank(candidates, &self.requirements, count, || fastrand::u32(..)).first()?;
+            let ranked = || balance::rank(candidates, &self.requirements, count, || fastrand::u32(..));
+            let best = owner.or_else(|| ranked().first().copied())?;
             Some((best.id.clone(), best))
         })?;
         let address = SocketAddr::new(endpoint.address.ip(), targets.target(self.port, &endpoint.id)?);

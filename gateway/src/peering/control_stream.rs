@@ -101,6 +101,7 @@ impl ControlStream {
             gateway: context.name.to_string(),
             zone: context.zone.to_string(),
             process: context.process,
+            hash_tables: true,
         };
         send(&mut self.halves.send, [Message::Hello(hello)]).await?;
         let first = frame_reader::first(&mut self.halves.receive, &mut self.buffer).await?;
@@ -114,7 +115,8 @@ impl ControlStream {
         }
         let version = hello.wire_max.min(*WIRE_VERSIONS.end());
         let process = (hello.process != 0).then_some(hello.process);
-        Ok(Hello { cluster: hello.cluster, peer: Peer { name: hello.gateway, version, process } })
+        let peer = Peer { name: hello.gateway, version, process, has_hash_tables: hello.hash_tables };
+        Ok(Hello { cluster: hello.cluster, peer })
     }
 
     /// Sends a reason in place of the hello, and waits until the peer has closed the stream.

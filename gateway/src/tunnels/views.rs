@@ -36,6 +36,8 @@ pub struct PathStatus {
     pub rtt_us: u64,
     /// True if it has tunnels, and they have lost no packets lately in either direction.
     pub is_loss_free: bool,
+    /// True unless one of the remote gateways picks endpoints without the hash table that a stream names.
+    pub has_hash_tables: bool,
 }
 
 /// The path to a cluster in detail, for reports to control.
@@ -100,7 +102,9 @@ impl ClusterTunnels {
             tunnel.is_loss_free(now) && tunnel.is_peer_loss_free.load(Ordering::Relaxed)
         };
         let is_loss_free = self.carriers().next().is_some() && self.carriers().all(is_loss_free);
-        PathStatus { state, rtt_us: self.rtt_us(), is_loss_free }
+        // Tunnels that stand by count too, so that no key moves when streams change their tunnel.
+        let has_hash_tables = self.tunnels.iter().all(|monitor| monitor.tunnel.peer.has_hash_tables);
+        PathStatus { state, rtt_us: self.rtt_us(), is_loss_free, has_hash_tables }
     }
 
     /// Returns the carrier with the shortest round trip. That of a silent one may be out of date.
@@ -176,6 +180,7 @@ impl ClusterTunnels {
             is_lossy: loss_ppm(self.carriers()) >= LOSSY_PPM
                 && self.tunnels.iter().all(|monitor| !has_shrunk(&monitor)),
             cannot_dial: !self.uses_dialled && is_published(transport),
+            cannot_dial_one: self.failures.of(transport).is_some() && self.has_undialled_gateway(transport),
             lacks_tcp: transport != Transport::Transit
                 && is_published(Transport::Tcp)
                 && speaks_tcp
@@ -185,6 +190,14 @@ impl ClusterTunnels {
             bits_per_second: self.rate(Direction::Upload).max(self.rate(Direction::Download)),
         };
         self.history.record(sample, now);
+    }
+
+    /// Returns true if a remote gateway answers, and yet no tunnel that this gateway dialled over a transport leads to it.
+    fn has_undialled_gateway(&self, transport: Transport) -> bool {
+        let is_dialled = |name: &str| {
+            self.usable(transport).any(|monitor| monitor.tunnel.info.dialled && monitor.tunnel.peer.name == name)
+        };
+        transport != Transport::Transit && self.usable_direct().any(|monitor| !is_dialled(&monitor.tunnel.peer.name))
     }
 
     fn rate(&self, direction: Direction) -> f64 {

@@ -6,7 +6,7 @@ use isthmus_core::{name::ClusterName, request::balance::Choice};
 use isthmus_http::{RequestHead, http2};
 
 use super::{
-    Candidates, PriorityOrder, StreamOpener, TriedUpstreams,
+    Candidates, PriorityOrder, RemoteHashing, StreamOpener, TriedUpstreams,
     order::{Turn, last_resort_timeout},
 };
 use crate::{
@@ -154,12 +154,17 @@ impl RemotePoolLookup<'_> {
         let began = now();
         // A request that lacks the key of the hash may go to any endpoint.
         let hash = self.candidates.hash.unwrap_or_else(|| fastrand::u64(..));
-        // The remote gateway picks the endpoint of a connection, so the pool may have to open several connections
-        // before it has the endpoint for this hash.
+        let hashing = RemoteHashing::of(self.candidates.target, self.candidates.priority);
+        let table = hashing.and_then(|hashing| hashing.kind(self.worker, self.cluster));
+        // The pool learns the endpoints from its connections, so it may have to open several before it has the endpoint
+        // for this hash.
         loop {
             let waited = now().saturating_sub(began);
             let may_wait = waited < MAX_SEARCH_WAIT;
-            let selection = pool.select_by_hash(key, hash, may_wait, &self.context(false));
+            let selection = pool.select_by_hash(key, hash, table, may_wait, &self.context(false));
+            for opening in selection.open_for_table {
+                self.spawn(self.opener(key, vec![]).for_table(opening));
+            }
             for avoid in selection.open_avoiding {
                 self.open_in_background(key, avoid);
             }
@@ -186,7 +191,10 @@ impl RemotePoolLookup<'_> {
 
     fn open_in_background(&self, key: &RemotePoolKey, avoid: Vec<String>) {
         // Random hashes spread the connections of one search over the endpoints, whatever their load.
-        let opener = self.opener(key, avoid).with_affinity(key.is_hashed.then(|| fastrand::u64(..)));
+        self.spawn(self.opener(key, avoid).with_affinity(key.is_hashed.then(|| fastrand::u64(..))));
+    }
+
+    fn spawn(&self, opener: StreamOpener) {
         let worker = Rc::clone(self.worker);
         tokio::task::spawn_local(async move {
             let _ = opener.open_pooled(&worker).await;

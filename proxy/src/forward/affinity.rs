@@ -1,12 +1,15 @@
-//! Finds the key of a request for consistent hashing.
+//! Finds the key of a request for consistent hashing, and the table by which another cluster maps it to an endpoint.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use isthmus_core::{
     hash::fnv1a,
-    model::{Algorithm, HashCookie, HashKey},
+    model::{Algorithm, HashCookie, HashKey, HashTableKind},
+    name::ClusterName,
+    request::{hash_table::MAX_LISTED_MEMBERS, priority::Priority},
 };
 use isthmus_http::{Headers, RequestHead};
+use isthmus_wire::tunnel::{HashTable, hash_table::Kind};
 
 use super::Target;
 use crate::{telemetry::details::Details, worker::Worker};
@@ -60,6 +63,40 @@ impl Affinity {
         let value = format!("{:016x}", fastrand::u64(..));
         Some(Self { new_cookie: Some(format!("{name}=\"{value}\"{attributes}")), ..Self::new(value.as_bytes()) })
     }
+}
+
+/// The hash table of a policy, for the endpoints of a remote cluster.
+#[derive(Clone, Copy)]
+pub(crate) struct RemoteHashing(HashTableKind);
+
+impl RemoteHashing {
+    /// Returns `None` if the policy does not hash, the client has chosen a pod, or a gateway cannot list all endpoints.
+    pub(crate) fn of(target: &Target<'_>, priority: &Priority) -> Option<Self> {
+        let Algorithm::Hash(hashing) = &target.policy.load_balancer.algorithm else { return None };
+        (target.state.pinned.is_none() && priority.usable as usize <= MAX_LISTED_MEMBERS).then_some(Self(hashing.table))
+    }
+
+    /// Returns the table unless a gateway of an earlier release, in either cluster, would ignore it. All streams then
+    /// stay with rendezvous hashing, so that the endpoint of a key does not depend on the gateways that a stream takes.
+    pub(super) fn kind(self, worker: &Worker, cluster: &ClusterName) -> Option<HashTableKind> {
+        let snapshot = worker.shared.snapshot.load();
+        let gateways = &snapshot.mesh.as_ref()?.gateways;
+        (!worker.shared.path_updates.lacks_hash_tables(gateways, cluster)).then_some(self.0)
+    }
+
+    /// Returns the same for the header of a stream.
+    pub(crate) fn for_header(self, worker: &Worker, cluster: &ClusterName) -> Option<HashTable> {
+        self.kind(worker, cluster).map(header_field)
+    }
+}
+
+/// Returns `Header.hash_table` for a kind of table.
+pub(super) fn header_field(kind: HashTableKind) -> HashTable {
+    let kind = match kind {
+        HashTableKind::Ring(size) => Kind::Ring(size),
+        HashTableKind::Maglev(size) => Kind::Maglev(size),
+    };
+    HashTable { kind: Some(kind), ..HashTable::default() }
 }
 
 /// Returns the first value of a name in a list of `name=value`.

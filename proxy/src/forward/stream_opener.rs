@@ -5,9 +5,9 @@ use std::{collections::BTreeSet, io, net::SocketAddr, rc::Rc, sync::Arc, time::D
 use isthmus_core::{name::SpiffeId, request::priority::Priority};
 use isthmus_http::{http1, http2};
 use isthmus_runtime::tls;
-use isthmus_wire::tunnel::{Accept, Header};
+use isthmus_wire::tunnel::{Accept, HashTable, Header};
 
-use super::{Target, order::last_resort_timeout};
+use super::{RemoteHashing, Target, affinity::header_field, order::last_resort_timeout};
 use crate::{
     telemetry::metadata,
     upstream::{
@@ -17,7 +17,7 @@ use crate::{
         path::PathState,
         pool::{
             Peer,
-            remote::{Carrier, Protocol, RemoteConnection, RemotePoolKey},
+            remote::{Carrier, Protocol, RemoteConnection, RemotePoolKey, TableOpening},
         },
     },
     worker::Worker,
@@ -36,6 +36,9 @@ pub(crate) struct StreamOpener {
     header: Header,
     identities: BTreeSet<SpiffeId>,
     remote_endpoints: Arc<RemoteEndpoints>,
+    hashing: Option<RemoteHashing>,
+    /// Set if the pool wants the connection for its hash table.
+    table_opening: Option<TableOpening>,
     is_last_resort: bool,
     last_resort_timeout: Duration,
 }
@@ -63,6 +66,8 @@ impl StreamOpener {
             header,
             identities: priority.identities.clone(),
             remote_endpoints,
+            hashing: RemoteHashing::of(target, priority),
+            table_opening: None,
             is_last_resort: false,
             last_resort_timeout: last_resort_timeout(target),
         }
@@ -79,15 +84,30 @@ impl StreamOpener {
         self
     }
 
+    /// Asks the remote gateway for a member of the hash table, and for the list of all members.
+    pub(super) fn for_table(self, opening: TableOpening) -> Self {
+        Self { table_opening: Some(opening), ..self.with_affinity(Some(opening.hash)) }
+    }
+
+    fn hash_table(&self, worker: &Worker) -> Option<HashTable> {
+        match self.table_opening {
+            Some(TableOpening { kind, member, .. }) => {
+                Some(HashTable { list_members: true, member: member.unwrap_or_default(), ..header_field(kind) })
+            }
+            None => self.hashing.filter(|_| self.header.affinity != 0)?.for_header(worker, &self.key.cluster),
+        }
+    }
+
     /// Opens a connection and puts it into the worker's pool.
     pub(super) async fn open_pooled(self, worker: &Rc<Worker>) -> Result<Rc<RemoteConnection>, ConnectError> {
         let key = self.key.clone();
+        let table_opening = self.table_opening;
         let worker = Rc::clone(worker);
         // In its own task, because the pool must learn of the end also if the request is cancelled.
         let opening = tokio::task::spawn_local(async move {
             let opened = self.connect(&worker).await;
             let result = opened.as_ref().map(Rc::clone).map_err(ToString::to_string);
-            worker.remote_pool.finish_opening(&key, result);
+            worker.remote_pool.finish_opening(&key, table_opening, result);
             opened
         });
         opening.await.unwrap_or_else(|_| Err(ConnectError::SharedAttempt("the connection attempt was aborted".into())))
@@ -175,6 +195,7 @@ impl StreamOpener {
         header.avoid.extend(self.remote_endpoints.ejected_ids(&self.key.cluster));
         header.deadline_ms = u32::try_from(answer_timeout.as_millis()).unwrap_or(u32::MAX);
         header.last_resort = is_last_resort;
+        header.hash_table = self.hash_table(worker);
         let target = TunnelTarget { gateway, header, identities: &self.identities, inner, answer_timeout, rtt };
         // The sidecar of a part's endpoint offers the part's own service, and not the one that the gateways are asked for.
         let part = self.key.selector.as_ref().and_then(|selector| selector.part.as_ref());

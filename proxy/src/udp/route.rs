@@ -18,7 +18,7 @@ use isthmus_wire::tunnel::{Header, Purpose};
 
 use super::upstream::Upstream;
 use crate::{
-    forward::{Candidates, HopRecorder, MIN_ANSWER_TIMEOUT, PriorityOrder, Target, TriedUpstreams},
+    forward::{Candidates, HopRecorder, MIN_ANSWER_TIMEOUT, PriorityOrder, RemoteHashing, Target, TriedUpstreams},
     snapshot::{Frontend, PodPort, Priorities, ServiceState, Snapshot},
     upstream::{
         cluster::Call,
@@ -206,6 +206,7 @@ async fn open_remote(
 ) -> Result<(Way, Upstream), ConnectError> {
     let shared = &worker.shared;
     let selector = candidates.priority.selector.as_deref().cloned().unwrap_or_default();
+    let hashing = candidates.hash.and(RemoteHashing::of(candidates.target, candidates.priority));
     let mut header = Header {
         purpose: Purpose::Udp.into(),
         namespace: called.state.service.name.namespace().to_owned(),
@@ -216,6 +217,7 @@ async fn open_remote(
         endpoint_id: called.state.pinned.as_ref().map(ToString::to_string).unwrap_or_default(),
         cluster: cluster.to_string(),
         affinity: candidates.hash.unwrap_or_default(),
+        hash_table: hashing.and_then(|hashing| hashing.for_header(worker, cluster)),
         include_unready: candidates.priority.include_unready,
         last_resort: is_last_resort,
         ..Header::default()

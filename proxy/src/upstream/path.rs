@@ -154,6 +154,17 @@ impl PathUpdates {
         self.gateways.lock().entry(gateway).or_default().set_loss_free(cluster, is_loss_free);
     }
 
+    /// Records whether all gateways of a path follow `Header.hash_table`.
+    pub(crate) fn set_hash_tables(&self, gateway: SocketAddr, cluster: &ClusterName, has_hash_tables: bool) {
+        self.gateways.lock().entry(gateway).or_default().set_hash_tables(cluster, has_hash_tables);
+    }
+
+    /// Returns true if one of these gateways has reported a path to the cluster that ignores `Header.hash_table`.
+    pub(crate) fn lacks_hash_tables(&self, gateways: &[SocketAddr], cluster: &ClusterName) -> bool {
+        let entries = self.gateways.lock();
+        gateways.iter().filter_map(|gateway| entries.get(gateway)).any(|entry| entry.lacks_hash_tables(cluster))
+    }
+
     pub(crate) fn set_tunnel(&self, gateway: SocketAddr, cluster: &ClusterName, tunnel: &str, state: PathState) {
         let change = self.gateways.lock().entry(gateway).or_default().set_tunnel(cluster, tunnel, state);
         self.notify(change, gateway, Some(cluster), Some(tunnel));

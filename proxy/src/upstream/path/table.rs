@@ -95,6 +95,8 @@ struct PathEntry {
     status: Status,
     rtt: Duration,
     is_loss_free: Arc<AtomicBool>,
+    /// True if a gateway on the path ignores `Header.hash_table`.
+    lacks_hash_tables: bool,
     /// By the id that the gateway gave them.
     tunnels: HashMap<String, Status>,
 }
@@ -165,6 +167,14 @@ impl GatewayEntry {
 
     pub(super) fn set_loss_free(&mut self, cluster: &ClusterName, is_loss_free: bool) {
         self.paths.entry(cluster.clone()).or_default().is_loss_free.store(is_loss_free, Ordering::Relaxed);
+    }
+
+    pub(super) fn set_hash_tables(&mut self, cluster: &ClusterName, has_hash_tables: bool) {
+        self.paths.entry(cluster.clone()).or_default().lacks_hash_tables = !has_hash_tables;
+    }
+
+    pub(super) fn lacks_hash_tables(&self, cluster: &ClusterName) -> bool {
+        self.paths.get(cluster).is_some_and(|path| path.lacks_hash_tables)
     }
 
     pub(super) fn set_tunnel(&mut self, cluster: &ClusterName, tunnel: &str, state: PathState) -> Option<PathState> {

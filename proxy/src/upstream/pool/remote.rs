@@ -16,20 +16,25 @@
 
 mod affinity;
 mod connection;
+mod hash_table;
 mod selection;
 
 use std::{cell::RefCell, collections::HashMap, rc::Rc, sync::Arc, time::Duration};
 
 use isthmus_core::{
-    model::ConnectionPool,
+    model::{ConnectionPool, HashTableKind},
     name::{ClusterName, EndpointId, ServiceName},
     request::priority::RemoteSelector,
 };
 use tokio::sync::Notify;
 
-use self::affinity::{HashSelection, Search};
+use self::{
+    affinity::{HashSelection, Search},
+    hash_table::RemoteTable,
+};
 pub(crate) use self::{
     connection::{Carrier, RemoteConnection, RequestGuard},
+    hash_table::TableOpening,
     selection::{Selection, SelectionContext},
 };
 use crate::{
@@ -81,6 +86,7 @@ pub(crate) struct ConnectionSet {
     /// When one of the connections was last seen to carry a large body.
     bulk_seen_at: Option<Duration>,
     search: Search,
+    table: RemoteTable,
 }
 
 /// The remote connections of a worker.
@@ -96,18 +102,19 @@ impl RemotePool {
         set.select(key.protocol, context)
     }
 
-    /// Selects the connection for a request with a hash.
+    /// Selects the connection for a request with a hash. Without a table, rendezvous hashing ranks the endpoints.
     pub(crate) fn select_by_hash(
         &self,
         key: &RemotePoolKey,
         hash: u64,
+        table: Option<HashTableKind>,
         may_wait: bool,
         context: &SelectionContext<'_>,
     ) -> HashSelection {
         let mut sets = self.0.borrow_mut();
         let set = sets.entry(key.clone()).or_default();
         set.connections.retain(|connection| connection.is_usable() && context.accepts(connection));
-        set.select_by_hash(hash, may_wait, context)
+        set.select_by_hash(hash, table, may_wait, context)
     }
 
     /// Returns true if there is a connection over a path that is up.
@@ -128,10 +135,19 @@ impl RemotePool {
         is_first
     }
 
-    /// Adds a connection that [`Selection::open_avoiding`] asked for, or records why it could not be opened.
-    pub(crate) fn finish_opening(&self, key: &RemotePoolKey, result: Result<Rc<RemoteConnection>, String>) {
+    /// Adds a connection that a selection asked for, or records why it could not be opened.
+    pub(crate) fn finish_opening(
+        &self,
+        key: &RemotePoolKey,
+        table_opening: Option<TableOpening>,
+        result: Result<Rc<RemoteConnection>, String>,
+    ) {
         if let Some(set) = self.0.borrow_mut().get_mut(key) {
             set.opening = set.opening.saturating_sub(1);
+            if let Some(opening) = table_opening {
+                let reached = result.as_ref().ok().map(|connection| (connection.seed, connection.members.take()));
+                set.table.finish(opening, reached, now());
+            }
             match result {
                 Ok(connection) => {
                     set.connections.retain(|other| !key.is_hashed || !other.leads_to(&connection.endpoint_stats));

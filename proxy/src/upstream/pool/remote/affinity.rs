@@ -1,14 +1,18 @@
 //! Selects the connection of a request with a hash.
 //!
-//! Clusters publish no names of endpoints. So a worker keeps one HTTP/2 connection to each endpoint, learns the names
-//! from them, and ranks them as the remote gateway would. While an endpoint is missing, requests wait for the search,
-//! because any of them may belong there.
+//! The policy's table decides ([`super::hash_table`]), unless the gateways do not list its members, as those of earlier
+//! releases. A worker then keeps one HTTP/2 connection to each endpoint, learns the names from them, and ranks them by
+//! rendezvous hashing, as such a gateway does. While an endpoint is missing, requests wait for the search, because any of
+//! them may belong there.
 
 use std::{rc::Rc, time::Duration};
 
-use isthmus_core::hash::rendezvous;
+use isthmus_core::{hash::rendezvous, model::HashTableKind, request::hash_table::Member};
 
-use super::{ConnectionSet, RemoteConnection, SelectionContext};
+use super::{
+    ConnectionSet, RemoteConnection, SelectionContext,
+    hash_table::{Connected, Lookup, Step, TableOpening},
+};
 use crate::clock::now;
 
 /// Limit of the endpoints of a remote cluster over which hashes spread.
@@ -33,15 +37,43 @@ pub(crate) struct HashSelection {
     pub(crate) connection: Option<Rc<RemoteConnection>>,
     /// For each connection to open, the endpoints that it should avoid.
     pub(crate) open_avoiding: Vec<Vec<String>>,
+    /// The connections to open for the hash table.
+    pub(crate) open_for_table: Vec<TableOpening>,
 }
 
 impl ConnectionSet {
     pub(super) fn select_by_hash(
         &mut self,
         hash: u64,
+        table: Option<HashTableKind>,
         may_wait: bool,
         context: &SelectionContext<'_>,
     ) -> HashSelection {
+        let Some(kind) = table else { return self.select_by_rendezvous(hash, may_wait, context) };
+        let find = |seed| self.connections.iter().find(|connection| connection.seed == seed);
+        let tried: Vec<_> = context.tried.iter().map(|stats| Member::seed_of(&stats.upstream)).collect();
+        let lookup = Lookup {
+            hash,
+            kind,
+            usable_endpoints: context.usable_endpoints,
+            may_wait,
+            has_connections: !self.connections.is_empty(),
+            tried: &tried,
+            connection_to: &|seed| find(seed).map(|connection| Connected::of(connection, context)),
+        };
+        let (step, open_for_table) = self.table.select(&lookup, now());
+        self.opening += open_for_table.len();
+        let connection = match step {
+            Step::Use(seed) => find(seed).cloned(),
+            Step::Wait => None,
+            Step::WithoutTable => {
+                return HashSelection { open_for_table, ..self.select_by_rendezvous(hash, may_wait, context) };
+            }
+        };
+        HashSelection { connection, open_avoiding: vec![], open_for_table }
+    }
+
+    fn select_by_rendezvous(&mut self, hash: u64, may_wait: bool, context: &SelectionContext<'_>) -> HashSelection {
         let wanted = (context.usable_endpoints as usize).clamp(1, MAX_ENDPOINTS);
         let open_avoiding = if self.opening == 0 { self.next_round(wanted) } else { vec![] };
         self.opening += open_avoiding.len();
@@ -50,7 +82,7 @@ impl ConnectionSet {
             let stats = &connection.endpoint_stats;
             (context.is_unaffected(connection), context.is_suitable(stats), rendezvous(hash, &stats.upstream))
         });
-        HashSelection { connection: best.filter(|_| !waits).cloned(), open_avoiding }
+        HashSelection { connection: best.filter(|_| !waits).cloned(), open_avoiding, open_for_table: vec![] }
     }
 
     /// A connection that is about to go counts as missing, and serves until another one replaces it.

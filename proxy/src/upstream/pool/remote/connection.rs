@@ -2,9 +2,12 @@
 
 use std::{cell::Cell, net::SocketAddr, rc::Rc, sync::Arc, time::Duration};
 
-use isthmus_core::{model::ConnectionPool, request::response_flag::is_safe};
+use isthmus_core::{
+    model::ConnectionPool,
+    request::{hash_table::Member, response_flag::is_safe},
+};
 use isthmus_http::{Body, Exchange, RequestHead, Response, SendError, http1, http2};
-use isthmus_wire::tunnel::Accept;
+use isthmus_wire::tunnel::{Accept, HashMembers};
 
 use crate::{
     clock::now,
@@ -36,6 +39,10 @@ pub(crate) struct RemoteConnection {
     pub(crate) peer: Rc<Peer>,
     /// The statistics of its endpoint.
     pub(crate) endpoint_stats: Arc<EndpointStats>,
+    /// What names its endpoint in a hash table.
+    pub(super) seed: u64,
+    /// The members that the remote gateway has listed, until the pool has taken them.
+    pub(super) members: Cell<HashMembers>,
     pub(super) active_requests: Cell<u32>,
     settings: Option<Arc<ConnectionPool>>,
     expires_at: Duration,
@@ -60,7 +67,7 @@ impl Drop for RequestGuard {
 impl RemoteConnection {
     pub(crate) fn new(
         carrier: Carrier,
-        accept: Accept,
+        mut accept: Accept,
         gateway: SocketAddr,
         path: PathWatch,
         (peer, endpoint_stats): (Peer, Arc<EndpointStats>),
@@ -73,6 +80,8 @@ impl RemoteConnection {
         let path_state = if is_silent { PathState::Up } else { state };
         Rc::new(Self {
             carrier,
+            seed: Member::seed_of(&accept.endpoint_id),
+            members: Cell::new(accept.members.take().unwrap_or_default()),
             accept,
             gateway,
             path,
