@@ -52,6 +52,13 @@ pub struct FailoverPolicy {
     /// because a cluster that is unreachable for control may still work. Unready endpoints are not tried.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub when_nothing_healthy: Option<WhenNothingHealthy>,
+    /// How far a request may go when a pod declines it; [`FailoverPolicy::effective_spill`] has the default. This and the
+    /// next field travel in the [`extension`](crate::statement::extension) of a statement.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub spill: Option<Spill>,
+    /// What to do if all pods decline a request. By default, it goes to its first choice and waits there.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub when_full: Option<WhenFull>,
 }
 
 /// A policy with its metadata, as its cluster publishes it.
@@ -109,7 +116,33 @@ pub enum WhenNothingHealthy {
     TryAll,
 }
 
+/// How far a request may go when a pod declines it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Spill {
+    /// To every cluster that the service may use.
+    #[default]
+    Mesh,
+    /// To the zones and clusters in the tier of its first choice.
+    Tier,
+    /// Nowhere, so no pod declines it.
+    Never,
+}
+
+/// What to do if all pods decline a request, and its first choice is overloaded or hangs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum WhenFull {
+    /// Fail the request at once.
+    Fail,
+}
+
 impl FailoverPolicy {
+    /// Returns `spill` or its default. That is `Tier` if the policy lists tiers, because a later tier may be a passive
+    /// standby, which must get no requests while the tier before it is up.
+    #[must_use]
+    pub fn effective_spill(&self) -> Spill {
+        self.spill.unwrap_or(if self.tiers.is_empty() { Spill::Mesh } else { Spill::Tier })
+    }
+
     /// Returns all errors as (field, reason). `namespace` is the policy's own.
     #[must_use]
     pub fn validation_errors(&self, namespace: &str) -> Vec<(String, String)> {
@@ -124,6 +157,11 @@ impl FailoverPolicy {
         errors.extend(self.leave.validation_errors());
         for (index, cap) in self.caps.iter().enumerate() {
             errors.extend(cap.validation_error().map(|reason| (format!("spec.caps[{index}]"), reason)));
+        }
+        if self.spill == Some(Spill::Never) && self.when_full.is_some() {
+            let reason = "with `spill: Never` no pod declines a request, so the service is never found full; \
+                          remove whenFull, or write `spill: Tier`";
+            errors.push(("spec.whenFull".into(), reason.into()));
         }
         errors
     }

@@ -31,7 +31,7 @@ use serde::{Deserialize, Serialize};
 pub use self::{
     endpoints::{Endpoint, EndpointState, Endpoints, Group, Reach, TerminatingEndpoints},
     external::{ExternalService, HostDefinition, UnmeshedEndpoints},
-    failover::{Failover, FailoverCluster, FailoverTier, ProxyQuotas, TransitExclusion},
+    failover::{Drained, Failover, FailoverCluster, FailoverTier, ProxyQuotas, SpillRules, TransitExclusion},
     import::{Import, ImportPort, Pod, Pods, UdpTarget, UdpTargets},
     node_pod::NodePod,
     route::*,
@@ -90,6 +90,10 @@ pub enum Resource {
     Sidecars(Sidecars),
     /// The failover decision for a service: the clusters that serve it, and their shares.
     Failover(Failover),
+    /// Where the requests for a service may go when pods decline them.
+    SpillRules(SpillRules),
+    /// The operations that have taken all traffic off the local cluster. There is at most one.
+    Drained(Drained),
     /// The clusters that must not give transit to the connections to a service. Only gateways of version 2 get it.
     TransitExclusion(TransitExclusion),
     /// The location of a node of the local cluster, for the sidecars on it.
@@ -166,6 +170,8 @@ impl Resource {
             Self::ExternalService(external) => format!("external/{}", external.service.name),
             Self::Sidecars(sidecars) => Sidecars::key(sidecars.namespace.as_deref()),
             Self::Failover(failover) => format!("failover/{}", failover.service),
+            Self::SpillRules(rules) => SpillRules::key(&rules.service),
+            Self::Drained(_) => Drained::KEY.into(),
             Self::TransitExclusion(exclusion) => format!("transit/{}", exclusion.service),
             Self::Node(node) => format!("node/{}", node.name),
             Self::NodePod(pod) => pod.key(),

@@ -244,7 +244,7 @@ impl<'a> Explainer<'a> {
             splits::describe(self.view, to, port).into_iter().for_each(|split| self.step("split", "", split));
         }
         if let Some(failover) = self.view.failover(&to.service).filter(|_| subset.is_none() && endpoints.len() > 1) {
-            self.step("tiers", "", describe::tiers(failover));
+            self.step("tiers", "", describe::tiers(failover, self.view.spill_rules(&to.service)));
         }
         // Without any endpoint the configuration is not at fault: files need not have the workloads.
         let is_elsewhere = endpoints.values().all(|count| *count == 0)

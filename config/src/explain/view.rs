@@ -7,7 +7,7 @@ use isthmus_core::{
     mcs::PortProtocol,
     model::{
         ALL_CALLERS, Endpoint, Failover, Group, HostDefinition, Import, Resource, Service, SidecarScope, Sidecars,
-        TrafficPolicy, caller_routing_key,
+        SpillRules, TrafficPolicy, caller_routing_key,
         ingress::{Ingress, Settings},
         proxy::Proxy,
         security::{Applied, Security},
@@ -146,6 +146,10 @@ impl ProxyView {
         } else {
             None
         }
+    }
+
+    pub(super) fn spill_rules(&self, name: &ServiceName) -> Option<&SpillRules> {
+        if let Resource::SpillRules(rules) = self.resource(&SpillRules::key(name))? { Some(rules) } else { None }
     }
 
     pub(super) fn ingress_settings(&self) -> Settings {

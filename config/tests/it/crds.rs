@@ -17,8 +17,8 @@ use isthmus_config::resource::{
 };
 use isthmus_core::{
     failover_policy::{
-        BurnRate, Cap, Constraints, ErrorRate, Failback, FailoverPolicy, Latency, ServiceSelector, TierSpec, Triggers,
-        WhenNothingHealthy,
+        BurnRate, Cap, Constraints, ErrorRate, Failback, FailoverPolicy, Latency, ServiceSelector, Spill, TierSpec,
+        Triggers, WhenFull, WhenNothingHealthy,
     },
     selector::{LabelSelector, Operator, PropertySelector, Requirement},
 };
@@ -46,6 +46,8 @@ fn failover_policy() -> Known {
         ("spec.caps[]", fields::<Cap>()),
         ("spec.failback", fields::<Failback>()),
         ("spec.constraints", fields::<Constraints>()),
+        ("spec.spill", fields::<Spill>()),
+        ("spec.whenFull", fields::<WhenFull>()),
         ("spec.whenNothingHealthy", fields::<WhenNothingHealthy>()),
     ]
 }

@@ -142,14 +142,14 @@ impl Progress {
         let is_sidecar = role == Role::Proxy && hello.role() != WireRole::AmbientPod;
         let pod_namespaces =
             (role == Role::NodeProxy).then(|| PodNamespaces::new(&hello.node, &mut hello.scoped_versions));
+        let proxies = if hello.reads_spill_rules { Audience::Proxies } else { Audience::ProxiesWithoutSpillRules };
         let (audience, scoped) = match role {
             Role::Proxy if !is_sidecar => {
                 (Audience::NodeAgents, Scoped::of_ambient_pod(identity, std::mem::take(&mut hello.scoped_versions)))
             }
             Role::Proxy if hello.reads_traffic_kinds => {
                 let known = std::mem::take(&mut hello.scoped_versions);
-                let audience =
-                    if hello.reads_workloads { Audience::Proxies } else { Audience::ProxiesWithoutWorkloads };
+                let audience = if hello.reads_workloads { proxies } else { Audience::ProxiesWithoutWorkloads };
                 (audience, Scoped::new(identity, hello.role() == WireRole::Ingress, known))
             }
             Role::Proxy => (Audience::OlderSidecars, Scoped::default()),
@@ -158,7 +158,7 @@ impl Progress {
             }
             Role::Gateway => (Audience::OlderGateways, Scoped::default()),
             Role::NodeProxy => {
-                (Audience::Proxies, Scoped::of_node_proxy(&hello.node, std::mem::take(&mut hello.scoped_versions)))
+                (proxies, Scoped::of_node_proxy(&hello.node, std::mem::take(&mut hello.scoped_versions)))
             }
             Role::NodeAgent => {
                 (Audience::NodeAgents, Scoped::of_node_agent(&hello.node, std::mem::take(&mut hello.scoped_versions)))
@@ -199,7 +199,7 @@ impl Progress {
 
     /// Adds resources that the client asks for.
     pub(super) fn subscribe(&mut self, keys: Vec<String>) {
-        if self.audience == Audience::Proxies {
+        if matches!(self.audience, Audience::Proxies | Audience::ProxiesWithoutSpillRules) {
             self.scoped.subscribe(keys);
         }
     }

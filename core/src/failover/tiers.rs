@@ -14,6 +14,8 @@ use crate::{
 pub const LOCAL_TIER: &str = "local cluster";
 /// The name of the tier of each other cluster that no policy lists.
 const NEAREST_TIER: &str = "nearest";
+/// The name of the tier of the clusters that a service is pinned to.
+pub const PINNED_TIER: &str = "pinned";
 
 /// Returns true for the name of a tier that neither a policy nor a pin has made. A locality setting may reorder these.
 #[must_use]
@@ -134,7 +136,7 @@ pub fn build(inputs: &Inputs<'_>) -> TierList {
             tier_list.tiers.push(Tier { name: name.into(), clusters });
         }
     };
-    add_tier("pinned", &BTreeMap::new(), &|exporter| inputs.pins.contains(&exporter.name));
+    add_tier(PINNED_TIER, &BTreeMap::new(), &|exporter| inputs.pins.contains(&exporter.name));
     let tiers = inputs.policy.tiers.iter().enumerate().take_while(|(_, spec)| !spec.nearest);
     for (index, spec) in tiers {
         add_tier(&tier_name(spec, index), &spec.weights, &|exporter| tier_selects(inputs, spec, exporter));
@@ -152,7 +154,8 @@ pub fn build(inputs: &Inputs<'_>) -> TierList {
 fn tier_name(spec: &TierSpec, index: usize) -> String {
     match spec.name.as_str() {
         "" => format!("tier {}", index + 1),
-        name if is_by_distance(name) => format!("{name} (tier {})", index + 1),
+        // Proxies know these tiers by their names.
+        name if is_by_distance(name) || name == PINNED_TIER => format!("{name} (tier {})", index + 1),
         name => name.to_owned(),
     }
 }

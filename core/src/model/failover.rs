@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    failover_policy::WhenNothingHealthy,
+    failover_policy::{Spill, WhenFull, WhenNothingHealthy},
     name::{ClusterName, ServiceName},
 };
 
@@ -19,6 +19,47 @@ pub struct Failover {
     pub tiers: Vec<FailoverTier>,
     /// What to do if no endpoint is healthy. `None`: clusters without a share are tried if they have ready endpoints.
     pub when_nothing_healthy: Option<WhenNothingHealthy>,
+}
+
+/// Where the requests for a service may go when pods decline them. It is a resource of its own, because older proxies
+/// refuse a [`Failover`] with a field that they do not know. Most services have none.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct SpillRules {
+    /// The service.
+    pub service: ServiceName,
+    /// How far they may go. `None`: the policy has neither `spill` nor `tiers`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub spill: Option<Spill>,
+    /// What to do if all pods decline.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub when_full: Option<WhenFull>,
+    /// The clusters that get no more than their share, because they are being drained or return along a policy's ramp.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub held: BTreeSet<ClusterName>,
+}
+
+impl SpillRules {
+    /// Returns the key in the feed.
+    #[must_use]
+    pub fn key(service: &ServiceName) -> String {
+        format!("spill/{service}")
+    }
+}
+
+/// The operations that have taken all traffic off the local cluster. Ingresses report them to outside load balancers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Drained {
+    /// The name of a drain or drill of the whole cluster.
+    pub cluster: Option<String>,
+    /// The name of the evacuation of each service.
+    pub services: BTreeMap<ServiceName, String>,
+}
+
+impl Drained {
+    /// The key in the feed.
+    pub const KEY: &str = "drained";
 }
 
 /// The clusters that the constraints of a service's policy rule out. Connections to the service do not pass through their

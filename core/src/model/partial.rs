@@ -26,7 +26,9 @@ pub fn merge_partial<'a>(
         match known(&key) {
             Some(Resource::TrustBundles(_) | Resource::Cluster(_)) => {}
             // Its policy may be that of an operator, which this control plane does not know yet.
-            Some(Resource::TransitExclusion(_)) => {}
+            Some(Resource::TransitExclusion(_) | Resource::SpillRules(_)) => {}
+            // So may the operation.
+            Some(Resource::Drained(_)) => {}
             // These follow from the exports of all clusters.
             Some(Resource::Import(_) | Resource::Pods(_) | Resource::ClusterProxyListeners(_)) => {}
             Some(Resource::Service(Service { name: service, .. }) | Resource::Failover(Failover { service, .. }))
@@ -67,6 +69,12 @@ fn merge(new: Resource, old: &Resource) -> Resource {
         (Resource::TransitExclusion(mut new), Resource::TransitExclusion(old)) => {
             new.clusters.extend(old.clusters.iter().cloned());
             Resource::TransitExclusion(new)
+        }
+        (Resource::SpillRules(mut new), Resource::SpillRules(old)) => {
+            new.spill = old.spill.or(new.spill);
+            new.when_full = old.when_full.or(new.when_full);
+            new.held.extend(old.held.iter().cloned());
+            Resource::SpillRules(new)
         }
         // The local export alone says neither which export is the oldest, nor which pods the other clusters have.
         (Resource::Import(_), Resource::Import(_)) | (Resource::Pods(_), Resource::Pods(_)) => old.clone(),

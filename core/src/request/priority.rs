@@ -14,6 +14,7 @@ mod inputs;
 pub mod locality;
 mod parts;
 mod preferred;
+mod spill;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -109,6 +110,7 @@ pub struct PriorityList {
     cumulative: Vec<u64>,
     /// If true, priorities without a share are tried when all others fail.
     allow_last_resort: bool,
+    spilling: spill::Spilling,
 }
 
 const ALL_TRAFFIC: u64 = 1 << 32;

@@ -395,6 +395,16 @@ spec:
                   rule: '(has(self.names) && self.names.size() > 0 ? 1 : 0) + (has(self.selector)
                     ? 1 : 0) + (has(self.namespaces) && self.namespaces.size() > 0
                     ? 1 : 0) <= 1'
+              spill:
+                description: How far a request may go when an overloaded or failing
+                  pod declines it. Mesh allows every cluster, Tier the tier of its
+                  first choice, and Never turns spilling off. The default is Mesh,
+                  or Tier if the policy lists tiers.
+                enum:
+                - Mesh
+                - Tier
+                - Never
+                type: string
               tiers:
                 description: The clusters in the order in which they are used. Clusters
                   that no tier selects follow by round trip time. Without tiers, the
@@ -515,6 +525,13 @@ spec:
                       ? 1 : 0) == 1'
                 maxItems: 16
                 type: array
+              whenFull:
+                description: What happens if all pods decline a request, and its first
+                  choice is overloaded. Fail answers 503 at once. By default the request
+                  waits at its first choice.
+                enum:
+                - Fail
+                type: string
               whenNothingHealthy:
                 description: What happens if no tier has a healthy cluster. Fail rejects
                   requests at once. TryAll uses every endpoint that the constraints
@@ -525,6 +542,11 @@ spec:
                 - TryAll
                 type: string
             type: object
+            x-kubernetes-validations:
+            - fieldPath: .whenFull
+              message: with spill Never no pod declines a request; remove whenFull,
+                or write spill Tier
+              rule: '!has(self.whenFull) || !has(self.spill) || self.spill != ''Never'''
           status:
             description: The state of the object, with reasons.
             properties:

@@ -11,7 +11,8 @@ use std::{
 use isthmus_core::{
     mcs::PortProtocol,
     model::{
-        Endpoint, Endpoints, Failover, Import, Pods, RemoteCluster, Service, Splits, Subset, TrafficPolicy, UdpTargets,
+        Endpoint, Endpoints, Failover, Import, Pods, RemoteCluster, Service, SpillRules, Splits, Subset, TrafficPolicy,
+        UdpTargets,
     },
     name::{ClusterName, EndpointId, HostScope, Locality, ServiceName},
     request::{
@@ -65,6 +66,7 @@ pub(super) struct Imported<'a> {
     pub(super) pods: Option<Pods>,
     pub(super) udp_targets: Option<UdpTargets>,
     pub(super) splits: Option<Splits>,
+    pub(super) spill_rules: Option<SpillRules>,
 }
 
 /// The state of a service that all its snapshots share.
@@ -158,7 +160,7 @@ impl Context {
         if let Some(own) = service.policy.for_workload(&self.namespace, &self.labels).cloned() {
             (service.subsets, service.policy) = (own.subsets, own.policy);
         }
-        let Imported { import, pods, udp_targets, splits } = imported;
+        let Imported { import, pods, udp_targets, splits, spill_rules } = imported;
         retained.endpoint_stats.retain(|id, _| endpoints.local.iter().any(|endpoint| endpoint.id == *id));
         let is_initial = retained.endpoint_stats.is_empty();
         let endpoint_stats = endpoints.local.iter().map(|endpoint| retained.stats_of(endpoint, is_initial)).collect();
@@ -167,6 +169,7 @@ impl Context {
             service: &service,
             endpoints: &endpoints,
             failover,
+            spill_rules: spill_rules.as_ref(),
             splits: splits.as_ref(),
             exporters: Exporters::new(self, &service, import),
             retained,
@@ -209,6 +212,7 @@ pub(super) struct PriorityBuilder<'a> {
     pub(super) service: &'a Service,
     pub(super) endpoints: &'a Endpoints,
     pub(super) failover: Option<&'a Failover>,
+    pub(super) spill_rules: Option<&'a SpillRules>,
     pub(super) splits: Option<&'a Splits>,
     pub(super) exporters: Exporters<'a>,
     pub(super) retained: &'a mut Retained,
@@ -267,7 +271,7 @@ impl PriorityBuilder<'_> {
         let (locality, remote_clusters) = (&context.locality, &context.clusters);
         let inputs =
             Inputs { client, local_cluster, locality, endpoints, failover, remote_clusters, labels, allow_remote };
-        let list = PriorityList::with_policy(&inputs, policy, &context.labels);
+        let list = PriorityList::with_spill_rules(&inputs, policy, &context.labels, self.spill_rules);
         let (mut upstream_clusters, mut balancers) = (Vec::with_capacity(list.priorities().len()), vec![]);
         for priority in list.priorities() {
             let cluster = if let Scope::Remote(cluster) = &priority.scope { cluster } else { local_cluster };

@@ -7,7 +7,7 @@ use std::{
 };
 
 use isthmus_core::{
-    model::{ALL_CALLERS, Mesh, RemoteCluster, Resource, istio},
+    model::{ALL_CALLERS, Drained, Mesh, RemoteCluster, Resource, istio},
     name::{ClusterName, Locality, ServiceName},
     persistent_map::PersistentMap,
 };
@@ -126,8 +126,9 @@ impl CatalogBuilder {
         let known = |name: &ServiceName| self.entry(name).map(|entry| entry.inputs.clone()).unwrap_or_default();
         let (inputs, parsed) = staged.services.entry(name).or_insert_with_key(|name| (known(name), Parsed::default()));
         let has_changed = inputs.set(kind, &key, new.as_ref().map(|(_, body)| body.clone()));
-        staged.is_new_generation |= has_changed && kind != Kind::Failover;
-        if let Some((resource, body)) = new.filter(|_| kind != Kind::Failover) {
+        let is_decision = matches!(kind, Kind::Failover | Kind::SpillRules);
+        staged.is_new_generation |= has_changed && !is_decision;
+        if let Some((resource, body)) = new.filter(|_| !is_decision) {
             parsed.add(body, resource);
         }
     }
@@ -143,6 +144,7 @@ impl CatalogBuilder {
             "terminating" => (Kind::Terminating, name),
             "external" => (Kind::External, name),
             "failover" => (Kind::Failover, name),
+            "spill" => (Kind::SpillRules, name),
             "import" => (Kind::Import, name),
             "pods" => (Kind::Pods, name),
             "split" => (Kind::Splits, name),
@@ -186,7 +188,7 @@ impl CatalogBuilder {
             ("cluster", cluster) => self.set_cluster(&key, cluster),
             _ => {}
         }
-        staged.is_new_generation |= !key.starts_with("cluster/") && !key.starts_with("node/");
+        staged.is_new_generation |= !key.starts_with("cluster/") && !key.starts_with("node/") && &*key != Drained::KEY;
         let others = Arc::make_mut(&mut self.catalog.others);
         match new {
             Some((_, body)) => drop(others.insert(key, body)),

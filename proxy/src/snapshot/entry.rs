@@ -113,6 +113,7 @@ impl Entry {
             pods: self.inputs.pods(),
             udp_targets: self.inputs.udp_targets(),
             splits: self.inputs.splits(),
+            spill_rules: self.inputs.spill_rules(),
         };
         let mut state =
             context.service_state(service, endpoints, self.inputs.failover().as_ref(), imported, &mut retained);

@@ -8,8 +8,8 @@ use std::{
 
 use isthmus_core::{
     model::{
-        Endpoints, Failover, HostDefinition, Import, Pods, Resource, Service, Splits, TrafficPolicy, UdpTargets,
-        cluster_proxy::Listeners,
+        Endpoints, Failover, HostDefinition, Import, Pods, Resource, Service, SpillRules, Splits, TrafficPolicy,
+        UdpTargets, cluster_proxy::Listeners,
     },
     request::external_hosts::ExternalHost,
 };
@@ -38,6 +38,7 @@ pub(super) enum Kind {
     External,
     Terminating,
     Failover,
+    SpillRules,
     /// The routes, subsets and policy for callers in one namespace, if those of the service do not apply. A node proxy has one
     /// such resource for each namespace.
     CallerRouting,
@@ -207,6 +208,13 @@ impl Inputs {
     pub(super) fn failover(&self) -> Option<Failover> {
         match parse(self.failover.as_ref())? {
             Resource::Failover(failover) => Some(failover),
+            _ => None,
+        }
+    }
+
+    pub(super) fn spill_rules(&self) -> Option<SpillRules> {
+        match parse(self.get(Kind::SpillRules))? {
+            Resource::SpillRules(rules) => Some(rules),
             _ => None,
         }
     }

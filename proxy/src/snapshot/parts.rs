@@ -121,6 +121,7 @@ impl Snapshot {
             service: &whole.service,
             endpoints: &endpoints,
             failover: entry.inputs.failover().as_ref(),
+            spill_rules: entry.inputs.spill_rules().as_ref(),
             splits: entry.inputs.splits().as_ref(),
             exporters: Exporters::new(&self.context, &whole.service, entry.summary.import.as_deref()),
             retained: &mut retained.lock(),

@@ -227,6 +227,29 @@ fn older_sidecars_and_gateways_get_only_what_they_can_read() {
 }
 
 #[test]
+fn only_proxies_that_read_them_get_the_rules_for_spilling_and_what_is_drained() {
+    let rules = isthmus_core::model::SpillRules { service: service(1), spill: None, when_full: None, held: [].into() };
+    let added = [Resource::SpillRules(rules), Resource::Drained(Default::default())].map(Arc::new);
+    let cache = snapshot([endpoints(1, 1)].into_iter().chain(added).collect());
+    for role in [Role::Proxy, Role::NodeProxy, Role::Gateway] {
+        for reads_spill_rules in [true, false] {
+            let mut client = Client::new(role, false);
+            let hello = Hello {
+                reads_spill_rules,
+                reads_workloads: true,
+                reads_traffic_kinds: true,
+                ..hello(false, "", &BTreeMap::new())
+            };
+            client.progress = Progress::new(role, &identity("shop", "cart"), hello);
+            client.catch_up(cache.snapshot());
+            let has = ["endpoints/shop/s1", "spill/shop/s1", "drained"].map(|key| client.versions.contains_key(key));
+            let gets_them = reads_spill_rules && role != Role::Gateway;
+            assert_eq!(has, [true, gets_them, gets_them], "{role:?} {reads_spill_rules}");
+        }
+    }
+}
+
+#[test]
 fn only_proxies_that_read_them_get_the_resources_of_pods() {
     let terminating = isthmus_core::model::TerminatingEndpoints { service: service(1), ids: [].into() };
     let cache = snapshot(vec![endpoints(1, 1), Arc::new(Resource::TerminatingEndpoints(terminating))]);

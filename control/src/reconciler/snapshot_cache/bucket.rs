@@ -52,6 +52,8 @@ impl Difference {
 pub enum Audience {
     /// Sidecars and ingresses, which get all but the exclusions of transit.
     Proxies,
+    /// Sidecars and ingresses of releases that would reject the rules for spilling, and what is drained.
+    ProxiesWithoutSpillRules,
     /// Sidecars and ingresses of releases that would reject the resources of single pods, of terminating endpoints, of
     /// imports, of splits and of Istio.
     ProxiesWithoutWorkloads,
@@ -66,8 +68,9 @@ pub enum Audience {
 }
 
 impl Audience {
-    const ALL: [Self; 6] = [
+    const ALL: [Self; 7] = [
         Self::Proxies,
+        Self::ProxiesWithoutSpillRules,
         Self::ProxiesWithoutWorkloads,
         Self::OlderSidecars,
         Self::Gateways,
@@ -78,7 +81,7 @@ impl Audience {
     /// Returns true if these clients enforce security policies and filters.
     #[must_use]
     pub fn has_policies(self) -> bool {
-        matches!(self, Self::Proxies | Self::ProxiesWithoutWorkloads)
+        matches!(self, Self::Proxies | Self::ProxiesWithoutSpillRules | Self::ProxiesWithoutWorkloads)
     }
 
     /// Returns true if these clients get the resource.
@@ -94,6 +97,8 @@ impl Audience {
         // The names of hosts outside the mesh may have characters that no Service has.
         let is_service = |name: &str| !name.bytes().any(|byte| matches!(byte, b'.' | b'*' | b'_'));
         match (self, kind) {
+            (_, "spill" | "drained") => false,
+            (Self::ProxiesWithoutSpillRules, _) => true,
             (Self::ProxiesWithoutWorkloads, kind) => {
                 !matches!(kind, "workload" | "terminating" | "import" | "udp" | "split" | "istio")
             }

@@ -7,6 +7,7 @@ use super::{
     inputs::{EndpointFilter, Inputs, health_share},
     locality::{NODE_LABEL, Place},
     preferred::Preferences,
+    spill::{Client, Spilling},
 };
 use crate::{
     failover::{
@@ -14,7 +15,7 @@ use crate::{
         tiers,
     },
     failover_policy::WhenNothingHealthy,
-    model::{Algorithm, EndpointState, FailoverCluster, FailoverTier, TrafficPolicy},
+    model::{Algorithm, EndpointState, FailoverCluster, FailoverTier, SpillRules, TrafficPolicy},
     name::Locality,
 };
 
@@ -26,6 +27,7 @@ struct Builder<'a> {
     policy: &'a TrafficPolicy,
     client: Place<'a>,
     filter: EndpointFilter,
+    spill_rules: Option<&'a SpillRules>,
 }
 
 impl PriorityList {
@@ -38,20 +40,41 @@ impl PriorityList {
     /// Builds the list for a policy, and a client with these labels.
     #[must_use]
     pub fn with_policy(inputs: &Inputs<'_>, policy: &TrafficPolicy, labels: &BTreeMap<String, String>) -> Self {
+        Self::with_spill_rules(inputs, policy, labels, None)
+    }
+
+    /// As [`PriorityList::with_policy`], with the service's rules for spilling if control has sent any.
+    #[must_use]
+    pub fn with_spill_rules(
+        inputs: &Inputs<'_>,
+        policy: &TrafficPolicy,
+        labels: &BTreeMap<String, String>,
+        spill_rules: Option<&SpillRules>,
+    ) -> Self {
         // A proxy on a host has no node, and so no endpoints on it.
         let node = labels.get(NODE_LABEL).filter(|node| policy.load_balancer.node_local && !node.is_empty());
-        let Some(node) = node else { return Self::of_best_endpoints(inputs, policy, labels) };
+        let Some(node) = node else { return Self::of_best_endpoints(inputs, policy, labels, spill_rules) };
         let mut on_node = inputs.labels.clone();
         on_node.insert(NODE_LABEL.into(), node.clone());
-        Self::of_best_endpoints(&Inputs { labels: &on_node, allow_remote: false, ..*inputs }, policy, labels)
+        Self::of_best_endpoints(
+            &Inputs { labels: &on_node, allow_remote: false, ..*inputs },
+            policy,
+            labels,
+            spill_rules,
+        )
     }
 
     /// Builds the list of the healthy endpoints. If there are none, it has the terminating endpoints of the local cluster
     /// that still serve, and else the unready ones if the policy says so.
-    fn of_best_endpoints(inputs: &Inputs<'_>, policy: &TrafficPolicy, labels: &BTreeMap<String, String>) -> Self {
+    fn of_best_endpoints(
+        inputs: &Inputs<'_>,
+        policy: &TrafficPolicy,
+        labels: &BTreeMap<String, String>,
+        spill_rules: Option<&SpillRules>,
+    ) -> Self {
         let Locality { region, zone } = inputs.locality;
         let client = Place { cluster: inputs.local_cluster.as_str(), region, zone, labels };
-        let build = |filter| Builder { inputs, policy, client, filter }.build();
+        let build = |filter| Builder { inputs, policy, client, filter, spill_rules }.build();
         let healthy = build(EndpointFilter::Healthy);
         let has_terminating = || inputs.local_endpoints().any(|(_, one)| one.state == EndpointState::Terminating);
         // A remote cluster without a share is down or was left on purpose, so a pod that still serves here is better.
@@ -80,7 +103,8 @@ impl Builder<'_> {
         let Inputs { failover, local_cluster, .. } = *self.inputs;
         let clusters = vec![FailoverCluster { name: local_cluster.clone(), weight: 1.0, proxy_quotas: None }];
         let only_local = [FailoverTier { name: tiers::LOCAL_TIER.into(), share: 1.0, clusters }];
-        let tiers = self.tiers(failover.map_or(&only_local[..], |failover| &failover.tiers));
+        let decided = failover.map_or(&only_local[..], |failover| &failover.tiers);
+        let tiers = self.tiers(decided);
         let allow_last_resort =
             failover.is_none_or(|failover| failover.when_nothing_healthy != Some(WhenNothingHealthy::Fail));
         let target = |(weight, divided): &(f64, Divided)| WeightedTarget {
@@ -96,7 +120,10 @@ impl Builder<'_> {
                 divided.into_iter().map(move |(priority, part)| (priority, part * traffic))
             })
             .unzip();
-        PriorityList { cumulative: cumulative(&traffic), priorities, allow_last_resort }
+        let order = self.policy.load_balancer.locality.as_ref().map(|setting| &setting.order);
+        let client = Client { inputs: self.inputs, place: self.client, order };
+        let spilling = Spilling::new(&priorities, decided, self.spill_rules, &client);
+        PriorityList { cumulative: cumulative(&traffic), priorities, allow_last_resort, spilling }
     }
 
     /// Returns the share of each tier, and its members with their weights. A member is a cluster, or all clusters that

@@ -14,7 +14,7 @@ use crate::{
 /// Tiers, and what to do if nothing is healthy.
 type Decision = (Vec<FailoverTier>, Option<WhenNothingHealthy>);
 
-fn endpoint(id: &str, zone: &str, state: EndpointState) -> Endpoint {
+pub(super) fn endpoint(id: &str, zone: &str, state: EndpointState) -> Endpoint {
     Endpoint {
         id: id.parse().unwrap(),
         address: "127.0.0.1:15006".parse().unwrap(),
@@ -28,7 +28,7 @@ fn endpoint(id: &str, zone: &str, state: EndpointState) -> Endpoint {
     }
 }
 
-fn remote_cluster(name: &str) -> (ClusterName, RemoteCluster) {
+pub(super) fn remote_cluster(name: &str) -> (ClusterName, RemoteCluster) {
     let name: ClusterName = name.parse().unwrap();
     let cluster = RemoteCluster {
         region: name.to_string(),
@@ -42,11 +42,11 @@ fn remote_cluster(name: &str) -> (ClusterName, RemoteCluster) {
     (name, cluster)
 }
 
-fn group(usable: u32, total: u32) -> Group {
+pub(super) fn group(usable: u32, total: u32) -> Group {
     Group { zone: "z".into(), labels: BTreeMap::new(), identities: BTreeSet::new(), usable, total, weight: usable }
 }
 
-fn cluster(name: &str, weight: f64) -> FailoverCluster {
+pub(super) fn cluster(name: &str, weight: f64) -> FailoverCluster {
     FailoverCluster { name: name.parse().unwrap(), weight, proxy_quotas: None }
 }
 

@@ -64,6 +64,10 @@ spec:
             spec:
               type: object
               description: All fields are optional.
+              x-kubernetes-validations:
+                - rule: "!has(self.whenFull) || !has(self.spill) || self.spill != 'Never'"
+                  message: with spill Never no pod declines a request; remove whenFull, or write spill Tier
+                  fieldPath: .whenFull
               properties:
                 services:
                   type: object
@@ -442,6 +446,19 @@ spec:
                     TryAll uses every endpoint that the constraints allow. By default ready
                     endpoints of ejected clusters are used, and unready ones are not.
                   enum: [Fail, TryAll]
+                spill:
+                  type: string
+                  description: >-
+                    How far a request may go when an overloaded or failing pod declines it. Mesh
+                    allows every cluster, Tier the tier of its first choice, and Never turns
+                    spilling off. The default is Mesh, or Tier if the policy lists tiers.
+                  enum: [Mesh, Tier, Never]
+                whenFull:
+                  type: string
+                  description: >-
+                    What happens if all pods decline a request, and its first choice is overloaded.
+                    Fail answers 503 at once. By default the request waits at its first choice.
+                  enum: [Fail]
             status:
               type: object
               description: The state of the object, with reasons.
