@@ -75,6 +75,9 @@ pub async fn serve(config: Config, drain: Drain) -> Result<(), Error> {
     let admin = admin.router(description::routes(&config, description::fixed_listeners(&config), Arc::clone(&outputs)));
     let admin = admin.health(probes::routes(&config.probes, config.application, config.capture));
     let mut admin = admin.metrics(metrics.clone());
+    if config.ingress.is_some() {
+        admin = admin.health(ingress::serving::routes(Arc::clone(&dump), readiness.clone()));
+    }
     if let Some(scraper) = Scraper::new(&config, &registry)? {
         admin = admin.application_metrics(scraper);
     }

@@ -53,7 +53,7 @@ use std::{
 
 use isthmus_core::{
     failover_policy::WhenNothingHealthy,
-    model::{Endpoints, Mesh, Resource, Service, SidecarScope, UdpTargets, Workload},
+    model::{Drained, Endpoints, Mesh, Resource, Service, SidecarScope, UdpTargets, Workload},
     name::{EndpointId, HostScope, ServiceName},
     request::{external_hosts::ExternalHosts, retry_budget::RetryBudget, route::RouteTable},
 };
@@ -237,6 +237,14 @@ impl Snapshot {
     /// Returns a service.
     pub(crate) fn service(&self, name: &ServiceName) -> Option<Arc<ServiceState>> {
         self.state_of(self.entry(name)?)
+    }
+
+    /// Returns the operations that have taken all traffic off the local cluster.
+    pub(crate) fn drained(&self) -> Drained {
+        match inputs::parse(self.others.get(Drained::KEY)) {
+            Some(Resource::Drained(drained)) => drained,
+            _ => Drained::default(),
+        }
     }
 
     /// Returns the service with this host name, and the name's scope.
