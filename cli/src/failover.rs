@@ -67,12 +67,33 @@ pub async fn service(target: &MeshTarget, command: ServiceCommand) -> Result<()>
     }
 }
 
+/// The default of `--over`, as for an evacuation.
+const DEFAULT_DRAIN_TIME: Duration = Duration::from_secs(60);
+
 /// Runs `isthmus cluster drain`.
-pub async fn drain(target: &MeshTarget, DrainArgs { cluster, transition, operation }: DrainArgs) -> Result<()> {
-    operations::start(target, Action::Drain { cluster, over: transition.over }, operation).await
+pub async fn drain(target: &MeshTarget, DrainArgs { cluster, zone, over, operation }: DrainArgs) -> Result<()> {
+    let action = match zone {
+        Some(_) if over.is_some_and(|over| !over.is_zero()) => {
+            anyhow::bail!(
+                "a zone is drained at once, and its open requests finish; remove --over, or drain the whole cluster"
+            )
+        }
+        Some(zone) => Action::DrainZone { cluster, zone },
+        None => Action::Drain { cluster, over: over.unwrap_or(DEFAULT_DRAIN_TIME) },
+    };
+    operations::start(target, action, operation).await
 }
 
 /// Runs `isthmus cluster undrain`.
-pub async fn undrain(target: &MeshTarget, cluster: ClusterName, change: &ChangeArgs) -> Result<()> {
-    operations::cancel(target, &Action::Drain { cluster, over: Duration::ZERO }, change).await
+pub async fn undrain(
+    target: &MeshTarget,
+    cluster: ClusterName,
+    zone: Option<String>,
+    change: &ChangeArgs,
+) -> Result<()> {
+    let action = match zone {
+        Some(zone) => Action::DrainZone { cluster, zone },
+        None => Action::Drain { cluster, over: Duration::ZERO },
+    };
+    operations::cancel(target, &action, change).await
 }

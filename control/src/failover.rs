@@ -16,6 +16,7 @@ pub mod operations;
 mod reason;
 pub mod rows;
 pub mod simulation;
+mod spill_rules;
 pub mod steering;
 pub mod traffic;
 pub mod warnings;
@@ -29,9 +30,9 @@ use std::{
 use isthmus_config::compile::{FailoverByService, Resources};
 use isthmus_core::{
     failover::steering::SavedState,
-    model::{self, Resource},
+    model::{self, Drained, Resource, SpillRules},
     name::ClusterName,
-    statement::{Content, Heartbeat, operation::Operation},
+    statement::{ClusterInfo, Content, Heartbeat, operation::Operation},
 };
 use isthmus_wire::feed::ServiceLoadReport;
 use serde::{Deserialize, Serialize};
@@ -230,11 +231,13 @@ impl Failover {
 
     /// Decides the shares of all services.
     pub fn decide(&mut self, inputs: &DecisionInputs<'_>) {
+        let now = inputs.at.now;
         self.limits.follow(inputs.failover_by_service);
         for service in &self.steering.decide(inputs, &self.operations, &mut self.history) {
             let key = format!("failover/{service}");
             let Some(service_failover) = inputs.failover_by_service.get(service) else {
                 self.resources.remove(key.as_str());
+                self.resources.remove(SpillRules::key(service).as_str());
                 continue;
             };
             let tiers = self.steering.tiers(service);
@@ -243,9 +246,23 @@ impl Failover {
                 tiers: tiers.iter().map(|tier| self.limits.tier_resource(service, tier, inputs)).collect(),
                 when_nothing_healthy: service_failover.policy.when_nothing_healthy,
             });
-            if self.resources.get(key.as_str()).is_none_or(|known| **known != resource) {
-                self.resources.insert(key.into(), Arc::new(resource));
-            }
+            let is_draining = |cluster: &ClusterName| self.operations.remaining_share(now, service, cluster).0 < 1.0;
+            let rules = spill_rules::of_service(service, &service_failover.policy, tiers, is_draining);
+            self.set_resource(&key, Some(resource));
+            self.set_resource(&SpillRules::key(service), rules.map(Resource::SpillRules));
+        }
+        let drained = Some(self.operations.drained(now)).filter(|drained| *drained != Drained::default());
+        self.set_resource(Drained::KEY, drained.map(Resource::Drained));
+    }
+
+    /// Replaces or removes a resource. An equal one keeps its allocation, by which the feed knows that it is unchanged.
+    fn set_resource(&mut self, key: &str, resource: Option<Resource>) {
+        if self.resources.get(key).map(AsRef::as_ref) == resource.as_ref() {
+            return;
+        }
+        match resource {
+            Some(resource) => drop(self.resources.insert(key.into(), Arc::new(resource))),
+            None => drop(self.resources.remove(key)),
         }
     }
 
@@ -265,9 +282,17 @@ impl Failover {
         self.limits.heartbeat(now, failover_by_service, remote_clusters)
     }
 
-    /// Returns the operations of this cluster as statements to publish.
+    /// Returns the operations of this cluster that are statements of their own. The drains of zones are not.
     pub fn published_operations(&self) -> impl Iterator<Item = Content> {
-        self.operations.local().map(|operation| Content::Operation(operation.clone()))
+        let own = self.operations.local().filter(|operation| operation.action.zone().is_none());
+        own.map(|operation| Content::Operation(operation.clone()))
+    }
+
+    /// Returns the info of this cluster as it is published, with the drains of zones that were started here.
+    #[must_use]
+    pub fn with_zone_drains(&self, info: &ClusterInfo) -> Content {
+        let drains = self.operations.local().filter(|operation| operation.action.zone().is_some());
+        Content::ClusterInfo(ClusterInfo { zone_drains: Some(drains.cloned().collect()), ..info.clone() })
     }
 
     /// Returns the name of the local cluster.

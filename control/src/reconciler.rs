@@ -29,6 +29,7 @@ mod rollouts;
 mod settings;
 pub mod snapshot_cache;
 mod steering;
+mod zone_drains;
 
 use std::{
     collections::BTreeMap,

@@ -109,6 +109,16 @@ impl Content {
         }
     }
 
+    /// Returns the operations that the statement carries.
+    #[must_use]
+    pub fn operations(&self) -> &[Operation] {
+        match self {
+            Self::Operation(operation) => std::slice::from_ref(operation),
+            Self::ClusterInfo(ClusterInfo { zone_drains: Some(drains), .. }) => drains,
+            _ => &[],
+        }
+    }
+
     /// Returns true if the statement goes into the Raft log. Heartbeats do not.
     #[must_use]
     pub fn is_durable(&self) -> bool {
@@ -129,6 +139,10 @@ pub struct ClusterInfo {
     /// Its ClusterProperties (KEP-2149), which the selectors of policies match on.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub properties: BTreeMap<String, String>,
+    /// The drains of zones that were started in this cluster. They travel in the [`extension`], because earlier releases
+    /// refuse an operation whose action they do not know. `None`: its control plane cannot drain a zone.
+    #[serde(default, rename = "zoneDrains", skip_serializing_if = "Option::is_none")]
+    pub zone_drains: Option<Vec<Operation>>,
 }
 
 impl ClusterInfo {

@@ -16,8 +16,12 @@ pub struct DrainArgs {
     /// Choose the cluster.
     #[arg(add = complete_cluster())]
     pub cluster: ClusterName,
-    #[command(flatten)]
-    pub transition: TransitionArgs,
+    /// The only zone of the cluster to drain, such as us-east-a; its traffic moves at once.
+    #[arg(long)]
+    pub zone: Option<String>,
+    /// Move traffic away gradually over this time, such as 10m; 0s moves it at once [default: 1m].
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    pub over: Option<Duration>,
     #[command(flatten)]
     pub operation: OperationArgs,
 }

@@ -19,6 +19,9 @@ pub struct ActiveOperation {
     pub description: String,
     /// The service that it is limited to; `None`: all services.
     pub service: Option<String>,
+    /// The zone that it is limited to; `None`: the whole cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub zone: Option<String>,
     /// The cluster that started it.
     #[serde(rename = "writer")]
     pub origin_cluster: String,
@@ -33,7 +36,7 @@ pub struct ActiveOperation {
     /// The time until it expires, in seconds.
     #[serde(rename = "ends_in_seconds")]
     pub expires_in_seconds: u64,
-    /// The share that it leaves its cluster at the moment, from 0 to 1.
+    /// The share that it leaves its cluster or zone at the moment, from 0 to 1.
     #[serde(rename = "leaves")]
     pub remaining: f64,
     /// True until it is in the Raft log.
@@ -84,6 +87,7 @@ impl ActiveOperation {
             name: row.name.clone(),
             description: row.description.clone(),
             service: row.service.clone(),
+            zone: row.zone.clone(),
             origin_cluster: row.origin.clone(),
             author: row.author.clone(),
             reason: row.reason.clone(),
@@ -94,7 +98,10 @@ impl ActiveOperation {
             applies_to: vec![],
             not_applied_to: vec![],
             aborted_by: BTreeMap::new(),
-            cancel_command: cancel_command(&row.verb, row.service.as_deref(), &row.cluster),
+            cancel_command: match &row.zone {
+                Some(zone) => undrain_zone_command(&row.cluster, zone),
+                None => cancel_command(&row.verb, row.service.as_deref(), &row.cluster),
+            },
         }
     }
 }
@@ -106,6 +113,11 @@ pub fn cancel_command(kind: &str, service: Option<&str>, cluster: &str) -> Strin
         ("pin", Some(service)) => format!("isthmus service unpin {service}"),
         _ => format!("isthmus cluster undrain {cluster}"),
     }
+}
+
+/// Returns the command that cancels the drain of a zone.
+pub fn undrain_zone_command(cluster: &str, zone: &str) -> String {
+    format!("isthmus cluster undrain {cluster} --zone {zone}")
 }
 
 /// Describes an operation in one line.
@@ -150,6 +162,7 @@ pub mod tests {
             verb: "drain".into(),
             service: None,
             cluster: "eu".into(),
+            zone: None,
             origin: origin_cluster.into(),
             author: "ann@laptop".into(),
             reason: "kernel".into(),

@@ -58,6 +58,7 @@ pub struct Compilation {
     remotes: Remotes,
     context: Option<Context>,
     pins: BTreeMap<ServiceName, Vec<ClusterName>>,
+    drained_zones: BTreeSet<String>,
     clusterset_ips: clusterset_ip::Allocation,
     services: Services,
     index: ServiceIndex,
@@ -77,7 +78,13 @@ pub struct Compilation {
 }
 
 impl Compilation {
-    /// Compiles new inputs. The result equals that of [`super::compile`], whatever this compilation was made from.
+    /// Sets the zones of the local cluster whose endpoints the next compilations take out of use.
+    pub fn drain_zones(&mut self, zones: BTreeSet<String>) {
+        self.drained_zones = zones;
+    }
+
+    /// Compiles new inputs. While no zone is drained, the result equals that of [`super::compile`], whatever this
+    /// compilation was made from.
     #[must_use]
     pub fn next(mut self, inputs: &Inputs<'_>) -> Self {
         let (failover, contents) = (self.compiled.failover.clone(), self.compiled.contents.clone());
@@ -102,8 +109,14 @@ impl Compilation {
         let workloads = self.update_workloads(&changes, &mut outdated);
         outdated.extend(changed_keys(&self.pins, inputs.pins, Vec::eq).into_iter().cloned());
         self.pins.clone_from(inputs.pins);
-        let context =
-            Context::new(inputs, &self.objects, &self.workloads, self.remotes.regions(), self.context.as_ref());
+        let context = Context::new(
+            inputs,
+            &self.objects,
+            &self.workloads,
+            self.remotes.regions(),
+            self.drained_zones.clone(),
+            self.context.as_ref(),
+        );
         if !self.context.as_ref().is_some_and(|previous| previous.is_same(&context)) {
             let all = self.services.keys().chain(self.objects.services()).chain(self.remotes.services());
             outdated.extend(all.cloned().collect::<Vec<_>>());

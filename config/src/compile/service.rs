@@ -5,6 +5,7 @@ mod alias;
 pub(super) mod clusterset;
 pub(super) mod compiled_service;
 pub(super) mod draft;
+mod drained_zones;
 pub(super) mod endpoints;
 pub(super) mod export;
 mod export_limits;
@@ -148,6 +149,9 @@ impl CompiledService {
         let exports = remotes.accepted_exports(name, context);
         let candidates = sources.candidates(name.namespace());
         let mut endpoints = endpoints::build(name, draft.as_ref(), &draft::slices(objects), &candidates, &exports);
+        if let Some(draft) = &draft {
+            drained_zones::mark(&mut endpoints, &context.drained_zones, draft);
+        }
         let pins = inputs.pins.get(name).map_or(&[][..], Vec::as_slice);
         let policy = draft.as_ref().map(|draft| &draft.routing.general.policy);
         let locality =

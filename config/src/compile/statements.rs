@@ -72,6 +72,8 @@ pub(super) fn cluster_contents(inputs: &Inputs<'_>, objects: &LocalObjects, rule
         zones: local_cluster.zones.clone(),
         gateways: local_cluster.advertised_gateways.clone(),
         properties: properties(inputs, objects),
+        // Control adds its operations when it publishes.
+        zone_drains: None,
     };
     let trust_domain = local_cluster.cluster.trust_domain(&local_cluster.mesh);
     let mut contents = vec![Content::ClusterInfo(cluster_info)];

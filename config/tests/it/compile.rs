@@ -4,6 +4,7 @@ mod analysis;
 mod authorization;
 mod clusters;
 mod destination_rules;
+mod drained_zones;
 mod egress;
 mod envoy_filters;
 mod everyday_files;

@@ -11,6 +11,7 @@ mod active;
 mod drills;
 mod events;
 mod local;
+mod zones;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,17 +20,15 @@ use std::{
 
 use isthmus_core::{
     failover::operators,
-    name::ClusterName,
-    statement::{
-        Content,
-        operation::{Action, Operation},
-    },
+    name::{ClusterName, ServiceName},
+    statement::operation::{Action, Operation},
 };
 use serde::{Deserialize, Serialize};
 
 pub use self::{
     active::ActiveOperation,
     drills::{Baseline, Baselines, Traffic},
+    zones::ZoneView,
 };
 use self::{
     events::{OperationEvent, to_history},
@@ -45,6 +44,10 @@ pub struct SavedState {
     /// The operations that were started here, by name.
     #[serde(rename = "own")]
     local: BTreeMap<String, LocalOperation>,
+    /// The drains of zones among them, while the state is saved or sent. Earlier releases skip this field, whereas they
+    /// would refuse the whole state for an action that they do not know.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    zone_drains: BTreeMap<String, LocalOperation>,
     /// When each operation was first received, in Unix milliseconds by the local clock.
     #[serde(rename = "heard")]
     first_seen: BTreeMap<String, u64>,
@@ -93,25 +96,32 @@ pub struct Operations {
     tracked: BTreeMap<String, TrackedOperation>,
     /// Local operations that ended, by name, and since when their end is published.
     ended_since: BTreeMap<String, Duration>,
+    /// For each cluster with drained zones, the services that have no usable endpoint in its other zones.
+    confined: BTreeMap<ClusterName, BTreeSet<ServiceName>>,
 }
 
 impl Operations {
     /// Restores the state of the previous run.
     #[must_use]
     pub fn from_saved(local_cluster: ClusterName, saved: SavedState) -> Self {
-        let (tracked, ended_since) = Default::default();
-        Self { local_cluster, saved, tracked, ended_since }
+        Self {
+            local_cluster,
+            saved: saved.with_zone_drains_in_local(),
+            tracked: BTreeMap::new(),
+            ended_since: BTreeMap::new(),
+            confined: BTreeMap::new(),
+        }
     }
 
     /// Returns the state to save.
     #[must_use]
     pub fn to_saved(&self) -> SavedState {
-        self.saved.clone()
+        self.saved.clone().with_zone_drains_apart()
     }
 
     /// Applies the state of another replica. Returns true if the local operations change.
     pub fn merge_saved(&mut self, other: SavedState) -> bool {
-        let SavedState { local, first_seen, aborted, expired, baselines } = other;
+        let SavedState { local, first_seen, aborted, expired, baselines, .. } = other.with_zone_drains_in_local();
         let (tracked, saved) = (&self.tracked, &mut self.saved);
         saved.first_seen.retain(|key, _| tracked.contains_key(key));
         saved.first_seen.extend(first_seen);
@@ -141,7 +151,7 @@ impl Operations {
                 has_changed |= self.end(&key, origin, operation, inputs, history);
                 continue;
             }
-            let applies_here = operators::is_authorized(&operation.action, &origin, inputs.operators);
+            let applies_here = self.applies_here(&operation.action, &origin, inputs);
             match self.tracked.get_mut(&key) {
                 Some(tracked) => {
                     has_changed |= std::mem::replace(&mut tracked.applies_here, applies_here) != applies_here;
@@ -157,6 +167,14 @@ impl Operations {
         }
         self.mark_committed(inputs.committed);
         has_changed | self.expire(inputs, history) | self.abort_failing_drills(inputs, history)
+    }
+
+    fn applies_here(&self, action: &Action, origin: &ClusterName, inputs: &RefreshInputs<'_>) -> bool {
+        // The cluster that has a zone drains it for all callers, so its operators count and not those of the callers.
+        if action.zone().is_some() && *action.cluster() != self.local_cluster {
+            return operators::is_authorized(action, origin, &inputs.remote_clusters.operators_of(action.cluster()));
+        }
+        operators::is_authorized(action, origin, inputs.operators)
     }
 
     /// Removes operations that are no longer published.
@@ -256,10 +274,8 @@ impl Operations {
     fn published(&self, remote_clusters: &RemoteClusters) -> BTreeMap<String, (ClusterName, Operation)> {
         let local = self.local().map(|operation| (self.local_cluster.clone(), operation.clone()));
         let remote = remote_clusters.contents.iter().flat_map(|(origin, contents)| {
-            contents.others().filter_map(|content| match content.as_ref() {
-                Content::Operation(operation) => Some((origin.clone(), operation.clone())),
-                _ => None,
-            })
+            let operations = contents.others().flat_map(|content| content.operations());
+            operations.map(|operation| (origin.clone(), operation.clone()))
         });
         local
             .chain(remote)

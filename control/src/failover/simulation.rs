@@ -43,6 +43,7 @@ pub fn simulate(failover: &Failover, inputs: &DecisionInputs<'_>, scenario: &Sce
                 .collect(),
             excluded: service_failover.tier_list.excluded.clone(),
             ramping: ramping_shares(tiers, &settled(&Scenario::default())),
+            ..ServiceForecast::default()
         }
     };
     inputs.failover_by_service.iter().map(forecast).collect()
@@ -79,7 +80,7 @@ fn remaining_share(failover: &Failover, now: Duration, service: &ServiceName, cl
         .list(now)
         .filter(|active| active.applies_here && active.aborted.is_none() && active.elapsed < active.operation.duration)
         .map(|active| &active.operation.action)
-        .filter(|action| action.affects(service) && action.cluster() == cluster)
+        .filter(|action| failover.operations.moves_traffic(action, service, cluster))
         .map(|action| action.remaining_share(Duration::MAX))
         .fold(1.0, f64::min)
 }

@@ -1,7 +1,7 @@
 //! Warnings about an operation that is valid, but has less effect than its operator may expect. They are part of the
 //! response, so that nobody waits for an effect that does not come.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use isthmus_config::compile::{FailoverByService, ServiceFailover};
 use isthmus_core::{name::ServiceName, statement::operation::Action};
@@ -27,10 +27,33 @@ pub fn for_action(
     warnings.extend(already_failed_over(action, health));
     warnings
         .extend(action.service().and_then(|service| not_offered(action, service, failover_by_service.get(service)?)));
-    if warnings.is_empty() && !matches!(action, Action::Pin { .. }) {
+    if warnings.is_empty() && !matches!(action, Action::Pin { .. } | Action::DrainZone { .. }) {
         let traffic = TrafficSnapshot { steering, failover_by_service, now: Duration::ZERO };
-        warnings.extend(no_fallback(action, &traffic));
+        warnings.extend(no_fallback(action, &traffic, |service| action.affects(service)));
     }
+    warnings
+}
+
+/// Returns the further warnings about the drain of a zone. The `confined` services have no usable endpoint in the other
+/// zones of its cluster.
+#[must_use]
+pub fn for_zone_drain(
+    action: &Action,
+    confined: &BTreeSet<ServiceName>,
+    steering: &TrafficSteering,
+    failover_by_service: &FailoverByService,
+) -> Vec<String> {
+    if confined.is_empty() {
+        return vec![];
+    }
+    let cluster = action.cluster();
+    let names: Vec<_> = confined.iter().map(ToString::to_string).collect();
+    let mut warnings = vec![format!(
+        "no other zone of {cluster} can serve {}: requests move to other clusters if they can, and else stay in the zone",
+        join_names(&names)
+    )];
+    let traffic = TrafficSnapshot { steering, failover_by_service, now: Duration::ZERO };
+    warnings.extend(no_fallback(action, &traffic, |service| confined.contains(service)));
     warnings
 }
 
@@ -41,7 +64,9 @@ fn already_failed_over(action: &Action, health: &HealthTracker) -> Option<String
     let effect = match action {
         Action::Drill { .. } => "this drill shows nothing",
         Action::Pin { .. } => "the pin has no effect until it is back",
-        Action::Drain { .. } | Action::Evacuate { .. } => "no traffic moves now, and none returns when it is back",
+        Action::Drain { .. } | Action::DrainZone { .. } | Action::Evacuate { .. } => {
+            "no traffic moves now, and none returns when it is back"
+        }
     };
     Some(format!("{cluster} gets no traffic already ({reason}): {effect}"))
 }
@@ -62,11 +87,15 @@ fn not_offered(action: &Action, service: &ServiceName, service_failover: &Servic
 }
 
 /// Warns of services that only this cluster can serve.
-fn no_fallback(action: &Action, traffic: &TrafficSnapshot<'_>) -> Vec<String> {
+fn no_fallback(
+    action: &Action,
+    traffic: &TrafficSnapshot<'_>,
+    is_affected: impl Fn(&ServiceName) -> bool,
+) -> Vec<String> {
     let cluster = action.cluster();
     let is_served_there = |service: &&ServiceName| {
         let mut decisions = traffic.steering.tiers(service).iter().flat_map(|tier| &tier.clusters);
-        action.affects(service) && decisions.any(|one| one.cluster.name == *cluster && one.cluster.healthy > 0)
+        is_affected(service) && decisions.any(|one| one.cluster.name == *cluster && one.cluster.healthy > 0)
     };
     let (mut staying, mut refused) = (vec![], vec![]);
     for service in traffic.failover_by_service.keys().filter(is_served_there) {

@@ -32,6 +32,8 @@ use crate::{reconciler::compiler::Contents, remote_clusters::version_of};
 const EPOCH_KEY: &str = "epoch";
 /// The beginning of the keys of operations.
 const OPERATION_KEYS: &str = "verb/";
+/// The key of the cluster info, which carries the drains of zones.
+const CLUSTER_INFO_KEY: &str = "card";
 /// The number of ended keys up to which no new epoch begins for their sake.
 const MIN_ENDED: usize = 128;
 
@@ -249,17 +251,15 @@ impl Publisher {
     /// Returns the operations of this cluster that the member has acknowledged, each with its version.
     #[must_use]
     pub fn published_operations(&self) -> Vec<(Operation, Version)> {
-        let operations = self.contents.iter().flat_map(|contents| contents.with_prefix(OPERATION_KEYS));
+        let with_prefix = |prefix| self.contents.iter().flat_map(move |contents| contents.with_prefix(prefix));
+        let carriers = with_prefix(OPERATION_KEYS).chain(with_prefix(CLUSTER_INFO_KEY));
         let if_acknowledged = |(key, content): (&String, &Arc<Content>)| {
             let statement = self.signed.get(key).filter(|statement| !self.pending.contains_key(&statement.number))?;
-            match content.as_ref() {
-                Content::Operation(operation) if !self.rejected.contains_key(key) => {
-                    Some((operation.clone(), version_of(statement)))
-                }
-                _ => None,
-            }
+            let with_version = |operation: &Operation| (operation.clone(), version_of(statement));
+            (!self.rejected.contains_key(key))
+                .then(|| content.operations().iter().map(with_version).collect::<Vec<_>>())
         };
-        operations.filter_map(if_acknowledged).collect()
+        carriers.filter_map(if_acknowledged).flatten().collect()
     }
 
     /// Returns the number of statements that the member has not acknowledged.

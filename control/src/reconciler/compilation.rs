@@ -76,6 +76,9 @@ impl Reconciler {
         let remote_clusters = self.remote_clusters.clone().unwrap_or_default();
         let sources = self.sources.clone().unwrap_or_default();
         let pins = self.failover.operations.pins(Duration::from_millis(self.now_ms()));
+        let drained_zones =
+            self.failover.operations.drained_zones(self.timestamps().now).remove(&self.settings.cluster);
+        self.compiler.drain_zones(drained_zones.unwrap_or_default());
         if self.first_seen.update(&sources.objects, unix_ms()) {
             self.persist_export_times();
         }
@@ -100,6 +103,10 @@ impl Reconciler {
     pub(super) fn publish_contents(&mut self) {
         let mut contents = self.compiled.contents.clone();
         contents.extend(self.failover.published_operations().map(|operation| (operation.key(), Arc::new(operation))));
+        if let Some(info) = self.compiled.contents.get("card").and_then(|content| content.cluster_info()) {
+            let info = self.failover.with_zone_drains(info);
+            contents.insert(info.key(), Arc::new(info));
+        }
         self.rollouts.add_statuses(&mut contents);
         if self.outputs.contents.borrow().as_deref() != Some(&contents) {
             self.outputs.contents.send_replace(Some(Arc::new(contents)));

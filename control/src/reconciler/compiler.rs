@@ -110,6 +110,11 @@ impl Compiler {
         self.compilation.compiled_services
     }
 
+    /// Sets the zones of the local cluster that are drained in the next compilations.
+    pub fn drain_zones(&mut self, zones: std::collections::BTreeSet<String>) {
+        self.compilation.drain_zones(zones);
+    }
+
     /// Compiles new inputs.
     pub fn compile(&mut self, inputs: &CompileInputs<'_>) -> Compiled {
         let pods = inputs.sources.topology.as_ref().map(|topology| &topology.workloads);

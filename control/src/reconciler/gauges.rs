@@ -65,7 +65,7 @@ impl Reconciler {
         self.add_cluster_gauges(&mut gauges);
         self.add_service_gauges(&mut gauges);
         let operations = self.failover.operation_rows(self.timestamps().now);
-        for verb in ["drain", "evacuate", "pin", "drill"] {
+        for verb in ["drain", "drainZone", "evacuate", "pin", "drill"] {
             let count = operations.iter().filter(|row| row.applies_here && row.verb == verb).count();
             gauges.gauge("isthmus_control_operations", "Operations in force", &[("operation", verb)], count as f64);
         }

@@ -36,12 +36,13 @@ impl Reconciler {
         operation.validate().map_err(|error| error.to_string())?;
         let (others, not_applied_to) = self.partition_by_effect(&operation.action);
         let applies_to = std::iter::once(self.settings.cluster.clone()).chain(others).collect();
-        let warnings = warnings::for_action(
+        let mut warnings = warnings::for_action(
             &operation.action,
             &self.failover.steering,
             &self.compiled.failover_by_service,
             &self.health,
         );
+        warnings.extend(self.zone_drain_warnings(&operation.action));
         let (name, quorum) = (operation.name.clone(), self.has_quorum());
         let Operation { action, author, reason, .. } = &operation;
         tracing::info!(operation = %action, author, reason, quorum, "an operator has started an operation");
@@ -63,7 +64,9 @@ impl Reconciler {
     fn partition_by_effect(&self, action: &Action) -> (Vec<ClusterName>, Vec<ClusterName>) {
         let remote_clusters = self.remote_clusters.clone().unwrap_or_default();
         let applies_to = |cluster: &ClusterName| {
-            operators::is_authorized(action, &self.settings.cluster, &remote_clusters.operators_of(cluster))
+            // The cluster that has a zone drains it for all callers.
+            action.zone().is_some()
+                || operators::is_authorized(action, &self.settings.cluster, &remote_clusters.operators_of(cluster))
         };
         remote_clusters.memberships.keys().cloned().partition(applies_to)
     }
@@ -73,6 +76,9 @@ impl Reconciler {
     fn check_target(&self, action: &Action) -> Result<(), String> {
         let local_cluster = &self.settings.cluster;
         self.check_member(action.cluster())?;
+        if let Some(zone) = action.zone() {
+            self.check_zone(action, zone)?;
+        }
         if let Action::Evacuate { service, .. } | Action::Pin { service, .. } = action
             && !self.compiled.failover_by_service.contains_key(service)
         {

@@ -14,7 +14,7 @@ use super::{Reconciler, build_rows::json_name, snapshot_cache::SnapshotInputs, u
 use crate::{
     api::{Event, Scenario, ServiceForecast},
     clients::{Client, Role},
-    failover::{DecisionInputs, OperationInputs, Timestamps, simulation},
+    failover::{DecisionInputs, OperationInputs, Timestamps, operations::ZoneView, simulation},
     health::Transition,
 };
 
@@ -51,6 +51,13 @@ impl Reconciler {
     /// resources that changed.
     pub(super) fn update_snapshot(&mut self) -> u64 {
         let failover_by_service = &self.compiled.failover_by_service;
+        let zones = ZoneView {
+            local_cluster: &self.settings.cluster,
+            services: failover_by_service,
+            resources: &self.compiled.resources,
+        };
+        let now = self.timestamps().now;
+        self.failover.operations.follow_zones(now, &zones);
         // Only limits are divided among the proxies.
         let proxies =
             if self.failover.limits.follow(failover_by_service) { self.proxy_names() } else { BTreeSet::new() };

@@ -29,10 +29,11 @@ pub fn effective(
 }
 
 /// Returns true if an operation that `issuer` started applies to a cluster with these `operators`
-/// ([`effective`]). Any cluster may drain itself, or evacuate a service from itself.
+/// ([`effective`]). Any cluster may drain itself or one of its zones, or evacuate a service from itself.
 #[must_use]
 pub fn is_authorized(action: &Action, issuer: &ClusterName, operators: &[ClusterName]) -> bool {
-    let is_for_itself = matches!(action, Action::Drain { .. } | Action::Evacuate { .. }) && action.cluster() == issuer;
+    let is_for_itself = matches!(action, Action::Drain { .. } | Action::DrainZone { .. } | Action::Evacuate { .. })
+        && action.cluster() == issuer;
     is_for_itself || operators.contains(issuer)
 }
 

@@ -7,9 +7,13 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize, de::IgnoredAny};
+use serde_json::Value;
 
-use super::Content;
-use crate::mcs::{ExportDetails, ExportedPod};
+use super::{Content, operation::Operation};
+use crate::{
+    failover_policy::{Spill, WhenFull},
+    mcs::{ExportDetails, ExportedPod},
+};
 
 /// The version of the extensions that this release writes. New fields need no new version, because readers skip them.
 /// An extension of a higher version has changed the meaning of a field, and is not read.
@@ -27,6 +31,7 @@ pub struct Encoded {
 }
 
 #[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 struct Extension {
     version: u32,
     /// [`super::Export::details`].
@@ -35,6 +40,15 @@ struct Extension {
     /// [`super::Summary::pods`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pods: Vec<ExportedPod>,
+    /// [`crate::failover_policy::FailoverPolicy::spill`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    spill: Option<Spill>,
+    /// [`crate::failover_policy::FailoverPolicy::when_full`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    when_full: Option<WhenFull>,
+    /// [`super::ClusterInfo::zone_drains`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    zone_drains: Option<Vec<Operation>>,
 }
 
 #[derive(Deserialize)]
@@ -59,6 +73,17 @@ impl Content {
                 let mut base = summary.clone();
                 let extension = Extension { pods: std::mem::take(&mut base.pods), ..empty };
                 (Self::Summary(base), extension)
+            }
+            Self::FailoverPolicy(policy) if policy.spec.spill.is_some() || policy.spec.when_full.is_some() => {
+                let mut base = policy.clone();
+                let extension =
+                    Extension { spill: base.spec.spill.take(), when_full: base.spec.when_full.take(), ..empty };
+                (Self::FailoverPolicy(base), extension)
+            }
+            Self::ClusterInfo(info) if info.zone_drains.is_some() => {
+                let mut base = info.clone();
+                let extension = Extension { zone_drains: base.zone_drains.take(), ..empty };
+                (Self::ClusterInfo(base), extension)
             }
             _ => return Ok(Encoded { content: serde_json::to_vec(self)?, extension: vec![] }),
         };
@@ -90,6 +115,15 @@ impl Content {
         match self {
             Self::Export(export) => export.details = extension.export,
             Self::Summary(summary) => summary.pods = extension.pods,
+            Self::FailoverPolicy(policy) => {
+                policy.spec.spill = extension.spill;
+                policy.spec.when_full = extension.when_full;
+            }
+            Self::ClusterInfo(info) => {
+                info.zone_drains = extension.zone_drains;
+                // Other operations are statements of their own, which earlier releases follow too.
+                info.zone_drains.iter_mut().for_each(|all| all.retain(|one| one.action.zone().is_some()));
+            }
             _ => {}
         }
         Ok(())
@@ -103,6 +137,9 @@ fn names_extension_field(content: &Content, json: &[u8]) -> serde_json::Result<b
     let (name, position) = match content {
         Content::Export(_) => ("details", 6),
         Content::Summary(_) => ("pods", 8),
+        Content::ClusterInfo(_) => ("zoneDrains", 5),
+        Content::FailoverPolicy(_) => return Ok(policy_names_extension_field(&serde_json::from_slice(json)?)),
+        Content::Operation(operation) => return Ok(operation.action.zone().is_some()),
         _ => return Ok(false),
     };
     // Serde also reads a struct from the array of its fields.
@@ -110,6 +147,16 @@ fn names_extension_field(content: &Content, json: &[u8]) -> serde_json::Result<b
         return Ok(serde_json::from_slice::<Vec<IgnoredAny>>(json)?.len() > position);
     }
     Ok(serde_json::from_slice::<BTreeMap<String, IgnoredAny>>(json)?.contains_key(name))
+}
+
+/// As [`names_extension_field`], for a policy. Its fields are one level down, in its `spec`.
+fn policy_names_extension_field(policy: &Value) -> bool {
+    // The positions are those of `spec` in the statement, and of `spill` in the `spec`.
+    match policy.get("spec").or_else(|| policy.get(4)) {
+        Some(Value::Object(spec)) => spec.contains_key("spill") || spec.contains_key("whenFull"),
+        Some(Value::Array(spec)) => spec.len() > 7,
+        _ => false,
+    }
 }
 
 #[cfg(test)]
@@ -134,6 +181,36 @@ mod tests {
         let content = extended(extension);
         assert_eq!(content.encode().unwrap(), Encoded { content: BASE.into(), extension: extension.into() });
         assert!(Content::decode(&serde_json::to_vec(&content).unwrap()).is_err());
+    }
+
+    /// Checks that an extension travels beside its base, and that no member accepts its fields in a content.
+    fn assert_travels_beside(base: &str, extension: &str) -> Content {
+        let mut content = Content::decode(base.as_bytes()).unwrap();
+        let plain = content.encode().unwrap();
+        content.extend(extension.as_bytes()).unwrap();
+        assert_eq!(content.encode().unwrap(), Encoded { extension: extension.into(), ..plain });
+        assert!(Content::decode(&serde_json::to_vec(&content).unwrap()).is_err());
+        content
+    }
+
+    #[test]
+    fn earlier_releases_read_a_policy_without_spill_and_when_full() {
+        let base = r#"{"kind":"failoverPolicy","namespace":"shop","name":"p","createdMs":7,"spec":{}}"#;
+        assert_travels_beside(base, r#"{"version":1,"spill":"Tier"}"#);
+        assert_travels_beside(base, r#"{"version":1,"whenFull":"Fail"}"#);
+        assert!(Content::decode(base.replace("{}", r#"{"spill":null}"#).as_bytes()).is_err());
+    }
+
+    #[test]
+    fn earlier_releases_see_no_operation_in_the_drain_of_a_zone() {
+        let base = r#"{"kind":"card","region":"r","zones":["a"],"gateways":{}}"#;
+        let extension = concat!(
+            r#"{"version":1,"zoneDrains":[{"name":"drain-east.a","deed":{"verb":"drainZone","cluster":"east","#,
+            r#""zone":"a"},"for":"1h","by":"ann","reason":"","atMs":7}]}"#
+        );
+        let drain = assert_travels_beside(base, extension).operations()[0].clone();
+        assert_eq!(drain.action.operation_name(), drain.name);
+        assert!(Content::decode(&serde_json::to_vec(&Content::Operation(drain)).unwrap()).is_err());
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! Operations: temporary changes of traffic by operators. They drain a cluster, evacuate a service from one, pin it to
-//! one, or drill a failure. Each records its author and reason, and expires on its own.
+//! Operations: temporary changes of traffic by operators. They drain a cluster or a zone, evacuate a service from a
+//! cluster, pin it to one, or drill a failure. Each records its author and reason, and expires on its own.
 //!
 //! Clusters do not rely on each other's clocks. An operation has a duration, and each cluster counts it from when it
 //! first received the operation. The cluster that started it publishes the elapsed time now and then, so that late
@@ -33,6 +33,13 @@ pub enum Action {
         /// The time from full traffic to none.
         #[serde(with = "duration::text")]
         over: Duration,
+    },
+    /// Moves all traffic away from one zone of a cluster, at once. That cluster takes the zone's endpoints out of use.
+    DrainZone {
+        /// The cluster.
+        cluster: ClusterName,
+        /// The zone.
+        zone: String,
     },
     /// Moves the traffic of one service away from a cluster, gradually.
     Evacuate {
@@ -149,6 +156,7 @@ impl Operation {
     pub fn validate(&self) -> Result<(), InvalidOperation> {
         validate_text("the reason", &self.reason)?;
         validate_text("the author", &self.author)?;
+        validate_text("the zone", self.action.zone().unwrap_or_default())?;
         if self.duration.is_zero() || self.duration > MAX_DURATION {
             return Err(InvalidOperation::Duration(self.duration));
         }
@@ -167,6 +175,8 @@ impl Action {
     pub fn operation_name(&self) -> String {
         match self {
             Self::Drain { cluster, .. } => format!("drain-{cluster}"),
+            // No cluster has a dot in its name.
+            Self::DrainZone { cluster, zone } => format!("drain-{cluster}.{}", name_of_zone(zone)),
             Self::Evacuate { service, cluster, .. } => {
                 format!("evacuate-{}-{}-{cluster}", service.namespace(), service.name())
             }
@@ -180,6 +190,7 @@ impl Action {
     pub fn cluster(&self) -> &ClusterName {
         match self {
             Self::Drain { cluster, .. }
+            | Self::DrainZone { cluster, .. }
             | Self::Evacuate { cluster, .. }
             | Self::Pin { cluster, .. }
             | Self::Drill { cluster } => cluster,
@@ -190,8 +201,17 @@ impl Action {
     #[must_use]
     pub fn service(&self) -> Option<&ServiceName> {
         match self {
-            Self::Drain { .. } | Self::Drill { .. } => None,
+            Self::Drain { .. } | Self::DrainZone { .. } | Self::Drill { .. } => None,
             Self::Evacuate { service, .. } | Self::Pin { service, .. } => Some(service),
+        }
+    }
+
+    /// Returns the zone that it is limited to; `None`: the whole cluster.
+    #[must_use]
+    pub fn zone(&self) -> Option<&str> {
+        match self {
+            Self::DrainZone { zone, .. } => Some(zone),
+            _ => None,
         }
     }
 
@@ -201,7 +221,7 @@ impl Action {
         self.service().is_none_or(|service| service == name)
     }
 
-    /// Returns the share that it leaves its cluster after some time. A pin does not reduce it.
+    /// Returns the share that it leaves its cluster, or its zone, after some time. A pin does not reduce it.
     #[must_use]
     pub fn remaining_share(&self, after: Duration) -> f64 {
         match self {
@@ -214,6 +234,13 @@ impl Action {
     }
 }
 
+/// Returns a zone as a part of an operation's name, which is also a part of URLs. Outside Kubernetes a zone may have any
+/// characters.
+fn name_of_zone(zone: &str) -> String {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
+    zone.bytes().map(|byte| if is_plain(byte) { char::from(byte).into() } else { format!("~{byte:02x}") }).collect()
+}
+
 impl std::fmt::Display for Action {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
@@ -221,6 +248,7 @@ impl std::fmt::Display for Action {
             Self::Evacuate { service, cluster, over } => {
                 write!(f, "evacuation of {service} from {cluster} over {}", duration::format_duration(*over))
             }
+            Self::DrainZone { cluster, zone } => write!(f, "drain of zone {zone} of {cluster}"),
             Self::Pin { service, cluster } => write!(f, "pin of {service} to {cluster}"),
             Self::Drill { cluster } => write!(f, "drill of {cluster}"),
         }

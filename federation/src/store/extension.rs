@@ -48,7 +48,7 @@ pub(crate) fn completes(statement: &SignedStatement, known: &SignedStatement) ->
 pub(super) fn may_be_stripped(statement: &SignedStatement) -> bool {
     statement.extension.is_empty()
         && match Content::decode(&statement.content) {
-            Ok(Content::Export(_)) => true,
+            Ok(Content::Export(_) | Content::ClusterInfo(_) | Content::FailoverPolicy(_)) => true,
             Ok(Content::Summary(summary)) => summary.count.ready > 0 || summary.count.unknown > 0,
             _ => false,
         }

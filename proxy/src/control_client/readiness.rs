@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use isthmus_core::{
-    model::{Endpoint, Resource},
+    model::{Endpoint, EndpointState, Resource},
     name::ServiceName,
 };
 
@@ -26,22 +26,28 @@ impl LocalReadiness {
         shared.set_unused(self.is_unused());
     }
 
-    /// Applies changed resources. Returns true if a service used this workload before and none does now.
+    /// Applies changed resources. Returns true if a service used this workload before and none does now, or if
+    /// a service has begun to drain it.
     fn became_unready<'a>(
         &mut self,
         changed: impl Iterator<Item = &'a Resource>,
         is_this_workload: impl Fn(&Endpoint) -> bool,
     ) -> bool {
         let was_usable = self.is_usable();
+        let mut begins_to_drain = false;
         for resource in changed {
             let Resource::Endpoints(endpoints) = resource else { continue };
             match endpoints.local.iter().find(|endpoint| is_this_workload(endpoint)) {
-                Some(workload) => drop(self.usable.insert(endpoints.service.clone(), workload.state.is_usable())),
+                Some(workload) => {
+                    let was_used = self.usable.insert(endpoints.service.clone(), workload.state.is_usable());
+                    // The drain of a zone may spare another service of the same workload.
+                    begins_to_drain |= was_used == Some(true) && workload.state == EndpointState::Draining;
+                }
                 // The workload is no longer an endpoint of the service. That says nothing about its readiness.
                 None => drop(self.usable.remove(&endpoints.service)),
             }
         }
-        was_usable && self.is_unused()
+        begins_to_drain || was_usable && self.is_unused()
     }
 
     fn is_unused(&self) -> bool {
@@ -55,7 +61,7 @@ impl LocalReadiness {
 
 #[cfg(test)]
 mod tests {
-    use isthmus_core::model::{EndpointState, Endpoints};
+    use isthmus_core::model::Endpoints;
 
     use super::*;
 
@@ -90,6 +96,7 @@ mod tests {
         assert!(becomes_unready("a/two", &[("self", Draining)]));
         assert!(!becomes_unready("a/two", &[("self", Unready)]), "unready already");
         assert!(!becomes_unready("a/two", &[("self", Ready)]) && !becomes_unready("a/one", &[("self", Ready)]));
+        assert!(becomes_unready("a/one", &[("self", Draining)]), "drained for one service only");
         assert!(!becomes_unready("a/two", &[]) && !becomes_unready("a/one", &[]), "no endpoint any more");
     }
 }

@@ -38,6 +38,7 @@ pub async fn cancel(target: &MeshTarget, action: &Action, change: &ChangeArgs) -
             (format!("evacuation of {service} from {cluster}"), vec![action.operation_name()])
         }
         Action::Pin { service, .. } => (format!("pin of {service}"), vec![action.operation_name()]),
+        Action::DrainZone { .. } => (action.to_string(), vec![action.operation_name()]),
         Action::Drain { cluster, .. } | Action::Drill { cluster } => {
             let drill = Action::Drill { cluster: cluster.clone() };
             (format!("drain of {cluster}"), vec![action.operation_name(), drill.operation_name()])
@@ -62,7 +63,10 @@ pub async fn cancel(target: &MeshTarget, action: &Action, change: &ChangeArgs) -
         if let Some(refusal) = refusals.iter().find(|refusal| refusal.starts_with(LOGIN_REQUIRED)) {
             bail!("{refusal}");
         }
-        let explained = explain_not_found(&all_controls, &names, &description).await;
+        let mut explained = explain_not_found(&all_controls, &names, &description).await;
+        if explained.is_none() && matches!(action, Action::Drain { .. } | Action::DrainZone { .. }) {
+            explained = name_other_drains(&all_controls, action, &description).await;
+        }
         return Err(explained.unwrap_or_else(|| refusal_error(refusals, &unreachable)));
     }
     remove_informed_clusters(&all_controls, &mut cancellations).await;
@@ -137,6 +141,19 @@ async fn explain_not_found(controls: &ControlPlanes, names: &[String], descripti
         "the {description} was started in {origin}; cancel it there with --at {origin}, or wait until it expires in \
          {expires_in}"
     ))
+}
+
+/// Names the commands that end the drains of a cluster and its zones, if it has any but not the one that was asked for.
+async fn name_other_drains(controls: &ControlPlanes, action: &Action, description: &str) -> Option<anyhow::Error> {
+    let mut responses = controls.query::<Vec<OperationRow>>("/api/verbs").await.ok()?;
+    for (_, rows) in &mut responses.by_cluster {
+        rows.retain(|row| row.cluster == action.cluster().as_str() && row.service.is_none());
+    }
+    let others: Vec<_> = merge(&responses.by_cluster)
+        .iter()
+        .map(|other| format!("the {} ends with `{}`", other.description, other.cancel_command))
+        .collect();
+    (!others.is_empty()).then(|| anyhow!("no {description} is in force; {}", others.join("; ")))
 }
 
 /// Cancels an operation without output. It is no error if the operation does not exist any more.

@@ -9,7 +9,10 @@ use isthmus_core::{
 
 use super::cancel::ClusterCancellation;
 use crate::{
-    failover::{active::cancel_command, control_planes::UnreachableControl},
+    failover::{
+        active::{cancel_command, undrain_zone_command},
+        control_planes::UnreachableControl,
+    },
     output::time_format::format_duration,
 };
 
@@ -78,6 +81,7 @@ fn join_names(clusters: &[ClusterName]) -> String {
 fn cancel_command_for(action: &Action) -> String {
     let kind = match action {
         Action::Drain { .. } => "drain",
+        Action::DrainZone { cluster, zone } => return undrain_zone_command(cluster.as_str(), zone),
         Action::Evacuate { .. } => "evacuate",
         Action::Pin { .. } => "pin",
         Action::Drill { .. } => "drill",

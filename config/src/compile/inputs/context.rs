@@ -38,6 +38,8 @@ pub(crate) struct Context {
     pub(crate) cluster_proxy: Option<ClusterProxy>,
     /// The zones of the local cluster.
     zones: Vec<String>,
+    /// The zones of the local cluster that an operator has drained.
+    pub(crate) drained_zones: BTreeSet<String>,
     /// All clusters of the mesh. `None` while no remote cluster is known, because control has just started.
     pub(crate) members: Option<BTreeSet<ClusterName>>,
     /// The region of each remote cluster. Constraints on transit concern a cluster even if it does not have the service.
@@ -52,6 +54,7 @@ impl Context {
         objects: &LocalObjects,
         workloads: &Workloads,
         remote_regions: BTreeMap<ClusterName, Option<String>>,
+        drained_zones: BTreeSet<String>,
         previous: Option<&Self>,
     ) -> Self {
         let local_cluster = inputs.local_cluster.cluster.clone();
@@ -72,6 +75,7 @@ impl Context {
             wildcards: Arc::clone(objects.wildcards()),
             local_cluster,
             remote_regions,
+            drained_zones,
         }
     }
 
@@ -86,6 +90,7 @@ impl Context {
             && self.roots == other.roots
             && self.gateway_names == other.gateway_names
             && self.zones == other.zones
+            && self.drained_zones == other.drained_zones
             && self.members == other.members
             && self.remote_regions == other.remote_regions
             && is_same(&self.wildcards, &other.wildcards)

@@ -33,6 +33,7 @@ use crate::{
 pub(crate) struct Draft {
     pub(crate) defined: bool,
     pub(crate) global: bool,
+    pub(crate) headless: bool,
     /// Its TCP ports.
     pub(crate) ports: Vec<Port>,
     pub(crate) grpc_web_ports: Vec<u16>,
@@ -109,6 +110,7 @@ impl Draft {
         self.labels = labels_with_objectives(located, &mut self.findings);
         self.capacity = parse_capacity(located, &mut self.findings);
         self.defined = true;
+        self.headless = spec.is_headless();
         self.publish_not_ready = spec.publish_not_ready_addresses;
         self.global |= global::is_global(&located.object);
         self.selector = spec.selector.clone();

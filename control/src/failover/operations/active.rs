@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use isthmus_core::{
+    model::Drained,
     name::{ClusterName, ServiceName},
     statement::operation::{Action, Operation},
 };
@@ -41,7 +42,7 @@ impl Operations {
     }
 
     /// Returns the operations that affect the traffic of this cluster.
-    fn effective(&self, now: Duration) -> impl Iterator<Item = ActiveOperation<'_>> {
+    pub(super) fn effective(&self, now: Duration) -> impl Iterator<Item = ActiveOperation<'_>> {
         self.list(now).filter(|active| {
             active.applies_here && active.aborted.is_none() && active.elapsed < active.operation.duration
         })
@@ -54,7 +55,7 @@ impl Operations {
         let mut least = (1.0, String::new());
         for ActiveOperation { operation, elapsed, .. } in self.effective(now) {
             let Operation { action, author, reason, .. } = operation;
-            if !action.affects(service) || action.cluster() != cluster {
+            if !self.moves_traffic(action, service, cluster) {
                 continue;
             }
             let remaining = action.remaining_share(elapsed);
@@ -64,6 +65,35 @@ impl Operations {
             }
         }
         least
+    }
+
+    /// Returns true if an action decides on the share of a cluster for a service.
+    #[must_use]
+    pub fn moves_traffic(&self, action: &Action, service: &ServiceName, cluster: &ClusterName) -> bool {
+        let is_confined = || self.confined.get(cluster).is_some_and(|services| services.contains(service));
+        action.affects(service) && action.cluster() == cluster && (action.zone().is_none() || is_confined())
+    }
+
+    /// Returns the operations that have taken all traffic off the local cluster. A gradual drain counts at its end,
+    /// because an outside load balancer moves all of its traffic at once.
+    #[must_use]
+    pub fn drained(&self, now: Duration) -> Drained {
+        let mut drained = Drained::default();
+        for ActiveOperation { operation, elapsed, .. } in self.effective(now) {
+            let action = &operation.action;
+            if *action.cluster() != self.local_cluster || action.remaining_share(elapsed) > 0.0 {
+                continue;
+            }
+            match action {
+                Action::Drain { .. } | Action::Drill { .. } => drained.cluster = Some(operation.name.clone()),
+                Action::Evacuate { service, .. } => {
+                    drop(drained.services.insert(service.clone(), operation.name.clone()))
+                }
+                // The cluster goes on serving.
+                Action::DrainZone { .. } | Action::Pin { .. } => {}
+            }
+        }
+        drained
     }
 
     /// Returns the clusters to which each service is pinned.

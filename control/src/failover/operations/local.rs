@@ -34,6 +34,20 @@ impl LocalOperation {
     }
 }
 
+impl SavedState {
+    /// Returns the form that is saved and sent.
+    pub(super) fn with_zone_drains_apart(mut self) -> Self {
+        self.zone_drains = self.local.extract_if(.., |_, local| local.operation.action.zone().is_some()).collect();
+        self
+    }
+
+    /// Returns the form that [`Operations`] works on.
+    pub(super) fn with_zone_drains_in_local(mut self) -> Self {
+        self.local.append(&mut self.zone_drains);
+        self
+    }
+}
+
 impl Operations {
     /// Returns the local operations as they are published, including those that ended in the last hour.
     pub fn local(&self) -> impl Iterator<Item = &Operation> {
@@ -61,7 +75,7 @@ impl Operations {
     /// Adds local operations that were started before this replica received the state of another one. They replace
     /// those of the same name.
     pub fn merge_local(&mut self, newer: SavedState) {
-        self.saved.local.extend(newer.local);
+        self.saved.local.extend(newer.with_zone_drains_in_local().local);
     }
 
     /// Cancels a local operation. Returns false if none of this name is in force.
