@@ -8,7 +8,7 @@ from summary import is_near_oracle, scores
 from way import BASELINE, ENVOY_FLAT, ENVOY_TUNED, ISTHMUS, ORACLE, WHEN_FULL
 
 TITLE = "Requests that succeed in an outage, in percent"
-COLUMNS = {ISTHMUS: "Isthmus, no policy", BASELINE: "Earlier Isthmus", ENVOY_FLAT: "Envoy flat", ENVOY_TUNED: "Envoy tuned"}
+COLUMNS = {ISTHMUS: "Isthmus", BASELINE: "Earlier Isthmus", ENVOY_FLAT: "Envoy flat", ENVOY_TUNED: "Envoy tuned"}
 
 INK = "#768390"
 NEAR = "#3b8eea"
@@ -39,7 +39,7 @@ def legend(y: float) -> list[str]:
     entries = (
         (MARGIN, INK, 0.25, "best possible (an oracle)"),
         (210, NEAR, 1.0, "within a tenth of the best"),
-        (410, FAR, 1.0, "less than that"),
+        (420, FAR, 1.0, "less than that"),
     )
     return [bar(x, y, 18, colour, opacity) + text(x + 24, y, meaning) for x, colour, opacity, meaning in entries]
 
@@ -85,7 +85,7 @@ def draw(results: Results) -> str:
                 parts += goodput(results, cell, x, FIRST_ROW + row * ROW_HEIGHT, column_width)
 
     bottom = FIRST_ROW + len(lines) * ROW_HEIGHT + 8
-    note = "Envoy flat knows no localities. Envoy tuned has priorities, outlier detection and timeouts, and retries POSTs too."
+    note = "Isthmus has no policy. Envoy flat knows no localities. Envoy tuned has priorities, outlier detection, timeouts and retries."
     parts.append(text(MARGIN, bottom, note, 'font-size="12"'))
     height = bottom + 14
     description = "; ".join(f"{COLUMNS[way]}: {score_of[way].near_oracle}" for way in ways)

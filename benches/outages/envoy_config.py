@@ -15,12 +15,20 @@ from traffic import ORDINARY
 Json = dict[str, Any]
 
 LOOPBACK = "127.0.0.1"
-# Four times the usual latency. It leaves time for two retries before the caller gives up.
-PER_TRY_TIMEOUT = "0.8s"
+# Four times the usual latency. It leaves time for a second retry before the caller gives up.
+PER_TRY_SECONDS = 0.8
 RETRIES = 2
 # Envoy's default of three is too few for a caller whose cluster hangs, and no limit makes every overload a storm of retries.
 MAX_CONCURRENT_RETRIES = 20
-OUTLIER_DETECTION = {"consecutive_5xx": 5, "interval": "1s", "base_ejection_time": "30s", "max_ejection_percent": 100}
+ERRORS_IN_A_ROW = 5
+# No broken pod recovers during a trial, so Envoy does best if it does not try one again.
+EJECTION_SECONDS = 60
+OUTLIER_DETECTION = {
+    "consecutive_5xx": ERRORS_IN_A_ROW,
+    "interval": "1s",
+    "base_ejection_time": f"{EJECTION_SECONDS}s",
+    "max_ejection_percent": 100,
+}
 
 
 def typed(name: str, **fields: Any) -> Json:
@@ -84,7 +92,7 @@ def virtual_host(name: str, is_tuned: bool) -> Json:
     if is_tuned:
         action["retry_policy"] = retry_policy()
         # Whoever tunes a service knows its slow routes, and gives them no timeout.
-        with_timeout = action | {"retry_policy": retry_policy() | {"per_try_timeout": PER_TRY_TIMEOUT}}
+        with_timeout = action | {"retry_policy": retry_policy() | {"per_try_timeout": f"{PER_TRY_SECONDS}s"}}
         routes = [{"match": {"path": path}, "route": with_timeout} for path in (ORDINARY.path, http2.METHOD)]
     return {"name": name, "domains": [name], "routes": [*routes, {"match": {"prefix": "/"}, "route": action}]}
 

@@ -32,7 +32,6 @@ The busiest of its {len(results.batches)} batches had this load: {busiest.descri
 
 def method(results: Results) -> str:
     settings = results.settings
-    outliers = envoy_config.OUTLIER_DETECTION
     return f"""\
 ## Method
 
@@ -61,8 +60,8 @@ its score takes the other situations from Isthmus without a policy |
 | Envoy flat | `LEAST_REQUEST` over all pods, without localities or retries. Each caller has its own upstream cluster, and calls \
 the pods directly |
 | Envoy tuned | The same, with priorities for the zone, the cluster and each other cluster. Outlier detection ejects a pod for \
-at least {outliers["base_ejection_time"]} after {outliers["consecutive_5xx"]} errors in a row. Attempts on the ordinary route end \
-after {envoy_config.PER_TRY_TIMEOUT}. Timeouts, 502 to 504, 429 and their gRPC statuses get {envoy_config.RETRIES} retries in other priorities, \
+at least {envoy_config.EJECTION_SECONDS} s after {envoy_config.ERRORS_IN_A_ROW} errors in a row. Attempts on the ordinary route end \
+after {envoy_config.PER_TRY_SECONDS} s. Timeouts, 502 to 504, 429 and their gRPC statuses get {envoy_config.RETRIES} retries in other priorities, \
 whatever their method, and at most {envoy_config.MAX_CONCURRENT_RETRIES} at once for a caller |
 
 With delay, the round trips are 30 ms from us-east to us-west, 80 ms from us-east to eu-west, and 140 ms between those two. \
