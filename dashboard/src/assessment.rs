@@ -8,6 +8,7 @@ use isthmus_core::name::ClusterName;
 
 use crate::{
     api::{Health, LinkState, ServiceState},
+    declines::Finding,
     rates::Rate,
     state::{Route, State},
     summary::{Peer, RouteState},
@@ -137,7 +138,12 @@ fn troubles(state: &State) -> BTreeMap<String, Trouble> {
     let mut disturbed = BTreeMap::<&str, Vec<Route<'_>>>::new();
     state.disturbed_routes().for_each(|route| disturbed.entry(&route.entry.service).or_default().push(route));
     let erring = state.rates.services.iter().filter(|(_, load)| has_errors(&load.rate));
-    let names: BTreeSet<&str> = erring.map(|(name, _)| name.as_str()).chain(disturbed.keys().copied()).collect();
+    let mut declining = BTreeMap::<&str, &Finding>::new();
+    for finding in state.declines.findings() {
+        declining.entry(&finding.service).or_insert(finding);
+    }
+    let names = erring.map(|(name, _)| name.as_str()).chain(disturbed.keys().copied());
+    let names: BTreeSet<&str> = names.chain(declining.keys().copied()).collect();
     let trouble = |name: &str| {
         let rate = state.rates.services.get(name).map(|load| &load.rate);
         let mut trouble = route_trouble(disturbed.remove(name).unwrap_or_default());
@@ -146,6 +152,10 @@ fn troubles(state: &State) -> BTreeMap<String, Trouble> {
             let ratio = (rate.failed / rate.all).min(1.0);
             trouble.state = if ratio > FAILING_ABOVE { ServiceState::Failing } else { ServiceState::Degraded };
             trouble.note = format!("{} of its requests fail", percent(ratio));
+        } else if let Some(finding) = declining.get(name).filter(|_| trouble.state > ServiceState::FailedOver) {
+            // Other pods take the requests, so hardly any fail.
+            trouble.state = ServiceState::Degraded;
+            trouble.note = format!("it {}", finding.describe());
         }
         (name.to_owned(), trouble)
     };

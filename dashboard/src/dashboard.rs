@@ -12,6 +12,7 @@ use crate::{
     api::{Event, Service},
     assessment::Assessment,
     budgets::Budgets,
+    declines::DeclineTracker,
     diagnosis::{Diagnosis, News},
     events::{authors, changes, conditions, rollouts::Rollouts},
     journal::Journal,
@@ -51,7 +52,9 @@ impl Dashboard {
     #[must_use]
     pub fn new(local: ClusterName, (journal, budgets): (Journal, Budgets), totals: Series, now_ms: u64) -> Self {
         let (membership, received, rates, assessment, recorder, baseline, services) = Default::default();
-        let state = State { local, now_ms, started_ms: now_ms, membership, received, rates, before: None, budgets };
+        let declines = DeclineTracker::default();
+        let state =
+            State { local, now_ms, started_ms: now_ms, membership, received, rates, before: None, budgets, declines };
         let (rollouts, edits, step) = (Rollouts::default(), vec![], series::last_step(now_ms));
         Self {
             state,
@@ -104,6 +107,9 @@ impl Dashboard {
         if !records.is_empty() {
             let entries = self.state.received.values().flat_map(|received| &received.summary.catalog.entries);
             self.state.budgets.record(entries, has_started, &self.state.rates, now_ms);
+            let mut declines = std::mem::take(&mut self.state.declines);
+            declines.record(&self.state);
+            self.state.declines = declines;
         }
         let assessment = Assessment::new(&self.state);
         let mut conditions = conditions::of_traffic(&self.state, &assessment);

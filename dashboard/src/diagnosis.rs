@@ -8,10 +8,14 @@
 //! | `clusters` | changed addresses, full disks, missing gateways, stopped members |
 //! | `links` | missing paths, reinstalled clusters, packet loss, and the findings of gateways |
 //! | `federation` | members that do not replicate, a lost quorum |
-//! | `requests`, `latency` | errors, and slow applications |
+//! | `requests`, `latency`, `fault` | applications that hang, are overloaded, fail or are slow |
+//! | `applications`, `advice` | where the requests of these applications go, and what to do |
 //! | `services` | unhealthy endpoints, and exports that disagree |
 
+mod advice;
+mod applications;
 mod clusters;
+mod fault;
 mod federation;
 mod latency;
 mod links;
@@ -23,6 +27,7 @@ use std::collections::BTreeMap;
 
 pub use self::links::UNKNOWN_ROOT;
 use self::{
+    fault::Fault,
     latency::UsualLatencies,
     requests::Requests,
     symptom::{Subject, Symptom},
@@ -52,6 +57,8 @@ pub(crate) struct Diagnosis {
     pub(crate) omitted: usize,
     /// The part of all requests that failed in the last window, as their clients saw them.
     pub(crate) failed_ratio: f64,
+    /// The services whose problems have a headline, each with that headline. The most fundamental comes first.
+    pub(crate) headlines: Vec<(String, String)>,
     /// When each current symptom was first seen.
     first_seen_ms: BTreeMap<(Subject, String), u64>,
     usual_latencies: UsualLatencies,
@@ -80,19 +87,22 @@ impl Diagnosis {
 
     fn examine_requests(&mut self, state: &State, is_new_step: bool) {
         let requests = Requests::new(state);
-        let slow = latency::symptoms(state, &requests, &self.usual_latencies);
+        let slow = latency::faults(state, &requests, &self.usual_latencies);
         if is_new_step {
             self.usual_latencies.learn(state, &slow);
         }
         self.failed_ratio = requests.failed_ratio;
-        self.of_requests = requests.errors(state);
-        self.of_requests.extend(slow);
+        let mut faults: Vec<_> = state.declines.findings().filter_map(Fault::of_declines).collect();
+        faults.extend(requests.failures(|service| self.usual_latencies.patience_ms(service)));
+        faults.extend(slow);
+        self.of_requests = applications::symptoms(state, &requests, &fault::without_consequences(faults));
     }
 
     /// Returns one problem for each subject with a symptom that has lasted for its time.
     fn lasting(&mut self, symptoms: Vec<Symptom>, now_ms: u64) -> Vec<Problem> {
         let earlier = std::mem::take(&mut self.first_seen_ms);
         let mut problems = BTreeMap::<Subject, Problem>::new();
+        let mut headlines = BTreeMap::new();
         for symptom in symptoms {
             let key = (symptom.subject.clone(), symptom.instance.clone());
             let since_ms = earlier.get(&key).map_or(now_ms, |since_ms| now_ms.min(*since_ms));
@@ -102,10 +112,15 @@ impl Diagnosis {
             }
             let problem = problems.entry(symptom.subject.clone()).or_insert_with(|| symptom.to_problem(since_ms));
             problem.since_ms = problem.since_ms.min(since_ms);
+            if let Some(headline) = symptom.headline {
+                headlines.entry(symptom.subject).or_insert(headline);
+            }
             if let Some(observer) = symptom.observer.filter(|observer| !problem.seen_from.contains(observer)) {
                 problem.seen_from.push(observer);
             }
         }
+        let headlines = headlines.into_iter();
+        self.headlines = headlines.filter_map(|(subject, headline)| Some((subject.service?, headline))).collect();
         problems.into_values().collect()
     }
 }

@@ -12,6 +12,7 @@
 //! | [`api`] | the types of `/api/v1` |
 //! | [`summary`] | what a cluster tells the others, within fixed limits |
 //! | `state`, `rates` | what is known of each cluster; the sum of their requests |
+//! | `declines` | the services whose pods decline requests, over the last windows |
 //! | `assessment` | what is wrong, from what all observers see |
 //! | `diagnosis` | why it is wrong |
 //! | [`series`] | the format of past values |
@@ -24,6 +25,7 @@ pub mod api;
 mod assessment;
 mod budgets;
 mod dashboard;
+mod declines;
 mod diagnosis;
 mod error;
 mod events;
@@ -42,7 +44,7 @@ pub use self::{
     error::Error,
     journal::Journal,
     state::{Member, Membership, RunningOperation},
-    words::clip,
+    words::{clip, shares},
 };
 
 // The tests share their sample with the benchmark.

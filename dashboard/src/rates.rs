@@ -20,7 +20,13 @@ pub(crate) struct Rate {
     /// With the refused ones.
     pub(crate) failed: f64,
     pub(crate) refused: f64,
+    /// Those of the failed ones that got no answer in time.
+    pub(crate) unanswered: f64,
+    /// Those that another cluster had declined.
+    pub(crate) spilled: f64,
     pub(crate) connections: f64,
+    pub(crate) attempts_started: f64,
+    pub(crate) attempts_ended: f64,
     latency: [f32; LATENCY_BUCKETS],
 }
 
@@ -33,7 +39,11 @@ impl Rate {
             all: rate(counts.total()),
             failed: rate(counts.failed.saturating_add(counts.refused)),
             refused: rate(counts.refused),
+            unanswered: rate(counts.unanswered),
+            spilled: rate(counts.spilled),
             connections: rate(counts.connections),
+            attempts_started: rate(counts.attempts_started),
+            attempts_ended: rate(counts.attempts_ended),
             latency,
         }
     }
@@ -42,7 +52,11 @@ impl Rate {
         self.all += other.all;
         self.failed += other.failed;
         self.refused += other.refused;
+        self.unanswered += other.unanswered;
+        self.spilled += other.spilled;
         self.connections += other.connections;
+        self.attempts_started += other.attempts_started;
+        self.attempts_ended += other.attempts_ended;
         self.latency.iter_mut().zip(other.latency).for_each(|(sum, more)| *sum += more);
     }
 

@@ -9,6 +9,7 @@ use isthmus_core::{
 use crate::{
     api::{Federation, Health},
     budgets::Budgets,
+    declines::DeclineTracker,
     rates::Rates,
     summary::{Catalog, Entry, Peer, Place, RouteState, Summary},
 };
@@ -83,6 +84,7 @@ pub(crate) struct State {
     /// The rates before the current failovers and operations.
     pub(crate) before: Option<Arc<Rates>>,
     pub(crate) budgets: Budgets,
+    pub(crate) declines: DeclineTracker,
 }
 
 /// Where the clients in one cluster send their requests for one service.
@@ -96,6 +98,10 @@ pub(crate) struct Route<'a> {
 impl<'a> Route<'a> {
     pub(crate) fn places(self) -> impl Iterator<Item = (&'a str, &'a Place)> {
         self.entry.places.iter().map(move |place| (self.catalog.name(place), place))
+    }
+
+    pub(crate) fn place(self, cluster: &ClusterName) -> Option<&'a Place> {
+        self.places().find(|(name, _)| *name == cluster.as_str()).map(|(_, place)| place)
     }
 
     /// Returns the clusters that requests have left.
@@ -144,6 +150,13 @@ impl State {
         self.reporting().flat_map(|(from, summary)| {
             summary.catalog.entries.iter().map(move |entry| Route { from, catalog: &summary.catalog, entry })
         })
+    }
+
+    /// Returns the route of a cluster that reports.
+    pub(crate) fn route<'a>(&'a self, from: &'a ClusterName, service: &str) -> Option<Route<'a>> {
+        let catalog = &*self.current(from)?.catalog;
+        let entry = catalog.entries.iter().find(|entry| entry.service == service)?;
+        Some(Route { from, catalog, entry })
     }
 
     pub(crate) fn disturbed_routes(&self) -> impl Iterator<Item = Route<'_>> {

@@ -4,6 +4,7 @@
 //! changed, and a receiver decodes it only when its bytes differ. Each has a limit, to which the sender cuts it.
 
 mod catalog;
+mod declines;
 mod part;
 mod status;
 mod traffic;
@@ -12,6 +13,7 @@ use prost::Message;
 
 pub use self::{
     catalog::{Catalog, Cause, Entry, MAX_SERVICES, Place, RouteState, Target},
+    declines::Declines,
     part::{Content, InvalidSummary, Part},
     status::{Config, MAX_OBJECTS, MAX_REFUSALS, Peer, Status, Trust, Unconfirmed},
     traffic::{Counts, FlowKey, FlowTable, OTHER, Traffic},

@@ -1,5 +1,6 @@
 //! Tests of the crate as a whole.
 
+mod applications;
 mod problems;
 pub(crate) mod sample;
 mod stories;

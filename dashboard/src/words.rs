@@ -1,6 +1,6 @@
 //! Lists and numbers in sentences.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of names in a list. Further ones are only counted.
 const MAX_NAMES: usize = 3;
@@ -23,6 +23,25 @@ pub(crate) fn subject(names: &[&str], singular: &str, plural: &str) -> String {
 
 pub(crate) fn percent(ratio: f64) -> String {
     format!("{} %", (ratio * 1000.0).round() / 10.0)
+}
+
+/// Returns the parts of the requests that clusters serve, the largest first: `a serves 24 % and b 3 %`. `None`: there are
+/// none.
+#[must_use]
+pub fn shares(parts: &BTreeMap<String, f64>) -> Option<String> {
+    let mut parts: Vec<_> = parts.iter().map(|(cluster, part)| (cluster.as_str(), part * 100.0)).collect();
+    parts.sort_by(|(_, a), (_, b)| b.total_cmp(a));
+    if parts.len() > MAX_NAMES {
+        let rest = parts.drain(MAX_NAMES - 1..).map(|(_, part)| part).sum();
+        parts.push(("others", rest));
+    }
+    let ((cluster, part), others) = parts.split_first()?;
+    let mut text = format!("{cluster} serves {part:.0} %");
+    for (index, (cluster, part)) in others.iter().enumerate() {
+        let separator = if index + 1 == others.len() { " and" } else { "," };
+        text.push_str(&format!("{separator} {cluster} {part:.0} %"));
+    }
+    Some(text)
 }
 
 /// Cuts a text to a number of characters, and replaces control characters.

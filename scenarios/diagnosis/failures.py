@@ -74,7 +74,8 @@ def errors(mesh: Mesh) -> Iterator[Overcome]:
         yield None
 
 
-@failure("slow")
+# The sidecar of a pod that has become this slow may decline requests.
+@failure("slow", "overloaded", "hanging")
 def slow_application(mesh: Mesh) -> Iterator[Overcome]:
     with mesh.load(WEST, "ratings", "/ratings/0"):
         # The mesh first has to see the usual latency.

@@ -69,22 +69,30 @@ fn merge(situation: &mut Situation, other: Situation) {
     situation.problems.sort_by_key(|problem| problem.kind);
 }
 
-pub(super) async fn of_control(admin: SocketAddr) -> Option<Situation> {
+pub async fn of_control(admin: SocketAddr) -> Option<Situation> {
     serde_json::from_value(admin::get_json(admin, "/api/v1/mesh").await.ok()?.get_mut("summary")?.take()).ok()
 }
 
 /// Returns headline, detail and problems with an empty line after them, or nothing.
 pub fn render(situation: Option<&Situation>) -> String {
     let Some(Situation { headline, detail, problems, .. }) = situation else { return String::new() };
-    let mut lines = vec![headline.clone(), detail.clone()];
+    printable_lines(&[headline.clone(), detail.clone()]) + &render_problems(problems) + "\n"
+}
+
+/// Returns a line for each problem, and one for its remedy.
+pub fn render_problems(problems: &[Problem]) -> String {
+    let mut lines = vec![];
     for Problem { text, remedy, seen_from, .. } in problems {
         let observers =
             if seen_from.is_empty() { String::new() } else { format!(" (seen from {})", seen_from.join(", ")) };
         lines.push(format!("! {text}{observers}"));
         lines.push(format!("    {remedy}"));
     }
-    let lines = lines.iter().filter(|line| !line.trim().is_empty());
-    lines.map(|line| printable(line) + "\n").collect::<String>() + "\n"
+    printable_lines(&lines)
+}
+
+fn printable_lines(lines: &[String]) -> String {
+    lines.iter().filter(|line| !line.trim().is_empty()).map(|line| printable(line) + "\n").collect()
 }
 
 /// Removes control characters, because texts of other clusters must not command the terminal.

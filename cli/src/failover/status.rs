@@ -1,20 +1,25 @@
-//! `isthmus failover status`: the active operations, then one row for each service and importing cluster. For a single
-//! service, also every cluster that may serve it.
+//! `isthmus failover status`: the active operations and the problems of applications, then one row for each service and
+//! importing cluster. For a single service, also every cluster that may serve it.
 
 use std::{collections::BTreeMap, fmt::Display};
 
 use anyhow::{Result, bail};
 use isthmus_control::api::{FailoverRow, OperationRow, TierClusterRow};
 use isthmus_core::escape;
+use isthmus_dashboard::{
+    api::{Problem, ProblemKind},
+    shares,
+};
 use serde::Serialize;
 
 use super::{
     active::{ActiveOperation, merge},
-    control_planes::{ControlPlanes, UnreachableControl, unreachable_warnings},
+    control_planes::{ControlPlanes, TIMEOUT, UnreachableControl, unreachable_warnings},
     operations,
 };
 use crate::{
     args::{QueryArgs, parse_service},
+    dashboard::headline,
     output::{OutputFormat, stdout, table, time_format::format_duration},
     target::MeshTarget,
 };
@@ -24,6 +29,8 @@ use crate::{
 struct FailoverStatus {
     #[serde(rename = "verbs")]
     operations: Vec<ActiveOperation>,
+    /// The applications that hang, are overloaded, fail or are slow.
+    problems: Vec<Problem>,
     rows: Vec<FailoverRow>,
     #[serde(rename = "silent")]
     unreachable: Vec<UnreachableControl>,
@@ -38,6 +45,7 @@ pub async fn run(target: &MeshTarget, service: Option<&str>, query: &QueryArgs) 
     )?;
     let mut status = FailoverStatus {
         operations: merge(&operations.by_cluster),
+        problems: problems(&controls, &rows.unreachable, service.as_deref()).await,
         rows: filter_and_sort(rows.by_cluster.into_iter().flat_map(|(_, rows)| rows), service.as_deref()),
         unreachable: rows.unreachable,
     };
@@ -55,6 +63,23 @@ pub async fn run(target: &MeshTarget, service: Option<&str>, query: &QueryArgs) 
     Ok(())
 }
 
+/// Every control plane knows the problems of the whole mesh, so the first that answers is asked. Those of early releases
+/// know none.
+async fn problems(controls: &ControlPlanes, unreachable: &[UnreachableControl], service: Option<&str>) -> Vec<Problem> {
+    use ProblemKind::{Errors, Hanging, Overloaded, Slow};
+    for control in controls.0.iter().filter(|control| unreachable.iter().all(|one| one.cluster != control.cluster)) {
+        let answer = tokio::time::timeout(TIMEOUT, headline::of_control(control.admin_address)).await;
+        if let Ok(Some(mut situation)) = answer {
+            situation.problems.retain(|problem| {
+                let is_wanted = service.is_none() || problem.service.as_deref() == service;
+                is_wanted && matches!(problem.kind, Hanging | Overloaded | Errors | Slow)
+            });
+            return situation.problems;
+        }
+    }
+    vec![]
+}
+
 /// Returns the rows of one service, or all sorted by service. Importers stay in the mesh's order.
 fn filter_and_sort(rows: impl Iterator<Item = FailoverRow>, service: Option<&str>) -> Vec<FailoverRow> {
     let mut rows: Vec<_> = rows.filter(|row| service.is_none_or(|service| row.service == service)).collect();
@@ -65,6 +90,7 @@ fn filter_and_sort(rows: impl Iterator<Item = FailoverRow>, service: Option<&str
 fn render(status: &FailoverStatus, with_clusters: bool) -> String {
     let mut text = unreachable_warnings(&status.unreachable);
     text.push_str(&operations::describe_all(&status.operations));
+    text.push_str(&headline::render_problems(&status.problems));
     if !text.is_empty() {
         text.push('\n');
     }
@@ -80,6 +106,11 @@ fn render(status: &FailoverStatus, with_clusters: bool) -> String {
 fn service_row(row: &FailoverRow) -> Vec<String> {
     let in_use = if row.active_cluster.is_empty() { "none".into() } else { row.active_cluster.clone() };
     let policy = row.policies.first().map_or("default", String::as_str);
+    // Declines change no decision of control, so its reason alone would read as if all requests stayed.
+    let reason = match shares(&row.spilled) {
+        Some(shares) => format!("{shares} after declines; {}", row.reason),
+        None => or_dash(&row.reason),
+    };
     vec![
         row.service.clone(),
         row.importer.clone(),
@@ -87,7 +118,7 @@ fn service_row(row: &FailoverRow) -> Vec<String> {
         or_dash(&row.tier),
         format_duration(row.since_seconds),
         policy.into(),
-        or_dash(&row.reason),
+        reason,
         or_dash(&row.changes_when),
     ]
 }
@@ -111,6 +142,12 @@ fn cluster_table(row: &FailoverRow) -> String {
     let table = table::render_rows(&headings, row.clusters.iter().map(cluster_row));
     let mut text = format!("\n{} from {}\n{table}\n", row.service, row.importer);
     text.extend(row.clusters.iter().filter(|cluster| cluster.rate_limited_per_second > 0.0).map(rate_limit_warning));
+    if let Some(shares) = shares(&row.spilled) {
+        text.push_str(&format!(
+            "! {} of the requests, which their first choice has declined; TRAFFIC is before declines, REQ/S after them\n",
+            escape::line(&shares)
+        ));
+    }
     text.extend(row.clusters.iter().filter_map(retry_note));
     for (cluster, reason) in &row.excluded {
         text.push_str(&format!("! {cluster} is not used: {}\n", escape::line(reason)));
@@ -235,6 +272,7 @@ pub mod tests {
             excluded: [("mars".parse().unwrap(), "region mars is not allowed".to_owned())].into(),
             notes: vec!["the capacity of eu is unknown".into()],
             refused_per_second: 0.0,
+            spilled: BTreeMap::new(),
         }
     }
 
@@ -248,6 +286,7 @@ pub mod tests {
         let drain = super::super::active::tests::row("us", true);
         let status = FailoverStatus {
             operations: merge(&[("us".into(), vec![drain])]),
+            problems: vec![],
             rows: filter_and_sort(rows.into_iter(), None),
             unreachable: vec![UnreachableControl { cluster: "ap".into(), reason: "refused".into() }],
         };
@@ -261,6 +300,23 @@ pub mod tests {
             [["shop/a", "us", "none"], ["shop/cart", "us", "eu"], ["shop/cart", "eu", "eu"]]
         );
         assert!(lines[5].contains("3m 20s") && lines[5].contains("default"), "{text}");
+    }
+
+    #[test]
+    fn declined_requests_are_shown_with_their_cause_and_destination() {
+        let spilled = [("eu".to_owned(), 0.24), ("ap".to_owned(), 0.03)].into();
+        let row = FailoverRow { spilled, ..sample_row("shop/cart", "us", vec![sample_cluster("us", 1.0)]) };
+        let problem = Problem {
+            text: "shop/cart is overloaded\x1b[2J".into(),
+            remedy: "add replicas".into(),
+            ..Problem::default()
+        };
+        let status =
+            FailoverStatus { operations: vec![], problems: vec![problem], rows: vec![row], unreachable: vec![] };
+        let text = render(&status, true);
+        assert!(text.starts_with("! shop/cart is overloaded [2J\n    add replicas\n\nSERVICE"), "{text}");
+        assert!(text.contains("  eu serves 24 % and ap 3 % after declines; the path is up"), "{text}");
+        assert!(text.contains("\n! eu serves 24 % and ap 3 % of the requests, which their first choice"), "{text}");
     }
 
     #[test]

@@ -38,6 +38,10 @@ pub struct FailoverRow {
     /// Requests a second that were refused because no cluster could take them, over the last 5 s.
     #[serde(default)]
     pub refused_per_second: f64,
+    /// The part of the requests that went to each cluster because their first choice had declined them, 0 to 1, in the
+    /// last window of 5 s. The other fields describe the first choice.
+    #[serde(default)]
+    pub spilled: BTreeMap<String, f64>,
 }
 
 /// A cluster in a tier.

@@ -76,6 +76,8 @@ impl Failover {
                 .chain(notes)
                 .collect(),
             refused_per_second: self.steering.refused_recently(now, service) as f64 / RATE_WINDOW.as_secs_f64(),
+            // The reconciler has these measurements.
+            spilled: BTreeMap::new(),
         }
     }
 

@@ -38,7 +38,7 @@ impl Reconciler {
                 .filter(|service| service.clusterset)
                 .map(|service| self.dns_row(service))
                 .collect(),
-            failover: self.failover.rows(&self.compiled.failover_by_service, &self.health, now),
+            failover: self.with_spilled(self.failover.rows(&self.compiled.failover_by_service, &self.health, now)),
             operations: self.failover.operation_rows(now),
             history: self.failover.history.iter().cloned().collect(),
             publisher: self.publisher_status.clone(),

@@ -1,5 +1,7 @@
 //! The causes of what is wrong, as `GET mesh` and `isthmus status` list them.
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -20,6 +22,16 @@ pub struct Problem {
     pub cluster: Option<String>,
     /// The service that it concerns.
     pub service: Option<String>,
+    /// The pods that decline requests, if it is one pod, or up to three among more. Releases up to 0.3 send neither this
+    /// nor the next two fields.
+    #[serde(default)]
+    pub pods: Vec<String>,
+    /// The zone, if it has all pods that decline requests.
+    #[serde(default)]
+    pub zone: Option<String>,
+    /// The part of the declined clients' requests that each other cluster has taken over, 0 to 1.
+    #[serde(default)]
+    pub spilled: BTreeMap<String, f64>,
     /// The clusters that see it; empty if that does not matter.
     pub seen_from: Vec<String>,
     /// Since when the answering control plane has seen it.
@@ -68,7 +80,11 @@ pub enum ProblemKind {
     NotReplicating,
     /// The federation cannot commit changes.
     NoQuorum,
-    /// A cluster answers requests for a service with errors.
+    /// An application has stopped answering, or its answers come after their callers have given up.
+    Hanging,
+    /// More requests wait for an application than it works on, so its sidecars decline some.
+    Overloaded,
+    /// A cluster answers requests for a service with errors, or sidecars decline requests because of errors.
     Errors,
     /// A service answers far more slowly than before, or than in other clusters.
     Slow,

@@ -13,7 +13,7 @@ use super::mesh::Signals;
 pub enum ServiceState {
     /// Some clients have no cluster for it, or most requests fail.
     Failing,
-    /// More than 5 % of its requests fail.
+    /// More than 5 % of its requests fail, or its pods decline requests.
     Degraded,
     /// Requests have left a cluster because of a failure.
     #[serde(rename = "failed over")]
@@ -179,6 +179,9 @@ pub struct Place {
     pub share: f64,
     /// The requests that went there.
     pub rps: f64,
+    /// Those of them that another cluster had declined. `share` is before declines.
+    #[serde(default)]
+    pub spilled_rps: f64,
     /// The policy's limit on requests from all other clusters.
     pub limit_rps: Option<f64>,
     /// The 99th percentile of their latency.

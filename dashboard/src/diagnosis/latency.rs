@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use isthmus_core::{failover::window::LATENCY_BOUNDS_MS, name::ClusterName};
 
 use super::{
-    requests::{ByClient, Outlook, Requests, SLOW_ABOVE_MS},
-    symptom::Symptom,
+    fault::Fault,
+    requests::{ByClient, Requests, SLOW_ABOVE_MS},
 };
 use crate::{api::ProblemKind, rates::Rate, state::State};
 
@@ -40,14 +40,19 @@ struct Usual {
 pub(super) struct UsualLatencies(BTreeMap<String, Usual>);
 
 impl UsualLatencies {
+    /// Returns the time within which the service answers when nothing is wrong; 0 if that is not known.
+    pub(super) fn patience_ms(&self, service: &str) -> u64 {
+        self.0.get(service).map_or(0, |usual| (SLOW_FACTOR * usual.median_ms) as u64)
+    }
+
     /// Adds the window that has just ended.
-    pub(super) fn learn(&mut self, state: &State, slow: &[Symptom]) {
-        let slow: BTreeSet<_> = slow.iter().filter_map(|symptom| symptom.subject.service.as_ref()).collect();
+    pub(super) fn learn(&mut self, state: &State, slow: &[Fault<'_>]) {
+        let slow: BTreeSet<_> = slow.iter().map(|fault| fault.service).collect();
         self.0.retain(|_, usual| state.now_ms.abs_diff(usual.updated_ms) < RETENTION_MS);
         for (service, load) in &state.rates.services {
             let Some(median_ms) = load.rate.quantile(0.5) else { continue };
             if let Some(usual) = self.0.get_mut(service) {
-                let weight = if slow.contains(service) { WEIGHT_WHILE_SLOW } else { WEIGHT };
+                let weight = if slow.contains(service.as_str()) { WEIGHT_WHILE_SLOW } else { WEIGHT };
                 usual.median_ms += weight * (median_ms - usual.median_ms);
                 usual.updated_ms = state.now_ms;
             } else if self.0.len() < MAX_SERVICES {
@@ -57,8 +62,8 @@ impl UsualLatencies {
     }
 }
 
-pub(super) fn symptoms(state: &State, requests: &Requests<'_>, usual: &UsualLatencies) -> Vec<Symptom> {
-    let mut symptoms = vec![];
+pub(super) fn faults<'a>(state: &State, requests: &Requests<'a>, usual: &UsualLatencies) -> Vec<Fault<'a>> {
+    let mut faults = vec![];
     for (service, clusters) in &requests.services {
         let usual_ms = usual.0.get(*service).map(|usual| usual.median_ms);
         let fastest = fastest(clusters);
@@ -75,23 +80,23 @@ pub(super) fn symptoms(state: &State, requests: &Requests<'_>, usual: &UsualLate
             };
             let text =
                 format!("{service} is slow in {to}: most requests take over {}, and {comparison}", at_least(median_ms));
-            let symptom = Outlook::of(state, from, service, to).symptom(ProblemKind::Slow, text);
             let must_last_ms = if rate.all < CERTAIN_RPS { CONFIRM_MS } else { 0 };
-            symptoms.push(symptom.cluster(to.as_str()).service(service).after_ms(must_last_ms));
+            let kind = ProblemKind::Slow;
+            faults.push(Fault { kind, service, cluster: to, client: from, text, declines: None, must_last_ms });
         }
     }
-    symptoms
+    faults
 }
 
 /// Returns the serving cluster, the clients' cluster and the requests of each pair.
-fn flows<'a>(
-    clusters: &'a BTreeMap<&ClusterName, ByClient<'_>>,
-) -> impl Iterator<Item = (&'a ClusterName, &'a ClusterName, &'a Rate)> {
+fn flows<'a, 'b>(
+    clusters: &'b BTreeMap<&'a ClusterName, ByClient<'a>>,
+) -> impl Iterator<Item = (&'a ClusterName, &'a ClusterName, &'b Rate)> {
     clusters.iter().flat_map(|(to, by_client)| by_client.iter().map(move |(from, rate)| (*to, *from, rate)))
 }
 
 /// Returns the cluster with the lowest median. Errors are often fast, so flows with any are no measure.
-fn fastest<'a>(clusters: &'a BTreeMap<&ClusterName, ByClient<'_>>) -> Option<(&'a ClusterName, f64)> {
+fn fastest<'a>(clusters: &BTreeMap<&'a ClusterName, ByClient<'a>>) -> Option<(&'a ClusterName, f64)> {
     let medians =
         flows(clusters).filter(|(.., rate)| rate.failed == 0.0).filter_map(|(to, _, rate)| Some((to, median(rate)?)));
     medians.min_by(|(_, a), (_, b)| a.total_cmp(b))

@@ -1,48 +1,69 @@
-//! The last window of the services that have failed or slow requests, and the clusters that answer errors.
+//! The last window of the services that have failed, slow or declined requests, and the clusters that answer with errors
+//! or not at all.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_core::{failover::window::LATENCY_BOUNDS_MS, name::ClusterName};
 
-use super::{links::may_harm_requests, symptom::Symptom};
+use super::{fault::Fault, links::may_harm_requests};
 use crate::{
     api::ProblemKind,
     assessment::has_errors,
     rates::Rate,
-    state::{Route, State},
-    summary::{Cause, Counts, OTHER},
+    state::State,
+    summary::{Counts, OTHER},
     words::percent,
 };
 
 /// No application that answers within this time is called slow. It is the bound of a bucket.
 pub(super) const SLOW_ABOVE_MS: u64 = 500;
+/// Fewer new requests a second, one or two in a window, prove no hang.
+const MIN_WAITING_RPS: f64 = 0.5;
+/// Requests that begin at the end of a window are answered in the next one, so a second window must confirm a hang.
+const WAITING_MS: u64 = 6000;
 
 /// The requests of one service to one cluster, by the cluster of their clients.
 pub(super) type ByClient<'a> = BTreeMap<&'a ClusterName, Rate>;
 
 /// The requests that only the application can have harmed, because they crossed no link or a sound one.
 pub(super) struct Requests<'a> {
-    /// By service and serving cluster. Services without any failed or slow requests are left out.
+    /// By service and serving cluster. Services without any sign of trouble are left out.
     pub(super) services: BTreeMap<&'a str, BTreeMap<&'a ClusterName, ByClient<'a>>>,
     /// The part of all requests of the mesh that failed, whatever the reason.
     pub(super) failed_ratio: f64,
+    /// The calls that fail, wait or are slow, by their caller and its cluster. They include those over any link.
+    bad_calls: BTreeMap<(&'a str, &'a ClusterName), Vec<BadCall<'a>>>,
+}
+
+struct BadCall<'a> {
+    service: &'a str,
+    fails: bool,
 }
 
 impl<'a> Requests<'a> {
     pub(super) fn new(state: &'a State) -> Self {
-        let mut suspects = BTreeSet::new();
+        let mut requests = Self { services: BTreeMap::new(), failed_ratio: 0.0, bad_calls: BTreeMap::new() };
+        let mut suspects: BTreeSet<_> = state.declines.findings().map(|finding| finding.service.as_str()).collect();
         let mut all = 0.0;
         let mut failed = 0.0;
-        for (key, counts) in state.reporting().flat_map(|(_, summary)| summary.traffic.flows()) {
-            all += counts.total() as f64;
-            failed += counts.failed.saturating_add(counts.refused) as f64;
-            if (counts.failed > 0 || is_mostly_slow(counts)) && key.service != OTHER {
+        for (from, summary) in state.reporting() {
+            for (key, counts) in summary.traffic.flows() {
+                all += counts.total() as f64;
+                failed += counts.failed.saturating_add(counts.refused) as f64;
+                let is_late = is_mostly_slow(counts) || counts.attempts_started > 0 && counts.attempts_ended == 0;
+                if counts.failed == 0 && counts.refused == 0 && !is_late || key.service == OTHER {
+                    continue;
+                }
                 suspects.insert(key.service);
+                let fails = has_errors(&Rate::new(counts, summary.traffic.per_second()));
+                if (fails || is_late) && key.caller != key.service {
+                    let call = BadCall { service: key.service, fails };
+                    requests.bad_calls.entry((key.caller, from)).or_default().push(call);
+                }
             }
         }
         // A gRPC status may arrive in a later window than its response head.
-        let failed_ratio = if failed > 0.0 { failed / f64::max(all, failed) } else { 0.0 };
-        let mut requests = Self { services: BTreeMap::new(), failed_ratio };
+        requests.failed_ratio = if failed > 0.0 { failed / f64::max(all, failed) } else { 0.0 };
         if !suspects.is_empty() {
             requests.add_flows(state, &suspects);
         }
@@ -63,70 +84,59 @@ impl<'a> Requests<'a> {
         }
     }
 
-    /// Returns the clusters that answer a service's requests with errors.
-    pub(super) fn errors(&self, state: &State) -> Vec<Symptom> {
-        let mut symptoms = vec![];
+    /// Returns the requests that one cluster serves, from all clients.
+    pub(super) fn served(&self, service: &str, cluster: &str) -> Rate {
+        let mut clusters = self.services.get(service).into_iter().flatten();
+        clusters.find(|(name, _)| name.as_str() == cluster).map(|(_, by_client)| sum(by_client)).unwrap_or_default()
+    }
+
+    /// Returns a service whose trouble explains this fault, because the faulty application calls it. Slow calls count only
+    /// if the service that they go to has a fault, since it may always take that long.
+    pub(super) fn troubled_dependency(&self, fault: &Fault<'a>, has_fault: impl Fn(&str) -> bool) -> Option<&'a str> {
+        let calls = self.bad_calls.get(&(fault.service, fault.cluster))?;
+        calls.iter().find(|call| call.fails || has_fault(call.service)).map(|call| call.service)
+    }
+
+    /// Returns the clusters that answer a service's requests with errors, or not at all. `patience_ms` returns for how long
+    /// the requests of a service may wait when nothing is wrong.
+    pub(super) fn failures(&self, patience_ms: impl Fn(&str) -> u64) -> Vec<Fault<'a>> {
+        let mut faults = vec![];
         for (service, clusters) in &self.services {
             for (cluster, by_client) in clusters {
-                let mut sum = Rate::default();
-                by_client.values().for_each(|rate| sum.add(rate));
-                let worst = by_client.iter().max_by(|(_, a), (_, b)| a.failed.total_cmp(&b.failed));
-                let Some((client, _)) = worst.filter(|_| has_errors(&sum)) else { continue };
-                let errors = percent((sum.failed / sum.all).min(1.0));
-                let text = format!("{cluster} answers {errors} errors for {service}");
-                let outlook = Outlook::of(state, client, service, cluster);
-                symptoms.push(outlook.symptom(ProblemKind::Errors, text).cluster(cluster.as_str()).service(service));
+                let sum = sum(by_client);
+                let harm = |rate: &Rate| if sum.failed > 0.0 { rate.failed } else { rate.attempts_started };
+                let worst = by_client.iter().max_by(|(_, a), (_, b)| harm(a).total_cmp(&harm(b)));
+                let Some((client, _)) = worst else { continue };
+                let fault =
+                    |kind, text| Fault { kind, service, cluster, client, text, declines: None, must_last_ms: 0 };
+                let part = |rate: f64| percent((rate / sum.all).min(1.0));
+                if has_errors(&sum) && sum.unanswered > sum.failed / 2.0 {
+                    let text =
+                        format!("{service} leaves {} of its requests unanswered in {cluster}", part(sum.unanswered));
+                    faults.push(fault(ProblemKind::Hanging, text));
+                } else if has_errors(&sum) {
+                    let text = format!("{cluster} answers {} errors for {service}", part(sum.failed));
+                    faults.push(fault(ProblemKind::Errors, text));
+                } else if sum.attempts_started >= MIN_WAITING_RPS && sum.attempts_ended == 0.0 && sum.all == 0.0 {
+                    // Callers without a timeout never give up, so none of their requests counts as failed.
+                    let text = format!("{service} answers no requests in {cluster}, and their callers still wait");
+                    let must_last_ms = WAITING_MS.max(patience_ms(service));
+                    faults.push(Fault { must_last_ms, ..fault(ProblemKind::Hanging, text) });
+                }
             }
         }
-        symptoms
+        faults
     }
+}
+
+fn sum(by_client: &ByClient<'_>) -> Rate {
+    let mut sum = Rate::default();
+    by_client.values().for_each(|rate| sum.add(rate));
+    sum
 }
 
 fn is_mostly_slow(counts: &Counts) -> bool {
     let fast_buckets = LATENCY_BOUNDS_MS.partition_point(|bound| *bound <= SLOW_ABOVE_MS);
     let sum = |buckets: &[u64]| buckets.iter().copied().fold(0, u64::saturating_add);
     counts.latency.split_at_checked(fast_buckets).is_some_and(|(fast, slow)| sum(slow) > sum(fast))
-}
-
-/// Whether the requests of a service leave a cluster that serves them badly.
-pub(super) enum Outlook<'a> {
-    Leaving,
-    NoOtherCluster,
-    NoPolicy,
-    /// This policy applies, and its limits are not reached.
-    Tolerated(&'a str),
-    /// The summary has no route for the service.
-    Unknown,
-}
-
-impl<'a> Outlook<'a> {
-    pub(super) fn of(state: &'a State, from: &ClusterName, service: &str, cluster: &ClusterName) -> Self {
-        let Some(catalog) = state.current(from).map(|summary| &*summary.catalog) else { return Self::Unknown };
-        let Some(entry) = catalog.entries.iter().find(|entry| entry.service == service) else { return Self::Unknown };
-        let route = Route { from, catalog, entry };
-        if !route.places().any(|(name, place)| name != cluster.as_str() && place.healthy > 0) {
-            return Self::NoOtherCluster;
-        }
-        if route.places().any(|(name, place)| name == cluster.as_str() && place.cause() == Cause::Unhealthy) {
-            return Self::Leaving;
-        }
-        entry.policy.split_whitespace().next().map_or(Self::NoPolicy, Self::Tolerated)
-    }
-
-    /// Completes the text of a symptom. It need not last, because it is the sum of a window.
-    pub(super) fn symptom(&self, kind: ProblemKind, text: String) -> Symptom {
-        let limit = if kind == ProblemKind::Errors { "leave.errorRate" } else { "leave.latency" };
-        let (outlook, remedy) = match self {
-            Self::Leaving => ("; traffic is moving away".into(), String::new()),
-            Self::NoOtherCluster => ("; no other cluster can serve it".into(), String::new()),
-            Self::NoPolicy => {
-                ("; no policy moves traffic".into(), format!("a FailoverPolicy with `{limit}` would move it"))
-            }
-            Self::Tolerated(policy) => {
-                (format!("; policy {policy} has not moved traffic"), format!("check `{limit}` of the policy"))
-            }
-            Self::Unknown => (String::new(), String::new()),
-        };
-        Symptom::new(kind, text + &outlook).remedy(remedy).after_ms(0)
-    }
 }

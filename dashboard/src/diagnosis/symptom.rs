@@ -2,6 +2,7 @@
 
 use crate::{
     api::{Level, Problem, ProblemKind},
+    declines::Finding,
     words::clip,
 };
 
@@ -25,6 +26,10 @@ pub(super) struct Symptom {
     pub(super) instance: String,
     pub(super) must_last_ms: u64,
     pub(super) observer: Option<String>,
+    /// The declines that show it.
+    pub(super) declines: Option<Finding>,
+    /// A sentence that may head the page. It says more than the state of the symptom's service.
+    pub(super) headline: Option<String>,
     text: String,
     remedy: String,
 }
@@ -36,6 +41,8 @@ impl Symptom {
             instance: String::new(),
             must_last_ms: SETTLE_MS,
             observer: None,
+            declines: None,
+            headline: None,
             text,
             remedy: String::new(),
         }
@@ -74,6 +81,10 @@ impl Symptom {
         let level = if kind == ProblemKind::Congested { Level::Notice } else { Level::Warning };
         let text = clip(&self.text, MAX_TEXT);
         let remedy = clip(&self.remedy, MAX_TEXT);
-        Problem { kind, level, text, remedy, cluster, service, seen_from: vec![], since_ms }
+        let problem = Problem { kind, level, text, remedy, cluster, service, since_ms, ..Problem::default() };
+        match self.declines.clone() {
+            Some(Finding { pods, zone, spilled, .. }) => Problem { pods, zone, spilled, ..problem },
+            None => problem,
+        }
     }
 }

@@ -86,11 +86,15 @@ fn operation(RunningOperation { origin, operation, .. }: &RunningOperation) -> (
     (format!("operation/{origin}/{}/{}", operation.name, operation.created_ms), event)
 }
 
-/// Returns the problems of links and members that are up. The others have events of their clusters and services.
+/// Returns the problems of links and members that are up, and of applications that hang or whose requests are declined.
+/// The others have events of their clusters and services.
 pub(crate) fn of_problems(problems: &[Problem]) -> impl Iterator<Item = (String, Event)> {
     // A link that is full at each backup would push the rarer events out of the journal.
     let is_event = |problem: &&Problem| {
-        problem.level >= Level::Warning && (problem.kind.degrades_link() || problem.kind == ProblemKind::NotReplicating)
+        use ProblemKind::{Hanging, NotReplicating, Overloaded};
+        let has_declines = !problem.pods.is_empty() || problem.zone.is_some() || !problem.spilled.is_empty();
+        let has_own_event = has_declines || matches!(problem.kind, NotReplicating | Hanging | Overloaded);
+        problem.level >= Level::Warning && (problem.kind.degrades_link() || has_own_event)
     };
     problems.iter().filter(is_event).map(|problem| {
         let event = Event {
@@ -99,9 +103,12 @@ pub(crate) fn of_problems(problems: &[Problem]) -> impl Iterator<Item = (String,
             text: problem.text.clone(),
             why: problem.remedy.clone(),
             cluster: problem.cluster.clone(),
+            service: problem.service.clone(),
             ..Event::default()
         };
-        (format!("problem/{:?}/{}", problem.kind, problem.cluster.as_deref().unwrap_or_default()), event)
+        let cluster = problem.cluster.as_deref().unwrap_or_default();
+        let service = problem.service.as_ref().map(|service| format!("/{service}")).unwrap_or_default();
+        (format!("problem/{:?}/{cluster}{service}", problem.kind), event)
     })
 }
 

@@ -19,6 +19,23 @@ fn any_load_fits_and_keeps_its_sum() {
 }
 
 #[test]
+fn the_names_in_declines_are_limited_and_their_sum_is_kept() {
+    let mut table = FlowTable::default();
+    let mut random = fastrand::Rng::with_seed(1);
+    for index in 0..20_000 {
+        let endpoint = format!("{:x}", random.u128(..));
+        let declines = Declines { zone: endpoint.clone(), endpoint, hanging: 1, ..Declines::default() };
+        let service = format!("shop/s{}", index / 100);
+        let counts = Counts { declines: vec![declines], ..Counts::default() };
+        table.add(FlowKey { caller: "shop/liar", service: &service, cluster: "east" }, &counts, || true);
+    }
+    let bytes = Summary { traffic: Part::new(table.finish(5000)), ..Summary::default() }.encode();
+    assert!(bytes.len() < Traffic::MAX_SIZE / 4, "{}", bytes.len());
+    let traffic = Summary::default().decode_next(&bytes).unwrap().traffic;
+    assert_eq!(traffic.flows().flat_map(|(_, counts)| &counts.declines).map(Declines::total).sum::<u64>(), 20_000);
+}
+
+#[test]
 fn only_the_parts_that_changed_are_decoded_again() {
     let mut sample = Sample::new(3, 3);
     let first = Summary::default().decode_next(&sample.summary(0).encode()).unwrap();

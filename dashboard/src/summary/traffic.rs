@@ -7,6 +7,7 @@ use isthmus_core::failover::window::LATENCY_BUCKETS;
 use prost::Message;
 
 use super::{
+    declines::{Declines, MAX_ENTRIES, NAME_BUDGET},
     part::{Content, InvalidSummary, require},
     status::MAX_CLUSTERS,
 };
@@ -33,10 +34,25 @@ pub struct Counts {
     /// Further ones that no cluster could take.
     #[prost(uint64, tag = "4")]
     pub refused: u64,
+    /// Those of `failed` that got no answer in time. Releases up to 0.3 ignore this and the following fields, and send none.
+    #[prost(uint64, tag = "5")]
+    pub unanswered: u64,
+    /// The requests that came to this cluster because another cluster had declined them.
+    #[prost(uint64, tag = "6")]
+    pub spilled: u64,
+    /// What the endpoints of this cluster declined. A decline is not a request.
+    #[prost(message, repeated, tag = "7")]
+    pub declines: Vec<Declines>,
+    /// The attempts that began in the window. Each retry counts.
+    #[prost(uint64, tag = "8")]
+    pub attempts_started: u64,
+    /// The attempts that were answered, declined or given up in the window.
+    #[prost(uint64, tag = "9")]
+    pub attempts_ended: u64,
 }
 
 impl Counts {
-    fn add(&mut self, more: &Self) {
+    fn add(&mut self, more: &Self, name_budget: &mut usize) {
         let buckets =
             more.latency.iter().take(LATENCY_BUCKETS).rposition(|count| *count > 0).map_or(0, |last| last + 1);
         self.latency.resize(self.latency.len().max(buckets), 0);
@@ -44,9 +60,16 @@ impl Counts {
         self.connections = self.connections.saturating_add(more.connections);
         self.failed = self.failed.saturating_add(more.failed);
         self.refused = self.refused.saturating_add(more.refused);
+        self.unanswered = self.unanswered.saturating_add(more.unanswered);
+        self.spilled = self.spilled.saturating_add(more.spilled);
+        self.attempts_started = self.attempts_started.saturating_add(more.attempts_started);
+        self.attempts_ended = self.attempts_ended.saturating_add(more.attempts_ended);
+        more.declines.iter().for_each(|declines| declines.add_to(&mut self.declines, name_budget));
     }
 
-    pub(crate) fn total(&self) -> u64 {
+    /// Returns the number of requests and connections, with the refused ones.
+    #[must_use]
+    pub fn total(&self) -> u64 {
         self.latency.iter().chain([&self.connections]).fold(self.refused, |sum, count| sum.saturating_add(*count))
     }
 }
@@ -116,12 +139,16 @@ impl Content for Traffic {
         require(traffic.flows.len() <= 2 * MAX_FLOWS + MAX_CLUSTERS, "the number of flows")?;
         require(traffic.names.len() <= 3 * traffic.flows.len() && traffic.names.iter().all(is_name), "a flow's name")?;
         require(traffic.flows.iter().all(|flow| flow.counts.latency.len() <= LATENCY_BUCKETS), "a histogram")?;
+        let are_valid = |all: &[Declines]| all.len() <= MAX_ENTRIES && all.iter().all(Declines::has_valid_names);
+        require(traffic.flows.iter().all(|flow| are_valid(&flow.counts.declines)), "a list of declines")?;
         Ok(traffic)
     }
 
     fn shrink(&mut self) {
         let mut flows: Vec<_> = self.flows().collect();
-        flows.sort_by_key(|(_, counts)| Reverse((counts.failed.max(counts.refused), counts.total())));
+        flows.sort_by_key(|(_, counts)| {
+            Reverse((counts.failed.max(counts.refused), !counts.declines.is_empty(), counts.total()))
+        });
         let mut table = FlowTable { limit: flows.len() / 3, ..FlowTable::default() };
         flows.into_iter().for_each(|(key, counts)| table.add(key, counts, || true));
         *self = table.finish(self.window_ms);
@@ -132,6 +159,8 @@ impl Content for Traffic {
 #[derive(Debug)]
 pub struct FlowTable {
     limit: usize,
+    /// The bytes that are left for the names in declines.
+    name_budget: usize,
     traffic: Traffic,
     name_indexes: HashMap<String, u32>,
     flow_indexes: HashMap<[u32; 3], usize>,
@@ -140,7 +169,7 @@ pub struct FlowTable {
 impl Default for FlowTable {
     fn default() -> Self {
         let (traffic, name_indexes, flow_indexes) = Default::default();
-        Self { limit: MAX_FLOWS, traffic, name_indexes, flow_indexes }
+        Self { limit: MAX_FLOWS, name_budget: NAME_BUDGET, traffic, name_indexes, flow_indexes }
     }
 }
 
@@ -149,7 +178,7 @@ impl FlowTable {
     pub fn add(&mut self, key: FlowKey<'_>, counts: &Counts, exists: impl FnOnce() -> bool) {
         let index = self.find(key).or_else(|| exists().then(|| self.find_or_insert(self.within_limit(key))));
         if let Some(flow) = index.and_then(|index| self.traffic.flows.get_mut(index)) {
-            flow.counts.add(counts);
+            flow.counts.add(counts, &mut self.name_budget);
         }
     }
 

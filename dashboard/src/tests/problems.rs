@@ -15,7 +15,7 @@ const EAST: usize = 1;
 const SERVICE: &str = "team-0/service-2";
 
 /// Lets time pass, in which each cluster sends an edited summary every second.
-fn run(sample: &mut Sample, seconds: u64, edit: impl Fn(usize, &mut Summary)) -> Situation {
+pub(super) fn run(sample: &mut Sample, seconds: u64, edit: impl Fn(usize, &mut Summary)) -> Situation {
     for _ in 0..seconds {
         sample.now_ms += 1000;
         for from in 0..sample.names.len() {
@@ -63,7 +63,7 @@ fn requests(flows: &[(&str, u64, u64)]) -> impl Fn(usize, &mut Summary) {
     }
 }
 
-fn edit_catalog(summary: &mut Summary, edit: impl FnOnce(&mut Catalog)) {
+pub(super) fn edit_catalog(summary: &mut Summary, edit: impl FnOnce(&mut Catalog)) {
     let mut catalog = (*summary.catalog).clone();
     edit(&mut catalog);
     summary.catalog = Part::new(catalog);
@@ -76,7 +76,7 @@ fn both(first: impl Fn(usize, &mut Summary), second: impl Fn(usize, &mut Summary
     }
 }
 
-fn kinds(situation: &Situation) -> Vec<ProblemKind> {
+pub(super) fn kinds(situation: &Situation) -> Vec<ProblemKind> {
     situation.problems.iter().map(|problem| problem.kind).collect()
 }
 
@@ -170,7 +170,7 @@ fn errors_are_blamed_on_the_cluster_only_if_its_link_is_sound() {
     assert_eq!(situation.headline, "team-0/service-2 is degraded.");
     assert_eq!(
         situation.problems[0].text,
-        "us-east-1 answers 30 % errors for team-0/service-2; no policy moves traffic"
+        "us-east-1 answers 30 % errors for team-0/service-2; its requests stay there"
     );
     let flapping = east_from_west(|peer| peer.link.findings = vec![finding("flapping")]);
     assert_eq!(kinds(&run(&mut sample, 6, both(errors(), flapping))), [ProblemKind::Flapping]);

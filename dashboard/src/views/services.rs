@@ -104,6 +104,7 @@ fn route(from: &ClusterName, Summary { catalog, traffic, .. }: &Summary, service
         cluster: cluster.to_owned(),
         share: round(place.traffic.into()),
         rps: rates.get(cluster).map_or(0.0, |rate| round(rate.all)),
+        spilled_rps: rates.get(cluster).map_or(0.0, |rate| round(rate.spilled)),
         limit_rps: place.limit.map(|limit| round(limit.into())),
         p99_ms: rates.get(cluster).and_then(|rate| rate.quantile(0.99)),
         unreachable: place.cause() == Cause::Unreachable,

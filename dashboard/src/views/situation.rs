@@ -20,7 +20,7 @@ pub(crate) fn situation(
     let problems = &diagnosis.problems;
     let (level, headline) = changed_address(problems)
         .or_else(|| outage(state, assessment))
-        .or_else(|| service_trouble(assessment))
+        .or_else(|| service_trouble(assessment, diagnosis))
         .or_else(|| first_problem(problems, Level::Warning))
         .map(|headline| (Level::Warning, headline))
         .or_else(|| Some((Level::Notice, transition(assessment, activities)?)))
@@ -31,6 +31,9 @@ pub(crate) fn situation(
         sentences.push(match level {
             Level::Ok => "Nothing is failing over and nothing is being drained.".into(),
             _ if diagnosis.failed_ratio > 0.0 => failed_requests(diagnosis.failed_ratio),
+            _ if problems.iter().any(|problem| problem.kind == ProblemKind::Hanging) => {
+                "No request has failed in the last seconds.".into()
+            }
             _ => "No service is failing.".into(),
         });
     }
@@ -127,15 +130,29 @@ fn outage(state: &State, assessment: &Assessment) -> Option<String> {
     })
 }
 
-fn service_trouble(assessment: &Assessment) -> Option<String> {
+fn service_trouble(assessment: &Assessment, diagnosis: &Diagnosis) -> Option<String> {
     // Requests stay away from a recovering cluster until its path has held. The headline is about that cluster then.
     let recovering = assessment.clusters_where(|verdict| verdict.health == Health::Recovering);
     let waits = |one: &Trouble| one.cluster.as_deref().is_some_and(|name| recovering.contains(&name));
     let in_state = |state| assessment.services_where(|one| one.state == state && !waits(one));
-    sentence(&assessment.services_where(|one| one.loses_requests() && !waits(one)), IS, "failing")
+    let failing = assessment.services_where(|one| one.loses_requests() && !waits(one));
+    cause(assessment, diagnosis, |service| failing.contains(&service))
+        .or_else(|| sentence(&failing, IS, "failing"))
         .or_else(|| sentence(&assessment.clusters_where(|one| one.health == Health::Degraded), IS, "degraded"))
+        .or_else(|| cause(assessment, diagnosis, |_| true))
         .or_else(|| sentence(&in_state(ServiceState::Degraded), IS, "degraded"))
         .or_else(|| sentence(&in_state(ServiceState::FailedOver), HAS, "failed over"))
+}
+
+/// Says what is wrong with the application of the first matching service for which that is known.
+fn cause(assessment: &Assessment, diagnosis: &Diagnosis, matches: impl Fn(&str) -> bool) -> Option<String> {
+    let (service, headline) = diagnosis.headlines.iter().find(|(service, _)| matches(service))?;
+    let mut others = assessment.services_where(|trouble| trouble.state <= ServiceState::Degraded);
+    others.retain(|other| other != service);
+    Some(match sentence(&others, IS, "affected too") {
+        Some(others) => format!("{headline} {others}"),
+        None => headline.clone(),
+    })
 }
 
 fn transition(assessment: &Assessment, activities: &[Activity]) -> Option<String> {
@@ -158,6 +175,9 @@ fn transition(assessment: &Assessment, activities: &[Activity]) -> Option<String
 
 fn operation(activity: &Activity) -> Option<String> {
     let (cluster, service) = (&activity.cluster, activity.service.as_deref().unwrap_or_default());
+    if let Some(zone) = &activity.zone {
+        return Some(format!("Zone {zone} of {cluster} is drained."));
+    }
     let (moved, is_done) = ((activity.progress * 100.0).floor(), activity.progress >= 1.0);
     Some(match activity.kind {
         ActivityKind::Failover => return None,

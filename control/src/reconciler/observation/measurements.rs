@@ -8,17 +8,19 @@ use isthmus_dashboard::{
     api::RefusedConnection,
     clip,
     series::Resolution,
-    summary::{Counts, FlowKey, FlowTable, MAX_REFUSALS},
+    summary::{Counts, Declines, FlowKey, FlowTable, MAX_REFUSALS, Traffic},
 };
 use isthmus_wire::feed::{RefusedConnections, Report, ServiceLoadReport};
 
 use super::Window;
-use crate::{clients::Role, reconciler::Reconciler};
+use crate::{api::FailoverRow, clients::Role, reconciler::Reconciler};
 
 /// How long a refusal is listed.
 const REFUSAL_RETENTION_MS: u64 = 24 * 3_600_000;
 /// The refusals that one service or gateway may have in the list, so that it does not evict those of others.
 const REFUSALS_PER_SERVER: usize = 10;
+/// The endpoints that a report may list as declining, with the sum of the others.
+const MAX_DECLINES: usize = 17;
 
 #[derive(Debug, Default)]
 pub(super) struct Measurements {
@@ -32,6 +34,8 @@ pub(super) struct Measurements {
     bytes_per_second: BTreeMap<ClusterName, f64>,
     /// The services that were called in the last window.
     pub(super) called: Vec<String>,
+    /// Of the last window, by service: the part of its requests that each cluster took over after declines.
+    spilled: BTreeMap<String, BTreeMap<String, f64>>,
     /// Newest first.
     refused: Vec<RefusedConnection>,
 }
@@ -85,6 +89,14 @@ impl Reconciler {
         }
     }
 
+    /// Adds to each row where requests went after declines.
+    pub(in crate::reconciler) fn with_spilled(&self, mut rows: Vec<FailoverRow>) -> Vec<FailoverRow> {
+        for row in &mut rows {
+            row.spilled = self.observed.measurements.spilled.get(&row.service).cloned().unwrap_or_default();
+        }
+        rows
+    }
+
     /// Ends the current window if its time is over.
     pub(super) fn end_window(&mut self, unix_ms: u64) -> Option<Window> {
         let (now, window) = (self.now_ms(), unix_ms / Resolution::Fine.step_ms());
@@ -98,6 +110,7 @@ impl Reconciler {
         measurements.refused.retain(|refusal| unix_ms.saturating_sub(refusal.at_ms) < REFUSAL_RETENTION_MS);
         let traffic = std::mem::take(&mut measurements.flows).finish(length_ms);
         measurements.called = traffic.flows().map(|(key, _)| key.service.to_owned()).collect();
+        measurements.spilled = spilled_parts(&traffic);
         let soonest = self.clients.connected().filter_map(|(_, client)| client.certificate_expires_ms).min();
         Some(Window {
             traffic,
@@ -109,16 +122,67 @@ impl Reconciler {
 
 /// Sidecars of older releases report only attempts, which then stand for their requests.
 fn counts(load: &ServiceLoadReport) -> Counts {
-    let (latency, connections, failed) = match &load.calls {
-        Some(calls) => (&calls.latency, calls.connections, calls.failed),
-        None => (&load.latency, 0, load.errors),
+    let declines = load.declines.iter().take(MAX_DECLINES).map(|declines| Declines {
+        endpoint: declines.endpoint.clone(),
+        zone: declines.zone.clone(),
+        overloaded: declines.overloaded,
+        hanging: declines.hanging,
+        failing: declines.failing,
+    });
+    let declines: Vec<_> = declines.collect();
+    let attempts = Counts {
+        refused: load.refused,
+        attempts_started: load.demand.saturating_sub(load.rate_limited),
+        attempts_ended: declines.iter().map(Declines::total).fold(load.requests, u64::saturating_add),
+        declines,
+        ..Counts::default()
     };
-    Counts { latency: latency.clone(), connections, failed, refused: load.refused }
+    match &load.calls {
+        Some(calls) => Counts {
+            latency: calls.latency.clone(),
+            connections: calls.connections,
+            failed: calls.failed,
+            unanswered: calls.unanswered,
+            spilled: calls.spilled,
+            ..attempts
+        },
+        None => Counts { latency: load.latency.clone(), failed: load.errors, ..attempts },
+    }
+}
+
+fn spilled_parts(traffic: &Traffic) -> BTreeMap<String, BTreeMap<String, f64>> {
+    let mut totals = BTreeMap::<&str, f64>::new();
+    for (key, counts) in traffic.flows() {
+        *totals.entry(key.service).or_default() += counts.total() as f64;
+    }
+    let mut parts = BTreeMap::<String, BTreeMap<String, f64>>::new();
+    for (key, counts) in traffic.flows().filter(|(key, counts)| counts.spilled > 0 && !key.cluster.is_empty()) {
+        let Some(total) = totals.get(key.service).filter(|total| **total > 0.0) else { continue };
+        let part = parts.entry(key.service.to_owned()).or_default().entry(key.cluster.to_owned()).or_default();
+        *part += counts.spilled.min(counts.total()) as f64 / total;
+    }
+    parts
 }
 
 #[cfg(test)]
 mod tests {
+    use isthmus_wire::feed::{self, Calls};
+
     use super::*;
+
+    #[test]
+    fn the_part_that_moved_follows_from_the_calls_and_not_from_the_declines() {
+        let calls = |requests, spilled| Some(Calls { latency: vec![requests], spilled, ..Calls::default() });
+        let declines = vec![feed::Declines { overloaded: 1, ..feed::Declines::default() }; 1000];
+        let home = ServiceLoadReport { calls: calls(75, 0), requests: 75, declines, ..ServiceLoadReport::default() };
+        let abroad = ServiceLoadReport { calls: calls(25, 25), ..ServiceLoadReport::default() };
+        assert_eq!(counts(&home).attempts_ended, 75 + MAX_DECLINES as u64);
+        let mut flows = FlowTable::default();
+        for (cluster, load) in [("east", home), ("west", abroad)] {
+            flows.add(FlowKey { caller: "shop/web", service: "shop/cart", cluster }, &counts(&load), || true);
+        }
+        assert_eq!(spilled_parts(&flows.finish(5000))["shop/cart"], [("west".to_owned(), 0.25)].into());
+    }
 
     #[test]
     fn equal_refusals_add_up_and_one_server_does_not_evict_the_others() {
