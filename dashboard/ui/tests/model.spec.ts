@@ -1,7 +1,7 @@
 // The pure parts, without a browser.
 import { expect, test } from "@playwright/test";
 import { execFileSync } from "node:child_process";
-import type { SimulatedRoute } from "../src/api/types";
+import type { Problem, SimulatedRoute } from "../src/api/types";
 import { arcLevels } from "../src/model/columns";
 import { command, parseDuration } from "../src/model/commands";
 import { forecast } from "../src/model/forecast";
@@ -57,23 +57,33 @@ test("a stack has a gap only where nothing is known", () => {
   expect(heights({ title: "", format: rate, stacked: true, lines })[1]).toEqual([3, 2, 1, null]);
 });
 
-test("a forecast is dangerous if it loses a service, even an idle one, but not if it was lost before", () => {
-  const of = (route: Partial<SimulatedRoute>) =>
-    forecast({
-      down: "a",
-      drained: null,
-      pinned: null,
-      service: null,
-      clusters: [],
-      silent: [],
-      not_applied_to: [],
-      needed_by: { "shop/db": ["shop/web"] },
-      rows: [
-        { service: "shop/db", from: "b", rps: 0, now: { a: 1 }, then: {}, refused_rps: 0, stays: false, ...route },
-      ],
-    });
+test("a forecast is dangerous if it loses a service that was served, or adds to the trouble of an application", () => {
+  const of = (route: Partial<SimulatedRoute>, ...problems: Partial<Problem>[]) =>
+    forecast(
+      {
+        down: "a",
+        drained: null,
+        pinned: null,
+        service: null,
+        clusters: [],
+        silent: [],
+        not_applied_to: [],
+        needed_by: { "shop/db": ["shop/web"] },
+        rows: [
+          { service: "shop/db", from: "b", rps: 0, now: { a: 1 }, then: {}, refused_rps: 0, stays: false, ...route },
+        ],
+      },
+      problems.map((problem) => ({ service: "shop/db", ...problem }) as Problem),
+    );
   expect(of({})).toMatchObject({ dangerous: true, details: ["shop/web needs it."] });
   expect(of({ now: {} })).toMatchObject({ dangerous: false, level: "warning" });
   expect(of({ then: { b: 1 } })).toMatchObject({ dangerous: false, level: "ok" });
   expect(of({ then: { b: 0.5 }, refused_rps: 3 })).toMatchObject({ dangerous: true });
+  const moved = { then: { b: 1 } };
+  expect(of(moved, { kind: "errors", cluster: "a" })).toMatchObject({ dangerous: false });
+  expect(of(moved, { kind: "errors", cluster: "b" })).toMatchObject({
+    dangerous: true,
+    headline: "Requests may fail.",
+  });
+  expect(of(moved, { kind: "overloaded", cluster: "a" })).toMatchObject({ dangerous: true });
 });

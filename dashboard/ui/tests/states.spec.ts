@@ -1,7 +1,10 @@
 // What the pages show when not everything is there, and in a large mesh.
 import { expect } from "@playwright/test";
+import type { ServiceDetail } from "../src/api/types";
 import { loaded, PHONE } from "./support/browser";
 import { button, column, editAnswer, expectAccessible, heading, test } from "./support/fixtures";
+
+const NO_DECLINES = { pods: [], zone: null, spilled: {} };
 
 test("a page loads in its frame, says when its data is old, and catches up", async ({ page, expectedErrors }) => {
   expectedErrors.push(/ERR_FAILED/);
@@ -67,7 +70,10 @@ test("a degraded link has its cause on the mesh page, and its transport on that 
     const overTcp = { transport: "tcp", transport_since_ms: since_ms, transport_reason: "UDP does not pass" };
     return {
       ...mesh,
-      summary: { ...mesh.summary, problems: [{ ...problem, kind: "udpBlocked", level: "warning", since_ms }] },
+      summary: {
+        ...mesh.summary,
+        problems: [{ ...problem, ...NO_DECLINES, kind: "udpBlocked", level: "warning", since_ms }],
+      },
       links: mesh.links.map((link) =>
         link.from === "us-east" && link.to === "us-west" ? { ...link, ...overTcp, findings: [finding] } : link,
       ),
@@ -80,6 +86,28 @@ test("a degraded link has its cause on the mesh page, and its transport on that 
   await expectAccessible(page);
   await page.goto("/#/clusters/us-east");
   await expect(page.getByRole("table", { name: "Links" })).toContainText(/Degraded.*TCP for 2.*UDP does not pass/);
+});
+
+test("the page of an overloaded service has the problem, and the measured shares", async ({ page }) => {
+  const service = "bookinfo/reviews";
+  const text = `${service} is overloaded in us-east`;
+  const problem = { text, remedy: "add replicas", cluster: "us-east", service, seen_from: [], since_ms: 0 };
+  await editAnswer(page, "mesh", (mesh) => ({
+    ...mesh,
+    summary: { ...mesh.summary, problems: [{ ...problem, ...NO_DECLINES, kind: "overloaded", level: "warning" }] },
+  }));
+  await page.route(`**/api/v1/services/${service}?*`, async (route) => {
+    const place = { priority: 1, limit_rps: null, p99_ms: null, unreachable: false };
+    const places = [
+      { ...place, cluster: "us-east", share: 1, rps: 76, spilled_rps: 0 },
+      { ...place, cluster: "us-west", share: 0, rps: 24, spilled_rps: 24 },
+    ];
+    const detail = (await (await route.fetch()).json()) as ServiceDetail;
+    await route.fulfill({ json: { ...detail, routes: [{ from: "us-east", rps: 100, reason: "", next: "", places }] } });
+  });
+  await page.goto(`/#/services/${service}`);
+  await expect(page.locator(".problems")).toContainText(text);
+  await expect(page.locator(".route")).toContainText(/us-east.*76.*us-west.*24.*takes 24\/s that others declined/);
 });
 
 test("a large mesh has regions as columns, and the affected services first", async ({ page }) => {

@@ -3,7 +3,7 @@ import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { request } from "../api/client";
 import { isStale } from "../api/live";
-import { useSimulation } from "../api/routes";
+import { meshProblems, useSimulation } from "../api/routes";
 import type { OperationKind, OperationStarted, Simulation } from "../api/types";
 import { Field, Select } from "../components/Fields";
 import { ForecastLoads, ForecastSummary } from "../components/Forecast";
@@ -77,7 +77,8 @@ function StartOperation(props: Props) {
   const { title, effect } = describe(operation);
   const answer = useSimulation({ [kind === "pin" ? "pinned" : "drained"]: cluster, service });
   // Without a current forecast the action is still possible, with the confirmation of a dangerous one.
-  const dangerous = !!answer.failure || isStale.value || (!!answer.data && forecast(answer.data).dangerous);
+  const dangerous =
+    !!answer.failure || isStale.value || (!!answer.data && forecast(answer.data, meshProblems.value).dangerous);
   const confirmed = dangerous ? fields.typed.value.trim() === cluster : !!answer.data;
   return (
     <Confirm

@@ -29,5 +29,7 @@ export function useMeshOver(range: Range) {
   );
 }
 
+export const meshProblems = computed(() => answerOf<Api["mesh"]>("mesh").data?.summary.problems ?? []);
+
 /** The time by control's clock, which ages are measured against. The browser's clock may be wrong. */
 export const meshTime = computed(() => answerOf<Api["mesh"]>("mesh").data?.at_ms ?? Date.now());

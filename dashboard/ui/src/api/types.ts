@@ -71,6 +71,8 @@ export type ProblemKind =
   | "congested"
   | "notReplicating"
   | "noQuorum"
+  | "hanging"
+  | "overloaded"
   | "errors"
   | "slow"
   | "unhealthy"
@@ -357,6 +359,10 @@ export interface Activity {
    * The clusters that take them.
    */
   to: string[];
+  /**
+   * The zone of the cluster that is drained; `null` for the whole cluster.
+   */
+  zone: string | null;
 }
 /**
  * A service that cannot move.
@@ -407,6 +413,10 @@ export interface Policy {
    * `in force`, or `unused` if it applies to no service.
    */
   state: string;
+  /**
+   * Where requests go that a pod declines, and what happens if all pods do.
+   */
+  when_declined: string;
   /**
    * What happens without a healthy endpoint.
    */
@@ -1064,6 +1074,11 @@ export interface Problem {
    */
   level: Level;
   /**
+   * The pods that decline requests, if it is one pod, or up to three among more. Releases up to 0.3 send neither this
+   * nor the next two fields.
+   */
+  pods: string[];
+  /**
    * What to do; may be empty.
    */
   remedy: string;
@@ -1080,9 +1095,19 @@ export interface Problem {
    */
   since_ms: number;
   /**
+   * The part of the declined clients' requests that each other cluster has taken over, 0 to 1.
+   */
+  spilled: {
+    [k: string]: number;
+  };
+  /**
    * What is wrong, in a sentence. If several clusters see it, the sentence is that of the first.
    */
   text: string;
+  /**
+   * The zone, if it has all pods that decline requests.
+   */
+  zone: string | null;
 }
 /**
  * The requests of the whole mesh.
@@ -1465,6 +1490,10 @@ export interface Place {
    * The part of the requests that goes there, 0 to 1.
    */
   share: number;
+  /**
+   * Those of them that another cluster had declined. `share` is before declines.
+   */
+  spilled_rps: number;
   /**
    * True if the clients have no path to it.
    */

@@ -1,4 +1,5 @@
 // The result of a simulation.
+import { meshProblems } from "../api/routes";
 import type { SimulatedRoute, Simulation } from "../api/types";
 import { forecast, isLimited, isUnserved } from "../model/forecast";
 import { DASH, listed, percent, rate } from "../model/format";
@@ -9,7 +10,7 @@ import { Message, State } from "./State";
 import { Table, type Column } from "./Table";
 
 export function ForecastSummary({ simulation }: { simulation: Simulation }) {
-  const { level, headline, details } = forecast(simulation);
+  const { level, headline, details } = forecast(simulation, meshProblems.value);
   return (
     <Message state={level}>
       <strong>{headline}</strong> {details.join(" ")}

@@ -1,5 +1,5 @@
 // What a simulation means, in sentences.
-import type { SimulatedRoute, Simulation } from "../api/types";
+import type { Problem, ProblemKind, SimulatedRoute, Simulation } from "../api/types";
 import { listed, percent, plural, rate } from "./format";
 import { HIGH_LOAD, ratio, sum } from "./numbers";
 
@@ -7,7 +7,7 @@ export interface Forecast {
   level: "ok" | "warning" | "critical";
   headline: string;
   details: string[];
-  /** True if requests would be lost, or a cluster that takes more of them would be nearly full. */
+  /** True if requests would be lost, or a cluster that takes more of them is unwell or would be nearly full. */
   dangerous: boolean;
 }
 
@@ -25,7 +25,29 @@ function overloads({ clusters }: Simulation): string[] {
   });
 }
 
-export function forecast(simulation: Simulation): Forecast {
+const CONDITIONS: Partial<Record<ProblemKind, string>> = {
+  hanging: "does not answer in time",
+  overloaded: "is overloaded",
+  errors: "answers with errors",
+  slow: "is slow",
+};
+
+/** The simulation knows ready endpoints and declared capacities, but not how the applications fare now. */
+function risks({ rows }: Simulation, problems: Problem[]): string[] {
+  return problems.flatMap(({ kind, service, cluster }) => {
+    const condition = CONDITIONS[kind];
+    if (!condition || cluster === null) return [];
+    const changes = rows
+      .filter((route) => route.service === service && !isUnserved(route))
+      .map((route) => (route.then[cluster] ?? 0) - (route.now[cluster] ?? 0));
+    if (changes.some((change) => change > 0))
+      return [`${service} ${condition} in ${cluster}, which would get more of it.`];
+    const losesPods = kind === "overloaded" && changes.some((change) => change < 0);
+    return losesPods ? [`${service} ${condition} in ${cluster}, and fewer pods would get its load.`] : [];
+  });
+}
+
+export function forecast(simulation: Simulation, problems: Problem[] = []): Forecast {
   const { rows, needed_by, silent, down, not_applied_to } = simulation;
   const services = (test: (route: SimulatedRoute) => boolean) => [
     ...new Set(rows.filter(test).map((route) => route.service)),
@@ -38,7 +60,7 @@ export function forecast(simulation: Simulation): Forecast {
     (name) => !lost.includes(name),
   );
   const refused = sum(rows.filter(isLimited).map((route) => route.refused_rps));
-  const full = overloads(simulation);
+  const full = [...risks(simulation, problems), ...overloads(simulation)];
   const losses = [
     lost.length > 0 && `${plural(lost.length, "service")} would have nowhere to go: ${listed(lost)}.`,
     clients.length > 0 && `${listed(clients)} ${clients.length === 1 ? "needs" : "need"} ${them(lost)}.`,
@@ -53,9 +75,10 @@ export function forecast(simulation: Simulation): Forecast {
     lostAlready.length > 0 && `Not served already: ${listed(lostAlready)}.`,
     silent.length > 0 && `Requests from ${listed(silent)} are unknown and not counted.`,
   ].filter((text) => text !== false);
+  const served = lostAlready.length ? "Nothing more would be lost." : "Every service would be served.";
   return {
     level: losses.length ? "critical" : caveats.length ? "warning" : "ok",
-    headline: losses[0] ?? (lostAlready.length ? "Nothing more would be lost." : "Every service would be served."),
+    headline: losses[0] ?? (full.length ? "Requests may fail." : served),
     details: [...losses.slice(1), ...caveats],
     dangerous: losses.length + full.length > 0,
   };

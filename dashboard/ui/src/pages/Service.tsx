@@ -8,6 +8,7 @@ import { Events } from "../components/Events";
 import { NotFound, Panel, Title } from "../components/Layout";
 import { Loaded } from "../components/Loaded";
 import { ServiceLink, ServiceName } from "../components/Names";
+import { Problems } from "../components/Problems";
 import { FAILED, latency, REQUESTS } from "../components/Signals";
 import { State } from "../components/State";
 import { Table } from "../components/Table";
@@ -125,9 +126,11 @@ function Details({ mesh, service }: { mesh: Mesh; service: ServiceDetail }) {
       : event.mark && event.cluster && event.cluster in service.clusters,
   );
   const activities = mesh.activities.filter((activity) => activity.service === service.service);
+  const problems = mesh.summary.problems.filter((problem) => problem.service === service.service);
   return (
     <>
       <Header service={service} />
+      <Problems problems={problems} mesh={mesh} />
       <div class="split even">
         <div>
           <History>

@@ -7,6 +7,7 @@ import { State } from "../../components/State";
 import { useFirst } from "../../components/Table";
 import { millis, number, percent, plural, rate, sentence } from "../../model/format";
 import { clusterColour } from "../../model/mesh";
+import { withMeasuredShares } from "../../model/routes";
 
 /** Clusters after these are listed only if they get requests. */
 const FIRST_PLACES = 4;
@@ -34,6 +35,7 @@ function Destination({ place, mesh, service }: Props & { place: Place }) {
         ) : (
           `${number(here?.healthy)}/${number(here?.total)} healthy`
         )}
+        {place.spilled_rps > 0 && `, takes ${rate(place.spilled_rps)} that others declined`}
         {place.limit_rps !== null && `, at most ${rate(place.limit_rps)}`}
         {place.p99_ms !== null && `, p99 ${millis(place.p99_ms)}`}
       </small>
@@ -42,7 +44,7 @@ function Destination({ place, mesh, service }: Props & { place: Place }) {
 }
 
 function RouteCard({ route, ...props }: Props & { route: Route }) {
-  const places = route.places.filter((place, index) => index < FIRST_PLACES || place.share > 0);
+  const places = withMeasuredShares(route).filter((place, index) => index < FIRST_PLACES || place.share > 0);
   const others = route.places.length - places.length;
   return (
     <article class="route">
