@@ -12,7 +12,7 @@ use super::{
 use crate::{failover_policy::WhenNothingHealthy, name::ClusterName};
 
 /// The forecast for one service and the clients of one cluster.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct ServiceForecast {
     /// `namespace/name`.
     pub service: String,
@@ -33,6 +33,29 @@ pub struct ServiceForecast {
     /// Shares that are still changing. The forecast uses their targets.
     #[serde(rename = "moving")]
     pub ramping: BTreeMap<ClusterName, RampingShare>,
+    /// The workloads that send these requests. `None`: releases up to 0.3 do not say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub callers: Option<Vec<Caller>>,
+    /// Requests a second that the clients would send, if their own requests move ([`super::call_chains`]).
+    #[serde(skip)]
+    pub then_per_second: Option<f64>,
+}
+
+impl ServiceForecast {
+    /// Returns the requests a second that the clients send in the scenario.
+    #[must_use]
+    pub fn rate_then(&self) -> f64 {
+        self.then_per_second.unwrap_or(self.requests_per_second)
+    }
+}
+
+/// A workload that calls a service.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Caller {
+    /// The services of which its pods are endpoints, as `namespace/name`.
+    pub services: Vec<String>,
+    /// Its part of the cluster's requests to the called service, 0 to 1.
+    pub part: f64,
 }
 
 /// A share that is changing.
@@ -54,6 +77,8 @@ pub struct ImporterForecast {
     pub importer: String,
     /// Requests per second that its clients send now.
     pub requests_per_second: f64,
+    /// Requests per second that they would send. The calls of a service move with its requests.
+    pub then_per_second: f64,
     /// The fraction of requests that each cluster serves now.
     #[serde(rename = "now")]
     pub current: BTreeMap<ClusterName, f64>,
@@ -93,13 +118,11 @@ pub struct LoadForecast {
 /// Combines the forecasts of all importing clusters for one service.
 pub fn forecast(forecasts: &[&ServiceForecast], down: &BTreeSet<ClusterName>) -> LoadForecast {
     let is_up = |forecast: &ServiceForecast| !down.iter().any(|down| down.as_str() == forecast.importer);
-    let current = load_forecast::forecast(
-        &importer_loads(forecasts.iter().copied(), |forecast| &forecast.current),
-        &BTreeMap::new(),
-    );
+    let current =
+        load_forecast::forecast(&forecasts.iter().copied().map(load_now).collect::<Vec<_>>(), &BTreeMap::new());
     let remaining = || forecasts.iter().copied().filter(|forecast| is_up(forecast));
     let then = load_forecast::forecast(
-        &importer_loads(remaining(), |forecast| &forecast.then),
+        &remaining().map(load_then).collect::<Vec<_>>(),
         &reserved_demand(forecasts.iter().copied().zip(&current), is_up),
     );
     let current_of_remaining = forecasts.iter().zip(&current).filter(|(forecast, _)| is_up(forecast));
@@ -119,15 +142,12 @@ pub fn forecast(forecasts: &[&ServiceForecast], down: &BTreeSet<ClusterName>) ->
     LoadForecast { rows, loads }
 }
 
-fn importer_loads<'a>(
-    forecasts: impl Iterator<Item = &'a ServiceForecast>,
-    targets: impl Fn(&ServiceForecast) -> &Vec<ForecastTarget>,
-) -> Vec<ImporterLoad> {
-    let load = |forecast: &ServiceForecast| ImporterLoad {
-        rate: forecast.requests_per_second,
-        targets: targets(forecast).clone(),
-    };
-    forecasts.map(load).collect()
+fn load_now(forecast: &ServiceForecast) -> ImporterLoad {
+    ImporterLoad { rate: forecast.requests_per_second, targets: forecast.current.clone() }
+}
+
+fn load_then(forecast: &ServiceForecast) -> ImporterLoad {
+    ImporterLoad { rate: forecast.rate_then(), targets: forecast.then.clone() }
 }
 
 /// Returns the current demand of down clusters for limited ones. Their quotas stay reserved, as in the real mesh.
@@ -149,8 +169,9 @@ fn importer_forecast(forecast: &ServiceForecast, current: &Forecast, then: &Fore
         service: forecast.service.clone(),
         importer: forecast.importer.clone(),
         requests_per_second: forecast.requests_per_second,
+        then_per_second: forecast.rate_then(),
         current: served_split(forecast.requests_per_second, &forecast.current, current),
-        then: served_split(forecast.requests_per_second, &forecast.then, then),
+        then: served_split(forecast.rate_then(), &forecast.then, then),
         refused_per_second: if forecast.then.is_empty() { 0.0 } else { then.refused },
         ramping: forecast.ramping.clone(),
     }

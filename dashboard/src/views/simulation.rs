@@ -127,7 +127,17 @@ impl<'a> Assumptions<'a> {
             route.entry.tries_all.map(|all| if all { WhenNothingHealthy::TryAll } else { WhenNothingHealthy::Fail });
         let (service, importer) = (route.entry.service.clone(), route.from.to_string());
         let (then, (capacity, excluded, ramping)) = (reachable_targets(&tiers, when, &gone), Default::default());
-        ServiceForecast { service, importer, requests_per_second, current, then, capacity, excluded, ramping }
+        ServiceForecast {
+            service,
+            importer,
+            requests_per_second,
+            current,
+            then,
+            capacity,
+            excluded,
+            ramping,
+            ..Default::default()
+        }
     }
 
     fn decision(&self, name: &ClusterName, place: &Place) -> ClusterDecision {
