@@ -19,15 +19,19 @@
 //! | [`rtt`] | the distance of a remote cluster |
 //! | [`window`] | results of the last requests to a cluster |
 //! | [`breaker`] | ejects a cluster for errors or latency |
+//! | `comparison` | tells whether another cluster is better than one that exceeds a limit |
 //! | [`ramp`] | lets a share fall at once and rise gradually |
 //! | [`steering`] | combines all of this into the share of each cluster, with its reason |
 //! | [`shares`] | turns shares into a traffic split |
 //! | [`quota`], [`token_bucket`] | divide a rate limit by demand, and enforce it |
 //! | [`load_forecast`] | predicts each cluster's load when limits apply |
 //! | [`service_forecast`] | combines the forecasts of all importing clusters for a service |
+//! | [`call_chains`] | moves the calls of a service with its requests in a forecast |
 //! | [`drill`] | stops a drill that does harm |
 
 pub mod breaker;
+pub mod call_chains;
+mod comparison;
 pub mod drill;
 pub mod failure_detector;
 pub mod load_forecast;

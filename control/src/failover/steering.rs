@@ -117,6 +117,8 @@ impl TrafficSteering {
                 let stats = RequestStats { requests: failed, errors: failed, ..RequestStats::default() };
                 state.failed_requests.entry(cluster.clone()).or_default().add(now, &stats);
             }
+            let declines = report.declines.iter().flat_map(|one| [one.overloaded, one.hanging, one.failing]);
+            state.steering.record_declines(&cluster, group, now, declines.fold(0, u64::saturating_add));
             state.windows.entry(cluster).or_default().add_from(group, now, &stats);
         }
         is_known
@@ -173,6 +175,12 @@ impl TrafficSteering {
     #[must_use]
     pub fn tiers(&self, service: &ServiceName) -> &[TierDecision] {
         self.services.get(service).map_or(&[], |state| &state.tiers)
+    }
+
+    /// Returns true if a cluster exceeds a limit for a service, and has its share only because no other is better.
+    #[must_use]
+    pub fn is_kept(&self, service: &ServiceName, cluster: &ClusterName) -> bool {
+        self.services.get(service).is_some_and(|state| state.steering.is_kept(cluster))
     }
 
     /// Returns the final shares for a service if the clusters stay in the assumed state and the results of requests do

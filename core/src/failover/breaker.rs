@@ -4,21 +4,24 @@
 //! An ejected cluster gets no requests and so produces no new data. It is retried after a cooldown, with ramped
 //! traffic. Each further ejection within five minutes doubles the cooldown. Removing the limit from the policy ends the
 //! ejection.
+//!
+//! The breaker knows one cluster. [`super::steering`] lets it trip only if another cluster is better.
 
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::window::{MIN_LATENCY, RequestStats, Window, agreed};
+pub use super::comparison::MIN_REQUESTS;
+use super::{
+    comparison::{Excess, MIN_BAD_REQUESTS},
+    window::{MIN_LATENCY, RequestStats, Window, agreed},
+};
 use crate::{
     duration::format_duration,
     failover_policy::{Failback, Triggers},
+    objective::Indicator,
 };
 
-/// With fewer requests in a window, the limits are not checked.
-pub const MIN_REQUESTS: u64 = 20;
-/// Fewer bad requests do not count for a burn rate. One among twenty would be 50 times the budget of 99.9 %.
-const MIN_BAD_REQUESTS: u64 = 5;
 /// An ejection within this time after the last one doubles the cooldown.
 const REPEAT_WINDOW: Duration = Duration::from_secs(300);
 /// The maximum cooldown, unless the policy's `failback.after` is longer.
@@ -33,6 +36,23 @@ pub enum BreakerDecision {
     Hold(String),
     /// The cluster is ejected. With the reason.
     Eject(String),
+}
+
+/// The result of a check of the limits.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Check {
+    /// No limit is newly exceeded.
+    Decided(BreakerDecision),
+    /// A limit is exceeded, and the cluster is not ejected yet.
+    Exceeded(Box<Exceeded>),
+}
+
+/// A limit for which the breaker may trip.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Exceeded {
+    trigger: Trigger,
+    pub(super) reason: String,
+    pub(super) excess: Excess,
 }
 
 /// A limit of a policy.
@@ -79,6 +99,8 @@ pub struct Breaker {
     /// An ejection before this time doubles the cooldown.
     repeat_until: Duration,
     repeats: u32,
+    /// The reason and the sample of the last ejection. It is not saved.
+    last_trip: Option<Box<Exceeded>>,
 }
 
 /// The state of a breaker that survives a restart, with remaining durations.
@@ -110,7 +132,8 @@ enum Measurement {
     TooFewRequests,
     Below,
     Between(String),
-    Above(String),
+    /// With what makes a request good for the limit.
+    Above(String, Indicator),
 }
 
 impl Breaker {
@@ -129,6 +152,7 @@ impl Breaker {
             count_from: Duration::ZERO,
             repeat_until: end(saved.repeat_seconds),
             repeats: saved.repeats,
+            last_trip: None,
         }
     }
 
@@ -151,7 +175,7 @@ impl Breaker {
         }
     }
 
-    /// Checks the limits of a policy.
+    /// Checks the limits of a policy, and ejects the cluster if it exceeds one.
     pub fn evaluate(
         &mut self,
         now: Duration,
@@ -159,11 +183,17 @@ impl Breaker {
         leave: &Triggers,
         failback: &Failback,
     ) -> BreakerDecision {
+        let check = self.check(now, window, leave);
+        self.follow(now, check, failback)
+    }
+
+    /// Checks the limits of a policy without ejecting the cluster.
+    pub(super) fn check(&mut self, now: Duration, window: &Window, leave: &Triggers) -> Check {
         if let Some(ejection) = self.ejected.take() {
             if now < ejection.until && ejection.trigger.window(leave).is_some() {
                 let decision = BreakerDecision::Eject(ejection.reason.clone());
                 self.ejected = Some(ejection);
-                return decision;
+                return Check::Decided(decision);
             }
             // The current second still has requests from before the ejection.
             self.count_from = now + Duration::from_secs(1);
@@ -173,7 +203,10 @@ impl Breaker {
         for trigger in Trigger::ALL {
             let Some(period) = trigger.window(leave) else { continue };
             match self.measure(trigger, now, window, leave) {
-                Measurement::Above(reason) => return self.trip(now, trigger, reason, failback),
+                Measurement::Above(reason, indicator) => {
+                    let excess = Excess::new(now, window, self.count_from, indicator, period);
+                    return Check::Exceeded(Box::new(Exceeded { trigger, reason, excess }));
+                }
                 Measurement::Between(reason) => held = Some(Violation { trigger, reason, until: now + period }),
                 Measurement::TooFewRequests => {
                     held = held.or(self.held.take_if(|held| held.trigger == trigger && now < held.until))
@@ -182,7 +215,36 @@ impl Breaker {
             }
         }
         self.held = held;
-        self.held.as_ref().map_or(BreakerDecision::Allow, |held| BreakerDecision::Hold(held.reason.clone()))
+        let hold = self.held.as_ref().map(|held| BreakerDecision::Hold(held.reason.clone()));
+        Check::Decided(hold.unwrap_or(BreakerDecision::Allow))
+    }
+
+    /// Ejects the cluster if the check has found an exceeded limit.
+    pub(super) fn follow(&mut self, now: Duration, check: Check, failback: &Failback) -> BreakerDecision {
+        match check {
+            Check::Decided(decision) => decision,
+            Check::Exceeded(exceeded) => self.trip(now, exceeded, failback),
+        }
+    }
+
+    /// Ends an ejection or a hold in spite of a check. Returns the limit that the cluster exceeds, or last exceeded.
+    pub(super) fn overrule(&mut self, check: Check) -> String {
+        self.ejected = None;
+        self.held = None;
+        match check {
+            Check::Exceeded(exceeded) => exceeded.reason,
+            Check::Decided(_) => self.last_trip.as_ref().map(|trip| trip.reason.clone()).unwrap_or_default(),
+        }
+    }
+
+    /// Returns the sample for which the cluster was last ejected in this run.
+    pub(super) fn last_excess(&self) -> Option<Excess> {
+        self.last_trip.as_ref().map(|trip| trip.excess)
+    }
+
+    /// Returns the time before which requests are not counted.
+    pub(super) fn count_from(&self) -> Duration {
+        self.count_from
     }
 
     /// Returns the remaining cooldown of an ejected cluster.
@@ -200,13 +262,15 @@ impl Breaker {
         few.then(|| format!("too few requests to judge: {requests} of {MIN_REQUESTS} in {}", format_duration(period)))
     }
 
-    fn trip(&mut self, now: Duration, trigger: Trigger, reason: String, failback: &Failback) -> BreakerDecision {
+    fn trip(&mut self, now: Duration, exceeded: Box<Exceeded>, failback: &Failback) -> BreakerDecision {
         self.repeats = if now < self.repeat_until { self.repeats.saturating_add(1) } else { 0 };
         let after = failback.after.max(super::STABLE_TIME);
         let until = now + after.saturating_mul(1 << self.repeats.min(10)).min(MAX_COOLDOWN.max(after));
         self.repeat_until = until + REPEAT_WINDOW;
         self.held = None;
-        self.ejected = Some(Violation { trigger, reason: reason.clone(), until });
+        let reason = exceeded.reason.clone();
+        self.ejected = Some(Violation { trigger: exceeded.trigger, reason: reason.clone(), until });
+        self.last_trip = Some(exceeded);
         BreakerDecision::Eject(reason)
     }
 
@@ -229,7 +293,8 @@ fn measure_errors(stats: &RequestStats, leave: &Triggers) -> Measurement {
     let (error_rate, below) = (stats.error_rate(), rate.below.unwrap_or(rate.above / 2.0));
     let percent = |ratio: f64| format!("{:.0} %", ratio * 100.0);
     if error_rate > rate.above {
-        Measurement::Above(format!("{} of its requests fail, more than {}", percent(error_rate), percent(rate.above)))
+        let reason = format!("{} of its requests fail, more than {}", percent(error_rate), percent(rate.above));
+        Measurement::Above(reason, Indicator::Availability)
     } else if error_rate > below {
         Measurement::Between(format!(
             "{} of its requests fail, not yet less than {}",
@@ -250,7 +315,7 @@ fn measure_latency(stats: &RequestStats, leave: &Triggers) -> Measurement {
     let to = at_most.map_or("more".into(), |at_most| format!("{at_most:?}"));
     let measured = format!("its p{} is {more_than:?} to {to}", limit.percentile);
     if more_than >= limit.above {
-        Measurement::Above(format!("{measured}, above {:?}", limit.above))
+        Measurement::Above(format!("{measured}, above {:?}", limit.above), Indicator::Latency(limit.above))
     } else if at_most.is_none_or(|at_most| at_most > below) {
         Measurement::Between(format!("{measured}, not yet below {below:?}"))
     } else {
@@ -269,7 +334,7 @@ fn measure_burn_rate(stats: &RequestStats, leave: &Triggers) -> Measurement {
     let measured = format!("its burn rate of the objective \"{objective}\" is {rate:.1}");
     let below = limit.below.unwrap_or(limit.above / 2.0);
     if rate > limit.above {
-        Measurement::Above(format!("{measured}, above {}", limit.above))
+        Measurement::Above(format!("{measured}, above {}", limit.above), objective.indicator)
     } else if rate > below {
         Measurement::Between(format!("{measured}, not yet below {below}"))
     } else {

@@ -85,7 +85,7 @@ proptest! {
         worse in vec((0..=TOTAL, any::<bool>(), 0.0f64..=1.0), 60), fails in any::<bool>(), errors in 0..=REQUESTS,
         millis in 1u64..4000,
     ) {
-        // Endpoint health varies freely. The results of requests are equal in both runs, or constantly bad in one:
+        // Endpoint health varies freely. The results of requests are good in both runs, or constantly bad in one:
         // otherwise the cluster that is ejected first also returns first.
         let (mut better, mut bad) = (Chain::new(&written), Chain::new(&written));
         // Both runs start with the cluster in use, because the first share has no ramp.
@@ -95,10 +95,10 @@ proptest! {
             chain.windows.fill(Window::default());
         }
         for (mut observed, (healthy, left, verbs)) in history.into_iter().zip(worse) {
-            (observed[index].errors, observed[index].millis) = if fails { (0, 1) } else { (errors, millis) };
+            (observed[index].errors, observed[index].millis) = (0, 1);
             let good = better.tick(&observed);
             let observation = &mut observed[index];
-            (observation.errors, observation.millis) = (errors, millis);
+            (observation.errors, observation.millis) = if fails { (errors, millis) } else { (0, 1) };
             (observation.healthy, observation.failed_over, observation.operations) = (observation.healthy.min(healthy), observation.failed_over || left, observation.operations.min(verbs));
             let bad = bad.tick(&observed);
             let share = |decided: &Outcome| {
@@ -108,8 +108,14 @@ proptest! {
             let (Some(good_share), Some(bad_share)) = (share(&good), share(&bad)) else { return Ok(()) };
             prop_assert!(bad_share <= good_share + 2e-3, "{bad_share} above {good_share}");
             let part = |decided: &Outcome| decided.traffic_split[&name(index)];
+            // Whether another cluster is ejected depends on this cluster, so the others may differ between the runs.
+            let other_shares = |decided: &Outcome| -> Vec<f64> {
+                let members = decided.tiers.iter().flat_map(|tier| &tier.clusters);
+                members.filter(|member| member.cluster.name != name(index)).map(|member| member.share).collect()
+            };
             // With very small shares, the rounding to thousandths can make a large difference.
-            prop_assert!(bad_share > good_share || part(&bad) <= part(&good) + 1e-9, "{bad:?} above {good:?}");
+            let is_comparable = bad_share <= good_share && other_shares(&good) == other_shares(&bad);
+            prop_assert!(!is_comparable || part(&bad) <= part(&good) + 1e-9, "{bad:?} above {good:?}");
         }
     }
 

@@ -3,17 +3,37 @@
 use std::time::Duration;
 
 use super::{
-    super::{STABLE_TIME, breaker::BreakerDecision, tiers::TierCluster},
-    Cause, Signals,
+    super::{STABLE_TIME, tiers::TierCluster},
+    Signals,
+    alternatives::Ruling,
 };
 use crate::{duration::format_duration, failover_policy::FailoverPolicy, model::ClusterHealth};
+
+/// The reason for a share. If several apply, the first counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cause {
+    Operation,
+    FailedOver,
+    NoEndpoints,
+    TooFewHealthy,
+    Ejected,
+    Probing,
+    Kept,
+    Unhealthy,
+    OnHold,
+    Waiting,
+    Recovering,
+    Healthy,
+}
 
 /// The facts behind the share of a cluster.
 pub(super) struct Explanation<'a> {
     pub(super) cluster: &'a TierCluster,
     pub(super) policy: &'a FailoverPolicy,
     pub(super) signals: &'a Signals<'a>,
-    pub(super) decision: &'a BreakerDecision,
+    /// The limit that the cluster does not keep. Empty if it keeps all.
+    pub(super) violation: String,
+    pub(super) ruling: &'a Ruling,
     /// The time until the share may rise again if nothing else happens.
     pub(super) wait: Duration,
     /// The reason why the limits on requests are not checked, if they are not.
@@ -26,14 +46,11 @@ impl Explanation<'_> {
         let TierCluster { healthy, total, .. } = *self.cluster;
         let (leave, failback) = (&self.policy.leave, self.policy.failback);
         let after = format_duration(failback.after.max(STABLE_TIME));
-        let violation = match self.decision {
-            BreakerDecision::Eject(reason) | BreakerDecision::Hold(reason) => reason.clone(),
-            BreakerDecision::Allow => String::new(),
-        };
+        let violation = self.violation.clone();
         let required = (f64::from(total) * leave.healthy_share).ceil();
         let ramp = format!("over {}", format_duration(failback.ramp));
         let back = format!("returns {after} after that, {ramp}");
-        let wait = format_duration(Duration::from_secs(self.wait.as_millis().div_ceil(1000) as u64));
+        let wait = format_wait(self.wait);
         match cause {
             Cause::Operation => (self.signals.operations.1.to_owned(), "the operation is cancelled or expires".into()),
             Cause::FailedOver => {
@@ -50,6 +67,11 @@ impl Explanation<'_> {
             Cause::Ejected => {
                 (violation, format!("it is retried in {wait}, {ramp}; each further ejection doubles the wait"))
             }
+            Cause::Probing => (
+                format!("{violation}; some of its requests test whether another cluster is better"),
+                "their results arrive; it is ejected unless all other clusters prove no better".into(),
+            ),
+            Cause::Kept => self.describe_kept(),
             Cause::Unhealthy => (
                 format!("{healthy} of {total} endpoints healthy"),
                 format!("{required:.0} are healthy; the rest {back}"),
@@ -65,6 +87,16 @@ impl Explanation<'_> {
         }
     }
 
+    fn describe_kept(&self) -> (String, String) {
+        let mut reason = format!("{}; it is kept, because no other cluster is better", self.violation);
+        let mut changes_when = "another cluster is clearly better".to_owned();
+        if let Ruling::Keep { others, retry_in } = self.ruling {
+            reason = format!("{reason}: {others}");
+            changes_when.extend(retry_in.map(|wait| format!("; the others are tried again in {}", format_wait(wait))));
+        }
+        (reason, changes_when)
+    }
+
     fn describe_healthy(&self) -> String {
         let healthy = self
             .with_insufficient_data(format!("{} of {} endpoints healthy", self.cluster.healthy, self.cluster.total));
@@ -78,4 +110,8 @@ impl Explanation<'_> {
     fn with_insufficient_data(&self, text: String) -> String {
         self.insufficient_data.as_ref().map_or_else(|| text.clone(), |missing| format!("{text}; {missing}"))
     }
+}
+
+fn format_wait(wait: Duration) -> String {
+    format_duration(Duration::from_secs(wait.as_millis().div_ceil(1000) as u64))
 }

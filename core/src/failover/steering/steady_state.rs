@@ -3,25 +3,15 @@
 
 use std::time::Duration;
 
-use super::{
-    Cause, ClusterDecision, ClusterState, Signals, Steering, TierCluster, TierDecision, TierList, health_share,
-    max_share, round_share,
-};
-use crate::{
-    failover::{
-        breaker::{Breaker, BreakerDecision, SavedBreaker},
-        ramp::Ramp,
-    },
-    failover_policy::FailoverPolicy,
-    name::ClusterName,
-};
+use super::{Alternatives, ClusterDecision, Signals, Steering, TierDecision, TierList};
+use crate::{failover_policy::FailoverPolicy, name::ClusterName};
 
 impl Steering {
     /// Returns true if the last decision stays as it is for as long as its inputs do and there are no requests: no cluster
     /// waits, recovers or is ejected.
     #[must_use]
     pub fn is_settled(&self) -> bool {
-        self.clusters.values().all(|state| state.is_settled())
+        self.clusters.values().all(|state| state.is_settled()) && self.alternatives == Alternatives::default()
     }
 
     /// Has the effect of all decisions until `now` with the same inputs, if the last one is settled.
@@ -39,49 +29,12 @@ impl Steering {
         policy: &FailoverPolicy,
         signals: impl Fn(&ClusterName) -> Signals<'a>,
     ) -> Vec<TierDecision> {
-        let initial = ClusterState::new(Ramp::default(), 0.0, None);
-        let member = |member: &TierCluster| {
-            let course = self.clusters.get(&member.name).map_or(&initial, AsRef::as_ref);
-            let share = course.steady_share(now, member, policy, &signals(&member.name));
-            let (reason, changes_when) = Default::default();
-            ClusterDecision { cluster: member.clone(), share, reason, changes_when, since: Duration::ZERO }
-        };
-        let tier = |tier: &crate::failover::tiers::Tier| {
-            TierDecision::new(&tier.name, tier.clusters.iter().map(member).collect(), policy.leave.healthy_share)
-        };
-        tier_list.tiers.iter().map(tier).collect()
-    }
-}
-
-impl ClusterState {
-    fn is_settled(&self) -> bool {
-        let has_final_share = match self.cause {
-            Some(Cause::Healthy) => self.share >= 1.0,
-            Some(Cause::NoEndpoints) => self.share <= 0.0,
-            _ => false,
-        };
-        has_final_share
-            && self.saved.is_none()
-            && self.path_min.is_constant()
-            && self.health_min.is_constant()
-            && self.breaker.to_saved(self.decided_at) == SavedBreaker::default()
-    }
-
-    fn keep(&mut self, now: Duration) {
-        self.decided_at = now;
-        self.ramp.keep(now);
-        self.path_min.keep(now);
-        self.health_min.keep(now);
-    }
-
-    fn steady_share(&self, now: Duration, member: &TierCluster, policy: &FailoverPolicy, signals: &Signals<'_>) -> f64 {
-        let mut breaker = match &self.saved {
-            Some(saved) => Breaker::from_saved(now, saved.breaker.clone()),
-            None => self.breaker.clone(),
-        };
-        let verdict = breaker.evaluate(now, signals.window, &policy.leave, &policy.failback);
-        let most = max_share(health_share(member, policy), signals, &verdict);
-        let stays = matches!(verdict, BreakerDecision::Hold(_)) && !self.ramp.is_new();
-        round_share(if stays { most.min(self.share) } else { most })
+        self.clone().decide_each(now, tier_list, policy, signals, |state, inputs| ClusterDecision {
+            cluster: inputs.member.clone(),
+            share: state.steady_share(inputs),
+            reason: String::new(),
+            changes_when: String::new(),
+            since: Duration::ZERO,
+        })
     }
 }
