@@ -10,6 +10,7 @@
 
 mod callers;
 mod catalog;
+pub mod demand;
 pub mod history;
 pub mod limits;
 pub mod operations;
@@ -39,6 +40,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::callers::Caller;
 use self::{
+    demand::Demand,
     history::History,
     limits::Limits,
     operations::Operations,
@@ -119,6 +121,8 @@ pub struct Failover {
     pub steering: TrafficSteering,
     /// The rate limits between clusters.
     pub limits: Limits,
+    /// The requests that clusters would send each other.
+    pub demand: Demand,
     /// The operations in force.
     pub operations: Operations,
     /// Recent events.
@@ -138,6 +142,7 @@ impl Failover {
         Self {
             steering: TrafficSteering::from_saved(local_cluster.clone(), saved.shares, saved.steering_states),
             limits: Limits::from_saved(local_cluster.clone(), saved.limits),
+            demand: Demand::new(local_cluster.clone()),
             operations: Operations::from_saved(local_cluster.clone(), saved.operations),
             history: History::from_saved(saved.history),
             policies_first_seen: saved.policies_first_seen,
@@ -212,6 +217,7 @@ impl Failover {
     /// Records what a local proxy reports about its requests to a service.
     pub fn record_load<'a>(&mut self, caller: impl Into<Caller<'a>>, report: &ServiceLoadReport, now: Duration) {
         let caller = caller.into();
+        self.demand.record(report, &self.steering, now);
         if self.steering.record_load(&caller, report, now) {
             self.limits.record_demand(caller.proxy, report, now);
         }
@@ -279,7 +285,10 @@ impl Failover {
         failover_by_service: &FailoverByService,
         remote_clusters: &BTreeSet<ClusterName>,
     ) -> Heartbeat {
-        self.limits.heartbeat(now, failover_by_service, remote_clusters)
+        let mut heartbeat = self.limits.heartbeat(now, failover_by_service, remote_clusters);
+        self.demand.retain_importers(remote_clusters);
+        self.demand.add_to(&mut heartbeat, now, failover_by_service, &self.steering, &self.operations);
+        heartbeat
     }
 
     /// Returns the operations of this cluster that are statements of their own. The drains of zones are not.

@@ -342,7 +342,7 @@ impl ImportRules {
 
 /// The heartbeat of a cluster's control plane. Receivers use their own monotonic clock; it carries no time.
 ///
-/// It also carries data that changes every second and need not be stored: the demand for rate-limited services of other
+/// It also carries data that changes every second and need not be stored: the demand for the services of other
 /// clusters, and the quotas for this cluster's own. Unknown fields are ignored, because a cluster whose heartbeats
 /// cannot be read would be treated as down.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -366,4 +366,9 @@ pub struct Heartbeat {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[serde(rename = "grants")]
     pub quotas: BTreeMap<ServiceName, BTreeMap<ClusterName, f64>>,
+    /// Requests a second that this cluster would send to the services of other clusters if they had enough endpoints,
+    /// whether they are limited or not. Releases up to 0.3 neither send nor read it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(rename = "wouldSend")]
+    pub would_send: BTreeMap<ClusterName, BTreeMap<ServiceName, f64>>,
 }

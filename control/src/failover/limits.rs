@@ -79,7 +79,9 @@ impl Limits {
         if heartbeat.demand.is_empty() && heartbeat.quotas.is_empty() {
             self.remote_heartbeats.remove(cluster);
         } else {
-            self.remote_heartbeats.insert(cluster.clone(), Heartbeat { federation_up: false, ..heartbeat });
+            // These heartbeats are saved whenever they change, so they keep only what limits need.
+            let heartbeat = Heartbeat { federation_up: false, would_send: BTreeMap::new(), ..heartbeat };
+            self.remote_heartbeats.insert(cluster.clone(), heartbeat);
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use isthmus_core::{failover::steering::traffic_split, model::ClusterHealth, name::ClusterName};
+use isthmus_core::{failover::steering::traffic_split, model::ClusterHealth, name::ClusterName, statement::Content};
 use isthmus_runtime::metrics::{Format, Gauges, Pending, Pieces, Source, pieces};
 use tokio::sync::{Mutex, oneshot};
 
@@ -64,6 +64,7 @@ impl Reconciler {
         let mut gauges = Gauges::default();
         self.add_cluster_gauges(&mut gauges);
         self.add_service_gauges(&mut gauges);
+        self.add_demand_gauges(&mut gauges);
         let operations = self.failover.operation_rows(self.timestamps().now);
         for verb in ["drain", "drainZone", "evacuate", "pin", "drill"] {
             let count = operations.iter().filter(|row| row.applies_here && row.verb == verb).count();
@@ -88,6 +89,30 @@ impl Reconciler {
                 let help = "Time since the last heartbeat of a cluster";
                 gauges.gauge("isthmus_control_heartbeat_age_seconds", help, &[cluster], age as f64 / 1e3);
             }
+        }
+    }
+
+    /// Adds the demand of other clusters for each exported service. Of too many services, the idle ones are left out.
+    fn add_demand_gauges(&self, gauges: &mut Gauges) {
+        let mut rates = vec![];
+        for (_, content) in self.compiled.contents.iter() {
+            let Content::Export(export) = content.as_ref() else { continue };
+            // A cluster whose control is away may still send requests, so its last demand counts until it is failed over.
+            let counts = |importer: &ClusterName| {
+                export.consumers.include(importer)
+                    && self.health.health_of(importer).is_some_and(|(failed_over, ..)| !failed_over)
+            };
+            rates.push((&export.service, self.failover.demand.of_importers(&export.service, counts)));
+        }
+        rates.sort_by(|(_, a), (_, b)| b.total_cmp(a));
+        for (service, rate) in rates.into_iter().take(MAX_SERVICES) {
+            let help = "Requests a second that other clusters would send to an exported service";
+            gauges.gauge(
+                "isthmus_control_demand_requests_per_second",
+                help,
+                &[("service", &service.to_string())],
+                rate,
+            );
         }
     }
 

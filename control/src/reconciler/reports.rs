@@ -67,6 +67,7 @@ impl Reconciler {
         }
         if self.health.record_heartbeat(&cluster, crate::remote_clusters::version_of(heartbeat), &content, via, now) {
             self.metrics.heartbeats_received.with_label_values(&[via.as_str()]).inc();
+            self.failover.demand.on_heartbeat(&cluster, &content);
             self.failover.limits.on_heartbeat(&cluster, content);
         }
     }
