@@ -1,6 +1,7 @@
 //! What the reconciler tells [`crate::observe`] every second. Only the catalog takes a walk over all services, and it is
 //! built only after a change.
 
+mod calls;
 mod catalog;
 mod local_endpoints;
 mod measurements;
@@ -20,10 +21,10 @@ use isthmus_dashboard::{
     summary::{Catalog, Peer, Status, Traffic},
 };
 
-use self::{catalog::LastCatalog, measurements::Measurements};
+use self::{calls::Calls, catalog::LastCatalog, measurements::Measurements};
 use super::{Reconciler, compiler::Compiled};
 use crate::{
-    api::{ClusterRow, Event},
+    api::{ClusterRow, Event, ServiceForecast},
     clients::{Client, Role},
     objects::SourceSnapshot,
     trust::Process,
@@ -64,6 +65,7 @@ pub struct Window {
 pub(super) struct Observed {
     measurements: Measurements,
     catalog: LastCatalog,
+    calls: Calls,
     peers: BTreeMap<ClusterName, Peer>,
     /// The number of the next event of the history.
     next_event: u64,
@@ -75,6 +77,9 @@ impl Reconciler {
         self.outputs.snapshots.borrow().as_ref()?;
         let (at, rows) = (self.timestamps(), self.member_rows());
         let window = self.end_window(at.unix_ms);
+        if let Some(window) = &window {
+            self.observed.calls = Calls::new(&window.traffic);
+        }
         let peers = rows.iter().filter(|(_, row)| !row.is_local);
         self.observed.peers = peers.map(|(name, row)| (name.clone(), self.peer(name, row, at.unix_ms))).collect();
         let members = rows.into_iter().map(|(name, row)| self.member(name, row)).collect();
@@ -89,6 +94,12 @@ impl Reconciler {
             trusted_roots: self.trusted_roots(),
             processes: self.processes(),
         })
+    }
+
+    /// Names the workloads that have sent the requests of each forecast.
+    pub(super) fn with_callers(&self, mut forecasts: Vec<ServiceForecast>) -> Vec<ServiceForecast> {
+        self.observed.calls.add_callers(&mut forecasts, &self.observed.catalog.endpoints.also_served());
+        forecasts
     }
 
     fn resource(&self, key: &str) -> Option<&Resource> {

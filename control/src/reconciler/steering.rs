@@ -99,7 +99,7 @@ impl Reconciler {
             health: &self.health,
             proxies: &proxies,
         };
-        simulation::simulate(&self.failover, &inputs, scenario)
+        self.with_callers(simulation::simulate(&self.failover, &inputs, scenario))
     }
 
     /// Decides all shares again, and publishes those that changed, without a compilation. Runs at each tick, so that

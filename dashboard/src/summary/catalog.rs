@@ -80,6 +80,9 @@ pub struct Entry {
     /// The ports with which it is exported, in ascending order. Earlier releases send none.
     #[prost(uint32, repeated, tag = "15")]
     pub ports: Vec<u32>,
+    /// The further services of the pods whose calls are counted under its name. Earlier releases send none.
+    #[prost(string, repeated, tag = "16")]
+    pub also_served: Vec<String>,
 }
 
 /// A service level objective.
@@ -261,6 +264,7 @@ impl Content for Catalog {
             require(are_percentages && kinds.is_sorted_by(|a, b| a < b), "an objective")?;
             require(entry.versions.len() <= Entry::MAX_VERSIONS, "the number of versions")?;
             require(entry.ports.len() <= Entry::MAX_PORTS, "the number of ports")?;
+            require(entry.also_served.len() <= Entry::MAX_ALSO_SERVED, "the number of services of a pod")?;
         }
         Ok(catalog)
     }
@@ -275,4 +279,6 @@ impl Entry {
     pub const MAX_VERSIONS: usize = 8;
     /// The number of its ports.
     pub const MAX_PORTS: usize = 32;
+    /// The number of further services of its pods.
+    pub const MAX_ALSO_SERVED: usize = 32;
 }

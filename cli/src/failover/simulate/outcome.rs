@@ -5,12 +5,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_control::api::{Scenario, ServiceForecast};
 use isthmus_core::{
-    failover::service_forecast::{self, ImporterForecast, ServiceLoad},
+    failover::{
+        call_chains,
+        service_forecast::{self, ImporterForecast, ServiceLoad},
+    },
     name::ClusterName,
 };
 use serde::Serialize;
 
 use crate::failover::control_planes::UnreachableControl;
+
+/// Lower rates are shown as 0, in requests per second.
+pub const MIN_RATE: f64 = 0.05;
 
 /// The outcome of a simulation, as `-o json` prints it.
 #[derive(Debug, Serialize)]
@@ -32,6 +38,8 @@ pub struct Outcome {
     /// Control planes that did not answer. The requests of their clusters are missing.
     #[serde(rename = "silent")]
     pub unreachable: Vec<UnreachableControl>,
+    /// Clusters whose control plane is too old to say which services make its calls. Those calls do not move.
+    pub unknown_callers: BTreeSet<String>,
 }
 
 /// The load of a remaining cluster.
@@ -80,7 +88,9 @@ pub struct UnservedService {
     pub importer: String,
     /// Requests per second that its clients send now.
     pub requests_per_second: f64,
-    /// True if they cannot reach it now either.
+    /// Requests per second that they would send.
+    pub then_per_second: f64,
+    /// True if they cannot reach it now either, and would not send more.
     #[serde(rename = "already")]
     pub is_already_unserved: bool,
     /// The reason.
@@ -101,6 +111,9 @@ impl Outcome {
     /// Computes the outcome from the forecasts of all importing clusters.
     pub fn new(scenario: Scenario, forecasts: &[ServiceForecast], mut unreachable: Vec<UnreachableControl>) -> Self {
         let is_down = |name: &str| scenario.down.iter().any(|down| down.as_str() == name);
+        let without_callers = forecasts.iter().filter(|one| one.callers.is_none() && one.requests_per_second > 0.0);
+        let unknown_callers = without_callers.map(|forecast| forecast.importer.clone()).collect();
+        let forecasts = &call_chains::follow(forecasts.to_vec(), &scenario.down);
         let mut by_service = BTreeMap::<&str, Vec<&ServiceForecast>>::new();
         for forecast in forecasts {
             by_service.entry(&forecast.service).or_default().push(forecast);
@@ -120,7 +133,7 @@ impl Outcome {
         let excluded_clients = scenario.down.iter().map(|cluster| excluded_clients(cluster, forecasts)).collect();
         unreachable.retain(|control| !is_down(&control.cluster));
         let Scenario { down, drained } = scenario;
-        Self { down, drained, services, clusters, unserved, excluded_clients, unreachable }
+        Self { down, drained, services, clusters, unserved, excluded_clients, unreachable, unknown_callers }
     }
 
     /// Describes the scenario, such as `a, b were down and c were drained`.
@@ -147,7 +160,7 @@ impl Outcome {
 
     /// Returns the rows with refused requests.
     pub fn refused(&self) -> impl Iterator<Item = &ImporterForecast> {
-        self.services.iter().filter(|row| row.refused_per_second >= 0.05)
+        self.services.iter().filter(|row| row.refused_per_second >= MIN_RATE)
     }
 }
 
@@ -181,7 +194,9 @@ fn unserved_service(forecast: &ServiceForecast, scenario: &Scenario) -> Unserved
         service: forecast.service.clone(),
         importer: forecast.importer.clone(),
         requests_per_second: forecast.requests_per_second,
-        is_already_unserved: forecast.current.is_empty(),
+        then_per_second: forecast.rate_then(),
+        is_already_unserved: forecast.current.is_empty()
+            && forecast.rate_then() < forecast.requests_per_second + MIN_RATE,
         reason,
     }
 }
@@ -214,7 +229,7 @@ fn cluster_load(cluster: ClusterName, loads: &BTreeMap<&str, ServiceLoad>) -> Cl
 
 #[cfg(test)]
 pub mod tests {
-    use isthmus_core::failover::load_forecast::ForecastTarget;
+    use isthmus_core::failover::{load_forecast::ForecastTarget, service_forecast::Caller};
 
     use super::*;
 
@@ -239,9 +254,26 @@ pub mod tests {
             current: vec![target("eu", 1.0, None)],
             then,
             capacity: [(name("us"), 100.0)].into(),
-            excluded: BTreeMap::new(),
-            ramping: BTreeMap::new(),
+            callers: Some(vec![]),
+            ..ServiceForecast::default()
         }
+    }
+
+    /// Clients in us call front in eu, which makes four calls to back for each request. `back_in_us` are the targets of
+    /// the calls that would come from us.
+    pub fn chain(back_in_us: Vec<ForecastTarget>) -> Vec<ServiceForecast> {
+        let callers = Some(vec![Caller { services: vec!["shop/front".into()], part: 1.0 }]);
+        vec![
+            sample_forecast("shop/front", "us", 50.0, vec![target("us", 1.0, None)]),
+            ServiceForecast { callers, ..sample_forecast("shop/back", "eu", 200.0, vec![]) },
+            ServiceForecast { current: back_in_us.clone(), ..sample_forecast("shop/back", "us", 0.0, back_in_us) },
+        ]
+    }
+
+    #[test]
+    fn calls_that_move_to_a_cluster_where_they_find_nothing_are_a_new_loss() {
+        let outcome = Outcome::new(clusters_down(&["eu"]), &chain(vec![]), vec![]);
+        assert_eq!(outcome.loss().unwrap(), "no cluster could serve shop/back for us");
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use isthmus_core::{failover::service_forecast::ImporterForecast, name::ClusterName};
 
-use super::outcome::{ClusterLoad, ExcludedClients, Outcome, Overload, UnservedService};
+use super::outcome::{ClusterLoad, ExcludedClients, MIN_RATE, Outcome, Overload, UnservedService};
 use crate::{
     failover::status::{format_percent, format_split},
     output::table,
@@ -26,10 +26,16 @@ pub fn render(outcome: &Outcome) -> String {
     text.extend(outcome.refused().map(refusal_warning));
     text.extend(outcome.excluded_clients.iter().map(excluded_clients_warning));
     text.push_str(&ramping_warnings(&outcome.services));
+    text.extend(outcome.unknown_callers.iter().map(|cluster| {
+        format!(
+            "! calls made in {cluster} do not move with their services; upgrade its control plane to include that\n"
+        )
+    }));
     text.push('\n');
-    match outcome.unserved.is_empty() {
-        true => text.push_str("every service would be served\n"),
-        false => text.push_str("services that no cluster could serve\n"),
+    match outcome.loss() {
+        _ if !outcome.unserved.is_empty() => text.push_str("services that no cluster could serve\n"),
+        Some(loss) => text.push_str(&format!("requests would be lost: {loss}\n")),
+        None => text.push_str("every service would be served\n"),
     }
     text.extend(outcome.unserved.iter().map(unserved_warning));
     text
@@ -37,11 +43,14 @@ pub fn render(outcome: &Outcome) -> String {
 
 fn service_row(forecast: &ImporterForecast) -> Vec<String> {
     let mut then = format_split(&forecast.then);
-    if forecast.refused_per_second >= 0.05 {
-        let refused = format_percent(forecast.refused_per_second / forecast.requests_per_second);
+    if forecast.refused_per_second >= MIN_RATE {
+        let refused = format_percent(forecast.refused_per_second / forecast.then_per_second);
         then.push_str(&format!(", refused {refused}"));
     }
-    let rate = format!("{:.1}", forecast.requests_per_second);
+    let mut rate = format!("{:.1}", forecast.requests_per_second);
+    if (forecast.then_per_second - forecast.requests_per_second).abs() >= MIN_RATE {
+        rate.push_str(&format!(" → {:.1}", forecast.then_per_second));
+    }
     vec![forecast.service.clone(), forecast.importer.clone(), rate, format_split(&forecast.current), then]
 }
 
@@ -77,7 +86,7 @@ fn overload_warning(
 fn refusal_warning(forecast: &ImporterForecast) -> String {
     format!(
         "! {} from {}: {:.1} of {:.1} requests per second would be refused, because all clusters are at their limits\n",
-        forecast.service, forecast.importer, forecast.refused_per_second, forecast.requests_per_second
+        forecast.service, forecast.importer, forecast.refused_per_second, forecast.then_per_second
     )
 }
 
@@ -111,7 +120,7 @@ fn unserved_warning(unserved: &UnservedService) -> String {
     let already = if unserved.is_already_unserved { " (already now)" } else { "" };
     format!(
         "! {} from {}, {:.1} requests per second: {}{already}\n",
-        unserved.service, unserved.importer, unserved.requests_per_second, unserved.reason
+        unserved.service, unserved.importer, unserved.then_per_second, unserved.reason
     )
 }
 
@@ -120,7 +129,21 @@ mod tests {
     use isthmus_control::api::RampingShare;
 
     use super::*;
-    use crate::failover::simulate::outcome::tests::{clusters_down, name, sample_forecast, target};
+    use crate::failover::simulate::outcome::tests::{chain, clusters_down, name, sample_forecast, target};
+
+    #[test]
+    fn a_capacity_that_moved_calls_would_exceed_is_the_last_word() {
+        let mut rows = chain(vec![target("us", 1.0, None)]);
+        rows[0].callers = None;
+        let text = render(&Outcome::new(clusters_down(&["eu"]), &rows, vec![]));
+        let overload = "! shop/back in us would get 200.0 requests per second, 200 % of the capacity";
+        assert!(text.contains("0.0 → 200.0") && text.contains(overload), "{text}");
+        assert!(text.contains("! calls made in us do not move with their services"), "{text}");
+        assert!(
+            text.ends_with("requests would be lost: the capacity of shop/back in us would be exceeded\n"),
+            "{text}"
+        );
+    }
 
     #[test]
     fn forecast_lists_traffic_overloads_refusals_and_unserved_services() {

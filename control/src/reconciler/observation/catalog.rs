@@ -34,7 +34,7 @@ pub(super) struct LastCatalog {
     has_trouble: bool,
     /// The clusters whose path was back. That changes their routes, and no decision.
     waiting: Vec<ClusterName>,
-    endpoints: LocalEndpoints,
+    pub(super) endpoints: LocalEndpoints,
 }
 
 impl LastCatalog {
@@ -85,8 +85,12 @@ impl Reconciler {
         services.sort_by_cached_key(|(name, _)| (!called.contains(name), !is_local(name)));
         let omitted = services.iter().skip(MAX_SERVICES).filter(|(name, _)| is_local(name)).count() as u64;
         let mut catalog = Catalog { omitted, ..Catalog::default() };
+        let also_served = self.observed.catalog.endpoints.also_served();
         for (name, failover) in services.into_iter().take(MAX_SERVICES) {
-            self.failover.add_route(&mut catalog, self.entry(name), (name, failover), &inputs);
+            let mut entry = self.entry(name);
+            let further = also_served.get(entry.service.as_str()).into_iter().flatten();
+            entry.also_served = further.map(|service| (*service).to_owned()).collect();
+            self.failover.add_route(&mut catalog, entry, (name, failover), &inputs);
         }
         catalog
     }

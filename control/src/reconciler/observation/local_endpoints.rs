@@ -66,6 +66,22 @@ impl LocalEndpoints {
         named.or_else(|| services.next()).map(|(service, _)| service.as_str())
     }
 
+    /// Returns the further services of the endpoints of several services, by the service that counts for them
+    /// ([`Self::service_of`]).
+    pub(super) fn also_served(&self) -> BTreeMap<&str, BTreeSet<&str>> {
+        let mut also_served = BTreeMap::<_, BTreeSet<_>>::new();
+        for (name, services) in self.by_name.iter().filter(|(_, services)| services.len() > 1) {
+            let counting = services.values().next().and_then(|first| self.service_of(name, &first.identity));
+            let Some(counting) = counting else { continue };
+            let further = also_served.entry(counting).or_default();
+            further.extend(services.keys().map(String::as_str).filter(|service| *service != counting));
+            while further.len() > Entry::MAX_ALSO_SERVED {
+                further.pop_last();
+            }
+        }
+        also_served
+    }
+
     fn insert(&mut self, Endpoints { service, local, .. }: &Endpoints) {
         if local.is_empty() {
             return;
