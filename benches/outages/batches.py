@@ -39,37 +39,51 @@ def carrier(trial: Trial) -> Carrier:
     return Carrier(plain.program, trial.has_delay) if plain.is_mesh else plain
 
 
+def cost(trial: Trial) -> float:
+    """Estimates the CPU time. In an overload, requests are retried, and each one that is abandoned costs new connections."""
+    if trial.way == ORACLE:
+        return 0.2 * len(trial.measured)
+    return (3 if trial.situation.is_overload else 1) * len(trial.measured)
+
+
 def pack(trials: Sequence[Trial], parallel: int) -> list[list[Trial]]:
-    """Gives each mesh the batches that it needs. Each other trial joins the smallest batch, so that the load is even."""
+    """Gives each mesh the batches that it needs, and fills them with the other trials so that all cost about the same."""
+    dearest_first = sorted(trials, key=cost, reverse=True)
     batches: list[list[Trial]] = []
     for mesh in dict.fromkeys(carrier(trial) for trial in trials if carrier(trial).is_mesh):
-        members = [trial for trial in trials if carrier(trial) == mesh]
+        members = [trial for trial in dearest_first if carrier(trial) == mesh]
         count = math.ceil(len(members) / parallel)
         batches += [members[first::count] for first in range(count)]
-    # The oracle's trials cost little, so they do not count against the limit, and are added last.
-    with_proxy = [trial for trial in trials if trial.way != ORACLE]
-    while len(batches) * parallel < max(len(with_proxy), 1):
+    while not batches or len(batches) * parallel < count_with_proxy(trials):
         batches.append([])
-    for trial in with_proxy:
+    for trial in dearest_first:
         if not carrier(trial).is_mesh:
-            min(batches, key=len).append(trial)
-    for trial in trials:
-        if trial.way == ORACLE:
-            min(batches, key=len).append(trial)
+            with_room = [batch for batch in batches if trial.way == ORACLE or count_with_proxy(batch) < parallel]
+            min(with_room, key=lambda batch: sum(map(cost, batch))).append(trial)
     return batches
+
+
+def count_with_proxy(trials: Sequence[Trial]) -> int:
+    return sum(trial.way != ORACLE for trial in trials)
 
 
 @dataclass(frozen=True)
 class Runner:
     binaries: dict[str, Path]
     first_number: int
+    # A result that is published is worth a second try if something else has disturbed a batch.
+    repeats_disturbed_batches: bool
 
     async def run(self, batches: Sequence[Sequence[Trial]], results: Results) -> None:
         for number, batch in enumerate(batches):
             counts = Counter(trial.way + (" with delay" if trial.has_delay else "") for trial in batch)
             progress(f"batch {number + 1} of {len(batches)}: " + ", ".join(f"{count} {way}" for way, count in counts.items()))
-            load = await self.run_batch(batch, results.settings.calm_seconds + results.settings.seconds)
-            progress(f"  {load.describe()}" + (": the machine was too busy" if load.is_too_busy else ""))
+            seconds = results.settings.calm_seconds + results.settings.seconds
+            load = await self.run_batch(batch, seconds)
+            if load.is_too_busy and self.repeats_disturbed_batches:
+                progress("  repeating the batch once")
+                batch = [Trial(trial.situation, trial.way, trial.has_delay, trial.settings) for trial in batch]
+                load = await self.run_batch(batch, seconds)
             results.batches.append(load)
             results.cells += [trial.cell(number) for trial in batch]
 
@@ -90,6 +104,7 @@ class Runner:
                 cleanup.callback(task.cancel)
             load = await machine.watch(seconds)
             await asyncio.gather(*running)
+        progress(f"  {load.describe()}" + (": the machine was too busy" if load.is_too_busy else ""))
         return load
 
     def create(self, carrier: Carrier) -> Way:

@@ -26,7 +26,9 @@ class Envoy:
     def __init__(self, binary: Path) -> None:
         self.binary = binary
         self.directory = Path(tempfile.mkdtemp(prefix="outages-envoy-"))
-        self.sockets = Sockets(closes_with_peer=True)
+        # Over TCP, the connections of callers that gave up would use up the ports that lead to one address.
+        self.listener = self.directory / "callers.sock"
+        self.sockets = Sockets(proxy_half_closes=False)
         self.deployments: dict[Service, Deployment] = {}
         self.ports: dict[Pod, int] = {}
         self.process: subprocess.Popen[bytes] | None = None
@@ -41,21 +43,19 @@ class Envoy:
             for pod in service.pods:
                 listener = socket.create_server((LOOPBACK, 0))
                 self.ports[pod] = listener.getsockname()[1]
-                await self.sockets.listen(Endpoint(service, pod, adds_delay=deployment.has_delay), listener)
+                self.sockets.listen(Endpoint(service, pod, adds_delay=deployment.has_delay), listener)
             self.publish(service)
             for caller in deployment.callers:
                 virtual_hosts.append(envoy_config.virtual_host(envoy_config.cluster_name(service, caller), is_tuned))
                 clusters.append(envoy_config.cluster(service, caller, self.endpoints_file(service, caller), is_tuned))
 
-        with socket.create_server((LOOPBACK, 0)) as probe:
-            port = probe.getsockname()[1]
-        await self.launch(envoy_config.bootstrap(port, virtual_hosts, clusters), port)
+        await self.launch(envoy_config.bootstrap(self.listener, virtual_hosts, clusters))
         for deployment in deployments:
             for caller in deployment.callers:
                 host = envoy_config.cluster_name(deployment.service, caller)
-                self.sockets.connect(deployment.service, caller, (LOOPBACK, port), host)
+                self.sockets.connect(deployment.service, caller, str(self.listener), host)
 
-    async def launch(self, config: envoy_config.Json, port: int) -> None:
+    async def launch(self, config: envoy_config.Json) -> None:
         config_file = self.directory / "envoy.json"
         config_file.write_text(json.dumps(config))
         log_file = self.directory / "envoy.log"
@@ -64,11 +64,10 @@ class Envoy:
             self.process = subprocess.Popen(command, stdout=log, stderr=log)
         end = time.monotonic() + START_SECONDS
         while self.process.poll() is None and time.monotonic() < end:
-            try:
-                socket.create_connection((LOOPBACK, port)).close()
-                return
-            except ConnectionRefusedError:
-                await asyncio.sleep(0.1)
+            with socket.socket(socket.AF_UNIX) as probe:
+                if probe.connect_ex(str(self.listener)) == 0:
+                    return
+            await asyncio.sleep(0.1)
         raise BenchmarkError(f"Envoy did not start. Its log ends with:\n{log_file.read_text()[-1000:]}")
 
     async def send(self, service: Service, request: Request) -> int:

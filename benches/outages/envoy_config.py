@@ -97,7 +97,7 @@ def virtual_host(name: str, is_tuned: bool) -> Json:
     return {"name": name, "domains": [name], "routes": [*routes, {"match": {"prefix": "/"}, "route": action}]}
 
 
-def bootstrap(port: int, virtual_hosts: list[Json], clusters: list[Json]) -> Json:
+def bootstrap(socket_file: Path, virtual_hosts: list[Json], clusters: list[Json]) -> Json:
     router = {"name": "envoy.filters.http.router", "typed_config": typed("extensions.filters.http.router.v3.Router")}
     manager = typed(
         "extensions.filters.network.http_connection_manager.v3.HttpConnectionManager",
@@ -106,5 +106,5 @@ def bootstrap(port: int, virtual_hosts: list[Json], clusters: list[Json]) -> Jso
         http_filters=[router],
     )
     filters = [{"name": "envoy.filters.network.http_connection_manager", "typed_config": manager}]
-    listener = {"name": "callers", "address": address(port), "filter_chains": [{"filters": filters}]}
+    listener = {"name": "callers", "address": {"pipe": {"path": str(socket_file)}}, "filter_chains": [{"filters": filters}]}
     return {"node": {"id": "outages", "cluster": "outages"}, "static_resources": {"listeners": [listener], "clusters": clusters}}

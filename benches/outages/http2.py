@@ -6,10 +6,10 @@ Headers are never decoded. A request has its number in its message, and a call h
 import asyncio
 import contextlib
 import struct
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from dataclasses import dataclass
 
-from http1 import Address
+from connections import Connection
 from pods import Endpoint
 from traffic import BROKEN
 
@@ -63,21 +63,21 @@ def message(stream: int, number: int, flags: int = 0) -> bytes:
     return Frame(DATA, flags, stream, MESSAGE.pack(0, 4, number)).encode()
 
 
-async def frames(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> AsyncIterator[Frame]:
+async def frames(connection: Connection) -> AsyncIterator[Frame]:
     """Yields the frames of a connection, and acknowledges its settings and pings."""
     while True:
-        head = await reader.readexactly(9)
+        head = await connection.read_exactly(9)
         kind, flags, stream = struct.unpack(">BBI", head[3:])
-        payload = await reader.readexactly(int.from_bytes(head[:3], "big"))
+        payload = await connection.read_exactly(int.from_bytes(head[:3], "big"))
         if kind in (SETTINGS, PING) and not flags & ACK:
-            writer.write(Frame(kind, ACK, 0, payload if kind == PING else b"").encode())
+            connection.write(Frame(kind, ACK, 0, payload if kind == PING else b"").encode())
         yield Frame(kind, flags, stream, payload)
 
 
-async def serve(endpoint: Endpoint, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+async def serve(endpoint: Endpoint, connection: Connection) -> None:
     """Answers the calls of a connection whose preface has been read up to its first empty line."""
-    await reader.readexactly(len(PREFACE_REST))
-    writer.write(GREETING)
+    await connection.read_exactly(len(PREFACE_REST))
+    connection.write(GREETING)
     bodies: dict[int, bytes] = {}
     calls: dict[int, asyncio.Task[None]] = {}
 
@@ -86,15 +86,15 @@ async def serve(endpoint: Endpoint, reader: asyncio.StreamReader, writer: asynci
         head = {":status": "200", "content-type": "application/grpc"}
         end = {"grpc-status": GRPC_STATUSES[reply.status]}
         if reply.status == 200:
-            writer.write(headers(stream, head) + message(stream, number) + headers(stream, end, END_STREAM))
+            connection.write(headers(stream, head) + message(stream, number) + headers(stream, end, END_STREAM))
         elif reply.is_in_trailers:
-            writer.write(headers(stream, head) + headers(stream, end, END_STREAM))
+            connection.write(headers(stream, head) + headers(stream, end, END_STREAM))
         else:
-            writer.write(headers(stream, head | end, END_STREAM))
+            connection.write(headers(stream, head | end, END_STREAM))
         del calls[stream]
 
     try:
-        async for frame in frames(reader, writer):
+        async for frame in frames(connection):
             if frame.kind == DATA:
                 bodies[frame.stream] = bodies.get(frame.stream, b"") + frame.payload
             if frame.ends_stream:
@@ -108,20 +108,20 @@ async def serve(endpoint: Endpoint, reader: asyncio.StreamReader, writer: asynci
             call.cancel()
 
 
-class Connection:
+class Session:
     """A connection of a caller to its proxy. A caller that gives up resets its stream."""
 
-    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self.writer = writer
+    def __init__(self, connection: Connection) -> None:
+        self.connection = connection
         self.next_stream = 1
         self.calls: dict[int, asyncio.Future[int]] = {}
-        writer.write(PREFACE_HEAD + PREFACE_REST + GREETING)
-        self.reading = asyncio.create_task(self.read(reader))
+        connection.write(PREFACE_HEAD + PREFACE_REST + GREETING)
+        self.reading = asyncio.create_task(self.read())
 
-    async def read(self, reader: asyncio.StreamReader) -> None:
+    async def read(self) -> None:
         with_message = set()
-        with contextlib.suppress(OSError, EOFError):
-            async for frame in frames(reader, self.writer):
+        with contextlib.suppress(EOFError):
+            async for frame in frames(self.connection):
                 if frame.kind == DATA and frame.payload:
                     with_message.add(frame.stream)
                 call = self.calls.get(frame.stream)
@@ -134,7 +134,6 @@ class Connection:
         for call in self.calls.values():
             if not call.done():
                 call.set_result(BROKEN)
-        self.writer.close()
 
     async def call(self, host: str, number: int) -> int:
         stream = self.next_stream
@@ -148,34 +147,29 @@ class Connection:
             "content-type": "application/grpc",
             "te": "trailers",
         }
-        self.writer.write(headers(stream, fields) + message(stream, number, END_STREAM))
+        self.connection.write(headers(stream, fields) + message(stream, number, END_STREAM))
         try:
             return await self.calls[stream]
         except asyncio.CancelledError:
-            self.writer.write(Frame(RST_STREAM, 0, stream, struct.pack(">I", CANCEL)).encode())
+            self.connection.write(Frame(RST_STREAM, 0, stream, struct.pack(">I", CANCEL)).encode())
             raise
         finally:
             del self.calls[stream]
-
-    def close(self) -> None:
-        self.reading.cancel()
-        self.writer.close()
 
 
 class Channel:
     """Carries all calls of a caller on one connection, and opens another if the proxy closes it."""
 
-    def __init__(self, proxy: Address) -> None:
-        self.proxy = proxy
-        self.connection: Connection | None = None
-        self.connecting = asyncio.Lock()
+    def __init__(self, connect: Callable[[], Connection], host: str) -> None:
+        self.connect = connect
+        self.host = host
+        self.session: Session | None = None
 
-    async def call(self, host: str, number: int) -> int:
-        async with self.connecting:
-            if self.connection is None or self.connection.reading.done():
-                self.connection = Connection(*await asyncio.open_connection(*self.proxy))
-        return await self.connection.call(host, number)
+    async def call(self, number: int) -> int:
+        if self.session is None or self.session.connection.has_ended:
+            self.session = Session(self.connect())
+        return await self.session.call(self.host, number)
 
     def close(self) -> None:
-        if self.connection:
-            self.connection.close()
+        if self.session:
+            self.session.connection.close()

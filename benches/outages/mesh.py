@@ -62,7 +62,7 @@ class Mesh:
         self.first_number = first_number
         self.has_delay = has_delay
         self.state = Path(tempfile.mkdtemp(prefix="outages-mesh-"))
-        self.sockets = Sockets()
+        self.sockets = Sockets(proxy_half_closes=True)
         self.addresses: dict[Workload, str] = {}
         self.ports: dict[Service, int] = {}
 
@@ -77,7 +77,7 @@ class Mesh:
             raise BenchmarkError(f"`isthmus up` failed. If the addresses are in use, try --first-number.\n{started.stdout[-1000:]}")
         self.find_workloads()
         for deployment in deployments:
-            await self.deploy(deployment)
+            self.deploy(deployment)
         end = time.monotonic() + READY_SECONDS
         for deployment in deployments:
             await asyncio.gather(*(self.wait_until_ready(deployment.service, caller, end) for caller in deployment.callers))
@@ -95,11 +95,11 @@ class Mesh:
             if workload not in self.addresses:
                 raise BenchmarkError(f"The demo of {self.binary} lacks {workload}. Adapt topology.py to the demo.")
 
-    async def deploy(self, deployment: Deployment) -> None:
+    def deploy(self, deployment: Deployment) -> None:
         service = deployment.service
         self.ports[service] = FIRST_PORT + len(self.ports)
         for pod in service.pods:
-            await self.sockets.listen(Endpoint(service, pod), self.listener(pod.workload, self.ports[service]))
+            self.sockets.listen(Endpoint(service, pod), self.listener(pod.workload, self.ports[service]))
         self.publish(service)
         if deployment.way == WHEN_FULL:
             for cluster in CLUSTERS:

@@ -98,7 +98,7 @@ async def call(way: Way, service: Service, request: Request) -> None:
             request.status = await way.send(service, request)
     except TimeoutError:
         request.status = GAVE_UP
-    except (ConnectionError, EOFError):
+    except EOFError:
         request.status = BROKEN
     request.seconds = time.monotonic() - sent
 
