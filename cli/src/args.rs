@@ -35,7 +35,7 @@ mod trust;
 use clap::{Args, Parser, Subcommand};
 
 pub use capture::{CaptureArgs, WaitArgs};
-pub use cluster::{AddressArgs, ClusterCommand, ProcessArgs};
+pub use cluster::{AddressArgs, ClusterCommand, Fault, FaultArgs, ProcessArgs};
 use completion::{complete_service, complete_workload};
 pub use context::ContextArgs;
 pub use dashboard::{DashboardArgs, SortKey, TrafficArgs};

@@ -7,10 +7,12 @@
 //! | [`live_view`] | renders its status, once or continuously |
 //! | [`hints`] | commands to try next |
 //! | [`commands`] | `status`, `down`, and the processes of a cluster |
+//! | [`fault`] | faults of the demo services |
 //! | [`link`] | the emulated network |
 
 pub mod commands;
 mod detach;
+pub mod fault;
 mod hints;
 pub mod link;
 mod live_view;

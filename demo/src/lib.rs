@@ -10,7 +10,7 @@
 //! | [`config`] | application, addresses and sidecar |
 //! | [`bookinfo`] | productpage, details, reviews v1 to v3 and ratings, with the paths of Istio's sample |
 //! | [`echo`] | returns what it received over HTTP/1.1, HTTP/2, gRPC, WebSocket and TCP |
-//! | [`fault`] | delays and errors on request |
+//! | [`fault`] | delays, errors, queues and hangs on request |
 //! | [`outbound`] | calls through the sidecar |
 //! | [`server`] | listens, serves, drains |
 

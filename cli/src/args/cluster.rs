@@ -1,7 +1,8 @@
 //! `isthmus cluster`.
 
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, ValueEnum};
 use isthmus_core::name::ClusterName;
+use serde::Serialize;
 
 use super::{ChangeArgs, DrainArgs, MemberSelector, completion::complete_cluster};
 use crate::output::OutputArgs;
@@ -16,13 +17,20 @@ pub enum ClusterCommand {
     ///
     /// Each process finishes its open requests first. The next one follows when it is ready again.
     Restart(ProcessArgs),
-    /// Move traffic away from a cluster, for example before maintenance; expires after --for.
+    /// Make a demo service on this machine hang, fail or run out of capacity in one cluster, or work again.
+    ///
+    /// Its pods stay ready. The fault affects HTTP and gRPC, and lasts until `none` or until the application restarts.
+    Fault(FaultArgs),
+    /// Move traffic away from a cluster or a zone, for example before maintenance; expires after --for.
     Drain(DrainArgs),
     /// End the drain or the drill of a cluster, so that traffic returns.
     Undrain {
         /// Choose the cluster.
         #[arg(add = complete_cluster())]
         cluster: ClusterName,
+        /// The zone whose drain ends, instead of the drain of the whole cluster.
+        #[arg(long)]
+        zone: Option<String>,
         #[command(flatten)]
         change: ChangeArgs,
     },
@@ -85,4 +93,31 @@ pub struct ProcessArgs {
     /// WORKLOAD means its sidecar and its application, WORKLOAD.app only the application.
     #[arg(long, value_name = "PROCESS")]
     pub only: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct FaultArgs {
+    /// The cluster in which the service has the fault.
+    #[arg(add = complete_cluster())]
+    pub cluster: ClusterName,
+    /// The demo service, such as reviews, or one of its workloads, such as reviews-v1-a.
+    pub service: String,
+    /// The fault, which replaces an earlier one.
+    #[arg(value_enum)]
+    pub fault: Fault,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub enum Fault {
+    /// Accept requests, and answer none.
+    Hang,
+    /// Answer every request with 500.
+    Fail,
+    /// Serve 40 requests a second in each pod, and queue the rest.
+    Overload,
+    /// Work normally.
+    None,
 }

@@ -23,6 +23,7 @@ pub fn hints(plan: &Plan, state: &StateDir) -> String {
     // One cluster alone has no details.
     let has_details = plan.clusters.iter().any(|cluster| cluster.workload("details").is_some());
     let service = if has_details { "details" } else { "reviews" };
+    let name = &first.name;
     let domain = "bookinfo.svc.clusterset.local";
     let (proxy, dns_port, dashboard_port) = (ports::EXPLICIT_PROXY, ports::DNS, ports::DASHBOARD);
     let prometheus = quote(&state.path().join(prometheus::CONFIG_FILE).display().to_string());
@@ -37,16 +38,16 @@ pub fn hints(plan: &Plan, state: &StateDir) -> String {
          \x20 curl -x http://{client}:{proxy} http://reviews.{domain}:9080/reviews/0\n\
          \x20 curl -x http://{client}:{proxy} http://productpage.bookinfo.svc.cluster.local:9080/productpage\n\
          \x20 dig @{control} -p {dns_port} {service}.{domain}\n\
-         \x20 isthmus edges --once; isthmus trace curl@{} {service}.bookinfo\n\
+         \x20 isthmus edges --once; isthmus trace curl@{name} {service}.bookinfo\n\
          \x20 isthmus clusters; isthmus services; isthmus endpoints reviews.bookinfo; isthmus proxy-status\n\
          \x20 isthmus failover status; isthmus failover simulate --down {last}\n\
          \x20 isthmus cluster drain {last} --over 10s; isthmus cluster undrain {last}\n\
          \x20 isthmus cluster kill {last}; isthmus cluster start {last}\n\
+         \x20 isthmus cluster fault {name} reviews hang    # or fail, or overload; none undoes it\n\
          \x20 prometheus --config.file={prometheus} --web.listen-address=127.0.0.1:9090\n\
          {}\
          state and logs: {}; configuration: clusters/<name>/config in it\n",
         alias_command(state),
-        first.name,
         network_commands(plan, last),
         state.path().display()
     )

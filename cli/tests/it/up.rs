@@ -35,6 +35,7 @@ fn detached_mesh_answers_commands_and_stops_cleanly() {
     version_names_the_build_of_the_cluster(&mesh);
     sidecars_run_the_smaller_program(&mesh);
     tap_shows_matching_requests_without_their_query(&mesh);
+    a_fault_lasts_until_it_is_undone(&mesh);
     crashed_processes_restart_and_killed_ones_stay_down(&mesh);
     rejected_file_is_shown_in_config_and_status(&mesh);
     diagnostics::log_levels_change_and_return(&mesh);
@@ -55,6 +56,21 @@ fn the_ingress_serves_the_page() {
         let response = std::io::read_to_string(stream).unwrap();
         if response.starts_with("HTTP/1.1 200") { Ok(()) } else { Err(response) }
     });
+}
+
+fn a_fault_lasts_until_it_is_undone(mesh: &TestMesh) {
+    let call_echo = || {
+        let mut stream = TcpStream::connect("127.144.15.1:9080").unwrap();
+        stream.write_all(b"GET / HTTP/1.1\r\nHost: any\r\nConnection: close\r\n\r\n").unwrap();
+        std::io::read_to_string(stream).unwrap()
+    };
+    let output = mesh.run_ok(&["cluster", "fault", "us-east", "echo", "fail"]);
+    assert!(output.ends_with("to undo: isthmus cluster fault us-east echo none\n"), "{output}");
+    assert!(call_echo().starts_with("HTTP/1.1 500"));
+    let output = mesh.run_ok(&["cluster", "fault", "us-east", "echo", "none", "-o", "json"]);
+    let expected = serde_json::json!({ "cluster": "us-east", "fault": "none", "workloads": ["echo-v1-b"] });
+    assert_eq!(serde_json::from_str::<serde_json::Value>(&output).unwrap(), expected);
+    assert!(call_echo().starts_with("HTTP/1.1 200"));
 }
 
 fn version_names_the_build_of_the_cluster(mesh: &TestMesh) {
