@@ -10,20 +10,25 @@
 //! | [`compression`] | whether its response is compressed, and with which coding |
 //! | [`priority`] | the order in which a client tries localities and clusters |
 //! | [`balance`], [`hash_table`] | the endpoint within a priority |
+//! | [`ending`], [`route_latency`] | whether it has failed, also if its caller gave up |
+//! | [`offer`], [`admission`], [`spill`] | whether an endpoint that is behind or failing declines it, and who is asked next |
 //! | [`outlier`] | the endpoints that are ejected because their requests fail |
 //! | [`response_flag`] | the reason for a failed request, and whether a retry is safe |
 //! | [`retry`], [`retry_budget`] | whether an attempt is repeated, and the number of retries |
 //! | [`external_hosts`] | the ServiceEntry that a connection is for |
 
+pub mod admission;
 pub mod authorization;
 pub mod balance;
 pub mod claims;
 pub mod compression;
+pub mod ending;
 pub mod external_hosts;
 pub mod filter;
 pub mod hash_table;
 pub mod headers;
 pub mod ingress;
+pub mod offer;
 pub mod outlier;
 pub mod path;
 pub mod priority;
@@ -32,3 +37,5 @@ pub mod response_flag;
 pub mod retry;
 pub mod retry_budget;
 pub mod route;
+pub mod route_latency;
+pub mod spill;

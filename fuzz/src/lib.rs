@@ -10,6 +10,7 @@ mod datagrams;
 mod http1;
 mod istio_metadata;
 mod jwts;
+mod offers;
 mod paths;
 mod proxy_protocol;
 mod scripts;
@@ -30,6 +31,7 @@ pub const TARGETS: &[(&str, Constructor)] = &[
     ("http1", http1::target),
     ("istio_metadata", istio_metadata::target),
     ("jwts", jwts::target),
+    ("offers", offers::target),
     ("paths", paths::target),
     ("proxy_protocol", proxy_protocol::target),
     ("scripts", scripts::target),

@@ -38,6 +38,11 @@ impl TokenBucket {
         is_there
     }
 
+    /// Returns a token that was taken for nothing.
+    pub fn refund(&mut self) {
+        self.tokens = (self.tokens + 1.0).min(burst(self.rate));
+    }
+
     fn refill(&mut self, now: Duration) {
         let passed = now.saturating_sub(self.at).as_secs_f64();
         self.at = self.at.max(now);

@@ -9,6 +9,7 @@ pub use crate::objective::LATENCY_BOUNDS_MS;
 use crate::{
     failover_policy::{MAX_LATENCY, MAX_WINDOW},
     objective::Indicator,
+    request::ending::Ending,
 };
 
 /// Shorter latencies are all in the first bucket.
@@ -40,7 +41,7 @@ pub fn latency_bucket(latency: Duration) -> usize {
 /// UNKNOWN, DEADLINE_EXCEEDED, UNIMPLEMENTED, INTERNAL, UNAVAILABLE and DATA_LOSS.
 #[must_use]
 pub fn is_grpc_failure(status: &str) -> bool {
-    matches!(status, "2" | "4" | "12" | "13" | "14" | "15")
+    Ending::of_response(200, status.parse().ok()).is_failure()
 }
 
 impl RequestStats {

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use super::ending::equivalent_status;
 use crate::model::{OutlierDetection, OutlierRules};
 
 /// Envoy's limit of an ejection, unless the first one is longer.
@@ -49,16 +50,10 @@ pub enum RequestResult {
 }
 
 impl RequestResult {
-    /// Classifies a response. Under a DestinationRule, a gRPC status in the headers counts as its HTTP status.
+    /// Classifies a response. A gRPC status counts as its HTTP status.
     #[must_use]
     pub fn of_response(status: u16, grpc_status: impl FnOnce() -> Option<u8>, policy: &OutlierDetection) -> Self {
-        let status = match policy.rules.as_ref().and_then(|_| grpc_status()) {
-            Some(2 | 13 | 15) => 500,
-            Some(12) => 501,
-            Some(14) => 503,
-            Some(4) => 504,
-            _ => status,
-        };
+        let status = equivalent_status(status, grpc_status());
         let listed = policy.rules.as_ref().map(|rules| &rules.error_statuses).filter(|listed| !listed.is_empty());
         match (listed.map_or((500..600).contains(&status), |listed| listed.contains(&status)), status) {
             (false, _) => Self::Success,

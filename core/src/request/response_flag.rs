@@ -48,10 +48,12 @@ pub enum ResponseFlag {
     RateLimitServiceError,
     /// An external authorizer denied the request, or could not be asked.
     UnauthorizedExternalService,
+    /// The response ended before it was complete.
+    UpstreamProtocolError,
 }
 
 impl ResponseFlag {
-    const ALL: [Self; 16] = [
+    const ALL: [Self; 17] = [
         Self::NoHealthyUpstream,
         Self::UpstreamConnectionFailure,
         Self::UpstreamConnectionTermination,
@@ -68,6 +70,7 @@ impl ResponseFlag {
         Self::RateLimited,
         Self::RateLimitServiceError,
         Self::UnauthorizedExternalService,
+        Self::UpstreamProtocolError,
     ];
 
     /// Returns Envoy's short form, such as `UH`.
@@ -90,6 +93,7 @@ impl ResponseFlag {
             Self::RateLimited => "RL",
             Self::RateLimitServiceError => "RLSE",
             Self::UnauthorizedExternalService => "UAEX",
+            Self::UpstreamProtocolError => "UPE",
         }
     }
 
@@ -119,7 +123,7 @@ impl ResponseFlag {
             Self::RateLimited => 429,
             Self::RateLimitServiceError => 500,
             Self::UnauthorizedExternalService => 403,
-            Self::UpstreamConnectionTermination | Self::UpstreamRemoteReset => 502,
+            Self::UpstreamConnectionTermination | Self::UpstreamRemoteReset | Self::UpstreamProtocolError => 502,
             _ => 503,
         }
     }

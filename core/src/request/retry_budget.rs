@@ -1,16 +1,19 @@
-//! The retry budget of a service: it bounds retries to a fifth of the requests, so that they cannot multiply an overload.
+//! The retry budget of a service: it bounds retries to a fifth of the successes, so that they cannot multiply an outage.
 
 use std::time::Duration;
 
-/// Retries allowed for each request.
+/// Retries that each success earns.
 const BUDGET_RATIO: f64 = 0.2;
-/// Retries a second that are always allowed, because a service with few requests earns none.
-const MIN_RETRIES_PER_SECOND: f64 = 10.0;
-/// Seconds after which unused retries expire.
+/// Retries that a client has at the start, and that do not expire.
+const RESERVE: f64 = 10.0;
+/// The reserve also refills by time, because a service with few requests earns little. A faster refill would be no limit at
+/// ordinary rates, since each sidecar has its own budget.
+const REFILL_PER_SECOND: f64 = 0.1;
+/// Seconds after which the retries beyond the reserve expire.
 const BUDGET_WINDOW: f64 = 10.0;
 
-/// The retry budget of a service: it bounds retries to a fifth of the requests, so that they cannot multiply an
-/// overload.
+/// The retries that a client may still make. A service that fails every request gets none once the reserve is spent, as
+/// under gRPC's retry throttling.
 #[derive(Clone, Copy, Debug)]
 pub struct RetryBudget {
     balance: f64,
@@ -18,24 +21,24 @@ pub struct RetryBudget {
 }
 
 impl RetryBudget {
-    /// Starts with the minimum budget.
+    /// Starts with the reserve.
     #[must_use]
     pub fn new(now: Duration) -> Self {
-        Self { balance: MIN_RETRIES_PER_SECOND, updated_at: now }
+        Self { balance: RESERVE, updated_at: now }
     }
 
     fn refill(&mut self, now: Duration) {
         let passed = now.saturating_sub(self.updated_at).as_secs_f64();
         self.updated_at = self.updated_at.max(now);
-        if self.balance < MIN_RETRIES_PER_SECOND {
-            self.balance = (self.balance + passed * MIN_RETRIES_PER_SECOND).min(MIN_RETRIES_PER_SECOND);
+        if self.balance < RESERVE {
+            self.balance = (self.balance + passed * REFILL_PER_SECOND).min(RESERVE);
         } else {
             let decay = (1.0 - passed / BUDGET_WINDOW).max(0.0);
-            self.balance = MIN_RETRIES_PER_SECOND + (self.balance - MIN_RETRIES_PER_SECOND) * decay;
+            self.balance = RESERVE + (self.balance - RESERVE) * decay;
         }
     }
 
-    /// Adds a fifth of a retry for a request that was sent.
+    /// Adds a fifth of a retry for a request that succeeded.
     pub fn deposit(&mut self, now: Duration) {
         self.refill(now);
         self.balance += BUDGET_RATIO;
@@ -91,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn the_budget_allows_a_fifth_of_all_requests_and_at_least_ten_a_second() {
+    fn the_budget_allows_its_reserve_and_a_fifth_of_the_successes() {
         let mut budget = RetryBudget::new(Duration::ZERO);
         assert_eq!((0..100).filter(|_| budget.withdraw(Duration::ZERO)).count(), 10);
         let mut retried = 0;
@@ -100,6 +103,13 @@ mod tests {
             budget.deposit(now);
             retried += u32::from(budget.withdraw(now));
         }
-        assert!((190..=230).contains(&retried), "{retried}");
+        assert!((195..=205).contains(&retried), "{retried}");
+    }
+
+    #[test]
+    fn a_service_that_fails_everything_gets_one_retry_in_ten_seconds() {
+        let mut budget = RetryBudget::new(Duration::ZERO);
+        let retried = (0..=1050).filter(|tenth| budget.withdraw(Duration::from_millis(100) * *tenth)).count();
+        assert_eq!(retried, 10 + 10);
     }
 }

@@ -1,0 +1,236 @@
+//! Learns how long the requests of a service usually take, route by route, and decides whether a caller that gave up has
+//! met a failure.
+//!
+//! One figure for a whole service cannot tell a hang from a long poll, or a queue from a slow route. The mesh does not
+//! know the routes of an application, so it groups requests by the beginning of their path ([`RouteClass`]).
+
+use std::time::Duration;
+
+use crate::hash::{fnv1a, mix};
+
+/// The number of classes. Paths are chosen by others, so they share a fixed number.
+const CLASSES: u64 = 64;
+/// The bytes of a path that decide its class.
+const MAX_PREFIX: usize = 96;
+/// The answers from which the usual latency of a route is known.
+const MIN_SAMPLES: u8 = 3;
+/// The answers that are learnt even if they have waited in a queue, because a queue can be seen only against a first guess.
+const FIRST_GUESS: u8 = 8;
+/// The answers of which the usual latency is the plain mean. It is also the memory of the recent latency.
+const YOUNG: u8 = 32;
+/// The time between two samples after that. With [`MEMORY`], a busy route remembers about seven minutes.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
+const MEMORY: f32 = 4096.0;
+/// The most that one sample counts, as a multiple of the usual latency.
+const MAX_SAMPLE: f32 = 4.0;
+/// The usual latency is at most this multiple of the recent one, so the slow start of a pod is soon forgotten.
+const MAX_ABOVE_RECENT: f32 = 1.5;
+/// Nothing is learnt for this time after an overdue request, so that an outage does not become the usual state.
+const OUTAGE_MEMORY: Duration = Duration::from_secs(10);
+/// A request is overdue after this multiple of its usual latency, but not before [`MIN_OVERDUE`].
+const OVERDUE_FACTOR: u32 = 3;
+const MIN_OVERDUE: Duration = Duration::from_millis(250);
+/// The least wait of an overdue request whose route has never been answered.
+const MIN_OVERDUE_OF_UNKNOWN: Duration = Duration::from_millis(900);
+/// The requests of such a route that callers have to give up before it seems to hang.
+const MIN_ABANDONED: u8 = 3;
+/// The time between the offers that such a route still gets, so that its recovery is noticed.
+const PROBE_INTERVAL: Duration = Duration::from_secs(4);
+
+/// Requests that are likely to take about the same time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RouteClass(u8);
+
+impl RouteClass {
+    /// Returns the class of a path with its query. A number in it mostly names an object and not a route, so the path
+    /// counts up to its first number. The version in `/v1/orders` is no such number.
+    #[must_use]
+    pub fn of(path: &[u8]) -> Self {
+        let mut previous = 0;
+        let prefix = path.iter().copied().take(MAX_PREFIX).take_while(|byte| {
+            let is_version = std::mem::replace(&mut previous, *byte) == b'v';
+            !byte.is_ascii_digit() || is_version
+        });
+        Self((mix(fnv1a(prefix)) % CLASSES) as u8)
+    }
+}
+
+/// The usual latencies of the routes of one service. Time is an argument: the reading of any monotonic clock.
+#[derive(Clone, Debug, Default)]
+pub struct RouteLatencies(Vec<(RouteClass, Route)>);
+
+/// Latencies are in seconds.
+#[derive(Clone, Copy, Debug, Default)]
+struct Route {
+    samples: u8,
+    usual: f32,
+    recent: f32,
+    /// The wait of a request that was abandoned since the last answer. It is learnt with the next answer: callers of a
+    /// long poll give up between its answers, while a hanging application has no next answer.
+    abandoned_after: Option<f32>,
+    next_sample_at: Duration,
+    /// The requests that were abandoned before its first answer.
+    abandoned: u8,
+    next_probe_at: Duration,
+}
+
+impl RouteLatencies {
+    /// Returns the mean time to a response head, once enough requests have been answered.
+    #[must_use]
+    pub fn usual(&self, class: RouteClass) -> Option<Duration> {
+        let route = self.route(class).filter(|route| route.samples >= MIN_SAMPLES)?;
+        Duration::try_from_secs_f32(route.usual).ok()
+    }
+
+    /// Returns true if callers have given up on a route that has never been answered. That is how long polls look, and
+    /// also an application that has hung from the start.
+    #[must_use]
+    pub fn is_never_answered(&self, class: RouteClass) -> bool {
+        self.route(class).is_some_and(|route| route.samples == 0 && route.abandoned_after.is_some())
+    }
+
+    /// Returns true if callers keep giving up on a route that has never been answered, except once in a while for a probe.
+    pub fn seems_to_hang(&mut self, class: RouteClass, now: Duration) -> bool {
+        let is_suspect = |route: &&mut Route| route.samples == 0 && route.abandoned >= MIN_ABANDONED;
+        let Some(route) = self.route_mut(class).filter(is_suspect) else { return false };
+        let is_probe_due = now >= route.next_probe_at;
+        if is_probe_due {
+            route.next_probe_at = now + PROBE_INTERVAL;
+        }
+        !is_probe_due
+    }
+
+    /// Learns from a successful response. `has_queued`: it has probably waited behind other requests.
+    pub fn answered(&mut self, class: RouteClass, latency: Duration, has_queued: bool, now: Duration) {
+        let Some(route) = self.route_mut(class) else { return };
+        let is_due = route.samples < YOUNG || now >= route.next_sample_at;
+        if !is_due || has_queued && route.samples >= FIRST_GUESS {
+            return;
+        }
+        route.next_sample_at = route.next_sample_at.max(now + SAMPLE_INTERVAL);
+        route.learn(latency.as_secs_f32());
+        if let Some(waited) = route.abandoned_after.take() {
+            route.learn(waited);
+        }
+    }
+
+    /// Notes that a caller gave up, and returns true if the request was overdue, which makes it a failure. `was_silent`:
+    /// the caller got no other answer while it waited.
+    pub fn abandoned(&mut self, class: RouteClass, waited: Duration, was_silent: bool, now: Duration) -> bool {
+        let Some(route) = self.route_mut(class) else { return false };
+        let usual = Duration::try_from_secs_f32(route.usual).unwrap_or_default();
+        let is_overdue = match route.samples {
+            0 if waited < MIN_OVERDUE_OF_UNKNOWN => false,
+            // Nothing says that this route should be fast, so only the silence of the others speaks for a hang.
+            0 => {
+                route.abandoned = route.abandoned.saturating_add(1);
+                was_silent
+            }
+            _ => waited >= usual.saturating_mul(OVERDUE_FACTOR).max(MIN_OVERDUE),
+        };
+        if is_overdue && route.samples >= YOUNG {
+            route.next_sample_at = now + OUTAGE_MEMORY;
+        } else if waited > usual.max(MIN_OVERDUE) {
+            // An earlier end would only show the impatience of the caller.
+            route.abandoned_after = Some(waited.as_secs_f32());
+        }
+        is_overdue
+    }
+
+    fn route(&self, class: RouteClass) -> Option<&Route> {
+        self.0.iter().find(|(own, _)| *own == class).map(|(_, route)| route)
+    }
+
+    fn route_mut(&mut self, class: RouteClass) -> Option<&mut Route> {
+        let position = self.0.iter().position(|(own, _)| *own == class).unwrap_or_else(|| {
+            self.0.push((class, Route::default()));
+            self.0.len() - 1
+        });
+        self.0.get_mut(position).map(|(_, route)| route)
+    }
+}
+
+impl Route {
+    fn learn(&mut self, sample: f32) {
+        if self.samples < YOUNG {
+            self.samples += 1;
+            self.usual += (sample - self.usual) / f32::from(self.samples);
+            self.recent = self.usual;
+            return;
+        }
+        self.recent += (sample - self.recent) / f32::from(YOUNG);
+        self.usual += (sample.min(MAX_SAMPLE * self.usual) - self.usual) / MEMORY;
+        self.usual = self.usual.min(MAX_ABOVE_RECENT * self.recent);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+    const FAST: Duration = Duration::from_millis(100);
+
+    fn orders() -> RouteClass {
+        RouteClass::of(b"/v1/orders/17")
+    }
+
+    /// Answers one request a second, and returns the time after the last.
+    fn answer(routes: &mut RouteLatencies, count: u32, latency: Duration, from: Duration) -> Duration {
+        (0..count).for_each(|number| routes.answered(orders(), latency, false, from + SECOND * number));
+        from + SECOND * count
+    }
+
+    #[test]
+    fn a_path_counts_up_to_its_first_number_that_is_no_version() {
+        assert_eq!(orders(), RouteClass::of(b"/v1/orders/4711/items"));
+        assert_ne!(orders(), RouteClass::of(b"/v1/events/17"));
+        assert_ne!(RouteClass::of(b"/pods"), RouteClass::of(b"/pods?watch=true"));
+    }
+
+    #[test]
+    fn giving_up_is_a_failure_only_long_after_the_usual_latency() {
+        let mut routes = RouteLatencies::default();
+        let now = answer(&mut routes, 40, FAST, Duration::ZERO);
+        assert!(!routes.abandoned(orders(), 2 * FAST, true, now));
+        assert!(routes.abandoned(orders(), 4 * FAST, false, now));
+    }
+
+    #[test]
+    fn a_route_that_was_never_answered_hangs_only_if_nothing_else_is_answered() {
+        let mut routes = RouteLatencies::default();
+        assert!(!routes.is_never_answered(orders()));
+        assert!(!routes.abandoned(orders(), 30 * SECOND, false, 30 * SECOND));
+        assert!(routes.abandoned(orders(), 30 * SECOND, true, 30 * SECOND));
+        assert!(routes.is_never_answered(orders()));
+    }
+
+    #[test]
+    fn a_poll_that_is_answered_at_once_or_cancelled_is_not_overdue() {
+        let mut routes = RouteLatencies::default();
+        routes.abandoned(orders(), 30 * SECOND, false, Duration::ZERO);
+        for round in 1..100 {
+            let now = answer(&mut routes, 1, Duration::from_millis(1), 31 * SECOND * round);
+            assert!(!routes.abandoned(orders(), 30 * SECOND, true, now + 30 * SECOND), "round {round}");
+        }
+    }
+
+    #[test]
+    fn an_outage_does_not_become_usual() {
+        let mut routes = RouteLatencies::default();
+        let mut now = answer(&mut routes, 40, FAST, Duration::ZERO);
+        for _ in 0..10_000 {
+            assert!(routes.abandoned(orders(), 2 * SECOND, false, now));
+            now = answer(&mut routes, 1, 19 * FAST, now);
+        }
+        assert!(routes.usual(orders()).unwrap() < 2 * FAST);
+    }
+
+    #[test]
+    fn a_slow_start_is_soon_forgotten() {
+        let mut routes = RouteLatencies::default();
+        let now = answer(&mut routes, 40, SECOND, Duration::ZERO);
+        answer(&mut routes, 200, FAST, now);
+        assert!(routes.usual(orders()).unwrap() < 2 * FAST);
+    }
+}

@@ -1,0 +1,152 @@
+//! The client's side of [offers](super::offer): which requests are offers, how many endpoints are asked, and where a
+//! request goes when all have declined it.
+
+use std::time::Duration;
+
+use super::{
+    ending::Ending,
+    offer::{Cause, Decline, Offer, Throttle},
+    retry_budget::RetryBudget,
+    route_latency::{RouteClass, RouteLatencies},
+};
+
+/// The endpoints that are asked in a priority of the local cluster, where a question costs little.
+const LOCAL_QUESTIONS: u32 = 3;
+/// The same in a remote cluster. With one, a single bad pod would make its whole cluster look bad.
+const REMOTE_QUESTIONS: u32 = 2;
+/// After this many declines one endpoint of each priority is asked, so that distant clusters get their turn too.
+const THOROUGH_QUESTIONS: u32 = 10;
+/// The limit of the declines of one request.
+const MAX_QUESTIONS: u32 = 20;
+/// The part of the requests that are offers on a route that has never been answered. They are probably long polls, which
+/// should stay. If the application hangs instead, one answer from elsewhere ends the doubt.
+const OFFERED_OF_NEVER_ANSWERED: f64 = 0.03;
+
+/// What a client has learnt from its requests to one service. Time is an argument: the reading of any monotonic clock.
+#[derive(Clone, Debug)]
+pub struct Experience {
+    /// The retries that its successes have earned.
+    pub retry_budget: RetryBudget,
+    routes: RouteLatencies,
+    throttle: Throttle,
+    answered_at: Option<Duration>,
+}
+
+impl Experience {
+    /// Starts without any.
+    #[must_use]
+    pub fn new(now: Duration) -> Self {
+        let retry_budget = RetryBudget::new(now);
+        Self { retry_budget, routes: RouteLatencies::default(), throttle: Throttle::default(), answered_at: None }
+    }
+
+    /// Returns true if a request that could be an offer should be one. `random` is from 0 to 1.
+    #[must_use]
+    pub fn should_offer(&self, route: RouteClass, now: Duration, random: f64) -> bool {
+        let of_route = if self.routes.is_never_answered(route) { OFFERED_OF_NEVER_ANSWERED } else { 1.0 };
+        random < of_route * self.throttle.offered_part(now)
+    }
+
+    /// Returns true if callers have given up on this route, and none has had an answer.
+    #[must_use]
+    pub fn is_never_answered(&self, route: RouteClass) -> bool {
+        self.routes.is_never_answered(route)
+    }
+
+    /// Counts the head of a response.
+    pub fn answered(&mut self, route: RouteClass, ending: Ending, began: Duration, now: Duration) {
+        self.answered_at = Some(now);
+        if ending == Ending::Success {
+            self.routes.answered(route, now.saturating_sub(began), false, now);
+            self.retry_budget.deposit(now);
+        }
+    }
+
+    /// Counts a request that was given up before its response. Returns true if that is a failure of the service.
+    pub fn abandoned(&mut self, route: RouteClass, began: Duration, now: Duration) -> bool {
+        let was_silent = self.answered_at.is_none_or(|at| at < began);
+        self.routes.abandoned(route, now.saturating_sub(began), was_silent, now)
+    }
+
+    /// Notes what became of a request that its first choice declined. `has_helped`: it succeeded elsewhere.
+    pub fn spilled(&mut self, has_helped: bool, now: Duration) {
+        self.throttle.record(has_helped, now);
+    }
+}
+
+/// The declines that one request has met. Priorities are named by their indexes.
+#[derive(Clone, Copy, Debug)]
+pub struct Declines {
+    first: Decline,
+    first_priority: usize,
+    /// The round trip to the first choice.
+    first_rtt: Duration,
+    lesser_evil: Decline,
+    fallback: usize,
+    count: u32,
+    /// True if an endpoint has declined although it has room.
+    has_met_room: bool,
+}
+
+impl Declines {
+    /// Begins with the decline of the first choice.
+    #[must_use]
+    pub fn new(first: Decline, priority: usize, rtt: Duration) -> Self {
+        Self {
+            first,
+            first_priority: priority,
+            first_rtt: rtt,
+            lesser_evil: first,
+            fallback: priority,
+            count: 1,
+            has_met_room: false,
+        }
+    }
+
+    /// Adds a later decline.
+    pub fn add(&mut self, decline: Decline, priority: usize) {
+        self.count += 1;
+        self.has_met_room |= decline.cause == Cause::NoBetter;
+        if decline.is_lesser_evil_than(&self.lesser_evil) {
+            self.lesser_evil = decline;
+            self.fallback = priority;
+        }
+    }
+
+    /// Returns the offer for an endpoint at this distance. It has to make up for its longer round trip.
+    #[must_use]
+    pub fn offer(&self, rtt: Duration) -> Offer {
+        let wait = self.first.wait.saturating_add(self.first_rtt).saturating_sub(rtt);
+        Offer::IfBetterThan(Decline { wait, ..self.first })
+    }
+
+    /// Returns true if another endpoint may be asked in a priority of which `asked` have declined.
+    #[must_use]
+    pub fn may_ask(&self, asked: u32, is_remote: bool) -> bool {
+        let limit = match self.count {
+            MAX_QUESTIONS.. => 0,
+            THOROUGH_QUESTIONS.. => 1,
+            _ if is_remote => REMOTE_QUESTIONS,
+            _ => LOCAL_QUESTIONS,
+        };
+        asked < limit
+    }
+
+    /// Returns the priority that declined first.
+    #[must_use]
+    pub fn first_priority(&self) -> usize {
+        self.first_priority
+    }
+
+    /// Returns the priority that gets the request if all decline.
+    #[must_use]
+    pub fn fallback(&self) -> usize {
+        self.fallback
+    }
+
+    /// Returns true if the request has found no room anywhere.
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        self.lesser_evil.is_full() && !self.has_met_room
+    }
+}
