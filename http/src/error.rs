@@ -47,12 +47,13 @@ pub struct BodyError {
     detail: String,
     /// The reason with which its HTTP/2 stream was reset.
     pub(crate) reason: Option<Reason>,
+    pub(crate) client_left: bool,
 }
 
 impl BodyError {
     /// Returns an error with this reason.
     pub fn new(detail: impl ToString) -> Self {
-        Self { detail: detail.to_string(), reason: None }
+        Self { detail: detail.to_string(), reason: None, client_left: false }
     }
 
     /// Returns true if its HTTP/2 stream was reset with a reason, which the next hop gets too. Otherwise something broke,
@@ -61,11 +62,19 @@ impl BodyError {
     pub fn is_reset(&self) -> bool {
         self.reason.is_some()
     }
+
+    /// Returns true if a response has ended because its client had closed or reset the request. The server is not to blame.
+    #[must_use]
+    pub fn is_caused_by_client(&self) -> bool {
+        self.client_left
+    }
 }
 
 impl From<h2::Error> for BodyError {
     fn from(error: h2::Error) -> Self {
         // The reason for the end of a connection, often `NO_ERROR`, says nothing about a stream that it cuts off.
-        Self { detail: error.to_string(), reason: error.reason().filter(|_| error.is_reset()) }
+        let reason = error.reason().filter(|_| error.is_reset());
+        let client_left = error.is_reset() && !error.is_remote() && !error.is_library();
+        Self { detail: error.to_string(), reason, client_left }
     }
 }

@@ -1,14 +1,17 @@
 //! What a client and the next hop tell each other beside request and response: interim responses (1xx), and that the
-//! client has closed its half of the connection.
+//! client has closed its half of the connection or given up.
 
 use std::{
     cell::{Cell, RefCell},
     collections::VecDeque,
+    pin::Pin,
     rc::Rc,
     task::{Context, Poll, Waker},
+    time::Duration,
 };
 
 use http::StatusCode;
+use tokio::time::Instant;
 
 use crate::Headers;
 
@@ -21,6 +24,8 @@ pub struct Interim {
 
 /// Interim responses that may wait for a slow client. Later ones are dropped, which RFC 9110, 15.2 permits.
 const MAX_INTERIM: usize = 16;
+/// A client that has nothing more to send closes its half right after its request. One that closes later has given up.
+const HALF_CLOSE_DELAY: Duration = Duration::from_millis(100);
 
 /// The other signals of one request.
 #[derive(Clone, Default)]
@@ -30,6 +35,9 @@ pub struct Exchange(Rc<State>);
 struct State {
     interim: RefCell<VecDeque<Interim>>,
     is_half_closed: Cell<bool>,
+    /// When the client was first seen to wait after its complete request.
+    waiting_since: Cell<Option<Instant>>,
+    has_given_up: Cell<bool>,
     /// The task that serves the client.
     server: Cell<Option<Waker>>,
     /// The task that waits for the next hop.
@@ -63,8 +71,16 @@ impl Exchange {
         Poll::Pending
     }
 
+    /// Tells that the request is complete, and that the client has not closed its half with it.
+    pub(crate) fn begin_wait(&self) {
+        if self.0.waiting_since.get().is_none() {
+            self.0.waiting_since.set(Some(Instant::now()));
+        }
+    }
+
     /// Tells that the client has closed its half of the connection after the request.
     pub(crate) fn close_half(&self) {
+        self.0.has_given_up.set(self.0.waiting_since.get().is_some_and(|since| since.elapsed() >= HALF_CLOSE_DELAY));
         if !self.0.is_half_closed.replace(true)
             && let Some(next_hop) = self.0.next_hop.take()
         {
@@ -76,6 +92,26 @@ impl Exchange {
     #[must_use]
     pub fn is_half_closed(&self) -> bool {
         self.0.is_half_closed.get()
+    }
+
+    /// Waits for a step of the request, and calls `on_give_up` if an HTTP/1.1 client closes its connection meanwhile. The
+    /// step goes on, because that close cannot be told for sure from a half-close, after which the client still reads.
+    ///
+    /// It needs no waker: the task that sees the close is the one that polls the request.
+    pub fn watch<'a, F: Future>(
+        &'a self,
+        mut step: Pin<&'a mut F>,
+        on_give_up: impl FnOnce() + 'a,
+    ) -> impl Future<Output = F::Output> + 'a {
+        let mut on_give_up = Some(on_give_up);
+        std::future::poll_fn(move |context| {
+            if self.0.has_given_up.get()
+                && let Some(on_give_up) = on_give_up.take()
+            {
+                on_give_up();
+            }
+            step.as_mut().poll(context)
+        })
     }
 
     /// Completes when the client has closed its half of the connection.

@@ -33,6 +33,8 @@ pub(crate) struct BodyStats {
     pub(crate) is_complete: bool,
     /// True if its source failed, and not by a reset with a reason.
     pub(crate) is_broken: bool,
+    /// True if its source failed or was reset, and the client had not caused that.
+    pub(crate) is_cut_off: bool,
     /// `grpc-status` from the trailers.
     pub(crate) grpc_status: Option<GrpcStatus>,
     pub(crate) trailers: Option<Box<Headers>>,
@@ -44,13 +46,14 @@ pub(crate) struct Watched<F: FnOnce(BodyStats)> {
     bytes: u64,
     trailers: Option<Box<Headers>>,
     is_broken: bool,
+    is_cut_off: bool,
     /// Called once.
     on_end: Option<F>,
 }
 
 impl<F: FnOnce(BodyStats)> Watched<F> {
     pub(crate) fn new(stream: Box<dyn Stream>, on_end: F) -> Self {
-        Self { stream, bytes: 0, trailers: None, is_broken: false, on_end: Some(on_end) }
+        Self { stream, bytes: 0, trailers: None, is_broken: false, is_cut_off: false, on_end: Some(on_end) }
     }
 
     fn finish(&mut self, is_complete: bool) {
@@ -58,7 +61,8 @@ impl<F: FnOnce(BodyStats)> Watched<F> {
             let with_status = self.trailers.as_ref().filter(|trailers| trailers.contains("grpc-status"));
             let grpc_status = with_status.map(|trailers| GrpcStatus::parse(trailers.text_of("grpc-status")));
             let trailers = self.trailers.take();
-            on_end(BodyStats { bytes: self.bytes, is_complete, is_broken: self.is_broken, grpc_status, trailers });
+            let Self { bytes, is_broken, is_cut_off, .. } = *self;
+            on_end(BodyStats { bytes, is_complete, is_broken, is_cut_off, grpc_status, trailers });
         }
     }
 }
@@ -78,6 +82,7 @@ impl<F: FnOnce(BodyStats)> Stream for Watched<F> {
             }
             Poll::Ready(Some(Err(error))) => {
                 self.is_broken = !error.is_reset();
+                self.is_cut_off = !error.is_caused_by_client();
                 self.finish(false);
             }
             Poll::Ready(None) => self.finish(true),

@@ -14,6 +14,7 @@ use isthmus_core::{
     model::{CapturedPorts, without_secrets},
     name::HostScope,
     ports,
+    request::offer::Cause,
 };
 use isthmus_runtime::{
     drain::Drain,
@@ -179,20 +180,32 @@ fn service_load_reports(shared: &Shared, metrics: &Metrics) -> Vec<ServiceLoadRe
         }
         for upstream_cluster in &state.upstream_clusters {
             let Some(counts) = upstream_cluster.take_counts() else { continue };
-            if counts.limited > 0 {
-                let labels =
-                    [&*state.destination_service(HostScope::ClusterSet).host, upstream_cluster.cluster.as_str()];
-                metrics.limited.with_label_values(&labels).inc_by(counts.limited);
-            }
+            count_in_metrics(metrics, &state, upstream_cluster.cluster.as_str(), &counts);
             reports.push(service_load_report(&state, upstream_cluster.cluster.to_string(), &counts));
         }
     }
     reports
 }
 
+fn count_in_metrics(metrics: &Metrics, state: &ServiceState, cluster: &str, counts: &RequestCounts) {
+    let host = &*state.destination_service(HostScope::ClusterSet).host;
+    if counts.limited > 0 {
+        metrics.limited.with_label_values(&[host, cluster]).inc_by(counts.limited);
+    }
+    for of_endpoint in &counts.declines {
+        let by_cause = [
+            (Cause::Overloaded, of_endpoint.overloaded),
+            (Cause::Hanging, of_endpoint.hanging),
+            (Cause::Failing, of_endpoint.failing),
+        ];
+        for (cause, count) in by_cause.into_iter().filter(|(_, count)| *count > 0) {
+            metrics.declined.with_label_values(&[host, cluster, cause.as_str()]).inc_by(count);
+        }
+    }
+}
+
 fn service_load_report(state: &ServiceState, cluster: String, counts: &RequestCounts) -> ServiceLoadReport {
     ServiceLoadReport {
-        declines: vec![],
         service: state.service.name.to_string(),
         cluster,
         requests: counts.requests(),
@@ -202,5 +215,6 @@ fn service_load_report(state: &ServiceState, cluster: String, counts: &RequestCo
         rate_limited: counts.limited,
         refused: 0,
         calls: Some(counts.calls.clone()),
+        declines: counts.declines.clone(),
     }
 }

@@ -35,7 +35,8 @@ use crate::{
     forward::Outcome,
     headers::{HeadText, change_request, change_response},
     local_reply::{final_status, local_reply},
-    response::{Pending, RESPONSE_FLAGS},
+    mesh_headers::RESPONSE_FLAGS,
+    response::Pending,
     telemetry::Record,
     worker::Worker,
 };

@@ -5,6 +5,8 @@
 //! | --- | --- |
 //! | `target` | the service, subset and port, with their policy |
 //! | `attempts`, `retry_state` | the loop over priorities and endpoints with its hedges, and its retry rules |
+//! | `offers` | which requests an endpoint may decline, and what they tell the next one |
+//! | `tally` | how the request counts for balancing, failover and the dashboard |
 //! | `order` | the next priority, and when a silent cluster is left or waited for |
 //! | `candidates`, `affinity`, `outliers` | the endpoint of an attempt: by algorithm or hash, without ejected ones |
 //! | `connect`, `acquire` | the connection to a local endpoint, and to a remote one |
@@ -31,6 +33,7 @@ mod hop;
 mod istio;
 mod istio_mutual;
 mod local;
+mod offers;
 mod order;
 mod outcome;
 mod outliers;
@@ -40,17 +43,17 @@ mod refusal;
 mod remote;
 mod retry_state;
 mod stream_opener;
+mod tally;
 mod target;
 pub(crate) mod tcp;
 mod wait_for_path;
 mod workload;
 
-use std::{ops::ControlFlow, rc::Rc};
+use std::{ops::ControlFlow, pin::pin, rc::Rc};
 
 use isthmus_core::request::response_flag::ResponseFlag;
 use isthmus_http::{Exchange, Request, RequestHead};
 
-use self::attempts::Attempts;
 pub(crate) use self::{
     affinity::{Affinity, RemoteHashing},
     attempt_error::ALL_EJECTED,
@@ -62,12 +65,12 @@ pub(crate) use self::{
     outcome::Outcome,
     plain::send_plain,
     refusal::{RateLimited, format_rate, is_failed_over, no_usable_endpoint},
-    remote::ORIGINAL_PROTOCOL,
     stream_opener::{MIN_ANSWER_TIMEOUT, StreamOpener},
     target::Target,
     workload::{connect_by_address, istio_hop_to},
 };
-use crate::{body::replay::ReplayableBody, clock::now, worker::Worker};
+use self::{attempts::Attempts, offers::Offers, tally::Tally};
+use crate::{body::replay::ReplayableBody, worker::Worker};
 
 /// A request on its way to an upstream. Attempts share it.
 pub(crate) struct OutgoingRequest {
@@ -98,24 +101,23 @@ pub(crate) async fn forward(worker: &Rc<Worker>, target: &Target<'_>, request: R
         target.record_refusal();
         return Outcome::from_error(overflow.into());
     }
-    // Each request earns its service a part of a retry. A mirrored copy neither earns nor spends any.
-    if !target.is_mirror {
-        target.state.retry_budget.lock().deposit(now());
-    }
     let request = OutgoingRequest::from(request);
     // A mirrored copy must not take the memory in which other requests keep their bodies for a retry.
     if target.is_mirror {
         request.body.stay_out_of_budget();
     }
-    let mut outcome = 'attempts: {
-        let mut attempts = Attempts::new(worker, target, priorities, &request, hash);
-        let newer = match attempts.run(chosen).await {
-            ControlFlow::Break(outcome) => break 'attempts outcome,
-            ControlFlow::Continue(newer) => newer,
-        };
-        // Boxed, because it is rare.
-        Box::pin(attempts.resume(newer)).await
-    };
+    let tally = Tally::new(worker, target, &request);
+    let attempting = pin!(async {
+        let offers = Offers::new(target, priorities, chosen, &request, &tally).await;
+        let mut attempts = Attempts::new(worker, target, priorities, &request, hash, &tally, offers);
+        match attempts.run(chosen).await {
+            ControlFlow::Break(outcome) => outcome,
+            // Boxed, because it is rare.
+            ControlFlow::Continue(newer) => Box::pin(attempts.resume(newer)).await,
+        }
+    });
+    let mut outcome = request.exchange.watch(attempting, || tally.give_up()).await;
+    tally.finish(&mut outcome);
     // The request counts against the circuit breaker until its response body has passed.
     if admission.is_some() {
         outcome.guard = Some(Box::new((outcome.guard.take(), admission)));

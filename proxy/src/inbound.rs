@@ -1,5 +1,6 @@
 //! Inbound connections: terminates mTLS, and forwards requests or bytes to the application with the client's identity.
 
+mod admission;
 mod application;
 pub(crate) mod application_metrics;
 mod application_port;
@@ -45,7 +46,7 @@ use crate::{
     security::{Client, Proof, Reason},
     telemetry::{certificate::PeerCertificate, details::Downstream},
     upstream::{
-        connect::{InnerProtocol, parse_server_name, parse_workload_port},
+        connect::{InnerProtocol, knows_offers, parse_server_name, parse_workload_port},
         pool::Peer,
         preface::PrefacedStream,
     },
@@ -169,6 +170,7 @@ fn identify(
         RefusalReason::NotOffered
     })?;
     let peer_certificate = stream.get_ref().1.peer_certificates().and_then(PeerCertificate::of);
+    let knows_offers = knows_offers(stream.get_ref().1);
     let connector = &worker.shared.connector;
     let (stream, preface) = PrefacedStream::new(stream, connector.metadata(), Kind::Metadata, |_| Ok(()));
     // On a TCP connection, the metadata tells the client's sidecar that the connection stands.
@@ -178,7 +180,9 @@ fn identify(
     let certificate = Some(format!("By={};URI={id}", connector.identity().spiffe()));
     let namespace = id.namespace().to_owned();
     let assumed = Metadata { cluster: cluster_of_trust_domain(&id), namespace, ..Metadata::default() };
-    let peer = Peer::new(Some(preface), Some(id), assumed);
+    let id_for_admission = admission::caller_id(&id);
+    let mut peer = Peer::new(Some(preface), Some(id), assumed);
+    peer.knows_offers = knows_offers;
     let application = RefCell::new(application);
     let service = match called {
         Called::Service(service) => Some(service),
@@ -186,6 +190,7 @@ fn identify(
     };
     let caller = Caller {
         client,
+        id: id_for_admission,
         certificate,
         port_certificate: None,
         peer,
@@ -250,7 +255,7 @@ fn cluster_of_trust_domain(id: &SpiffeId) -> String {
 fn parse_handshake(stream: &Session, pod: Option<EndpointId>) -> Option<(InnerProtocol, SpiffeId, Called)> {
     let (_, connection) = stream.get_ref();
     let alpn = connection.alpn_protocol()?;
-    let protocol = InnerProtocol::ALL.into_iter().find(|protocol| protocol.alpn() == alpn)?;
+    let protocol = InnerProtocol::ALL.into_iter().find(|protocol| protocol.alpn().contains(&alpn))?;
     let id = tls::peer_spiffe_id(connection.peer_certificates())?;
     let name = connection.server_name()?;
     let service = parse_server_name(name).map(|(service, port)| Called::Service(CalledService { service, port, pod }));

@@ -51,6 +51,7 @@
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests are the clients and servers around a proxy"))]
 
+mod admissions;
 mod background;
 mod body;
 mod body_tunnel;
@@ -82,6 +83,7 @@ mod jwks;
 pub mod jwt;
 mod listeners;
 mod local_reply;
+mod mesh_headers;
 pub mod node;
 mod outbound;
 mod policies;

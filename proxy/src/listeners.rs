@@ -82,7 +82,7 @@ async fn run_cluster_proxy(worker: Rc<Worker>, drain: Drain) -> Result<(), Error
 /// Returns what ends the mutual TLS of inner connections.
 fn mesh_acceptor(worker: &Worker) -> TlsAcceptor {
     let identity = worker.shared.connector.identity();
-    let alpn = InnerProtocol::ALL.map(InnerProtocol::alpn);
+    let alpn = InnerProtocol::all_alpn();
     TlsAcceptor::from(tls::server_config(identity, AllowedPeers::Any, &alpn, ClientAuth::Required))
 }
 

@@ -5,7 +5,7 @@ pub(crate) mod pod;
 mod scripted;
 pub(crate) mod stream;
 
-use std::{net::SocketAddr, rc::Rc, sync::Arc};
+use std::{net::SocketAddr, pin::pin, rc::Rc, sync::Arc};
 
 use isthmus_core::{
     name::{HostScope, ServiceName},
@@ -19,14 +19,13 @@ use crate::{
     forward::{HopRecorder, Outcome},
     grpc_web::Translation,
     headers::add_missing_host,
-    response::{Guard, Measurement, Pending, error_response, record_at_end, refuse_request, unknown_peer},
+    response::{Guard, Measurement, OnEnd, Pending, error_response, record_at_end, refuse_request, unknown_peer},
     route::{
         RequestInfo, Routing, SelectedRoute,
         destination::{Called, Unroutable},
     },
     snapshot::{PodPort, ServiceState},
     telemetry::{Record, Reporter, details::Downstream, head::Head},
-    upstream::cluster::PendingStatus,
     worker::Worker,
 };
 
@@ -150,7 +149,7 @@ async fn serve_routed(
     };
     let route = SelectedRoute::new(worker, routing, called, &request.head);
     route.describe(&mut record);
-    let pending = Pending::new(worker, &record, measurement.began);
+    let mut pending = Pending::new(worker, &record, measurement.began);
     // A request that a policy has denied skips the other filters, so it takes no token of a rate limit.
     let outcome = if let Some(denial) = denial {
         *denial
@@ -159,12 +158,15 @@ async fn serve_routed(
     {
         answer
     } else {
-        route.serve(request, &record, &HopRecorder::default()).await
+        let exchange = request.exchange.clone();
+        let hops = HopRecorder::default();
+        let serving = pin!(route.serve(request, &record, &hops));
+        exchange.watch(serving, || pending.cancel()).await
     };
     pending.answered();
     let is_local = outcome.response.is_err() || outcome.upstream.is_empty();
     record.upstream = Arc::clone(&outcome.upstream);
-    let (mut response, guard, pending_status) = into_response(&mut record, outcome);
+    let (mut response, guard, on_end) = into_response(&mut record, outcome);
     if let Some(translation) = &translation {
         translation.refuse_if_invalid(&mut response, &mut record);
     }
@@ -177,10 +179,8 @@ async fn serve_routed(
         filters.compress(&mut response);
     }
     match translation {
-        None => record_at_end(worker, measurement, record, response, guard, pending_status),
-        Some(translation) => {
-            translation.finish(record_at_end(worker, measurement, record, response, guard, pending_status))
-        }
+        None => record_at_end(worker, measurement, record, response, guard, on_end),
+        Some(translation) => translation.finish(record_at_end(worker, measurement, record, response, guard, on_end)),
     }
 }
 
@@ -246,13 +246,13 @@ pub(crate) fn refuse(worker: &Worker, downstream: &Rc<Downstream>, refusal: &Ref
 
 /// Returns the response for an outcome, and records the request at its end.
 fn respond(worker: &Rc<Worker>, measurement: Measurement, mut record: Record, outcome: Outcome) -> Response {
-    let (response, guard, pending_status) = into_response(&mut record, outcome);
-    record_at_end(worker, measurement, record, response, guard, pending_status)
+    let (response, guard, on_end) = into_response(&mut record, outcome);
+    record_at_end(worker, measurement, record, response, guard, on_end)
 }
 
 /// Returns the upstream's response, or an error response of the sidecar if there is none.
-fn into_response(record: &mut Record, outcome: Outcome) -> (Response, Guard, Option<PendingStatus>) {
-    let Outcome { response, flag, detail, reset, peer, guard, pending_status, .. } = outcome;
+fn into_response(record: &mut Record, outcome: Outcome) -> (Response, Guard, OnEnd) {
+    let Outcome { response, flag, detail, reset, peer, guard, on_end, .. } = outcome;
     if let Some(peer) = &peer {
         record.destination = peer.labels();
         record.details.upstream.clone_from(&peer.upstream);
@@ -268,5 +268,5 @@ fn into_response(record: &mut Record, outcome: Outcome) -> (Response, Guard, Opt
         }
         Err(flag) => Response { reset, ..error_response(record, flag, &detail) },
     };
-    (response, guard, pending_status)
+    (response, guard, on_end)
 }

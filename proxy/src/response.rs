@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use isthmus_core::request::response_flag::ResponseFlag;
+use isthmus_core::request::{ending::Ending, response_flag::ResponseFlag};
 use isthmus_http::{Body, Refusal, Response, StatusCode, body::Length};
 use isthmus_wire::tunnel::Metadata;
 
@@ -18,25 +18,53 @@ use crate::{
         grpc::{self, percent_encode},
     },
     clock::Expiry,
+    mesh_headers::{ERROR_DETAIL, RESPONSE_FLAGS},
     telemetry::{
         GrpcStatus, PeerLabels, Record, Reporter,
         head::{Head, is_grpc},
     },
-    upstream::cluster::PendingStatus,
     worker::Worker,
 };
 
-/// Response header of a sidecar's own error responses: the response flag of what failed behind that sidecar.
-pub(crate) const RESPONSE_FLAGS: &str = "x-isthmus-flags";
-
-/// Response header of a sidecar whose workload does not offer the service any more.
-pub(crate) const NOT_OFFERED: &str = "x-isthmus-not-offered";
-
-/// Response header with the text of a sidecar's own error, so that a sidecar that gives up can tell the reason.
-pub(crate) const ERROR_DETAIL: &str = "x-isthmus-error";
-
 /// Counts something, such as an open request, until it is dropped.
 pub(crate) type Guard = Option<Box<dyn Any>>;
+
+/// Learns how a response that began well has ended. If it is dropped before, as when the client leaves, that is a success.
+#[derive(Default)]
+pub(crate) struct OnEnd(Option<Box<dyn FnOnce(Ending)>>);
+
+impl OnEnd {
+    pub(crate) fn new(on_end: impl FnOnce(Ending) + 'static) -> Self {
+        Self(Some(Box::new(on_end)))
+    }
+
+    fn call(&mut self, ending: Ending) {
+        if let Some(on_end) = self.0.take() {
+            on_end(ending);
+        }
+    }
+}
+
+impl Drop for OnEnd {
+    fn drop(&mut self) {
+        self.call(Ending::Success);
+    }
+}
+
+/// Returns what the head of a response says about its request.
+pub(crate) fn ending_of(response: &Response) -> Ending {
+    Ending::of_response(response.status.as_u16(), grpc_status_of(response))
+}
+
+/// Returns the gRPC status in the head of a response.
+pub(crate) fn grpc_status_of(response: &Response) -> Option<u8> {
+    str::from_utf8(response.headers.value_of("grpc-status")?).ok()?.parse().ok()
+}
+
+/// Returns true if a response may still fail in its body or trailers. The end of an upgraded connection is no such failure.
+pub(crate) fn may_fail_later(response: &Response) -> bool {
+    response.body.is_stream() && !response.status.is_informational()
+}
 
 /// Measures one request.
 pub(crate) struct Measurement {
@@ -60,16 +88,21 @@ impl<'a> Pending<'a> {
     pub(crate) fn answered(mut self) {
         self.record = None;
     }
+
+    /// Records that the client has given up. The request may go on, but is not recorded again.
+    pub(crate) fn cancel(&mut self) {
+        let Some(record) = self.record.take() else { return };
+        let destination = record.details.attempted_peer.take().unwrap_or_else(|| Arc::clone(&record.destination));
+        let mut cancelled = Record { duration: self.began.elapsed(), destination, ..record.clone() };
+        record_cancellation(&mut cancelled);
+        self.worker.telemetry.borrow_mut().record_request(&cancelled);
+        record.details.is_recorded.set(true);
+    }
 }
 
 impl Drop for Pending<'_> {
     fn drop(&mut self) {
-        if let Some(record) = self.record {
-            let destination = record.details.attempted_peer.take().unwrap_or_else(|| Arc::clone(&record.destination));
-            let mut record = Record { duration: self.began.elapsed(), destination, ..record.clone() };
-            record_cancellation(&mut record);
-            self.worker.telemetry.borrow_mut().record_request(&record);
-        }
+        self.cancel();
     }
 }
 
@@ -134,7 +167,7 @@ pub(crate) fn record_at_end(
     mut record: Record,
     mut response: Response,
     guard: Guard,
-    pending_status: Option<PendingStatus>,
+    mut on_end: OnEnd,
 ) -> Response {
     record_head(worker, &mut record, &response, began);
     if record.protocol == "grpc" {
@@ -152,31 +185,48 @@ pub(crate) fn record_at_end(
     let has_status =
         record.protocol == "grpc" && response.body.length() == Length::Unknown && is_grpc(&response.headers);
     let is_last_hop = record.reporter == Reporter::Source;
-    let on_end = move |mut stats: BodyStats| {
+    let record_end = move |mut stats: BodyStats| {
         if has_status && stats.is_broken {
             stats.grpc_status = Some(GrpcStatus::parse(grpc::status_of_break(record.details.expiry.get())));
         }
         record.sent = stats.bytes;
         record_request_body(&mut record, received.as_deref(), began);
         record.duration = began.elapsed();
-        if let Some(status) = &stats.grpc_status {
-            pending_status.into_iter().for_each(|pending| pending.finish(status.as_str()));
-        }
+        let has_expired = !stats.is_complete && record.details.expiry.get().is_some_and(Expiry::is_set);
+        // A changed policy ends a call on purpose.
+        let is_cut_off = stats.is_cut_off && record.details.denial().is_none();
+        on_end.call(match &stats.grpc_status {
+            _ if has_expired => Ending::Unanswered,
+            _ if is_cut_off => Ending::Error,
+            Some(status) if stats.is_complete => Ending::of_response(200, status.as_str().parse().ok()),
+            _ => Ending::Success,
+        });
         if let Some(status) = stats.grpc_status.filter(|_| record.protocol == "grpc") {
             record.grpc_status = status;
         }
         record.details.trailers = stats.trailers;
-        if !stats.is_complete && record.details.expiry.get().is_some_and(Expiry::is_set) {
+        if has_expired {
             record.flag = Some(ResponseFlag::UpstreamRequestTimeout);
+        } else if is_cut_off {
+            record.flag = Some(flag_of_cut(stats.is_broken, record.protocol));
         } else if !stats.is_complete {
             record_cancellation(&mut record);
         }
         worker.telemetry.borrow_mut().record_request(&record);
         drop(guard);
     };
-    let body = response.body.map_stream(|stream| Box::new(Watched::new(stream, on_end)));
+    let body = response.body.map_stream(|stream| Box::new(Watched::new(stream, record_end)));
     let body = if has_status { grpc::end_with_status(body, expiry, is_last_hop) } else { body };
     Response { body, ..response }
+}
+
+/// Returns Envoy's flag for a response that its upstream has ended early: by the end of the connection, or by a reset.
+fn flag_of_cut(is_broken: bool, protocol: &str) -> ResponseFlag {
+    match (is_broken, protocol) {
+        (false, _) => ResponseFlag::UpstreamRemoteReset,
+        (true, "grpc") => ResponseFlag::UpstreamConnectionTermination,
+        (true, _) => ResponseFlag::UpstreamProtocolError,
+    }
 }
 
 /// Returns an error response of the sidecar in the protocol of the client, and records its status. The text names the

@@ -161,6 +161,7 @@ impl<'a> SelectedRoute<'a> {
                     retries,
                     expiry: timeout.map(|_| record.details.expiry.get_or_init(Expiry::default)),
                     upload: upload.as_ref(),
+                    is_canary: self.to.is_some_and(|to| to.part_of.is_some() && !to.is_stable_part),
                     details: Some(&record.details),
                     ..destination.target(hops)
                 };

@@ -55,7 +55,7 @@ use isthmus_core::{
     failover_policy::WhenNothingHealthy,
     model::{Drained, Endpoints, Mesh, Resource, Service, SidecarScope, UdpTargets, Workload},
     name::{EndpointId, HostScope, ServiceName},
-    request::{external_hosts::ExternalHosts, retry_budget::RetryBudget, route::RouteTable},
+    request::{external_hosts::ExternalHosts, route::RouteTable, spill::Experience},
 };
 use isthmus_runtime::{config::Common, dns::ExternalAddresses, feed::Body};
 use parking_lot::Mutex;
@@ -111,7 +111,7 @@ pub(crate) struct ServiceState {
     /// In the order of [`Endpoints::local`].
     pub(crate) endpoint_stats: Vec<Arc<EndpointStats>>,
     pub(crate) remote_endpoints: Arc<RemoteEndpoints>,
-    pub(crate) retry_budget: Arc<Mutex<RetryBudget>>,
+    pub(crate) experience: Arc<Mutex<Experience>>,
     /// The labels of the service in metrics, if it is called by its name in the ClusterSet and in the cluster.
     destination_services: [Arc<DestinationService>; 2],
     /// One for each cluster in its priorities.

@@ -48,6 +48,9 @@ impl Telemetry {
 
     /// Records a finished request.
     pub(crate) fn record_request(&mut self, record: &Record) {
+        if record.details.is_recorded.get() {
+            return;
+        }
         self.recorder.request(record, self.log.metric_overrides(record.reporter));
         self.log.write(record);
     }

@@ -25,6 +25,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::{
+    admissions::Admissions,
     clock::now,
     config::Config,
     credentials::Credentials,
@@ -64,6 +65,7 @@ pub(crate) struct Shared {
     /// Those of the configuration, until the annotations of an ambient pod change.
     pub(crate) captured_ports: ArcSwap<Option<CapturedPorts>>,
     pub(crate) replaced: Replaced,
+    pub(crate) admissions: Admissions,
     pub(crate) filters: Filters,
     pub(crate) policies: Policies,
     pub(crate) tokens: Tokens,
@@ -123,6 +125,7 @@ impl Shared {
             snapshot: ArcSwap::from_pointee(Snapshot::empty(config.common.clone(), config.workers)),
             captured_ports: ArcSwap::from_pointee(config.captured_ports.clone()),
             replaced: Replaced::default(),
+            admissions: Admissions::default(),
             filters: Filters::default(),
             policies: Policies::default(),
             tokens: Tokens::new(connector.identity().clone(), config.control.clone()),

@@ -78,6 +78,10 @@ pub struct WeightedDestination {
     /// chooses the cluster, and the destination stands for the local one.
     #[serde(default, skip_serializing_if = "is_default")]
     pub part_of: Option<Box<ServiceName>>,
+    /// True if it is the stable part. Only that spills to other clusters: their answers would hide a bad canary from its
+    /// analysis. Releases up to 0.3 do not send it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_stable_part: bool,
 }
 
 /// The response for a destination that does not exist or is not permitted.
@@ -93,6 +97,16 @@ impl WeightedDestination {
     /// Returns all of a service as a destination of weight 1.
     #[must_use]
     pub fn new(service: ServiceName) -> Self {
-        Self { service, subset: None, port: None, weight: 1, scope: None, headers: None, error: None, part_of: None }
+        Self {
+            service,
+            subset: None,
+            port: None,
+            weight: 1,
+            scope: None,
+            headers: None,
+            error: None,
+            part_of: None,
+            is_stable_part: false,
+        }
     }
 }

@@ -355,7 +355,12 @@ impl<P> Stream for ResponseBody<P> {
     fn poll_frame(&mut self, context: &mut Context<'_>) -> Polled {
         let Some(connection) = &self.connection else { return Poll::Ready(None) };
         let mut buffered = connection.buffered.borrow_mut();
-        let polled = buffered.poll_body(context);
+        // Only a failed upload closes the connection on this side.
+        let is_upload_broken = !buffered.is_open();
+        let mut polled = buffered.poll_body(context);
+        if let Poll::Ready(Some(Err(error))) = &mut polled {
+            error.client_left = is_upload_broken || self.exchange.as_ref().is_none_or(Exchange::is_half_closed);
+        }
         if polled.is_pending()
             && self.is_uploaded.get()
             && let Some(exchange) = &self.exchange

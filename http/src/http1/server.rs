@@ -263,13 +263,16 @@ fn poll_client(connection: &mut Buffered, exchange: &Exchange, context: &mut Con
     if !connection.body.is_complete() || connection.is_eof() || connection.input.len() >= MAX_PIPELINED {
         return Poll::Pending;
     }
-    match ready!(connection.poll_fill(context)) {
-        Ok(0) => {
+    match connection.poll_fill(context) {
+        Poll::Pending => {
+            exchange.begin_wait();
+            Poll::Pending
+        }
+        Poll::Ready(Ok(0)) => {
             exchange.close_half();
             Poll::Ready(true)
         }
-        Ok(_) => Poll::Ready(true),
-        Err(_) => Poll::Ready(false),
+        Poll::Ready(read) => Poll::Ready(read.is_ok()),
     }
 }
 

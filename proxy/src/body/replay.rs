@@ -2,6 +2,7 @@
 //! processed it, and otherwise if the method or the route allows it.
 
 mod kept;
+mod read_ahead;
 #[cfg(test)]
 mod tests;
 
@@ -15,7 +16,7 @@ use std::{
 
 use isthmus_http::{
     Body, BodyError,
-    body::{Frame, Polled, Stream},
+    body::{Frame, Length, Polled, Stream},
     memory,
 };
 
@@ -27,7 +28,7 @@ use crate::clock::now;
 const MAX_KEPT: usize = 1 << 20;
 /// Bytes that are kept of a body whatever other requests keep, unless the memory of its pod is spent. A longer body needs
 /// a share of the budget.
-const ALWAYS_KEPT: usize = 64 << 10;
+pub(crate) const ALWAYS_KEPT: usize = 64 << 10;
 /// The most that is kept of all longer bodies on a worker.
 const MAX_KEPT_ON_WORKER: usize = 32 << 20;
 /// How long a retry that has been decided keeps its body from newer requests. An upstream may never read it.
@@ -44,6 +45,8 @@ struct State {
     source: Body,
     /// The bytes that were read from the source.
     bytes: usize,
+    /// True if the source was read before the first attempt.
+    is_read_ahead: bool,
     /// What was read so far. `None`: it was too long, newer requests needed its memory, or it is not needed any more.
     kept: Option<Kept>,
     max_kept: usize,
@@ -74,6 +77,7 @@ impl ReplayableBody {
         Self(Rc::new(RefCell::new(State {
             source,
             bytes: 0,
+            is_read_ahead: false,
             kept: Some(Kept::default()),
             max_kept: MAX_KEPT,
             share: None,
@@ -94,6 +98,15 @@ impl ReplayableBody {
     /// Returns true if there is no body.
     pub(crate) fn is_empty(&self) -> bool {
         self.0.borrow().is_empty()
+    }
+
+    /// Returns true if an upstream does not have to wait for a long upload: the body is short and, unless its length is stated, has been read.
+    pub(crate) fn is_short(&self) -> bool {
+        let state = self.0.borrow();
+        match state.source.length() {
+            Length::Exact(length) => length <= ALWAYS_KEPT as u64,
+            Length::Unknown => state.source.is_ended() && state.bytes <= ALWAYS_KEPT,
+        }
     }
 
     /// Returns true if the next attempt will get the whole body. The current attempt then waits, until
@@ -146,7 +159,8 @@ impl Drop for ReplayableBody {
 
 impl State {
     fn is_empty(&self) -> bool {
-        self.bytes == 0 && self.source.is_ended()
+        // A body that turns out to be empty keeps its framing, and may have trailers.
+        self.bytes == 0 && !self.is_read_ahead && self.source.is_ended()
     }
 
     fn wake_reader(&mut self) {

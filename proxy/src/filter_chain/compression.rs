@@ -12,7 +12,7 @@ use isthmus_core::{
 use isthmus_http::{Body, Headers, Method, Request, Response, StatusCode, body::Length};
 
 use self::encoder::Encoder;
-use crate::{response::RESPONSE_FLAGS, telemetry::head::is_grpc};
+use crate::{mesh_headers::RESPONSE_FLAGS, telemetry::head::is_grpc};
 
 const ACCEPT_ENCODING: &str = "accept-encoding";
 

@@ -20,7 +20,7 @@ use super::{
     with_addresses,
 };
 use crate::{
-    response::RESPONSE_FLAGS,
+    mesh_headers::RESPONSE_FLAGS,
     scripts::{self, Context, Selected},
     security::{self, Denial, Extensions, Permit},
     telemetry::Record,

@@ -2,11 +2,18 @@
 
 use std::{rc::Rc, time::Duration};
 
-use isthmus_core::request::{response_flag::ResponseFlag, retry::AttemptEnd};
-use isthmus_http::{Delivery, Reset, Response, SendError};
+use isthmus_core::request::{
+    offer::{Cause, Decline},
+    response_flag::ResponseFlag,
+    retry::AttemptEnd,
+};
+use isthmus_http::{Delivery, Reset, Response, SendError, StatusCode};
 
 use super::order::Silence;
-use crate::upstream::{circuit_breaker::Overflow, pool::Peer};
+use crate::{
+    mesh_headers::DECLINED,
+    upstream::{circuit_breaker::Overflow, pool::Peer},
+};
 
 /// Why a request for a service with usable endpoints was sent to none.
 pub(crate) const ALL_EJECTED: &str = "outlier detection has ejected all endpoints, because their requests failed";
@@ -31,6 +38,20 @@ pub(crate) struct AttemptError {
     pub(crate) is_refused: bool,
     /// The reason of an upstream that reset the stream.
     pub(crate) reset: Option<Reset>,
+    /// Set if the endpoint has declined an offer.
+    pub(super) decline: Option<Decline>,
+    /// Set if the connection led to an application itself, and not to its sidecar.
+    pub(super) direct: Option<DirectConnection>,
+    /// True if the tunnel was silent, so that the error says nothing about the endpoint.
+    pub(super) is_path_silent: bool,
+}
+
+/// A connection to an application.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum DirectConnection {
+    New,
+    /// It may have been idle, and closed by the application just when the request came.
+    Reused,
 }
 
 impl AttemptError {
@@ -44,6 +65,9 @@ impl AttemptError {
             is_overflow: false,
             is_refused: false,
             reset: None,
+            decline: None,
+            direct: None,
+            is_path_silent: false,
         }
     }
 
@@ -62,13 +86,31 @@ impl AttemptError {
     }
 
     /// Returns true if the client caused the error, which says nothing about the endpoint either.
-    pub(super) fn is_client_gone(&self) -> bool {
+    pub(crate) fn is_client_gone(&self) -> bool {
         self.flag == ResponseFlag::DownstreamConnectionTermination
     }
 
     /// Returns true if the request left for another priority before anything had failed.
     pub(super) fn is_diverted(&self) -> bool {
         self.silence == Some(Silence::Overdue)
+    }
+
+    /// Returns true if the request was sent to an application over a connection that was opened for it.
+    pub(crate) fn is_on_new_connection(&self) -> bool {
+        self.is_sent && self.direct == Some(DirectConnection::New)
+    }
+
+    /// Turns the response by which an endpoint declines an offer into an error.
+    pub(super) fn unless_declined(response: Response) -> Result<Response, Self> {
+        let is_unavailable = response.status == StatusCode::SERVICE_UNAVAILABLE;
+        let Some(text) = is_unavailable.then(|| response.headers.value_of(DECLINED)).flatten() else {
+            return Ok(response);
+        };
+        // A later release may know other causes, but it has not delivered the request either.
+        let unknown = Decline { cause: Cause::Failing, failure_percent: 100, wait: Duration::ZERO };
+        let decline = str::from_utf8(text).ok().and_then(Decline::parse).unwrap_or(unknown);
+        let detail = format!("declined, because {}", decline.describe());
+        Err(Self { decline: Some(decline), ..Self::unsent(ResponseFlag::UpstreamOverflow, detail) })
     }
 
     pub(super) fn no_endpoint() -> Self {

@@ -2,6 +2,7 @@
 
 mod hedging;
 mod results;
+mod spilling;
 
 use std::{ops::ControlFlow, pin::pin, rc::Rc, sync::Arc};
 
@@ -10,21 +11,23 @@ use isthmus_core::{
     request::{priority::Scope, response_flag::is_safe, retry::Retry},
 };
 
-use self::{hedging::Winner, results::record_attempt};
+use self::hedging::Winner;
 use super::{
     Candidates, Outcome, OutgoingRequest, PriorityOrder, RateLimited, Silence, Target, TriedUpstreams,
     attempt_error::AttemptError,
     candidates::choose_part,
     local,
+    offers::{Mark, Offers},
     order::Turn,
     prewarm,
     remote::RemoteAttempt,
     retry_state::{RetryState, sidecar_failure},
+    tally::Tally,
     wait_for_path::path_recovers,
 };
 use crate::{
     snapshot::{Priorities, ServiceState},
-    upstream::{cluster::Call, path::PathState},
+    upstream::path::PathState,
     worker::Worker,
 };
 
@@ -52,7 +55,8 @@ pub(super) struct Attempts<'a> {
     worker: &'a Rc<Worker>,
     target: &'a Target<'a>,
     priorities: &'a Priorities,
-    call: Call<'a>,
+    tally: &'a Tally<'a>,
+    offers: Offers,
     request: &'a OutgoingRequest,
     hash: Option<u64>,
     /// True if the request may be sent again after an upstream has processed it: its method is safe, and it has no
@@ -72,15 +76,17 @@ impl<'a> Attempts<'a> {
         priorities: &'a Priorities,
         request: &'a OutgoingRequest,
         hash: Option<u64>,
+        tally: &'a Tally<'a>,
+        offers: Offers,
     ) -> Self {
         let is_safe = request.body.is_empty() && is_safe(request.head.method.as_str());
-        let call = Call::request(worker.number, target.expiry);
 
         Self {
             worker,
             target,
             priorities,
-            call,
+            tally,
+            offers,
             request,
             hash,
             is_safe,
@@ -93,11 +99,11 @@ impl<'a> Attempts<'a> {
 
     /// Tries the chosen priority and then its fallbacks, and all of them again while the route's policy asks for it.
     /// Continues with a newer state of the service if only that has an endpoint left to try.
-    pub(super) async fn run(&mut self, chosen: usize) -> ControlFlow<Outcome, Arc<ServiceState>> {
+    pub(super) async fn run(&mut self, mut chosen: usize) -> ControlFlow<Outcome, Arc<ServiceState>> {
         let Self { worker, priorities, .. } = *self;
         let list = &priorities.list;
         let mut has_waited = false;
-        loop {
+        'rounds: loop {
             let mut order = PriorityOrder::new(&worker.shared, list, chosen, self.hash);
             while let Some(index) = order.advance() {
                 // A request that has only met a rate limit must not spill into a cluster that was failed over.
@@ -111,6 +117,14 @@ impl<'a> Attempts<'a> {
                     }
                     Tried::Silent => order.postpone(index),
                     Tried::Failed | Tried::RateLimited => {}
+                }
+                // A decline is no failure, so it does not open the way to every fallback. Boxed, because it is rare.
+                if let Some(from) = self.offers.spilling().map(|declines| declines.first_priority()) {
+                    chosen = match Box::pin(self.spill(from)).await {
+                        ControlFlow::Break(outcome) => return ControlFlow::Break(outcome),
+                        ControlFlow::Continue(fallback) => fallback,
+                    };
+                    continue 'rounds;
                 }
             }
             if self.retry_state.is_granted()
@@ -165,6 +179,12 @@ impl<'a> Attempts<'a> {
                 ControlFlow::Break(tried) => return tried,
                 ControlFlow::Continue(result) => result,
             };
+            if let Err(AttemptError { decline: Some(decline), .. }) = result {
+                match self.after_decline(decline, index, priority, &mut tried) {
+                    ControlFlow::Break(tried) => return tried,
+                    ControlFlow::Continue(()) => continue,
+                }
+            }
             let is_part_refused = tried.part.is_some_and(|part| note_part_failure(&mut tried, part, &result));
             // A lost path, a stale connection or an outdated split is not the fault of the endpoints.
             let is_stale = result.as_ref().is_err_and(AttemptError::is_stale_connection);
@@ -209,54 +229,68 @@ impl<'a> Attempts<'a> {
         let Some((priority, upstream_cluster)) = priorities.get(index) else {
             return ControlFlow::Break(Tried::Failed);
         };
-        let part = choose_part(target, priorities.parts.get(index), &tried.failed_parts, hash);
+        let parts = priorities.parts.get(index);
+        if parts.is_some() && tried.declined == 0 {
+            tried.part_seed = hash.or_else(|| Some(fastrand::u64(..)));
+        }
+        let part = choose_part(target, parts, &tried.failed_parts, tried.part_seed);
         tried.part = part.map(|(part, _)| part);
         let priority = part.map_or(priority, |(_, narrowed)| narrowed);
         let candidates = Candidates { target, priority, balancer: priorities.balancers.get(index), hash };
         if let Some(pause) = self.retry_state.pause.take() {
             tokio::time::sleep(pause).await;
         }
-        let counted = match upstream_cluster.start_attempt(worker.number, target.expiry) {
-            Ok(counted) => counted,
+        let earlier = match upstream_cluster.start_attempt(worker.number) {
+            Ok(attempt) => self.tally.begin_attempt(upstream_cluster, attempt.began()),
             Err(limit) => {
                 self.rate_limited.add(target, &upstream_cluster.cluster, limit);
                 return ControlFlow::Break(Tried::RateLimited);
             }
         };
-        // The results of a mirrored copy are not counted, so that they cannot fail the service over.
-        let counted = if target.is_mirror {
-            counted.discard();
-            None
-        } else {
-            let earlier_cluster = self.call.cluster.replace(upstream_cluster);
-            Some((counted, earlier_cluster))
-        };
         // The attempt counts from its start, because its hedges begin before it ends.
         self.retry_state.attempts += 1;
-        let attempted = match &priority.scope {
-            Scope::Remote(cluster) => self.attempt_remote(&candidates, cluster, index, order, tried).await,
-            _ => ControlFlow::Continue(local::attempt(worker, &candidates, tried, self.request).await),
+        let mark = self.offers.mark(priority, priorities.list.fails_when_full());
+        // If a hedge wins, the cancelled attempt has neither an error nor a latency.
+        let result = match &priority.scope {
+            Scope::Remote(cluster) => self.attempt_remote(&candidates, cluster, index, order, tried, &mark).await?,
+            _ => self.attempt_local(&candidates, tried, &mark).await,
         };
-        let ControlFlow::Continue(mut result) = attempted else {
-            // A hedge has won. The cancelled attempt has neither an error nor a latency.
-            if let Some((counted, _)) = counted {
-                counted.discard();
+        match &result {
+            // Nothing was attempted, so what was counted above is taken back.
+            Err(error) if error.is_without_endpoint() => {
+                self.tally.restore(earlier);
+                self.retry_state.attempts -= 1;
+                return ControlFlow::Break(Tried::Failed);
             }
-            return attempted;
-        };
-        // If the priority had no endpoint left, nothing was attempted, and what was counted above is taken back.
-        let is_made = !result.as_ref().is_err_and(AttemptError::is_without_endpoint);
-        if let Some((counted, earlier_cluster)) = counted {
-            record_attempt(counted, &mut result, upstream_cluster, worker.number);
-            if !is_made {
-                self.call.cluster = earlier_cluster;
-            }
-        }
-        if !is_made {
-            self.retry_state.attempts -= 1;
-            return ControlFlow::Break(Tried::Failed);
+            // The request counts for the cluster that takes it or, if it fails for want of room, for its first choice.
+            Err(error) if error.decline.is_some() => self.tally.forget_attempt(earlier),
+            _ => self.tally.end_attempt(&result),
         }
         ControlFlow::Continue(result)
+    }
+
+    /// Makes an attempt at an endpoint of the local cluster.
+    async fn attempt_local(
+        &self,
+        candidates: &Candidates<'a>,
+        tried: &mut TriedUpstreams,
+        mark: &Mark,
+    ) -> Result<Outcome, AttemptError> {
+        let state = self.target.state;
+        // An ejected endpoint is better than none, but not than one that has merely declined.
+        let is_allowed = |index: &usize| self.offers.spilling().is_none() || !self.target.is_ejected(*index);
+        let index = candidates.pick_local(tried).filter(is_allowed).ok_or_else(AttemptError::no_endpoint)?;
+        tried.local.push(index);
+        if let Some(stats) = state.endpoint_stats.get(index) {
+            self.tally.set_endpoint(stats);
+        }
+        let result = local::attempt(self.worker, candidates, index, self.request, mark).await;
+        if let Err(AttemptError { decline: Some(decline), .. }) = &result
+            && let Some(endpoint) = state.endpoints.local.get(index)
+        {
+            self.tally.declined(endpoint.id.as_str(), &endpoint.locality.zone, decline.cause);
+        }
+        result
     }
 
     /// Makes an attempt in a remote cluster. A safe request is hedged if its tunnel falls silent.
@@ -267,14 +301,16 @@ impl<'a> Attempts<'a> {
         index: usize,
         order: &PriorityOrder<'_>,
         tried: &mut TriedUpstreams,
+        mark: &Mark,
     ) -> Attempted {
         let Self { worker, request, is_safe, .. } = *self;
         let attempt = match RemoteAttempt::connect(worker, candidates, cluster, tried, order, &request.head).await {
             Ok(attempt) => attempt,
             Err(error) => return ControlFlow::Continue(Err(error)),
         };
+        self.tally.set_endpoint(&attempt.connection.endpoint_stats);
         let winner = {
-            let mut sending = pin!(attempt.send(request));
+            let mut sending = pin!(attempt.send(request, mark));
             let result = tokio::select! {
                 biased;
                 result = &mut sending => Some(result),
@@ -287,7 +323,13 @@ impl<'a> Attempts<'a> {
             }
         };
         match winner {
-            Winner::First(result) => ControlFlow::Continue(attempt.finish(result, tried)),
+            Winner::First(result) => {
+                if let Err(AttemptError { decline: Some(decline), .. }) = &result {
+                    let accept = &attempt.connection.accept;
+                    self.tally.declined(&accept.endpoint_id, &accept.zone, decline.cause);
+                }
+                ControlFlow::Continue(attempt.finish(result, tried))
+            }
             Winner::Hedge(outcome) => {
                 attempt.log_cancelled();
                 ControlFlow::Break(Tried::Final(*outcome))

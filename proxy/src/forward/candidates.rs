@@ -12,7 +12,7 @@ use isthmus_core::{
     request::{
         balance::Choice,
         hash_table::HashTable,
-        priority::{FailedParts, Parts, Priority, health_share},
+        priority::{FailedParts, Parts, Priority, PriorityList, health_share},
     },
 };
 
@@ -35,6 +35,10 @@ pub(crate) struct TriedUpstreams {
     /// The part of a remote cluster's split that the last attempt went to.
     pub(super) part: Option<usize>,
     pub(super) failed_parts: FailedParts,
+    /// The endpoints that have declined the request.
+    pub(super) declined: u32,
+    /// Picks the part of a remote cluster's split. It stays after a decline, which must not change the share of a canary.
+    pub(super) part_seed: Option<u64>,
 }
 
 /// Returns the priority of the first attempt; the same for the same hash. `None` if no endpoint is usable.
@@ -43,8 +47,11 @@ fn choose_priority(target: &Target<'_>, priorities: &Priorities, hash: Option<u6
     let list = &priorities.list;
     let random = hash.map_or_else(|| fastrand::u64(..), |hash| mix(!hash));
     let chosen = list.choose(random)?;
-    if target.policy.outlier_detection.rules.is_none() || hash.is_some() {
+    if hash.is_some() {
         return Some(chosen);
+    }
+    if target.policy.outlier_detection.rules.is_none() {
+        return Some(unless_all_ejected(target, list, chosen));
     }
     // Ejected endpoints lower the share of their priority, as unready ones do.
     let priority = list.priorities().get(chosen)?;
@@ -55,6 +62,17 @@ fn choose_priority(target: &Target<'_>, priorities: &Priorities, hash: Option<u6
     }
     let has_share = |index: &usize| list.priorities().get(*index).is_some_and(|next| next.share > 0.0);
     Some(list.fallbacks(chosen).next().filter(has_share).unwrap_or(chosen))
+}
+
+/// Leaves a zone whose endpoints the default outlier detection has all ejected, for another one of the local cluster. That
+/// detection never ejects a whole cluster.
+fn unless_all_ejected(target: &Target<'_>, list: &PriorityList, chosen: usize) -> usize {
+    let endpoints = |index: usize| list.priorities().get(index).map_or(&[][..], |priority| &priority.endpoints);
+    let is_in_service = |index: &usize| endpoints(*index).iter().any(|endpoint| !target.is_ejected(*endpoint));
+    if endpoints(chosen).is_empty() || is_in_service(&chosen) {
+        return chosen;
+    }
+    list.spill_targets(chosen).find(is_in_service).unwrap_or(chosen)
 }
 
 impl<'a> Target<'a> {

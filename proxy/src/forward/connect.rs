@@ -217,8 +217,9 @@ impl Connecting {
         }
         let cluster = shared.config.common.cluster.to_string();
         let assumed = metadata::assumed(endpoint.id.as_str(), endpoint.identity.namespace(), cluster, String::new());
-        let peer =
-            Peer::new(Some(preface), Some(endpoint.identity.clone()), assumed).reached_by(&stream, String::new());
+        let peer = Peer::new(Some(preface), Some(endpoint.identity.clone()), assumed)
+            .with_session(stream.stream().get_ref().1)
+            .reached_by(&stream, String::new());
         Ok((Box::new(stream), peer))
     }
 }

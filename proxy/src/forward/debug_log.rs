@@ -20,6 +20,7 @@ pub(super) fn attempt(target: &Target<'_>, cluster: &ClusterName, endpoint: &str
         ?endpoint,
         result = match result {
             Ok((response, _)) => response.status.as_str(),
+            Err(error) if error.decline.is_some() => "declined",
             Err(error) => error.flag.as_str(),
         },
         "an attempt ended"
@@ -85,6 +86,7 @@ fn reason_of(decision: Result<Retry, NoRetry>) -> &'static str {
         Err(NoRetry::ClientHalfClosed) => "the client has closed its half of the connection",
         Err(NoRetry::TooManyAttempts) => "the request has reached the limit of all attempts",
         Err(NoRetry::RouteLimit) => "the route allows no further retry",
+        Err(NoRetry::SecondCrash) => "two applications have broken their connections on this request",
         Err(NoRetry::Budget) => "the retry budget of the mesh allows no retry",
         Err(NoRetry::CircuitBreaker) => "maxRetries or retryBudget of the DestinationRule is reached",
     }

@@ -6,12 +6,13 @@ use isthmus_core::{model::Endpoint, request::response_flag::is_safe};
 use isthmus_http::RequestHead;
 
 use super::{
-    Candidates, Connecting, Hop, Outcome, OutgoingRequest, Target, TriedUpstreams,
-    attempt_error::{AttemptError, AttemptResult},
+    Candidates, Connecting, Hop, Outcome, OutgoingRequest, Target,
+    attempt_error::{AttemptError, AttemptResult, DirectConnection},
     connect::{pool_key, upstream_name},
     debug_log,
     external::{server_of, speaks_http2},
-    remote::original_protocol,
+    offers::Mark,
+    remote::is_translated,
 };
 use crate::{
     istio::{metadata, request::for_istio},
@@ -20,18 +21,17 @@ use crate::{
     worker::Worker,
 };
 
-/// Makes one attempt at an endpoint of the priority.
+/// Makes one attempt at the endpoint with this index.
 pub(super) async fn attempt(
     worker: &Rc<Worker>,
     candidates: &Candidates<'_>,
-    tried: &mut TriedUpstreams,
+    index: usize,
     request: &OutgoingRequest,
+    mark: &Mark,
 ) -> Result<Outcome, AttemptError> {
     let Candidates { target, priority, .. } = *candidates;
-    let index = candidates.pick_local(tried).ok_or_else(AttemptError::no_endpoint)?;
     let endpoint = target.state.endpoints.local.get(index).ok_or_else(AttemptError::no_endpoint)?;
     let stats = target.state.endpoint_stats.get(index).ok_or_else(AttemptError::no_endpoint)?;
-    tried.local.push(index);
     let upstream = upstream_name(target, endpoint, stats);
     target.count_attempt(&upstream);
     let guard = stats.start_request();
@@ -53,9 +53,9 @@ pub(super) async fn attempt(
     });
     let head = head_for_istio.as_deref().unwrap_or(&request.head);
     let mut result = if is_http2 {
-        send_http2(worker, target, endpoint, server, request, head).await
+        send_http2(worker, target, endpoint, server, request, head, mark).await
     } else {
-        send_http1(worker, target, endpoint, server, request, head).await
+        send_http1(worker, target, endpoint, server, request, head, mark).await
     };
     if own_metadata.is_some()
         && let Ok((response, peer)) = &mut result
@@ -71,7 +71,6 @@ pub(super) async fn attempt(
             .with_result(result.as_ref().err().map(|error| error.detail.as_str()))
     });
     debug_log::attempt(target, &worker.shared.config.common.cluster, &upstream, &result);
-    target.observe_attempt(stats, None, &result);
     let (response, peer) = result?;
     Ok(Outcome::success(response, peer, upstream, Box::new(guard)))
 }
@@ -83,6 +82,7 @@ async fn send_http2(
     server: Option<Rc<Server>>,
     request: &OutgoingRequest,
     head: &RequestHead,
+    mark: &Mark,
 ) -> AttemptResult {
     let open = || -> Opening {
         Box::pin(Connecting::new(worker, target, endpoint, authority(head)).with_server(server.clone()).open_http2())
@@ -93,9 +93,12 @@ async fn send_http2(
     let connection = connection.map_err(AttemptError::not_connected)?;
     target.set_peer(&connection.peer);
     // Only a sidecar of this mesh understands the header that names the client's version of HTTP.
-    let additional = if server.is_none() { original_protocol(worker, target, head) } else { &[] };
-    let sending = connection.send(head, additional, request.body.attempt(), &request.exchange);
-    Ok((target.within_per_try_timeout(sending).await??, Rc::clone(&connection.peer)))
+    let fields = mark.fields(&connection.peer, server.is_none() && is_translated(worker, target, head));
+    let sending = connection.send(head, fields.as_slice(), request.body.attempt(), &request.exchange);
+    let direct = server.is_some().then_some(DirectConnection::Reused);
+    let sent = target.within_per_try_timeout(sending).await?;
+    let response = sent.map_err(|error| AttemptError { direct, ..error.into() })?;
+    Ok((fields.unless_declined(response)?, Rc::clone(&connection.peer)))
 }
 
 async fn send_http1(
@@ -105,11 +108,14 @@ async fn send_http1(
     server: Option<Rc<Server>>,
     request: &OutgoingRequest,
     head: &RequestHead,
+    mark: &Mark,
 ) -> AttemptResult {
     let settings = target.policy.connection_pool.as_deref();
     let pool = worker.pools.http1(pool_key(target, endpoint).with_server(server.clone()));
     let mut idle = std::iter::from_fn(|| pool.take(max_idle(settings), is_safe(head.method.as_str())));
-    let mut connection = match idle.find(|connection| !connection.peer.usage.is_spent(settings, false)) {
+    let reused = idle.find(|connection| !connection.peer.usage.is_spent(settings, false));
+    let age = if reused.is_some() { DirectConnection::Reused } else { DirectConnection::New };
+    let mut connection = match reused {
         Some(connection) => connection,
         None => {
             let connecting = Connecting::new(worker, target, endpoint, authority(head)).with_server(server.clone());
@@ -124,6 +130,10 @@ async fn send_http1(
         connection.close_after_response();
     }
     target.set_peer(&peer);
-    let sending = connection.send(head, &[], request.body.attempt(), &request.exchange);
-    Ok((target.within_per_try_timeout(sending).await??, peer))
+    let fields = mark.fields(&peer, false);
+    let sending = connection.send(head, fields.as_slice(), request.body.attempt(), &request.exchange);
+    let direct = server.is_some().then_some(age);
+    let sent = target.within_per_try_timeout(sending).await?;
+    let response = sent.map_err(|error| AttemptError { direct, ..error.into() })?;
+    Ok((fields.unless_declined(response)?, peer))
 }

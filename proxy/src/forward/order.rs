@@ -29,6 +29,8 @@ pub(super) enum Turn {
     /// The request waits on a suspect tunnel to this cluster, and another tunnel is said to be up. That tunnel may be
     /// in the same outage, so the request takes a new stream, whose answer proves the opposite.
     Resend,
+    /// An endpoint has declined the request. That endpoint remains, so no silent cluster is waited for.
+    Spill,
 }
 
 /// How a stream failed to open, if the reason may be a silent path.
@@ -92,6 +94,12 @@ impl<'a> PriorityOrder<'a> {
         Self { taken: self.list.priorities().len(), postponed: self.remaining().collect(), ..*self }
     }
 
+    /// Returns the order of a request that was declined. Only the targets are left, and they are [taken](Self::take) in turn.
+    pub(super) fn of_spill(shared: &'a Shared, list: &'a PriorityList, targets: Vec<usize>) -> Self {
+        let taken = list.priorities().len();
+        Self { taken, postponed: targets, turn: Turn::Spill, ..Self::new(shared, list, 0, None) }
+    }
+
     /// Returns the index of the next priority to try.
     pub(crate) fn advance(&mut self) -> Option<usize> {
         if let Some(index) = self.untried().next() {
@@ -124,7 +132,7 @@ impl<'a> PriorityOrder<'a> {
         match self.turn {
             Turn::First => self.reachable_besides(cluster).next().is_none(),
             Turn::Postponed => true,
-            Turn::Resend => false,
+            Turn::Resend | Turn::Spill => false,
         }
     }
 

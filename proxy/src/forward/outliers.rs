@@ -7,7 +7,7 @@ use isthmus_core::{
     request::{outlier::RequestResult, priority::Scope},
 };
 
-use super::{Target, attempt_error::AttemptResult};
+use super::Target;
 use crate::upstream::endpoint_stats::EndpointStats;
 
 impl Target<'_> {
@@ -43,20 +43,6 @@ impl Target<'_> {
         let remote =
             remote.into_iter().map(|(cluster, usable)| self.state.remote_endpoints.ejected_count(cluster).min(usable));
         (total, ejected + remote.sum::<usize>())
-    }
-
-    /// Records the result of a request to an endpoint of a remote cluster, or else of the local one.
-    pub(super) fn observe_attempt(&self, stats: &EndpointStats, cluster: Option<&ClusterName>, result: &AttemptResult) {
-        let result = match result {
-            Ok((response, _)) => {
-                let grpc_status = || response.headers.text_of("grpc-status").parse().ok();
-                RequestResult::of_response(response.status.as_u16(), grpc_status, &self.policy.outlier_detection)
-            }
-            // These errors are not the fault of the endpoint.
-            Err(error) if error.is_stale_connection() || error.is_client_gone() || error.is_overflow => return,
-            Err(_) => RequestResult::NoResponse,
-        };
-        self.observe(stats, cluster, result);
     }
 
     /// Records a result. A DestinationRule limits the ejections among all endpoints, the default those in each cluster.

@@ -8,7 +8,7 @@ use isthmus_http::{RequestHead, Transport, Version, http2};
 
 use super::{
     OutgoingRequest,
-    attempt_error::{AttemptError, AttemptResult},
+    attempt_error::{AttemptError, AttemptResult, DirectConnection},
     connect_by_address, istio_hop_to,
 };
 use crate::{
@@ -64,7 +64,9 @@ async fn send_http1(
     may_reuse: bool,
 ) -> AttemptResult {
     let pool = worker.pools.http1(PoolKey::plain(dial));
-    let connection = match may_reuse.then(|| pool.take(MAX_IDLE, is_safe(head.method.as_str()))).flatten() {
+    let idle = may_reuse.then(|| pool.take(MAX_IDLE, is_safe(head.method.as_str()))).flatten();
+    let direct = Some(if idle.is_some() { DirectConnection::Reused } else { DirectConnection::New });
+    let connection = match idle {
         Some(connection) => connection,
         None => {
             let (peer, stream) =
@@ -73,7 +75,8 @@ async fn send_http1(
         }
     };
     let peer = Rc::clone(&connection.peer);
-    Ok((connection.send(head, &[], request.body.attempt(), &request.exchange).await?, peer))
+    let sent = connection.send(head, &[], request.body.attempt(), &request.exchange).await;
+    Ok((sent.map_err(|error| AttemptError { direct, ..error.into() })?, peer))
 }
 
 async fn send_http2(worker: &Rc<Worker>, dial: Dial, request: &OutgoingRequest, head: &RequestHead) -> AttemptResult {

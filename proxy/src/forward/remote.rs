@@ -16,9 +16,10 @@ use super::{
     attempt_error::{AttemptError, AttemptResult},
     debug_log,
     external::speaks_http2,
+    offers::Mark,
 };
 use crate::{
-    response::NOT_OFFERED,
+    mesh_headers::NOT_OFFERED,
     upstream::{
         connect::ConnectError,
         path::PathState,
@@ -27,21 +28,14 @@ use crate::{
     worker::Worker,
 };
 
-/// Header between sidecars: the client sent the request over HTTP/1.1, though it travels over HTTP/2.
-pub(crate) const ORIGINAL_PROTOCOL: &str = "x-isthmus-original-protocol";
-
 /// How much later than a broken connection the path update may arrive that names its cause, a dead gateway.
 const PATH_UPDATE_DELAY: Duration = Duration::from_millis(50);
 
-/// Returns the field by which the other sidecar knows to send a request to its application over HTTP/1.1: if the client
-/// did, or if it has negotiated HTTP/2 with an ingress, which says nothing about the application.
-pub(super) fn original_protocol(
-    worker: &Worker,
-    target: &Target<'_>,
-    head: &RequestHead,
-) -> &'static [(&'static str, &'static [u8])] {
+/// Returns true if the other sidecar has to send a request that arrives over HTTP/2 to its application over HTTP/1.1: if
+/// the client did, or if it has negotiated HTTP/2 with an ingress, which says nothing about the application.
+pub(super) fn is_translated(worker: &Worker, target: &Target<'_>, head: &RequestHead) -> bool {
     let is_understood = worker.shared.config.ingress.is_none() || speaks_http2(worker, target, head);
-    if head.version == Version::Http2 && is_understood { &[] } else { &[(ORIGINAL_PROTOCOL, b"http/1.1")] }
+    head.version != Version::Http2 || !is_understood
 }
 
 /// An attempt that has its connection.
@@ -49,7 +43,7 @@ pub(super) struct RemoteAttempt<'a> {
     pub(super) worker: &'a Worker,
     pub(super) target: &'a Target<'a>,
     pub(super) cluster: &'a ClusterName,
-    connection: Rc<RemoteConnection>,
+    pub(super) connection: Rc<RemoteConnection>,
     guard: RequestGuard,
     /// When it got the connection, if the request is traced.
     connected_at: Option<Instant>,
@@ -106,7 +100,7 @@ impl<'a> RemoteAttempt<'a> {
     }
 
     /// Sends the request and waits for the response, whatever the state of the path.
-    pub(super) async fn send(&self, request: &OutgoingRequest) -> AttemptResult {
+    pub(super) async fn send(&self, request: &OutgoingRequest, mark: &Mark) -> AttemptResult {
         let Self { worker, target, cluster, connection, .. } = self;
         target.count_attempt(&connection.endpoint_stats.upstream);
         target.set_peer(&connection.peer);
@@ -115,10 +109,10 @@ impl<'a> RemoteAttempt<'a> {
             trace.start_remote_attempt(&request.head, cluster.as_str(), &connection.accept, rtt)
         });
         let head = traced.as_ref().unwrap_or(&request.head);
-        let sending =
-            connection.send(head, original_protocol(worker, target, head), request.body.attempt(), &request.exchange);
+        let fields = mark.fields(&connection.peer, connection.is_multiplexed() && is_translated(worker, target, head));
+        let sending = connection.send(head, fields.as_slice(), request.body.attempt(), &request.exchange);
         match target.within_per_try_timeout(sending).await? {
-            Ok(response) => Ok((response, Rc::clone(&connection.peer))),
+            Ok(response) => Ok((fields.unless_declined(response)?, Rc::clone(&connection.peer))),
             Err(error) => Err(self.classify_broken(error.into()).await),
         }
     }
@@ -141,13 +135,12 @@ impl<'a> RemoteAttempt<'a> {
         }
     }
 
-    /// Counts the result for the endpoint and for the load report.
+    /// Counts the result for the health of the path.
     pub(super) fn finish(self, result: AttemptResult, tried: &mut TriedUpstreams) -> Result<Outcome, AttemptError> {
         let error = result.as_ref().err();
         self.record_hop(error.map(|error| error.detail.as_str()));
         let is_path_lost = error.is_some_and(|error| error.path_lost);
-        // A timeout on a silent tunnel says nothing about the endpoint.
-        let is_excused = is_path_lost || error.is_some() && self.path_state() >= PathState::Overdue;
+        let is_path_silent = error.is_some() && self.path_state() >= PathState::Overdue;
         let Self { worker, target, cluster, connection, guard, .. } = self;
         debug_log::attempt(target, cluster, &connection.endpoint_stats.upstream, &result);
         record_load(worker, target, cluster, error);
@@ -155,10 +148,7 @@ impl<'a> RemoteAttempt<'a> {
             tried.lost_gateways.push(connection.accept.gateway.clone());
             worker.remote_pool.refresh();
         }
-        if !is_excused {
-            target.observe_attempt(&connection.endpoint_stats, Some(cluster), &result);
-        }
-        let (response, peer) = result?;
+        let (response, peer) = result.map_err(|error| AttemptError { is_path_silent, ..error })?;
         if response.headers.contains(NOT_OFFERED) {
             // The service has changed since the connection was opened. The next one leads to an endpoint of today.
             worker.remote_pool.release_endpoint(target.remote_service(), &connection.endpoint_stats);
@@ -209,6 +199,8 @@ fn record_load(worker: &Worker, target: &Target<'_>, cluster: &ClusterName, erro
     worker.shared.record_load(cluster, |stats| match error {
         _ if target.is_mirror => {}
         None => stats.succeeded += 1,
+        // A decline has crossed the path both ways.
+        Some(error) if error.decline.is_some() => stats.succeeded += 1,
         Some(error) if error.is_client_gone() || error.is_diverted() => {}
         Some(error) if error.flag == ResponseFlag::UpstreamRequestTimeout => stats.unanswered += 1,
         Some(_) => stats.failed += 1,

@@ -11,10 +11,10 @@ use isthmus_core::{
 };
 use isthmus_http::{Headers, Response};
 
-use super::{OutgoingRequest, Target, debug_log};
+use super::{OutgoingRequest, Target, attempt_error::DirectConnection, debug_log};
 use crate::{
     clock::now,
-    response::RESPONSE_FLAGS,
+    mesh_headers::RESPONSE_FLAGS,
     upstream::circuit_breaker::{CircuitBreaker, Counted},
 };
 
@@ -32,6 +32,8 @@ pub(super) enum NoRetry {
     /// The request has used [`MAX_FREE_ATTEMPTS`] as well as its route's retries.
     TooManyAttempts,
     RouteLimit,
+    /// A second application has broken its connection on this request.
+    SecondCrash,
     Budget,
     CircuitBreaker,
 }
@@ -51,15 +53,21 @@ pub(super) struct RetryState {
     in_flight: Option<Counted>,
     /// Why a retry that the policy asks for was not made.
     pub(super) denial: Option<ResponseFlag>,
+    /// True once an application has broken its connection on this request.
+    has_crashed: bool,
+    /// True if the request has failed because of a request that was retried further down the chain.
+    pub(super) is_retried_upstream: bool,
 }
 
 impl RetryState {
-    /// Returns the kind of the next attempt, or the reason why there is none.
+    /// Returns the kind of the next attempt, or the reason why there is none. `broken` is the connection that the
+    /// application itself has ended, if it has.
     pub(super) fn after(
         &mut self,
         target: &Target<'_>,
         request: &OutgoingRequest,
         end: AttemptEnd,
+        broken: Option<DirectConnection>,
         is_safe: bool,
     ) -> Result<Retry, NoRetry> {
         let retries = target.retries;
@@ -78,21 +86,28 @@ impl RetryState {
         if retry == Retry::Free {
             return Ok(retry);
         }
-        // A reset gets one retry even on a route without retries. The connection that broke may have been an idle one,
+        // A request that has ended two applications would probably end a third.
+        let may_have_crashed = end == AttemptEnd::Reset && broken.is_some();
+        if may_have_crashed && std::mem::replace(&mut self.has_crashed, true) && retry == Retry::Elsewhere {
+            return Err(NoRetry::SecondCrash);
+        }
+        // A reset gets one retry even on a route without retries if the connection that broke may have been an idle one,
         // which no route's policy is about.
-        let min_retries = u32::from(end == AttemptEnd::Reset);
+        let min_retries = u32::from(end == AttemptEnd::Reset && broken != Some(DirectConnection::New));
         if self.counted >= retries.attempts.max(min_retries) {
             self.denial = (self.counted > 0).then_some(ResponseFlag::UpstreamRetryLimitExceeded);
             return Err(NoRetry::RouteLimit);
         }
+        // The retries that `retryOn` asks for would multiply along a chain, so only the last hop has them without a budget.
         // The `retryBudget` of a DestinationRule replaces the budget of the mesh.
-        let uses_mesh_budget = retry == Retry::Elsewhere && target.policy.retry_budget.is_none();
+        let uses_mesh_budget =
+            (retry == Retry::Elsewhere || self.is_retried_upstream) && target.policy.retry_budget.is_none();
         if uses_mesh_budget {
             // A mirrored copy adds nothing to the budget, so it may take nothing from it.
             if target.is_mirror {
                 return Err(NoRetry::Budget);
             }
-            let is_within_budget = target.state.retry_budget.lock().withdraw(now());
+            let is_within_budget = target.state.experience.lock().retry_budget.withdraw(now());
             if !is_within_budget {
                 return Err(NoRetry::Budget);
             }
@@ -109,6 +124,11 @@ impl RetryState {
     /// Returns true if the last attempt has been granted a retry, which has found no upstream yet.
     pub(super) fn is_granted(&self) -> bool {
         self.last.is_some()
+    }
+
+    /// Returns true if this proxy or one further on has retried the request.
+    pub(super) fn is_retried(&self) -> bool {
+        self.counted > 0 || self.is_retried_upstream
     }
 
     /// Returns true if upstreams are tried again, now that each has failed.

@@ -224,7 +224,9 @@ impl StreamOpener {
         let here = &shared.config.common.cluster;
         let there = &self.key.cluster;
         let gateway_path = format!("{here}/{},{there}/{}", accept.local_gateway, accept.gateway);
-        let peer = Peer::new(Some(preface), identity, assumed).reached_by(&stream, gateway_path);
+        let peer = Peer::new(Some(preface), identity, assumed)
+            .with_session(stream.stream().get_ref().1)
+            .reached_by(&stream, gateway_path);
         Ok((stream, peer, accept, gateway))
     }
 

@@ -48,6 +48,8 @@ pub(crate) struct Target<'a> {
     pub(crate) retries: &'a Retries,
     /// True for the copy of a request. Its results do not count, so that they cannot fail the service over.
     pub(crate) is_mirror: bool,
+    /// True for a part of a rollout other than the stable one.
+    pub(crate) is_canary: bool,
     /// True if an endpoint without a sidecar must not be on this host or its link.
     pub(crate) refuses_local_addresses: bool,
     /// That of the route's timeout.
@@ -80,6 +82,7 @@ impl<'a> Target<'a> {
             breaker: all.and_then(|all| all.breaker(port)),
             retries: &NO_RETRIES,
             is_mirror: false,
+            is_canary: false,
             refuses_local_addresses: false,
             expiry: None,
             upload: None,
@@ -135,6 +138,13 @@ impl<'a> Target<'a> {
     pub(super) fn count_attempt(&self, upstream: &Arc<str>) {
         if let Some(details) = self.details {
             details.count_attempt(upstream);
+        }
+    }
+
+    /// Takes back an attempt that was declined, because that is no retry.
+    pub(super) fn uncount_attempt(&self) {
+        if let Some(details) = self.details {
+            details.attempts.set(details.attempts.get().saturating_sub(1));
         }
     }
 

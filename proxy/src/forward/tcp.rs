@@ -152,7 +152,7 @@ async fn try_priorities<'a>(
         }
         let Some((priority, upstream)) = priorities.get(index) else { continue };
         // A connection counts as one request, which ends when the connection is open.
-        let attempt = match upstream.start_attempt(worker.number, target.expiry) {
+        let attempt = match upstream.start_attempt(worker.number) {
             Ok(attempt) => attempt,
             Err(limit) => {
                 rate_limited.add(target, &upstream.cluster, limit);
@@ -179,16 +179,14 @@ async fn try_priorities<'a>(
         };
         let Some(opened) = opened else {
             // All endpoints of the priority are ejected, so nothing was attempted.
-            attempt.discard();
             continue;
         };
         if matches!(silence, Some(Silence::Overdue | Silence::Brief)) {
             order.postpone(index);
         }
-        match silence {
-            // Leaving an overdue tunnel is no failure of the cluster.
-            Some(Silence::Overdue) => attempt.discard(),
-            _ => attempt.finish(opened.is_err()),
+        // Leaving an overdue tunnel is no failure of the cluster.
+        if silence != Some(Silence::Overdue) {
+            attempt.finish(opened.is_err());
         }
         call.cluster = Some(upstream);
         call.set_failed(opened.is_err());

@@ -12,6 +12,7 @@ use isthmus_core::{
 };
 
 use crate::{
+    admissions::SharedAdmission,
     security::Client,
     servers::Table,
     snapshot::{ServiceState, Snapshot},
@@ -43,6 +44,8 @@ pub(super) struct Application {
     other_name: Option<(HostScope, Arc<DestinationService>)>,
     /// False if the client may call the service, but this workload is not among its endpoints.
     pub(super) is_endpoint: bool,
+    /// `None`: the client has called an address and not a service, so it has no other endpoint to go to.
+    pub(super) admission: Option<SharedAdmission>,
 }
 
 impl Application {
@@ -72,6 +75,7 @@ impl Application {
             destination_service,
             other_name: None,
             is_endpoint: true,
+            admission: None,
         }
     }
 
@@ -138,6 +142,7 @@ pub(super) fn application_of_service(
     Some(Application {
         other_name: Some((other_scope, labels(other_scope))),
         is_endpoint: target.is_some(),
+        admission: Some(worker.shared.admissions.of(to)),
         ..application
     })
 }
@@ -162,7 +167,8 @@ fn application_of_pod(
     let to = target.unwrap_or(SocketAddr::new(worker.shared.config.application, 0));
     let labels = Arc::clone(state.destination_service(HostScope::ClusterSet));
     let application = Application::new(worker, to, client, labels, state.service.translates_grpc_web(port));
-    Some(Application { protocol, is_endpoint: target.is_some(), ..application })
+    let admission = Some(worker.shared.admissions.of(to));
+    Some(Application { protocol, is_endpoint: target.is_some(), admission, ..application })
 }
 
 /// Returns what is declared for the port `target` of the application, for a client that connected to `called`. A

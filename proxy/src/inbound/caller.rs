@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::statement::Protocol;
+use isthmus_core::{request::admission::CallerId, statement::Protocol};
 use isthmus_http::Transport;
 use isthmus_wire::tunnel::Metadata;
 
@@ -22,6 +22,8 @@ use crate::{
 /// What the requests of an inbound connection share.
 pub(super) struct Caller {
     pub(super) client: Rc<Client>,
+    /// Tells its workload from other callers. Only the proxies of this mesh have one of their own.
+    pub(super) id: CallerId,
     /// The value of `x-forwarded-client-cert` for it. `None`: it did not authenticate.
     pub(super) certificate: Option<String>,
     /// The same for the certificate that it has shown to the TLS of the port.
@@ -45,6 +47,7 @@ impl Caller {
         let generation = worker.shared.snapshot.load().generation;
         Some(Self {
             client: Rc::new(Client { address: Some(address), ..Client::default() }),
+            id: CallerId::default(),
             certificate: None,
             port_certificate: None,
             peer: Peer::new(None, None, Metadata::default()),

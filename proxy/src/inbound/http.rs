@@ -11,31 +11,31 @@ use std::{
 
 use isthmus_core::{
     model::filter::Direction,
-    request::{response_flag::ResponseFlag, route::split_authority},
+    request::{offer::Offer, response_flag::ResponseFlag, route::split_authority},
 };
 use isthmus_http::{Method, Refusal, Request, Response, Service, Transport, Version, headers::CLIENT_CERTIFICATE};
 
-use super::{Application, Caller, filtering::Filtering, istio, tunnel::Tunnel};
+use super::{
+    Application, Caller,
+    admission::{Admitted, decline_response},
+    filtering::Filtering,
+    istio,
+    tunnel::Tunnel,
+};
 use crate::{
-    forward::{self, ORIGINAL_PROTOCOL},
+    forward::{self, OutgoingRequest},
     grpc_web::Translation,
     headers::{EXTERNAL_ADDRESS, add_missing_host},
     http_server::{DRAIN_PROPAGATION, IdleTimeouts, drain_announced, serve_http},
-    response::{
-        ERROR_DETAIL, Measurement, NOT_OFFERED, Pending, RESPONSE_FLAGS, count_request, error_response, record_at_end,
-        refuse_request,
-    },
+    mesh_headers::{self, NEW_CONNECTION, NOT_OFFERED, OFFER, ORIGINAL_PROTOCOL},
+    response::{Measurement, OnEnd, Pending, count_request, error_response, record_at_end, refuse_request},
     security::{self, Arrival, Denial},
     telemetry::{
         Record, Reporter,
         head::{self, Head, is_grpc},
     },
-    upstream::dial::Dial,
     worker::Worker,
 };
-
-/// Headers by which sidecars tell each other about their errors.
-const SIDECAR_HEADERS: [&str; 3] = [RESPONSE_FLAGS, NOT_OFFERED, ERROR_DETAIL];
 
 /// Serves HTTP requests for the application.
 pub(super) async fn proxy_http<S>(worker: Rc<Worker>, caller: Caller, stream: S)
@@ -101,6 +101,7 @@ async fn handle_request(worker: Rc<Worker>, caller: Rc<Caller>, mut request: Req
         caller.client.is_from_istio().then(|| istio::exchange_metadata(&worker, &caller, &mut request)).flatten();
     let Some(application) = caller.application(&worker) else { return not_offered(&worker, &caller, began, &request) };
     add_missing_host(&mut request.head, || application.address.to_string());
+    let offer = take_offer(&mut request, &caller);
     let version = set_caller(&worker, &mut request, &caller, application.address.port());
     let trace = worker.telemetry.borrow_mut().log.start(Reporter::Destination, &mut request.head);
     let headers = &request.head.headers;
@@ -129,16 +130,29 @@ async fn handle_request(worker: Rc<Worker>, caller: Rc<Caller>, mut request: Req
         Err(denial) => (None, Some(denial)),
     };
     pending.answered();
+    // Only a caller that the policies allow learns the state of the application. A declined request takes no token of a
+    // rate limit, and is recorded by the sidecar that serves it in the end.
+    let admitted = if denial.is_none() {
+        Admitted::new(&caller, &application, &request, offer)
+    } else {
+        Ok(Admitted::uncounted())
+    };
+    let admitted = match admitted {
+        Ok(admitted) => admitted,
+        Err(decline) => return decline_response(decline),
+    };
     // The security checks may have changed the headers, for instance by taking a token out.
     record.head = Some(Head::new(&request.head));
     let responding = pin!(async {
-        let delivery = Delivery { caller: &caller, application: &application, version };
+        let delivery = Delivery { caller: &caller, application: &application, version, admitted };
         let mut measurement = Measurement { began, received };
-        let (response, translation) =
+        let Responded { response, translation, on_end } =
             respond(&worker, delivery, filtering, request, denial, &mut record, &mut measurement).await;
         match translation {
-            None => record_at_end(&worker, measurement, record, response, None, None),
-            Some(translation) => translation.finish(record_at_end(&worker, measurement, record, response, None, None)),
+            None => record_at_end(&worker, measurement, record, response, None, on_end),
+            Some(translation) => {
+                translation.finish(record_at_end(&worker, measurement, record, response, None, on_end))
+            }
         }
     });
     let mut response = match &permit {
@@ -152,15 +166,21 @@ async fn handle_request(worker: Rc<Worker>, caller: Rc<Caller>, mut request: Req
 }
 
 /// From whom a request comes, and how the application gets it.
-#[derive(Clone, Copy)]
 struct Delivery<'a> {
     caller: &'a Caller,
     application: &'a Application,
     version: Version,
+    admitted: Admitted<'a>,
 }
 
-/// Returns the denial, the answer of a filter or that of the application, as the filters change it. A call in gRPC-Web
-/// comes with its translation, which the response has yet to pass.
+struct Responded {
+    response: Response,
+    /// That of a call in gRPC-Web, which the response has yet to pass.
+    translation: Option<Box<Translation>>,
+    on_end: OnEnd,
+}
+
+/// Returns the denial, the answer of a filter or that of the application, as the filters change it.
 async fn respond(
     worker: &Rc<Worker>,
     delivery: Delivery<'_>,
@@ -169,8 +189,8 @@ async fn respond(
     denial: Option<Box<Denial>>,
     record: &mut Record,
     measurement: &mut Measurement,
-) -> (Response, Option<Box<Translation>>) {
-    let Delivery { caller, application, version } = delivery;
+) -> Responded {
+    let Delivery { caller, application, version, .. } = delivery;
     let (filters, mut answer) = match &mut filtering {
         Some(filtering) => Box::pin(filtering.admit(&mut request, record)).await,
         None => (None, None),
@@ -189,9 +209,12 @@ async fn respond(
         None
     };
     let version = if translation.is_some() { Version::Http2 } else { version };
-    let mut response = match answer {
-        Some(answer) => answer,
-        None => send(worker, caller, application.dial, version, request, record, measurement.began).await,
+    let (mut response, on_end) = match answer {
+        Some(answer) => {
+            delivery.admitted.withdraw();
+            (answer, OnEnd::default())
+        }
+        None => send(worker, Delivery { version, ..delivery }, request, record, measurement.began).await,
     };
     if let Some(translation) = &translation {
         translation.refuse_if_invalid(&mut response, record);
@@ -205,40 +228,63 @@ async fn respond(
         }
         filters.compress(&mut response);
     }
-    (response, translation)
+    Responded { response, translation, on_end }
 }
 
 /// Removes what neither an application nor an authorizer may tell the client's sidecar.
 fn without_sidecar_headers(mut response: Response) -> Response {
-    response.headers.retain(|name, _| !SIDECAR_HEADERS.iter().any(|own| name.eq_ignore_ascii_case(own.as_bytes())));
+    response.headers.retain(|name, _| !mesh_headers::is_of_response(name));
     response
 }
 
 /// Returns the application's response, or an error response of the sidecar if there is none.
 async fn send(
     worker: &Rc<Worker>,
-    caller: &Caller,
-    dial: Dial,
-    version: Version,
+    delivery: Delivery<'_>,
     request: Request,
     record: &mut Record,
     began: Instant,
-) -> Response {
-    let pending = Pending::new(worker, record, began);
-    let sent = forward::send_plain(worker, dial, &request.into(), version).await;
+) -> (Response, OnEnd) {
+    let Delivery { caller, application, version, mut admitted } = delivery;
+    let request = OutgoingRequest::from(request);
+    let mut pending = Pending::new(worker, record, began);
+    let sending = pin!(forward::send_plain(worker, application.dial, &request, version));
+    let on_give_up = || {
+        pending.cancel();
+        admitted.abandon();
+    };
+    let sent = request.exchange.watch(sending, on_give_up).await;
     pending.answered();
-    match sent {
+    let error = match sent {
         Ok((response, peer)) => {
             record.details.upstream.clone_from(&peer.upstream);
-            without_sidecar_headers(response)
+            let mut response = without_sidecar_headers(response);
+            let on_end = admitted.answered(worker, &mut response);
+            return (response, on_end);
         }
-        Err(error) => {
-            tracing::debug!(client = %caller.client, error.detail, "the application did not respond");
-            let name = &worker.shared.config.common.name;
-            let detail = format!("the application of {name} does not respond: {}", error.detail);
-            Response { reset: error.reset, ..error_response(record, error.flag, &detail) }
-        }
+        Err(error) => error,
+    };
+    // An application that does not listen needs no decline, because the client moves on from this error as well.
+    if error.is_sent && !error.is_client_gone() {
+        admitted.broken()
+    } else {
+        admitted.withdraw()
     }
+    tracing::debug!(client = %caller.client, error.detail, "the application did not respond");
+    let name = &worker.shared.config.common.name;
+    let detail = format!("the application of {name} does not respond: {}", error.detail);
+    let mut response = Response { reset: error.reset, ..error_response(record, error.flag, &detail) };
+    if error.is_on_new_connection() && caller.peer.knows_offers {
+        response.headers.append(NEW_CONNECTION, b"1");
+    }
+    (response, OnEnd::default())
+}
+
+/// Removes the mark of an offer. It counts only from a proxy that will understand a decline.
+fn take_offer(request: &mut Request, caller: &Caller) -> Option<Offer> {
+    let offer = Offer::parse(request.head.headers.value_of(OFFER)?);
+    Rc::make_mut(&mut request.head).headers.remove(OFFER);
+    caller.peer.knows_offers.then_some(offer)
 }
 
 /// Names the client to the application, and returns the version in which the application gets the request.
@@ -289,5 +335,5 @@ fn not_offered(worker: &Rc<Worker>, caller: &Caller, began: Instant, request: &R
     let response = error_response(&mut record, ResponseFlag::UpstreamConnectionFailure, &detail);
     let mut response = Response { is_last: true, ..response };
     response.headers.append(NOT_OFFERED, b"true");
-    record_at_end(worker, Measurement { began, received: None }, record, response, None, None)
+    record_at_end(worker, Measurement { began, received: None }, record, response, None, OnEnd::default())
 }

@@ -149,6 +149,7 @@ impl IstioClient {
             None => Metadata { namespace: self.identity.namespace().to_owned(), ..Metadata::default() },
         };
         Caller {
+            id: Default::default(),
             client: Rc::new(client),
             certificate: Some(format!("By={};URI={}", self.own.spiffe(), self.identity)),
             port_certificate: None,

@@ -79,7 +79,7 @@ async fn call(client: &Worker, server: &Rc<Worker>, port: u16) -> Box<dyn Transp
     };
     let snapshot = Builder::new(common(), 1).apply(vec![upsert(Resource::Workload(workload.into()))], &[], true);
     client.shared.publish(Arc::new(snapshot));
-    let alpn = InnerProtocol::ALL.map(InnerProtocol::alpn);
+    let alpn = InnerProtocol::all_alpn();
     let acceptor = TlsAcceptor::from(tls::server_config(identity, AllowedPeers::Any, &alpn, ClientAuth::Required));
     let server = Rc::clone(server);
     spawn_local(async move { serve(server, acceptor, Slots::new(1), listener.accept().await.unwrap().0).await });

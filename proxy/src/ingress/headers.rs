@@ -15,7 +15,7 @@ use isthmus_http::{
     headers::{CLIENT_CERTIFICATE, FORWARDED_PROTO, is_spelling},
 };
 
-use crate::{canonical::canonicalize, headers::EXTERNAL_ADDRESS, response::RESPONSE_FLAGS};
+use crate::{canonical::canonicalize, headers::EXTERNAL_ADDRESS, mesh_headers::RESPONSE_FLAGS};
 
 const FORWARDED_FOR: &str = "x-forwarded-for";
 const REQUEST_ID: &str = "x-request-id";

@@ -13,7 +13,7 @@ use super::respond;
 use crate::{
     forward::{self, Outcome},
     headers::add_missing_host,
-    response::{Pending, error_response},
+    response::{OnEnd, Pending, error_response},
     route::RequestInfo,
     telemetry::{DestinationService, details::Downstream},
     upstream::dial::Dial,
@@ -124,8 +124,10 @@ pub(super) async fn to_address(
     let dial = Dial::external(upstream.address);
     // Servers outside the mesh are asked over HTTP/2 only if the client does.
     let version = request.head.version;
-    let pending = Pending::new(worker, &record, measurement.began);
-    let sent = forward::send_plain(worker, dial, &request.into(), version).await;
+    let mut pending = Pending::new(worker, &record, measurement.began);
+    let request = forward::OutgoingRequest::from(request);
+    let sending = std::pin::pin!(forward::send_plain(worker, dial, &request, version));
+    let sent = request.exchange.watch(sending, || pending.cancel()).await;
     pending.answered();
     record.details.upstream = sent.as_ref().ok().and_then(|(_, peer)| peer.upstream.clone());
     record.mutual_tls = sent.as_ref().is_ok_and(|(_, peer)| peer.identity().is_some());
@@ -139,7 +141,7 @@ pub(super) async fn to_address(
             peer: peer.identity().is_some().then_some(peer),
             upstream: Arc::clone(&upstream.name),
             guard: None,
-            pending_status: None,
+            on_end: OnEnd::default(),
         },
         Err(error) => Outcome::from_error(error),
     };

@@ -5,7 +5,8 @@ use std::{net::IpAddr, rc::Rc, sync::Arc, time::Instant};
 use isthmus_http::{Body, Request};
 
 use crate::{
-    forward::{ORIGINAL_PROTOCOL, Outcome},
+    forward::Outcome,
+    mesh_headers,
     response::{Measurement, count_request, unknown_peer},
     telemetry::{
         DestinationService, Record, Reporter,
@@ -57,9 +58,9 @@ impl RequestInfo {
 
     /// Starts to trace and measure the request of a client.
     pub(crate) fn begin(worker: &Worker, downstream: Rc<Downstream>, request: &mut Request) -> Self {
-        if request.head.headers.contains(ORIGINAL_PROTOCOL) {
-            // Only a sidecar may set this header, so that of a client is removed.
-            Rc::make_mut(&mut request.head).headers.remove(ORIGINAL_PROTOCOL);
+        if request.head.headers.iter().any(|(name, _)| mesh_headers::is_of_request(name)) {
+            // Only a sidecar may set these headers, so those of a client are removed.
+            Rc::make_mut(&mut request.head).headers.retain(|name, _| !mesh_headers::is_of_request(name));
         }
         let trace = worker.telemetry.borrow_mut().log.start(Reporter::Source, &mut request.head);
         let mut info = Self { downstream: Some(downstream), trace, ..Self::new(request) };

@@ -17,8 +17,8 @@ use isthmus_core::{
     name::{ClusterName, EndpointId, HostScope, Locality, ServiceName},
     request::{
         priority::{Inputs, Parts, Priority, PriorityList, Scope},
-        retry_budget::RetryBudget,
         route::RouteTable,
+        spill::Experience,
     },
 };
 use isthmus_runtime::config::Common;
@@ -73,7 +73,7 @@ pub(super) struct Imported<'a> {
 pub(super) struct Retained {
     endpoint_stats: HashMap<EndpointId, Arc<EndpointStats>>,
     remote_endpoints: Arc<RemoteEndpoints>,
-    retry_budget: Arc<Mutex<RetryBudget>>,
+    experience: Arc<Mutex<Experience>>,
     destination_services: [Arc<DestinationService>; 2],
     upstream_clusters: UpstreamClusters,
     refused: Arc<AtomicU64>,
@@ -84,13 +84,13 @@ pub(super) struct Retained {
 impl Retained {
     fn new(service: &ServiceName) -> Self {
         let (endpoint_stats, remote_endpoints, upstream_clusters, refused, routes, policy_state) = Default::default();
-        let retry_budget = Arc::new(Mutex::new(RetryBudget::new(now())));
+        let experience = Arc::new(Mutex::new(Experience::new(now())));
         let destination_services = [HostScope::ClusterSet, HostScope::Cluster]
             .map(|scope| Arc::new(DestinationService::service(service, scope)));
         Self {
             endpoint_stats,
             remote_endpoints,
-            retry_budget,
+            experience,
             destination_services,
             upstream_clusters,
             refused,
@@ -187,7 +187,7 @@ impl Context {
             is_alias: false,
             endpoint_stats,
             remote_endpoints: Arc::clone(&retained.remote_endpoints),
-            retry_budget: Arc::clone(&retained.retry_budget),
+            experience: Arc::clone(&retained.experience),
             destination_services: retained.destination_services.clone(),
             upstream_clusters: retained.upstream_clusters.all(),
             refused: Arc::clone(&retained.refused),

@@ -140,7 +140,7 @@ impl Snapshot {
             endpoints,
             endpoint_stats,
             remote_endpoints: Arc::clone(&whole.remote_endpoints),
-            retry_budget: Arc::clone(&whole.retry_budget),
+            experience: Arc::clone(&whole.experience),
             destination_services: own.destination_services.clone(),
             upstream_clusters: whole.upstream_clusters.clone(),
             refused: Arc::clone(&whole.refused),

@@ -137,7 +137,7 @@ impl ServiceState {
             endpoints,
             endpoint_stats,
             remote_endpoints: Arc::clone(&self.remote_endpoints),
-            retry_budget: Arc::clone(&self.retry_budget),
+            experience: Arc::clone(&self.experience),
             destination_services: self.destination_services.clone(),
             upstream_clusters: self.upstream_clusters.clone(),
             refused: Arc::clone(&self.refused),

@@ -251,6 +251,7 @@ fn in_envoy(flag: ResponseFlag) -> (u64, &'static str) {
         Flag::RateLimited => (0x800, "request_rate_limited"),
         Flag::UnauthorizedExternalService => (0x1000, "ext_authz_denied"),
         Flag::RateLimitServiceError => (0x2000, "rate_limiter_error"),
+        Flag::UpstreamProtocolError => (0x80_0000, "upstream_reset_after_response_started{protocol_error}"),
         Flag::NoClusterFound => (0x100_0000, "cluster_not_found"),
     }
 }

@@ -49,6 +49,8 @@ pub(crate) struct Details {
     pub(crate) response_duration: Option<Duration>,
     /// That of the route's timeout, if it has one.
     pub(crate) expiry: OnceCell<Expiry>,
+    /// True if the request was recorded when its client gave up, so that a late response is not recorded as well.
+    pub(crate) is_recorded: Cell<bool>,
     /// They are kept only if the configuration reads them.
     pub(crate) response_headers: Option<Box<Headers>>,
     pub(crate) trailers: Option<Box<Headers>>,

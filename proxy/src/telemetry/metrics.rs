@@ -33,6 +33,7 @@ pub(crate) struct Metrics {
     pub(crate) retries: IntCounterVec,
     pub(crate) hedges: IntCounterVec,
     pub(crate) limited: IntCounterVec,
+    pub(crate) declined: IntCounterVec,
     pub(crate) authorization: DecisionCounter,
     pub(crate) terminated: IntCounterVec,
     pub(crate) script_failures: IntCounterVec,
@@ -67,6 +68,11 @@ impl Metrics {
                 "isthmus_limited_requests_total",
                 "Requests and connections that exceeded the rate limit of a cluster.",
                 &["destination_service", "destination_cluster"],
+            )?,
+            declined: counter(
+                "isthmus_declined_requests_total",
+                "Requests that an endpoint declined, by the state of its application.",
+                &["destination_service", "destination_cluster", "reason"],
             )?,
             authorization: DecisionCounter::new(counter(
                 "isthmus_proxy_authorization_total",

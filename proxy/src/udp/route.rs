@@ -113,7 +113,7 @@ impl Route {
             let Some((priority, cluster)) = priorities.get(index) else { continue };
             // A flow counts as one request. One that meets a rate limit must not spill into another cluster.
             let limited = |limit| format!("{} takes at most {limit} flows a second from this proxy", cluster.cluster);
-            let attempt = cluster.start_attempt(worker.number, None).map_err(limited)?;
+            let attempt = cluster.start_attempt(worker.number).map_err(limited)?;
             let candidates = Candidates { target: &target, priority, balancer: priorities.balancers.get(index), hash };
             let opened = match &priority.scope {
                 Scope::Remote(remote) => {

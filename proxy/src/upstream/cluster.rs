@@ -4,6 +4,7 @@
 //! request waits for another one to be counted, and only a rate-limited request takes a lock.
 
 mod call;
+mod declines;
 
 use std::{
     sync::{
@@ -16,16 +17,17 @@ use std::{
 use isthmus_core::{
     failover::{
         token_bucket::TokenBucket,
-        window::{LATENCY_BUCKETS, is_grpc_failure, latency_bucket},
+        window::{LATENCY_BUCKETS, latency_bucket},
     },
     name::ClusterName,
+    request::{ending::Ending, offer::Cause},
 };
-use isthmus_wire::feed::Calls;
+use isthmus_wire::feed::{Calls, Declines};
 use parking_lot::Mutex;
 
 pub(crate) use self::call::Call;
-use self::call::CallCounters;
-use crate::clock::{Expiry, now};
+use self::{call::CallCounters, declines::DeclineCounts};
+use crate::clock::now;
 
 /// Time after which a worker checks again whether it has a connection to the fallback cluster, in milliseconds.
 const PREWARM_INTERVAL_MS: u64 = 500;
@@ -35,6 +37,7 @@ pub(crate) struct UpstreamCluster {
     pub(crate) cluster: ClusterName,
     is_rate_limited: AtomicBool,
     rate_limit: Mutex<Option<(f64, TokenBucket)>>,
+    declines: Mutex<DeclineCounts>,
     /// One for each worker.
     counters: Box<[WorkerCounters]>,
 }
@@ -61,12 +64,13 @@ pub(crate) struct RequestCounts {
     pub(crate) demand: u64,
     /// Attempts that the rate limit rejected.
     pub(crate) limited: u64,
-    /// Attempts without a response, with a 5xx, or with a gRPC status that means a server failure.
+    /// Attempts whose [`Ending`] is a failure.
     pub(crate) errors: u64,
     /// Finished attempts by the time until the response head.
     pub(crate) latency: [u64; LATENCY_BUCKETS],
     /// The requests whose last attempt went to this cluster.
     pub(crate) calls: Calls,
+    pub(crate) declines: Vec<Declines>,
 }
 
 impl RequestCounts {
@@ -79,8 +83,8 @@ impl RequestCounts {
 impl UpstreamCluster {
     pub(crate) fn new(cluster: ClusterName, workers: usize) -> Self {
         let counters = std::iter::repeat_with(WorkerCounters::default).take(workers.max(1)).collect();
-        let (is_rate_limited, rate_limit) = Default::default();
-        Self { cluster, is_rate_limited, rate_limit, counters }
+        let (is_rate_limited, rate_limit, declines) = Default::default();
+        Self { cluster, is_rate_limited, rate_limit, declines, counters }
     }
 
     /// Returns true if the worker should check its connection to the fallback cluster now. That is due every
@@ -113,7 +117,7 @@ impl UpstreamCluster {
     ///
     /// # Errors
     /// Returns the rate limit, in requests a second, if it is exceeded.
-    pub(crate) fn start_attempt<'a>(&'a self, worker: usize, expiry: Option<&'a Expiry>) -> Result<Attempt<'a>, f64> {
+    pub(crate) fn start_attempt(&self, worker: usize) -> Result<Attempt<'_>, f64> {
         let began = now();
         let exceeded = self.is_rate_limited.load(Ordering::Acquire).then(|| self.take_token(began)).flatten();
         if let Some(counters) = self.counters_of(worker) {
@@ -123,7 +127,26 @@ impl UpstreamCluster {
         }
         match exceeded {
             Some(limit) => Err(limit),
-            None => Ok(Attempt { upstream_cluster: self, worker, began, expiry, is_open: true }),
+            None => Ok(Attempt { upstream_cluster: self, worker, began }),
+        }
+    }
+
+    /// Takes back an attempt that was declined, because the cluster has not served it.
+    pub(crate) fn take_back_attempt(&self, worker: usize) {
+        if let Some((_, bucket)) = &mut *self.rate_limit.lock() {
+            bucket.refund();
+        }
+        if let Some(counters) = self.counters_of(worker) {
+            // The load report may have taken the count meanwhile.
+            let _ = counters.demand.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |count| count.checked_sub(1));
+        }
+    }
+
+    /// Counts the decline of an endpoint.
+    pub(crate) fn record_decline(&self, worker: usize, endpoint: &str, zone: &str, cause: Cause) {
+        self.declines.lock().add(endpoint, zone, cause);
+        if let Some(counters) = self.counters_of(worker) {
+            counters.has_changed.store(true, Ordering::Release);
         }
     }
 
@@ -138,12 +161,21 @@ impl UpstreamCluster {
         self.counters.get(worker % self.counters.len().max(1))
     }
 
-    fn record_attempt(&self, worker: usize, failed: bool, duration: Duration) {
+    /// Counts an attempt, with the time until its response head or its failure.
+    pub(crate) fn record_attempt(&self, worker: usize, failed: bool, duration: Duration) {
         let Some(counters) = self.counters_of(worker) else { return };
         counters.errors.fetch_add(u32::from(failed), Ordering::Relaxed);
         if let Some(count) = counters.latency.get(latency_bucket(duration)) {
             count.fetch_add(1, Ordering::Relaxed);
         }
+        counters.has_changed.store(true, Ordering::Release);
+    }
+
+    /// Turns a request that was counted as a success into a failure, because its body or its trailers have failed.
+    pub(crate) fn record_late_failure(&self, worker: usize, ending: Ending) {
+        let Some(counters) = self.counters_of(worker) else { return };
+        counters.errors.fetch_add(1, Ordering::Relaxed);
+        counters.calls.count_ending(ending);
         counters.has_changed.store(true, Ordering::Release);
     }
 
@@ -161,57 +193,25 @@ impl UpstreamCluster {
                 *sum += take(count);
             }
         }
-        sum
+        sum.map(|sum| RequestCounts { declines: self.declines.lock().take(), ..sum })
     }
 }
 
-/// A running attempt. If it is dropped before it finished, the time until then counts, and it counts as an error only
-/// if the timeout of its route has expired. A client that disconnects causes no error.
+/// A running attempt. It counts as a request of its cluster only if it is finished.
 pub(crate) struct Attempt<'a> {
     upstream_cluster: &'a UpstreamCluster,
     worker: usize,
     began: Duration,
-    expiry: Option<&'a Expiry>,
-    is_open: bool,
 }
 
 impl Attempt<'_> {
-    /// Counts the attempt, once the response head is there or there will be none.
-    pub(crate) fn finish(mut self, failed: bool) {
-        self.is_open = false;
+    /// Counts the attempt, once the connection is open or there will be none.
+    pub(crate) fn finish(self, failed: bool) {
         self.upstream_cluster.record_attempt(self.worker, failed, now().saturating_sub(self.began));
     }
 
-    /// Does not count the attempt, because it says nothing about the cluster.
-    pub(crate) fn discard(mut self) {
-        self.is_open = false;
-    }
-}
-
-impl Drop for Attempt<'_> {
-    fn drop(&mut self) {
-        if self.is_open {
-            let is_late = self.expiry.is_some_and(Expiry::is_set);
-            self.upstream_cluster.record_attempt(self.worker, is_late, now().saturating_sub(self.began));
-        }
-    }
-}
-
-/// A response whose gRPC status follows in the trailers. It is counted already, and becomes an error if the status says
-/// so.
-pub(crate) struct PendingStatus {
-    pub(crate) upstream_cluster: Arc<UpstreamCluster>,
-    pub(crate) worker: usize,
-}
-
-impl PendingStatus {
-    /// Counts an error if the gRPC status means a server failure.
-    pub(crate) fn finish(self, status: &str) {
-        if let Some(counters) = self.upstream_cluster.counters_of(self.worker).filter(|_| is_grpc_failure(status)) {
-            counters.errors.fetch_add(1, Ordering::Relaxed);
-            counters.calls.failed.fetch_add(1, Ordering::Relaxed);
-            counters.has_changed.store(true, Ordering::Release);
-        }
+    pub(crate) fn began(&self) -> Duration {
+        self.began
     }
 }
 
@@ -252,7 +252,7 @@ mod tests {
         let upstream_cluster = upstream_cluster();
         assert_eq!(upstream_cluster.take_counts(), None);
         for worker in [0, 1, 1] {
-            upstream_cluster.start_attempt(worker, None).unwrap_or_else(|_| panic!("no limit")).finish(worker == 0);
+            upstream_cluster.start_attempt(worker).unwrap_or_else(|_| panic!("no limit")).finish(worker == 0);
         }
         let counts = upstream_cluster.take_counts().unwrap();
         assert_eq!((counts.demand, counts.limited, counts.errors, counts.requests()), (3, 0, 1, 3));
@@ -260,14 +260,12 @@ mod tests {
     }
 
     #[test]
-    fn a_grpc_status_in_trailers_counts_as_an_error_when_it_means_a_server_failure() {
-        let upstream_cluster = Arc::new(upstream_cluster());
-        for status in ["0", "5", "14", "13", "x"] {
-            upstream_cluster.start_attempt(1, None).unwrap_or_else(|_| panic!("no limit")).finish(false);
-            PendingStatus { upstream_cluster: Arc::clone(&upstream_cluster), worker: 1 }.finish(status);
-        }
+    fn a_response_that_fails_late_becomes_an_error_of_its_attempt_and_its_call() {
+        let upstream_cluster = upstream_cluster();
+        upstream_cluster.record_attempt(1, false, Duration::ZERO);
+        upstream_cluster.record_late_failure(1, Ending::Error);
         let counts = upstream_cluster.take_counts().unwrap();
-        assert_eq!((counts.requests(), counts.errors), (5, 2));
+        assert_eq!((counts.requests(), counts.errors, counts.calls.failed), (1, 1, 1));
     }
 
     #[test]
@@ -280,26 +278,25 @@ mod tests {
     fn a_rate_limit_rejects_attempts_and_a_new_rate_does_not_refill_it() {
         let upstream_cluster = upstream_cluster();
         upstream_cluster.set_rate_limit(now(), Some(0.002));
-        assert!(upstream_cluster.start_attempt(0, None).is_ok());
-        assert_eq!(upstream_cluster.start_attempt(1, None).err(), Some(0.002), "workers share it");
+        assert!(upstream_cluster.start_attempt(0).is_ok());
+        assert_eq!(upstream_cluster.start_attempt(1).err(), Some(0.002), "workers share it");
         upstream_cluster.set_rate_limit(now(), Some(0.001));
-        assert_eq!(upstream_cluster.start_attempt(0, None).err(), Some(0.001));
+        assert_eq!(upstream_cluster.start_attempt(0).err(), Some(0.001));
         let counts = upstream_cluster.take_counts().unwrap();
         assert_eq!((counts.demand, counts.limited), (3, 2));
         upstream_cluster.set_rate_limit(now(), None);
-        assert!((0..100).all(|_| upstream_cluster.start_attempt(0, None).is_ok()), "no limit is none");
+        assert!((0..100).all(|_| upstream_cluster.start_attempt(0).is_ok()), "no limit is none");
     }
 
     #[test]
-    fn a_cancelled_attempt_counts_as_an_error_only_after_its_deadline() {
+    fn a_declined_attempt_returns_its_token_and_is_no_demand() {
         let upstream_cluster = upstream_cluster();
-        drop(upstream_cluster.start_attempt(0, None));
-        let expiry = Expiry::default();
-        drop(upstream_cluster.start_attempt(0, Some(&expiry)));
-        expiry.set();
-        drop(upstream_cluster.start_attempt(0, Some(&expiry)));
-        upstream_cluster.start_attempt(0, None).unwrap_or_else(|_| panic!("no limit")).discard();
+        upstream_cluster.set_rate_limit(now(), Some(0.002));
+        for _ in 0..3 {
+            assert!(upstream_cluster.start_attempt(0).is_ok());
+            upstream_cluster.take_back_attempt(0);
+        }
         let counts = upstream_cluster.take_counts().unwrap();
-        assert_eq!((counts.demand, counts.requests(), counts.errors), (4, 3, 1));
+        assert_eq!((counts.demand, counts.requests()), (0, 0));
     }
 }

@@ -27,7 +27,7 @@ use isthmus_wire::{
 };
 use parking_lot::Mutex;
 use prost::Message;
-use rustls::{ClientConfig, pki_types::ServerName};
+use rustls::{ClientConfig, CommonState, pki_types::ServerName};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
@@ -49,13 +49,25 @@ pub(crate) enum InnerProtocol {
 impl InnerProtocol {
     pub(crate) const ALL: [Self; 3] = [Self::Http2, Self::Http1, Self::Tcp];
 
-    pub(crate) fn alpn(self) -> &'static [u8] {
+    /// Returns the names of its versions, the newest first. Version 2 of HTTP has offers, and marks retried errors.
+    pub(crate) fn alpn(self) -> &'static [&'static [u8]] {
         match self {
-            Self::Http1 => b"isthmus-http1/1",
-            Self::Http2 => b"isthmus-h2/1",
-            Self::Tcp => b"isthmus-tcp/1",
+            Self::Http1 => &[b"isthmus-http1/2", b"isthmus-http1/1"],
+            Self::Http2 => &[b"isthmus-h2/2", b"isthmus-h2/1"],
+            Self::Tcp => &[b"isthmus-tcp/1"],
         }
     }
+
+    /// Returns the names that a server accepts.
+    pub(crate) fn all_alpn() -> Vec<&'static [u8]> {
+        Self::ALL.map(Self::alpn).concat()
+    }
+}
+
+/// Returns true if both sides of an inner connection know offers. The handshake tells, and not the metadata, because the
+/// first request of a connection leaves before the server's metadata has arrived.
+pub(crate) fn knows_offers(session: &CommonState) -> bool {
+    session.alpn_protocol().is_some_and(|name| !name.ends_with(b"/1"))
 }
 
 /// An inner connection could not be opened. Nothing of the request was sent.
@@ -202,7 +214,7 @@ impl Connector {
         if let Some((_, _, config)) = configs.iter().find(|(ids, kind, _)| *kind == inner && ids == identities) {
             return Arc::clone(config);
         }
-        let config = tls::client_config(&self.identity, AllowedPeers::Ids(identities.clone()), &[inner.alpn()]);
+        let config = tls::client_config(&self.identity, AllowedPeers::Ids(identities.clone()), inner.alpn());
         if configs.len() >= MAX_CACHED_CONFIGS {
             configs.clear();
         }

@@ -98,8 +98,13 @@ impl EndpointStats {
         RequestGuard(Arc::clone(self))
     }
 
+    /// Returns true if outlier detection remembers anything about it.
+    pub(crate) fn has_failures(&self) -> bool {
+        self.has_failures.load(Ordering::Acquire)
+    }
+
     pub(crate) fn is_ejected(&self) -> bool {
-        self.has_failures.load(Ordering::Acquire) && self.outlier.lock().is_ejected(now())
+        self.has_failures() && self.outlier.lock().is_ejected(now())
     }
 
     /// Feeds the result of a request to outlier detection. Returns true if that ejects the endpoint. `count` returns the
@@ -111,7 +116,7 @@ impl EndpointStats {
         count: impl FnOnce() -> (usize, usize),
     ) -> bool {
         let counts_successes = policy.rules.as_ref().is_some_and(|rules| rules.failure_percent.is_some());
-        if result == RequestResult::Success && !counts_successes && !self.has_failures.load(Ordering::Acquire) {
+        if result == RequestResult::Success && !counts_successes && !self.has_failures() {
             return false;
         }
         let (total, ejected) = count();

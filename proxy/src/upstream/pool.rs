@@ -21,10 +21,12 @@ use isthmus_core::{
 use isthmus_http::{Transport, http1, http2};
 use isthmus_wire::tunnel::Metadata;
 use prost::Message;
+use rustls::CommonState;
 
 use crate::{
     telemetry::{PeerLabels, details::Upstream},
     upstream::{
+        connect::knows_offers,
         dial::{Dial, SourceAddress},
         external::Server,
         lifetime::{Usage, max_idle},
@@ -46,12 +48,19 @@ pub(crate) struct Peer {
     /// The connection, if the peer is a server.
     pub(crate) upstream: Option<Rc<Upstream>>,
     pub(crate) usage: Usage,
+    /// True if it is a proxy that makes and declines offers.
+    pub(crate) knows_offers: bool,
 }
 
 impl Peer {
     pub(crate) fn new(preface: Option<ReceivedPreface>, identity: Option<SpiffeId>, assumed: Metadata) -> Self {
         let (labels, assumed_labels, upstream, usage) = Default::default();
-        Self { preface, identity, assumed, labels, assumed_labels, upstream, usage }
+        Self { preface, identity, assumed, labels, assumed_labels, upstream, usage, knows_offers: false }
+    }
+
+    /// Adds what the handshake of an inner connection says.
+    pub(crate) fn with_session(self, session: &CommonState) -> Self {
+        Self { knows_offers: knows_offers(session), ..self }
     }
 
     /// Adds the connection to a server.

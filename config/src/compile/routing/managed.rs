@@ -50,6 +50,7 @@ pub(crate) fn adapt(
         // A route of another host to the canary alone is a preview, which the stable pods of another cluster must not serve.
         if is_split || *is_stable || called == Some(whole) {
             to.part_of = Some(Box::new(whole.clone()));
+            to.is_stable_part = *is_stable;
         }
     }
     move_weights(destinations, &all)

@@ -15,7 +15,13 @@ impl HttpRoute {
             name: self.name.clone(),
             matches,
             destinations: usable
-                .map(|to| WeightedDestination { scope: None, headers: None, part_of: None, ..to.clone() })
+                .map(|to| WeightedDestination {
+                    scope: None,
+                    headers: None,
+                    part_of: None,
+                    is_stable_part: false,
+                    ..to.clone()
+                })
                 .collect(),
             timeout: self.timeout,
             retries: Retries { attempts, per_try_timeout, ..Retries::DEFAULT },

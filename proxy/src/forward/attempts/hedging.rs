@@ -137,10 +137,13 @@ impl Attempts<'_> {
         };
         // A hedge overwrites what the records know of the first attempt, so that is saved in case the first attempt
         // wins.
-        let upstream_cluster = self.call.cluster;
+        let counted = self.tally.last_attempt();
         let details = self.target.details.map(|details| (details, details.last_attempt()));
         let trace = self.target.trace().map(|trace| (trace, trace.select_attempt(None)));
+        // A hedge is in a hurry, and asks nobody whether it is welcome.
+        let makes_offers = std::mem::take(&mut self.offers.is_on);
         let winner = self.race(pin!(first.unless_lost(sending)), destinations).await;
+        self.offers.is_on = makes_offers;
         let has_first_won = matches!(winner, Winner::First(_));
         if let Some((trace, spans_of_first)) = trace {
             let spans_of_hedge = trace.select_attempt(spans_of_first);
@@ -152,7 +155,7 @@ impl Attempts<'_> {
         }
         // The records of a request describe its last attempt, which is now the first one again.
         if has_first_won {
-            self.call.cluster = upstream_cluster;
+            self.tally.restore(counted);
             self.retry_state.denial = None;
             if let Some((details, attempt)) = details {
                 details.restore_attempt(attempt);

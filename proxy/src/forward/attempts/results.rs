@@ -1,26 +1,35 @@
-//! What follows from the result of an attempt: how it is counted, whether it is retried, and what the client gets.
+//! What follows from the result of an attempt: whether it is retried, and what the client gets.
 
-use std::{ops::ControlFlow, sync::Arc};
+use std::ops::ControlFlow;
 
 use isthmus_core::request::{response_flag::ResponseFlag, retry::Retry};
 
 use super::Attempts;
 use crate::{
+    clock::now,
     forward::{
         Outcome,
-        attempt_error::AttemptError,
+        attempt_error::{AttemptError, DirectConnection},
         debug_log,
         retry_state::{NoRetry, end_of, sidecar_failure},
     },
-    response::error_detail,
-    upstream::cluster::{Attempt, PendingStatus, UpstreamCluster},
+    mesh_headers::{NEW_CONNECTION, RETRIED},
+    response::{ending_of, error_detail},
 };
 
 impl Attempts<'_> {
     /// Returns the outcome for the client, or the kind of the next attempt.
-    pub(super) fn decide_retry(&mut self, result: Result<Outcome, AttemptError>) -> ControlFlow<Outcome, Retry> {
+    pub(super) fn decide_retry(&mut self, mut result: Result<Outcome, AttemptError>) -> ControlFlow<Outcome, Retry> {
         let target = self.target;
         let request = self.request;
+        let broken = broken_connection(&result);
+        if let Ok(Outcome { response: Ok(response), .. }) = &mut result
+            && ending_of(response).is_failure()
+        {
+            // These are for this proxy alone.
+            self.retry_state.is_retried_upstream |= response.headers.remove(RETRIED);
+            response.headers.remove(NEW_CONNECTION);
+        }
         let end = match &result {
             Ok(outcome) => {
                 outcome.response.as_ref().ok().map(|response| end_of(response, &request.head.headers, target.retries))
@@ -40,7 +49,7 @@ impl Attempts<'_> {
             }
         };
         let decision = match end {
-            Some(end) => self.retry_state.after(target, request, end, self.is_safe),
+            Some(end) => self.retry_state.after(target, request, end, broken, self.is_safe),
             None => Err(NoRetry::NeverRetried),
         };
         debug_log::retry(target, self.retry_state.attempts, end, decision);
@@ -55,17 +64,14 @@ impl Attempts<'_> {
             return ControlFlow::Continue(retry);
         }
         request.body.stop_buffering();
-        match result {
-            Ok(outcome) => {
-                self.call.set_failed(outcome.is_error().unwrap_or_default());
-                ControlFlow::Break(Outcome { flag: self.retry_state.denial, ..outcome })
-            }
-            Err(error) => {
-                // A client that has left is no failure of the service.
-                self.call.set_failed(!error.is_client_gone());
-                ControlFlow::Break(Outcome::from_error(error))
-            }
+        let outcome = match result {
+            Ok(outcome) => Outcome { flag: self.retry_state.denial, ..outcome },
+            Err(error) => Outcome::from_error(error),
+        };
+        if self.retry_state.is_retried() && outcome.response.as_ref().map_or(true, |it| ending_of(it).is_failure()) {
+            self.worker.shared.admissions.note_failed_retries(now());
         }
+        ControlFlow::Break(outcome)
     }
 
     /// Keeps a response that is retried, in case no later attempt gets one. The response of an application is kept as
@@ -90,8 +96,10 @@ impl Attempts<'_> {
 
     /// Returns the outcome for the client when no upstream is left.
     pub(super) fn failure(&mut self) -> Outcome {
-        self.call.set_failed(true);
-        if self.retry_state.attempts == 0 {
+        if self.retry_state.is_retried() {
+            self.worker.shared.admissions.note_failed_retries(now());
+        }
+        if self.retry_state.attempts == 0 && self.offers.declines.is_none() {
             self.target.record_refusal();
         }
         // The client gets the last response of an application rather than an error of the proxy.
@@ -107,28 +115,13 @@ impl Attempts<'_> {
     }
 }
 
-/// Counts the result of an attempt for its cluster. If the gRPC status follows in the trailers, the outcome gets a
-/// [`PendingStatus`] that counts it later.
-pub(super) fn record_attempt(
-    attempt: Attempt<'_>,
-    result: &mut Result<Outcome, AttemptError>,
-    upstream_cluster: &Arc<UpstreamCluster>,
-    worker: usize,
-) {
-    match result {
-        // These errors say nothing about the health of the cluster.
-        Err(error) if error.is_stale_connection() || error.is_without_endpoint() || error.is_overflow => {
-            attempt.discard()
-        }
-        Err(error) if error.is_diverted() => attempt.discard(),
-        // Counted like a request that the client cancels.
-        Err(error) if error.is_client_gone() => drop(attempt),
-        Err(_) => attempt.finish(true),
-        Ok(outcome) => {
-            let is_error = outcome.is_error();
-            attempt.finish(is_error.unwrap_or_default());
-            outcome.pending_status =
-                is_error.is_none().then(|| PendingStatus { upstream_cluster: Arc::clone(upstream_cluster), worker });
-        }
-    }
+/// Returns the connection that an application has ended before its response, as this proxy or the application's sidecar has
+/// seen it.
+fn broken_connection(result: &Result<Outcome, AttemptError>) -> Option<DirectConnection> {
+    let response = match result {
+        Ok(outcome) => outcome.response.as_ref().ok()?,
+        Err(error) => return error.direct,
+    };
+    sidecar_failure(response)?;
+    Some(if response.headers.contains(NEW_CONNECTION) { DirectConnection::New } else { DirectConnection::Reused })
 }

@@ -150,7 +150,7 @@ fn an_exhausted_rate_limit_stays_exhausted_in_the_next_snapshot() {
     let start_attempt = |snapshot: &Snapshot| {
         let state = state(snapshot, "ratings");
         let priorities = state.priorities(None).unwrap().for_scope(HostScope::ClusterSet);
-        priorities.get(0).unwrap().1.start_attempt(0, None).map(drop)
+        priorities.get(0).unwrap().1.start_attempt(0).map(drop)
     };
     assert_eq!(start_attempt(&first), Ok(()));
     let next = builder.apply(vec![failover("ratings", "north", 0.9, Some(0.001))], &[], false);

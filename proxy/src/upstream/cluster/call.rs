@@ -1,21 +1,25 @@
-//! Counts requests as their client sees them: once, with the time and the result after all retries, for the cluster
-//! that was tried last.
+//! Counts requests and connections as their client sees them: once, with the time and the result after all retries, for
+//! the cluster that was tried last.
 
 use std::{
     sync::atomic::{AtomicU32, Ordering},
     time::Duration,
 };
 
-use isthmus_core::failover::window::{LATENCY_BUCKETS, latency_bucket};
+use isthmus_core::{
+    failover::window::{LATENCY_BUCKETS, latency_bucket},
+    request::ending::Ending,
+};
 use isthmus_wire::feed::Calls;
 
 use super::UpstreamCluster;
-use crate::clock::{Expiry, now};
 
 /// The calls of one worker since the last load report.
 #[derive(Default)]
 pub(super) struct CallCounters {
-    pub(super) failed: AtomicU32,
+    failed: AtomicU32,
+    unanswered: AtomicU32,
+    spilled: AtomicU32,
     connections: AtomicU32,
     latency: [AtomicU32; LATENCY_BUCKETS],
 }
@@ -25,47 +29,61 @@ impl CallCounters {
     pub(super) fn move_to(&self, calls: &mut Calls) {
         let take = |count: &AtomicU32| u64::from(count.swap(0, Ordering::Relaxed));
         calls.failed += take(&self.failed);
+        calls.unanswered += take(&self.unanswered);
+        calls.spilled += take(&self.spilled);
         calls.connections += take(&self.connections);
         calls.latency.resize(LATENCY_BUCKETS, 0);
         calls.latency.iter_mut().zip(&self.latency).for_each(|(sum, count)| *sum += take(count));
     }
+
+    pub(super) fn count_ending(&self, ending: Ending) {
+        if ending.is_failure() {
+            self.failed.fetch_add(1, Ordering::Relaxed);
+        }
+        if ending == Ending::Unanswered {
+            self.unanswered.fetch_add(1, Ordering::Relaxed);
+        }
+    }
 }
 
-/// A request or a TCP connection over all its attempts. It is counted when it is dropped.
+impl UpstreamCluster {
+    /// Counts a request. `is_spilled`: another cluster has declined it.
+    pub(crate) fn record_request(&self, worker: usize, ending: Ending, latency: Duration, is_spilled: bool) {
+        let Some(counters) = self.counters_of(worker) else { return };
+        if let Some(bucket) = counters.calls.latency.get(latency_bucket(latency)) {
+            bucket.fetch_add(1, Ordering::Relaxed);
+        }
+        if is_spilled {
+            counters.calls.spilled.fetch_add(1, Ordering::Relaxed);
+        }
+        counters.calls.count_ending(ending);
+        counters.has_changed.store(true, Ordering::Release);
+    }
+}
+
+/// A TCP connection or a UDP flow over all its attempts. It is counted when it is dropped.
 pub(crate) struct Call<'a> {
     /// The cluster of the last attempt. A call without one is a refusal, which its service counts.
     pub(crate) cluster: Option<&'a UpstreamCluster>,
-    /// `None`: there is no result. The call then counts as failed only if its route's timeout has expired.
-    failed: Option<bool>,
+    failed: bool,
     worker: usize,
-    /// `None`: a TCP connection.
-    began: Option<Duration>,
-    expiry: Option<&'a Expiry>,
 }
 
-impl<'a> Call<'a> {
-    pub(crate) fn request(worker: usize, expiry: Option<&'a Expiry>) -> Self {
-        Self { cluster: None, failed: None, worker, began: Some(now()), expiry }
-    }
-
+impl Call<'_> {
     pub(crate) fn connection(worker: usize) -> Self {
-        Self { cluster: None, failed: None, worker, began: None, expiry: None }
+        Self { cluster: None, failed: false, worker }
     }
 
     pub(crate) fn set_failed(&mut self, failed: bool) {
-        self.failed = Some(failed);
+        self.failed = failed;
     }
 }
 
 impl Drop for Call<'_> {
     fn drop(&mut self) {
         let Some(counters) = self.cluster.and_then(|cluster| cluster.counters_of(self.worker)) else { return };
-        let (now, calls) = (now(), &counters.calls);
-        let bucket = self.began.and_then(|began| calls.latency.get(latency_bucket(now.saturating_sub(began))));
-        bucket.unwrap_or(&calls.connections).fetch_add(1, Ordering::Relaxed);
-        if self.failed.unwrap_or_else(|| self.expiry.is_some_and(Expiry::is_set)) {
-            calls.failed.fetch_add(1, Ordering::Relaxed);
-        }
+        counters.calls.connections.fetch_add(1, Ordering::Relaxed);
+        counters.calls.failed.fetch_add(u32::from(self.failed), Ordering::Relaxed);
         counters.has_changed.store(true, Ordering::Release);
     }
 }
@@ -75,21 +93,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_call_counts_once_for_its_last_cluster_and_fails_by_result_or_deadline() {
+    fn requests_count_by_their_ending_and_a_connection_for_its_last_cluster() {
         let [east, west] = ["east", "west"].map(|name| UpstreamCluster::new(name.parse().unwrap(), 1));
-        let expired = Expiry::default();
-        expired.set();
-        for (mut call, failed) in [
-            (Call::request(0, None), Some(false)),
-            (Call::request(0, None), None),
-            (Call::request(0, Some(&expired)), None),
-            (Call::connection(0), Some(true)),
-        ] {
-            [&east, &west].into_iter().for_each(|cluster| call.cluster = Some(cluster));
-            failed.into_iter().for_each(|failed| call.set_failed(failed));
+        for ending in [Ending::Success, Ending::Throttled, Ending::Error, Ending::Unanswered] {
+            west.record_request(0, ending, Duration::ZERO, ending == Ending::Success);
         }
+        let mut call = Call::connection(0);
+        [&east, &west].into_iter().for_each(|cluster| call.cluster = Some(cluster));
+        call.set_failed(true);
+        drop(call);
         let calls = west.take_counts().unwrap().calls;
-        assert_eq!((calls.latency.iter().sum::<u64>(), calls.connections, calls.failed), (3, 1, 2));
+        assert_eq!((calls.latency.iter().sum::<u64>(), calls.connections), (4, 1));
+        assert_eq!((calls.failed, calls.unanswered, calls.spilled), (3, 1, 1));
         assert_eq!(east.take_counts(), None);
     }
 }

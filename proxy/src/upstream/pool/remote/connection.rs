@@ -101,7 +101,11 @@ impl RemoteConnection {
         RequestGuard(Rc::clone(self), self.endpoint_stats.start_request())
     }
 
-    /// Sends a request, with additional fields if it travels over HTTP/2.
+    pub(crate) fn is_multiplexed(&self) -> bool {
+        matches!(self.carrier, Carrier::Http2(_))
+    }
+
+    /// Sends a request with additional fields.
     pub(crate) async fn send(
         &self,
         head: &RequestHead,
@@ -112,7 +116,7 @@ impl RemoteConnection {
         match &self.carrier {
             Carrier::Http2(connection) => connection.send(head, additional, body, exchange).await,
             Carrier::Http1(pool) => match pool.take(MAX_IDLE, is_safe(head.method.as_str())) {
-                Some(connection) => connection.send(head, &[], body, exchange).await,
+                Some(connection) => connection.send(head, additional, body, exchange).await,
                 None => Err(SendError::never("the connection has closed")),
             },
         }

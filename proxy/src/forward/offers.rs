@@ -1,0 +1,118 @@
+//! Decides which requests an endpoint may decline, and what they tell the endpoint that is asked next.
+//! [`isthmus_core::request::offer`] has the protocol.
+
+use std::{borrow::Cow, time::Duration};
+
+use isthmus_core::{
+    model::Algorithm,
+    request::{
+        offer::{Decline, Offer},
+        priority::{Priority, Scope},
+        spill::Declines,
+    },
+};
+use isthmus_http::Response;
+
+use super::{OutgoingRequest, Target, attempt_error::AttemptError, tally::Tally};
+use crate::{
+    mesh_headers::{OFFER, ORIGINAL_PROTOCOL},
+    snapshot::Priorities,
+    upstream::pool::Peer,
+};
+
+/// The offers of one request.
+#[derive(Default)]
+pub(super) struct Offers {
+    /// False if the next attempt has to be delivered.
+    pub(super) is_on: bool,
+    pub(super) declines: Option<Box<Declines>>,
+}
+
+impl Offers {
+    /// The attempts of a request are offers if it has somewhere else to go, and can be sent there whole.
+    pub(super) async fn new(
+        target: &Target<'_>,
+        priorities: &Priorities,
+        chosen: usize,
+        request: &OutgoingRequest,
+        tally: &Tally<'_>,
+    ) -> Self {
+        let list = &priorities.list;
+        let has_neighbour = list.priorities().get(chosen).is_some_and(|priority| priority.usable > 1);
+        let has_alternative = has_neighbour || list.spill_targets(chosen).next().is_some();
+        let is_on = may_be_offer(target, request)
+            && (list.fails_when_full() || list.spills() && has_alternative && tally.should_offer())
+            && request.body.is_repeatable().await;
+        Self { is_on, declines: None }
+    }
+
+    /// Returns the declines so far, if the request is looking for an endpoint that takes it.
+    pub(super) fn spilling(&self) -> Option<&Declines> {
+        self.declines.as_deref().filter(|_| self.is_on)
+    }
+
+    pub(super) fn add(&mut self, decline: Decline, index: usize, priority: &Priority) {
+        match &mut self.declines {
+            Some(declines) => declines.add(decline, index),
+            None => self.declines = Some(Box::new(Declines::new(decline, index, rtt_of(priority)))),
+        }
+    }
+
+    /// Returns the mark of the next attempt at a priority.
+    pub(super) fn mark(&self, priority: &Priority, fails_when_full: bool) -> Mark {
+        // A request that fails if nobody takes it should have any endpoint with room, whether that is better or not.
+        let declines = self.declines.as_ref().filter(|_| !fails_when_full);
+        Mark(self.is_on.then(|| match declines.map(|declines| declines.offer(rtt_of(priority))) {
+            Some(Offer::IfBetterThan(first_choice)) => first_choice.to_string().into(),
+            _ => Offer::PLAIN.into(),
+        }))
+    }
+}
+
+fn may_be_offer(target: &Target<'_>, request: &OutgoingRequest) -> bool {
+    // With these algorithms the request itself names its endpoint.
+    let is_bound = matches!(target.policy.load_balancer.algorithm, Algorithm::Hash(_) | Algorithm::Passthrough);
+    // Such a client sends its body only when the server asks for it, so the body cannot be read ahead.
+    let waits_for_server = || !request.body.is_short() && request.head.headers.contains("expect");
+    !is_bound
+        && !target.is_mirror
+        && target.state.pinned.is_none()
+        && target.state.service.name.is_kubernetes()
+        && !request.head.may_switch()
+        && !waits_for_server()
+}
+
+fn rtt_of(priority: &Priority) -> Duration {
+    Duration::from_micros(if matches!(priority.scope, Scope::Remote(_)) { priority.rtt_us } else { 0 })
+}
+
+/// The text of an attempt's offer. `None`: it is no offer.
+pub(super) struct Mark(Option<Cow<'static, str>>);
+
+impl Mark {
+    /// Returns the headers for the server's sidecar. `is_translated`: an HTTP/1.1 request travels over HTTP/2.
+    pub(super) fn fields(&self, peer: &Peer, is_translated: bool) -> Fields<'_> {
+        // An older sidecar, or an endpoint without one, would pass the mark on to its application.
+        let offer = self.0.as_deref().filter(|_| peer.knows_offers);
+        let all = [(ORIGINAL_PROTOCOL, &b"http/1.1"[..]), (OFFER, offer.unwrap_or_default().as_bytes())];
+        Fields { all, is_translated, is_offer: offer.is_some() }
+    }
+}
+
+/// The headers that an attempt adds to its request.
+pub(super) struct Fields<'a> {
+    all: [(&'static str, &'a [u8]); 2],
+    is_translated: bool,
+    is_offer: bool,
+}
+
+impl Fields<'_> {
+    pub(super) fn as_slice(&self) -> &[(&str, &[u8])] {
+        self.all.get(usize::from(!self.is_translated)..1 + usize::from(self.is_offer)).unwrap_or_default()
+    }
+
+    /// Returns the response, unless it declines the offer. Only a proxy that was asked is believed about a decline.
+    pub(super) fn unless_declined(&self, response: Response) -> Result<Response, AttemptError> {
+        if self.is_offer { AttemptError::unless_declined(response) } else { Ok(response) }
+    }
+}

@@ -1,0 +1,125 @@
+//! Declines offers while the application is behind or failing, and counts the requests that it gets.
+//! [`isthmus_core::request::admission`] decides.
+
+use std::{
+    hash::{DefaultHasher, Hash as _, Hasher as _},
+    sync::Arc,
+};
+
+use isthmus_core::{
+    name::SpiffeId,
+    request::{
+        admission::{Arrival, CallerId, Ticket},
+        ending::Ending,
+        offer::{Decline, Offer},
+        route_latency::RouteClass,
+    },
+};
+use isthmus_http::{Request, Response, StatusCode, body::Length};
+
+use super::{Application, Caller};
+use crate::{
+    admissions::SharedAdmission,
+    body::replay::ALWAYS_KEPT,
+    clock::now,
+    mesh_headers::{DECLINED, RETRIED},
+    response::{OnEnd, ending_of, may_fail_later},
+    worker::Worker,
+};
+
+pub(super) fn caller_id(identity: &SpiffeId) -> CallerId {
+    let mut hasher = DefaultHasher::new();
+    identity.hash(&mut hasher);
+    CallerId(hasher.finish())
+}
+
+/// Returns the response by which the client's sidecar learns of a decline. No application or log sees it.
+pub(super) fn decline_response(decline: Decline) -> Response {
+    let mut response = Response::new(StatusCode::SERVICE_UNAVAILABLE);
+    response.headers.append(DECLINED, decline.to_string().as_bytes());
+    response
+}
+
+/// A request that counts as open at the application. If it is dropped, its caller has given up.
+pub(super) struct Admitted<'a> {
+    /// `None`: the request is not counted, or not any more.
+    open: Option<(&'a SharedAdmission, Ticket)>,
+    marks_retries: bool,
+}
+
+impl<'a> Admitted<'a> {
+    /// Admits a request, unless it is an offer that should go elsewhere.
+    pub(super) fn new(
+        caller: &Caller,
+        application: &'a Application,
+        request: &Request,
+        offer: Option<Offer>,
+    ) -> Result<Self, Decline> {
+        let Some(shared) = &application.admission else { return Ok(Self::uncounted()) };
+        // The client makes an offer only of a short request that it has in full.
+        let is_short = offer.is_some()
+            || matches!(request.body.length(), Length::Exact(length) if length <= ALWAYS_KEPT as u64)
+                && !request.head.may_switch();
+        let route = is_short.then(|| RouteClass::of(request.head.target.path_and_query()));
+        let arrival = Arrival { caller: caller.id, is_foreign: caller.client.import.is_some(), route, offer };
+        let now = now();
+        let mut admission = shared.lock();
+        if let Some(decline) = admission.decline(&arrival, now) {
+            return Err(decline);
+        }
+        let ticket = admission.deliver(&arrival, now, fastrand::f64());
+        Ok(Self { open: Some((shared, ticket)), marks_retries: caller.peer.knows_offers })
+    }
+
+    pub(super) fn uncounted() -> Self {
+        Self { open: None, marks_retries: false }
+    }
+
+    /// Counts the application's response. Returns what counts its end.
+    pub(super) fn answered(mut self, worker: &Worker, response: &mut Response) -> OnEnd {
+        let Some((shared, ticket)) = self.open.take() else { return OnEnd::default() };
+        let ending = ending_of(response);
+        if ending == Ending::Error && self.marks_retries && worker.shared.admissions.have_retries_failed(ticket.began())
+        {
+            response.headers.append(RETRIED, b"1");
+        }
+        let answered_at = now();
+        let mut admission = shared.lock();
+        admission.answered(&ticket, ending, answered_at);
+        if ending != Ending::Success || !may_fail_later(response) {
+            admission.ended(&ticket, ending, answered_at, fastrand::f64());
+            return OnEnd::default();
+        }
+        let shared = Arc::clone(shared);
+        OnEnd::new(move |ending| shared.lock().ended(&ticket, ending, now(), fastrand::f64()))
+    }
+
+    /// Counts that the application broke its connection before the response.
+    pub(super) fn broken(mut self) {
+        if let Some((shared, ticket)) = self.open.take() {
+            let now = now();
+            let mut admission = shared.lock();
+            admission.answered(&ticket, Ending::Error, now);
+            admission.ended(&ticket, Ending::Error, now, fastrand::f64());
+        }
+    }
+
+    /// Forgets a request that the application has not seen.
+    pub(super) fn withdraw(mut self) {
+        if let Some((shared, ticket)) = self.open.take() {
+            shared.lock().withdraw(&ticket, now());
+        }
+    }
+
+    pub(super) fn abandon(&mut self) {
+        if let Some((shared, ticket)) = self.open.take() {
+            shared.lock().abandoned(&ticket, now(), fastrand::f64());
+        }
+    }
+}
+
+impl Drop for Admitted<'_> {
+    fn drop(&mut self) {
+        self.abandon();
+    }
+}
