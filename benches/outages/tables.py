@@ -40,16 +40,18 @@ def figures(results: Results, cell: Cell | None) -> str:
 
 
 def situations_table(results: Results, title: str, situations: Sequence[Situation], has_delay: bool = False) -> Table:
-    measured = {cell.way for cell in results.cells}
-    # The policy is measured in one situation, so it gets a row there instead of a column.
-    ways = [way for way in TITLES if way in measured and way != WHEN_FULL]
+    # The policy is measured in one situation, so it gets a row there in the column of Isthmus.
+    measured = {ISTHMUS if cell.way == WHEN_FULL else cell.way for cell in results.cells}
+    ways = [way for way in TITLES if way in measured]
     rows = []
     for situation in situations:
         cells = [results.cell(situation.name, way, has_delay) for way in ways]
         if any(cells):
             rows.append([situation.title, *(figures(results, cell) for cell in cells)])
         if cell := results.cell(situation.name, WHEN_FULL, has_delay):
-            rows.append(["The same with whenFull: Fail", *(figures(results, cell) if way == ISTHMUS else "" for way in ways)])
+            rows.append(
+                [f"{situation.title}, with whenFull: Fail", *(figures(results, cell) if way == ISTHMUS else "" for way in ways)]
+            )
     return Table(title, ["situation", *(TITLES[way] for way in ways)], rows)
 
 
