@@ -23,6 +23,7 @@
 //! | [`selector`], [`objective`], [`failover_policy`] | selectors, service level objectives and FailoverPolicies, which clusters publish |
 //! | [`statement`] | what clusters publish to each other |
 //! | [`model`] | the compiled configuration of proxies and gateways |
+//! | [`ending`] | what counts as a failed request |
 //! | [`failover`] | which clusters serve a service when some of them fail |
 //! | [`request`] | a proxy's decisions on one request |
 //!
@@ -33,6 +34,7 @@ pub mod changed_keys;
 pub mod changed_text;
 pub mod clusterset_ip;
 pub mod duration;
+pub mod ending;
 pub mod escape;
 pub mod ext_authz;
 pub mod failover;

@@ -10,7 +10,7 @@
 //! | [`compression`] | whether its response is compressed, and with which coding |
 //! | [`priority`] | the order in which a client tries localities and clusters |
 //! | [`balance`], [`hash_table`] | the endpoint within a priority |
-//! | [`ending`], [`route_latency`] | whether it has failed, also if its caller gave up |
+//! | [`route_latency`] | whether it has failed if its caller gave up |
 //! | [`offer`], [`admission`], [`spill`] | whether an endpoint that is behind or failing declines it, and who is asked next |
 //! | [`outlier`] | the endpoints that are ejected because their requests fail |
 //! | [`response_flag`] | the reason for a failed request, and whether a retry is safe |
@@ -22,7 +22,6 @@ pub mod authorization;
 pub mod balance;
 pub mod claims;
 pub mod compression;
-pub mod ending;
 pub mod external_hosts;
 pub mod filter;
 pub mod hash_table;

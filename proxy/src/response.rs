@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use isthmus_core::request::{ending::Ending, response_flag::ResponseFlag};
+use isthmus_core::{ending::Ending, request::response_flag::ResponseFlag};
 use isthmus_http::{Body, Refusal, Response, StatusCode, body::Length};
 use isthmus_wire::tunnel::Metadata;
 

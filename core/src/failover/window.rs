@@ -7,9 +7,9 @@ use std::{collections::VecDeque, time::Duration};
 
 pub use crate::objective::LATENCY_BOUNDS_MS;
 use crate::{
+    ending::Ending,
     failover_policy::{MAX_LATENCY, MAX_WINDOW},
     objective::Indicator,
-    request::ending::Ending,
 };
 
 /// Shorter latencies are all in the first bucket.

@@ -23,10 +23,10 @@ use self::{
     queue::{Place, Queues},
 };
 use super::{
-    ending::Ending,
     offer::{Cause, Decline, Offer, fails_clearly_less},
     route_latency::{RouteClass, RouteLatencies},
 };
+use crate::ending::Ending;
 
 /// An endpoint is clearly faster than another if that one takes this many times as long.
 const CLEARLY_SLOWER: f64 = 1.3;

@@ -3,8 +3,10 @@
 
 use std::time::Duration;
 
-use super::ending::equivalent_status;
-use crate::model::{OutlierDetection, OutlierRules};
+use crate::{
+    ending::equivalent_status,
+    model::{OutlierDetection, OutlierRules},
+};
 
 /// Envoy's limit of an ejection, unless the first one is longer.
 const MAX_EJECTION: Duration = Duration::from_secs(300);

@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use super::{
-    ending::Ending,
     offer::{Cause, Decline, Offer, Throttle},
     retry_budget::RetryBudget,
     route_latency::{RouteClass, RouteLatencies},
 };
+use crate::ending::Ending;
 
 /// The endpoints that are asked in a priority of the local cluster, where a question costs little.
 const LOCAL_QUESTIONS: u32 = 3;

@@ -7,8 +7,9 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::request::{
-    ending::Ending, offer::Cause, outlier::RequestResult, response_flag::ResponseFlag, route_latency::RouteClass,
+use isthmus_core::{
+    ending::Ending,
+    request::{offer::Cause, outlier::RequestResult, response_flag::ResponseFlag, route_latency::RouteClass},
 };
 
 use super::{HopRecorder, Outcome, OutgoingRequest, Target, attempt_error::AttemptError};

@@ -7,10 +7,10 @@ use std::{
 };
 
 use isthmus_core::{
+    ending::Ending,
     name::SpiffeId,
     request::{
         admission::{Arrival, CallerId, Ticket},
-        ending::Ending,
         offer::{Decline, Offer},
         route_latency::RouteClass,
     },

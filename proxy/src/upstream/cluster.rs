@@ -15,12 +15,13 @@ use std::{
 };
 
 use isthmus_core::{
+    ending::Ending,
     failover::{
         token_bucket::TokenBucket,
         window::{LATENCY_BUCKETS, latency_bucket},
     },
     name::ClusterName,
-    request::{ending::Ending, offer::Cause},
+    request::offer::Cause,
 };
 use isthmus_wire::feed::{Calls, Declines};
 use parking_lot::Mutex;

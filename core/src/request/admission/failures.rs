@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use super::CallerId;
-use crate::request::ending::Ending;
+use crate::ending::Ending;
 
 /// Failures among the last 64 requests from which a record is failing: a fifth.
 const FAILING_FROM: u32 = 13;

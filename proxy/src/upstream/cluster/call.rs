@@ -7,8 +7,8 @@ use std::{
 };
 
 use isthmus_core::{
+    ending::Ending,
     failover::window::{LATENCY_BUCKETS, latency_bucket},
-    request::ending::Ending,
 };
 use isthmus_wire::feed::Calls;
 

@@ -6,10 +6,10 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use crate::{
+    ending::Ending,
     hash::mix,
     request::{
         admission::{Admission, Arrival, CallerId, Ticket},
-        ending::Ending,
         offer::Offer,
         route_latency::RouteClass,
         spill::{Declines, Experience},

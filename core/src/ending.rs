@@ -6,11 +6,11 @@ pub enum Ending {
     /// Any response that is none of the following.
     Success,
     /// 429 or RESOURCE_EXHAUSTED. It may be the quota of the caller, so it is no error of the service. But another endpoint
-    /// may have room, so it counts for [admission](super::admission).
+    /// may have room, so it counts for [admission](crate::request::admission).
     Throttled,
     /// A 5xx, an equivalent gRPC status, or a response that broke off or never began.
     Error,
-    /// The route's timeout passed, or the caller gave up on an [overdue](super::route_latency) request.
+    /// The route's timeout passed, or the caller gave up on an [overdue](crate::request::route_latency) request.
     Unanswered,
 }
 
