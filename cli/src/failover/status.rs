@@ -158,6 +158,10 @@ fn cluster_table(row: &FailoverRow) -> String {
             row.refused_per_second
         ));
     }
+    if let Some(spill) = row.spill.filter(|_| !row.policies.is_empty()) {
+        let when_full = row.when_full.map(|when_full| format!(", whenFull: {when_full:?}")).unwrap_or_default();
+        text.push_str(&format!("policy for declined requests: spill: {spill:?}{when_full}\n"));
+    }
     for note in &row.notes {
         text.push_str(&format!("! {}\n", escape::line(note)));
     }
@@ -267,6 +271,8 @@ pub mod tests {
             reason: "the path is up and heartbeats arrive".into(),
             since_seconds: 200,
             changes_when: String::new(),
+            spill: None,
+            when_full: None,
             policies: vec![],
             clusters,
             excluded: [("mars".parse().unwrap(), "region mars is not allowed".to_owned())].into(),

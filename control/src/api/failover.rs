@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::name::ClusterName;
+use isthmus_core::{
+    failover_policy::{Spill, WhenFull},
+    name::ClusterName,
+};
 use serde::{Deserialize, Serialize};
 
 /// The routing of one service by one importing cluster.
@@ -27,6 +30,12 @@ pub struct FailoverRow {
     pub changes_when: String,
     /// The policies for the service; the first one applies. Empty: the default policy.
     pub policies: Vec<String>,
+    /// How far the policy lets a declined request go. Earlier releases do not tell it.
+    #[serde(default)]
+    pub spill: Option<Spill>,
+    /// The policy's `whenFull`.
+    #[serde(default)]
+    pub when_full: Option<WhenFull>,
     /// All clusters that may be used, tier by tier.
     #[serde(rename = "places")]
     pub clusters: Vec<TierClusterRow>,
@@ -93,13 +102,16 @@ pub struct OperationRow {
     /// A description of what it does.
     #[serde(rename = "what")]
     pub description: String,
-    /// `drain`, `evacuate`, `pin` or `drill`.
+    /// `drain`, `drainZone`, `evacuate`, `pin` or `drill`.
     #[serde(rename = "verb")]
     pub verb: String,
     /// The service that it affects; `None`: all.
     pub service: Option<String>,
     /// The cluster that it affects.
     pub cluster: String,
+    /// The zone that it is limited to; `None`: the whole cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zone: Option<String>,
     /// The cluster in which it was started.
     #[serde(rename = "writer")]
     pub origin: String,

@@ -67,6 +67,8 @@ impl Failover {
             since_seconds: active.map_or(0, |(_, since)| now.saturating_sub(*since).as_secs()),
             changes_when,
             policies: service_failover.policies.clone(),
+            spill: Some(service_failover.policy.effective_spill()),
+            when_full: service_failover.policy.when_full,
             clusters,
             excluded: service_failover.tier_list.excluded.clone(),
             notes: tiers
@@ -166,6 +168,7 @@ fn operation_row(active: &ActiveOperation<'_>) -> OperationRow {
     let operation = active.operation;
     let kind = match operation.action {
         Action::Drain { .. } => "drain",
+        Action::DrainZone { .. } => "drainZone",
         Action::Evacuate { .. } => "evacuate",
         Action::Pin { .. } => "pin",
         Action::Drill { .. } => "drill",
@@ -177,6 +180,7 @@ fn operation_row(active: &ActiveOperation<'_>) -> OperationRow {
         verb: kind.into(),
         service: operation.action.service().map(ToString::to_string),
         cluster: operation.action.cluster().to_string(),
+        zone: operation.action.zone().map(ToOwned::to_owned),
         origin: active.origin.to_string(),
         author: operation.author.clone(),
         reason: operation.reason.clone(),

@@ -44,6 +44,8 @@ pub struct Activity {
     pub cluster: String,
     /// The service; `null` for all.
     pub service: Option<String>,
+    /// The zone of the cluster that is drained; `null` for the whole cluster.
+    pub zone: Option<String>,
     /// The cluster in which the operation was started, and can be cancelled.
     pub origin: Option<String>,
     /// True if the operation is not in the federation's log yet.
@@ -96,6 +98,8 @@ pub struct Policy {
     pub leaves_when: String,
     /// Its limits.
     pub limits: String,
+    /// Where requests go that a pod declines, and what happens if all pods do.
+    pub when_declined: String,
     /// How traffic returns.
     pub failback: String,
     /// What happens without a healthy endpoint.

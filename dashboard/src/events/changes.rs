@@ -52,9 +52,11 @@ pub(crate) fn policy_edits(
 }
 
 fn differences(policies: [Policy; 2]) -> String {
-    let [old, new] = policies
-        .map(|one| [one.priorities.join(", then "), one.leaves_when, one.limits, one.failback, one.when_nothing]);
-    let fields = ["priorities", "triggers", "limits", "failback", "without a healthy endpoint"].into_iter();
+    let [old, new] = policies.map(|one| {
+        [one.priorities.join(", then "), one.leaves_when, one.limits, one.when_declined, one.failback, one.when_nothing]
+    });
+    let fields =
+        ["priorities", "triggers", "limits", "on overload", "failback", "without a healthy endpoint"].into_iter();
     let changed = fields.zip(old.into_iter().zip(new)).filter(|(_, (old, new))| old != new);
     changed.map(|(field, (old, new))| format!("{field}: {new} (was: {old})")).collect::<Vec<_>>().join("; ")
 }

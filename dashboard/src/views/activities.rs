@@ -104,6 +104,7 @@ fn failover(state: &State, cluster: &ClusterName, verdict: &Verdict, routes: &[R
 pub(crate) fn title(action: &Action) -> String {
     match action {
         Action::Drain { cluster, .. } => format!("Drain of {cluster}"),
+        Action::DrainZone { cluster, zone } => format!("Drain of zone {zone} of {cluster}"),
         Action::Evacuate { service, cluster, .. } => format!("Evacuation of {service} from {cluster}"),
         Action::Pin { service, cluster } => format!("Pin of {service} to {cluster}"),
         Action::Drill { cluster } => format!("Failover drill of {cluster}"),
@@ -114,6 +115,7 @@ fn operation(state: &State, running: &RunningOperation, routes: &[Route<'_>]) ->
     let (operation, action) = (&running.operation, &running.operation.action);
     let (kind, over) = match action {
         Action::Drain { over, .. } => (ActivityKind::Drain, Some(*over)),
+        Action::DrainZone { .. } => (ActivityKind::Drain, Some(Duration::ZERO)),
         Action::Evacuate { over, .. } => (ActivityKind::Evacuate, Some(*over)),
         Action::Pin { .. } => (ActivityKind::Pin, None),
         Action::Drill { .. } => (ActivityKind::Drill, None),
@@ -132,6 +134,7 @@ fn operation(state: &State, running: &RunningOperation, routes: &[Route<'_>]) ->
         title: title(action),
         cluster: action.cluster().to_string(),
         service,
+        zone: action.zone().map(str::to_owned),
         origin: Some(running.origin.to_string()),
         local: running.uncommitted,
         since_ms: operation.created_ms,
@@ -151,7 +154,8 @@ fn exceptions(state: &State, running: &RunningOperation) -> String {
     let ignoring = list(state.not_operated_by(&running.origin).iter().map(String::as_str));
     match &running.aborted {
         Some(reason) => format!("{} has stopped it for its own clients: {reason}.", state.local),
-        None if ignoring.is_empty() => String::new(),
+        // The cluster that has a zone drains it for all clients.
+        None if ignoring.is_empty() || running.operation.action.zone().is_some() => String::new(),
         None => format!("Clients in {ignoring} ignore it: {} is not among their operators.", running.origin),
     }
 }

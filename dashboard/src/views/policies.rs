@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_core::{
     duration::format_duration,
-    failover_policy::{Cap, FailoverPolicy, PublishedPolicy, TierSpec, Triggers, WhenNothingHealthy},
+    failover_policy::{Cap, FailoverPolicy, PublishedPolicy, Spill, TierSpec, Triggers, WhenFull, WhenNothingHealthy},
     name::ClusterName,
     selector::SAME_AS_IMPORTER,
 };
@@ -47,8 +47,21 @@ pub(crate) fn describe(
             format_duration(spec.failback.after),
             format_duration(spec.failback.ramp)
         ),
+        when_declined: when_declined(spec),
         when_nothing: when_nothing.into(),
         ..Policy::default()
+    }
+}
+
+fn when_declined(spec: &FailoverPolicy) -> String {
+    let spill = match spec.effective_spill() {
+        Spill::Mesh => "spill to any cluster",
+        Spill::Tier => "spill within the tier",
+        Spill::Never => "never spill",
+    };
+    match spec.when_full {
+        Some(WhenFull::Fail) => format!("{spill}; refuse if all are full"),
+        None => spill.into(),
     }
 }
 

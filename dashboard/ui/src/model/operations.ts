@@ -50,10 +50,10 @@ export function startCommand({ kind, cluster, service, over_ms, for_ms, reason }
   return command(...words, "--for", durationArgument(for_ms), ...(reason ? ["--reason", reason] : []));
 }
 
-export function cancelCommand({ kind, cluster, service }: Target): string {
+export function cancelCommand({ kind, cluster, service, zone }: Target & { zone?: string | null }): string {
   const name = serviceArgument(service ?? "");
   if (kind === "pin") return command("service", "unpin", name);
   return kind === "evacuate"
     ? command("service", "restore", name, "--from", cluster)
-    : command("cluster", "undrain", cluster);
+    : command("cluster", "undrain", cluster, ...(zone ? ["--zone", zone] : []));
 }

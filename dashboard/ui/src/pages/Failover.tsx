@@ -54,6 +54,7 @@ const POLICIES: Column<Policy>[] = [
   },
   { title: "Leaves a cluster when", cell: (policy) => policy.leaves_when },
   { title: "Limits", cell: (policy) => policy.limits },
+  { title: "On overload", cell: (policy) => policy.when_declined },
   { title: "Returns", cell: (policy) => policy.failback },
   { title: "If nothing is healthy", cell: (policy) => policy.when_nothing },
 ];
