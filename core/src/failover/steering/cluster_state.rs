@@ -58,6 +58,8 @@ pub(super) struct ClusterState {
     /// The share that it would have without its breaker. It gets this share at once if no other cluster is better.
     share_without_breaker: Share,
     breaker: Breaker,
+    /// The exceeded limit with which the current probe began. It stays the reason if the cluster is ejected.
+    probed_for: Option<String>,
     /// The requests that its endpoints have declined.
     declines: Window,
     path_min: WindowMin,
@@ -77,6 +79,7 @@ impl ClusterState {
             share_without_breaker: share.clone(),
             share,
             breaker: Breaker::default(),
+            probed_for: None,
             declines: Window::default(),
             path_min: WindowMin::default(),
             health_min: WindowMin::default(),
@@ -205,11 +208,16 @@ impl ClusterState {
 
     /// Returns the decision of the breaker after the ruling, and the limit that the cluster does not keep.
     fn apply_ruling(&mut self, inputs: &ClusterInputs<'_>) -> (BreakerDecision, String) {
-        let check = inputs.check.clone();
+        let mut check = inputs.check.clone();
+        if let (Check::Exceeded(exceeded), Some(reason)) = (&mut check, self.probed_for.take()) {
+            exceeded.reason = reason;
+        }
         if inputs.ruling != Ruling::Breaker {
             // Along a ramp, most requests would stay in a worse cluster for many seconds.
             self.share = self.share_without_breaker.clone();
-            return (BreakerDecision::Allow, self.breaker.overrule(check));
+            let violation = self.breaker.overrule(check);
+            self.probed_for = matches!(inputs.ruling, Ruling::Probe(_)).then(|| violation.clone());
+            return (BreakerDecision::Allow, violation);
         }
         let verdict = self.breaker.follow(inputs.now, check, &inputs.policy.failback);
         let violation = match &verdict {

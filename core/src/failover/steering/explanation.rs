@@ -68,8 +68,8 @@ impl Explanation<'_> {
                 (violation, format!("it is retried in {wait}, {ramp}; each further ejection doubles the wait"))
             }
             Cause::Probing => (
-                format!("{violation}; some of its requests test whether another cluster is better"),
-                "their results arrive; it is ejected unless all other clusters prove no better".into(),
+                violation,
+                "a probe with some of its requests ends; it is ejected unless all others are no better".into(),
             ),
             Cause::Kept => self.describe_kept(),
             Cause::Unhealthy => (
