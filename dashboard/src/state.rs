@@ -159,6 +159,11 @@ impl State {
         Some(Route { from, catalog, entry })
     }
 
+    /// Returns true if the clients in `from` send requests for a service to a cluster while nothing is declined.
+    pub(crate) fn is_first_choice(&self, from: &ClusterName, service: &str, cluster: &ClusterName) -> bool {
+        self.route(from, service).and_then(|route| route.place(cluster)).is_some_and(|place| place.traffic > 0.0)
+    }
+
     pub(crate) fn disturbed_routes(&self) -> impl Iterator<Item = Route<'_>> {
         self.routes().filter(|route| route.entry.state() != RouteState::Normal)
     }

@@ -35,6 +35,8 @@ const WEIGHT_DECAY: f64 = 0.5;
 const MIN_RELATIVE_WEIGHT: f64 = 0.1;
 /// A second condition in the same cluster is left out with fewer declines than this.
 const MIN_CONDITION_WEIGHT: f64 = 3.0;
+/// An endpoint hangs only if it says so this many times as often as that it is overloaded.
+const HANG_MAJORITY: u64 = 4;
 /// More pods are not named.
 const MAX_PODS: usize = 3;
 /// A smaller part of the requests would be shown as 0 %.
@@ -160,10 +162,8 @@ impl Episode {
     /// Returns the number of requests that went elsewhere from clients whose first choice is this cluster. The requests
     /// of other clients have left another cluster, and prove nothing about this one.
     fn spilled_from(&self, state: &State, service: &str, cluster: &ClusterName, flows: &[Flow<'_>]) -> f64 {
-        let prefers = |from: &&ClusterName| {
-            state.route(from, service).and_then(|route| route.place(cluster)).is_some_and(|place| place.traffic > 0.0)
-        };
-        let clients: Vec<_> = self.clients.iter().filter(prefers).collect();
+        let clients: Vec<_> =
+            self.clients.iter().filter(|from| state.is_first_choice(from, service, cluster)).collect();
         let left = flows.iter().filter(|flow| clients.contains(&flow.from) && flow.key.cluster != cluster.as_str());
         left.map(|flow| flow.counts.spilled as f64).sum()
     }
@@ -177,11 +177,14 @@ impl Episode {
         by_condition.retain(|_, decliners| weight(decliners) >= heaviest.min(MIN_CONDITION_WEIGHT));
         let places = self.clients.iter().filter_map(|from| state.route(from, service)?.place(cluster));
         let endpoints = places.map(|place| place.healthy as usize).max().unwrap_or(0);
+        let hanging = by_condition.get(&Condition::Hanging).map_or(0, Vec::len);
         let findings = by_condition.into_iter().map(|(condition, mut decliners)| {
             let heaviest = decliners.iter().map(|decliner| decliner.weight).fold(0.0, f64::max);
             decliners.retain(|decliner| decliner.weight >= heaviest * MIN_RELATIVE_WEIGHT);
             let are_named = decliners.iter().all(|decliner| !decliner.endpoint.is_empty());
-            let has_other_pods = decliners.len() < endpoints;
+            // A pod that hangs has no room for the requests of overloaded pods.
+            let without_room = if condition == Condition::Overloaded { hanging } else { 0 };
+            let has_other_pods = decliners.len() + without_room < endpoints;
             let names_pods = are_named && (decliners.len() == 1 || has_other_pods && decliners.len() <= MAX_PODS);
             let pods = decliners.iter().filter(|_| names_pods).map(|decliner| decliner.endpoint.clone());
             let zone = common_zone(&decliners).filter(|_| has_other_pods);
@@ -219,11 +222,11 @@ impl Episode {
     }
 }
 
-/// Returns the most frequent cause. A pod that begins to hang looks overloaded first.
+/// Returns the most frequent cause. A pod with a very long queue seems to hang at times, and must not be restarted for that.
 fn condition(declines: &Declines) -> Condition {
-    if declines.hanging >= declines.overloaded.max(declines.failing) {
+    if declines.hanging >= declines.overloaded.saturating_mul(HANG_MAJORITY).max(declines.failing) {
         Condition::Hanging
-    } else if declines.overloaded >= declines.failing {
+    } else if declines.overloaded.max(declines.hanging) >= declines.failing {
         Condition::Overloaded
     } else {
         Condition::Failing

@@ -14,6 +14,8 @@ pub(super) struct Circumstances<'a> {
     pub(super) dependency: Option<&'a str>,
     /// True if several clusters have a fault, and none is seen to do better.
     pub(super) is_everywhere: bool,
+    /// True if pods of the same cluster are overloaded.
+    pub(super) has_overload: bool,
     /// A cluster that is seen to serve it well.
     pub(super) better_cluster: Option<&'a str>,
     /// Its FailoverPolicy.
@@ -40,7 +42,7 @@ pub(super) fn advice(fault: &Fault<'_>, circumstances: &Circumstances<'_>) -> St
              more retries would not help"
                 .into()
         }
-        (ProblemKind::Hanging, Some(finding)) => hang(finding),
+        (ProblemKind::Hanging, Some(finding)) => hang(finding, circumstances),
         (ProblemKind::Errors, Some(finding)) => failing_pods(finding),
         (ProblemKind::Errors, None) => errors(fault, circumstances),
         _ => missing_answers(fault),
@@ -62,10 +64,18 @@ fn overload(finding: &Finding, circumstances: &Circumstances<'_>) -> String {
     format!("add replicas in {place}{}; {caution}", undrain.unwrap_or_default())
 }
 
-fn hang(finding: &Finding) -> String {
+/// A very long queue looks like a hang. A pod is therefore restarted only if the pods beside it keep up.
+fn hang(finding: &Finding, circumstances: &Circumstances<'_>) -> String {
+    let unless_busy = "unless the pods are busy: then add replicas";
     match finding.pod_names() {
+        Some(pods) if circumstances.has_overload || !finding.is_partial => {
+            format!("if the service is busy, add replicas first; restart or roll back {pods} only if the hang remains")
+        }
         Some(pods) if finding.pods.len() == 1 || finding.zone.is_none() => format!("restart or roll back {pods}"),
-        _ => format!("look at what it depends on in {}, or roll back its latest release", finding.location()),
+        _ => format!(
+            "look at what it depends on in {}, or roll back its latest release, {unless_busy}",
+            finding.location()
+        ),
     }
 }
 

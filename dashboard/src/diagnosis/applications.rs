@@ -33,6 +33,9 @@ pub(super) fn symptoms(state: &State, requests: &Requests<'_>, faults: &[Fault<'
             let circumstances = Circumstances {
                 dependency: requests.troubled_dependency(fault, |callee| by_service.contains_key(callee)),
                 is_everywhere: !fault.is_partial() && broken.len() > 1 && better_cluster.is_none(),
+                has_overload: of_service
+                    .iter()
+                    .any(|other| other.kind == ProblemKind::Overloaded && other.cluster == fault.cluster),
                 better_cluster,
                 policy: route.and_then(|route| route.entry.policy.split_whitespace().next()),
                 drained_cluster: route.and_then(drained_cluster),
@@ -40,8 +43,10 @@ pub(super) fn symptoms(state: &State, requests: &Requests<'_>, faults: &[Fault<'
             let text = format!("{}{}", fault.text, outlook(requests, fault, route, &circumstances));
             let mut symptom = Symptom::new(fault.kind, text).cluster(fault.cluster.as_str()).service(fault.service);
             symptom.declines = fault.declines.cloned();
-            // The headline is about the service at the end of a chain.
-            symptom.headline = headline(fault, of_service).filter(|_| circumstances.dependency.is_none());
+            // The headline is about the service at the end of a chain, and about an overload that may explain a hang.
+            let may_be_overload = circumstances.has_overload && fault.kind == ProblemKind::Hanging;
+            symptom.headline =
+                headline(fault, of_service).filter(|_| circumstances.dependency.is_none() && !may_be_overload);
             symptoms.push(symptom.remedy(advice(fault, &circumstances)).after_ms(fault.must_last_ms));
         }
     }
@@ -84,7 +89,7 @@ fn outlook(
     }
     let Some(route) = route else { return failures };
     let has_other_cluster = route.places().any(|(name, place)| name != fault.cluster.as_str() && place.healthy > 0);
-    let outlook = if fault.is_partial() && failures.is_empty() {
+    let outlook = if fault.is_partial() && failures.is_empty() && served.all > 0.0 {
         "other pods take the requests".into()
     } else if !has_other_cluster {
         "no other cluster can serve it".into()

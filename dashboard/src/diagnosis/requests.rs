@@ -99,7 +99,7 @@ impl<'a> Requests<'a> {
 
     /// Returns the clusters that answer a service's requests with errors, or not at all. `patience_ms` returns for how long
     /// the requests of a service may wait when nothing is wrong.
-    pub(super) fn failures(&self, patience_ms: impl Fn(&str) -> u64) -> Vec<Fault<'a>> {
+    pub(super) fn failures(&self, state: &State, patience_ms: impl Fn(&str) -> u64) -> Vec<Fault<'a>> {
         let mut faults = vec![];
         for (service, clusters) in &self.services {
             for (cluster, by_client) in clusters {
@@ -117,8 +117,9 @@ impl<'a> Requests<'a> {
                 } else if has_errors(&sum) {
                     let text = format!("{cluster} answers {} errors for {service}", part(sum.failed));
                     faults.push(fault(ProblemKind::Errors, text));
-                } else if sum.attempts_started >= MIN_WAITING_RPS && sum.attempts_ended == 0.0 && sum.all == 0.0 {
-                    // Callers without a timeout never give up, so none of their requests counts as failed.
+                } else if only_waits(&sum) && state.is_first_choice(client, service, cluster) {
+                    // Callers without a timeout never give up, so none of their requests counts as failed. Other clusters
+                    // than the first choice are left out: a client may only be asking them, which ends without a count.
                     let text = format!("{service} answers no requests in {cluster}, and their callers still wait");
                     let must_last_ms = WAITING_MS.max(patience_ms(service));
                     faults.push(Fault { must_last_ms, ..fault(ProblemKind::Hanging, text) });
@@ -127,6 +128,10 @@ impl<'a> Requests<'a> {
         }
         faults
     }
+}
+
+fn only_waits(rate: &Rate) -> bool {
+    rate.attempts_started >= MIN_WAITING_RPS && rate.attempts_ended == 0.0 && rate.all == 0.0
 }
 
 fn sum(by_client: &ByClient<'_>) -> Rate {

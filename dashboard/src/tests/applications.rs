@@ -172,6 +172,9 @@ fn a_hang_is_named_also_if_its_callers_never_give_up() {
     let situation = windows(&mut sample, 1, &[waiting.clone()]);
     assert_eq!(situation.headline, "team-0/service-2 does not answer in time in us-east-1.");
 
+    let asked = Flow { key: flow(WEST, 0).key, ..waiting.clone() };
+    assert_eq!(after_two_windows(&[flow(EAST, 20), asked]).headline, HEALTHY);
+
     let mut long_polls = flow(EAST, 20);
     long_polls.counts.latency = [vec![0; 24], vec![20]].concat();
     let mut sample = Sample::new(3, 3);
@@ -184,6 +187,15 @@ fn timeouts_under_overload_are_no_second_problem() {
     let situation = after_two_windows(&[flow(EAST, 100).unanswered(60).declined(ProblemKind::Overloaded, &PODS, 9)]);
     let [problem] = &situation.problems[..] else { panic!("{situation:?}") };
     assert!(problem.text.starts_with("team-0/service-2 is overloaded in us-east-1; 60 % of the requests there fail"));
+}
+
+#[test]
+fn a_pod_that_seems_to_hang_among_overloaded_ones_is_not_restarted_first() {
+    let overloaded = flow(EAST, 100).declined(ProblemKind::Overloaded, &PODS[1..], 9);
+    let situation = after_two_windows(&[overloaded.declined(ProblemKind::Hanging, &PODS[..2], 12)]);
+    assert_eq!(situation.headline, "team-0/service-2 is overloaded in us-east-1.");
+    assert_eq!(situation.problems[0].pods, ["a-1"]);
+    assert!(situation.problems[0].remedy.starts_with("if the service is busy, add replicas first"), "{situation:?}");
 }
 
 #[test]
