@@ -131,10 +131,12 @@ pub struct Simulation {
     pub drained: Option<String>,
     /// As in the query.
     pub pinned: Option<String>,
-    /// As in the query. With it, loads and capacities are those of this service.
+    /// As in the query. With it, `clusters` has the loads and capacities of this service.
     pub service: Option<String>,
     /// The load of each cluster.
     pub clusters: Vec<SimulatedCluster>,
+    /// The services that would get more requests in a cluster than their declared capacity there.
+    pub overloads: Vec<SimulatedOverload>,
     /// The routes that change, lose requests or stay in a drained cluster, also those without requests.
     pub rows: Vec<SimulatedRoute>,
     /// The direct and indirect clients of each service that would lose requests.
@@ -159,6 +161,19 @@ pub struct SimulatedCluster {
     pub capacity_rps: Option<f64>,
 }
 
+/// A service above its capacity in a simulation.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct SimulatedOverload {
+    /// `namespace/name`.
+    pub service: String,
+    /// The cluster.
+    pub cluster: String,
+    /// The requests that it would get there.
+    pub then_rps: f64,
+    /// Its declared capacity there.
+    pub capacity_rps: f64,
+}
+
 /// The requests of one cluster to one service in a simulation.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SimulatedRoute {
@@ -168,6 +183,8 @@ pub struct SimulatedRoute {
     pub from: String,
     /// Their requests.
     pub rps: f64,
+    /// The requests that they would send. The calls of a service move with its requests.
+    pub then_rps: f64,
     /// The part that each cluster serves now.
     pub now: BTreeMap<String, f64>,
     /// The part that each would serve; empty if the requests have nowhere to go.

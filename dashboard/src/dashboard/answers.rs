@@ -86,11 +86,10 @@ impl Dashboard {
     /// # Errors
     /// Fails if the scenario contradicts itself, or names a cluster or a service that the mesh does not have.
     pub fn simulate(&self, scenario: Scenario) -> Result<Simulation, Error> {
-        let services = match &scenario.service {
-            Some(name) => std::slice::from_ref(self.service(name)?),
-            None => self.services(),
-        };
-        simulation::simulate(&self.state, scenario, services)
+        if let Some(name) = &scenario.service {
+            self.service(name)?;
+        }
+        simulation::simulate(&self.state, scenario, self.services())
     }
 
     /// Returns the activities and the policies.

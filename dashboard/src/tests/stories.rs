@@ -135,7 +135,10 @@ fn a_simulation_foresees_a_failure_a_drain_and_a_pin() {
     assert_eq!(loads(&drained), [120.0, 60.0, 90.0].map(Some));
     assert_eq!(drained.rows.iter().filter(|row| row.stays).count(), 3);
     let pinned = sample.simulate(json!({"pinned": "us-east-1", "service": "team-0/service-2"})).unwrap();
-    assert_eq!((loads(&pinned), pinned.rows.len()), ([0.0, 90.0, 0.0].map(Some).into(), 2));
+    assert_eq!((loads(&pinned), pinned.rows.len()), ([0.0, 90.0, 0.0].map(Some).into(), 5));
+    // The calls of service-2 follow it to us-east-1, and still end in eu-west-1.
+    let calls = pinned.rows.iter().filter(|row| row.service == "team-0/service-1");
+    assert_eq!(calls.map(|row| row.then_rps).collect::<Vec<_>>(), [20.0, 50.0, 20.0]);
     assert!(matches!(sample.simulate(json!({"down": "mars"})), Err(Error::NotFound(_))));
     assert!(matches!(sample.simulate(json!({"pinned": "us-east-1"})), Err(Error::Invalid(_))));
 }

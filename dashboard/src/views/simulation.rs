@@ -1,6 +1,8 @@
 //! Predicts where the requests of all clusters would go. It repeats each cluster's decision from its summary, with the
 //! functions that `isthmus failover simulate` uses.
 
+mod callers;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -8,6 +10,7 @@ use std::{
 
 use isthmus_core::{
     failover::{
+        call_chains,
         load_forecast::ForecastTarget,
         service_forecast::{self, ImporterForecast, ServiceForecast, reachable_targets},
         steering::{ClusterDecision, TierDecision},
@@ -17,15 +20,19 @@ use isthmus_core::{
     name::ClusterName,
 };
 
+use self::callers::Calls;
 use super::graph;
 use crate::{
-    api::{Scenario, Service, SimulatedCluster, SimulatedRoute, Simulation},
+    api::{Scenario, Service, SimulatedCluster, SimulatedOverload, SimulatedRoute, Simulation},
     error::Error,
     rates::{capacity, round},
     state::{Route, State},
     summary::{Cause, Place},
     words::clip,
 };
+
+/// A smaller change of a rate is rounding, in requests a second.
+const MIN_CHANGE: f64 = 0.05;
 
 /// The requests a second that each service would get, by cluster.
 type Loads<'a> = BTreeMap<(ClusterName, &'a str), f64>;
@@ -36,21 +43,30 @@ struct Assumptions<'a> {
     down: BTreeSet<ClusterName>,
     drained: BTreeSet<ClusterName>,
     pinned: BTreeSet<ClusterName>,
+    /// The only service that is drained or pinned.
+    service: Option<String>,
 }
 
-/// Simulates a scenario for these services.
+/// Simulates a scenario. `services` are all services, because a move of one service moves its calls too.
 pub(crate) fn simulate(state: &State, scenario: Scenario, services: &[Service]) -> Result<Simulation, Error> {
     let assumed = Assumptions::new(state, &scenario)?;
-    let mut routes = BTreeMap::<&str, Vec<Route<'_>>>::new();
-    state.routes().for_each(|route| routes.entry(&route.entry.service).or_default().push(route));
-    let (rates, mut rows, mut loads) = (client_rates(state), vec![], Loads::new());
-    for (service, routes) in services.iter().filter_map(|service| routes.get_key_value(service.service.as_str())) {
-        let rate = |route: &Route<'_>| rates.get(&(route.from, &route.entry.service)).copied().unwrap_or_default();
-        let forecasts: Vec<_> = routes.iter().map(|route| assumed.forecast(*route, rate(route))).collect();
-        let forecast = service_forecast::forecast(&forecasts.iter().collect::<Vec<_>>(), &assumed.down);
+    let calls = Calls::new(state);
+    let forecasts = state.routes().map(|route| assumed.forecast(route, &calls)).collect();
+    let forecasts = call_chains::follow(forecasts, &assumed.down);
+    let mut by_service = BTreeMap::<&str, Vec<_>>::new();
+    forecasts.iter().for_each(|forecast| by_service.entry(&forecast.service).or_default().push(forecast));
+    let mut rows = vec![];
+    let mut overloads = vec![];
+    let mut loads = Loads::new();
+    for service in services {
+        let Some(forecasts) = by_service.get(service.service.as_str()) else { continue };
+        let forecast = service_forecast::forecast(forecasts, &assumed.down);
         rows.extend(forecast.rows.into_iter().filter_map(|row| assumed.row(row)));
         for (cluster, load) in forecast.loads {
-            loads.insert((cluster, service), load.then);
+            if assumed.concerns(&service.service) || load.then > load.current + MIN_CHANGE {
+                overloads.extend(overload(service, &cluster, load.then));
+            }
+            loads.insert((cluster, service.service.as_str()), load.then);
         }
     }
     let harmed = rows.iter().filter(|row| row.refused_rps > 0.0 || row.then.is_empty());
@@ -61,6 +77,7 @@ pub(crate) fn simulate(state: &State, scenario: Scenario, services: &[Service]) 
         needed_by: graph::dependents(state, harmed.map(|row| row.service.as_str()).collect()),
         silent: state.names().filter(|name| state.current(name).is_none()).map(ToString::to_string).collect(),
         not_applied_to: state.not_operated_by(&state.local),
+        overloads,
         rows,
         down,
         drained,
@@ -69,15 +86,10 @@ pub(crate) fn simulate(state: &State, scenario: Scenario, services: &[Service]) 
     })
 }
 
-/// Returns the requests a second by the cluster of the client and the service.
-fn client_rates(state: &State) -> BTreeMap<(&ClusterName, &str), f64> {
-    let mut rates = BTreeMap::new();
-    for (from, summary) in state.reporting() {
-        for (key, counts) in summary.traffic.flows() {
-            *rates.entry((from, key.service)).or_default() += counts.total() as f64 * summary.traffic.per_second();
-        }
-    }
-    rates
+fn overload(service: &Service, cluster: &ClusterName, rps: f64) -> Option<SimulatedOverload> {
+    let then_rps = round(rps);
+    let capacity_rps = service.clusters.get(cluster.as_str())?.capacity_rps.filter(|capacity| then_rps > *capacity)?;
+    Some(SimulatedOverload { service: service.service.clone(), cluster: cluster.to_string(), then_rps, capacity_rps })
 }
 
 impl<'a> Assumptions<'a> {
@@ -105,10 +117,16 @@ impl<'a> Assumptions<'a> {
         if !pinned.is_empty() && scenario.service.is_none() {
             return Err(Error::Invalid("a pin is for one service; add service=namespace/name".into()));
         }
-        Ok(Self { members, down, drained, pinned })
+        Ok(Self { members, down, drained, pinned, service: scenario.service.clone() })
     }
 
-    fn forecast(&self, route: Route<'_>, requests_per_second: f64) -> ServiceForecast {
+    /// Returns true if the scenario is about this service.
+    fn concerns(&self, service: &str) -> bool {
+        self.service.as_ref().is_none_or(|only| only == service)
+    }
+
+    fn forecast(&self, route: Route<'_>, calls: &Calls<'_>) -> ServiceForecast {
+        let is_concerned = self.concerns(&route.entry.service);
         let (mut current, mut tiers, mut gone) = (vec![], BTreeMap::<_, Vec<_>>::new(), self.down.clone());
         for (name, place) in route.places().filter_map(|(name, place)| Some((*self.members.get(name)?, place))) {
             if place.cause() == Cause::Unreachable {
@@ -118,32 +136,31 @@ impl<'a> Assumptions<'a> {
                 current.push(ForecastTarget { cluster: name.clone(), traffic, limit });
             }
             // A pinned cluster is a tier before all others.
-            let tier = (!self.pinned.contains(name)).then_some(place.tier);
-            tiers.entry(tier).or_default().push(self.decision(name, place));
+            let tier = (!(is_concerned && self.pinned.contains(name))).then_some(place.tier);
+            tiers.entry(tier).or_default().push(self.decision(name, place, is_concerned));
         }
         let tiers: Vec<_> =
             tiers.into_values().map(|tier| TierDecision::new("", tier, route.entry.healthy_share)).collect();
         let when =
             route.entry.tries_all.map(|all| if all { WhenNothingHealthy::TryAll } else { WhenNothingHealthy::Fail });
-        let (service, importer) = (route.entry.service.clone(), route.from.to_string());
-        let (then, (capacity, excluded, ramping)) = (reachable_targets(&tiers, when, &gone), Default::default());
+        // The route of another service stays as it is, even if its shares are changing.
+        let is_changed = is_concerned || !self.down.is_empty();
+        let then = if is_changed { reachable_targets(&tiers, when, &gone) } else { current.clone() };
         ServiceForecast {
-            service,
-            importer,
-            requests_per_second,
+            service: route.entry.service.clone(),
+            importer: route.from.to_string(),
+            requests_per_second: calls.rate(route),
+            callers: Some(calls.callers(route)),
             current,
             then,
-            capacity,
-            excluded,
-            ramping,
-            ..Default::default()
+            ..ServiceForecast::default()
         }
     }
 
-    fn decision(&self, name: &ClusterName, place: &Place) -> ClusterDecision {
+    fn decision(&self, name: &ClusterName, place: &Place, is_concerned: bool) -> ClusterDecision {
         let (healthy, total, limit) = (place.healthy, place.total, place.limit.map(f64::from));
-        let weight = if self.pinned.contains(name) { 1 } else { place.weight };
-        let is_out = self.down.contains(name) || self.drained.contains(name);
+        let weight = if is_concerned && self.pinned.contains(name) { 1 } else { place.weight };
+        let is_out = self.down.contains(name) || is_concerned && self.drained.contains(name);
         ClusterDecision {
             cluster: TierCluster { name: name.clone(), weight, healthy, total, capacity: None, limit },
             share: if is_out { 0.0 } else { 1.0 - f64::from(place.withheld) },
@@ -155,17 +172,21 @@ impl<'a> Assumptions<'a> {
 
     /// Returns `None` for a route that the scenario does not concern.
     fn row(&self, forecast: ImporterForecast) -> Option<SimulatedRoute> {
-        let stays = forecast.then.keys().any(|cluster| self.drained.contains(cluster));
+        let is_concerned = self.concerns(&forecast.service);
+        let has_other_rate = (forecast.then_per_second - forecast.requests_per_second).abs() >= MIN_CHANGE;
+        let stays = is_concerned && forecast.then.keys().any(|cluster| self.drained.contains(cluster));
         let [now, then] = [forecast.current, forecast.then].map(|split| {
             split.into_iter().map(|(name, part)| (name.to_string(), round(part))).collect::<BTreeMap<_, _>>()
         });
         let rps = round(forecast.requests_per_second);
-        let refused_rps = if then.is_empty() { rps } else { round(forecast.refused_per_second) };
+        let then_rps = round(forecast.then_per_second);
+        let refused_rps = if then.is_empty() { then_rps } else { round(forecast.refused_per_second) };
         let (service, from) = (forecast.service, forecast.importer);
-        (stays || refused_rps > 0.0 || now != then).then_some(SimulatedRoute {
+        (has_other_rate || is_concerned && (stays || refused_rps > 0.0 || now != then)).then_some(SimulatedRoute {
             service,
             from,
             rps,
+            then_rps,
             now,
             then,
             refused_rps,
@@ -175,7 +196,7 @@ impl<'a> Assumptions<'a> {
 
     fn load(&self, state: &State, name: &ClusterName, services: &[Service], loads: &Loads<'_>) -> SimulatedCluster {
         let (mut now, mut then, is_known) = (0.0, vec![], state.current(name).is_some());
-        for service in services {
+        for service in services.iter().filter(|service| self.concerns(&service.service)) {
             let Some(here) = service.clusters.get(name.as_str()) else { continue };
             let load = loads.get(&(name.clone(), service.service.as_str()));
             now += here.rps.unwrap_or_default();

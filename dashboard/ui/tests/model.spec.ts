@@ -66,11 +66,22 @@ test("a forecast is dangerous if it loses a service that was served, or adds to 
         pinned: null,
         service: null,
         clusters: [],
+        overloads: route.then_rps === 99 ? [{ service: "shop/db", cluster: "b", then_rps: 99, capacity_rps: 50 }] : [],
         silent: [],
         not_applied_to: [],
         needed_by: { "shop/db": ["shop/web"] },
         rows: [
-          { service: "shop/db", from: "b", rps: 0, now: { a: 1 }, then: {}, refused_rps: 0, stays: false, ...route },
+          {
+            service: "shop/db",
+            from: "b",
+            rps: 0,
+            then_rps: 0,
+            now: { a: 1 },
+            then: {},
+            refused_rps: 0,
+            stays: false,
+            ...route,
+          },
         ],
       },
       problems.map((problem) => ({ service: "shop/db", ...problem }) as Problem),
@@ -79,7 +90,12 @@ test("a forecast is dangerous if it loses a service that was served, or adds to 
   expect(of({ now: {} })).toMatchObject({ dangerous: false, level: "warning" });
   expect(of({ then: { b: 1 } })).toMatchObject({ dangerous: false, level: "ok" });
   expect(of({ then: { b: 0.5 }, refused_rps: 3 })).toMatchObject({ dangerous: true });
+  expect(of({ now: {}, then_rps: 5 })).toMatchObject({ dangerous: true, level: "critical" });
   const moved = { then: { b: 1 } };
+  expect(of({ ...moved, then_rps: 99 })).toMatchObject({
+    headline: "Requests may fail.",
+    details: ["The capacity of shop/db in b would be exceeded."],
+  });
   expect(of(moved, { kind: "errors", cluster: "a" })).toMatchObject({ dangerous: false });
   expect(of(moved, { kind: "errors", cluster: "b" })).toMatchObject({
     dangerous: true,

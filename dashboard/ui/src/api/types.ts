@@ -1633,6 +1633,10 @@ export interface Simulation {
    */
   not_applied_to: string[];
   /**
+   * The services that would get more requests in a cluster than their declared capacity there.
+   */
+  overloads: SimulatedOverload[];
+  /**
    * As in the query.
    */
   pinned: string | null;
@@ -1641,7 +1645,7 @@ export interface Simulation {
    */
   rows: SimulatedRoute[];
   /**
-   * As in the query. With it, loads and capacities are those of this service.
+   * As in the query. With it, `clusters` has the loads and capacities of this service.
    */
   service: string | null;
   /**
@@ -1669,6 +1673,27 @@ export interface SimulatedCluster {
    * Those that it would serve; `null` if it is down.
    */
   then_rps: number | null;
+}
+/**
+ * A service above its capacity in a simulation.
+ */
+export interface SimulatedOverload {
+  /**
+   * Its declared capacity there.
+   */
+  capacity_rps: number;
+  /**
+   * The cluster.
+   */
+  cluster: string;
+  /**
+   * `namespace/name`.
+   */
+  service: string;
+  /**
+   * The requests that it would get there.
+   */
+  then_rps: number;
 }
 /**
  * The requests of one cluster to one service in a simulation.
@@ -1706,6 +1731,10 @@ export interface SimulatedRoute {
   then: {
     [k: string]: number;
   };
+  /**
+   * The requests that they would send. The calls of a service move with its requests.
+   */
+  then_rps: number;
 }
 /**
  * A join token that was revoked.

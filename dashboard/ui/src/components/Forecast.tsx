@@ -57,6 +57,10 @@ function shares(parts: SimulatedRoute["now"]): string {
   return listed(sorted.map(([name, share]) => (share > 0.995 ? name : `${name} ${percent(share, 0)}`))) || DASH;
 }
 
+function requests({ rps, then_rps }: SimulatedRoute): string {
+  return rate(rps) === rate(then_rps) ? rate(rps) : `${rate(rps)} → ${rate(then_rps)}`;
+}
+
 function outcome(route: SimulatedRoute) {
   if (isUnserved(route)) return <State state="failing">Nowhere to go</State>;
   if (isLimited(route))
@@ -72,7 +76,7 @@ function outcome(route: SimulatedRoute) {
 const COLUMNS: Column<SimulatedRoute>[] = [
   { title: "Service", cell: (route) => <ServiceLink name={route.service} /> },
   { title: "Clients in", cell: (route) => route.from },
-  { title: "Requests", numeric: true, cell: (route) => rate(route.rps) },
+  { title: "Requests", numeric: true, cell: requests },
   { title: "Now", cell: (route) => shares(route.now) },
   { title: "Then", cell: outcome },
 ];

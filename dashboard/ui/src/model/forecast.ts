@@ -11,18 +11,22 @@ export interface Forecast {
   dangerous: boolean;
 }
 
-const isServedNow = (route: SimulatedRoute) => Object.keys(route.now).length > 0;
+/** Calls that move to a cluster are new there, so they are not lost already. */
+const isNewLoss = (route: SimulatedRoute) => Object.keys(route.now).length > 0 || route.then_rps > route.rps + 0.05;
 export const isUnserved = (route: SimulatedRoute) => Object.keys(route.then).length === 0;
 export const isLimited = (route: SimulatedRoute) => !isUnserved(route) && route.refused_rps > 0.05;
 const them = (names: string[]) => (names.length === 1 ? "it" : "them");
 
-function overloads({ clusters }: Simulation): string[] {
-  return clusters.flatMap(({ cluster, now_rps, then_rps, capacity_rps }) => {
+function overloads({ clusters, overloads }: Simulation): string[] {
+  const services = overloads.map(({ service, cluster }) => `${service} in ${cluster}`);
+  const exceeded = services.length ? [`The capacity of ${listed(services)} would be exceeded.`] : [];
+  const full = clusters.flatMap(({ cluster, now_rps, then_rps, capacity_rps }) => {
     const load = ratio(then_rps, capacity_rps) ?? 0;
     return load > HIGH_LOAD && (then_rps ?? 0) >= (now_rps ?? 0)
       ? [`${cluster} would reach ${percent(load, 0)} of its capacity.`]
       : [];
   });
+  return [...exceeded, ...full];
 }
 
 const CONDITIONS: Partial<Record<ProblemKind, string>> = {
@@ -52,8 +56,8 @@ export function forecast(simulation: Simulation, problems: Problem[] = []): Fore
   const services = (test: (route: SimulatedRoute) => boolean) => [
     ...new Set(rows.filter(test).map((route) => route.service)),
   ];
-  const lost = services((route) => isServedNow(route) && isUnserved(route));
-  const lostAlready = services((route) => !isServedNow(route) && isUnserved(route));
+  const lost = services((route) => isNewLoss(route) && isUnserved(route));
+  const lostAlready = services((route) => !isNewLoss(route) && isUnserved(route));
   const limited = services(isLimited);
   const staying = services((route) => route.stays);
   const clients = [...new Set(lost.flatMap((service) => needed_by[service] ?? []))].filter(
