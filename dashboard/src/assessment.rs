@@ -8,7 +8,7 @@ use isthmus_core::name::ClusterName;
 
 use crate::{
     api::{Health, LinkState, ServiceState},
-    declines::Finding,
+    decline_finding::Finding,
     rates::Rate,
     state::{Route, State},
     summary::{Peer, RouteState},
@@ -139,7 +139,7 @@ fn troubles(state: &State) -> BTreeMap<String, Trouble> {
     state.disturbed_routes().for_each(|route| disturbed.entry(&route.entry.service).or_default().push(route));
     let erring = state.rates.services.iter().filter(|(_, load)| has_errors(&load.rate));
     let mut declining = BTreeMap::<&str, &Finding>::new();
-    for finding in state.declines.findings() {
+    for finding in &state.declines {
         declining.entry(&finding.service).or_insert(finding);
     }
     let names = erring.map(|(name, _)| name.as_str()).chain(disturbed.keys().copied());

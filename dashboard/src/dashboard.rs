@@ -30,6 +30,7 @@ const STARTUP_MS: u64 = 10_000;
 #[derive(Debug)]
 pub struct Dashboard {
     state: State,
+    declines: DeclineTracker,
     assessment: Assessment,
     diagnosis: Diagnosis,
     /// What has arrived since the last update.
@@ -52,12 +53,13 @@ impl Dashboard {
     #[must_use]
     pub fn new(local: ClusterName, (journal, budgets): (Journal, Budgets), totals: Series, now_ms: u64) -> Self {
         let (membership, received, rates, assessment, recorder, baseline, services) = Default::default();
-        let declines = DeclineTracker::default();
+        let declines = vec![];
         let state =
             State { local, now_ms, started_ms: now_ms, membership, received, rates, before: None, budgets, declines };
         let (rollouts, edits, step) = (Rollouts::default(), vec![], series::last_step(now_ms));
         Self {
             state,
+            declines: DeclineTracker::default(),
             assessment,
             diagnosis: Diagnosis::default(),
             news: News::default(),
@@ -107,9 +109,8 @@ impl Dashboard {
         if !records.is_empty() {
             let entries = self.state.received.values().flat_map(|received| &received.summary.catalog.entries);
             self.state.budgets.record(entries, has_started, &self.state.rates, now_ms);
-            let mut declines = std::mem::take(&mut self.state.declines);
-            declines.record(&self.state);
-            self.state.declines = declines;
+            self.declines.record(&self.state);
+            self.state.declines = self.declines.findings().cloned().collect();
         }
         let assessment = Assessment::new(&self.state);
         let mut conditions = conditions::of_traffic(&self.state, &assessment);

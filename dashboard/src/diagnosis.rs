@@ -92,7 +92,7 @@ impl Diagnosis {
             self.usual_latencies.learn(state, &slow);
         }
         self.failed_ratio = requests.failed_ratio;
-        let mut faults: Vec<_> = state.declines.findings().filter_map(Fault::of_declines).collect();
+        let mut faults: Vec<_> = state.declines.iter().filter_map(Fault::of_declines).collect();
         faults.extend(requests.failures(state, |service| self.usual_latencies.patience_ms(service)));
         faults.extend(slow);
         self.of_requests = applications::symptoms(state, &requests, &fault::without_consequences(faults));

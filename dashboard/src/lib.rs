@@ -25,6 +25,7 @@ pub mod api;
 mod assessment;
 mod budgets;
 mod dashboard;
+mod decline_finding;
 mod declines;
 mod diagnosis;
 mod error;

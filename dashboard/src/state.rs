@@ -9,7 +9,7 @@ use isthmus_core::{
 use crate::{
     api::{Federation, Health},
     budgets::Budgets,
-    declines::DeclineTracker,
+    decline_finding::Finding,
     rates::Rates,
     summary::{Catalog, Entry, Peer, Place, RouteState, Summary},
 };
@@ -84,7 +84,7 @@ pub(crate) struct State {
     /// The rates before the current failovers and operations.
     pub(crate) before: Option<Arc<Rates>>,
     pub(crate) budgets: Budgets,
-    pub(crate) declines: DeclineTracker,
+    pub(crate) declines: Vec<Finding>,
 }
 
 /// Where the clients in one cluster send their requests for one service.

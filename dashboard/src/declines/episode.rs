@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_core::name::ClusterName;
 
-use super::{Condition, Finding};
 use crate::{
+    decline_finding::{Condition, Finding},
     rates::round,
     state::State,
     summary::{Counts, Declines, FlowKey, OTHER},

@@ -11,7 +11,7 @@ use super::{
 use crate::{
     api::ProblemKind,
     assessment::has_errors,
-    declines::Finding,
+    decline_finding::Finding,
     state::{Route, State},
     summary::Cause,
     words::{list, percent, shares},

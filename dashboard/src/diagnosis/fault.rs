@@ -6,7 +6,7 @@ use isthmus_core::name::ClusterName;
 
 use crate::{
     api::ProblemKind,
-    declines::{Condition, Finding},
+    decline_finding::{Condition, Finding},
 };
 
 pub(super) struct Fault<'a> {

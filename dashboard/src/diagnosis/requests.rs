@@ -43,7 +43,7 @@ struct BadCall<'a> {
 impl<'a> Requests<'a> {
     pub(super) fn new(state: &'a State) -> Self {
         let mut requests = Self { services: BTreeMap::new(), failed_ratio: 0.0, bad_calls: BTreeMap::new() };
-        let mut suspects: BTreeSet<_> = state.declines.findings().map(|finding| finding.service.as_str()).collect();
+        let mut suspects: BTreeSet<_> = state.declines.iter().map(|finding| finding.service.as_str()).collect();
         let mut all = 0.0;
         let mut failed = 0.0;
         for (from, summary) in state.reporting() {

@@ -2,7 +2,7 @@
 
 use crate::{
     api::{Level, Problem, ProblemKind},
-    declines::Finding,
+    decline_finding::Finding,
     words::clip,
 };
 
