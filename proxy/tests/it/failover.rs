@@ -4,6 +4,7 @@
 
 mod debug_log;
 mod retries;
+mod spilling;
 
 use std::{
     net::SocketAddr,

@@ -93,7 +93,12 @@ impl FakeControl {
             sum.demand += report.demand;
             sum.rate_limited += report.rate_limited;
             sum.refused += report.refused;
-            sum.calls.get_or_insert_default().connections += report.calls.as_ref().map_or(0, |calls| calls.connections);
+            sum.declines.extend_from_slice(&report.declines);
+            let calls = report.calls.clone().unwrap_or_default();
+            let all_calls = sum.calls.get_or_insert_default();
+            all_calls.connections += calls.connections;
+            all_calls.unanswered += calls.unanswered;
+            all_calls.spilled += calls.spilled;
             sum.latency.resize(report.latency.len(), 0);
             sum.latency.iter_mut().zip(&report.latency).for_each(|(sum, more)| *sum += more);
         }
