@@ -20,6 +20,9 @@ use crate::{
     upstream::pool::Peer,
 };
 
+/// The rate of a first choice that fails only some requests is divided by this, before others compare themselves with it.
+const MARGIN_OF_PARTIAL_FAILURE: u8 = 3;
+
 /// The offers of one request.
 #[derive(Default)]
 pub(super) struct Offers {
@@ -63,7 +66,7 @@ impl Offers {
         // A request that fails if nobody takes it should have any endpoint with room, whether that is better or not.
         let declines = self.declines.as_ref().filter(|_| !fails_when_full);
         Mark(self.is_on.then(|| match declines.map(|declines| declines.offer(rtt_of(priority))) {
-            Some(Offer::IfBetterThan(first_choice)) => first_choice.to_string().into(),
+            Some(Offer::IfBetterThan(first_choice)) => with_margin(first_choice).to_string().into(),
             _ => Offer::PLAIN.into(),
         }))
     }
@@ -80,6 +83,16 @@ fn may_be_offer(target: &Target<'_>, request: &OutgoingRequest) -> bool {
         && target.state.service.name.is_kubernetes()
         && !request.head.may_switch()
         && !waits_for_server()
+}
+
+/// Asks more of the next endpoint if the first choice fails only some requests. Under a fault that all endpoints share, the
+/// first choice declines just when it is unlucky, and by chance many others then fail half as often. Requests would crowd
+/// onto those, and overload them.
+fn with_margin(first_choice: Decline) -> Decline {
+    match first_choice.failure_percent {
+        100 => first_choice,
+        percent => Decline { failure_percent: percent.div_ceil(MARGIN_OF_PARTIAL_FAILURE), ..first_choice },
+    }
 }
 
 fn rtt_of(priority: &Priority) -> Duration {
