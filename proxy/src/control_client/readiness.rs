@@ -97,6 +97,7 @@ mod tests {
         assert!(!becomes_unready("a/two", &[("self", Unready)]), "unready already");
         assert!(!becomes_unready("a/two", &[("self", Ready)]) && !becomes_unready("a/one", &[("self", Ready)]));
         assert!(becomes_unready("a/one", &[("self", Draining)]), "drained for one service only");
+        assert!(!becomes_unready("a/one", &[("self", Ready)]), "undrained");
         assert!(!becomes_unready("a/two", &[]) && !becomes_unready("a/one", &[]), "no endpoint any more");
     }
 }
