@@ -16,6 +16,8 @@ use crate::{
 };
 
 const SECOND: Duration = Duration::from_secs(1);
+/// Declined requests would leave a cluster before any limit is reached. These rows are about the limits alone.
+const NO_SPILLING: &str = "  spill: Never\n";
 
 /// Traffic leaves in proportion to the unhealthy endpoints. With a limit on the fallback cluster, the excess stays.
 pub async fn partly_unready(test: &TestMesh) -> Results {
@@ -80,8 +82,16 @@ async fn wait_until_ejected(test: &TestMesh, measurement: &Measurement<'_>) -> D
     measurement.now()
 }
 
-/// Waits until the status shows the problem, then checks that the cluster keeps its traffic without a policy.
-async fn assert_kept_without_a_policy(
+/// Replaces the policy by one without limits, and returns the time.
+async fn remove_limits(test: &TestMesh, measurement: &Measurement<'_>) -> Duration {
+    // Only by way of no policy can the test see that the new one is in force.
+    test.remove_policy(FALLBACK).await;
+    test.apply_policy(FALLBACK, NO_SPILLING).await;
+    measurement.now()
+}
+
+/// Waits until the status shows the problem, then checks that the cluster keeps its share.
+async fn assert_kept_without_limits(
     test: &TestMesh,
     measurement: &Measurement<'_>,
     is_shown: impl Fn(&serde_json::Value) -> bool,
@@ -97,14 +107,18 @@ async fn assert_kept_without_a_policy(
     assert_eq!(
         (row["share"].as_f64(), is_shown(&row)),
         (Some(1.0), true),
-        "the cluster lost its share without a policy: {row}"
+        "the cluster lost its share without a limit: {row}"
     );
 }
 
 /// With a policy, a cluster with many errors loses its traffic. Error rates between the two limits change nothing.
 pub async fn errors(test: &TestMesh) -> Results {
     let set_error_share = |share: f64| test.inject_fault(NEAREST, "ratings", json!({ "errorShare": share }));
-    test.apply_policy(FALLBACK, "  leave: {errorRate: {above: 0.3, below: 0.1, over: 4s}}\n").await;
+    test.apply_policy(
+        FALLBACK,
+        &format!("{NO_SPILLING}  leave: {{errorRate: {{above: 0.3, below: 0.1, over: 4s}}}}\n"),
+    )
+    .await;
     let measurement = Measurement::ratings(test).await;
     test.wait_until_served_by(NEAREST, 1.0).await;
     let event_at = measurement.now();
@@ -117,18 +131,19 @@ pub async fn errors(test: &TestMesh) -> Results {
     let noise_started_at = measurement.now();
     measurement.run_for(7).await;
     let noise_ended_at = measurement.now();
-    test.remove_policy(FALLBACK).await;
+    let limits_removed_at = remove_limits(test, &measurement).await;
     set_error_share(0.5).await;
-    assert_kept_without_a_policy(test, &measurement, |row| row["error_rate"].as_f64() > Some(0.4)).await;
+    assert_kept_without_limits(test, &measurement, |row| row["error_rate"].as_f64() > Some(0.4)).await;
     test.inject_fault(NEAREST, "ratings", json!({})).await;
     let result = measurement.finish().await;
     // Until then the sidecar may not have received the update.
     let received_at = |at: Duration| at + SECOND + result.stall;
-    let later = result.samples.iter().filter(|one| one.due > received_at(noise_started_at));
+    let is_in_noise = |due| due > received_at(noise_started_at) && due + SECOND + result.stall < noise_ended_at;
+    let later = result.samples.iter().filter(|one| is_in_noise(one.due) || one.due > received_at(limits_removed_at));
     let moved_requests = later.filter(|one| one.cluster == FALLBACK).count();
     assert!(
         moved_requests <= result.max_retried_elsewhere(),
-        "{moved_requests} requests moved at a low error rate or without a policy"
+        "{moved_requests} requests moved at a low error rate or without a limit"
     );
     assert!(
         result.samples.iter().any(|one| one.due > noise_started_at && one.due < noise_ended_at && one.is_failure()),
@@ -158,7 +173,7 @@ pub async fn slow(test: &TestMesh) -> Results {
     let delay_ms = if cfg!(debug_assertions) { 900 } else { 150 };
     test.apply_policy(
         FALLBACK,
-        &format!("  leave: {{latency: {{above: {}ms, percentile: 50, over: 4s}}}}\n", delay_ms / 2),
+        &format!("{NO_SPILLING}  leave: {{latency: {{above: {}ms, percentile: 50, over: 4s}}}}\n", delay_ms / 2),
     )
     .await;
     let measurement = Measurement::ratings(test).await;
@@ -171,17 +186,16 @@ pub async fn slow(test: &TestMesh) -> Results {
     let recovered_at = measurement.now();
     test.wait_until_served_by(NEAREST, 1.0).await;
     let row = test.service_cluster("bookinfo/ratings", NEAREST).await.expect("the cluster serves ratings");
-    test.remove_policy(FALLBACK).await;
-    let policy_removed_at = measurement.now();
+    let limits_removed_at = remove_limits(test, &measurement).await;
     test.inject_fault(NEAREST, "ratings", json!({ "delayMs": delay_ms })).await;
-    assert_kept_without_a_policy(test, &measurement, |row| row["p90_ms"].as_u64() > Some(delay_ms / 2)).await;
+    assert_kept_without_limits(test, &measurement, |row| row["p90_ms"].as_u64() > Some(delay_ms / 2)).await;
     test.inject_fault(NEAREST, "ratings", json!({})).await;
     let result = measurement.finish().await;
     assert_eq!(result.results().failed, 0, "slow responses are no failures");
-    let elsewhere = result.samples.iter().filter(|one| one.due > policy_removed_at && one.cluster == FALLBACK).count();
-    assert_eq!(elsewhere, 0, "requests moved without a policy");
+    let elsewhere = result.samples.iter().filter(|one| one.due > limits_removed_at && one.cluster == FALLBACK).count();
+    assert_eq!(elsewhere, 0, "requests moved without a limit");
     let results = result.results_for(NEAREST, event_at, Some(recovered_at));
-    let result = result.within(Duration::ZERO, policy_removed_at);
+    let result = result.within(Duration::ZERO, limits_removed_at);
     Results {
         last_sent_after: results.last_sent_after,
         ejected_after: Some(ejected_at - event_at),
