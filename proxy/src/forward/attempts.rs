@@ -26,6 +26,7 @@ use super::{
     wait_for_path::path_recovers,
 };
 use crate::{
+    clock::now,
     snapshot::{Priorities, ServiceState},
     upstream::path::PathState,
     worker::Worker,
@@ -240,13 +241,14 @@ impl<'a> Attempts<'a> {
         if let Some(pause) = self.retry_state.pause.take() {
             tokio::time::sleep(pause).await;
         }
-        let earlier = match upstream_cluster.start_attempt(worker.number) {
-            Ok(attempt) => self.tally.begin_attempt(upstream_cluster, attempt.began()),
+        let began = match upstream_cluster.start_attempt(worker.number) {
+            Ok(attempt) => attempt.began(),
             Err(limit) => {
                 self.rate_limited.add(target, &upstream_cluster.cluster, limit);
                 return ControlFlow::Break(Tried::RateLimited);
             }
         };
+        let earlier = self.tally.begin_attempt(upstream_cluster, began);
         // The attempt counts from its start, because its hedges begin before it ends.
         self.retry_state.attempts += 1;
         let mark = self.offers.mark(priority, priorities.list.fails_when_full());
@@ -263,7 +265,10 @@ impl<'a> Attempts<'a> {
                 return ControlFlow::Break(Tried::Failed);
             }
             // The request counts for the cluster that takes it or, if it fails for want of room, for its first choice.
-            Err(error) if error.decline.is_some() => self.tally.forget_attempt(earlier),
+            Err(error) if error.decline.is_some() => {
+                self.tally.forget_attempt(earlier);
+                self.offers.note_duration(priority, now().saturating_sub(began));
+            }
             _ => self.tally.end_attempt(&result),
         }
         ControlFlow::Continue(result)

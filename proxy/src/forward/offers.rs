@@ -23,12 +23,18 @@ use crate::{
 /// The rate of a first choice that fails only some requests is divided by this, before others compare themselves with it.
 const MARGIN_OF_PARTIAL_FAILURE: u8 = 3;
 
+/// A decline in the local cluster needs neither the application nor a long way. If it takes this long, the proxies
+/// themselves are short of CPU time, and further questions would take more of it until nothing is answered.
+const MAX_LOCAL_DECLINE: Duration = Duration::from_millis(100);
+
 /// The offers of one request.
 #[derive(Default)]
 pub(super) struct Offers {
     /// False if the next attempt has to be delivered.
     pub(super) is_on: bool,
     pub(super) declines: Option<Box<Declines>>,
+    /// True if a decline has taken so long that no further endpoint is asked.
+    is_too_slow: bool,
 }
 
 impl Offers {
@@ -46,12 +52,22 @@ impl Offers {
         let is_on = may_be_offer(target, request)
             && (list.fails_when_full() || list.spills() && has_alternative && tally.should_offer())
             && request.body.is_repeatable().await;
-        Self { is_on, declines: None }
+        Self { is_on, declines: None, is_too_slow: false }
     }
 
     /// Returns the declines so far, if the request is looking for an endpoint that takes it.
     pub(super) fn spilling(&self) -> Option<&Declines> {
         self.declines.as_deref().filter(|_| self.is_on)
+    }
+
+    /// Returns true if another endpoint may be asked in a priority of which `asked` have declined.
+    pub(super) fn may_ask(&self, asked: u32, is_remote: bool) -> bool {
+        !self.is_too_slow && self.spilling().is_some_and(|declines| declines.may_ask(asked, is_remote))
+    }
+
+    /// Notes how long an endpoint of this priority has taken to decline.
+    pub(super) fn note_duration(&mut self, priority: &Priority, duration: Duration) {
+        self.is_too_slow |= !matches!(priority.scope, Scope::Remote(_)) && duration > MAX_LOCAL_DECLINE;
     }
 
     pub(super) fn add(&mut self, decline: Decline, index: usize, priority: &Priority) {

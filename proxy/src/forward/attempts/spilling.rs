@@ -42,7 +42,7 @@ impl Attempts<'_> {
         self.offers.add(decline, index, priority);
         tried.declined += 1;
         tried.may_repeat = false;
-        let may_ask = self.offers.spilling().is_some_and(|all| all.may_ask(tried.declined, is_remote(priority)));
+        let may_ask = self.offers.may_ask(tried.declined, is_remote(priority));
         if may_ask && tried.declined < priority.usable {
             ControlFlow::Continue(())
         } else {
@@ -60,8 +60,7 @@ impl Attempts<'_> {
         // A cluster at its rate limit is like one that declines, and is not what the request fails by.
         let rate_limited = std::mem::take(&mut self.rate_limited);
         for index in targets {
-            let may_ask = self.offers.spilling().is_some_and(|declines| declines.may_ask(0, false));
-            if !may_ask || self.retry_state.attempts >= MAX_FAILED_ATTEMPTS {
+            if !self.offers.may_ask(0, false) || self.retry_state.attempts >= MAX_FAILED_ATTEMPTS {
                 break;
             }
             order.take(index);
