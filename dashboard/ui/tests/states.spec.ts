@@ -107,7 +107,8 @@ test("the page of an overloaded service has the problem, and the measured shares
   });
   await page.goto(`/#/services/${service}`);
   await expect(page.locator(".problems")).toContainText(text);
-  await expect(page.locator(".route")).toContainText(/us-east.*76.*us-west.*24.*takes 24\/s that others declined/);
+  const route = page.locator(".route", { hasText: "From us-east" });
+  await expect(route).toContainText(/us-east.*76.*us-west.*24.*takes 24\/s that others declined/);
 });
 
 test("a large mesh has regions as columns, and the affected services first", async ({ page }) => {
