@@ -67,7 +67,7 @@ impl Offers {
 
     /// Notes how long an endpoint of this priority has taken to decline.
     pub(super) fn note_duration(&mut self, priority: &Priority, duration: Duration) {
-        self.is_too_slow |= !matches!(priority.scope, Scope::Remote(_)) && duration > MAX_LOCAL_DECLINE;
+        self.is_too_slow |= !is_remote(priority) && duration > MAX_LOCAL_DECLINE;
     }
 
     pub(super) fn add(&mut self, decline: Decline, index: usize, priority: &Priority) {
@@ -111,8 +111,12 @@ fn with_margin(first_choice: Decline) -> Decline {
     }
 }
 
+pub(super) fn is_remote(priority: &Priority) -> bool {
+    matches!(priority.scope, Scope::Remote(_))
+}
+
 fn rtt_of(priority: &Priority) -> Duration {
-    Duration::from_micros(if matches!(priority.scope, Scope::Remote(_)) { priority.rtt_us } else { 0 })
+    Duration::from_micros(if is_remote(priority) { priority.rtt_us } else { 0 })
 }
 
 /// The text of an attempt's offer. `None`: it is no offer.

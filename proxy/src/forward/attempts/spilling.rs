@@ -10,7 +10,7 @@ use isthmus_core::request::{
 
 use super::{Attempts, Tried};
 use crate::{
-    forward::{Outcome, PriorityOrder, TriedUpstreams},
+    forward::{Outcome, PriorityOrder, TriedUpstreams, offers::is_remote},
     upstream::path::PathState,
 };
 
@@ -90,8 +90,4 @@ impl Attempts<'_> {
         let is_local_canary = self.target.is_canary && !priorities.get(from).is_some_and(is_remote);
         !is_local_canary && self.worker.shared.path_state(cluster) == PathState::Up
     }
-}
-
-fn is_remote(priority: &Priority) -> bool {
-    matches!(priority.scope, Scope::Remote(_))
 }
