@@ -7,11 +7,12 @@
 //! | module | question |
 //! | --- | --- |
 //! | `queue` | Do more requests wait than the application works on? |
-//! | `failures` | Do the requests of this caller fail? |
+//! | `failures`, `history` | Do the requests of this caller fail? |
 //!
 //! Time is an argument: the reading of any monotonic clock.
 
 mod failures;
+mod history;
 mod queue;
 #[cfg(test)]
 mod tests;
@@ -88,28 +89,43 @@ impl Admission {
         // A route without a history would wait in the same queue as the requests before it.
         let usual = usual.or(self.last_usual);
         let standing = self.failures.standing(arrival.caller, now);
+        let of_queue = usual.and_then(|usual| self.queues.decline(usual, arrival.is_foreign, now));
         if standing.is_paused {
             let cause = match standing.last_failure {
                 Ending::Unanswered if usual.is_some_and(|usual| self.queues.answers_slowly(usual, now)) => {
                     Cause::Overloaded
                 }
                 Ending::Unanswered => Cause::Hanging,
-                _ => Cause::Failing,
+                // A pod that also has no room must not pass for the lesser evil.
+                _ => of_queue.map_or(Cause::Failing, |decline| decline.cause),
             };
-            return Some(Decline { cause, failure_percent: standing.percent.max(1), wait: Duration::ZERO });
+            let failure_percent = standing.percent.max(1);
+            return Some(Decline { cause, failure_percent, wait: of_queue.map_or(Duration::ZERO, |it| it.wait) });
         }
-        if let Some(decline) = usual.and_then(|usual| self.queues.decline(usual, arrival.is_foreign, now)) {
-            return Some(decline);
+        if of_queue.is_some() {
+            return of_queue;
         }
         let Offer::IfBetterThan(first_choice) = offer else { return None };
         // A fault that all endpoints share, such as a slow database or the caller's quota, is no reason to move.
-        let is_better = if first_choice.failure_percent > 0 {
-            fails_clearly_less(standing.percent, first_choice.failure_percent)
-        } else {
-            let wait = usual.and_then(|usual| self.queues.expected_wait(usual, now));
-            wait.is_none_or(|wait| wait.mul_f64(CLEARLY_SLOWER) < first_choice.wait)
+        let is_better = match first_choice.failure_percent {
+            0 => self.is_faster(first_choice.wait, usual, now),
+            100 => fails_clearly_less(standing.percent, 100),
+            // The first choice still serves some requests, so the gain is too small for the risk of overloading a cluster.
+            _ if arrival.is_foreign && usual.is_some_and(|usual| self.queues.is_busy(usual, now)) => false,
+            percent => {
+                let own_percent = self.failures.expected_percent(arrival.caller, now);
+                let spares_queue = !first_choice.wait.is_zero() && own_percent <= percent;
+                fails_clearly_less(own_percent, percent)
+                    || spares_queue && self.is_faster(first_choice.wait, usual, now)
+            }
         };
         (!is_better).then_some(Decline { cause: Cause::NoBetter, failure_percent: 0, wait: Duration::ZERO })
+    }
+
+    /// Returns true unless recent answers say that a request would take about as long here.
+    fn is_faster(&mut self, others_wait: Duration, usual: Option<Duration>, now: Duration) -> bool {
+        let wait = usual.and_then(|usual| self.queues.expected_wait(usual, now));
+        wait.is_none_or(|wait| wait.mul_f64(CLEARLY_SLOWER) < others_wait)
     }
 
     /// Counts a request that is delivered. `random` is from 0 to 1.
@@ -130,7 +146,7 @@ impl Admission {
         let latency = now.saturating_sub(ticket.began);
         let is_success = ending == Ending::Success;
         if let Some(place) = &ticket.place {
-            self.queues.answered(place, latency, is_success, now);
+            self.queues.answered(place, latency, ending, now);
         }
         if let Some(route) = ticket.route.filter(|_| is_success) {
             // If requests come although they were declined, their latency may be the new normal, and is learnt slowly.
@@ -141,6 +157,10 @@ impl Admission {
 
     /// Counts how a request that was answered has ended. `random` is from 0 to 1.
     pub fn ended(&mut self, ticket: &Ticket, ending: Ending, now: Duration, random: f64) {
+        // A pause would leave a pod idle that is merely full, and its neighbours would overflow in turn.
+        if ending == Ending::Throttled && ticket.place.is_some_and(|place| self.queues.sheds_load(&place)) {
+            return;
+        }
         self.failures.record(ticket.caller, ending, ticket.began, now, random);
     }
 

@@ -68,7 +68,8 @@ impl Decline {
     #[must_use]
     pub fn is_lesser_evil_than(&self, other: &Self) -> bool {
         let others_percent = if other.cause == Cause::Hanging { 100 } else { other.failure_percent };
-        self.cause == Cause::Failing && fails_clearly_less(self.failure_percent, others_percent)
+        // Among many endpoints that fail some requests, one always seems to fail far fewer.
+        self.cause == Cause::Failing && others_percent == 100 && fails_clearly_less(self.failure_percent, 100)
     }
 
     /// Describes the state of the endpoint for people.
@@ -92,9 +93,11 @@ impl fmt::Display for Decline {
     }
 }
 
-/// Returns true if an endpoint fails at most half as often as another. A smaller difference may be chance.
+/// Returns true if an endpoint fails so much less often than a first choice that this is no chance.
 pub(super) fn fails_clearly_less(percent: u8, others_percent: u8) -> bool {
-    u32::from(percent) * 2 <= u32::from(others_percent)
+    // A first choice that fails only some requests declines just when it is unlucky, so it overstates its rate.
+    let factor = if others_percent == 100 { 2 } else { 3 };
+    u32::from(percent) * factor <= u32::from(others_percent)
 }
 
 /// The mark of a request that the server's sidecar may decline.

@@ -18,6 +18,9 @@ const REMOTE_QUESTIONS: u32 = 2;
 const THOROUGH_QUESTIONS: u32 = 10;
 /// The limit of the declines of one request.
 const MAX_QUESTIONS: u32 = 20;
+/// A decline in the local cluster needs neither the application nor a long way. If it takes this long, the proxies
+/// themselves are short of CPU time, and further questions would take more of it until nothing is answered.
+const MAX_LOCAL_DECLINE: Duration = Duration::from_millis(100);
 /// The part of the requests that are offers on a route that has never been answered. They are probably long polls, which
 /// should stay. If the application hangs instead, one answer from elsewhere ends the doubt.
 const OFFERED_OF_NEVER_ANSWERED: f64 = 0.03;
@@ -86,6 +89,8 @@ pub struct Declines {
     count: u32,
     /// True if an endpoint has declined although it has room.
     has_met_room: bool,
+    /// True if a decline has taken so long that no further endpoint is asked.
+    is_too_slow: bool,
 }
 
 impl Declines {
@@ -100,6 +105,7 @@ impl Declines {
             fallback: priority,
             count: 1,
             has_met_room: false,
+            is_too_slow: false,
         }
     }
 
@@ -111,6 +117,11 @@ impl Declines {
             self.lesser_evil = decline;
             self.fallback = priority;
         }
+    }
+
+    /// Notes how long an endpoint of the local cluster has taken to decline.
+    pub fn note_local_duration(&mut self, duration: Duration) {
+        self.is_too_slow |= duration > MAX_LOCAL_DECLINE;
     }
 
     /// Returns the offer for an endpoint at this distance. It has to make up for its longer round trip.
@@ -129,7 +140,7 @@ impl Declines {
             _ if is_remote => REMOTE_QUESTIONS,
             _ => LOCAL_QUESTIONS,
         };
-        asked < limit
+        asked < limit && !self.is_too_slow
     }
 
     /// Returns the priority that declined first.
@@ -148,5 +159,20 @@ impl Declines {
     #[must_use]
     pub fn is_full(&self) -> bool {
         self.lesser_evil.is_full() && !self.has_met_room
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nobody_else_is_asked_after_a_slow_decline() {
+        let decline = Decline { cause: Cause::Hanging, failure_percent: 100, wait: Duration::ZERO };
+        let mut declines = Declines::new(decline, 0, Duration::ZERO);
+        declines.note_local_duration(MAX_LOCAL_DECLINE);
+        assert!(declines.may_ask(1, false));
+        declines.note_local_duration(2 * MAX_LOCAL_DECLINE);
+        assert!(!declines.may_ask(0, true));
     }
 }

@@ -181,7 +181,7 @@ impl<'a> Attempts<'a> {
                 ControlFlow::Continue(result) => result,
             };
             if let Err(AttemptError { decline: Some(decline), .. }) = result {
-                match self.after_decline(decline, index, priority, &mut tried) {
+                match self.after_decline(decline, priority, &mut tried) {
                     ControlFlow::Break(tried) => return tried,
                     ControlFlow::Continue(()) => continue,
                 }
@@ -265,9 +265,9 @@ impl<'a> Attempts<'a> {
                 return ControlFlow::Break(Tried::Failed);
             }
             // The request counts for the cluster that takes it or, if it fails for want of room, for its first choice.
-            Err(error) if error.decline.is_some() => {
+            Err(AttemptError { decline: Some(decline), .. }) => {
                 self.tally.forget_attempt(earlier);
-                self.offers.note_duration(priority, now().saturating_sub(began));
+                self.offers.add(*decline, index, priority, now().saturating_sub(began));
             }
             _ => self.tally.end_attempt(&result),
         }

@@ -20,21 +20,12 @@ use crate::{
     upstream::pool::Peer,
 };
 
-/// The rate of a first choice that fails only some requests is divided by this, before others compare themselves with it.
-const MARGIN_OF_PARTIAL_FAILURE: u8 = 3;
-
-/// A decline in the local cluster needs neither the application nor a long way. If it takes this long, the proxies
-/// themselves are short of CPU time, and further questions would take more of it until nothing is answered.
-const MAX_LOCAL_DECLINE: Duration = Duration::from_millis(100);
-
 /// The offers of one request.
 #[derive(Default)]
 pub(super) struct Offers {
     /// False if the next attempt has to be delivered.
     pub(super) is_on: bool,
     pub(super) declines: Option<Box<Declines>>,
-    /// True if a decline has taken so long that no further endpoint is asked.
-    is_too_slow: bool,
 }
 
 impl Offers {
@@ -52,7 +43,7 @@ impl Offers {
         let is_on = may_be_offer(target, request)
             && (list.fails_when_full() || list.spills() && has_alternative && tally.should_offer())
             && request.body.is_repeatable().await;
-        Self { is_on, declines: None, is_too_slow: false }
+        Self { is_on, declines: None }
     }
 
     /// Returns the declines so far, if the request is looking for an endpoint that takes it.
@@ -62,18 +53,17 @@ impl Offers {
 
     /// Returns true if another endpoint may be asked in a priority of which `asked` have declined.
     pub(super) fn may_ask(&self, asked: u32, is_remote: bool) -> bool {
-        !self.is_too_slow && self.spilling().is_some_and(|declines| declines.may_ask(asked, is_remote))
+        self.spilling().is_some_and(|declines| declines.may_ask(asked, is_remote))
     }
 
-    /// Notes how long an endpoint of this priority has taken to decline.
-    pub(super) fn note_duration(&mut self, priority: &Priority, duration: Duration) {
-        self.is_too_slow |= !is_remote(priority) && duration > MAX_LOCAL_DECLINE;
-    }
-
-    pub(super) fn add(&mut self, decline: Decline, index: usize, priority: &Priority) {
-        match &mut self.declines {
-            Some(declines) => declines.add(decline, index),
-            None => self.declines = Some(Box::new(Declines::new(decline, index, rtt_of(priority)))),
+    /// Notes that an endpoint of a priority has declined, which has taken `duration`.
+    pub(super) fn add(&mut self, decline: Decline, index: usize, priority: &Priority, duration: Duration) {
+        if let Some(declines) = &mut self.declines {
+            declines.add(decline, index);
+        }
+        let declines = self.declines.get_or_insert_with(|| Box::new(Declines::new(decline, index, rtt_of(priority))));
+        if !is_remote(priority) {
+            declines.note_local_duration(duration);
         }
     }
 
@@ -82,7 +72,7 @@ impl Offers {
         // A request that fails if nobody takes it should have any endpoint with room, whether that is better or not.
         let declines = self.declines.as_ref().filter(|_| !fails_when_full);
         Mark(self.is_on.then(|| match declines.map(|declines| declines.offer(rtt_of(priority))) {
-            Some(Offer::IfBetterThan(first_choice)) => with_margin(first_choice).to_string().into(),
+            Some(Offer::IfBetterThan(first_choice)) => first_choice.to_string().into(),
             _ => Offer::PLAIN.into(),
         }))
     }
@@ -99,16 +89,6 @@ fn may_be_offer(target: &Target<'_>, request: &OutgoingRequest) -> bool {
         && target.state.service.name.is_kubernetes()
         && !request.head.may_switch()
         && !waits_for_server()
-}
-
-/// Asks more of the next endpoint if the first choice fails only some requests. Under a fault that all endpoints share, the
-/// first choice declines just when it is unlucky, and by chance many others then fail half as often. Requests would crowd
-/// onto those, and overload them.
-fn with_margin(first_choice: Decline) -> Decline {
-    match first_choice.failure_percent {
-        100 => first_choice,
-        percent => Decline { failure_percent: percent.div_ceil(MARGIN_OF_PARTIAL_FAILURE), ..first_choice },
-    }
 }
 
 pub(super) fn is_remote(priority: &Priority) -> bool {

@@ -4,11 +4,16 @@
 //! requests at a time. The limit of the open requests is twice that, plus four. It grows while the application keeps up,
 //! stops near twice its real parallelism, and falls to four when it hangs.
 //!
+//! An application that sheds load with 429 keeps its queue below that limit. Its own limit is learnt from where it sheds.
+//!
 //! Routes of very different speed are counted apart. Otherwise 200 open long polls would hide a queue of 200 fast requests.
 
 use std::time::Duration;
 
-use crate::request::offer::{Cause, Decline};
+use crate::{
+    ending::Ending,
+    request::offer::{Cause, Decline},
+};
 
 /// Shorter latencies count as this, because the pauses of a runtime or a scheduler are as long. All times are in seconds.
 const MIN_USUAL: f64 = 0.025;
@@ -32,6 +37,10 @@ const MEMORY: f64 = 20.0;
 const HANG_FACTOR: f64 = 3.0;
 /// The time between the offers that a hanging application gets, so that its recovery is noticed.
 const PROBE_INTERVAL: f64 = 4.0;
+/// The 429s in a row that have to come with a queue. A quota also refuses requests while the application is idle.
+const MIN_SHED: u32 = 3;
+/// The least slowdown that shows such a queue.
+const MIN_SLOWDOWN_OF_SHEDDING: f64 = 1.2;
 
 /// The open requests of an application, by the speed of their routes.
 #[derive(Clone, Debug, Default)]
@@ -42,6 +51,8 @@ pub(super) struct Queues([Queue; QUEUES]);
 pub(super) struct Place {
     usual: f64,
     generation: u32,
+    /// The requests that were open before it.
+    ahead: u32,
     /// True if it has probably had to wait for others.
     pub(super) has_queued: bool,
     is_probe: bool,
@@ -63,6 +74,16 @@ struct Queue {
     slowdown: Slowdown,
     /// That of the requests which have not queued.
     idle_slowdown: Slowdown,
+    shedding: Option<Shedding>,
+}
+
+/// The recent 429s, as long as each came with a queue.
+#[derive(Clone, Copy, Debug)]
+struct Shedding {
+    count: u32,
+    /// The open requests at the last one.
+    limit: u32,
+    at: f64,
 }
 
 /// The recent latency as a multiple of the usual one.
@@ -79,6 +100,11 @@ impl Queues {
         let usual = at_least_minimum(usual);
         let now = now.as_secs_f64();
         let queue = self.0.get_mut(index_of(usual))?;
+        if queue.would_shed(now) {
+            // The caller of a request that is shed has to send it again, which takes at least twice as long.
+            let wait = Duration::try_from_secs_f64(2.0 * queue.wait(usual, now)).ok()?;
+            return Some(Decline { cause: Cause::Overloaded, failure_percent: 0, wait });
+        }
         let full_since = queue.full_since?;
         // Other clusters are turned away first, so that their flood does not push out the callers of this cluster.
         let limit = queue.limit(usual, now) * if is_foreign { 0.75 } else { 1.0 };
@@ -106,6 +132,21 @@ impl Queues {
         Duration::try_from_secs_f64(wait).ok()
     }
 
+    /// Returns true if a request would wait behind others now, however briefly the queue has lasted.
+    pub(super) fn is_busy(&mut self, usual: Duration, now: Duration) -> bool {
+        let usual = at_least_minimum(usual);
+        let now = now.as_secs_f64();
+        self.0.get_mut(index_of(usual)).is_some_and(|queue| {
+            f64::from(queue.open) > queue.limit(usual, now) / 2.0 && queue.wait(usual, now) > MIN_SLOWDOWN * usual
+        })
+    }
+
+    /// Returns true if the application answers such requests with 429 because it is full.
+    pub(super) fn sheds_load(&self, place: &Place) -> bool {
+        let shedding = self.0.get(index_of(place.usual)).and_then(|queue| queue.shedding);
+        shedding.is_some_and(|shedding| shedding.count >= MIN_SHED)
+    }
+
     /// Returns true if the application still answers such requests, but late.
     pub(super) fn answers_slowly(&self, usual: Duration, now: Duration) -> bool {
         let queue = self.0.get(index_of(at_least_minimum(usual)));
@@ -122,15 +163,16 @@ impl Queues {
         if queue.open == 0 {
             queue.progressed_at = now;
         }
-        queue.open = queue.open.saturating_add(1);
+        let ahead = queue.open;
+        queue.open = ahead.saturating_add(1);
         queue.entered_at = now;
         if f64::from(queue.open) >= limit {
             queue.full_since.get_or_insert(now);
         }
-        Some(Place { usual, generation: queue.generation, has_queued, is_probe })
+        Some(Place { usual, generation: queue.generation, ahead, has_queued, is_probe })
     }
 
-    pub(super) fn answered(&mut self, place: &Place, latency: Duration, is_success: bool, now: Duration) {
+    pub(super) fn answered(&mut self, place: &Place, latency: Duration, ending: Ending, now: Duration) {
         let Place { usual, has_queued, is_probe, .. } = *place;
         let latency = latency.as_secs_f64();
         let now = now.as_secs_f64();
@@ -138,6 +180,10 @@ impl Queues {
             return;
         };
         queue.progressed_at = now;
+        if ending == Ending::Throttled {
+            queue.note_throttled(place.ahead, now);
+        }
+        let is_success = ending == Ending::Success;
         // An error that comes at once has taken little of the application's time.
         queue.leave(usual, if is_success { usual } else { latency.min(usual) }, now);
         if !is_success {
@@ -181,6 +227,18 @@ impl Queue {
         if f64::from(self.open) <= limit / 2.0 {
             self.full_since = None;
         }
+    }
+
+    fn note_throttled(&mut self, ahead: u32, now: f64) {
+        let earlier = self.shedding.filter(|shedding| now - shedding.at < MEMORY).map_or(0, |shedding| shedding.count);
+        // Once declines keep the queue short, it no longer shows in the latency.
+        let is_slow = earlier >= MIN_SHED || self.slowdown.at(now).is_some_and(|it| it > MIN_SLOWDOWN_OF_SHEDDING);
+        let has_queue = is_slow && f64::from(ahead) > self.parallelism;
+        self.shedding = has_queue.then_some(Shedding { count: earlier.saturating_add(1), limit: ahead, at: now });
+    }
+
+    fn would_shed(&self, now: f64) -> bool {
+        self.shedding.is_some_and(|it| it.count >= MIN_SHED && self.open >= it.limit && now - it.at < MEMORY)
     }
 
     /// Returns the latency of recent answers, or the time without any answer if that is longer.

@@ -3,7 +3,7 @@
 mod model;
 
 use self::model::{
-    Behaviour::{self, Answers, Waits, Works},
+    Behaviour::{self, Answers, Waits, Works, WorksInVain},
     Load, Model, PODS_OF_CLUSTER, Request, Summary, load,
 };
 
@@ -85,7 +85,7 @@ fn requests_leave_pods_that_fail_some_of_them_and_stay_in_the_cluster() {
 #[test]
 fn requests_leave_a_cluster_that_answers_429_when_it_is_full() {
     let sheds = |request: Request| if request.backlog > 0.1 { Answers(429) } else { Works };
-    assert_served(after_calm(4, &[load(200.0)], sheds), 85.0, 40.0);
+    assert_served(after_calm(4, &[load(200.0)], sheds), 93.0, 35.0);
 }
 
 #[test]
@@ -175,6 +175,18 @@ fn errors_and_quotas_that_are_the_same_everywhere_move_little() {
     }
     let in_windows = |request: Request| if request.now.fract() > 0.5 { Answers(429) } else { Works };
     assert_served(after_calm(4, &[load(80.0)], in_windows), 47.0, 10.0);
+}
+
+#[test]
+fn errors_that_are_the_same_everywhere_do_not_flood_small_clusters() {
+    let loads = [load(100.0), Load { cluster: 1, ..load(16.0) }, Load { cluster: 2, ..load(16.0) }];
+    let summaries = [4, 300].map(|callers| {
+        let mut model = Model::new(callers, 1);
+        model.set_threads(0, 4);
+        model.run(15.0, &loads, |_| Works);
+        model.run(40.0, &loads, |request| if request.random < 0.3 { WorksInVain } else { Works })[0]
+    });
+    assert_served(summaries, 68.0, 3.0);
 }
 
 #[test]

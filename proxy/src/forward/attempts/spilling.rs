@@ -18,11 +18,10 @@ use crate::{
 const MAX_FAILED_ATTEMPTS: u32 = 6;
 
 impl Attempts<'_> {
-    /// Notes a decline. Continues if another endpoint of the same priority is to be asked.
+    /// Takes a declined attempt back. Continues if another endpoint of the same priority is to be asked.
     pub(super) fn after_decline(
         &mut self,
         decline: Decline,
-        index: usize,
         priority: &Priority,
         tried: &mut TriedUpstreams,
     ) -> ControlFlow<Tried> {
@@ -39,7 +38,6 @@ impl Attempts<'_> {
         if let Some(upload) = self.target.upload {
             upload.await_retry();
         }
-        self.offers.add(decline, index, priority);
         tried.declined += 1;
         tried.may_repeat = false;
         let may_ask = self.offers.may_ask(tried.declined, is_remote(priority));

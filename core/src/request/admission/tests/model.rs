@@ -25,6 +25,8 @@ const RTT: [f64; 3] = [0.0, 0.03, 0.08];
 #[derive(Clone, Copy)]
 pub(super) enum Behaviour {
     Works,
+    /// It works on the request, and then answers 500.
+    WorksInVain,
     Answers(u16),
     /// It answers after this many seconds, and needs no thread for that.
     Waits(f64),
@@ -43,9 +45,10 @@ pub(super) struct Request {
     pub(super) now: f64,
 }
 
-/// Requests of the first cluster's callers.
+/// Requests of one cluster's callers.
 #[derive(Clone, Copy)]
 pub(super) struct Load {
+    pub(super) cluster: usize,
     pub(super) rate: f64,
     pub(super) path: &'static str,
     /// The requests that arrive together.
@@ -56,7 +59,7 @@ pub(super) struct Load {
 }
 
 pub(super) fn load(rate: f64) -> Load {
-    Load { rate, path: "/orders", burst: 1, caller: None, deadline: DEADLINE }
+    Load { cluster: 0, rate, path: "/orders", burst: 1, caller: None, deadline: DEADLINE }
 }
 
 /// What became of the requests of one load, in percent.
@@ -95,16 +98,20 @@ pub(super) struct Model {
 }
 
 impl Model {
-    /// Each caller has an identity of its own.
+    /// Each cluster has this many callers, and each caller has an identity of its own.
     pub(super) fn new(callers: usize, threads: usize) -> Self {
         Self {
             admissions: vec![Admission::default(); 3 * PODS_OF_CLUSTER],
             free_at: vec![vec![0.0; threads]; 3 * PODS_OF_CLUSTER],
-            callers: vec![Experience::new(Duration::ZERO); callers],
+            callers: vec![Experience::new(Duration::ZERO); 3 * callers],
             events: BTreeMap::new(),
             now: 0.0,
             dice: 1,
         }
+    }
+
+    pub(super) fn set_threads(&mut self, cluster: usize, threads: usize) {
+        self.free_at[cluster * PODS_OF_CLUSTER..][..PODS_OF_CLUSTER].fill(vec![0.0; threads]);
     }
 
     pub(super) fn restart_pods(&mut self) {
@@ -118,7 +125,8 @@ impl Model {
         for (index, load) in loads.iter().enumerate() {
             for _ in 0..(load.rate * seconds) as u32 / load.burst {
                 let at = self.now + self.random() * seconds;
-                let caller = load.caller.unwrap_or((self.random() * self.callers.len() as f64) as usize);
+                let callers = self.callers.len() / 3;
+                let caller = load.cluster * callers + load.caller.unwrap_or((self.random() * callers as f64) as usize);
                 (0..load.burst).for_each(|_| self.schedule(at, Event::Arrive { load: index, caller }));
             }
         }
@@ -144,7 +152,7 @@ impl Model {
         let route = RouteClass::of(load.path.as_bytes());
         let mut arrival =
             Arrival { caller: CallerId(caller as u64), is_foreign: false, route: Some(route), offer: None };
-        let (pod, has_moved) = self.choose(caller, &mut arrival, route);
+        let (pod, has_moved) = self.choose(load.cluster, caller, &mut arrival, route);
         let random = self.random();
         let ticket = self.admissions[pod].deliver(&arrival, now, random);
         let random = self.random();
@@ -155,10 +163,10 @@ impl Model {
         let (latency, status) = match behave(Request { pod, caller, path: load.path, random, backlog, now: self.now }) {
             Behaviour::Answers(status) => (0.001, status),
             Behaviour::Waits(seconds) => (seconds, 200),
-            Behaviour::Works => {
+            work @ (Behaviour::Works | Behaviour::WorksInVain) => {
                 let latency = backlog + WORK * (0.5 + self.random());
                 self.free_at[pod][thread] = self.now + latency;
-                (latency, 200)
+                (latency, if matches!(work, Behaviour::Works) { 200 } else { 500 })
             }
         };
         let ending = (latency < load.deadline).then(|| Ending::of_response(status, None));
@@ -166,19 +174,28 @@ impl Model {
         self.schedule(self.now + latency.min(load.deadline), Event::End(delivered));
         Summary {
             goodput: f64::from(ending == Some(Ending::Success)),
-            abroad: f64::from(pod >= PODS_OF_CLUSTER),
+            abroad: f64::from(pod / PODS_OF_CLUSTER != load.cluster),
             moved: f64::from(has_moved == Some(true)),
         }
     }
 
     /// Returns the pod that gets the request and, if the first choice has declined it, whether it has moved.
-    fn choose(&mut self, caller: usize, arrival: &mut Arrival, route: RouteClass) -> (usize, Option<bool>) {
+    fn choose(
+        &mut self,
+        home: usize,
+        caller: usize,
+        arrival: &mut Arrival,
+        route: RouteClass,
+    ) -> (usize, Option<bool>) {
         let now = self.clock();
         let zone = caller % 2 * 2;
         let priorities = [zone..zone + 2, 2 - zone..4 - zone, 4..8, 8..12];
         let first = (self.random() * 4.0) as usize;
-        let pod_of =
-            |priority: usize, asked: usize| priorities[priority].start + (first + asked) % priorities[priority].len();
+        // The priorities are those of the first cluster, and are rotated for the others.
+        let pod_of = |priority: usize, asked: usize| {
+            let pods = &priorities[priority];
+            (home * PODS_OF_CLUSTER + pods.start + (first + asked) % pods.len()) % (3 * PODS_OF_CLUSTER)
+        };
         let random = self.random();
         if !self.callers[caller].should_offer(route, now, random) {
             return (pod_of(0, 0), None);
