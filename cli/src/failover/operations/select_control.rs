@@ -83,6 +83,11 @@ async fn send_with_timeout<'a>(
     for control in &controls.0 {
         match author::send(control, Method::POST, "/api/verbs", &body, timeout).await {
             Ok(started) => return Ok((control, serde_json::from_value(started)?)),
+            Err(error) if is_unknown_action(&error) => refusals.push(format!(
+                "control of {} runs an earlier release, which cannot start a {}; upgrade that cluster, or name an \
+                 upgraded one with --at",
+                control.cluster, request.action
+            )),
             Err(error) if error.is::<ErrorResponse>() || error.is::<ConnectError>() => {
                 record_failure(control, &error, &mut refusals, &mut unreachable);
             }
@@ -95,6 +100,11 @@ async fn send_with_timeout<'a>(
         }
     }
     Err(refusal_error(refusals, &unreachable))
+}
+
+/// An earlier release refuses a new kind of operation with the words of its JSON parser.
+fn is_unknown_action(error: &anyhow::Error) -> bool {
+    error.downcast_ref().is_some_and(|ErrorResponse(reason)| reason.contains("unknown variant"))
 }
 
 /// Checks that an operation applies to all clusters, unless a control plane was selected explicitly.
