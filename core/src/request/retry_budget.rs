@@ -46,8 +46,18 @@ impl RetryBudget {
 
     /// Takes one retry from the budget. Returns false if there is none left.
     pub fn withdraw(&mut self, now: Duration) -> bool {
+        self.withdraw_above(0.0, now)
+    }
+
+    /// Takes one retry that recent successes have earned, and leaves the reserve alone. Along a chain, the reserves of all
+    /// its sidecars would multiply.
+    pub fn withdraw_earned(&mut self, now: Duration) -> bool {
+        self.withdraw_above(RESERVE, now)
+    }
+
+    fn withdraw_above(&mut self, floor: f64, now: Duration) -> bool {
         self.refill(now);
-        let allowed = self.balance >= 1.0;
+        let allowed = self.balance >= floor + 1.0;
         if allowed {
             self.balance -= 1.0;
         }
@@ -104,6 +114,14 @@ mod tests {
             retried += u32::from(budget.withdraw(now));
         }
         assert!((195..=205).contains(&retried), "{retried}");
+    }
+
+    #[test]
+    fn only_successes_pay_for_an_earned_retry() {
+        let mut budget = RetryBudget::new(Duration::ZERO);
+        assert!(!budget.withdraw_earned(Duration::ZERO));
+        (0..12).for_each(|_| budget.deposit(Duration::ZERO));
+        assert_eq!((0..9).filter(|_| budget.withdraw_earned(Duration::ZERO)).count(), 2);
     }
 
     #[test]

@@ -55,6 +55,8 @@ pub(super) struct RetryState {
     pub(super) denial: Option<ResponseFlag>,
     /// True once an application has broken its connection on this request.
     has_crashed: bool,
+    /// True if earlier requests have used up the retries of the service.
+    is_out_of_budget: bool,
     /// True if the request has failed because of a request that was retried further down the chain.
     pub(super) is_retried_upstream: bool,
 }
@@ -107,8 +109,11 @@ impl RetryState {
             if target.is_mirror {
                 return Err(NoRetry::Budget);
             }
-            let is_within_budget = target.state.experience.lock().retry_budget.withdraw(now());
+            let budget = &mut target.state.experience.lock().retry_budget;
+            let is_within_budget =
+                if self.is_retried_upstream { budget.withdraw_earned(now()) } else { budget.withdraw(now()) };
             if !is_within_budget {
+                self.is_out_of_budget = true;
                 return Err(NoRetry::Budget);
             }
         }
@@ -126,9 +131,9 @@ impl RetryState {
         self.last.is_some()
     }
 
-    /// Returns true if this proxy or one further on has retried the request.
+    /// Returns true if this proxy or one further on has retried the request, or as many like it as it may.
     pub(super) fn is_retried(&self) -> bool {
-        self.counted > 0 || self.is_retried_upstream
+        self.counted > 0 || self.is_out_of_budget || self.is_retried_upstream
     }
 
     /// Returns true if upstreams are tried again, now that each has failed.
