@@ -18,7 +18,8 @@ pub(crate) const DECLINED: &str = "x-isthmus-declined";
 /// Of an application's error: one of the application's own requests has failed meanwhile, in spite of retries.
 pub(crate) const RETRIED: &str = "x-isthmus-retried";
 
-const PREFIX: &[u8] = b"x-isthmus-";
+/// The beginning of all their names.
+pub(crate) const PREFIX: &str = "x-isthmus-";
 const OF_REQUESTS: [&str; 2] = [ORIGINAL_PROTOCOL, OFFER];
 const OF_RESPONSES: [&str; 6] = [RESPONSE_FLAGS, ERROR_DETAIL, NEW_CONNECTION, NOT_OFFERED, DECLINED, RETRIED];
 
@@ -33,6 +34,6 @@ pub(crate) fn is_of_response(name: &[u8]) -> bool {
 }
 
 fn is_among(name: &[u8], own: &[&str]) -> bool {
-    name.get(..PREFIX.len()).is_some_and(|prefix| prefix.eq_ignore_ascii_case(PREFIX))
+    name.get(..PREFIX.len()).is_some_and(|prefix| prefix.eq_ignore_ascii_case(PREFIX.as_bytes()))
         && own.iter().any(|own| name.eq_ignore_ascii_case(own.as_bytes()))
 }

@@ -13,13 +13,11 @@ use isthmus_http::{Body, Headers, Request, body::Length};
 
 use crate::{
     headers::HeadText,
+    mesh_headers,
     security::{self, Client, Denial, ResponseHeaders},
     telemetry::Record,
     worker::Worker,
 };
-
-/// The prefix of the headers by which sidecars tell each other about their errors.
-const MESH_PREFIX: &[u8] = b"x-isthmus-";
 
 /// The filters of a proxy, with what they know of a request beside its head.
 #[derive(Clone, Copy)]
@@ -108,7 +106,7 @@ impl Authorization {
         let mut checked = self.check(worker, position, request, record, |_| true).await;
         if let Err(denial) = &mut checked {
             // The client's sidecar would take these headers for the word of this proxy.
-            let is_of_mesh = |name: &[u8]| name.to_ascii_lowercase().starts_with(MESH_PREFIX);
+            let is_of_mesh = |name: &[u8]| name.to_ascii_lowercase().starts_with(mesh_headers::PREFIX.as_bytes());
             denial.response.headers.retain(|name, _| !is_of_mesh(name));
         }
         checked

@@ -15,11 +15,14 @@ use isthmus_http::{
     headers::{CLIENT_CERTIFICATE, FORWARDED_PROTO, is_spelling},
 };
 
-use crate::{canonical::canonicalize, headers::EXTERNAL_ADDRESS, mesh_headers::RESPONSE_FLAGS};
+use crate::{
+    canonical::canonicalize,
+    headers::EXTERNAL_ADDRESS,
+    mesh_headers::{self, RESPONSE_FLAGS},
+};
 
 const FORWARDED_FOR: &str = "x-forwarded-for";
 const REQUEST_ID: &str = "x-request-id";
-const OWN_PREFIX: &str = "x-isthmus-";
 /// The flags of responses whose text was configured, or is about the request alone.
 const PUBLIC_FLAGS: [&str; 3] = ["FI", "RL", "DPE"];
 
@@ -95,7 +98,7 @@ impl Peer {
 
     fn must_not_say(&self, name: &[u8]) -> bool {
         [FORWARDED_FOR, FORWARDED_PROTO, CLIENT_CERTIFICATE].iter().any(|own| is_spelling(name, own))
-            || [OWN_PREFIX, "x-envoy-"].iter().any(|prefix| has_prefix(name, prefix))
+            || [mesh_headers::PREFIX, "x-envoy-"].iter().any(|prefix| has_prefix(name, prefix))
             || !self.is_of_mesh && is_spelling(name, REQUEST_ID)
     }
 
@@ -111,7 +114,7 @@ impl Peer {
                 response.body = Body::from_bytes((text + "\n").into());
             }
         }
-        response.headers.retain(|name, _| !has_prefix(name, OWN_PREFIX));
+        response.headers.retain(|name, _| !has_prefix(name, mesh_headers::PREFIX));
     }
 }
 

@@ -7,13 +7,13 @@ use isthmus_http::{
 };
 use isthmus_lua::Change;
 
-use crate::headers::EXTERNAL_ADDRESS;
+use crate::{headers::EXTERNAL_ADDRESS, mesh_headers};
 
 pub(super) const CONTENT_LENGTH: &str = "content-length";
 /// The fields by which a proxy tells the next one or the application who the client is.
 const IDENTITIES: [&str; 2] = [CLIENT_CERTIFICATE, EXTERNAL_ADDRESS];
 /// The beginnings of the names of the fields that proxies send each other.
-const PROXY_PREFIXES: [&str; 2] = ["x-isthmus-", "x-envoy-peer-metadata"];
+const PROXY_PREFIXES: [&str; 2] = [mesh_headers::PREFIX, "x-envoy-peer-metadata"];
 
 /// Why a change is not made.
 pub(super) enum Refusal {

@@ -10,9 +10,10 @@ use isthmus_http::{
 };
 
 use super::{arrival::Arrival, checks::Passed};
+use crate::mesh_headers;
 
 /// The beginnings of the names of the fields in which proxies describe a request and its client.
-const PROXY_PREFIXES: [&str; 3] = ["x-forwarded-", "x-envoy-", "x-isthmus-"];
+const PROXY_PREFIXES: [&str; 3] = ["x-forwarded-", "x-envoy-", mesh_headers::PREFIX];
 
 /// Removes those fields. A sidecar without policies leaves the trailers of the mesh's own workloads as they are.
 pub(super) fn remove_unchecked(trailers: &mut Headers, arrival: &Arrival, passed: &Passed) {
