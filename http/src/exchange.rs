@@ -1,5 +1,8 @@
 //! What a client and the next hop tell each other beside request and response: interim responses (1xx), and that the
 //! client has closed its half of the connection or given up.
+//!
+//! A *receipt* is an interim response for one hop only. With it a proxy says that it will not hand the request back, so
+//! the proxy before it need not keep the body any longer.
 
 use std::{
     cell::{Cell, RefCell},
@@ -27,6 +30,9 @@ const MAX_INTERIM: usize = 16;
 /// A client that has nothing more to send closes its half right after its request. One that closes later has given up.
 const HALF_CLOSE_DELAY: Duration = Duration::from_millis(100);
 
+/// The header that makes an interim response a receipt.
+const RECEIPT: &str = "x-isthmus-receipt";
+
 /// The other signals of one request.
 #[derive(Clone, Default)]
 pub struct Exchange(Rc<State>);
@@ -38,6 +44,7 @@ struct State {
     /// When the client was first seen to wait after its complete request.
     waiting_since: Cell<Option<Instant>>,
     has_given_up: Cell<bool>,
+    has_receipt: Cell<bool>,
     /// The task that serves the client.
     server: Cell<Option<Waker>>,
     /// The task that waits for the next hop.
@@ -45,13 +52,46 @@ struct State {
 }
 
 impl Exchange {
-    /// Passes an interim response to the client.
-    pub(crate) fn send_interim(&self, interim: Interim) {
-        let mut waiting = self.0.interim.borrow_mut();
-        if waiting.len() < MAX_INTERIM {
-            waiting.push_back(interim);
+    /// Passes an interim response of the next hop to the client, unless it is a receipt.
+    pub(crate) fn receive_interim(&self, interim: Interim) {
+        if !interim.headers.contains(RECEIPT) {
+            // The limit leaves out the proxy's own interim responses, because the client waits for those.
+            if self.0.interim.borrow().len() < MAX_INTERIM {
+                self.send_interim(interim);
+            }
+            return;
         }
-        drop(waiting);
+        self.0.has_receipt.set(true);
+        if let Some(next_hop) = self.0.next_hop.take() {
+            next_hop.wake();
+        }
+    }
+
+    /// Sends a receipt to a client that is a proxy of this mesh.
+    pub fn send_receipt(&self) {
+        let mut headers = Headers::new();
+        headers.append(RECEIPT, b"1");
+        self.send_interim(Interim { status: StatusCode::PROCESSING, headers });
+    }
+
+    /// Returns true if the next hop has sent a receipt since [`Self::forget_receipt`].
+    #[must_use]
+    pub fn has_receipt(&self) -> bool {
+        self.0.has_receipt.get()
+    }
+
+    /// Wakes the task that waits for the next hop when a receipt arrives.
+    pub fn wake_on_receipt(&self, context: &Context<'_>) {
+        self.0.next_hop.set(Some(context.waker().clone()));
+    }
+
+    /// Forgets the receipt for an earlier attempt.
+    pub fn forget_receipt(&self) {
+        self.0.has_receipt.set(false);
+    }
+
+    fn send_interim(&self, interim: Interim) {
+        self.0.interim.borrow_mut().push_back(interim);
         if let Some(server) = self.0.server.take() {
             server.wake();
         }
@@ -94,6 +134,12 @@ impl Exchange {
         self.0.is_half_closed.get()
     }
 
+    /// Returns true once an HTTP/1.1 client has closed its connection while it waited for the response.
+    #[must_use]
+    pub fn has_given_up(&self) -> bool {
+        self.0.has_given_up.get()
+    }
+
     /// Waits for a step of the request, and calls `on_give_up` if an HTTP/1.1 client closes its connection meanwhile. The
     /// step goes on, because that close cannot be told for sure from a half-close, after which the client still reads.
     ///
@@ -105,7 +151,7 @@ impl Exchange {
     ) -> impl Future<Output = F::Output> + 'a {
         let mut on_give_up = Some(on_give_up);
         std::future::poll_fn(move |context| {
-            if self.0.has_given_up.get()
+            if self.has_given_up()
                 && let Some(on_give_up) = on_give_up.take()
             {
                 on_give_up();

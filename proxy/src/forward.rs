@@ -108,7 +108,7 @@ pub(crate) async fn forward(worker: &Rc<Worker>, target: &Target<'_>, request: R
     }
     let tally = Tally::new(worker, target, &request);
     let attempting = pin!(async {
-        let offers = Offers::new(target, priorities, chosen, &request, &tally).await;
+        let offers = Offers::new(target, priorities, chosen, &request, &tally);
         let mut attempts = Attempts::new(worker, target, priorities, &request, hash, &tally, offers);
         match attempts.run(chosen).await {
             ControlFlow::Break(outcome) => outcome,

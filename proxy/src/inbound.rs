@@ -10,6 +10,7 @@ mod filtering;
 mod hbone;
 mod http;
 mod istio;
+mod offer;
 mod port_tls;
 pub(crate) mod probes;
 mod served_pod;

@@ -24,7 +24,7 @@ use isthmus_http::{Body, Request, RequestHead};
 use self::destination::{Called, Destination, Unroutable, log_route};
 pub(crate) use self::{own_request::route_request, request_info::RequestInfo};
 use crate::{
-    body::{deadline::Timer, upload::Upload},
+    body::{deadline::Timer, replay::may_be_long, upload::Upload},
     clock::Expiry,
     forward::{self, HopRecorder, Outcome, Target},
     headers::{HeadText, source},
@@ -154,8 +154,9 @@ impl<'a> SelectedRoute<'a> {
                 self.change_request(&mut request, record);
                 let retries = self.matched.map_or(&DEFAULT_RETRIES, |(matched, _)| &matched.route.retries);
                 let may_switch = request.head.may_switch();
+                let has_timeout = timeout.is_some() || retries.per_try_timeout.is_some();
                 // The body of a request that may switch protocols goes on for as long as its connection.
-                let awaits_upload = (timeout.is_some() || retries.per_try_timeout.is_some()) && !may_switch;
+                let awaits_upload = (has_timeout || may_be_long(&request.body)) && !may_switch;
                 let upload = if awaits_upload { Upload::follow(&mut request.body) } else { None };
                 let target = Target {
                     retries,

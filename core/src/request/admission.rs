@@ -25,7 +25,7 @@ use self::{
 };
 use super::{
     offer::{Cause, Decline, Offer, fails_clearly_less},
-    route_latency::{RouteClass, RouteLatencies},
+    route_latency::{RouteClass, RouteLatencies, Wait},
 };
 use crate::ending::Ending;
 
@@ -43,8 +43,10 @@ pub struct Arrival {
     pub caller: CallerId,
     /// True if the caller is in another cluster.
     pub is_foreign: bool,
-    /// `None`: its latency says nothing about the application, as that of a long upload.
+    /// `None`: its latency says nothing about the application, as that of a tunnel.
     pub route: Option<RouteClass>,
+    /// True if its body may take long. It waits for the application only from [`Admission::uploaded`] on.
+    pub is_upload: bool,
     /// `None`: it has to be delivered.
     pub offer: Option<Offer>,
 }
@@ -55,6 +57,8 @@ pub struct Ticket {
     caller: CallerId,
     route: Option<RouteClass>,
     is_offer: bool,
+    /// The usual latency of its route. `None`: it never counts as a waiting request.
+    usual: Option<Duration>,
     began: Duration,
     /// `None`: it does not count as a waiting request.
     place: Option<Place>,
@@ -87,7 +91,7 @@ impl Admission {
             return Some(Decline { cause: Cause::Hanging, failure_percent: 100, wait: Duration::ZERO });
         }
         // A route without a history would wait in the same queue as the requests before it.
-        let usual = usual.or(self.last_usual);
+        let usual = usual.or(offer.usual()).or(self.last_usual);
         let standing = self.failures.standing(arrival.caller, now);
         let of_queue = usual.and_then(|usual| self.queues.decline(usual, arrival.is_foreign, now));
         if standing.is_paused {
@@ -135,42 +139,45 @@ impl Admission {
         let is_of_failing_caller = self.failures.begin(caller, is_offer, now, random);
         // Requests that hang because of what one caller asks for would make the pod look full to all other callers.
         let counted_route = route.filter(|_| !is_of_failing_caller);
-        let usual = counted_route.and_then(|route| self.routes.usual(route));
+        // A new pod that hangs from the start learns no latency of its own, so it goes by the client's.
+        let usual = counted_route.and_then(|route| self.routes.usual(route).or_else(|| offer?.usual()));
         self.last_usual = usual.or(self.last_usual);
-        let place = usual.and_then(|usual| self.queues.enter(usual, now));
-        Ticket { caller, route, is_offer, began: now, place }
+        let mut ticket = Ticket { caller, route, is_offer, usual, began: now, place: None };
+        if !arrival.is_upload {
+            self.uploaded(&mut ticket, now);
+        }
+        ticket
+    }
+
+    /// Notes that the application has a whole request, which it has not answered yet.
+    pub fn uploaded(&mut self, ticket: &mut Ticket, now: Duration) {
+        ticket.place = ticket.usual.and_then(|usual| self.queues.enter(usual, now));
     }
 
     /// Counts the head of a response. The request is not judged before [`Self::ended`], because its body may still fail.
-    pub fn answered(&mut self, ticket: &Ticket, ending: Ending, now: Duration) {
-        let latency = now.saturating_sub(ticket.began);
+    pub fn answered(&mut self, ticket: &Ticket, ending: Ending, wait: Wait, now: Duration) {
         let is_success = ending == Ending::Success;
         if let Some(place) = &ticket.place {
-            self.queues.answered(place, latency, ending, now);
+            self.queues.answered(place, wait.duration(), ending, now);
         }
         if let Some(route) = ticket.route.filter(|_| is_success) {
             // If requests come although they were declined, their latency may be the new normal, and is learnt slowly.
             let has_queued = ticket.is_offer && ticket.place.is_some_and(|place| place.has_queued);
-            self.routes.answered(route, latency, has_queued, now);
+            self.routes.answered(route, wait, has_queued, now);
         }
     }
 
     /// Counts how a request that was answered has ended. `random` is from 0 to 1.
     pub fn ended(&mut self, ticket: &Ticket, ending: Ending, now: Duration, random: f64) {
-        // A pause would leave a pod idle that is merely full, and its neighbours would overflow in turn.
-        if ending == Ending::Throttled && ticket.place.is_some_and(|place| self.queues.sheds_load(&place)) {
-            return;
-        }
         self.failures.record(ticket.caller, ending, ticket.began, now, random);
     }
 
     /// Counts a request whose caller has given up before the response. `random` is from 0 to 1.
-    pub fn abandoned(&mut self, ticket: &Ticket, now: Duration, random: f64) {
-        let waited = now.saturating_sub(ticket.began);
+    pub fn abandoned(&mut self, ticket: &Ticket, wait: Wait, now: Duration, random: f64) {
         // A route that was never answered may be a long poll. It is judged by itself, and leaves its caller's record clean.
-        let is_overdue = ticket.route.is_some_and(|route| self.routes.abandoned(route, waited, false, now));
+        let is_overdue = ticket.route.is_some_and(|route| self.routes.abandoned(route, wait, false, now));
         if let Some(place) = &ticket.place {
-            self.queues.abandoned(place, waited, is_overdue, now);
+            self.queues.abandoned(place, wait.duration(), is_overdue, now);
         }
         if is_overdue {
             self.ended(ticket, Ending::Unanswered, now, random);

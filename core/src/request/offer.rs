@@ -4,7 +4,7 @@
 //! ([`super::admission`]). The client then offers it to the next endpoint, together with the state of its first choice, and
 //! that endpoint takes it only if it is clearly better. If all decline, the request goes unmarked to its first choice.
 
-use std::{fmt, time::Duration};
+use std::{borrow::Cow, fmt, time::Duration};
 
 /// Why an endpoint declines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,23 +103,56 @@ pub(super) fn fails_clearly_less(percent: u8, others_percent: u8) -> bool {
 /// The mark of a request that the server's sidecar may decline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Offer {
-    /// The endpoint is to take it unless it is in trouble itself. Its text is [`Offer::PLAIN`].
-    Plain,
+    /// The endpoint is to take it unless it is in trouble itself. Its text is a number of milliseconds, or `0`.
+    Plain {
+        /// About how long the client usually waits for such a request.
+        usual: Option<Duration>,
+    },
     /// The endpoint is to take it only if it also does clearly better than this. Its text is that of the decline.
     IfBetterThan(Decline),
 }
 
-impl Offer {
-    /// The text of a plain offer.
-    pub const PLAIN: &str = "1";
+/// The latencies that a plain offer can state, in milliseconds. They are few, so that HTTP/2 sends each as one byte.
+const USUAL_LATENCIES: [(u32, &str); 9] = [
+    (25, "25"),
+    (50, "50"),
+    (100, "100"),
+    (200, "200"),
+    (400, "400"),
+    (800, "800"),
+    (1600, "1600"),
+    (3200, "3200"),
+    (6400, "6400"),
+];
 
+impl Offer {
     /// Parses its text. An offer with an unknown condition counts as a plain one.
     #[must_use]
     pub fn parse(text: &[u8]) -> Self {
-        if text == Self::PLAIN.as_bytes() {
-            return Self::Plain;
+        if let Some((millis, _)) = USUAL_LATENCIES.iter().find(|(_, known)| known.as_bytes() == text) {
+            return Self::Plain { usual: Some(Duration::from_millis((*millis).into())) };
         }
-        str::from_utf8(text).ok().and_then(Decline::parse).map_or(Self::Plain, Self::IfBetterThan)
+        str::from_utf8(text).ok().and_then(Decline::parse).map_or(Self::Plain { usual: None }, Self::IfBetterThan)
+    }
+
+    /// Returns the latency to which the client is used, if it has said so.
+    #[must_use]
+    pub fn usual(&self) -> Option<Duration> {
+        match self {
+            Self::Plain { usual } => *usual,
+            Self::IfBetterThan(_) => None,
+        }
+    }
+
+    /// Returns its text, in which a latency is rounded up.
+    #[must_use]
+    pub fn text(&self) -> Cow<'static, str> {
+        let usual = match self {
+            Self::Plain { usual } => usual.unwrap_or(Duration::MAX).as_millis(),
+            Self::IfBetterThan(first_choice) => return first_choice.to_string().into(),
+        };
+        let rounded = USUAL_LATENCIES.iter().find(|(millis, _)| usual <= u128::from(*millis));
+        rounded.map_or("0", |(_, text)| text).into()
     }
 }
 
@@ -175,9 +208,12 @@ mod tests {
         assert_eq!(overloaded.to_string(), "overloaded 0 450");
         assert_eq!(Offer::parse(b"overloaded 0 450 more"), Offer::IfBetterThan(overloaded));
         assert_eq!(Cause::ALL.map(Cause::as_str), ["overloaded", "hanging", "failing", "no_better"]);
-        for text in ["1", "", "new 0 0", "failing 101 0", "failing 5", "hanging 0 99999999999"] {
-            assert_eq!(Offer::parse(text.as_bytes()), Offer::Plain, "{text}");
+        for text in ["0", "", "new 0 0", "failing 101 0", "failing 5", "hanging 0 99999999999"] {
+            assert_eq!(Offer::parse(text.as_bytes()), Offer::Plain { usual: None }, "{text}");
         }
+        let plain = |millis| Offer::Plain { usual: Some(Duration::from_millis(millis)) };
+        assert_eq!([1, 130, 30_000].map(|millis| plain(millis).text()), ["25", "200", "0"]);
+        assert_eq!(Offer::parse(b"200"), plain(200));
     }
 
     #[test]

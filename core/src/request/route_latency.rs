@@ -2,7 +2,7 @@
 //! met a failure.
 //!
 //! One figure for a whole service cannot tell a hang from a long poll, or a queue from a slow route. The mesh does not
-//! know the routes of an application, so it groups requests by the beginning of their path ([`RouteClass`]).
+//! know the routes of an application, so it groups requests by the words of their path ([`RouteClass`]).
 
 use std::time::Duration;
 
@@ -42,16 +42,34 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(4);
 pub struct RouteClass(u8);
 
 impl RouteClass {
-    /// Returns the class of a path with its query. A number in it mostly names an object and not a route, so the path
-    /// counts up to its first number. The version in `/v1/orders` is no such number.
+    /// Returns the class of a path with its query. A segment or value with a digit mostly names an object and not a
+    /// route, so it is left out. The version in `/v1/orders` is kept.
     #[must_use]
     pub fn of(path: &[u8]) -> Self {
-        let mut previous = 0;
-        let prefix = path.iter().copied().take(MAX_PREFIX).take_while(|byte| {
-            let is_version = std::mem::replace(&mut previous, *byte) == b'v';
-            !byte.is_ascii_digit() || is_version
-        });
-        Self((mix(fnv1a(prefix)) % CLASSES) as u8)
+        let prefix = path.get(..MAX_PREFIX).unwrap_or(path);
+        let words = prefix.split(|byte| matches!(byte, b'/' | b'?' | b'&' | b'=' | b'.' | b':'));
+        let is_of_route = |word: &&[u8]| matches!(word, [b'v', _]) || !word.iter().any(u8::is_ascii_digit);
+        Self((mix(fnv1a(words.filter(is_of_route).flatten().copied())) % CLASSES) as u8)
+    }
+}
+
+/// How long a caller has waited for the head of a response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Wait {
+    /// Since the application has had the whole request, or has taken no more of it.
+    AfterRequest(Duration),
+    /// Since the request began, while its caller has more to send. The caller of a bidirectional stream expects an answer
+    /// then, but that of an upload does not.
+    WhileSending(Duration),
+}
+
+impl Wait {
+    /// Returns its length.
+    #[must_use]
+    pub fn duration(self) -> Duration {
+        match self {
+            Self::AfterRequest(duration) | Self::WhileSending(duration) => duration,
+        }
     }
 }
 
@@ -65,6 +83,8 @@ struct Route {
     samples: u8,
     usual: f32,
     recent: f32,
+    /// True if the last answer came only after the end of its request.
+    awaits_whole_request: bool,
     /// The wait of a request that was abandoned since the last answer. It is learnt with the next answer: callers of a
     /// long poll give up between its answers, while a hanging application has no next answer.
     abandoned_after: Option<f32>,
@@ -101,14 +121,15 @@ impl RouteLatencies {
     }
 
     /// Learns from a successful response. `has_queued`: it has probably waited behind other requests.
-    pub fn answered(&mut self, class: RouteClass, latency: Duration, has_queued: bool, now: Duration) {
+    pub fn answered(&mut self, class: RouteClass, wait: Wait, has_queued: bool, now: Duration) {
         let Some(route) = self.route_mut(class) else { return };
         let is_due = route.samples < YOUNG || now >= route.next_sample_at;
         if !is_due || has_queued && route.samples >= FIRST_GUESS {
             return;
         }
         route.next_sample_at = route.next_sample_at.max(now + SAMPLE_INTERVAL);
-        route.learn(latency.as_secs_f32());
+        route.awaits_whole_request = matches!(wait, Wait::AfterRequest(_));
+        route.learn(wait.duration().as_secs_f32());
         if let Some(waited) = route.abandoned_after.take() {
             route.learn(waited);
         }
@@ -116,15 +137,20 @@ impl RouteLatencies {
 
     /// Notes that a caller gave up, and returns true if the request was overdue, which makes it a failure. `was_silent`:
     /// the caller got no other answer while it waited.
-    pub fn abandoned(&mut self, class: RouteClass, waited: Duration, was_silent: bool, now: Duration) -> bool {
+    pub fn abandoned(&mut self, class: RouteClass, wait: Wait, was_silent: bool, now: Duration) -> bool {
         let Some(route) = self.route_mut(class) else { return false };
+        let is_sending = matches!(wait, Wait::WhileSending(_));
+        if is_sending && route.awaits_whole_request {
+            return false;
+        }
+        let waited = wait.duration();
         let usual = Duration::try_from_secs_f32(route.usual).unwrap_or_default();
         let is_overdue = match route.samples {
             0 if waited < MIN_OVERDUE_OF_UNKNOWN => false,
             // Nothing says that this route should be fast, so only the silence of the others speaks for a hang.
             0 => {
                 route.abandoned = route.abandoned.saturating_add(1);
-                was_silent
+                was_silent && !is_sending
             }
             _ => waited >= usual.saturating_mul(OVERDUE_FACTOR).max(MIN_OVERDUE),
         };
@@ -165,72 +191,4 @@ impl Route {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const SECOND: Duration = Duration::from_secs(1);
-    const FAST: Duration = Duration::from_millis(100);
-
-    fn orders() -> RouteClass {
-        RouteClass::of(b"/v1/orders/17")
-    }
-
-    /// Answers one request a second, and returns the time after the last.
-    fn answer(routes: &mut RouteLatencies, count: u32, latency: Duration, from: Duration) -> Duration {
-        (0..count).for_each(|number| routes.answered(orders(), latency, false, from + SECOND * number));
-        from + SECOND * count
-    }
-
-    #[test]
-    fn a_path_counts_up_to_its_first_number_that_is_no_version() {
-        assert_eq!(orders(), RouteClass::of(b"/v1/orders/4711/items"));
-        assert_ne!(orders(), RouteClass::of(b"/v1/events/17"));
-        assert_ne!(RouteClass::of(b"/pods"), RouteClass::of(b"/pods?watch=true"));
-    }
-
-    #[test]
-    fn giving_up_is_a_failure_only_long_after_the_usual_latency() {
-        let mut routes = RouteLatencies::default();
-        let now = answer(&mut routes, 40, FAST, Duration::ZERO);
-        assert!(!routes.abandoned(orders(), 2 * FAST, true, now));
-        assert!(routes.abandoned(orders(), 4 * FAST, false, now));
-    }
-
-    #[test]
-    fn a_route_that_was_never_answered_hangs_only_if_nothing_else_is_answered() {
-        let mut routes = RouteLatencies::default();
-        assert!(!routes.is_never_answered(orders()));
-        assert!(!routes.abandoned(orders(), 30 * SECOND, false, 30 * SECOND));
-        assert!(routes.abandoned(orders(), 30 * SECOND, true, 30 * SECOND));
-        assert!(routes.is_never_answered(orders()));
-    }
-
-    #[test]
-    fn a_poll_that_is_answered_at_once_or_cancelled_is_not_overdue() {
-        let mut routes = RouteLatencies::default();
-        routes.abandoned(orders(), 30 * SECOND, false, Duration::ZERO);
-        for round in 1..100 {
-            let now = answer(&mut routes, 1, Duration::from_millis(1), 31 * SECOND * round);
-            assert!(!routes.abandoned(orders(), 30 * SECOND, true, now + 30 * SECOND), "round {round}");
-        }
-    }
-
-    #[test]
-    fn an_outage_does_not_become_usual() {
-        let mut routes = RouteLatencies::default();
-        let mut now = answer(&mut routes, 40, FAST, Duration::ZERO);
-        for _ in 0..10_000 {
-            assert!(routes.abandoned(orders(), 2 * SECOND, false, now));
-            now = answer(&mut routes, 1, 19 * FAST, now);
-        }
-        assert!(routes.usual(orders()).unwrap() < 2 * FAST);
-    }
-
-    #[test]
-    fn a_slow_start_is_soon_forgotten() {
-        let mut routes = RouteLatencies::default();
-        let now = answer(&mut routes, 40, SECOND, Duration::ZERO);
-        answer(&mut routes, 200, FAST, now);
-        assert!(routes.usual(orders()).unwrap() < 2 * FAST);
-    }
-}
+mod tests;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::{
     offer::{Cause, Decline, Offer, Throttle},
     retry_budget::RetryBudget,
-    route_latency::{RouteClass, RouteLatencies},
+    route_latency::{RouteClass, RouteLatencies, Wait},
 };
 use crate::ending::Ending;
 
@@ -50,6 +50,12 @@ impl Experience {
         random < of_route * self.throttle.offered_part(now)
     }
 
+    /// Returns the offer for the first choice.
+    #[must_use]
+    pub fn first_offer(&self, route: RouteClass) -> Offer {
+        Offer::Plain { usual: self.routes.usual(route) }
+    }
+
     /// Returns true if callers have given up on this route, and none has had an answer.
     #[must_use]
     pub fn is_never_answered(&self, route: RouteClass) -> bool {
@@ -57,18 +63,18 @@ impl Experience {
     }
 
     /// Counts the head of a response.
-    pub fn answered(&mut self, route: RouteClass, ending: Ending, began: Duration, now: Duration) {
+    pub fn answered(&mut self, route: RouteClass, ending: Ending, wait: Wait, now: Duration) {
         self.answered_at = Some(now);
         if ending == Ending::Success {
-            self.routes.answered(route, now.saturating_sub(began), false, now);
+            self.routes.answered(route, wait, false, now);
             self.retry_budget.deposit(now);
         }
     }
 
     /// Counts a request that was given up before its response. Returns true if that is a failure of the service.
-    pub fn abandoned(&mut self, route: RouteClass, began: Duration, now: Duration) -> bool {
-        let was_silent = self.answered_at.is_none_or(|at| at < began);
-        self.routes.abandoned(route, now.saturating_sub(began), was_silent, now)
+    pub fn abandoned(&mut self, route: RouteClass, wait: Wait, now: Duration) -> bool {
+        let was_silent = self.answered_at.is_none_or(|at| at + wait.duration() < now);
+        self.routes.abandoned(route, wait, was_silent, now)
     }
 
     /// Notes what became of a request that its first choice declined. `has_helped`: it succeeded elsewhere.

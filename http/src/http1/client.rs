@@ -271,7 +271,7 @@ impl Sending<'_> {
         loop {
             match read_response(&mut connection.input, &mut self.end, self.method) {
                 Ok(Some(interim)) if is_interim(interim.status) => {
-                    self.exchange.send_interim(Interim { status: interim.status, headers: interim.headers });
+                    self.exchange.receive_interim(Interim { status: interim.status, headers: interim.headers });
                 }
                 Ok(Some(response)) => return Poll::Ready(Ok(response)),
                 Ok(None) => match ready!(connection.poll_fill(context)) {

@@ -245,7 +245,7 @@ impl Sending<'_> {
         }
         while let Poll::Ready(Some(Ok(interim))) = self.response.poll_informational(context) {
             let headers = Headers::from_map(interim.headers());
-            self.exchange.send_interim(Interim { status: interim.status(), headers });
+            self.exchange.receive_interim(Interim { status: interim.status(), headers });
         }
         if let Poll::Ready(received) = Pin::new(&mut self.response).poll(context) {
             return Poll::Ready(received.map_err(|error| self.explain(&error)));

@@ -43,6 +43,9 @@ pub(crate) async fn serve<S: Service + Clone + 'static>(
     builder.initial_window_size(window).initial_connection_window_size(CONNECTION_WINDOW);
     // A client may cancel all its requests at once. The default of 20 would end the others with them.
     builder.max_pending_accept_reset_streams(settings.max_streams as usize);
+    // A response may come before the end of its request, whose data is then still on its way. Data for a stream that is
+    // forgotten counts as an error of the client, and a thousand of those end the connection.
+    builder.max_concurrent_reset_streams(settings.max_streams as usize);
     // Streams of many small messages, as gRPC has them, wait in as many frames. The default ends the connection at 8,000.
     builder.data_frame_budget(DATA_FRAME_BUDGET).max_send_buffer_size(SEND_BUFFER);
     let flow = Flow::new(STREAM_WINDOW);

@@ -1,8 +1,10 @@
 //! Keeps the beginning of a request body, so that a request can be sent again: whatever its method if no upstream has
 //! processed it, and otherwise if the method or the route allows it.
+//!
+//! The body of an offer must not be lost before the endpoint has decided. When no more of it can be kept, it waits for the
+//! endpoint's receipt, which is sent once more than [`ALWAYS_KEPT`] bytes have been read there.
 
 mod kept;
-mod read_ahead;
 #[cfg(test)]
 mod tests;
 
@@ -15,7 +17,7 @@ use std::{
 };
 
 use isthmus_http::{
-    Body, BodyError,
+    Body, BodyError, Exchange,
     body::{Frame, Length, Polled, Stream},
     memory,
 };
@@ -38,6 +40,11 @@ thread_local! {
     static BUDGET: Budget = const { Budget::new(MAX_KEPT_ON_WORKER) };
 }
 
+/// Returns true if a body is long, or does not state its length.
+pub(crate) fn may_be_long(body: &Body) -> bool {
+    !matches!(body.length(), Length::Exact(length) if length <= ALWAYS_KEPT as u64)
+}
+
 /// The body of a request over its attempts.
 pub(crate) struct ReplayableBody(Rc<RefCell<State>>);
 
@@ -45,10 +52,12 @@ struct State {
     source: Body,
     /// The bytes that were read from the source.
     bytes: usize,
-    /// True if the source was read before the first attempt.
-    is_read_ahead: bool,
     /// What was read so far. `None`: it was too long, newer requests needed its memory, or it is not needed any more.
     kept: Option<Kept>,
+    /// True if the last kept frame is one too many. It is only kept until the endpoint of an offer has decided.
+    is_overdrawn: bool,
+    /// Where the receipt arrives, while the current attempt is an offer that may still be declined.
+    offer: Option<Exchange>,
     max_kept: usize,
     share: Option<Share>,
     /// The kept frames that the current attempt has yet to send.
@@ -77,7 +86,8 @@ impl ReplayableBody {
         Self(Rc::new(RefCell::new(State {
             source,
             bytes: 0,
-            is_read_ahead: false,
+            is_overdrawn: false,
+            offer: None,
             kept: Some(Kept::default()),
             max_kept: MAX_KEPT,
             share: None,
@@ -100,19 +110,17 @@ impl ReplayableBody {
         self.0.borrow().is_empty()
     }
 
-    /// Returns true if an upstream does not have to wait for a long upload: the body is short and, unless its length is stated, has been read.
-    pub(crate) fn is_short(&self) -> bool {
-        let state = self.0.borrow();
-        match state.source.length() {
-            Length::Exact(length) => length <= ALWAYS_KEPT as u64,
-            Length::Unknown => state.source.is_ended() && state.bytes <= ALWAYS_KEPT,
-        }
+    /// Returns true if its pod has the memory to keep as much of it as an offer needs.
+    pub(crate) fn can_be_offered(&self) -> bool {
+        let length = self.0.borrow().source.length();
+        matches!(length, Length::Exact(length) if length <= memory::FLOOR as u64) || !memory::is_spent()
     }
 
     /// Returns true if the next attempt will get the whole body. The current attempt then waits, until
     /// [`Self::attempt`] ends it or [`Self::stop_buffering`] lets it go on.
     pub(crate) fn reserve(&self) -> bool {
         let mut state = self.0.borrow_mut();
+        state.settle_offer();
         if state.kept.is_some() {
             state.next = Next::Retry;
             state.reserved_until = now() + RESERVATION;
@@ -128,6 +136,7 @@ impl ReplayableBody {
         }
         state.current += 1;
         state.is_read = true;
+        state.offer = None;
         state.next = Next::Undecided;
         // If the reservation has run out and the frames are gone, the attempt fails at the first one.
         state.unsent = 0..state.kept.as_mut().map_or(usize::MAX, Kept::seal);
@@ -135,12 +144,23 @@ impl ReplayableBody {
         Body::from_stream(state.source.length(), Box::new(Attempt { state: Rc::clone(&self.0), number: state.current }))
     }
 
+    /// Returns the body for an attempt that its endpoint may decline.
+    pub(crate) fn offer(&self, exchange: &Exchange) -> Body {
+        let body = self.attempt();
+        if may_be_long(&body) {
+            exchange.forget_receipt();
+            self.0.borrow_mut().offer = Some(exchange.clone());
+        }
+        body
+    }
+
     /// Keeps nothing more, because the request will not be sent again.
     pub(crate) fn stop_buffering(&self) {
         let mut state = self.0.borrow_mut();
-        if std::mem::replace(&mut state.next, Next::None) == Next::Retry {
+        if std::mem::replace(&mut state.next, Next::None) == Next::Retry || state.is_overdrawn {
             state.wake_reader();
         }
+        state.offer = None;
         if state.bytes > 0 && state.unsent.is_empty() {
             state.forget();
         }
@@ -159,8 +179,27 @@ impl Drop for ReplayableBody {
 
 impl State {
     fn is_empty(&self) -> bool {
-        // A body that turns out to be empty keeps its framing, and may have trailers.
-        self.bytes == 0 && !self.is_read_ahead && self.source.is_ended()
+        // A body without bytes may have had trailers.
+        self.bytes == 0 && self.source.is_ended() && self.kept.as_ref().is_none_or(Kept::is_empty)
+    }
+
+    /// Returns the next frame of the source, unless an offer has to wait for its receipt first.
+    fn poll_source(&mut self, context: &mut Context<'_>) -> Polled {
+        self.settle_offer();
+        if let Some(exchange) = self.offer.as_ref().filter(|_| self.is_overdrawn) {
+            exchange.wake_on_receipt(context);
+            return Poll::Pending;
+        }
+        self.source.poll_frame(context)
+    }
+
+    /// Returns to the usual limits once no decline can come.
+    fn settle_offer(&mut self) {
+        self.offer.take_if(|exchange| exchange.has_receipt());
+        if self.is_overdrawn && self.offer.is_none() && self.unsent.is_empty() {
+            self.forget();
+            self.wake_reader();
+        }
     }
 
     fn wake_reader(&mut self) {
@@ -172,6 +211,7 @@ impl State {
     fn forget(&mut self) {
         self.kept = None;
         self.share = None;
+        self.is_overdrawn = false;
     }
 
     /// Drops the body once nothing will read it. An earlier attempt may be stuck at an upstream that does not read, and
@@ -188,6 +228,9 @@ impl State {
         if let Frame::Data(data) = frame {
             self.bytes = self.bytes.saturating_add(data.len());
         }
+        if self.offer.is_some() && self.bytes > ALWAYS_KEPT {
+            self.reserved_until = now() + RESERVATION;
+        }
         let Some(kept) = &mut self.kept else { return };
         let new_share = || Share::new(&BUDGET, Rc::<RefCell<Self>>::downgrade(this));
         let fits = if self.bytes <= ALWAYS_KEPT {
@@ -195,14 +238,16 @@ impl State {
         } else {
             self.bytes <= self.max_kept && self.share.get_or_insert_with(new_share).grow_to(self.bytes)
         };
-        if fits { kept.push(frame) } else { self.forget() }
+        // No receipt would come for a shorter part, so it cannot wait for one.
+        self.is_overdrawn = !fits && self.offer.is_some() && self.bytes > ALWAYS_KEPT;
+        if fits || self.is_overdrawn { kept.push(frame) } else { self.forget() }
     }
 }
 
 impl Holder for RefCell<State> {
     fn give_up(&self) {
         let Ok(mut state) = self.try_borrow_mut() else { return };
-        let is_needed = state.next == Next::Retry || !state.unsent.is_empty();
+        let is_needed = state.next == Next::Retry || !state.unsent.is_empty() || state.offer.is_some();
         if !is_needed || state.reserved_until <= now() {
             state.forget();
         }
@@ -228,7 +273,7 @@ impl Stream for Attempt {
         let polled = match state.next {
             // An upload goes on after an early response. It must not outgrow what can be kept for the retry.
             Next::Retry => Poll::Pending,
-            Next::Undecided => state.source.poll_frame(context),
+            Next::Undecided => state.poll_source(context),
             Next::None => {
                 state.forget();
                 state.source.poll_frame(context)

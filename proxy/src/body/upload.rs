@@ -1,4 +1,4 @@
-//! Follows the body of a request for its timeouts, which begin when the request is complete.
+//! Follows the body of a request for its timeouts and its latency, which begin when the request is complete.
 //!
 //! A body is read only as fast as the upstream takes it, so the proxy does not see when the client has sent the last
 //! byte. It sees whether it had to wait for the client, and when the upload last made progress.
@@ -7,8 +7,10 @@ use std::{
     cell::Cell,
     rc::Rc,
     task::{Context, Poll},
+    time::Duration,
 };
 
+use isthmus_core::request::route_latency::Wait;
 use isthmus_http::{
     Body,
     body::{Frame, Length, Polled, Stream},
@@ -25,6 +27,8 @@ pub(crate) struct Upload {
     progressed: Cell<Instant>,
     /// What is left of [`SENT_WITH_HEAD`].
     with_head: Cell<usize>,
+    /// True if it has ended while the client had more to send.
+    is_cut_short: Cell<bool>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -46,6 +50,7 @@ impl Upload {
             state: Cell::new(State::AwaitsUpstream),
             progressed: Cell::new(Instant::now()),
             with_head: Cell::new(SENT_WITH_HEAD),
+            is_cut_short: Cell::new(false),
         });
         let remaining = if let Length::Exact(length) = body.length() { length } else { u64::MAX };
         let followed = |stream| Box::new(Followed { stream, remaining, upload: Rc::clone(&upload) }) as Box<dyn Stream>;
@@ -66,6 +71,19 @@ impl Upload {
         self.state.get() == State::Ended
     }
 
+    pub(crate) fn is_complete(&self) -> bool {
+        self.has_ended() && !self.is_cut_short.get()
+    }
+
+    /// Returns how long the caller of a request of this age has waited. Without an upload, that is the whole time.
+    pub(crate) fn wait(upload: Option<&Rc<Self>>, age: Duration) -> Wait {
+        match upload {
+            None => Wait::AfterRequest(age),
+            Some(upload) if upload.awaits_client() || upload.is_cut_short.get() => Wait::WhileSending(age),
+            Some(upload) => Wait::AfterRequest(upload.progressed().elapsed().min(age)),
+        }
+    }
+
     /// Tells that the attempt which waited for the client has failed, so the upload waits for the next upstream.
     pub(crate) fn await_retry(&self) {
         if self.awaits_client() {
@@ -76,6 +94,13 @@ impl Upload {
     /// Tells that the response has begun. Whatever is read from now on was not sent with the head.
     pub(super) fn begin_response(&self) {
         self.with_head.set(0);
+    }
+
+    fn cut_short(&self) {
+        if !self.has_ended() {
+            self.is_cut_short.set(true);
+        }
+        self.advance(State::Ended, 0);
     }
 
     fn advance(&self, next: State, bytes: usize) {
@@ -105,6 +130,7 @@ impl Stream for Followed {
                 let is_last = self.remaining == 0 || self.stream.is_ended();
                 self.upload.advance(if is_last { State::Ended } else { State::AwaitsUpstream }, data.len());
             }
+            Poll::Ready(Some(Err(_))) => self.upload.cut_short(),
             Poll::Ready(_) => self.upload.advance(State::Ended, 0),
             Poll::Pending if self.upload.has_ended() => {}
             Poll::Pending => self.upload.state.set(State::AwaitsClient),
@@ -119,6 +145,6 @@ impl Stream for Followed {
 
 impl Drop for Followed {
     fn drop(&mut self) {
-        self.upload.advance(State::Ended, 0);
+        self.upload.cut_short();
     }
 }

@@ -94,7 +94,7 @@ async fn send_http2(
     target.set_peer(&connection.peer);
     // Only a sidecar of this mesh understands the header that names the client's version of HTTP.
     let fields = mark.fields(&connection.peer, server.is_none() && is_translated(worker, target, head));
-    let sending = connection.send(head, fields.as_slice(), request.body.attempt(), &request.exchange);
+    let sending = connection.send(head, fields.as_slice(), fields.body_of(request), &request.exchange);
     let direct = server.is_some().then_some(DirectConnection::Reused);
     let sent = target.within_per_try_timeout(sending).await?;
     let response = sent.map_err(|error| AttemptError { direct, ..error.into() })?;
@@ -131,7 +131,7 @@ async fn send_http1(
     }
     target.set_peer(&peer);
     let fields = mark.fields(&peer, false);
-    let sending = connection.send(head, fields.as_slice(), request.body.attempt(), &request.exchange);
+    let sending = connection.send(head, fields.as_slice(), fields.body_of(request), &request.exchange);
     let direct = server.is_some().then_some(age);
     let sent = target.within_per_try_timeout(sending).await?;
     let response = sent.map_err(|error| AttemptError { direct, ..error.into() })?;

@@ -11,7 +11,7 @@ use isthmus_core::{
         spill::Declines,
     },
 };
-use isthmus_http::Response;
+use isthmus_http::{Body, Method, Response};
 
 use super::{OutgoingRequest, Target, attempt_error::AttemptError, tally::Tally};
 use crate::{
@@ -21,16 +21,17 @@ use crate::{
 };
 
 /// The offers of one request.
-#[derive(Default)]
 pub(super) struct Offers {
     /// False if the next attempt has to be delivered.
     pub(super) is_on: bool,
+    /// What the first choice is told.
+    first: Offer,
     pub(super) declines: Option<Box<Declines>>,
 }
 
 impl Offers {
-    /// The attempts of a request are offers if it has somewhere else to go, and can be sent there whole.
-    pub(super) async fn new(
+    /// The attempts of a request are offers if it has somewhere else to go.
+    pub(super) fn new(
         target: &Target<'_>,
         priorities: &Priorities,
         chosen: usize,
@@ -40,10 +41,9 @@ impl Offers {
         let list = &priorities.list;
         let has_neighbour = list.priorities().get(chosen).is_some_and(|priority| priority.usable > 1);
         let has_alternative = has_neighbour || list.spill_targets(chosen).next().is_some();
-        let is_on = may_be_offer(target, request)
-            && (list.fails_when_full() || list.spills() && has_alternative && tally.should_offer())
-            && request.body.is_repeatable().await;
-        Self { is_on, declines: None }
+        let is_possible = may_be_offer(target, request) && (list.fails_when_full() || list.spills() && has_alternative);
+        let first = if is_possible { tally.first_offer(list.fails_when_full()) } else { None };
+        Self { is_on: first.is_some(), first: first.unwrap_or(Offer::Plain { usual: None }), declines: None }
     }
 
     /// Returns the declines so far, if the request is looking for an endpoint that takes it.
@@ -71,24 +71,19 @@ impl Offers {
     pub(super) fn mark(&self, priority: &Priority, fails_when_full: bool) -> Mark {
         // A request that fails if nobody takes it should have any endpoint with room, whether that is better or not.
         let declines = self.declines.as_ref().filter(|_| !fails_when_full);
-        Mark(self.is_on.then(|| match declines.map(|declines| declines.offer(rtt_of(priority))) {
-            Some(Offer::IfBetterThan(first_choice)) => first_choice.to_string().into(),
-            _ => Offer::PLAIN.into(),
-        }))
+        Mark(self.is_on.then(|| declines.map_or(self.first, |declines| declines.offer(rtt_of(priority))).text()))
     }
 }
 
 fn may_be_offer(target: &Target<'_>, request: &OutgoingRequest) -> bool {
     // With these algorithms the request itself names its endpoint.
     let is_bound = matches!(target.policy.load_balancer.algorithm, Algorithm::Hash(_) | Algorithm::Passthrough);
-    // Such a client sends its body only when the server asks for it, so the body cannot be read ahead.
-    let waits_for_server = || !request.body.is_short() && request.head.headers.contains("expect");
     !is_bound
         && !target.is_mirror
         && target.state.pinned.is_none()
         && target.state.service.name.is_kubernetes()
-        && !request.head.may_switch()
-        && !waits_for_server()
+        && request.head.method != Method::CONNECT
+        && request.body.can_be_offered()
 }
 
 pub(super) fn is_remote(priority: &Priority) -> bool {
@@ -122,6 +117,11 @@ pub(super) struct Fields<'a> {
 impl Fields<'_> {
     pub(super) fn as_slice(&self) -> &[(&str, &[u8])] {
         self.all.get(usize::from(!self.is_translated)..1 + usize::from(self.is_offer)).unwrap_or_default()
+    }
+
+    /// Returns the body of the attempt.
+    pub(super) fn body_of(&self, request: &OutgoingRequest) -> Body {
+        if self.is_offer { request.body.offer(&request.exchange) } else { request.body.attempt() }
     }
 
     /// Returns the response, unless it declines the offer. Only a proxy that was asked is believed about a decline.

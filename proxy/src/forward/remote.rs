@@ -110,7 +110,7 @@ impl<'a> RemoteAttempt<'a> {
         });
         let head = traced.as_ref().unwrap_or(&request.head);
         let fields = mark.fields(&connection.peer, connection.is_multiplexed() && is_translated(worker, target, head));
-        let sending = connection.send(head, fields.as_slice(), request.body.attempt(), &request.exchange);
+        let sending = connection.send(head, fields.as_slice(), fields.body_of(request), &request.exchange);
         match target.within_per_try_timeout(sending).await? {
             Ok(response) => Ok((fields.unless_declined(response)?, Rc::clone(&connection.peer))),
             Err(error) => Err(self.classify_broken(error.into()).await),

@@ -9,11 +9,18 @@ use std::{
 
 use isthmus_core::{
     ending::Ending,
-    request::{offer::Cause, outlier::RequestResult, response_flag::ResponseFlag, route_latency::RouteClass},
+    request::{
+        offer::{Cause, Offer},
+        outlier::RequestResult,
+        response_flag::ResponseFlag,
+        route_latency::{RouteClass, Wait},
+    },
 };
+use isthmus_http::Method;
 
 use super::{HopRecorder, Outcome, OutgoingRequest, Target, attempt_error::AttemptError};
 use crate::{
+    body::upload::Upload,
     clock::{Expiry, now},
     response::{OnEnd, ending_of, grpc_status_of, may_fail_later},
     upstream::{cluster::UpstreamCluster, endpoint_stats::EndpointStats, path::PathState},
@@ -54,13 +61,23 @@ struct Spill {
 impl<'a> Tally<'a> {
     pub(super) fn new(worker: &'a Worker, target: &'a Target<'a>, request: &'a OutgoingRequest) -> Self {
         let route = RouteClass::of(request.head.target.path_and_query());
-        let (last, spill, is_counted) = Default::default();
-        Self { worker, target, request, route, began: now(), last, spill, is_counted }
+        Self {
+            worker,
+            target,
+            request,
+            route,
+            began: now(),
+            last: RefCell::default(),
+            spill: RefCell::default(),
+            is_counted: Cell::new(false),
+        }
     }
 
-    /// Returns true unless the client's experience says that offers are in vain.
-    pub(super) fn should_offer(&self) -> bool {
-        self.target.state.experience.lock().should_offer(self.route, self.began, fastrand::f64())
+    /// Returns the offer for the first choice. `None`: none is required, and experience says that it would be in vain.
+    pub(super) fn first_offer(&self, is_required: bool) -> Option<Offer> {
+        let experience = self.target.state.experience.lock();
+        let should_offer = is_required || experience.should_offer(self.route, self.began, fastrand::f64());
+        should_offer.then(|| experience.first_offer(self.route))
     }
 
     /// Notes that an attempt begins. Returns the one before it.
@@ -94,6 +111,10 @@ impl<'a> Tally<'a> {
     pub(super) fn end_attempt(&self, result: &Result<Outcome, AttemptError>) {
         let mut last = self.last.borrow_mut();
         let Some(last) = last.as_mut().filter(|_| !self.is_counted.get()) else { return };
+        // Whether this is a failure depends on how long the client has waited, which `give_up` judges.
+        if result.as_ref().is_err_and(AttemptError::is_client_gone) {
+            return;
+        }
         let Some(began) = last.began.take() else { return };
         let is_failure = match result.as_ref().map(|outcome| &outcome.response) {
             Ok(Ok(response)) => {
@@ -109,7 +130,6 @@ impl<'a> Tally<'a> {
             }
             // These errors say nothing about the health of the cluster.
             Err(error) if error.is_stale_connection() || error.is_overflow || error.is_diverted() => return,
-            Err(error) if error.is_client_gone() => false,
             Err(error) if error.path_lost || error.is_path_silent => true,
             Ok(Err(_)) | Err(_) => {
                 self.observe(last, RequestResult::NoResponse);
@@ -143,9 +163,8 @@ impl<'a> Tally<'a> {
             return;
         }
         let now = now();
-        // A client that leaves in the middle of its upload has not waited for the service.
-        let has_waited = self.request.body.is_short() && !self.request.head.may_switch() && !self.target.is_mirror;
-        let is_overdue = has_waited && self.target.state.experience.lock().abandoned(self.route, self.began, now);
+        let has_waited = self.request.head.method != Method::CONNECT && !self.target.is_mirror;
+        let is_overdue = has_waited && self.target.state.experience.lock().abandoned(self.route, self.wait(now), now);
         let is_unanswered = is_overdue || self.target.expiry.is_some_and(Expiry::is_set);
         let last = self.last.borrow();
         if let Some(last) = &*last
@@ -183,7 +202,7 @@ impl<'a> Tally<'a> {
         if !self.target.is_mirror {
             let mut experience = self.target.state.experience.lock();
             if outcome.response.is_ok() {
-                experience.answered(self.route, ending, self.began, now);
+                experience.answered(self.route, ending, self.wait(now), now);
             }
             if let Some(spill) = &*self.spill.borrow() {
                 experience.spilled(!spill.has_returned && ending == Ending::Success, now);
@@ -215,6 +234,10 @@ impl<'a> Tally<'a> {
                 target.observe(&endpoint, is_remote.then_some(&last.cluster.cluster), result);
             }
         })
+    }
+
+    fn wait(&self, now: Duration) -> Wait {
+        Upload::wait(self.target.upload, now.saturating_sub(self.began))
     }
 
     fn is_remote(&self, attempt: &LastAttempt) -> bool {

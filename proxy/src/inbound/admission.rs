@@ -3,7 +3,9 @@
 
 use std::{
     hash::{DefaultHasher, Hash as _, Hasher as _},
+    rc::Rc,
     sync::Arc,
+    time::Duration,
 };
 
 use isthmus_core::{
@@ -12,15 +14,15 @@ use isthmus_core::{
     request::{
         admission::{Arrival, CallerId, Ticket},
         offer::{Decline, Offer},
-        route_latency::RouteClass,
+        route_latency::{RouteClass, Wait},
     },
 };
-use isthmus_http::{Request, Response, StatusCode, body::Length};
+use isthmus_http::{Method, Request, Response, StatusCode};
 
 use super::{Application, Caller};
 use crate::{
     admissions::SharedAdmission,
-    body::replay::ALWAYS_KEPT,
+    body::{replay::may_be_long, upload::Upload},
     clock::now,
     mesh_headers::{DECLINED, RETRIED},
     response::{OnEnd, ending_of, may_fail_later},
@@ -45,6 +47,9 @@ pub(super) struct Admitted<'a> {
     /// `None`: the request is not counted, or not any more.
     open: Option<(&'a SharedAdmission, Ticket)>,
     marks_retries: bool,
+    /// True until the application has the whole of a body that may be long.
+    is_upload: bool,
+    upload: Option<Rc<Upload>>,
 }
 
 impl<'a> Admitted<'a> {
@@ -56,23 +61,41 @@ impl<'a> Admitted<'a> {
         offer: Option<Offer>,
     ) -> Result<Self, Decline> {
         let Some(shared) = &application.admission else { return Ok(Self::uncounted()) };
-        // The client makes an offer only of a short request that it has in full.
-        let is_short = offer.is_some()
-            || matches!(request.body.length(), Length::Exact(length) if length <= ALWAYS_KEPT as u64)
-                && !request.head.may_switch();
-        let route = is_short.then(|| RouteClass::of(request.head.target.path_and_query()));
-        let arrival = Arrival { caller: caller.id, is_foreign: caller.client.import.is_some(), route, offer };
+        let is_tunnel = request.head.method == Method::CONNECT;
+        let route = (!is_tunnel).then(|| RouteClass::of(request.head.target.path_and_query()));
+        let is_upload = may_be_long(&request.body);
+        let arrival =
+            Arrival { caller: caller.id, is_foreign: caller.client.import.is_some(), route, is_upload, offer };
         let now = now();
         let mut admission = shared.lock();
         if let Some(decline) = admission.decline(&arrival, now) {
             return Err(decline);
         }
         let ticket = admission.deliver(&arrival, now, fastrand::f64());
-        Ok(Self { open: Some((shared, ticket)), marks_retries: caller.peer.knows_offers })
+        Ok(Self { open: Some((shared, ticket)), marks_retries: caller.peer.knows_offers, is_upload, upload: None })
     }
 
     pub(super) fn uncounted() -> Self {
-        Self { open: None, marks_retries: false }
+        Self { open: None, marks_retries: false, is_upload: false, upload: None }
+    }
+
+    pub(super) fn is_upload(&self) -> bool {
+        self.is_upload
+    }
+
+    /// Counts the latency from the end of this upload.
+    pub(super) fn follow(&mut self, upload: Option<Rc<Upload>>) {
+        self.upload = upload;
+    }
+
+    /// Counts the request as waiting for the application, if its upload has just become complete.
+    pub(super) fn note_progress(&mut self) {
+        if self.is_upload && self.upload.as_ref().is_none_or(|upload| upload.is_complete()) {
+            self.is_upload = false;
+            if let Some((shared, ticket)) = &mut self.open {
+                shared.lock().uploaded(ticket, now());
+            }
+        }
     }
 
     /// Counts the application's response. Returns what counts its end.
@@ -85,7 +108,7 @@ impl<'a> Admitted<'a> {
         }
         let answered_at = now();
         let mut admission = shared.lock();
-        admission.answered(&ticket, ending, answered_at);
+        admission.answered(&ticket, ending, self.wait(&ticket, answered_at), answered_at);
         if ending != Ending::Success || !may_fail_later(response) {
             admission.ended(&ticket, ending, answered_at, fastrand::f64());
             return OnEnd::default();
@@ -99,7 +122,7 @@ impl<'a> Admitted<'a> {
         if let Some((shared, ticket)) = self.open.take() {
             let now = now();
             let mut admission = shared.lock();
-            admission.answered(&ticket, Ending::Error, now);
+            admission.answered(&ticket, Ending::Error, self.wait(&ticket, now), now);
             admission.ended(&ticket, Ending::Error, now, fastrand::f64());
         }
     }
@@ -113,8 +136,13 @@ impl<'a> Admitted<'a> {
 
     pub(super) fn abandon(&mut self) {
         if let Some((shared, ticket)) = self.open.take() {
-            shared.lock().abandoned(&ticket, now(), fastrand::f64());
+            let now = now();
+            shared.lock().abandoned(&ticket, self.wait(&ticket, now), now, fastrand::f64());
         }
+    }
+
+    fn wait(&self, ticket: &Ticket, now: Duration) -> Wait {
+        Upload::wait(self.upload.as_ref(), now.saturating_sub(ticket.began()))
     }
 }
 

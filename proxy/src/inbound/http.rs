@@ -2,6 +2,7 @@
 //! sidecar can set.
 
 use std::{
+    future::poll_fn,
     net::IpAddr,
     pin::pin,
     rc::Rc,
@@ -11,7 +12,7 @@ use std::{
 
 use isthmus_core::{
     model::filter::Direction,
-    request::{offer::Offer, response_flag::ResponseFlag, route::split_authority},
+    request::{response_flag::ResponseFlag, route::split_authority},
 };
 use isthmus_http::{Method, Refusal, Request, Response, Service, Transport, Version, headers::CLIENT_CERTIFICATE};
 
@@ -20,14 +21,16 @@ use super::{
     admission::{Admitted, decline_response},
     filtering::Filtering,
     istio,
+    offer::ReceivedOffer,
     tunnel::Tunnel,
 };
 use crate::{
+    body::upload::Upload,
     forward::{self, OutgoingRequest},
     grpc_web::Translation,
     headers::{EXTERNAL_ADDRESS, add_missing_host},
     http_server::{DRAIN_PROPAGATION, IdleTimeouts, drain_announced, serve_http},
-    mesh_headers::{self, NEW_CONNECTION, NOT_OFFERED, OFFER, ORIGINAL_PROTOCOL},
+    mesh_headers::{self, NEW_CONNECTION, NOT_OFFERED, ORIGINAL_PROTOCOL},
     response::{Measurement, OnEnd, Pending, count_request, error_response, record_at_end, refuse_request},
     security::{self, Arrival, Denial},
     telemetry::{
@@ -101,7 +104,7 @@ async fn handle_request(worker: Rc<Worker>, caller: Rc<Caller>, mut request: Req
         caller.client.is_from_istio().then(|| istio::exchange_metadata(&worker, &caller, &mut request)).flatten();
     let Some(application) = caller.application(&worker) else { return not_offered(&worker, &caller, began, &request) };
     add_missing_host(&mut request.head, || application.address.to_string());
-    let offer = take_offer(&mut request, &caller);
+    let offer = ReceivedOffer::take(&mut request, &caller);
     let version = set_caller(&worker, &mut request, &caller, application.address.port());
     let trace = worker.telemetry.borrow_mut().log.start(Reporter::Destination, &mut request.head);
     let headers = &request.head.headers;
@@ -133,7 +136,7 @@ async fn handle_request(worker: Rc<Worker>, caller: Rc<Caller>, mut request: Req
     // Only a caller that the policies allow learns the state of the application. A declined request takes no token of a
     // rate limit, and is recorded by the sidecar that serves it in the end.
     let admitted = if denial.is_none() {
-        Admitted::new(&caller, &application, &request, offer)
+        Admitted::new(&caller, &application, &request, offer.and_then(ReceivedOffer::still_open))
     } else {
         Ok(Admitted::uncounted())
     };
@@ -241,19 +244,27 @@ fn without_sidecar_headers(mut response: Response) -> Response {
 async fn send(
     worker: &Rc<Worker>,
     delivery: Delivery<'_>,
-    request: Request,
+    mut request: Request,
     record: &mut Record,
     began: Instant,
 ) -> (Response, OnEnd) {
-    let Delivery { caller, application, version, mut admitted } = delivery;
+    let upload = if delivery.admitted.is_upload() { Upload::follow(&mut request.body) } else { None };
     let request = OutgoingRequest::from(request);
+    // If the caller leaves, `admitted` has to be dropped before `request`, so that it sees where the upload stood.
+    let Delivery { caller, application, version, mut admitted } = delivery;
+    admitted.follow(upload);
     let mut pending = Pending::new(worker, record, began);
-    let sending = pin!(forward::send_plain(worker, application.dial, &request, version));
-    let on_give_up = || {
-        pending.cancel();
-        admitted.abandon();
-    };
-    let sent = request.exchange.watch(sending, on_give_up).await;
+    let mut sending = pin!(forward::send_plain(worker, application.dial, &request, version));
+    let sent = poll_fn(|context| {
+        if request.exchange.has_given_up() {
+            pending.cancel();
+            admitted.abandon();
+        }
+        let polled = sending.as_mut().poll(context);
+        admitted.note_progress();
+        polled
+    });
+    let sent = sent.await;
     pending.answered();
     let error = match sent {
         Ok((response, peer)) => {
@@ -264,11 +275,13 @@ async fn send(
         }
         Err(error) => error,
     };
-    // An application that does not listen needs no decline, because the client moves on from this error as well.
-    if error.is_sent && !error.is_client_gone() {
-        admitted.broken()
+    if error.is_client_gone() {
+        admitted.abandon();
+    } else if error.is_sent {
+        admitted.broken();
     } else {
-        admitted.withdraw()
+        // An application that does not listen needs no decline, because the client moves on from this error as well.
+        admitted.withdraw();
     }
     tracing::debug!(client = %caller.client, error.detail, "the application did not respond");
     let name = &worker.shared.config.common.name;
@@ -278,13 +291,6 @@ async fn send(
         response.headers.append(NEW_CONNECTION, b"1");
     }
     (response, OnEnd::default())
-}
-
-/// Removes the mark of an offer. It counts only from a proxy that will understand a decline.
-fn take_offer(request: &mut Request, caller: &Caller) -> Option<Offer> {
-    let offer = Offer::parse(request.head.headers.value_of(OFFER)?);
-    Rc::make_mut(&mut request.head).headers.remove(OFFER);
-    caller.peer.knows_offers.then_some(offer)
 }
 
 /// Names the client to the application, and returns the version in which the application gets the request.

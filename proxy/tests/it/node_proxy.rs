@@ -138,6 +138,41 @@ async fn each_pod_has_its_own_identity_metrics_and_sockets() {
     assert!(headers.windows(2).all(|pair| pair[0] != pair[1]), "each metric stands once: {headers:?}");
 }
 
+#[tokio::test]
+async fn a_pod_that_fails_declines_requests_and_its_neighbour_on_the_node_takes_them() {
+    let cluster = Cluster::new("east", claim_numbers());
+    let pods = [Pod::new(&cluster, "bookinfo", "broken", 1), Pod::new(&cluster, "bookinfo", "sound", 2)];
+    let applications = echo::Echo::default();
+    let mut endpoints = vec![];
+    for (pod, index) in pods.iter().zip(1..) {
+        applications.serve(pod.port(PORT), pod.name).await;
+        endpoints.push(endpoint(&cluster, &format!("{}.bookinfo", pod.name), pod.name, index));
+    }
+    let resources = resources(&cluster, &[], endpoints, vec![]);
+    let caller = cluster.sidecar("curl", "curl", 3, resources.clone());
+    let _proxy = Generation::start(&cluster, 4, &pods.each_ref(), resources).await;
+    connect(caller.port(EXPLICIT_PROXY)).await;
+    let authority = format!("{DETAILS}:{PORT}");
+    let client = echo::Client { to: caller.port(EXPLICIT_PROXY), authority, speaks: echo::Speaks::Http2 };
+
+    // A 429 ejects no endpoint, so only declines can move these requests.
+    eventually("twenty requests in a row succeed", || async {
+        for _ in 0..20 {
+            let reply = client.send("POST", "/", &[("x-status-broken", "429")], "order").await;
+            if reply.status != 200 {
+                return Err(format!("{reply:?}"));
+            }
+        }
+        Ok(())
+    })
+    .await;
+    eventually("the declines are counted", || async {
+        let metrics = caller.metrics().await;
+        (metric(&metrics, "isthmus_declined_requests_total", "reason=\"failing\"") > 0).then_some(()).ok_or(metrics)
+    })
+    .await;
+}
+
 /// Returns a script that answers all inbound requests with 418.
 fn script(namespace: Option<&str>) -> Resource {
     let source = "function envoy_on_request(handle) handle:respond({[':status'] = 418}) end";

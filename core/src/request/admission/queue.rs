@@ -141,12 +141,6 @@ impl Queues {
         })
     }
 
-    /// Returns true if the application answers such requests with 429 because it is full.
-    pub(super) fn sheds_load(&self, place: &Place) -> bool {
-        let shedding = self.0.get(index_of(place.usual)).and_then(|queue| queue.shedding);
-        shedding.is_some_and(|shedding| shedding.count >= MIN_SHED)
-    }
-
     /// Returns true if the application still answers such requests, but late.
     pub(super) fn answers_slowly(&self, usual: Duration, now: Duration) -> bool {
         let queue = self.0.get(index_of(at_least_minimum(usual)));

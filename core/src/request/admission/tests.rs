@@ -64,6 +64,17 @@ fn requests_leave_a_cluster_that_has_hung_from_the_start() {
 }
 
 #[test]
+fn requests_leave_new_pods_that_hang_even_if_no_caller_gives_up() {
+    let summaries = [4, 300].map(|callers| {
+        let mut model = Model::new(callers, 4);
+        model.run(15.0, &[load(80.0)], |_| Works);
+        model.restart_pods();
+        model.run(40.0, &[Load { deadline: FOREVER / 2.0, ..load(80.0) }], at_home(Waits(FOREVER)))[0]
+    });
+    assert_served(summaries, 94.0, 100.0);
+}
+
+#[test]
 fn requests_leave_new_pods_on_which_one_route_hangs() {
     let loads = [load(60.0), Load { path: "/health", ..load(20.0) }];
     let behave = |request: Request| if request.path == "/orders" && request.pod < 4 { Waits(FOREVER) } else { Works };

@@ -35,6 +35,10 @@ impl Kept {
         }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.frames.is_empty()
+    }
+
     /// Makes a frame of what was joined, and returns the number of frames.
     pub(super) fn seal(&mut self) -> usize {
         if !self.joined.is_empty() {

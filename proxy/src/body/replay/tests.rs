@@ -103,3 +103,17 @@ fn the_response_frees_the_budget() {
     body.stop_buffering();
     assert_eq!(BUDGET.with(Budget::used), 0);
 }
+
+#[test]
+fn an_offer_waits_rather_than_outgrow_what_is_kept_and_goes_on_with_its_response() {
+    let whole = pattern(3 * MAX_KEPT);
+    let body = ReplayableBody::new(in_frames(&whole, 10_000));
+    let exchange = Exchange::default();
+    assert!(arrived(&mut body.offer(&exchange)).unwrap().len() <= MAX_KEPT + 10_000);
+    let _newer = fill_budget();
+    assert!(body.reserve());
+    let mut second = body.offer(&exchange);
+    let beginning = arrived(&mut second).unwrap();
+    body.stop_buffering();
+    assert!([beginning, arrived(&mut second).unwrap()].concat() == whole);
+}

@@ -1,8 +1,17 @@
 //! Endpoints decline requests that can go elsewhere, in each protocol, and applications notice nothing of it.
 
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use http_body_util::Channel;
+
 use crate::{
     applications::traffic_policies::{policy, turns_alternate},
-    support::yaml::YamlMesh,
+    support::{
+        echo::{Client, Reply},
+        eventually,
+        yaml::YamlMesh,
+    },
 };
 
 const REQUESTS: usize = 60;
@@ -48,12 +57,55 @@ async fn a_request_that_all_decline_is_still_delivered_even_if_its_client_marks_
 }
 
 #[tokio::test]
-async fn a_long_body_is_never_declined() {
+async fn bodies_that_are_too_long_to_be_kept_leave_an_endpoint_that_fails_and_arrive_whole() {
     let mesh = mesh_without_ejections().await;
-    let body = "x".repeat(65 << 10);
-    let client = &mesh.clients("details")[0];
-    for _ in 0..20 {
-        client.send("POST", "/", &[("x-status-details-v1", "500")], &body).await;
+    let fault = [("x-status-details-v1", "500"), ("x-grpc-status-details-v1", "13")];
+    let body: String = (0..200_000).map(|number| format!("{number} ")).collect();
+    for client in mesh.clients("details") {
+        eventually("three uploads in a row avoid the failing endpoint", || async {
+            for _ in 0..3 {
+                let received = client.send("POST", "/", &fault, &body).await.received();
+                assert!(received.body == body, "{client:?}");
+                assert_eq!(mesh.echo.take().len(), 1);
+                if received.workload == "details-v1" {
+                    return Err(format!("{client:?}"));
+                }
+            }
+            Ok(())
+        })
+        .await;
     }
-    assert_eq!(mesh.echo.take().iter().filter(|one| one.workload == "details-v1").count(), 10);
+}
+
+/// Sends one message of a bidirectional stream, and waits for the answer while the stream is open.
+async fn converse(client: &Client, header: &str) -> Option<Reply> {
+    let (mut sender, body) = Channel::new(1);
+    sender.send_data("hello".into()).await.unwrap();
+    let headers = [("x-early", "1"), (header, "1")];
+    tokio::time::timeout(Duration::from_secs(1), client.send_body("POST", "/chat", &headers, body)).await.ok()
+}
+
+#[tokio::test]
+async fn bidirectional_streams_leave_an_endpoint_that_hangs() {
+    let mesh = mesh_without_ejections().await;
+    let client = &mesh.clients("details")[2];
+    for _ in 0..REQUESTS {
+        converse(client, "x-answer").await;
+    }
+    eventually("twelve streams at once are answered", || async {
+        let replies = join_all((0..12).map(|_| converse(client, "x-hang-details-v1"))).await;
+        if replies.iter().all(Option::is_some) { Ok(()) } else { Err(format!("{replies:?}")) }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn upgrades_leave_an_endpoint_that_fails() {
+    let mesh = mesh_without_ejections().await;
+    let headers = [("connection", "upgrade"), ("upgrade", "websocket"), ("x-status-details-v1", "500")];
+    let client = &mesh.clients("details")[0];
+    for _ in 0..REQUESTS {
+        assert_eq!(client.get("/", &headers).await.received().header("upgrade"), "websocket");
+    }
+    assert!(mesh.echo.take().iter().filter(|one| one.workload == "details-v1").count() <= REQUESTS / 3);
 }

@@ -1,14 +1,19 @@
 //! An application that tells what it received, and a client for it, over HTTP/1.1, HTTP/2 and gRPC.
 
 use std::{
+    convert::Infallible,
     net::SocketAddr,
     sync::{Arc, Mutex},
 };
 
 use bytes::Bytes;
 use http::{HeaderMap, Request, Response};
-use http_body_util::{BodyExt, Full};
-use hyper::{body::Incoming, client::conn, service::service_fn};
+use http_body_util::{BodyExt, Full, combinators::UnsyncBoxBody};
+use hyper::{
+    body::{Body, Incoming},
+    client::conn,
+    service::service_fn,
+};
 use hyper_util::{
     rt::{TokioExecutor, TokioIo},
     server::conn::auto,
@@ -47,7 +52,8 @@ impl Received {
 }
 
 /// Applications that answer with the [`Received`] request as JSON. The request headers `x-status`, `x-grpc-status` and
-/// `x-hang` change the response of all; with `-WORKLOAD` behind the name, that of one.
+/// `x-hang` change the response of all; with `-WORKLOAD` behind the name, that of one. With `x-early`, they answer
+/// without waiting for the body.
 #[derive(Clone, Default)]
 pub struct Echo(Arc<Mutex<Vec<Received>>>);
 
@@ -73,8 +79,9 @@ impl Echo {
     }
 
     async fn answer(self, workload: &'static str, request: Request<Incoming>) -> hyper::Result<Response<Full<Bytes>>> {
-        let (head, body) = request.into_parts();
-        let body = text(&body.collect().await?.to_bytes());
+        let (head, mut body) = request.into_parts();
+        let is_early = head.headers.contains_key("x-early");
+        let body = if is_early { String::new() } else { text(&(&mut body).collect().await?.to_bytes()) };
         let received = Received {
             workload: workload.into(),
             is_http2: head.version == hyper::Version::HTTP_2,
@@ -158,6 +165,13 @@ impl Client {
     }
 
     pub async fn send(&self, method: &str, target: &str, headers: &[(&str, &str)], body: &str) -> Reply {
+        self.send_body(method, target, headers, Full::from(body.to_owned())).await
+    }
+
+    pub async fn send_body<B>(&self, method: &str, target: &str, headers: &[(&str, &str)], body: B) -> Reply
+    where
+        B: Body<Data = Bytes, Error = Infallible> + Send + 'static,
+    {
         let (request, url) = (Request::builder().method(method), format!("http://{}{target}", self.authority));
         let request = match self.speaks {
             Speaks::Http1 => request.uri(target).header("host", &self.authority),
@@ -165,11 +179,11 @@ impl Client {
             Speaks::Grpc => request.uri(url).header("content-type", "application/grpc"),
         };
         let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
-        let exchange = self.exchange(request.body(body.to_owned().into()).unwrap());
+        let exchange = self.exchange(request.body(body.boxed_unsync()).unwrap());
         tokio::time::timeout(TIMEOUT, exchange).await.unwrap().unwrap()
     }
 
-    async fn exchange(&self, request: Request<Full<Bytes>>) -> hyper::Result<Reply> {
+    async fn exchange(&self, request: Request<UnsyncBoxBody<Bytes, Infallible>>) -> hyper::Result<Reply> {
         let tcp = TcpStream::connect(self.to).await.unwrap();
         tcp.set_nodelay(true).unwrap();
         let response = if self.speaks == Speaks::Http1 {

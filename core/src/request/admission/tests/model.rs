@@ -10,8 +10,7 @@ use crate::{
     hash::mix,
     request::{
         admission::{Admission, Arrival, CallerId, Ticket},
-        offer::Offer,
-        route_latency::RouteClass,
+        route_latency::{RouteClass, Wait},
         spill::{Declines, Experience},
     },
 };
@@ -150,8 +149,13 @@ impl Model {
     fn send(&mut self, load: &Load, caller: usize, behave: impl Fn(Request) -> Behaviour) -> Summary {
         let now = self.clock();
         let route = RouteClass::of(load.path.as_bytes());
-        let mut arrival =
-            Arrival { caller: CallerId(caller as u64), is_foreign: false, route: Some(route), offer: None };
+        let mut arrival = Arrival {
+            caller: CallerId(caller as u64),
+            is_foreign: false,
+            route: Some(route),
+            is_upload: false,
+            offer: None,
+        };
         let (pod, has_moved) = self.choose(load.cluster, caller, &mut arrival, route);
         let random = self.random();
         let ticket = self.admissions[pod].deliver(&arrival, now, random);
@@ -200,6 +204,7 @@ impl Model {
         if !self.callers[caller].should_offer(route, now, random) {
             return (pod_of(0, 0), None);
         }
+        let first_offer = self.callers[caller].first_offer(route);
         let mut declines: Option<Declines> = None;
         for (priority, pods) in priorities.iter().enumerate() {
             let rtt = Duration::from_secs_f64(RTT[pods.start / PODS_OF_CLUSTER]);
@@ -209,7 +214,7 @@ impl Model {
                     break;
                 }
                 let pod = pod_of(priority, asked);
-                arrival.offer = Some(declines.map_or(Offer::Plain, |declines| declines.offer(rtt)));
+                arrival.offer = Some(declines.map_or(first_offer, |declines| declines.offer(rtt)));
                 match (self.admissions[pod].decline(arrival, now), &mut declines) {
                     (None, declines) => return (pod, declines.map(|_| true)),
                     (Some(decline), Some(declines)) => declines.add(decline, priority),
@@ -226,13 +231,14 @@ impl Model {
         let Delivered { pod, caller, route, ticket, began, ending, has_moved } = *delivered;
         let now = self.clock();
         let random = self.random();
+        let wait = Wait::AfterRequest(now - began);
         if let Some(ending) = ending {
-            self.admissions[pod].answered(&ticket, ending, now);
+            self.admissions[pod].answered(&ticket, ending, wait, now);
             self.admissions[pod].ended(&ticket, ending, now, random);
-            self.callers[caller].answered(route, ending, began, now);
+            self.callers[caller].answered(route, ending, wait, now);
         } else {
-            self.admissions[pod].abandoned(&ticket, now, random);
-            self.callers[caller].abandoned(route, began, now);
+            self.admissions[pod].abandoned(&ticket, wait, now, random);
+            self.callers[caller].abandoned(route, wait, now);
         }
         if let Some(has_moved) = has_moved {
             self.callers[caller].spilled(has_moved && ending == Some(Ending::Success), now);

@@ -1,0 +1,73 @@
+//! Receives an offer, and gives its client a receipt once too much of the body has been read to decline it.
+
+use std::{
+    cell::Cell,
+    rc::Rc,
+    task::{Context, Poll},
+};
+
+use isthmus_core::request::offer::Offer;
+use isthmus_http::{
+    Body, Exchange, Request,
+    body::{Frame, Polled, Stream},
+};
+
+use super::Caller;
+use crate::{
+    body::replay::{ALWAYS_KEPT, may_be_long},
+    mesh_headers::OFFER,
+};
+
+/// An offer on its way through the security checks, which may read its body.
+pub(super) struct ReceivedOffer {
+    offer: Offer,
+    /// `None`: the body is too short for a receipt.
+    has_receipt: Option<Rc<Cell<bool>>>,
+}
+
+impl ReceivedOffer {
+    /// Removes the mark of an offer. It counts only from a proxy that will understand a decline.
+    pub(super) fn take(request: &mut Request, caller: &Caller) -> Option<Self> {
+        let offer = Offer::parse(request.head.headers.value_of(OFFER)?);
+        Rc::make_mut(&mut request.head).headers.remove(OFFER);
+        if !caller.peer.knows_offers {
+            return None;
+        }
+        let has_receipt = may_be_long(&request.body).then(Rc::default);
+        if let Some(has_receipt) = has_receipt.clone() {
+            let exchange = request.exchange.clone();
+            let body = std::mem::replace(&mut request.body, Body::empty());
+            request.body = body.map_stream(|stream| Box::new(OfferedBody { stream, bytes: 0, exchange, has_receipt }));
+        }
+        Some(Self { offer, has_receipt })
+    }
+
+    /// Returns the offer, unless the client has been told that it may drop the body.
+    pub(super) fn still_open(self) -> Option<Offer> {
+        self.has_receipt.is_none_or(|has_receipt| !has_receipt.get()).then_some(self.offer)
+    }
+}
+
+struct OfferedBody {
+    stream: Box<dyn Stream>,
+    bytes: usize,
+    exchange: Exchange,
+    has_receipt: Rc<Cell<bool>>,
+}
+
+impl Stream for OfferedBody {
+    fn poll_frame(&mut self, context: &mut Context<'_>) -> Polled {
+        let polled = self.stream.poll_frame(context);
+        if let Poll::Ready(Some(Ok(Frame::Data(data)))) = &polled {
+            self.bytes = self.bytes.saturating_add(data.len());
+            if self.bytes > ALWAYS_KEPT && !self.has_receipt.replace(true) {
+                self.exchange.send_receipt();
+            }
+        }
+        polled
+    }
+
+    fn is_ended(&self) -> bool {
+        self.stream.is_ended()
+    }
+}
