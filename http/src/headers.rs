@@ -8,6 +8,13 @@ pub const CLIENT_CERTIFICATE: &str = "x-forwarded-client-cert";
 /// The header that tells an application whether the first client has used `http` or `https`.
 pub const FORWARDED_PROTO: &str = "x-forwarded-proto";
 
+/// Fields that HTTP/2 forbids (RFC 9113, 8.2.2).
+const FORBIDDEN_IN_HTTP2: [&str; 5] = ["connection", "keep-alive", "proxy-connection", "transfer-encoding", "upgrade"];
+/// The fields that a proxy usually adds to a message.
+const ADDED_FIELDS: usize = 4;
+/// Most fields are shorter than this.
+const USUAL_FIELD_BYTES: usize = 48;
+
 /// The place of one field in the text.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Field {
@@ -31,6 +38,12 @@ impl Headers {
     #[must_use]
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Returns empty headers with room for so many ordinary fields, and for those that a proxy adds.
+    pub(crate) fn with_capacity(fields: usize) -> Self {
+        let fields = fields + ADDED_FIELDS;
+        Self { text: Vec::with_capacity(fields * USUAL_FIELD_BYTES), fields: Vec::with_capacity(fields) }
     }
 
     /// Returns the headers whose fields are at these places of the text.
@@ -127,10 +140,13 @@ impl Headers {
         value_in(&self.text, field)
     }
 
-    /// Returns the fields for HTTP/2, which has names in lower case.
-    pub(crate) fn to_map(&self) -> HeaderMap {
-        let mut map = HeaderMap::with_capacity(self.fields.len() + 4);
-        for (name, value) in self.iter() {
+    /// Returns these fields and the additional ones for HTTP/2: in lower case, and without those that it forbids.
+    pub(crate) fn to_map(&self, additional: &[(&str, &[u8])]) -> HeaderMap {
+        let mut map = HeaderMap::with_capacity(self.fields.len() + ADDED_FIELDS);
+        let is_forbidden =
+            |name: &[u8]| FORBIDDEN_IN_HTTP2.iter().any(|forbidden| name.eq_ignore_ascii_case(forbidden.as_bytes()));
+        let additional = additional.iter().map(|(name, value)| (name.as_bytes(), *value));
+        for (name, value) in self.iter().filter(|(name, _)| !is_forbidden(name)).chain(additional) {
             if let (Ok(name), Ok(value)) = (HeaderName::from_bytes(name), HeaderValue::from_bytes(value)) {
                 map.append(name, value);
             }
@@ -140,7 +156,7 @@ impl Headers {
 
     /// Returns the fields of an HTTP/2 message.
     pub(crate) fn from_map(map: &HeaderMap) -> Self {
-        let mut headers = Self::default();
+        let mut headers = Self::with_capacity(map.len());
         for (name, value) in map {
             headers.append(name.as_str(), value.as_bytes());
         }

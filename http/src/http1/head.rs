@@ -65,11 +65,11 @@ impl EndFinder {
     /// Returns true if the input has an empty line, which ends a head.
     fn has_end(&mut self, input: &[u8]) -> Result<bool, HeadError> {
         let fresh = input.get(self.searched.saturating_sub(3)..).unwrap_or_default();
-        let is_end = |(at, byte): (usize, &u8)| {
+        let is_end = |at: usize| {
             let rest = fresh.get(at + 1..).unwrap_or_default();
-            *byte == b'\n' && (rest.starts_with(b"\r\n") || rest.starts_with(b"\n"))
+            rest.starts_with(b"\r\n") || rest.starts_with(b"\n")
         };
-        if fresh.iter().enumerate().any(is_end) {
+        if memchr::memchr_iter(b'\n', fresh).any(is_end) {
             self.searched = 0;
             return Ok(true);
         }

@@ -100,7 +100,7 @@ impl Sender {
                     self.waiting = self.follow(data);
                 }
                 Some(Ok(Frame::Trailers(trailers))) => {
-                    self.stream.send_trailers(trailers.to_map()).map_err(|_| SendFailure::Peer)?;
+                    self.stream.send_trailers(trailers.to_map(&[])).map_err(|_| SendFailure::Peer)?;
                     self.is_complete = true;
                 }
                 Some(Err(error)) => {

@@ -4,13 +4,10 @@ use http::{HeaderValue, Method, Request, Response as MapResponse, StatusCode, Ur
 
 use crate::{Headers, RequestHead, Response, Target, Version};
 
-/// Fields that HTTP/2 forbids (RFC 9113, 8.2.2).
-const FORBIDDEN: [&str; 5] = ["connection", "keep-alive", "proxy-connection", "transfer-encoding", "upgrade"];
-
 /// Returns the head of a received request.
 pub(super) fn request_head<B>(request: &Request<B>) -> RequestHead {
     let uri = request.uri();
-    let mut headers = Headers::new();
+    let mut headers = Headers::with_capacity(request.headers().len());
     // The authority has the place and the meaning of the field `Host` (RFC 9113, 8.3.1).
     if let Some(authority) = uri.authority() {
         headers.append("host", authority.as_str().as_bytes());
@@ -45,10 +42,7 @@ pub(super) fn to_request(head: &RequestHead, additional: &[(&str, &[u8])]) -> Op
     if head.is_upgrade {
         return None;
     }
-    let mut headers = head.headers.clone();
-    additional.iter().for_each(|(name, value)| headers.append(name, value));
-    let mut fields = headers.to_map();
-    FORBIDDEN.iter().for_each(|name| drop(fields.remove(*name)));
+    let mut fields = head.headers.to_map(additional);
     let mut parts = uri::Parts::default();
     if head.method == Method::CONNECT {
         parts.authority = Some(uri::Authority::try_from(head.target.as_bytes()).ok()?);
@@ -93,12 +87,10 @@ fn to_path(head: &RequestHead) -> Option<uri::PathAndQuery> {
 
 /// Returns the head of a response for HTTP/2.
 pub(super) fn to_response(status: StatusCode, headers: &Headers) -> MapResponse<()> {
-    let mut fields = headers.to_map();
-    FORBIDDEN.iter().for_each(|name| drop(fields.remove(*name)));
     let mut response = MapResponse::new(());
     *response.status_mut() = status;
     *response.version_mut() = http::Version::HTTP_2;
-    *response.headers_mut() = fields;
+    *response.headers_mut() = headers.to_map(&[]);
     response
 }
 
