@@ -31,6 +31,8 @@ use crate::ending::Ending;
 
 /// An endpoint is clearly faster than another if that one takes this many times as long.
 const CLEARLY_SLOWER: f64 = 1.3;
+/// Fewer failures than this percentage are not worth the search for a better cluster.
+const MIN_PERCENT_TO_LEAVE: u8 = 20;
 
 /// The workload that sends a request, such as a hash of its identity.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -91,7 +93,7 @@ impl Admission {
             return Some(Decline { cause: Cause::Hanging, failure_percent: 100, wait: Duration::ZERO });
         }
         // A route without a history would wait in the same queue as the requests before it.
-        let usual = usual.or(offer.usual()).or(self.last_usual);
+        let usual = usual.or(offer.usual).or(self.last_usual);
         let standing = self.failures.standing(arrival.caller, now);
         let of_queue = usual.and_then(|usual| self.queues.decline(usual, arrival.is_foreign, now));
         if standing.is_paused {
@@ -109,11 +111,12 @@ impl Admission {
         if of_queue.is_some() {
             return of_queue;
         }
-        let Offer::IfBetterThan(first_choice) = offer else { return None };
+        let first_choice = offer.first_choice?;
         // A fault that all endpoints share, such as a slow database or the caller's quota, is no reason to move.
         let is_better = match first_choice.failure_percent {
             0 => self.is_faster(first_choice.wait, usual, now),
             100 => fails_clearly_less(standing.percent, 100),
+            1..MIN_PERCENT_TO_LEAVE if arrival.is_foreign && first_choice.wait.is_zero() => false,
             // The first choice still serves some requests, so the gain is too small for the risk of overloading a cluster.
             _ if arrival.is_foreign && usual.is_some_and(|usual| self.queues.is_busy(usual, now)) => false,
             percent => {
@@ -140,7 +143,7 @@ impl Admission {
         // Requests that hang because of what one caller asks for would make the pod look full to all other callers.
         let counted_route = route.filter(|_| !is_of_failing_caller);
         // A new pod that hangs from the start learns no latency of its own, so it goes by the client's.
-        let usual = counted_route.and_then(|route| self.routes.usual(route).or_else(|| offer?.usual()));
+        let usual = counted_route.and_then(|route| self.routes.usual(route).or_else(|| offer?.usual));
         self.last_usual = usual.or(self.last_usual);
         let mut ticket = Ticket { caller, route, is_offer, usual, began: now, place: None };
         if !arrival.is_upload {

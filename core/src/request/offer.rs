@@ -100,19 +100,17 @@ pub(super) fn fails_clearly_less(percent: u8, others_percent: u8) -> bool {
     u32::from(percent) * factor <= u32::from(others_percent)
 }
 
-/// The mark of a request that the server's sidecar may decline.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Offer {
-    /// The endpoint is to take it unless it is in trouble itself. Its text is a number of milliseconds, or `0`.
-    Plain {
-        /// About how long the client usually waits for such a request.
-        usual: Option<Duration>,
-    },
-    /// The endpoint is to take it only if it also does clearly better than this. Its text is that of the decline.
-    IfBetterThan(Decline),
+/// The mark of a request that the server's sidecar may decline. Its text is like `200` or `200 overloaded 0 450`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Offer {
+    /// About how long the client usually waits for such a request. In the text it is milliseconds, or `0`.
+    pub usual: Option<Duration>,
+    /// The endpoint is to take the request only if it does clearly better than this. `None`: it is to take the request
+    /// unless it is in trouble itself.
+    pub first_choice: Option<Decline>,
 }
 
-/// The latencies that a plain offer can state, in milliseconds. They are few, so that HTTP/2 sends each as one byte.
+/// The latencies that an offer can state, in milliseconds. They are few, so that HTTP/2 sends each as one byte.
 const USUAL_LATENCIES: [(u32, &str); 9] = [
     (25, "25"),
     (50, "50"),
@@ -126,33 +124,24 @@ const USUAL_LATENCIES: [(u32, &str); 9] = [
 ];
 
 impl Offer {
-    /// Parses its text. An offer with an unknown condition counts as a plain one.
+    /// Parses its text. What is unknown in it is left out.
     #[must_use]
     pub fn parse(text: &[u8]) -> Self {
-        if let Some((millis, _)) = USUAL_LATENCIES.iter().find(|(_, known)| known.as_bytes() == text) {
-            return Self::Plain { usual: Some(Duration::from_millis((*millis).into())) };
-        }
-        str::from_utf8(text).ok().and_then(Decline::parse).map_or(Self::Plain { usual: None }, Self::IfBetterThan)
-    }
-
-    /// Returns the latency to which the client is used, if it has said so.
-    #[must_use]
-    pub fn usual(&self) -> Option<Duration> {
-        match self {
-            Self::Plain { usual } => *usual,
-            Self::IfBetterThan(_) => None,
+        let mut parts = text.splitn(2, |byte| *byte == b' ');
+        let usual = parts.next().and_then(|text| USUAL_LATENCIES.iter().find(|(_, known)| known.as_bytes() == text));
+        Self {
+            usual: usual.map(|(millis, _)| Duration::from_millis((*millis).into())),
+            first_choice: parts.next().and_then(|text| Decline::parse(str::from_utf8(text).ok()?)),
         }
     }
 
-    /// Returns its text, in which a latency is rounded up.
+    /// Returns its text, in which the latency is rounded up.
     #[must_use]
     pub fn text(&self) -> Cow<'static, str> {
-        let usual = match self {
-            Self::Plain { usual } => usual.unwrap_or(Duration::MAX).as_millis(),
-            Self::IfBetterThan(first_choice) => return first_choice.to_string().into(),
-        };
+        let usual = self.usual.unwrap_or(Duration::MAX).as_millis();
         let rounded = USUAL_LATENCIES.iter().find(|(millis, _)| usual <= u128::from(*millis));
-        rounded.map_or("0", |(_, text)| text).into()
+        let usual = rounded.map_or("0", |(_, text)| text);
+        self.first_choice.map_or(usual.into(), |first_choice| format!("{usual} {first_choice}").into())
     }
 }
 
@@ -206,12 +195,14 @@ mod tests {
     fn the_texts_are_those_that_other_releases_read() {
         let overloaded = decline(Cause::Overloaded, 0);
         assert_eq!(overloaded.to_string(), "overloaded 0 450");
-        assert_eq!(Offer::parse(b"overloaded 0 450 more"), Offer::IfBetterThan(overloaded));
+        let offer = Offer { usual: Some(Duration::from_millis(25)), first_choice: Some(overloaded) };
+        assert_eq!(offer.text(), "25 overloaded 0 450");
+        assert_eq!(Offer::parse(b"25 overloaded 0 450 more"), offer);
         assert_eq!(Cause::ALL.map(Cause::as_str), ["overloaded", "hanging", "failing", "no_better"]);
-        for text in ["0", "", "new 0 0", "failing 101 0", "failing 5", "hanging 0 99999999999"] {
-            assert_eq!(Offer::parse(text.as_bytes()), Offer::Plain { usual: None }, "{text}");
+        for text in ["0", "", "0 new 0 0", "0 failing 101 0", "0 failing 5", "0 hanging 0 99999999999"] {
+            assert_eq!(Offer::parse(text.as_bytes()), Offer::default(), "{text}");
         }
-        let plain = |millis| Offer::Plain { usual: Some(Duration::from_millis(millis)) };
+        let plain = |millis| Offer { usual: Some(Duration::from_millis(millis)), first_choice: None };
         assert_eq!([1, 130, 30_000].map(|millis| plain(millis).text()), ["25", "200", "0"]);
         assert_eq!(Offer::parse(b"200"), plain(200));
     }

@@ -53,7 +53,7 @@ impl Experience {
     /// Returns the offer for the first choice.
     #[must_use]
     pub fn first_offer(&self, route: RouteClass) -> Offer {
-        Offer::Plain { usual: self.routes.usual(route) }
+        Offer { usual: self.routes.usual(route), first_choice: None }
     }
 
     /// Returns true if callers have given up on this route, and none has had an answer.
@@ -132,9 +132,9 @@ impl Declines {
 
     /// Returns the offer for an endpoint at this distance. It has to make up for its longer round trip.
     #[must_use]
-    pub fn offer(&self, rtt: Duration) -> Offer {
+    pub fn offer(&self, first_offer: Offer, rtt: Duration) -> Offer {
         let wait = self.first.wait.saturating_add(self.first_rtt).saturating_sub(rtt);
-        Offer::IfBetterThan(Decline { wait, ..self.first })
+        Offer { first_choice: Some(Decline { wait, ..self.first }), ..first_offer }
     }
 
     /// Returns true if another endpoint may be asked in a priority of which `asked` have declined.

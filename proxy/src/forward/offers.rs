@@ -43,7 +43,7 @@ impl Offers {
         let has_alternative = has_neighbour || list.spill_targets(chosen).next().is_some();
         let is_possible = may_be_offer(target, request) && (list.fails_when_full() || list.spills() && has_alternative);
         let first = if is_possible { tally.first_offer(list.fails_when_full()) } else { None };
-        Self { is_on: first.is_some(), first: first.unwrap_or(Offer::Plain { usual: None }), declines: None }
+        Self { is_on: first.is_some(), first: first.unwrap_or_default(), declines: None }
     }
 
     /// Returns the declines so far, if the request is looking for an endpoint that takes it.
@@ -71,7 +71,10 @@ impl Offers {
     pub(super) fn mark(&self, priority: &Priority, fails_when_full: bool) -> Mark {
         // A request that fails if nobody takes it should have any endpoint with room, whether that is better or not.
         let declines = self.declines.as_ref().filter(|_| !fails_when_full);
-        Mark(self.is_on.then(|| declines.map_or(self.first, |declines| declines.offer(rtt_of(priority))).text()))
+        Mark(
+            self.is_on
+                .then(|| declines.map_or(self.first, |declines| declines.offer(self.first, rtt_of(priority))).text()),
+        )
     }
 }
 

@@ -131,7 +131,7 @@ impl Record {
     fn add(&mut self, result: &Finished, streak: u32) {
         let Finished { ending, began, now, random } = *result;
         if !self.history.is_remembered(now) {
-            *self = Self::default();
+            *self = Self { history: self.history, ..Self::default() };
         }
         let is_failure = ending != Ending::Success;
         self.history.add(is_failure, now);

@@ -24,7 +24,9 @@ pub(super) struct History {
 
 impl History {
     pub(super) fn add(&mut self, is_failure: bool, now: Duration) {
-        if !self.is_remembered(now) {
+        // An endpoint that failed everything gets no requests while it is ejected. One more failure shows that it still does.
+        let is_still_broken = is_failure && self.percent() == 100;
+        if !self.is_remembered(now) && !is_still_broken {
             *self = Self::default();
         }
         self.failed = self.failed << 1 | u64::from(is_failure);

@@ -75,6 +75,15 @@ fn requests_leave_new_pods_that_hang_even_if_no_caller_gives_up() {
 }
 
 #[test]
+fn a_caller_that_never_gives_up_is_not_stuck_in_a_hanging_zone_that_it_has_never_used() {
+    let loads = [Load { caller: Some(0), deadline: FOREVER / 2.0, ..load(30.0) }];
+    let mut model = Model::new(4, 4);
+    model.run(15.0, &loads, |_| Works);
+    let summary = model.run(40.0, &loads, at_home(Waits(FOREVER)))[0];
+    assert!(summary.goodput > 90.0, "{summary:?}");
+}
+
+#[test]
 fn requests_leave_new_pods_on_which_one_route_hangs() {
     let loads = [load(60.0), Load { path: "/health", ..load(20.0) }];
     let behave = |request: Request| if request.path == "/orders" && request.pod < 4 { Waits(FOREVER) } else { Works };
@@ -103,6 +112,16 @@ fn requests_leave_a_cluster_that_answers_429_when_it_is_full() {
 fn a_broken_cluster_is_left_for_one_that_fails_less() {
     let behave = |request: Request| if request.pod < 4 || request.random < 0.3 { Answers(500) } else { Works };
     assert_served(after_calm(4, &[load(80.0)], behave), 60.0, 100.0);
+}
+
+#[test]
+fn a_broken_cluster_need_not_be_found_out_again_after_a_quiet_time() {
+    let loads = [Load { caller: Some(0), ..load(10.0) }];
+    let mut model = Model::new(4, 4);
+    model.run(10.0, &loads, at_home(Answers(500)));
+    model.run(40.0, &[Load { cluster: 1, ..load(10.0) }], |_| Works);
+    let summary = model.run(3.0, &loads, at_home(Answers(500)))[0];
+    assert!(summary.goodput > 80.0, "{summary:?}");
 }
 
 #[test]

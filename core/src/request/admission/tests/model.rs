@@ -214,7 +214,7 @@ impl Model {
                     break;
                 }
                 let pod = pod_of(priority, asked);
-                arrival.offer = Some(declines.map_or(first_offer, |declines| declines.offer(rtt)));
+                arrival.offer = Some(declines.map_or(first_offer, |declines| declines.offer(first_offer, rtt)));
                 match (self.admissions[pod].decline(arrival, now), &mut declines) {
                     (None, declines) => return (pod, declines.map(|_| true)),
                     (Some(decline), Some(declines)) => declines.add(decline, priority),
