@@ -157,7 +157,7 @@ impl<'a> SelectedRoute<'a> {
                 let has_timeout = timeout.is_some() || retries.per_try_timeout.is_some();
                 // The body of a request that may switch protocols goes on for as long as its connection.
                 let awaits_upload = (has_timeout || may_be_long(&request.body)) && !may_switch;
-                let upload = if awaits_upload { Upload::follow(&mut request.body) } else { None };
+                let upload = if awaits_upload { Upload::of_request(&mut request) } else { None };
                 let target = Target {
                     retries,
                     expiry: timeout.map(|_| record.details.expiry.get_or_init(Expiry::default)),

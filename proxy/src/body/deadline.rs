@@ -63,7 +63,7 @@ impl Timer {
         body.map_stream(|stream| Box::new(Limited { stream, timer, expiry }))
     }
 
-    fn poll_expired(&mut self, context: &mut Context<'_>) -> Poll<()> {
+    pub(crate) fn poll_expired(&mut self, context: &mut Context<'_>) -> Poll<()> {
         loop {
             ready!(self.sleep.as_mut().poll(context));
             let end = match &self.upload {

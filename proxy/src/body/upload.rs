@@ -12,7 +12,7 @@ use std::{
 
 use isthmus_core::request::route_latency::Wait;
 use isthmus_http::{
-    Body,
+    Body, Request,
     body::{Frame, Length, Polled, Stream},
 };
 use tokio::time::Instant;
@@ -29,6 +29,8 @@ pub(crate) struct Upload {
     with_head: Cell<usize>,
     /// True if it has ended while the client had more to send.
     is_cut_short: Cell<bool>,
+    /// True while a client that expects `100 Continue` has sent nothing, so that it is waiting for the server.
+    awaits_continue: Cell<bool>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -51,10 +53,18 @@ impl Upload {
             progressed: Cell::new(Instant::now()),
             with_head: Cell::new(SENT_WITH_HEAD),
             is_cut_short: Cell::new(false),
+            awaits_continue: Cell::new(false),
         });
         let remaining = if let Length::Exact(length) = body.length() { length } else { u64::MAX };
         let followed = |stream| Box::new(Followed { stream, remaining, upload: Rc::clone(&upload) }) as Box<dyn Stream>;
         *body = std::mem::replace(body, Body::empty()).map_stream(followed);
+        Some(upload)
+    }
+
+    /// Follows the body of a request whose latency counts.
+    pub(crate) fn of_request(request: &mut Request) -> Option<Rc<Self>> {
+        let upload = Self::follow(&mut request.body)?;
+        upload.awaits_continue.set(request.head.headers.contains("expect"));
         Some(upload)
     }
 
@@ -67,6 +77,10 @@ impl Upload {
         self.state.get() == State::AwaitsClient
     }
 
+    pub(crate) fn awaits_upstream(&self) -> bool {
+        self.state.get() == State::AwaitsUpstream
+    }
+
     pub(super) fn has_ended(&self) -> bool {
         self.state.get() == State::Ended
     }
@@ -77,7 +91,7 @@ impl Upload {
 
     /// Returns how long the caller of a request of this age has waited. Without an upload, that is the whole time.
     pub(crate) fn wait(upload: Option<&Rc<Self>>, age: Duration) -> Wait {
-        match upload {
+        match upload.filter(|upload| !upload.awaits_continue.get()) {
             None => Wait::AfterRequest(age),
             Some(upload) if upload.awaits_client() || upload.is_cut_short.get() => Wait::WhileSending(age),
             Some(upload) => Wait::AfterRequest(upload.progressed().elapsed().min(age)),
@@ -126,6 +140,7 @@ impl Stream for Followed {
         let polled = self.stream.poll_frame(context);
         match &polled {
             Poll::Ready(Some(Ok(Frame::Data(data)))) => {
+                self.upload.awaits_continue.set(false);
                 self.remaining = self.remaining.saturating_sub(data.len() as u64);
                 let is_last = self.remaining == 0 || self.stream.is_ended();
                 self.upload.advance(if is_last { State::Ended } else { State::AwaitsUpstream }, data.len());
@@ -146,5 +161,29 @@ impl Stream for Followed {
 impl Drop for Followed {
     fn drop(&mut self) {
         self.upload.cut_short();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::body::scripted::{arrived, fed};
+
+    #[tokio::test(start_paused = true)]
+    async fn a_caller_waits_for_the_server_before_continue_and_after_its_last_byte() {
+        let age = Duration::from_secs(9);
+        let (feed, mut body) = fed();
+        let upload = Upload::follow(&mut body).unwrap();
+        upload.awaits_continue.set(true);
+        let mut wait = || {
+            arrived(&mut body).unwrap();
+            Upload::wait(Some(&upload), age)
+        };
+        assert_eq!(wait(), Wait::AfterRequest(age));
+        feed.data(b"part");
+        assert_eq!(wait(), Wait::WhileSending(age));
+        tokio::time::advance(age).await;
+        drop(feed);
+        assert_eq!(wait(), Wait::AfterRequest(Duration::ZERO));
     }
 }

@@ -253,7 +253,8 @@ impl<'a> Tally<'a> {
     /// The results of a mirrored copy are not reported, so that they cannot fail the service over.
     fn record_attempt(&self, attempt: &LastAttempt, is_failure: bool, began: Duration) {
         if !self.target.is_mirror {
-            attempt.cluster.record_attempt(self.worker.number, is_failure, now().saturating_sub(began));
+            let wait = Upload::wait(self.target.upload, now().saturating_sub(began));
+            attempt.cluster.record_attempt(self.worker.number, is_failure, wait.duration());
         }
     }
 
@@ -261,7 +262,7 @@ impl<'a> Tally<'a> {
     fn record_request(&self, last: Option<&LastAttempt>, ending: Ending, now: Duration) {
         if let Some(LastAttempt { cluster, .. }) = last.filter(|_| !self.target.is_mirror) {
             let is_spilled = self.spill.borrow().as_ref().is_some_and(|spill| spill.from.cluster != cluster.cluster);
-            cluster.record_request(self.worker.number, ending, now.saturating_sub(self.began), is_spilled);
+            cluster.record_request(self.worker.number, ending, self.wait(now).duration(), is_spilled);
         }
     }
 }

@@ -5,6 +5,7 @@ use std::{
     hash::{DefaultHasher, Hash as _, Hasher as _},
     rc::Rc,
     sync::Arc,
+    task::Context,
     time::Duration,
 };
 
@@ -22,12 +23,16 @@ use isthmus_http::{Method, Request, Response, StatusCode};
 use super::{Application, Caller};
 use crate::{
     admissions::SharedAdmission,
-    body::{replay::may_be_long, upload::Upload},
+    body::{deadline::Timer, replay::may_be_long, upload::Upload},
     clock::now,
     mesh_headers::{DECLINED, RETRIED},
     response::{OnEnd, ending_of, may_fail_later},
     worker::Worker,
 };
+
+/// An upload of which the application takes nothing for this time waits for it. A caller that gives up would not show
+/// that, because its close is stuck behind the data.
+const MAX_STALL: Duration = Duration::from_secs(2);
 
 pub(super) fn caller_id(identity: &SpiffeId) -> CallerId {
     let mut hasher = DefaultHasher::new();
@@ -50,6 +55,7 @@ pub(super) struct Admitted<'a> {
     /// True until the application has the whole of a body that may be long.
     is_upload: bool,
     upload: Option<Rc<Upload>>,
+    stall: Option<Box<Timer>>,
 }
 
 impl<'a> Admitted<'a> {
@@ -72,11 +78,17 @@ impl<'a> Admitted<'a> {
             return Err(decline);
         }
         let ticket = admission.deliver(&arrival, now, fastrand::f64());
-        Ok(Self { open: Some((shared, ticket)), marks_retries: caller.peer.knows_offers, is_upload, upload: None })
+        Ok(Self {
+            open: Some((shared, ticket)),
+            marks_retries: caller.peer.knows_offers,
+            is_upload,
+            upload: None,
+            stall: None,
+        })
     }
 
     pub(super) fn uncounted() -> Self {
-        Self { open: None, marks_retries: false, is_upload: false, upload: None }
+        Self { open: None, marks_retries: false, is_upload: false, upload: None, stall: None }
     }
 
     pub(super) fn is_upload(&self) -> bool {
@@ -88,14 +100,21 @@ impl<'a> Admitted<'a> {
         self.upload = upload;
     }
 
-    /// Counts the request as waiting for the application, if its upload has just become complete.
-    pub(super) fn note_progress(&mut self) {
-        if self.is_upload && self.upload.as_ref().is_none_or(|upload| upload.is_complete()) {
+    /// Counts the request as waiting for the application, once its upload is complete or stalled.
+    pub(super) fn note_progress(&mut self, context: &mut Context<'_>) {
+        if self.is_upload && self.waits_for_application(context) {
             self.is_upload = false;
             if let Some((shared, ticket)) = &mut self.open {
                 shared.lock().uploaded(ticket, now());
             }
         }
+    }
+
+    fn waits_for_application(&mut self, context: &mut Context<'_>) -> bool {
+        let Some(upload) = self.upload.as_ref().filter(|upload| !upload.is_complete()) else { return true };
+        // Most uploads are never held up, and need no timer.
+        let new_timer = || Box::new(Timer::new(MAX_STALL, Some(Rc::clone(upload))));
+        upload.awaits_upstream() && self.stall.get_or_insert_with(new_timer).poll_expired(context).is_ready()
     }
 
     /// Counts the application's response. Returns what counts its end.

@@ -248,7 +248,7 @@ async fn send(
     record: &mut Record,
     began: Instant,
 ) -> (Response, OnEnd) {
-    let upload = if delivery.admitted.is_upload() { Upload::follow(&mut request.body) } else { None };
+    let upload = if delivery.admitted.is_upload() { Upload::of_request(&mut request) } else { None };
     let request = OutgoingRequest::from(request);
     // If the caller leaves, `admitted` has to be dropped before `request`, so that it sees where the upload stood.
     let Delivery { caller, application, version, mut admitted } = delivery;
@@ -261,7 +261,7 @@ async fn send(
             admitted.abandon();
         }
         let polled = sending.as_mut().poll(context);
-        admitted.note_progress();
+        admitted.note_progress(context);
         polled
     });
     let sent = sent.await;
