@@ -178,14 +178,17 @@ impl Episode {
         let places = self.clients.iter().filter_map(|from| state.route(from, service)?.place(cluster));
         let endpoints = places.map(|place| place.healthy as usize).max().unwrap_or(0);
         let hanging = by_condition.get(&Condition::Hanging).map_or(0, Vec::len);
+        // Pods that the clients have ejected are not asked, so their silence does not show that they are well.
+        let has_lost_all = self.is_only_served_elsewhere(cluster, flows);
         let findings = by_condition.into_iter().map(|(condition, mut decliners)| {
             let heaviest = decliners.iter().map(|decliner| decliner.weight).fold(0.0, f64::max);
             decliners.retain(|decliner| decliner.weight >= heaviest * MIN_RELATIVE_WEIGHT);
             let are_named = decliners.iter().all(|decliner| !decliner.endpoint.is_empty());
             // A pod that hangs has no room for the requests of overloaded pods.
             let without_room = if condition == Condition::Overloaded { hanging } else { 0 };
-            let has_other_pods = decliners.len() + without_room < endpoints;
-            let names_pods = are_named && (decliners.len() == 1 || has_other_pods && decliners.len() <= MAX_PODS);
+            let has_other_pods = decliners.len() + without_room < endpoints && !has_lost_all;
+            let is_only_pod = decliners.len() == 1 && endpoints <= 1 + without_room;
+            let names_pods = are_named && (is_only_pod || has_other_pods && decliners.len() <= MAX_PODS);
             let pods = decliners.iter().filter(|_| names_pods).map(|decliner| decliner.endpoint.clone());
             let zone = common_zone(&decliners).filter(|_| has_other_pods);
             let is_partial = has_other_pods && (are_named || zone.is_some());
@@ -203,6 +206,13 @@ impl Episode {
             }
         });
         findings.collect()
+    }
+
+    /// Returns true if requests of the declined clients have spilled, and none has succeeded in this cluster.
+    fn is_only_served_elsewhere(&self, cluster: &ClusterName, flows: &[Flow<'_>]) -> bool {
+        let is_here = |flow: &Flow<'_>| flow.key.cluster == cluster.as_str();
+        self.of_clients(flows).any(|flow| !is_here(flow) && flow.counts.spilled > 0)
+            && !self.of_clients(flows).any(|flow| is_here(flow) && flow.counts.total() > flow.counts.failed)
     }
 
     fn only_caller(&self, cluster: &ClusterName, flows: &[Flow<'_>]) -> Option<String> {

@@ -117,6 +117,15 @@ fn a_handful_of_declines_a_trickle_and_one_burst_raise_no_alarm() {
 }
 
 #[test]
+fn no_pod_or_zone_is_blamed_if_the_others_serve_nothing_either() {
+    for pods in [&PODS[..1], &PODS[..2]] {
+        let flows = [flow(EAST, 0).declined(ProblemKind::Hanging, pods, 50), spilled(WEST, 50)];
+        let headline = after_two_windows(&flows).headline;
+        assert!(headline.starts_with("team-0/service-2 hangs in us-east-1;"), "{headline}");
+    }
+}
+
+#[test]
 fn the_pod_or_zone_is_named_if_others_do_not_decline() {
     for (pods, location, remedy) in [
         (&PODS[..1], "pod a-1 of us-east-1", "restart or roll back pod a-1"),
@@ -135,13 +144,15 @@ fn the_pod_or_zone_is_named_if_others_do_not_decline() {
 }
 
 #[test]
-fn a_pod_that_is_rarely_asked_is_named_and_stays_named() {
+fn a_hang_is_named_and_stays_named_although_its_pod_is_rarely_asked() {
     let asked = flow(EAST, 0).declined(ProblemKind::Hanging, &["a-1"], 1);
     let mut sample = Sample::new(3, 3);
     windows(&mut sample, 1, &[asked.clone(), spilled(WEST, 40)]);
     let situation = windows(&mut sample, 5, &[spilled(WEST, 40)]);
-    assert_eq!(situation.headline, "team-0/service-2 hangs in pod a-1 of us-east-1; us-west-1 serves 100 %.");
-    assert_eq!(kinds(&windows(&mut Sample::new(3, 3), 5, &[asked, flow(EAST, 40)])), [ProblemKind::Hanging]);
+    assert_eq!(situation.headline, "team-0/service-2 hangs in us-east-1; us-west-1 serves 100 %.");
+    let beside_others = windows(&mut Sample::new(3, 3), 5, &[asked, flow(EAST, 40)]);
+    assert_eq!(kinds(&beside_others), [ProblemKind::Hanging]);
+    assert_eq!(beside_others.headline, "team-0/service-2 hangs in pod a-1 of us-east-1.");
 }
 
 #[test]
