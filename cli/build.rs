@@ -1,7 +1,7 @@
 //! Tells the programs the commit from which they are built, and packs their relocations.
 
 use std::{
-    env, fs,
+    env,
     hash::{DefaultHasher, Hash, Hasher},
     path::Path,
     process::Command,
@@ -37,11 +37,12 @@ fn commit_of_checkout() -> Option<String> {
         return None;
     }
     let commit = git(&["rev-parse", "--short=9", "HEAD"])?;
-    let sources: Vec<_> = fs::read_dir(ROOT).ok()?.flatten().map(|entry| entry.path().join("src")).collect();
+    let manifests = git(&["ls-files", "*/Cargo.toml"])?;
+    let sources = manifests.lines().map(|manifest| Path::new(ROOT).join(manifest).with_file_name("src"));
     // The log of HEAD grows with every commit, checkout and reset.
     let head_log = git(&["rev-parse", "--path-format=absolute", "--git-path", "logs/HEAD"])?;
     // Cargo would run this script for every build if it had to watch a file that does not exist.
-    for path in sources.into_iter().chain([head_log.into()]).filter(|path| path.exists()) {
+    for path in sources.chain([head_log.into()]).filter(|path| path.exists()) {
         println!("cargo::rerun-if-changed={}", path.display());
     }
     let changes = git(&["diff", "HEAD", "--", "*/src/*"])?;

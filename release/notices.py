@@ -38,10 +38,10 @@ def texts_of(crate: Crate) -> list[str]:
 
 def dashboard_notices() -> str:
     """The bundler puts the licences of the dashboard's libraries into the first comment of its script."""
-    script = ROOT / "dashboard/assets/app.js"
+    script = ROOT / "libs/dashboard/assets/app.js"
     banner = re.match(r"/\*!(.*?)\*/", script.read_text(encoding="utf-8"), re.DOTALL)
     if not banner:
-        raise ReleaseError(f"{script} does not begin with the licences of its libraries. Run `npm run build` in dashboard/ui.")
+        raise ReleaseError(f"{script} does not begin with the licences of its libraries. Run `npm run build` in libs/dashboard/ui.")
     return banner[1].strip()
 
 

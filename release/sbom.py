@@ -38,7 +38,7 @@ def crate_components(crates: set[Crate]) -> list[Component]:
 
 
 def npm_components() -> list[Component]:
-    locked = json.loads((ROOT / "dashboard/ui/package-lock.json").read_text())["packages"]
+    locked = json.loads((ROOT / "libs/dashboard/ui/package-lock.json").read_text())["packages"]
     components = []
     for path, package in locked.items():
         # The empty path is the dashboard itself.

@@ -31,10 +31,10 @@ struct Asset {
 
 static ASSETS: LazyLock<[Asset; 4]> = LazyLock::new(|| {
     [
-        Asset::new("/", "text/html; charset=utf-8", include_bytes!("../../../dashboard/assets/index.html")),
-        Asset::new("/app.js", "text/javascript; charset=utf-8", include_bytes!("../../../dashboard/assets/app.js")),
-        Asset::new("/app.css", "text/css; charset=utf-8", include_bytes!("../../../dashboard/assets/app.css")),
-        Asset::new("/icon.svg", "image/svg+xml", include_bytes!("../../../dashboard/assets/icon.svg")),
+        Asset::new("/", "text/html; charset=utf-8", include_bytes!("../../../libs/dashboard/assets/index.html")),
+        Asset::new("/app.js", "text/javascript; charset=utf-8", include_bytes!("../../../libs/dashboard/assets/app.js")),
+        Asset::new("/app.css", "text/css; charset=utf-8", include_bytes!("../../../libs/dashboard/assets/app.css")),
+        Asset::new("/icon.svg", "image/svg+xml", include_bytes!("../../../libs/dashboard/assets/icon.svg")),
     ]
 });
 

@@ -1,4 +1,4 @@
-//! The connections between the generations of a node (`wire/proto/handover.proto`). Each listens at a socket with its name
+//! The connections between the generations of a node (`libs/wire/proto/handover.proto`). Each listens at a socket with its name
 //! in one directory of the node, and asks all the others about themselves twice a second.
 
 mod server;

@@ -1,4 +1,4 @@
-//! The connection to the proxy (`wire/proto/node.proto`). It answers requests for sockets itself, and passes all else on to
+//! The connection to the proxy (`libs/wire/proto/node.proto`). It answers requests for sockets itself, and passes all else on to
 //! the service.
 
 use std::{

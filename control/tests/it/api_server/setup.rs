@@ -13,7 +13,7 @@ use isthmus_runtime::{drain::Drain, feed::Registration, identity::Identity};
 
 use crate::support::{Client, TestCluster, east, member::FakeMember, mesh, registration, until};
 
-pub const DEFINITIONS: &str = include_str!("../../../../kubernetes/tests/same/definitions.yaml");
+pub const DEFINITIONS: &str = include_str!("../../../../libs/kubernetes/tests/same/definitions.yaml");
 /// The installation manifests, from which the tests take control's permissions.
 pub const BASE: &str = include_str!("../../../../deploy/kustomize/base/isthmus.yaml");
 pub const NAMESPACE: &str = "isthmus-test-source";

@@ -21,8 +21,10 @@ fn read_source(folder: &Path, text: &mut String) {
 fn names_in_the_golden_file_are_in_the_source() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace");
     let mut text = String::new();
-    for entry in std::fs::read_dir(root).expect("the workspace").flatten() {
-        read_source(&entry.path().join("src"), &mut text);
+    for folder in [".", "libs", "cli", "federation"] {
+        for entry in std::fs::read_dir(root.join(folder)).expect("a folder of crates").flatten() {
+            read_source(&entry.path().join("src"), &mut text);
+        }
     }
     let golden = include_str!("../../formats/golden/literals.txt").lines().filter(|line| !line.starts_with('#'));
     let gone: Vec<_> = golden.filter(|name| !text.contains(&format!("\"{name}\""))).collect();

@@ -57,7 +57,7 @@ fn files(folder: &Path) -> Vec<PathBuf> {
 }
 
 /// Replaces names: `clusters/us-east/curl.sidecar/identity.json` becomes `clusters/*/*.sidecar/identity.json`. `None` for
-/// temporary files, logs, configuration, and the dashboard's files, whose content depends on time (see `dashboard/formats`).
+/// temporary files, logs, configuration, and the dashboard's files, whose content depends on time (see `libs/dashboard/formats`).
 fn without_names(name: &str) -> Option<String> {
     let is_temporary =
         !["json", "journal", "redb", "yaml", "key", "secret"].iter().any(|end| name.ends_with(&format!(".{end}")));

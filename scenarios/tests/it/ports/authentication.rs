@@ -21,7 +21,7 @@ use crate::{
 /// Returns the paths of all gRPC methods of the mesh, so that a new one is checked too.
 fn grpc_methods() -> Vec<String> {
     let mut methods = vec![];
-    for file in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../wire/proto")).unwrap() {
+    for file in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../libs/wire/proto")).unwrap() {
         let text = std::fs::read_to_string(file.unwrap().path()).unwrap_or_default();
         let (mut package, mut service) = ("", "");
         for line in text.lines() {

@@ -1,0 +1,41 @@
+// Makes the pictures of README and docs/observability/dashboard.md from a real mesh under load, in which a cluster is killed.
+import { chromium } from "@playwright/test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { launchOptions, loaded, overrideAssets } from "../tests/support/browser";
+import { LocalMesh } from "../tests/support/mesh";
+
+const FIRST_NUMBER = 204;
+/** The plots need a past. */
+const [HEALTHY_MS, FAILED_MS] = [120_000, 50_000];
+
+const browser = await chromium.launch(launchOptions);
+const mesh = new LocalMesh(FIRST_NUMBER);
+
+async function shoot(name: string, address: string, selector: string, colorScheme: "light" | "dark", height: number) {
+  const page = await browser.newPage({ viewport: { width: 1360, height }, deviceScaleFactor: 1.5, colorScheme });
+  await overrideAssets(page);
+  await page.goto(`${mesh.dashboard()}/#/${address}`);
+  await loaded(page, selector);
+  await page.screenshot({ path: `../../../docs/images/dashboard-${name}.png` });
+  await page.close();
+}
+
+try {
+  await mesh.ready();
+  mesh.configureRatings();
+  mesh.load("us-east", "productpage", "/productpage", 12);
+  mesh.load("us-west", "reviews", "/reviews/0", 8);
+  mesh.load("us-west", "ratings", "/ratings/0", 20);
+  mesh.load("us-east", "echo", "/", 5);
+  mesh.load("eu-west", "reviews", "/reviews/0", 6);
+  mesh.load("eu-west", "details", "/details/0", 9);
+  await sleep(HEALTHY_MS);
+  await shoot("simulation", "failover?down=us-west", ".capacity", "light", 720);
+  await mesh.run("cluster", "kill", "eu-west");
+  await sleep(FAILED_MS);
+  await shoot("mesh", "", "canvas", "dark", 900);
+  await shoot("service", "services/bookinfo/ratings", "canvas", "light", 900);
+} finally {
+  await browser.close();
+  await mesh.stop();
+}

@@ -1,0 +1,2014 @@
+// Generated from libs/dashboard/schema.json by `npm run build`. Do not edit.
+
+/**
+ * The effect of a fault.
+ */
+export type FaultLevel = "error" | "warning";
+/**
+ * Whether an object is in force, worst first.
+ */
+export type ConfigState = "rejected" | "waiting" | "in force";
+/**
+ * What an event is about.
+ */
+export type EventKind = "health" | "failover" | "operation" | "policy" | "deploy" | "trust" | "federation" | "config";
+/**
+ * A severity, lowest first.
+ */
+export type Level = "ok" | "info" | "notice" | "warning" | "critical";
+/**
+ * What moves traffic.
+ */
+export type ActivityKind = "failover" | "drain" | "evacuate" | "pin" | "drill";
+/**
+ * The role of a member in Raft.
+ */
+export type MemberRole = "leader" | "voter" | "learner";
+/**
+ * What makes a request good.
+ */
+export type ObjectiveKind = "availability" | "latency";
+/**
+ * The state of an objective.
+ */
+export type ObjectiveState = "ok" | "burning" | "unknown";
+/**
+ * The state of a service, worst first.
+ */
+export type ServiceState = "failing" | "degraded" | "failed over" | "recovering" | "draining" | "unknown" | "healthy";
+/**
+ * What operators have done to a cluster.
+ */
+export type AdminState = "active" | "draining" | "drained";
+/**
+ * The health of a cluster.
+ */
+export type Health = "healthy" | "recovering" | "degraded" | "unreachable" | "down" | "unknown";
+/**
+ * The state of a link.
+ */
+export type LinkState = "up" | "lost" | "unknown";
+/**
+ * The kind of a problem. Causes come before their consequences.
+ */
+export type ProblemKind =
+  | "addressChanged"
+  | "diskFull"
+  | "reinstalled"
+  | "noGateway"
+  | "degraded"
+  | "noPath"
+  | "stalledStreams"
+  | "flapping"
+  | "cannotDial"
+  | "udpBlocked"
+  | "udpThrottled"
+  | "tcpBlocked"
+  | "largePacketsLost"
+  | "transit"
+  | "packetLoss"
+  | "roundTripRose"
+  | "congested"
+  | "notReplicating"
+  | "noQuorum"
+  | "hanging"
+  | "overloaded"
+  | "errors"
+  | "slow"
+  | "unhealthy"
+  | "portsDiffer"
+  | "other";
+/**
+ * What an operation does.
+ */
+export type OperationKind = "drain" | "evacuate" | "pin" | "drill";
+/**
+ * How far a revision has come in a cluster.
+ */
+export type RolloutState = "pending" | "waiting" | "progressing" | "succeeded" | "failed" | "aborted" | "unknown";
+/**
+ * The kind of a step.
+ */
+export type HopKind = "client" | "name" | "decision" | "route" | "gateway" | "link" | "server" | "answer";
+/**
+ * What a certificate of a trust bundle does.
+ */
+export type RootRole = "signing" | "announced" | "retiring";
+
+/**
+ * The body of each route.
+ */
+export interface Api {
+  cancellation: Cancellation;
+  config: ConfigObject[];
+  error: ApiError;
+  events: Event[];
+  failover: Failover;
+  federation: Federation;
+  graph: Graph;
+  mesh: Mesh;
+  operation_cancelled: OperationCancelled;
+  operation_request: OperationRequest;
+  operation_started: OperationStarted;
+  rollouts: Rollout[];
+  service: ServiceDetail;
+  services: Service[];
+  session: Session;
+  simulate: Simulation;
+  token_revoked: TokenRevoked;
+  trace: Trace;
+  trace_request: TraceRequest;
+  trust: Trust;
+}
+/**
+ * The optional body of a cancellation.
+ */
+export interface Cancellation {
+  /**
+   * The reason, for the history.
+   */
+  reason?: string | null;
+}
+/**
+ * An object of the configuration of a cluster.
+ */
+export interface ConfigObject {
+  /**
+   * When control saw it change.
+   */
+  changed_ms: number | null;
+  /**
+   * The cluster that has it.
+   */
+  cluster: string;
+  /**
+   * The lines around its first fault.
+   */
+  excerpt: Excerpt | null;
+  /**
+   * Its faults.
+   */
+  faults: Fault[];
+  /**
+   * Its kind; `File` if no object can be read.
+   */
+  kind: string;
+  /**
+   * When control first saw the version that is in force instead.
+   */
+  last_good_ms: number | null;
+  /**
+   * `namespace/name`, or the name of the file.
+   */
+  name: string;
+  /**
+   * What is in force instead.
+   */
+  note: string | null;
+  /**
+   * Its file, or its name at the API server.
+   */
+  source: string;
+  /**
+   * Whether it is in force.
+   */
+  state: ConfigState;
+}
+/**
+ * Lines of a source.
+ */
+export interface Excerpt {
+  /**
+   * The number of the first line.
+   */
+  from: number;
+  /**
+   * The lines.
+   */
+  text: string;
+}
+/**
+ * A fault of an object.
+ */
+export interface Fault {
+  /**
+   * The path of its field.
+   */
+  field: string;
+  /**
+   * What to do; empty if the reason says it.
+   */
+  fix: string;
+  /**
+   * Its effect.
+   */
+  level: FaultLevel;
+  /**
+   * Its line, from 1.
+   */
+  line: number | null;
+  /**
+   * What is wrong.
+   */
+  reason: string;
+}
+/**
+ * The body of a response with a status of 400 or above.
+ */
+export interface ApiError {
+  /**
+   * What failed, and why.
+   */
+  error: string;
+  /**
+   * What to do; empty if `error` says it.
+   */
+  remedy: string;
+}
+/**
+ * Something that happened in the mesh.
+ */
+export interface Event {
+  /**
+   * When it began.
+   */
+  at_ms: number;
+  /**
+   * Who did it.
+   */
+  by: string | null;
+  /**
+   * The cluster that it concerns.
+   */
+  cluster: string | null;
+  /**
+   * What it is about.
+   */
+  kind: EventKind;
+  /**
+   * Its severity; never `ok`.
+   */
+  level: Level;
+  /**
+   * A short label for plots; `null` if plots leave it out.
+   */
+  mark: string | null;
+  /**
+   * The service that it concerns.
+   */
+  service: string | null;
+  /**
+   * What happened.
+   */
+  text: string;
+  /**
+   * When it ended. Absent for a moment; `null` while it goes on.
+   */
+  until_ms?: number | null;
+  /**
+   * The reason.
+   */
+  why: string;
+}
+/**
+ * What is in force.
+ */
+export interface Failover {
+  /**
+   * The failovers and operations.
+   */
+  activities: Activity[];
+  /**
+   * The FailoverPolicies of all clusters.
+   */
+  policies: Policy[];
+}
+/**
+ * A failover or an operation.
+ */
+export interface Activity {
+  /**
+   * Who started it.
+   */
+  by: string | null;
+  /**
+   * The cluster that traffic leaves or, for a pin, goes to.
+   */
+  cluster: string;
+  /**
+   * More about it.
+   */
+  detail: string;
+  /**
+   * When all traffic has moved.
+   */
+  done_ms: number | null;
+  /**
+   * When it expires.
+   */
+  ends_ms: number | null;
+  /**
+   * The name of the operation, or `failover-` and the cluster.
+   */
+  id: string;
+  /**
+   * Its kind.
+   */
+  kind: ActivityKind;
+  /**
+   * True if the operation is not in the federation's log yet.
+   */
+  local: boolean;
+  /**
+   * The number of services whose requests move.
+   */
+  moved_services: number;
+  /**
+   * What ends it.
+   */
+  next: string;
+  /**
+   * The cluster in which the operation was started, and can be cancelled.
+   */
+  origin: string | null;
+  /**
+   * How far it is, 0 to 1.
+   */
+  progress: number;
+  /**
+   * The reason that they gave.
+   */
+  reason: string;
+  /**
+   * The service; `null` for all.
+   */
+  service: string | null;
+  /**
+   * When it began.
+   */
+  since_ms: number;
+  /**
+   * The services that cannot move.
+   */
+  stuck: Stuck[];
+  /**
+   * What is done.
+   */
+  title: string;
+  /**
+   * The clusters that take them.
+   */
+  to: string[];
+  /**
+   * The zone of the cluster that is drained; `null` for the whole cluster.
+   */
+  zone: string | null;
+}
+/**
+ * A service that cannot move.
+ */
+export interface Stuck {
+  /**
+   * `namespace/name`.
+   */
+  service: string;
+  /**
+   * The reason.
+   */
+  why: string;
+}
+/**
+ * A FailoverPolicy in words.
+ */
+export interface Policy {
+  /**
+   * The cluster that has the object.
+   */
+  cluster: string;
+  /**
+   * How traffic returns.
+   */
+  failback: string;
+  /**
+   * Its triggers.
+   */
+  leaves_when: string;
+  /**
+   * Its limits.
+   */
+  limits: string;
+  /**
+   * `namespace/name`.
+   */
+  name: string;
+  /**
+   * Its tiers.
+   */
+  priorities: string[];
+  /**
+   * The services to which it applies in some cluster.
+   */
+  services: string[];
+  /**
+   * `in force`, or `unused` if it applies to no service.
+   */
+  state: string;
+  /**
+   * Where requests go that a pod declines, and what happens if all pods do.
+   */
+  when_declined: string;
+  /**
+   * What happens without a healthy endpoint.
+   */
+  when_nothing: string;
+}
+/**
+ * The federation, as the member of the answering cluster knows it.
+ */
+export interface Federation {
+  /**
+   * The last changes, newest first.
+   */
+  changes: Change[];
+  /**
+   * The cluster of the Raft leader.
+   */
+  leader: string | null;
+  /**
+   * The members.
+   */
+  members: Member[];
+  /**
+   * The votes.
+   */
+  quorum: Quorum;
+  /**
+   * The highest log index that a member has applied.
+   */
+  revision: number;
+  /**
+   * The Raft term.
+   */
+  term: number;
+  /**
+   * The join tokens that can still be used.
+   */
+  tokens: Token[];
+}
+/**
+ * A change of members, operators or tokens.
+ */
+export interface Change {
+  /**
+   * When it was applied.
+   */
+  at_ms: number;
+  /**
+   * Who made it.
+   */
+  by: string;
+  /**
+   * The cluster that it concerns.
+   */
+  cluster: string;
+  /**
+   * Its number in the history of these changes.
+   */
+  revision: number;
+  /**
+   * What changed.
+   */
+  text: string;
+}
+/**
+ * A member of the federation.
+ */
+export interface Member {
+  /**
+   * The address at which other members reach it.
+   */
+  address: string;
+  /**
+   * The last log index that it has. Its lag is the distance to `revision`.
+   */
+  applied: number | null;
+  /**
+   * Its cluster.
+   */
+  cluster: string;
+  /**
+   * True if the answering member has a session with it, or is this member.
+   */
+  connected: boolean;
+  /**
+   * The last contact.
+   */
+  heard_ms: number | null;
+  /**
+   * True if the cluster is an operator of the mesh.
+   */
+  operator: boolean;
+  /**
+   * Why it does not replicate, if the answering member knows a reason.
+   */
+  problem: string | null;
+  /**
+   * Its role.
+   */
+  role: MemberRole;
+  /**
+   * The release of its cluster.
+   */
+  version: string;
+}
+/**
+ * The votes of the federation.
+ */
+export interface Quorum {
+  /**
+   * The votes that a change needs.
+   */
+  needed: number;
+  /**
+   * True if changes can be committed.
+   */
+  reached: boolean;
+  /**
+   * The members that vote.
+   */
+  voters: number;
+}
+/**
+ * A join token, without its secret.
+ */
+export interface Token {
+  /**
+   * When it expires.
+   */
+  expires_ms: number;
+  /**
+   * The cluster that may join with it.
+   */
+  for_cluster: string | null;
+  /**
+   * Its id.
+   */
+  id: string;
+  /**
+   * The cluster that issued it.
+   */
+  issued_by: string;
+  /**
+   * When it was issued.
+   */
+  issued_ms: number | null;
+}
+/**
+ * Who calls whom.
+ */
+export interface Graph {
+  /**
+   * The calls.
+   */
+  edges: Edge[];
+  /**
+   * As `GET services`.
+   */
+  services: Service[];
+}
+/**
+ * The calls of one client to one service.
+ */
+export interface Edge {
+  /**
+   * Requests a second by the cluster of the client.
+   */
+  clients: {
+    [k: string]: number;
+  };
+  /**
+   * The requests that leave their cluster.
+   */
+  crossing: Crossing[];
+  /**
+   * Those without a response, with a 5xx or with an equivalent gRPC status.
+   */
+  failed_rps: number | null;
+  /**
+   * The client's service. For a workload without one it is `namespace/service account`, which is not among the
+   * services. `other` stands for the clients beyond the limit of a summary.
+   */
+  from: string;
+  /**
+   * The median latency.
+   */
+  p50_ms: number | null;
+  /**
+   * The 90th percentile.
+   */
+  p90_ms: number | null;
+  /**
+   * The 99th percentile.
+   */
+  p99_ms: number | null;
+  /**
+   * All requests.
+   */
+  rps: number | null;
+  /**
+   * True if all of them are TCP connections.
+   */
+  tcp: boolean;
+  /**
+   * The service that is called.
+   */
+  to: string;
+}
+/**
+ * Requests from one cluster to another.
+ */
+export interface Crossing {
+  /**
+   * The cluster of the clients.
+   */
+  from: string;
+  /**
+   * The requests.
+   */
+  rps: number;
+  /**
+   * The cluster of the servers.
+   */
+  to: string;
+}
+/**
+ * A service in all clusters.
+ */
+export interface Service {
+  /**
+   * The declared capacity of its healthy endpoints.
+   */
+  capacity_rps: number | null;
+  /**
+   * The clusters that have it.
+   */
+  clusters: {
+    [k: string]: ServiceInCluster;
+  };
+  /**
+   * `all`, `none`, or names of clusters with commas between them.
+   */
+  exported_to: string;
+  /**
+   * Those without a response, with a 5xx or with an equivalent gRPC status.
+   */
+  failed_rps: number | null;
+  /**
+   * The state in words; empty if there is nothing to say.
+   */
+  note: string;
+  /**
+   * Its service level objectives.
+   */
+  objectives: Objective[];
+  /**
+   * The median latency.
+   */
+  p50_ms: number | null;
+  /**
+   * The 90th percentile.
+   */
+  p90_ms: number | null;
+  /**
+   * The 99th percentile.
+   */
+  p99_ms: number | null;
+  /**
+   * Its FailoverPolicy, as `namespace/name`; `null` for the default.
+   */
+  policy: string | null;
+  /**
+   * All requests.
+   */
+  rps: number | null;
+  /**
+   * `namespace/name`.
+   */
+  service: string;
+  /**
+   * Its state.
+   */
+  state: ServiceState;
+}
+/**
+ * A service in one cluster.
+ */
+export interface ServiceInCluster {
+  /**
+   * The same before the current failover or operation.
+   */
+  before_rps: number | null;
+  /**
+   * The declared capacity of the healthy endpoints.
+   */
+  capacity_rps: number | null;
+  /**
+   * The endpoints that may get requests.
+   */
+  healthy: number | null;
+  /**
+   * The requests served there.
+   */
+  rps: number | null;
+  /**
+   * All endpoints, as last known.
+   */
+  total: number;
+}
+/**
+ * A service level objective.
+ */
+export interface Objective {
+  /**
+   * How fast the error budget is used.
+   */
+  burn_rates: BurnRate[];
+  /**
+   * What makes a request good.
+   */
+  kind: ObjectiveKind;
+  /**
+   * Its name.
+   */
+  name: string;
+  /**
+   * Its state.
+   */
+  state: ObjectiveState;
+  /**
+   * The part of requests that must be good.
+   */
+  target_ratio: number;
+  /**
+   * The latency up to which a request is good.
+   */
+  threshold_ms: number | null;
+}
+/**
+ * How fast an error budget is used.
+ */
+export interface BurnRate {
+  /**
+   * The part of bad requests, divided by the part that the objective allows.
+   */
+  rate: number | null;
+  /**
+   * The period that is measured.
+   */
+  window_ms: number;
+}
+/**
+ * The state of the whole mesh.
+ */
+export interface Mesh {
+  /**
+   * The failovers and operations in force.
+   */
+  activities: Activity[];
+  /**
+   * When it answers.
+   */
+  at_ms: number;
+  /**
+   * What needs a person soon.
+   */
+  attention: Attention[];
+  /**
+   * All clusters, west to east as far as the names of their regions tell.
+   */
+  clusters: Cluster[];
+  /**
+   * The links, once for each direction.
+   */
+  links: Link[];
+  /**
+   * The mesh's domain.
+   */
+  mesh: string;
+  /**
+   * The cluster that answers.
+   */
+  observer: string;
+  /**
+   * False if the federation cannot commit changes. Traffic goes on.
+   */
+  quorum: boolean;
+  /**
+   * The situation in words.
+   */
+  summary: Situation;
+  /**
+   * The requests of all clusters that report.
+   */
+  totals: Totals;
+  /**
+   * Requests by the cluster of the client and of the server. Pairs without any are left out.
+   */
+  traffic: Traffic[];
+}
+/**
+ * Something that needs a person.
+ */
+export interface Attention {
+  /**
+   * When it is due.
+   */
+  at_ms: number | null;
+  /**
+   * Its severity.
+   */
+  level: Level;
+  /**
+   * The page with the details: `config`, `trust`, `federation` or `services`.
+   */
+  page: string;
+  /**
+   * What it is.
+   */
+  text: string;
+}
+/**
+ * A cluster.
+ */
+export interface Cluster {
+  /**
+   * What operators have done to it.
+   */
+  admin: AdminState;
+  /**
+   * The same before the current failover or operation; `null` without one.
+   */
+  before_rps: number | null;
+  /**
+   * The declared capacity of its services. Those without one count as being as full as the others.
+   */
+  capacity_rps: number | null;
+  /**
+   * Its endpoints.
+   */
+  endpoints: EndpointCount;
+  /**
+   * Its gateways.
+   */
+  gateways: Gateway[];
+  /**
+   * Its health, from what all observers see.
+   */
+  health: Health;
+  /**
+   * Its name.
+   */
+  name: string;
+  /**
+   * Its sidecars and ambient pods.
+   */
+  proxies: ProxyCount;
+  /**
+   * Its region.
+   */
+  region: string;
+  /**
+   * When its last summary arrived.
+   */
+  reported_ms: number | null;
+  /**
+   * False if its summaries have stopped, or if its release sends none.
+   */
+  reporting: boolean;
+  /**
+   * The requests that it serves.
+   */
+  rps: number | null;
+  /**
+   * Its health as each other cluster sees it.
+   */
+  seen_by: Observation[];
+  /**
+   * Since when it has this health.
+   */
+  since_ms: number;
+  /**
+   * Its release; empty if it does not publish one.
+   */
+  version: string;
+  /**
+   * The part of its normal traffic that it may get, 0 to 1.
+   */
+  weight: number;
+  /**
+   * The reason for its health.
+   */
+  why: string;
+  /**
+   * The zones of its workloads.
+   */
+  zones: string[];
+}
+/**
+ * The number of endpoints.
+ */
+export interface EndpointCount {
+  /**
+   * Those that may get requests.
+   */
+  healthy: number | null;
+  /**
+   * All of them, as last known.
+   */
+  total: number;
+}
+/**
+ * A gateway, or an address of several.
+ */
+export interface Gateway {
+  /**
+   * The addresses of its cluster's gateways, with commas between them.
+   */
+  address: string;
+  /**
+   * Its name; empty if not known.
+   */
+  name: string;
+}
+/**
+ * The number of sidecars and ambient pods.
+ */
+export interface ProxyCount {
+  /**
+   * Those that have accepted the current configuration.
+   */
+  in_sync: number | null;
+  /**
+   * All of them, as last known.
+   */
+  total: number;
+}
+/**
+ * The health of a cluster as another one sees it.
+ */
+export interface Observation {
+  /**
+   * What it sees.
+   */
+  health: Health;
+  /**
+   * The other cluster.
+   */
+  observer: string;
+  /**
+   * The reason.
+   */
+  why: string;
+}
+/**
+ * The tunnels from one cluster to another.
+ */
+export interface Link {
+  /**
+   * The bytes of connections in this direction.
+   */
+  bytes_per_second: number | null;
+  /**
+   * What is wrong with it, the most harmful first.
+   */
+  findings: LinkFinding[];
+  /**
+   * The cluster that measures.
+   */
+  from: string;
+  /**
+   * Lost packets.
+   */
+  loss_ratio: number | null;
+  /**
+   * The round trip.
+   */
+  rtt_ms: number | null;
+  /**
+   * Since when it has this state.
+   */
+  since_ms: number | null;
+  /**
+   * The state.
+   */
+  state: LinkState;
+  /**
+   * The other one.
+   */
+  to: string;
+  /**
+   * What carries new connections: `quic`, `tcp`, `transit`, or empty without a tunnel.
+   */
+  transport: string;
+  /**
+   * Why the transport is not QUIC; empty if it is.
+   */
+  transport_reason: string;
+  /**
+   * Since when it has this transport.
+   */
+  transport_since_ms: number | null;
+  /**
+   * The cluster that gives transit.
+   */
+  via: string | null;
+}
+/**
+ * What a cluster finds wrong with its link to another one, also while the link is up.
+ */
+export interface LinkFinding {
+  /**
+   * The name of a kind of problem. Later releases may add more.
+   */
+  kind: string;
+  /**
+   * A sentence that names the other cluster.
+   */
+  message: string;
+}
+/**
+ * The situation of the mesh in words.
+ */
+export interface Situation {
+  /**
+   * The consequences.
+   */
+  detail: string;
+  /**
+   * One or two short sentences.
+   */
+  headline: string;
+  /**
+   * The harm to requests; never `info`.
+   */
+  level: Level;
+  /**
+   * The causes, the most fundamental first; at most 20.
+   */
+  problems: Problem[];
+}
+/**
+ * One cause of trouble in the mesh.
+ */
+export interface Problem {
+  /**
+   * The cluster that it concerns. For a link, that is the far end.
+   */
+  cluster: string | null;
+  /**
+   * Its kind.
+   */
+  kind: ProblemKind;
+  /**
+   * Its severity: `notice` or `warning`.
+   */
+  level: Level;
+  /**
+   * The pods that decline requests, if it is one pod, or up to three among more. Releases up to 0.3 send neither this
+   * nor the next two fields.
+   */
+  pods: string[];
+  /**
+   * What to do; may be empty.
+   */
+  remedy: string;
+  /**
+   * The clusters that see it; empty if that does not matter.
+   */
+  seen_from: string[];
+  /**
+   * The service that it concerns.
+   */
+  service: string | null;
+  /**
+   * Since when the answering control plane has seen it.
+   */
+  since_ms: number;
+  /**
+   * The part of the declined clients' requests that each other cluster has taken over, 0 to 1.
+   */
+  spilled: {
+    [k: string]: number;
+  };
+  /**
+   * What is wrong, in a sentence. If several clusters see it, the sentence is that of the first.
+   */
+  text: string;
+  /**
+   * The zone, if it has all pods that decline requests.
+   */
+  zone: string | null;
+}
+/**
+ * The requests of the whole mesh.
+ */
+export interface Totals {
+  /**
+   * Those without a response, with a 5xx or with an equivalent gRPC status.
+   */
+  failed_rps: number | null;
+  /**
+   * The median latency.
+   */
+  p50_ms: number | null;
+  /**
+   * The 90th percentile.
+   */
+  p90_ms: number | null;
+  /**
+   * The 99th percentile.
+   */
+  p99_ms: number | null;
+  /**
+   * All requests.
+   */
+  rps: number | null;
+  /**
+   * Their past values.
+   */
+  series: TotalSeries;
+}
+/**
+ * Past values of the whole mesh, oldest first.
+ */
+export interface TotalSeries {
+  /**
+   * Failed requests.
+   */
+  failed_rps: (number | null)[];
+  /**
+   * The median latency.
+   */
+  p50_ms: (number | null)[];
+  /**
+   * The 90th percentile.
+   */
+  p90_ms: (number | null)[];
+  /**
+   * The 99th percentile.
+   */
+  p99_ms: (number | null)[];
+  /**
+   * All requests.
+   */
+  rps: (number | null)[];
+  /**
+   * The time of the first value.
+   */
+  start_ms: number;
+  /**
+   * The time between values.
+   */
+  step_ms: number;
+}
+/**
+ * The requests from the clients in one cluster to the servers in one.
+ */
+export interface Traffic {
+  /**
+   * The requests before the current failover or operation.
+   */
+  before_rps: number | null;
+  /**
+   * Those without a response, with a 5xx or with an equivalent gRPC status.
+   */
+  failed_rps: number | null;
+  /**
+   * The cluster of the clients.
+   */
+  from: string;
+  /**
+   * The median latency.
+   */
+  p50_ms: number | null;
+  /**
+   * The 90th percentile.
+   */
+  p90_ms: number | null;
+  /**
+   * The 99th percentile.
+   */
+  p99_ms: number | null;
+  /**
+   * All requests.
+   */
+  rps: number | null;
+  /**
+   * The cluster of the servers.
+   */
+  to: string;
+}
+/**
+ * An operation that was cancelled.
+ */
+export interface OperationCancelled {
+  /**
+   * The author in the history.
+   */
+  by: string;
+  /**
+   * The id of its activity.
+   */
+  id: string;
+  /**
+   * True if it has ended here, and its end is not in the federation's log yet.
+   */
+  local: boolean;
+  /**
+   * The clusters that may not know of its end yet.
+   */
+  still_active_in: string[];
+}
+/**
+ * An operation to start. Its author is the user of the session.
+ */
+export interface OperationRequest {
+  /**
+   * The cluster.
+   */
+  cluster: string;
+  /**
+   * The time after which it ends by itself.
+   */
+  for_ms?: number | null;
+  /**
+   * What it does.
+   */
+  kind: OperationKind;
+  /**
+   * The time from full traffic to none, to drain or evacuate.
+   */
+  over_ms?: number | null;
+  /**
+   * The reason, for the history.
+   */
+  reason?: string | null;
+  /**
+   * `namespace/name`, to evacuate or pin.
+   */
+  service?: string | null;
+}
+/**
+ * An operation that was started.
+ */
+export interface OperationStarted {
+  /**
+   * The clusters whose clients follow it.
+   */
+  applies_to: string[];
+  /**
+   * The author in the history.
+   */
+  by: string;
+  /**
+   * The id of its activity.
+   */
+  id: string;
+  /**
+   * True if it is in force here, and not in the federation's log yet.
+   */
+  local: boolean;
+  /**
+   * The clusters that do not have this one as an operator.
+   */
+  not_applied_to: string[];
+  /**
+   * Reasons why it has less effect than expected.
+   */
+  warnings: string[];
+}
+/**
+ * The rollout of a service.
+ */
+export interface Rollout {
+  /**
+   * Its clusters, by wave and then by name.
+   */
+  clusters: RolloutCluster[];
+  /**
+   * `namespace/name`.
+   */
+  service: string;
+}
+/**
+ * The rollout of a service in one cluster.
+ */
+export interface RolloutCluster {
+  /**
+   * The part of the requests that its canary gets.
+   */
+  canary_ratio: number | null;
+  /**
+   * The cluster.
+   */
+  cluster: string;
+  /**
+   * Why no release may start there, if that is so.
+   */
+  held: string | null;
+  /**
+   * False if this is only the last that is known of the cluster.
+   */
+  reachable: boolean;
+  /**
+   * Its current revision.
+   */
+  revision: string | null;
+  /**
+   * When it reached that state.
+   */
+  since_ms: number | null;
+  /**
+   * True if an operator has decided that a current revision does not wait for it.
+   */
+  skipped: boolean;
+  /**
+   * How far that revision has come.
+   */
+  state: RolloutState;
+  /**
+   * The clusters that hold its revision back.
+   */
+  waits_for: RolloutWait[];
+  /**
+   * Its wave, from 1.
+   */
+  wave: number | null;
+}
+/**
+ * A cluster that holds a revision back.
+ */
+export interface RolloutWait {
+  /**
+   * The cluster.
+   */
+  cluster: string;
+  /**
+   * True if waiting alone will not end it: the cluster has failed the revision, cannot be reached, or publishes none.
+   */
+  stuck: boolean;
+  /**
+   * When the soak time ends.
+   */
+  until_ms: number | null;
+  /**
+   * Why it does.
+   */
+  why: string;
+}
+/**
+ * A service with its past, its routes and its calls.
+ */
+export interface ServiceDetail {
+  /**
+   * The calls to it and from it.
+   */
+  calls: Edge[];
+  /**
+   * The declared capacity of its healthy endpoints.
+   */
+  capacity_rps: number | null;
+  /**
+   * The clusters that have it.
+   */
+  clusters: {
+    [k: string]: ServiceInCluster;
+  };
+  /**
+   * `all`, `none`, or names of clusters with commas between them.
+   */
+  exported_to: string;
+  /**
+   * Those without a response, with a 5xx or with an equivalent gRPC status.
+   */
+  failed_rps: number | null;
+  /**
+   * The state in words; empty if there is nothing to say.
+   */
+  note: string;
+  /**
+   * Its service level objectives.
+   */
+  objectives: Objective[];
+  /**
+   * The median latency.
+   */
+  p50_ms: number | null;
+  /**
+   * The 90th percentile.
+   */
+  p90_ms: number | null;
+  /**
+   * The 99th percentile.
+   */
+  p99_ms: number | null;
+  /**
+   * Its FailoverPolicy, as `namespace/name`; `null` for the default.
+   */
+  policy: string | null;
+  /**
+   * Where the requests of each cluster go.
+   */
+  routes: Route[];
+  /**
+   * All requests.
+   */
+  rps: number | null;
+  /**
+   * Its past.
+   */
+  series: ServiceSeries;
+  /**
+   * `namespace/name`.
+   */
+  service: string;
+  /**
+   * Its state.
+   */
+  state: ServiceState;
+}
+/**
+ * Where the clients in one cluster send their requests for a service.
+ */
+export interface Route {
+  /**
+   * The cluster of the clients.
+   */
+  from: string;
+  /**
+   * What would change it; empty if nothing is wrong.
+   */
+  next: string;
+  /**
+   * The clusters that may be used, by priority.
+   */
+  places: Place[];
+  /**
+   * Why they go there.
+   */
+  reason: string;
+  /**
+   * Their requests.
+   */
+  rps: number | null;
+}
+/**
+ * A cluster in a route.
+ */
+export interface Place {
+  /**
+   * Its name.
+   */
+  cluster: string;
+  /**
+   * The policy's limit on requests from all other clusters.
+   */
+  limit_rps: number | null;
+  /**
+   * The 99th percentile of their latency.
+   */
+  p99_ms: number | null;
+  /**
+   * The number of its tier, from 1.
+   */
+  priority: number;
+  /**
+   * The requests that went there.
+   */
+  rps: number;
+  /**
+   * The part of the requests that goes there, 0 to 1.
+   */
+  share: number;
+  /**
+   * Those of them that another cluster had declined. `share` is before declines.
+   */
+  spilled_rps: number;
+  /**
+   * True if the clients have no path to it.
+   */
+  unreachable: boolean;
+}
+/**
+ * Past values of a service, oldest first.
+ */
+export interface ServiceSeries {
+  /**
+   * Failed requests, with the refused ones.
+   */
+  failed_rps: (number | null)[];
+  /**
+   * The median latency.
+   */
+  p50_ms: (number | null)[];
+  /**
+   * The 90th percentile.
+   */
+  p90_ms: (number | null)[];
+  /**
+   * The 99th percentile.
+   */
+  p99_ms: (number | null)[];
+  /**
+   * Requests that no cluster could take.
+   */
+  refused_rps: (number | null)[];
+  /**
+   * Requests by the cluster that served them.
+   */
+  rps: {
+    [k: string]: (number | null)[];
+  };
+  /**
+   * The time of the first value.
+   */
+  start_ms: number;
+  /**
+   * The time between values.
+   */
+  step_ms: number;
+}
+/**
+ * Who uses the page, and what that user may do.
+ */
+export interface Session {
+  /**
+   * The cluster that answers, in which operations are started and cancelled.
+   */
+  cluster: string;
+  /**
+   * The permission for each action.
+   */
+  permissions: Permissions;
+  /**
+   * The clusters in which a trace may start: this one, and those that have it as an operator.
+   */
+  trace_clusters: string[];
+  /**
+   * The proven name; `null` without a login.
+   */
+  user: string | null;
+}
+/**
+ * The permission for each action.
+ */
+export interface Permissions {
+  /**
+   * To cancel an operation.
+   */
+  cancel: Permission;
+  /**
+   * To drain a cluster.
+   */
+  drain: Permission;
+  /**
+   * To start a drill.
+   */
+  drill: Permission;
+  /**
+   * To move one service off a cluster.
+   */
+  evacuate: Permission;
+  /**
+   * To pin a service to a cluster.
+   */
+  pin: Permission;
+  /**
+   * To revoke a join token.
+   */
+  revoke_token: Permission;
+  /**
+   * To send a traced request.
+   */
+  trace: Permission;
+}
+/**
+ * Whether the user may do something.
+ */
+export interface Permission {
+  /**
+   * True if so.
+   */
+  allowed: boolean;
+  /**
+   * If not, what is missing.
+   */
+  missing: string | null;
+}
+/**
+ * Where requests would go.
+ */
+export interface Simulation {
+  /**
+   * The load of each cluster.
+   */
+  clusters: SimulatedCluster[];
+  /**
+   * As in the query.
+   */
+  down: string | null;
+  /**
+   * As in the query.
+   */
+  drained: string | null;
+  /**
+   * The direct and indirect clients of each service that would lose requests.
+   */
+  needed_by: {
+    [k: string]: string[];
+  };
+  /**
+   * Clusters whose clients ignore an operation that is started in the answering cluster, because it is not among
+   * their operators. The simulation assumes that they follow it.
+   */
+  not_applied_to: string[];
+  /**
+   * The services that would get more requests in a cluster than their declared capacity there.
+   */
+  overloads: SimulatedOverload[];
+  /**
+   * As in the query.
+   */
+  pinned: string | null;
+  /**
+   * The routes that change, lose requests or stay in a drained cluster, also those without requests.
+   */
+  rows: SimulatedRoute[];
+  /**
+   * As in the query. With it, `clusters` has the loads and capacities of this service.
+   */
+  service: string | null;
+  /**
+   * Clusters that do not report. The requests of their clients are missing.
+   */
+  silent: string[];
+}
+/**
+ * The load of a cluster in a simulation.
+ */
+export interface SimulatedCluster {
+  /**
+   * The declared capacity of its services. Those without one count as being as full as the others.
+   */
+  capacity_rps: number | null;
+  /**
+   * Its name.
+   */
+  cluster: string;
+  /**
+   * The requests that it serves now.
+   */
+  now_rps: number | null;
+  /**
+   * Those that it would serve; `null` if it is down.
+   */
+  then_rps: number | null;
+}
+/**
+ * A service above its capacity in a simulation.
+ */
+export interface SimulatedOverload {
+  /**
+   * Its declared capacity there.
+   */
+  capacity_rps: number;
+  /**
+   * The cluster.
+   */
+  cluster: string;
+  /**
+   * `namespace/name`.
+   */
+  service: string;
+  /**
+   * The requests that it would get there.
+   */
+  then_rps: number;
+}
+/**
+ * The requests of one cluster to one service in a simulation.
+ */
+export interface SimulatedRoute {
+  /**
+   * The cluster of the clients.
+   */
+  from: string;
+  /**
+   * The part that each cluster serves now.
+   */
+  now: {
+    [k: string]: number;
+  };
+  /**
+   * The requests that would be refused.
+   */
+  refused_rps: number;
+  /**
+   * Their requests.
+   */
+  rps: number;
+  /**
+   * `namespace/name`.
+   */
+  service: string;
+  /**
+   * True if they stay in a drained cluster, because no other can serve them.
+   */
+  stays: boolean;
+  /**
+   * The part that each would serve; empty if the requests have nowhere to go.
+   */
+  then: {
+    [k: string]: number;
+  };
+  /**
+   * The requests that they would send. The calls of a service move with its requests.
+   */
+  then_rps: number;
+}
+/**
+ * A join token that was revoked.
+ */
+export interface TokenRevoked {
+  /**
+   * The author in the history.
+   */
+  by: string;
+  /**
+   * Its id.
+   */
+  id: string;
+}
+/**
+ * One request, as the proxy of its client measured it.
+ */
+export interface Trace {
+  /**
+   * As in the request.
+   */
+  from: string;
+  /**
+   * The steps in the order of their start.
+   */
+  hops: Hop[];
+  /**
+   * The HTTP status; `null` without a response.
+   */
+  status: number | null;
+  /**
+   * As in the request.
+   */
+  to: string;
+  /**
+   * Microseconds until the head of the response.
+   */
+  total_us: number;
+  /**
+   * The workload that sent it.
+   */
+  workload: string;
+}
+/**
+ * One step of a request.
+ */
+export interface Hop {
+  /**
+   * Microseconds from the start of the request to the start of this step.
+   */
+  at_us: number;
+  /**
+   * Where it happens; `null` between clusters.
+   */
+  cluster: string | null;
+  /**
+   * More about it, or why it failed.
+   */
+  detail: string;
+  /**
+   * The SPIFFE ID.
+   */
+  identity: string | null;
+  /**
+   * Its kind.
+   */
+  kind: HopKind;
+  /**
+   * False if it failed.
+   */
+  ok: boolean;
+  /**
+   * Its name.
+   */
+  title: string;
+  /**
+   * Its own time in microseconds.
+   */
+  us: number;
+}
+/**
+ * A GET that a proxy is to send in the name of its workload.
+ */
+export interface TraceRequest {
+  /**
+   * A service or a workload, as `namespace/name@cluster`.
+   */
+  from: string;
+  /**
+   * By default `/`.
+   */
+  path?: string | null;
+  /**
+   * By default the first port of the service.
+   */
+  port?: number | null;
+  /**
+   * A service, as `namespace/name`.
+   */
+  to: string;
+}
+/**
+ * Certificates, and who accepts them.
+ */
+export interface Trust {
+  /**
+   * Who accepts whom.
+   */
+  accepts: Acceptance[];
+  /**
+   * The trust domain of each cluster that has reported.
+   */
+  domains: TrustDomain[];
+  /**
+   * Other certificates that expire.
+   */
+  other: OtherCertificate[];
+  /**
+   * Recently refused connections, newest first.
+   */
+  refused: RefusedConnection[];
+}
+/**
+ * Whether one cluster accepts the certificates of one.
+ */
+export interface Acceptance {
+  /**
+   * True if `by` trusts the signing certificate of `of`.
+   */
+  accepted: boolean | null;
+  /**
+   * The cluster that verifies.
+   */
+  by: string;
+  /**
+   * The cluster that signs.
+   */
+  of: string;
+  /**
+   * The number of services of `of` that clients in `by` may use.
+   */
+  services: number;
+}
+/**
+ * The certificate authority of a cluster.
+ */
+export interface TrustDomain {
+  /**
+   * The cluster.
+   */
+  cluster: string;
+  /**
+   * The certificates of its sidecars and gateways.
+   */
+  leaves: Leaves;
+  /**
+   * The certificates of its trust bundle.
+   */
+  roots: Root[];
+  /**
+   * The rotation that is under way.
+   */
+  rotation: Rotation | null;
+  /**
+   * Its trust domain.
+   */
+  trust_domain: string;
+}
+/**
+ * The certificates of connected sidecars and gateways.
+ */
+export interface Leaves {
+  /**
+   * Their number.
+   */
+  count: number;
+  /**
+   * The lifetime of a new one.
+   */
+  lifetime_ms: number;
+  /**
+   * When the first of them expires.
+   */
+  soonest_ms: number | null;
+}
+/**
+ * A certificate of a trust bundle.
+ */
+export interface Root {
+  /**
+   * The first bytes of its SHA-256.
+   */
+  fingerprint: string;
+  /**
+   * The end of its validity.
+   */
+  not_after_ms: number;
+  /**
+   * The start of its validity.
+   */
+  not_before_ms: number;
+  /**
+   * What it does.
+   */
+  role: RootRole;
+  /**
+   * `own` or `cacerts`; empty if not known.
+   */
+  source: string;
+}
+/**
+ * The replacement of a signing certificate.
+ */
+export interface Rotation {
+  /**
+   * The number of steps that are done.
+   */
+  done: number;
+  /**
+   * When the next step is due.
+   */
+  next_ms: number | null;
+  /**
+   * The last step that is done.
+   */
+  stage: string;
+  /**
+   * All steps.
+   */
+  steps: string[];
+}
+/**
+ * A certificate outside of the trust bundles.
+ */
+export interface OtherCertificate {
+  /**
+   * What it is for.
+   */
+  name: string;
+  /**
+   * The end of its validity.
+   */
+  not_after_ms: number;
+  /**
+   * The start of its validity.
+   */
+  not_before_ms: number;
+}
+/**
+ * Connections that were refused for the same reason.
+ */
+export interface RefusedConnection {
+  /**
+   * The service or gateway that refused them.
+   */
+  asked: string;
+  /**
+   * When the last one was refused.
+   */
+  at_ms: number;
+  /**
+   * The cluster that refused them.
+   */
+  cluster: string;
+  /**
+   * Their number.
+   */
+  count: number;
+  /**
+   * The client's identity or, without a proven one, its address.
+   */
+  peer: string;
+  /**
+   * The reason.
+   */
+  why: string;
+}
