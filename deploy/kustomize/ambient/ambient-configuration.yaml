@@ -66,4 +66,4 @@ spec:
   template:
     metadata:
       annotations:
-        isthmus.dev/configuration: "e2ba50aa474b3409"
+        isthmus.dev/configuration: "61db6247fd9583e4"

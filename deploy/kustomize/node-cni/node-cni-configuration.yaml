@@ -47,4 +47,4 @@ spec:
   template:
     metadata:
       annotations:
-        isthmus.dev/configuration: "48f6433195d16f4f"
+        isthmus.dev/configuration: "b0dea30240376561"

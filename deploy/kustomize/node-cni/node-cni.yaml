@@ -9,7 +9,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 rules:
   # The label and the owner of a retiring pod. The admission policy isthmus-retiring-pods limits this.
   - apiGroups: [""]
@@ -30,7 +30,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: isthmus-control-node}
 subjects:
   - {kind: ServiceAccount, name: control, namespace: isthmus-system}
@@ -44,7 +44,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -67,7 +67,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 spec:
   policyName: isthmus-retiring-pods
   validationActions: [Deny]
@@ -82,7 +82,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: node
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 spec:
   # It is not meant as a limit.
   hard: {pods: 100k}
@@ -100,7 +100,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: node
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 automountServiceAccountToken: false
 ---
 apiVersion: apps/v1
@@ -112,7 +112,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: node
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 spec:
   updateStrategy:
     type: RollingUpdate
@@ -128,7 +128,7 @@ spec:
         app.kubernetes.io/name: isthmus
         app.kubernetes.io/component: node
         app.kubernetes.io/part-of: isthmus
-        app.kubernetes.io/version: "0.3.0"
+        app.kubernetes.io/version: "0.4.0"
         # These pods get no sidecar, neither of Isthmus nor of Istio.
         sidecar.istio.io/inject: "false"
       annotations:
@@ -152,7 +152,7 @@ spec:
         - operator: Exists
       containers:
         - name: agent
-          image: "localhost/isthmus:0.3.0"
+          image: "localhost/isthmus:0.4.0"
           imagePullPolicy: IfNotPresent
           args: [node-agent, --config, /etc/isthmus/node.yaml]
           env:
