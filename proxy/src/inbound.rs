@@ -43,8 +43,7 @@ use self::{
     http::proxy_http,
 };
 use crate::{
-    refusal_reason::RefusalReason,
-    security::{Client, Proof, Reason},
+    security::{Client, Proof, Reason, refusal_reason::RefusalReason},
     telemetry::{certificate::PeerCertificate, details::Downstream},
     upstream::{
         connect::{InnerProtocol, knows_offers, parse_server_name, parse_workload_port},

@@ -28,13 +28,12 @@ use tokio_rustls::TlsAcceptor;
 
 use self::{http::Connection, session::Session};
 use crate::{
-    detect,
-    forward::tcp::OpenWhen,
     outbound::stream::{self, ServiceConnection},
-    refusal_reason::RefusalReason,
-    security::{self, Arrival, Client},
+    protocol::detect,
+    routing::forward::tcp::OpenWhen,
+    security::{self, Arrival, Client, refusal_reason::RefusalReason},
     telemetry::{certificate::PeerCertificate, details::Downstream},
-    tls_transport::TlsTransport,
+    upstream::tls_transport::TlsTransport,
     worker::Worker,
 };
 

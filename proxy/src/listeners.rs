@@ -34,15 +34,17 @@ use tokio_rustls::TlsAcceptor;
 
 use self::application_users::ApplicationUsers;
 use crate::{
-    detect::{Detected, detect_within},
     error::Error,
-    http_server::{IdleTimeouts, drain_announced, serve_http},
     inbound,
     outbound::{
         self, ClientEntry, StaticUpstream,
         stream::{self, ServiceConnection},
     },
-    route::destination::Called,
+    protocol::{
+        detect::{Detected, detect_within},
+        http_server::{IdleTimeouts, drain_announced, serve_http},
+    },
+    routing::route::destination::Called,
     snapshot::ServiceState,
     telemetry::details::Downstream,
     upstream::connect::InnerProtocol,

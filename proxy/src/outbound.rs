@@ -1,9 +1,12 @@
 //! Requests of the application: finds the service, selects a route, forwards the request and records it.
 
+pub(crate) mod dns;
 mod passthrough;
 pub(crate) mod pod;
 mod scripted;
 pub(crate) mod stream;
+pub(crate) mod subscription;
+pub(crate) mod udp;
 
 use std::{net::SocketAddr, pin::pin, rc::Rc, sync::Arc};
 
@@ -15,14 +18,20 @@ use isthmus_http::{Body, Exchange, Headers, Refusal, Request, RequestHead, Respo
 
 pub(crate) use self::passthrough::{StaticUpstream, block_connect, is_mesh_host, real_address};
 use crate::{
-    filter_chain::{ActiveFilters, Earlier},
-    forward::{HopRecorder, Outcome},
-    grpc_web::Translation,
-    headers::add_missing_host,
-    response::{Guard, Measurement, OnEnd, Pending, error_response, record_at_end, refuse_request, unknown_peer},
-    route::{
-        RequestInfo, Routing, SelectedRoute,
-        destination::{Called, Unroutable},
+    filters::{
+        chain::{ActiveFilters, Earlier},
+        grpc_web::Translation,
+    },
+    protocol::{
+        headers::add_missing_host,
+        response::{Guard, Measurement, OnEnd, Pending, error_response, record_at_end, refuse_request, unknown_peer},
+    },
+    routing::{
+        forward::{HopRecorder, Outcome},
+        route::{
+            RequestInfo, Routing, SelectedRoute,
+            destination::{Called, Unroutable},
+        },
     },
     snapshot::{PodPort, ServiceState},
     telemetry::{Record, Reporter, details::Downstream, head::Head},

@@ -14,20 +14,21 @@ use isthmus_runtime::{
 use tokio::runtime::Builder;
 
 use crate::{
-    background::Duties,
     config::Config,
-    control_client::{self, ConfigDump},
-    description, dns,
     error::Error,
-    gateway_client,
-    http_server::DRAIN_PROPAGATION,
     inbound::{application_metrics::Scraper, probes},
-    ingress, jwks,
+    ingress,
+    outbound::dns,
+    protocol::http_server::DRAIN_PROPAGATION,
+    security::jwks,
+    tasks::{
+        background::Duties,
+        control_client::{self, ConfigDump},
+        description, gateway_client, trace, workload_api,
+    },
     telemetry::{Metrics, PeerLabels, metadata, outputs::Outputs, pod_labels},
-    trace,
     upstream::connect::Connector,
     worker::Shared,
-    workload_api,
 };
 
 /// Time between two looks at the certificate files of listeners.

@@ -17,9 +17,11 @@ mod denial;
 mod ext_authz;
 mod extensions;
 mod filters;
+pub(crate) mod jwks;
 mod jwt;
 mod open_calls;
 mod permit;
+pub(crate) mod refusal_reason;
 mod report;
 mod trailers;
 

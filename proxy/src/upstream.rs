@@ -25,3 +25,4 @@ pub(crate) mod own_address;
 pub(crate) mod path;
 pub(crate) mod pool;
 pub(crate) mod preface;
+pub(crate) mod tls_transport;

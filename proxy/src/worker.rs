@@ -1,6 +1,13 @@
 //! The state of one workload on a worker thread, and the state that all workers of that workload share. A sidecar has one
 //! workload, and a node proxy one for each pod.
 
+pub(crate) mod admissions;
+pub(crate) mod filters;
+pub(crate) mod in_flight;
+pub(crate) mod istio;
+pub(crate) mod policies;
+pub(crate) mod script_programs;
+
 use std::{
     cell::{OnceCell, RefCell},
     collections::BTreeMap,
@@ -24,23 +31,24 @@ use isthmus_runtime::{
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::{
+use self::{
     admissions::Admissions,
-    clock::now,
-    config::Config,
-    credentials::Credentials,
     filters::{Filters, Tokens},
     in_flight::InFlight,
     istio::{Coexistence, certificate::Renewal},
-    jwt::KeyStore,
     policies::Policies,
     script_programs::Programs,
-    servers::Servers,
+};
+use crate::{
+    clock::now,
+    config::Config,
+    jwt::KeyStore,
     snapshot::{Replaced, Snapshot},
     telemetry::{
         DestinationService, Metrics, PeerLabels, Telemetry, details::Downstream, istio::IstioMetrics, outputs::Outputs,
         signals::Signals,
     },
+    tls::{credentials::Credentials, servers::Servers},
     upstream::{
         connect::Connector,
         path::{PathState, PathUpdates},

@@ -22,12 +22,13 @@ use isthmus_http::{Method, Request, Response, StatusCode};
 
 use super::{Application, Caller};
 use crate::{
-    admissions::SharedAdmission,
-    body::{deadline::Timer, replay::may_be_long, upload::Upload},
     clock::now,
-    mesh_headers::{DECLINED, RETRIED},
-    response::{OnEnd, ending_of, may_fail_later},
-    worker::Worker,
+    protocol::{
+        body::{deadline::Timer, replay::may_be_long, upload::Upload},
+        mesh_headers::{DECLINED, RETRIED},
+        response::{OnEnd, ending_of, may_fail_later},
+    },
+    worker::{Worker, admissions::SharedAdmission},
 };
 
 /// An upload of which the application takes nothing for this time waits for it. A caller that gives up would not show

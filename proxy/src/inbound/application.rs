@@ -12,13 +12,12 @@ use isthmus_core::{
 };
 
 use crate::{
-    admissions::SharedAdmission,
     security::Client,
-    servers::Table,
     snapshot::{ServiceState, Snapshot},
     telemetry::{DestinationService, Record},
+    tls::servers::Table,
     upstream::dial::Dial,
-    worker::Worker,
+    worker::{Worker, admissions::SharedAdmission},
 };
 
 /// The port of a service that a client has named in its handshake.

@@ -15,8 +15,10 @@ use tokio::{io::AsyncWriteExt, net::TcpStream};
 
 use super::{Application, Caller, port_tls, proxy_http};
 use crate::{
-    copy::copy_and_record,
-    detect::{Detected, Opaque, detect, detect_within, is_http_server},
+    protocol::{
+        copy::copy_and_record,
+        detect::{Detected, Opaque, detect, detect_within, is_http_server},
+    },
     security::{self, Permit, Reason},
     telemetry::{Record, details::Upstream},
     worker::Worker,

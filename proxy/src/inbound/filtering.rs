@@ -10,9 +10,11 @@ use isthmus_http::{Request, RequestHead, Response};
 
 use super::{Application, Caller};
 use crate::{
-    filter_chain::{ActiveFilters, Authorization, Earlier, Entry, Location, Position, RequestScripts},
-    headers::HeadText,
-    response::{Pending, error_response},
+    filters::chain::{ActiveFilters, Authorization, Earlier, Entry, Location, Position, RequestScripts},
+    protocol::{
+        headers::HeadText,
+        response::{Pending, error_response},
+    },
     security::{self, Denial, Permit},
     snapshot::ServiceState,
     telemetry::Record,

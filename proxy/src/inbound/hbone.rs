@@ -13,13 +13,16 @@ use super::{
     istio::{self, IstioClient},
 };
 use crate::{
-    body_tunnel::Tunnel,
-    http_server::{drain_announced, serve_http},
-    istio::metadata::{BAGGAGE, from_baggage},
-    refusal_reason::RefusalReason,
-    security,
+    protocol::{
+        body_tunnel::Tunnel,
+        http_server::{drain_announced, serve_http},
+    },
+    security::{self, refusal_reason::RefusalReason},
     telemetry::istio::{Direction, Protocol},
-    worker::Worker,
+    worker::{
+        Worker,
+        istio::metadata::{BAGGAGE, from_baggage},
+    },
 };
 
 /// Serves a client that has connected to port 15008 of the address `to`.

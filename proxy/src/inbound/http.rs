@@ -25,13 +25,15 @@ use super::{
     tunnel::Tunnel,
 };
 use crate::{
-    body::upload::Upload,
-    forward::{self, OutgoingRequest},
-    grpc_web::Translation,
-    headers::{EXTERNAL_ADDRESS, add_missing_host},
-    http_server::{DRAIN_PROPAGATION, IdleTimeouts, drain_announced, serve_http},
-    mesh_headers::{self, NEW_CONNECTION, NOT_OFFERED, ORIGINAL_PROTOCOL},
-    response::{Measurement, OnEnd, Pending, count_request, error_response, record_at_end, refuse_request},
+    filters::grpc_web::Translation,
+    protocol::{
+        body::upload::Upload,
+        headers::{EXTERNAL_ADDRESS, add_missing_host},
+        http_server::{DRAIN_PROPAGATION, IdleTimeouts, drain_announced, serve_http},
+        mesh_headers::{self, NEW_CONNECTION, NOT_OFFERED, ORIGINAL_PROTOCOL},
+        response::{Measurement, OnEnd, Pending, count_request, error_response, record_at_end, refuse_request},
+    },
+    routing::forward::{self, OutgoingRequest},
     security::{self, Arrival, Denial},
     telemetry::{
         Record, Reporter,

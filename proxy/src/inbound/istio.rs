@@ -23,17 +23,17 @@ use tokio_rustls::TlsAcceptor;
 
 use super::{Caller, HANDSHAKE_TIMEOUT, application::application_at};
 use crate::{
-    detect::{ClientHello, read_client_hello},
-    istio::{
-        ALPN,
-        metadata::{self, OwnMetadata},
-    },
-    refusal_reason::RefusalReason,
-    security::{Client, Proof},
+    protocol::detect::{ClientHello, read_client_hello},
+    security::{Client, Proof, refusal_reason::RefusalReason},
     telemetry::{certificate::PeerCertificate, details::Downstream, head::is_grpc, istio::Direction},
-    tls_transport::TlsTransport,
-    upstream::pool::Peer,
-    worker::Worker,
+    upstream::{pool::Peer, tls_transport::TlsTransport},
+    worker::{
+        Worker,
+        istio::{
+            ALPN,
+            metadata::{self, OwnMetadata},
+        },
+    },
 };
 
 /// The protocols that may be selected, the preferred one first. `istio-peer-exchange` must not be: the client would put a

@@ -13,7 +13,7 @@ use isthmus_http::{
 };
 
 use super::Caller;
-use crate::{
+use crate::protocol::{
     body::replay::{ALWAYS_KEPT, may_be_long},
     mesh_headers::OFFER,
 };

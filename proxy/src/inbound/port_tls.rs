@@ -8,10 +8,10 @@ use tokio_rustls::TlsAcceptor;
 
 use super::Caller;
 use crate::{
-    refusal_reason::RefusalReason,
-    servers::{ClientCertificate, Handshake},
+    security::refusal_reason::RefusalReason,
     telemetry::certificate::PeerCertificate,
-    tls_transport::TlsTransport,
+    tls::servers::{ClientCertificate, Handshake},
+    upstream::tls_transport::TlsTransport,
     worker::Worker,
 };
 

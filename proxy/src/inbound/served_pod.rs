@@ -14,7 +14,7 @@ use isthmus_wire::{
 };
 use tokio::{io::AsyncReadExt, net::TcpStream};
 
-use crate::refusal_reason::RefusalReason;
+use crate::security::refusal_reason::RefusalReason;
 
 /// Limit for the frame, which a gateway sends as soon as it is connected.
 const FRAME_TIMEOUT: Duration = Duration::from_secs(5);

@@ -9,7 +9,7 @@ use isthmus_http::{
     headers::{CLIENT_CERTIFICATE, is_spelling},
 };
 
-use crate::detect::RequestLine;
+use crate::protocol::detect::RequestLine;
 
 /// The start of the HTTP/2 preface. The fields of its requests are compressed.
 const HTTP2: &[u8] = b"PRI * HTTP/2";

@@ -20,7 +20,7 @@ use tokio::{
 use super::*;
 use crate::{
     config::Config,
-    forward::connect_by_address,
+    routing::forward::connect_by_address,
     snapshot::{
         Builder,
         tests::{common, upsert},

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use isthmus_runtime::{drain::Drain, readiness::Readiness};
 
-use crate::{config::Config, http_server::drain_announced, worker::Shared};
+use crate::{config::Config, protocol::http_server::drain_announced, worker::Shared};
 
 /// The minimal time in a pod, which is Istio's default. A process on a host has none.
 const POD_DRAIN_DURATION: Duration = Duration::from_secs(5);

@@ -15,7 +15,7 @@ use isthmus_http::{
     headers::{CLIENT_CERTIFICATE, FORWARDED_PROTO, is_spelling},
 };
 
-use crate::{
+use crate::protocol::{
     canonical::canonicalize,
     headers::EXTERNAL_ADDRESS,
     mesh_headers::{self, RESPONSE_FLAGS},

@@ -31,17 +31,20 @@ use super::{
     settings,
 };
 use crate::{
-    filter_chain::{Authorization, Earlier, Position},
-    forward::Outcome,
-    headers::add_missing_host,
-    http_server::{IDLE_TIMEOUT, IdleTimeouts, serve_http},
+    filters::chain::{Authorization, Earlier, Position},
     outbound,
-    refusal_reason::RefusalReason,
-    response::Pending,
-    route::{RequestInfo, Routing, SelectedRoute},
-    security::{self, Arrival, Denial, Permit},
-    servers::{ClientCertificate, Table},
+    protocol::{
+        headers::add_missing_host,
+        http_server::{IDLE_TIMEOUT, IdleTimeouts, serve_http},
+        response::Pending,
+    },
+    routing::{
+        forward::Outcome,
+        route::{RequestInfo, Routing, SelectedRoute},
+    },
+    security::{self, Arrival, Denial, Permit, refusal_reason::RefusalReason},
     telemetry::{Record, details::Downstream},
+    tls::servers::{ClientCertificate, Table},
     worker::Worker,
 };
 

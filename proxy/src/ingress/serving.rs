@@ -14,7 +14,7 @@ use isthmus_runtime::readiness::Readiness;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::{control_client::ConfigDump, snapshot::Snapshot};
+use crate::{snapshot::Snapshot, tasks::control_client::ConfigDump};
 
 /// A misspelled parameter is refused, because the check would otherwise pass without looking at the service.
 #[derive(Deserialize)]

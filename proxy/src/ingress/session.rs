@@ -8,7 +8,7 @@ use rustls_pki_types::CertificateDer;
 
 use crate::{
     security::Proof,
-    servers::{Acceptor, Handshake},
+    tls::servers::{Acceptor, Handshake},
     worker::Worker,
 };
 

@@ -5,7 +5,7 @@ use isthmus_core::{
     request::{filter::Chain, ingress::Address},
 };
 
-use crate::servers::Table;
+use crate::tls::servers::Table;
 
 /// Returns the settings of a connection to a listener. `server_name` is empty without TLS.
 pub(super) fn of(table: &Table, chain: Option<&Chain>, address: Address, server_name: &str) -> ConnectionSettings {

@@ -10,8 +10,8 @@ use tokio::net::TcpStream;
 use crate::{
     config::Config,
     error::Error,
-    http_server::{drain_announced, serve_http},
-    refusal_reason::RefusalReason,
+    protocol::http_server::{drain_announced, serve_http},
+    security::refusal_reason::RefusalReason,
     worker::Worker,
 };
 

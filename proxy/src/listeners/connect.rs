@@ -19,14 +19,16 @@ use tokio::net::TcpStream;
 
 use super::{serve_client, serve_outbound_http, silent};
 use crate::{
-    body_tunnel::Tunnel,
-    copy::{copy_until_idle, idle_timer},
     outbound::{
         ClientEntry, block_connect, is_mesh_host, pod, refuse_connect,
         stream::{ServiceConnection, awaits_server_name},
     },
-    response::{text_error, unknown_peer},
-    route::destination::Called,
+    protocol::{
+        body_tunnel::Tunnel,
+        copy::{copy_until_idle, idle_timer},
+        response::{text_error, unknown_peer},
+    },
+    routing::route::destination::Called,
     snapshot::{PodPort, ServiceState},
     telemetry::{
         Record, Reporter,

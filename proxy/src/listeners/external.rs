@@ -20,12 +20,16 @@ use tokio::net::TcpStream;
 
 use super::{SERVER_FIRST_TIMEOUT, serve_outbound_http};
 use crate::{
-    copy::{copy_and_record, copy_until_idle, idle_timer},
-    detect::{self, Detected},
-    forward::{connect_by_address, istio_hop_to},
     outbound::{ClientEntry, real_address, stream::ServiceConnection},
-    response::unknown_peer,
-    route::destination::Called,
+    protocol::{
+        copy::{copy_and_record, copy_until_idle, idle_timer},
+        detect::{self, Detected},
+        response::unknown_peer,
+    },
+    routing::{
+        forward::{connect_by_address, istio_hop_to},
+        route::destination::Called,
+    },
     telemetry::{
         DestinationService, Record, Reporter,
         details::{Downstream, Upstream},

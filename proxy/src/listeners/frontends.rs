@@ -18,10 +18,9 @@ use super::{
     serve_client,
 };
 use crate::{
-    outbound::pod,
-    refusal_reason::RefusalReason,
+    outbound::{pod, udp},
+    security::refusal_reason::RefusalReason,
     snapshot::{Frontend, Frontends, ListenAddress},
-    udp,
     worker::Worker,
 };
 

@@ -20,7 +20,7 @@ use super::{
     MAX_HANDSHAKES, accept, mesh_acceptor,
     transparent::{refuse, serve_inbound, serve_outbound},
 };
-use crate::{refusal_reason::RefusalReason, worker::Worker};
+use crate::{security::refusal_reason::RefusalReason, worker::Worker};
 
 /// The most connections of a pod in each direction. Each has two of the descriptors that all pods of the node share.
 const MAX_CONNECTIONS: usize = 20_000;

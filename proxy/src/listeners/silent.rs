@@ -7,8 +7,8 @@ use std::{rc::Rc, time::Duration};
 use isthmus_http::{Rewind, Transport};
 
 use crate::{
-    detect::{Detected, detect, is_http_server},
     outbound::stream::ServiceConnection,
+    protocol::detect::{Detected, detect, is_http_server},
     worker::Worker,
 };
 

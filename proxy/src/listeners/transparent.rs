@@ -23,7 +23,7 @@ use crate::{
         pod,
         stream::{self, EndpointTarget},
     },
-    refusal_reason::RefusalReason,
+    security::refusal_reason::RefusalReason,
     snapshot::Destination,
     telemetry::details::redirected_from,
     worker::Worker,

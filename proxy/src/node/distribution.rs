@@ -9,8 +9,8 @@ use tokio::sync::mpsc;
 
 use crate::{
     clock::now,
-    control_client::{Follower, LocalReadiness},
     snapshot::{Catalog, CatalogBuilder, Changes, Snapshot, View},
+    tasks::control_client::{Follower, LocalReadiness},
     worker::Shared,
 };
 

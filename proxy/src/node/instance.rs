@@ -26,7 +26,7 @@ use super::{
     scheduler::{MEMORY_CEILING, Scheduler},
     status::{Phase, PodName, Status},
 };
-use crate::{control_client::registration, upstream::path::PathUpdates, worker::Shared};
+use crate::{tasks::control_client::registration, upstream::path::PathUpdates, worker::Shared};
 
 /// After this time the agent is told what a pod still waits for.
 const START_PATIENCE: Duration = Duration::from_secs(10);

@@ -27,9 +27,11 @@ use super::{
     status::Statuses,
 };
 use crate::{
-    control_client::{self, ConfigDump, Follower},
     error::Error,
-    gateway_client,
+    tasks::{
+        control_client::{self, ConfigDump, Follower},
+        gateway_client,
+    },
     telemetry::{Metrics, PeerLabels, metadata, outputs::Outputs},
     upstream::connect::Connector,
     worker::Shared,

@@ -24,7 +24,7 @@ use super::{
     listeners::Listeners,
     status::{Status, Statuses},
 };
-use crate::control_client::{MAX_STAGED, RELEASE_INTERVAL};
+use crate::tasks::control_client::{MAX_STAGED, RELEASE_INTERVAL};
 
 /// The ends of the channels to an instance.
 struct Handle {

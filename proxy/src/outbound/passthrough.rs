@@ -11,10 +11,14 @@ use isthmus_http::{Request, Response, StatusCode};
 
 use super::respond;
 use crate::{
-    forward::{self, Outcome},
-    headers::add_missing_host,
-    response::{OnEnd, Pending, error_response},
-    route::RequestInfo,
+    protocol::{
+        headers::add_missing_host,
+        response::{OnEnd, Pending, error_response},
+    },
+    routing::{
+        forward::{self, Outcome},
+        route::RequestInfo,
+    },
     telemetry::{DestinationService, details::Downstream},
     upstream::dial::Dial,
     worker::Worker,

@@ -11,9 +11,9 @@ use isthmus_http::Transport;
 
 use super::stream::ServiceConnection;
 use crate::{
-    route::destination::{Called, Unroutable},
+    outbound::subscription::fetch_pods,
+    routing::route::destination::{Called, Unroutable},
     snapshot::PodPort,
-    subscription::fetch_pods,
     worker::Worker,
 };
 

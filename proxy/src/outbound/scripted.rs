@@ -10,10 +10,12 @@ use isthmus_http::{Request, RequestHead, Response};
 
 use super::serve_routed;
 use crate::{
-    filter_chain::{Earlier, Entry, Location, RequestScripts},
-    forward::Outcome,
-    response::Pending,
-    route::{RequestInfo, Routing, SelectedRoute, destination::Called},
+    filters::chain::{Earlier, Entry, Location, RequestScripts},
+    protocol::response::Pending,
+    routing::{
+        forward::Outcome,
+        route::{RequestInfo, Routing, SelectedRoute, destination::Called},
+    },
     telemetry::head::{Head, authority},
     worker::Worker,
 };

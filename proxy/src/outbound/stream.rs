@@ -16,15 +16,14 @@ use isthmus_http::{Rewind, Transport};
 use tokio::io::AsyncWriteExt;
 
 use crate::{
-    copy::copy_and_record,
-    detect,
-    forward::{
-        HopRecorder, Target,
-        tcp::{OpenWhen, OpenedStream, Opening, open, open_direct},
+    protocol::{copy::copy_and_record, detect, headers::source, response::unknown_peer},
+    routing::{
+        forward::{
+            HopRecorder, Target,
+            tcp::{OpenWhen, OpenedStream, Opening, open, open_direct},
+        },
+        route::destination::{Called, Destination, Unroutable, log_route},
     },
-    headers::source,
-    response::unknown_peer,
-    route::destination::{Called, Destination, Unroutable, log_route},
     snapshot::ServiceState,
     telemetry::{Record, Reporter, details::Downstream},
     upstream::cluster::Call,

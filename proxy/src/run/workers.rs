@@ -7,9 +7,9 @@ use isthmus_runtime::drain::Drain;
 use tokio::runtime::{Builder, LocalOptions};
 
 use crate::{
-    background::{self, Duties},
     error::Error,
     listeners,
+    tasks::background::{self, Duties},
     telemetry::Metrics,
     worker::{Shared, Worker},
 };

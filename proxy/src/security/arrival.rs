@@ -15,7 +15,10 @@ use super::{
     client::{Client, Proof},
     denial::Reason,
 };
-use crate::{jwt::Authenticator, policies::PortPolicies, worker::Worker};
+use crate::{
+    jwt::Authenticator,
+    worker::{Worker, policies::PortPolicies},
+};
 
 /// The facts of a call that are not in its bytes.
 #[derive(Clone)]

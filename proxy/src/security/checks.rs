@@ -22,12 +22,16 @@ use super::{
     report::Report,
 };
 use crate::{
-    canonical::canonicalize,
-    headers::{EXTERNAL_ADDRESS, HeadText},
     jwt::Authenticator,
-    policies::{PortPolicies, StagePolicies},
+    protocol::{
+        canonical::canonicalize,
+        headers::{EXTERNAL_ADDRESS, HeadText},
+    },
     telemetry::Record,
-    worker::Worker,
+    worker::{
+        Worker,
+        policies::{PortPolicies, StagePolicies},
+    },
 };
 
 /// The details of a tunnel that is denied because requests in it could carry the headers of unverified claims.

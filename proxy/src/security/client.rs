@@ -8,7 +8,7 @@ use isthmus_core::{
 };
 use isthmus_runtime::tls::VerifiedPeer;
 
-use crate::{servers::Handshake, snapshot::Snapshot, worker::Worker};
+use crate::{snapshot::Snapshot, tls::servers::Handshake, worker::Worker};
 
 /// The client of a connection.
 #[derive(Default)]

@@ -3,7 +3,7 @@
 use isthmus_core::request::response_flag::ResponseFlag;
 use isthmus_http::{RequestHead, Response};
 
-use crate::local_reply::local_reply;
+use crate::protocol::local_reply::local_reply;
 
 /// Envoy's text. It does not tell the client which policy has decided.
 pub(super) const ACCESS_DENIED: &[u8] = b"RBAC: access denied";

@@ -21,7 +21,7 @@ use self::{check::Check, verdict::Verdict};
 use super::{client::Call, denial::Denial};
 use crate::{
     clock::now,
-    local_reply::local_reply,
+    protocol::local_reply::local_reply,
     telemetry::{Record, head::Head},
     worker::Worker,
 };

@@ -7,7 +7,7 @@ use isthmus_core::request::{authorization::Claims, filter::Phase};
 use isthmus_http::{Request, RequestHead, Target};
 
 use super::denial::Denial;
-use crate::{headers::set_authority, telemetry::head::authority};
+use crate::{protocol::headers::set_authority, telemetry::head::authority};
 
 /// What runs between the checks.
 pub(crate) trait Extensions {

@@ -12,7 +12,7 @@ use super::{
     ext_authz::{self, ResponseHeaders},
     trailers,
 };
-use crate::{canonical::canonicalize, telemetry::Record, worker::Worker};
+use crate::{protocol::canonical::canonicalize, telemetry::Record, worker::Worker};
 
 /// Normalises a request at a sidecar, so that the authorizer and the application read the same path.
 pub(crate) fn normalize(worker: &Worker, arrival: &Arrival, request: &mut Request) -> Result<(), Box<Denial>> {

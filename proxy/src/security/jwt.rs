@@ -3,7 +3,7 @@
 use isthmus_http::RequestHead;
 
 use super::denial::Denial;
-use crate::{jwt::Rejection, local_reply::local_reply, telemetry::head::authority};
+use crate::{jwt::Rejection, protocol::local_reply::local_reply, telemetry::head::authority};
 
 /// Bytes of the target in the realm of a challenge.
 const MAX_REALM_TARGET: usize = 256;

@@ -18,7 +18,7 @@ use super::{
     checks::{Checks, Passed},
 };
 use crate::{
-    response::unknown_peer,
+    protocol::response::unknown_peer,
     telemetry::{Record, Reporter, decisions::Decisions, head::Head},
     worker::Worker,
 };

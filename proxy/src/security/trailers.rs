@@ -10,7 +10,7 @@ use isthmus_http::{
 };
 
 use super::{arrival::Arrival, checks::Passed};
-use crate::mesh_headers;
+use crate::protocol::mesh_headers;
 
 /// The beginnings of the names of the fields in which proxies describe a request and its client.
 const PROXY_PREFIXES: [&str; 3] = ["x-forwarded-", "x-envoy-", mesh_headers::PREFIX];

@@ -5,7 +5,7 @@ use std::{cell::OnceCell, rc::Rc};
 use isthmus_core::telemetry::attribute::{CertificateField, Value};
 use rustls_pki_types::CertificateDer;
 
-use crate::servers::ClientCertificate;
+use crate::tls::servers::ClientCertificate;
 
 /// It is parsed when something first reads it, which for most connections is never.
 pub(crate) struct PeerCertificate {

@@ -6,7 +6,7 @@ use isthmus_proxy::parsers::{decode_istio_metadata, istio_metadata_from_baggage}
 
 use crate::target::Target;
 
-const METADATA: &str = include_str!("../../../proxy/src/istio/metadata.golden");
+const METADATA: &str = include_str!("../../../proxy/src/worker/istio/metadata.golden");
 const BAGGAGE: &str = "k8s.cluster.name=east,k8s.namespace.name=shop,k8s.deployment.name=cart,service.version=v1";
 
 pub(crate) fn target() -> Target {

@@ -23,7 +23,7 @@ use super::{
     sidecar::{Sidecar, listen, only_cart, pod, tcp_application},
 };
 use crate::{
-    forward::connect_by_address,
+    routing::forward::connect_by_address,
     upstream::{connect::InnerProtocol, dial::Dial},
 };
 

@@ -29,10 +29,9 @@ use super::{
     sidecar::{Sidecar, account, allow, get, http_application, only_cart, pod, security, tcp_application},
 };
 use crate::{
-    body_tunnel::Tunnel,
-    forward::connect_by_address,
-    tls_transport::TlsTransport,
-    upstream::{connect::InnerProtocol, dial::Dial},
+    protocol::body_tunnel::Tunnel,
+    routing::forward::connect_by_address,
+    upstream::{connect::InnerProtocol, dial::Dial, tls_transport::TlsTransport},
 };
 
 async fn hbone_port(sidecar: &Sidecar) -> SocketAddr {

@@ -37,14 +37,14 @@ use tokio::{
 use super::authority::{Authority, TOKEN};
 use crate::{
     config::Config,
-    control_client::Follower,
-    http_server::serve_http,
     inbound::serve_application_port,
+    protocol::http_server::serve_http,
     security::review_on_changes,
     snapshot::{
         Builder,
         tests::{common, upsert},
     },
+    tasks::control_client::Follower,
     telemetry::{Metrics, PeerLabels, outputs::Outputs},
     upstream::connect::Connector,
     worker::{Shared, Worker},

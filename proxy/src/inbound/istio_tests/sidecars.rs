@@ -29,11 +29,11 @@ use super::{
     },
 };
 use crate::{
-    detect::read_client_hello,
-    forward::{connect_by_address, send_plain},
     inbound::istio::version_for_application,
-    istio::metadata,
+    protocol::detect::read_client_hello,
+    routing::forward::{connect_by_address, send_plain},
     upstream::{connect::InnerProtocol, dial::Dial},
+    worker::istio::metadata,
 };
 
 const SERVER_NAME: &str = "outbound_.9080_.v1_.db.shop.svc.cluster.local";

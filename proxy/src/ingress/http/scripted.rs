@@ -8,9 +8,9 @@ use isthmus_http::{Request, RequestHead, Response};
 
 use super::{Connection, EarlyFilters, Found, hosts_in, tables_of};
 use crate::{
-    filter_chain::{Authorization, Entry, Location, RequestScripts},
-    response::Pending,
-    route::{RequestInfo, Routing, SelectedRoute},
+    filters::chain::{Authorization, Entry, Location, RequestScripts},
+    protocol::response::Pending,
+    routing::route::{RequestInfo, Routing, SelectedRoute},
     security::Arrival,
     telemetry::head::authority,
 };

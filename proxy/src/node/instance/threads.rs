@@ -9,10 +9,10 @@ use tokio::sync::mpsc;
 
 use super::workload::Workload;
 use crate::{
-    background::{self, Duties},
-    dns,
     listeners::pod::{Connections, accept_until_retired},
     node::{listeners::Listeners, scheduler::Work, status::Status},
+    outbound::dns,
+    tasks::background::{self, Duties},
     telemetry::Metrics,
     worker::{Shared, Worker},
 };

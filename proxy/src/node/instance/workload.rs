@@ -29,18 +29,19 @@ use tokio::sync::{mpsc, watch};
 
 use super::{Node, Subscription};
 use crate::{
-    background::Duties,
-    control_client::{self, ConfigDump, Follower},
-    description,
     error::Error,
-    jwks,
     node::{
         distribution::Delivery,
         sockets::PodSockets,
         status::{Exposed, POD_LABEL, Status},
     },
+    security::jwks,
+    tasks::{
+        background::Duties,
+        control_client::{self, ConfigDump, Follower},
+        description, trace,
+    },
     telemetry::{Metrics, PeerLabels, metadata, outputs::Outputs},
-    trace,
     upstream::connect::Connector,
     worker::Shared,
 };

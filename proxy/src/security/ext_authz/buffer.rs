@@ -6,7 +6,7 @@ use bytes::Bytes;
 use isthmus_core::ext_authz::BodySettings;
 use isthmus_http::{Body, Request, StatusCode, body::Length};
 
-use crate::body::buffered::{READ_TIMEOUT, read_fairly, rewound};
+use crate::protocol::body::buffered::{READ_TIMEOUT, read_fairly, rewound};
 
 /// What an authorizer gets of a body.
 pub(super) struct Excerpt {

@@ -16,8 +16,8 @@ use super::{
     verdict::{Action, Changes, HeaderChange, Reply, Verdict},
 };
 use crate::{
-    body::buffered::Start,
-    callout::request::{GRPC, GRPC_PREFIX, grpc_message, post},
+    protocol::body::buffered::Start,
+    routing::callout::request::{GRPC, GRPC_PREFIX, grpc_message, post},
     security::client::Call,
     worker::Worker,
 };

@@ -7,8 +7,8 @@ use isthmus_http::{Request, Response};
 use tokio::time::timeout;
 
 use crate::{
-    body::buffered::{self, Start},
-    callout::request::{self, CONNECT_GRACE},
+    protocol::body::buffered::{self, Start},
+    routing::callout::request::{self, CONNECT_GRACE},
     worker::Worker,
 };
 

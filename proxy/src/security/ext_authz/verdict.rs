@@ -6,7 +6,10 @@ use bytes::Bytes;
 use isthmus_core::{model::ingress::Normalization, request::headers::is_changeable};
 use isthmus_http::{Headers, Method, RequestHead, Response, Target};
 
-use crate::{canonical::canonicalize, local_reply::local_reply, telemetry::head::is_grpc};
+use crate::{
+    protocol::{canonical::canonicalize, local_reply::local_reply},
+    telemetry::head::is_grpc,
+};
 
 pub(super) enum Verdict {
     Allowed(Changes),

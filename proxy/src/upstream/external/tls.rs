@@ -16,7 +16,10 @@ use rustls::{ClientConfig, pki_types::ServerName};
 use tokio::io::AsyncReadExt as _;
 use tokio_rustls::TlsConnector;
 
-use crate::{credentials::Credentials, tls_transport::TlsTransport, upstream::connect::InnerProtocol};
+use crate::{
+    tls::credentials::Credentials,
+    upstream::{connect::InnerProtocol, tls_transport::TlsTransport},
+};
 
 /// The largest file with certificates, in bytes. All public roots have a fifth of it.
 const MAX_FILE: u64 = 1 << 20;

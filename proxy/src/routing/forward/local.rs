@@ -1,0 +1,141 @@
+//! One attempt at a local endpoint, over a direct connection.
+
+use std::{pin::pin, rc::Rc, time::Instant};
+
+use isthmus_core::{model::Endpoint, request::response_flag::is_safe};
+use isthmus_http::RequestHead;
+
+use super::{
+    Candidates, Connecting, Hop, Outcome, OutgoingRequest, Target,
+    attempt_error::{AttemptError, AttemptResult, DirectConnection},
+    connect::{pool_key, upstream_name},
+    debug_log,
+    external::{server_of, speaks_http2},
+    offers::Mark,
+    remote::is_translated,
+};
+use crate::{
+    telemetry::head::authority,
+    upstream::{connect::InnerProtocol, external::Server, lifetime::max_idle, pool::Opening},
+    worker::{
+        Worker,
+        istio::{metadata, request::for_istio},
+    },
+};
+
+/// Makes one attempt at the endpoint with this index.
+pub(super) async fn attempt(
+    worker: &Rc<Worker>,
+    candidates: &Candidates<'_>,
+    index: usize,
+    request: &OutgoingRequest,
+    mark: &Mark,
+) -> Result<Outcome, AttemptError> {
+    let Candidates { target, priority, .. } = *candidates;
+    let endpoint = target.state.endpoints.local.get(index).ok_or_else(AttemptError::no_endpoint)?;
+    let stats = target.state.endpoint_stats.get(index).ok_or_else(AttemptError::no_endpoint)?;
+    let upstream = upstream_name(target, endpoint, stats);
+    target.count_attempt(&upstream);
+    let guard = stats.start_request();
+    let began = Instant::now();
+    let server = server_of(worker, target, endpoint, Some(&request.head));
+    let is_http2 = if server.is_some() {
+        speaks_http2(worker, target, &request.head)
+    } else {
+        target.is_multiplexed(&request.head)
+    };
+    let own_metadata =
+        server.as_ref().filter(|server| server.is_istio_sidecar()).and_then(|_| worker.shared.istio.metadata());
+    let head_for_istio = server.as_ref().filter(|server| server.is_of_istio()).map(|_| {
+        let mut head = Box::new(for_istio(&worker.shared.config, &request.head));
+        for (name, value) in own_metadata.iter().flat_map(|own| own.headers()) {
+            head.headers.set(name, value);
+        }
+        head
+    });
+    let head = head_for_istio.as_deref().unwrap_or(&request.head);
+    let mut result = if is_http2 {
+        send_http2(worker, target, endpoint, server, request, head, mark).await
+    } else {
+        send_http1(worker, target, endpoint, server, request, head, mark).await
+    };
+    if own_metadata.is_some()
+        && let Ok((response, peer)) = &mut result
+        && let Some(encoded) = metadata::take(&mut response.headers)
+    {
+        peer.learn(|| metadata::decode(&encoded));
+    }
+    target.hops.record(|| {
+        let detail = format!("{upstream} in {}", priority.scope);
+        Hop::new("endpoint", endpoint.id.to_string(), detail)
+            .with_identity(if endpoint.has_sidecar() { endpoint.identity.to_string() } else { String::new() })
+            .with_duration_since(began)
+            .with_result(result.as_ref().err().map(|error| error.detail.as_str()))
+    });
+    debug_log::attempt(target, &worker.shared.config.common.cluster, &upstream, &result);
+    let (response, peer) = result?;
+    Ok(Outcome::success(response, peer, upstream, Box::new(guard)))
+}
+
+async fn send_http2(
+    worker: &Rc<Worker>,
+    target: &Target<'_>,
+    endpoint: &Endpoint,
+    server: Option<Rc<Server>>,
+    request: &OutgoingRequest,
+    head: &RequestHead,
+    mark: &Mark,
+) -> AttemptResult {
+    let open = || -> Opening {
+        Box::pin(Connecting::new(worker, target, endpoint, authority(head)).with_server(server.clone()).open_http2())
+    };
+    let connection = target
+        .pending(head, pin!(worker.pools.http2(pool_key(target, endpoint).with_server(server.clone()), open)))
+        .await?;
+    let connection = connection.map_err(AttemptError::not_connected)?;
+    target.set_peer(&connection.peer);
+    // Only a sidecar of this mesh understands the header that names the client's version of HTTP.
+    let fields = mark.fields(&connection.peer, server.is_none() && is_translated(worker, target, head));
+    let sending = connection.send(head, fields.as_slice(), fields.body_of(request), &request.exchange);
+    let direct = server.is_some().then_some(DirectConnection::Reused);
+    let sent = target.within_per_try_timeout(sending).await?;
+    let response = sent.map_err(|error| AttemptError { direct, ..error.into() })?;
+    Ok((fields.unless_declined(response)?, Rc::clone(&connection.peer)))
+}
+
+async fn send_http1(
+    worker: &Rc<Worker>,
+    target: &Target<'_>,
+    endpoint: &Endpoint,
+    server: Option<Rc<Server>>,
+    request: &OutgoingRequest,
+    head: &RequestHead,
+    mark: &Mark,
+) -> AttemptResult {
+    let settings = target.policy.connection_pool.as_deref();
+    let pool = worker.pools.http1(pool_key(target, endpoint).with_server(server.clone()));
+    let mut idle = std::iter::from_fn(|| pool.take(max_idle(settings), is_safe(head.method.as_str())));
+    let reused = idle.find(|connection| !connection.peer.usage.is_spent(settings, false));
+    let age = if reused.is_some() { DirectConnection::Reused } else { DirectConnection::New };
+    let mut connection = match reused {
+        Some(connection) => connection,
+        None => {
+            let connecting = Connecting::new(worker, target, endpoint, authority(head)).with_server(server.clone());
+            let connected = target.pending(head, Box::pin(connecting.connect(InnerProtocol::Http1))).await?;
+            let (stream, peer) = connected.map_err(|error| AttemptError::not_connected(error.into()))?;
+            pool.connection(stream, Rc::new(peer))
+        }
+    };
+    let peer = Rc::clone(&connection.peer);
+    peer.usage.count(settings);
+    if peer.usage.is_spent(settings, false) {
+        connection.close_after_response();
+    }
+    target.set_peer(&peer);
+    let fields = mark.fields(&peer, false);
+    let sending = connection.send(head, fields.as_slice(), fields.body_of(request), &request.exchange);
+    let direct = server.is_some().then_some(age);
+    let sent = target.within_per_try_timeout(sending).await?;
+    let response = sent.map_err(|error| AttemptError { direct, ..error.into() })?;
+    Ok((fields.unless_declined(response)?, peer))
+}

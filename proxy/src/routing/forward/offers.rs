@@ -1,0 +1,134 @@
+//! Decides which requests an endpoint may decline, and what they tell the endpoint that is asked next.
+//! [`isthmus_core::request::offer`] has the protocol.
+
+use std::{borrow::Cow, time::Duration};
+
+use isthmus_core::{
+    model::Algorithm,
+    request::{
+        offer::{Decline, Offer},
+        priority::{Priority, Scope},
+        spill::Declines,
+    },
+};
+use isthmus_http::{Body, Method, Response};
+
+use super::{OutgoingRequest, Target, attempt_error::AttemptError, tally::Tally};
+use crate::{
+    protocol::mesh_headers::{OFFER, ORIGINAL_PROTOCOL},
+    snapshot::Priorities,
+    upstream::pool::Peer,
+};
+
+/// The offers of one request.
+pub(super) struct Offers {
+    /// False if the next attempt has to be delivered.
+    pub(super) is_on: bool,
+    /// What the first choice is told.
+    first: Offer,
+    pub(super) declines: Option<Box<Declines>>,
+}
+
+impl Offers {
+    /// The attempts of a request are offers if it has somewhere else to go.
+    pub(super) fn new(
+        target: &Target<'_>,
+        priorities: &Priorities,
+        chosen: usize,
+        request: &OutgoingRequest,
+        tally: &Tally<'_>,
+    ) -> Self {
+        let list = &priorities.list;
+        let has_neighbour = list.priorities().get(chosen).is_some_and(|priority| priority.usable > 1);
+        let has_alternative = has_neighbour || list.spill_targets(chosen).next().is_some();
+        let is_possible = may_be_offer(target, request) && (list.fails_when_full() || list.spills() && has_alternative);
+        let first = if is_possible { tally.first_offer(list.fails_when_full()) } else { None };
+        Self { is_on: first.is_some(), first: first.unwrap_or_default(), declines: None }
+    }
+
+    /// Returns the declines so far, if the request is looking for an endpoint that takes it.
+    pub(super) fn spilling(&self) -> Option<&Declines> {
+        self.declines.as_deref().filter(|_| self.is_on)
+    }
+
+    /// Returns true if another endpoint may be asked in a priority of which `asked` have declined.
+    pub(super) fn may_ask(&self, asked: u32, is_remote: bool) -> bool {
+        self.spilling().is_some_and(|declines| declines.may_ask(asked, is_remote))
+    }
+
+    /// Notes that an endpoint of a priority has declined, which has taken `duration`.
+    pub(super) fn add(&mut self, decline: Decline, index: usize, priority: &Priority, duration: Duration) {
+        if let Some(declines) = &mut self.declines {
+            declines.add(decline, index);
+        }
+        let declines = self.declines.get_or_insert_with(|| Box::new(Declines::new(decline, index, rtt_of(priority))));
+        if !is_remote(priority) {
+            declines.note_local_duration(duration);
+        }
+    }
+
+    /// Returns the mark of the next attempt at a priority.
+    pub(super) fn mark(&self, priority: &Priority, fails_when_full: bool) -> Mark {
+        // A request that fails if nobody takes it should have any endpoint with room, whether that is better or not.
+        let declines = self.declines.as_ref().filter(|_| !fails_when_full);
+        Mark(
+            self.is_on
+                .then(|| declines.map_or(self.first, |declines| declines.offer(self.first, rtt_of(priority))).text()),
+        )
+    }
+}
+
+fn may_be_offer(target: &Target<'_>, request: &OutgoingRequest) -> bool {
+    // With these algorithms the request itself names its endpoint.
+    let is_bound = matches!(target.policy.load_balancer.algorithm, Algorithm::Hash(_) | Algorithm::Passthrough);
+    !is_bound
+        && !target.is_mirror
+        && target.state.pinned.is_none()
+        && target.state.service.name.is_kubernetes()
+        && request.head.method != Method::CONNECT
+        && request.body.can_be_offered()
+}
+
+pub(super) fn is_remote(priority: &Priority) -> bool {
+    matches!(priority.scope, Scope::Remote(_))
+}
+
+fn rtt_of(priority: &Priority) -> Duration {
+    Duration::from_micros(if is_remote(priority) { priority.rtt_us } else { 0 })
+}
+
+/// The text of an attempt's offer. `None`: it is no offer.
+pub(super) struct Mark(Option<Cow<'static, str>>);
+
+impl Mark {
+    /// Returns the headers for the server's sidecar. `is_translated`: an HTTP/1.1 request travels over HTTP/2.
+    pub(super) fn fields(&self, peer: &Peer, is_translated: bool) -> Fields<'_> {
+        // An older sidecar, or an endpoint without one, would pass the mark on to its application.
+        let offer = self.0.as_deref().filter(|_| peer.knows_offers);
+        let all = [(ORIGINAL_PROTOCOL, &b"http/1.1"[..]), (OFFER, offer.unwrap_or_default().as_bytes())];
+        Fields { all, is_translated, is_offer: offer.is_some() }
+    }
+}
+
+/// The headers that an attempt adds to its request.
+pub(super) struct Fields<'a> {
+    all: [(&'static str, &'a [u8]); 2],
+    is_translated: bool,
+    is_offer: bool,
+}
+
+impl Fields<'_> {
+    pub(super) fn as_slice(&self) -> &[(&str, &[u8])] {
+        self.all.get(usize::from(!self.is_translated)..1 + usize::from(self.is_offer)).unwrap_or_default()
+    }
+
+    /// Returns the body of the attempt.
+    pub(super) fn body_of(&self, request: &OutgoingRequest) -> Body {
+        if self.is_offer { request.body.offer(&request.exchange) } else { request.body.attempt() }
+    }
+
+    /// Returns the response, unless it declines the offer. Only a proxy that was asked is believed about a decline.
+    pub(super) fn unless_declined(&self, response: Response) -> Result<Response, AttemptError> {
+        if self.is_offer { AttemptError::unless_declined(response) } else { Ok(response) }
+    }
+}

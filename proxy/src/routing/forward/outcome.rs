@@ -1,0 +1,64 @@
+//! The result of forwarding a request.
+
+use std::{any::Any, rc::Rc, sync::Arc};
+
+use isthmus_core::request::response_flag::ResponseFlag;
+use isthmus_http::{Reset, Response};
+
+use super::attempt_error::AttemptError;
+use crate::{
+    protocol::response::{Guard, OnEnd},
+    upstream::pool::Peer,
+};
+
+/// The response of an upstream, or the reason why there is none.
+pub(crate) struct Outcome {
+    pub(crate) response: Result<Response, ResponseFlag>,
+    /// The flag of a request that has a response.
+    pub(crate) flag: Option<ResponseFlag>,
+    /// The reason in words; empty if there is a response.
+    pub(crate) detail: String,
+    /// The reason of an upstream that reset the stream.
+    pub(crate) reset: Option<Reset>,
+    pub(crate) peer: Option<Rc<Peer>>,
+    /// The address of a local endpoint, or the id of a remote one.
+    pub(crate) upstream: Arc<str>,
+    /// Counts an open request until the response body has passed.
+    pub(crate) guard: Guard,
+    /// Counts a response that fails in its body or its trailers.
+    pub(crate) on_end: OnEnd,
+}
+
+impl Outcome {
+    pub(super) fn success(response: Response, peer: Rc<Peer>, upstream: Arc<str>, guard: Box<dyn Any>) -> Self {
+        Self {
+            response: Ok(response),
+            flag: None,
+            detail: String::new(),
+            reset: None,
+            peer: Some(peer),
+            upstream,
+            guard: Some(guard),
+            on_end: OnEnd::default(),
+        }
+    }
+
+    pub(crate) fn failed(flag: ResponseFlag, detail: String) -> Self {
+        let response = Err(flag);
+        let upstream = "".into();
+        Self { response, flag: None, detail, reset: None, peer: None, upstream, guard: None, on_end: OnEnd::default() }
+    }
+
+    /// Returns the outcome of a request that the proxy answers itself.
+    pub(crate) fn local(response: Response, flag: Option<ResponseFlag>) -> Self {
+        let response = Ok(response);
+        let detail = String::new();
+        let upstream = "".into();
+        Self { response, flag, detail, reset: None, peer: None, upstream, guard: None, on_end: OnEnd::default() }
+    }
+
+    /// Returns the outcome of a request whose last attempt failed.
+    pub(crate) fn from_error(error: AttemptError) -> Self {
+        Self { reset: error.reset, ..Self::failed(error.flag, error.detail) }
+    }
+}

@@ -1,0 +1,276 @@
+//! Counts a request as its caller experiences it: for outlier detection, for failover, and for the dashboard. All three get
+//! the same [`Ending`] from here, also if the request times out, is abandoned, or fails in its trailers.
+
+use std::{
+    cell::{Cell, RefCell},
+    sync::Arc,
+    time::Duration,
+};
+
+use isthmus_core::{
+    ending::Ending,
+    request::{
+        offer::{Cause, Offer},
+        outlier::RequestResult,
+        response_flag::ResponseFlag,
+        route_latency::{RouteClass, Wait},
+    },
+};
+use isthmus_http::Method;
+
+use super::{HopRecorder, Outcome, OutgoingRequest, Target, attempt_error::AttemptError};
+use crate::{
+    clock::{Expiry, now},
+    protocol::{
+        body::upload::Upload,
+        response::{OnEnd, ending_of, grpc_status_of, may_fail_later},
+    },
+    upstream::{cluster::UpstreamCluster, endpoint_stats::EndpointStats, path::PathState},
+    worker::Worker,
+};
+
+/// The counts of one request. If it is dropped before [`Tally::finish`], the request was cancelled or has timed out.
+pub(super) struct Tally<'a> {
+    worker: &'a Worker,
+    target: &'a Target<'a>,
+    request: &'a OutgoingRequest,
+    route: RouteClass,
+    began: Duration,
+    last: RefCell<Option<LastAttempt>>,
+    /// Set once the first choice has declined.
+    spill: RefCell<Option<Spill>>,
+    /// True once the request is counted. It may go on after its client has given up, but then counts no more.
+    is_counted: Cell<bool>,
+}
+
+/// Where the request was last sent.
+#[derive(Clone)]
+pub(super) struct LastAttempt {
+    cluster: Arc<UpstreamCluster>,
+    /// `None` while a connection to a remote cluster is opened.
+    endpoint: Option<Arc<EndpointStats>>,
+    /// `None` once the attempt is counted.
+    began: Option<Duration>,
+    /// True if its response began well, and may still fail.
+    is_undecided: bool,
+}
+
+struct Spill {
+    from: Arc<UpstreamCluster>,
+    has_returned: bool,
+}
+
+impl<'a> Tally<'a> {
+    pub(super) fn new(worker: &'a Worker, target: &'a Target<'a>, request: &'a OutgoingRequest) -> Self {
+        let route = RouteClass::of(request.head.target.path_and_query());
+        Self {
+            worker,
+            target,
+            request,
+            route,
+            began: now(),
+            last: RefCell::default(),
+            spill: RefCell::default(),
+            is_counted: Cell::new(false),
+        }
+    }
+
+    /// Returns the offer for the first choice. `None`: none is required, and experience says that it would be in vain.
+    pub(super) fn first_offer(&self, is_required: bool) -> Option<Offer> {
+        let experience = self.target.state.experience.lock();
+        let should_offer = is_required || experience.should_offer(self.route, self.began, fastrand::f64());
+        should_offer.then(|| experience.first_offer(self.route))
+    }
+
+    /// Notes that an attempt begins. Returns the one before it.
+    pub(super) fn begin_attempt(&self, cluster: &Arc<UpstreamCluster>, began: Duration) -> Option<LastAttempt> {
+        let cluster = Arc::clone(cluster);
+        self.last.replace(Some(LastAttempt { cluster, endpoint: None, began: Some(began), is_undecided: false }))
+    }
+
+    pub(super) fn set_endpoint(&self, endpoint: &Arc<EndpointStats>) {
+        if let Some(last) = &mut *self.last.borrow_mut() {
+            last.endpoint = Some(Arc::clone(endpoint));
+        }
+    }
+
+    pub(super) fn last_attempt(&self) -> Option<LastAttempt> {
+        self.last.borrow().clone()
+    }
+
+    /// Makes an earlier attempt the last one again.
+    pub(super) fn restore(&self, attempt: Option<LastAttempt>) {
+        self.last.replace(attempt);
+    }
+
+    /// Ends an attempt that was declined. It remains the last one only if there is no earlier one.
+    pub(super) fn forget_attempt(&self, earlier: Option<LastAttempt>) {
+        let declined = self.last.take().map(|declined| LastAttempt { began: None, ..declined });
+        self.last.replace(earlier.or(declined));
+    }
+
+    /// Counts the result of an attempt for its cluster and its endpoint.
+    pub(super) fn end_attempt(&self, result: &Result<Outcome, AttemptError>) {
+        let mut last = self.last.borrow_mut();
+        let Some(last) = last.as_mut().filter(|_| !self.is_counted.get()) else { return };
+        // Whether this is a failure depends on how long the client has waited, which `give_up` judges.
+        if result.as_ref().is_err_and(AttemptError::is_client_gone) {
+            return;
+        }
+        let Some(began) = last.began.take() else { return };
+        let is_failure = match result.as_ref().map(|outcome| &outcome.response) {
+            Ok(Ok(response)) => {
+                let ending = ending_of(response);
+                // A success would end the endpoint's run of failures before the trailers can add to it.
+                last.is_undecided = ending == Ending::Success && may_fail_later(response);
+                if !last.is_undecided {
+                    let policy = &self.target.policy.outlier_detection;
+                    let status = response.status.as_u16();
+                    self.observe(last, RequestResult::of_response(status, || grpc_status_of(response), policy));
+                }
+                ending.is_failure()
+            }
+            // These errors say nothing about the health of the cluster.
+            Err(error) if error.is_stale_connection() || error.is_overflow || error.is_diverted() => return,
+            Err(error) if error.path_lost || error.is_path_silent => true,
+            Ok(Err(_)) | Err(_) => {
+                self.observe(last, RequestResult::NoResponse);
+                true
+            }
+        };
+        self.record_attempt(last, is_failure, began);
+    }
+
+    /// Counts that the endpoint of the last attempt has declined it.
+    pub(super) fn declined(&self, endpoint: &str, zone: &str, cause: Cause) {
+        let Some(LastAttempt { cluster, .. }) = self.last.borrow().clone() else { return };
+        cluster.take_back_attempt(self.worker.number);
+        // Long polls look like a hang to a sidecar that has never seen one answered, and are no news for the operator.
+        if !self.target.state.experience.lock().is_never_answered(self.route) {
+            cluster.record_decline(self.worker.number, endpoint, zone, cause);
+        }
+        self.spill.borrow_mut().get_or_insert(Spill { from: cluster, has_returned: false });
+    }
+
+    /// Notes that nobody has taken the request, so that it goes to its first choice after all.
+    pub(super) fn return_to_first_choice(&self) {
+        if let Some(spill) = &mut *self.spill.borrow_mut() {
+            spill.has_returned = true;
+        }
+    }
+
+    /// Counts a request whose client has given up, or whose route's timeout has passed.
+    pub(super) fn give_up(&self) {
+        if self.is_counted.replace(true) {
+            return;
+        }
+        let now = now();
+        let has_waited = self.request.head.method != Method::CONNECT && !self.target.is_mirror;
+        let is_overdue = has_waited && self.target.state.experience.lock().abandoned(self.route, self.wait(now), now);
+        let is_unanswered = is_overdue || self.target.expiry.is_some_and(Expiry::is_set);
+        let last = self.last.borrow();
+        if let Some(last) = &*last
+            && let Some(began) = last.began
+        {
+            // A silent tunnel says nothing about the endpoint.
+            let is_silent =
+                self.is_remote(last) && self.worker.shared.path_state(&last.cluster.cluster) >= PathState::Overdue;
+            if is_unanswered && !is_silent {
+                self.observe(last, RequestResult::NoResponse);
+            }
+            self.record_attempt(last, is_unanswered, began);
+        }
+        self.record_request(last.as_ref(), if is_unanswered { Ending::Unanswered } else { Ending::Success }, now);
+        if self.spill.borrow().is_some() {
+            self.target.state.experience.lock().spilled(false, now);
+        }
+    }
+
+    /// Counts the outcome that the client gets.
+    pub(super) fn finish(&self, outcome: &mut Outcome) {
+        let ending = match &outcome.response {
+            Ok(response) => ending_of(response),
+            Err(ResponseFlag::DownstreamConnectionTermination) => return self.give_up(),
+            Err(ResponseFlag::UpstreamRequestTimeout) => Ending::Unanswered,
+            Err(_) => Ending::Error,
+        };
+        if self.is_counted.replace(true) {
+            return;
+        }
+        let now = now();
+        let last = self.last.take();
+        self.record_request(last.as_ref(), ending, now);
+        // A mirrored copy earns no retries, and its latency is that of another release.
+        if !self.target.is_mirror {
+            let mut experience = self.target.state.experience.lock();
+            if outcome.response.is_ok() {
+                experience.answered(self.route, ending, self.wait(now), now);
+            }
+            if let Some(spill) = &*self.spill.borrow() {
+                experience.spilled(!spill.has_returned && ending == Ending::Success, now);
+            }
+        }
+        if let Some(last) = last.filter(|last| last.is_undecided) {
+            outcome.on_end = self.count_at_end(last);
+        }
+    }
+
+    /// Returns what counts a response whose body or trailers may still fail.
+    fn count_at_end(&self, last: LastAttempt) -> OnEnd {
+        let Target { scope, port, is_mirror, .. } = *self.target;
+        let state = Arc::clone(self.target.state);
+        let subset = self.target.subset.map(Box::<str>::from);
+        let is_remote = self.is_remote(&last);
+        let counts_successes = self.target.policy.outlier_detection.rules.is_some();
+        let worker = self.worker.number;
+        OnEnd::new(move |ending| {
+            if ending.is_failure() && !is_mirror {
+                last.cluster.record_late_failure(worker, ending);
+            }
+            let has_effect =
+                |endpoint: &Arc<EndpointStats>| ending.is_failure() || counts_successes || endpoint.has_failures();
+            if let Some(endpoint) = last.endpoint.filter(has_effect) {
+                let hops = HopRecorder::default();
+                let target = Target::new(&state, scope, subset.as_deref(), port, &hops);
+                let result = if ending.is_failure() { RequestResult::Failure } else { RequestResult::Success };
+                target.observe(&endpoint, is_remote.then_some(&last.cluster.cluster), result);
+            }
+        })
+    }
+
+    fn wait(&self, now: Duration) -> Wait {
+        Upload::wait(self.target.upload, now.saturating_sub(self.began))
+    }
+
+    fn is_remote(&self, attempt: &LastAttempt) -> bool {
+        attempt.cluster.cluster != self.worker.shared.config.common.cluster
+    }
+
+    fn observe(&self, attempt: &LastAttempt, result: RequestResult) {
+        if let Some(endpoint) = &attempt.endpoint {
+            self.target.observe(endpoint, self.is_remote(attempt).then_some(&attempt.cluster.cluster), result);
+        }
+    }
+
+    /// The results of a mirrored copy are not reported, so that they cannot fail the service over.
+    fn record_attempt(&self, attempt: &LastAttempt, is_failure: bool, began: Duration) {
+        if !self.target.is_mirror {
+            let wait = Upload::wait(self.target.upload, now().saturating_sub(began));
+            attempt.cluster.record_attempt(self.worker.number, is_failure, wait.duration());
+        }
+    }
+
+    /// A request without an attempt is a refusal, which its service counts.
+    fn record_request(&self, last: Option<&LastAttempt>, ending: Ending, now: Duration) {
+        if let Some(LastAttempt { cluster, .. }) = last.filter(|_| !self.target.is_mirror) {
+            let is_spilled = self.spill.borrow().as_ref().is_some_and(|spill| spill.from.cluster != cluster.cluster);
+            cluster.record_request(self.worker.number, ending, self.wait(now).duration(), is_spilled);
+        }
+    }
+}
+
+impl Drop for Tally<'_> {
+    fn drop(&mut self) {
+        self.give_up();
+    }
+}

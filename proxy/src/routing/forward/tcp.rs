@@ -1,0 +1,323 @@
+//! Opens a TCP stream to a service by priority and endpoint, as requests are forwarded.
+
+use std::{
+    future::poll_fn,
+    pin::pin,
+    rc::Rc,
+    sync::Arc,
+    task::Poll,
+    time::{Duration, Instant},
+};
+
+use isthmus_core::{
+    name::ClusterName,
+    request::{
+        outlier::RequestResult,
+        priority::{FailedParts, Parts, Scope},
+        response_flag::ResponseFlag,
+    },
+};
+use isthmus_http::{Rewind, Transport};
+
+use crate::{
+    protocol::response::Guard,
+    routing::forward::{
+        ALL_EJECTED, Affinity, Candidates, Connecting, PriorityOrder, RateLimited, Silence, StreamOpener, Target,
+        TriedUpstreams, candidates::choose_part, debug_log, no_usable_endpoint, server_of,
+        wait_for_path::path_recovers,
+    },
+    snapshot::Priorities,
+    upstream::{
+        circuit_breaker::CircuitBreaker,
+        cluster::Call,
+        connect::{ConnectError, InnerProtocol},
+        lifetime::expiring,
+        pool::{Peer, remote::Protocol},
+    },
+    worker::Worker,
+};
+
+/// Limit for the sidecar of an endpoint to check its policies and to connect to its application.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(10);
+/// Endpoints of one remote cluster that may refuse a stream before the next priority gets it.
+const MAX_REMOTE_ENDPOINTS: usize = 3;
+
+/// What a client asks of its stream.
+#[derive(Clone, Copy)]
+pub(crate) struct Opening<'a> {
+    /// The host that it has called.
+    pub(crate) host: &'a str,
+    pub(crate) when: OpenWhen,
+}
+
+/// When a stream counts as open.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OpenWhen {
+    /// The endpoint's sidecar has accepted it. The first bytes then travel without a further round trip.
+    Accepted,
+    /// That sidecar has also admitted it and, unless the port is one for HTTP, reached its application.
+    Confirmed,
+}
+
+/// An open stream to an endpoint.
+pub(crate) struct OpenedStream {
+    pub(crate) stream: Rewind<Box<dyn Transport>>,
+    pub(crate) peer: Peer,
+    pub(crate) upstream: Arc<str>,
+    /// Counts as an open request of the endpoint.
+    pub(crate) guard: Guard,
+}
+
+impl OpenedStream {
+    /// Waits for the metadata of the endpoint's sidecar, if `when` asks for it. A sidecar that refuses the stream
+    /// closes it without. What a server sends first stays in the stream.
+    async fn confirmed(mut self, when: OpenWhen) -> Result<Self, String> {
+        if when == OpenWhen::Accepted || !self.peer.owes_metadata() {
+            return Ok(self);
+        }
+        let waiting = poll_fn(|context| {
+            let polled = pin!(self.stream.fill()).poll(context);
+            if self.peer.is_known() { Poll::Ready(true) } else { polled.map(|_| false) }
+        });
+        let waited = tokio::time::timeout(CONFIRMATION_TIMEOUT, waiting).await;
+        let endpoint = &self.upstream;
+        match waited {
+            Ok(true) => Ok(self),
+            Ok(false) => Err(format!(
+                "{endpoint} refuses the connection: its application does not listen, or a policy denies the client"
+            )),
+            Err(_) => Err(format!("{endpoint} did not reach its application within {CONFIRMATION_TIMEOUT:?}")),
+        }
+    }
+}
+
+/// Opens a stream to the first endpoint that accepts it, priority by priority.
+pub(crate) async fn open(
+    worker: &Rc<Worker>,
+    target: &Target<'_>,
+    opening: Opening<'_>,
+) -> Result<OpenedStream, (ResponseFlag, String)> {
+    let refuse = |flag, detail| {
+        target.record_refusal();
+        (flag, detail)
+    };
+    let hash = Affinity::of(worker, target, None).map(|affinity| affinity.hash);
+    let choice = target
+        .choose_priority(hash)
+        .ok_or_else(|| refuse(ResponseFlag::NoHealthyUpstream, no_usable_endpoint(target)))?;
+    let admitted = target.breaker.map(CircuitBreaker::admit_connection).transpose();
+    let permit = admitted.map_err(|overflow| refuse(ResponseFlag::UpstreamOverflow, overflow.to_string()))?;
+    let newer;
+    let mut call = Call::connection(worker.number);
+    let mut opened = try_priorities(worker, target, choice, hash, opening, &mut call).await;
+    // A rolling update may have replaced the endpoints while they were tried.
+    if matches!(opened, Err((ResponseFlag::UpstreamConnectionFailure, _))) {
+        newer = worker.shared.snapshot.load().successor(target.state);
+        if let Some(target) = newer.as_ref().map(|state| target.with_state(state))
+            && let Some(choice) = target.choose_priority(hash)
+        {
+            opened = Box::pin(try_priorities(worker, &target, choice, hash, opening, &mut call)).await;
+        }
+    }
+    let opened = opened?;
+    Ok(OpenedStream { guard: Some(Box::new((opened.guard, permit))), ..opened })
+}
+
+async fn try_priorities<'a>(
+    worker: &Rc<Worker>,
+    target: &Target<'_>,
+    (priorities, chosen): (&'a Priorities, usize),
+    hash: Option<u64>,
+    opening: Opening<'_>,
+    call: &mut Call<'a>,
+) -> Result<OpenedStream, (ResponseFlag, String)> {
+    let mut last_error = None;
+    let mut rate_limited = RateLimited::default();
+    let list = &priorities.list;
+    let mut order = PriorityOrder::new(&worker.shared, list, chosen, hash);
+    let mut has_waited = false;
+    loop {
+        let Some(index) = order.advance() else {
+            // As a request does, a connection waits once for a path, which may be missing only between two gateways'
+            // restarts. It remains one call.
+            if std::mem::replace(&mut has_waited, true) || !path_recovers(worker, list).await {
+                break;
+            }
+            order = PriorityOrder::new(&worker.shared, list, chosen, hash);
+            continue;
+        };
+        // A connection that has only met a rate limit must not spill into a cluster that was failed over.
+        if last_error.is_none() && rate_limited.blocks_fallback(list, chosen, index) {
+            continue;
+        }
+        let Some((priority, upstream)) = priorities.get(index) else { continue };
+        // A connection counts as one request, which ends when the connection is open.
+        let attempt = match upstream.start_attempt(worker.number) {
+            Ok(attempt) => attempt,
+            Err(limit) => {
+                rate_limited.add(target, &upstream.cluster, limit);
+                continue;
+            }
+        };
+        let candidates = Candidates { target, priority, balancer: priorities.balancers.get(index), hash };
+        let mut silence = None;
+        let opened = match &priority.scope {
+            Scope::Remote(cluster) => {
+                let began = Instant::now();
+                let opened = tokio::select! {
+                    biased;
+                    reason = order.wait_to_leave(cluster) => Err(reason),
+                    opened = open_part(worker, &candidates, priorities.parts.get(index), cluster, &order, opening) => opened,
+                };
+                if let Err(error) = &opened {
+                    debug_log::attempt_without_stream(target, cluster, error);
+                }
+                silence = opened.as_ref().err().and_then(|error| Silence::of(error, began.elapsed(), target));
+                Some(opened.map_err(|error| format!("{cluster}: {error}")))
+            }
+            _ => open_local(worker, &candidates, opening).await,
+        };
+        let Some(opened) = opened else {
+            // All endpoints of the priority are ejected, so nothing was attempted.
+            continue;
+        };
+        if matches!(silence, Some(Silence::Overdue | Silence::Brief)) {
+            order.postpone(index);
+        }
+        // Leaving an overdue tunnel is no failure of the cluster.
+        if silence != Some(Silence::Overdue) {
+            attempt.finish(opened.is_err());
+        }
+        call.cluster = Some(upstream);
+        call.set_failed(opened.is_err());
+        match opened {
+            Ok(opened) => return Ok(opened),
+            Err(detail) => last_error = Some(detail),
+        }
+    }
+    Err(failure(target, &rate_limited, last_error))
+}
+
+fn failure(target: &Target<'_>, rate_limited: &RateLimited, last_error: Option<String>) -> (ResponseFlag, String) {
+    if last_error.is_none() {
+        target.record_refusal();
+    }
+    match (rate_limited.describe(&target.state.service.name, last_error.as_deref()), last_error) {
+        (Some(detail), _) => (ResponseFlag::UpstreamOverflow, detail),
+        (None, Some(detail)) => (ResponseFlag::UpstreamConnectionFailure, detail),
+        (None, None) => (ResponseFlag::NoHealthyUpstream, ALL_EJECTED.into()),
+    }
+}
+
+/// Tries the local endpoints of a priority in the order of its algorithm. `None` means that all are ejected.
+async fn open_local(
+    worker: &Rc<Worker>,
+    candidates: &Candidates<'_>,
+    opening: Opening<'_>,
+) -> Option<Result<OpenedStream, String>> {
+    let mut tried = TriedUpstreams::default();
+    let mut result = None;
+    while !matches!(result, Some(Ok(_)))
+        && let Some(index) = candidates.pick_local(&tried)
+    {
+        tried.local.push(index);
+        result = Some(open_direct(worker, candidates.target, index, opening).await);
+    }
+    result
+}
+
+/// Opens a stream to the local endpoint with this index.
+pub(crate) async fn open_direct(
+    worker: &Rc<Worker>,
+    target: &Target<'_>,
+    index: usize,
+    opening: Opening<'_>,
+) -> Result<OpenedStream, String> {
+    let endpoint = target.state.endpoint_stats.get(index).zip(target.state.endpoints.local.get(index));
+    let (stats, endpoint) = endpoint.ok_or("the endpoint no longer exists")?;
+    let guard = stats.start_request();
+    let server = server_of(worker, target, endpoint, None);
+    let connected =
+        Connecting::new(worker, target, endpoint, opening.host).with_server(server).connect(InnerProtocol::Tcp).await;
+    target.observe(stats, None, if connected.is_ok() { RequestResult::Success } else { RequestResult::NoResponse });
+    let result = if connected.is_ok() { "connected" } else { "not connected" };
+    let upstream = super::connect::upstream_name(target, endpoint, stats);
+    debug_log::attempt_with_result(target, &worker.shared.config.common.cluster, &upstream, result);
+    let (stream, peer) = connected?;
+    let stream = Rewind::new(expiring(stream, target.policy.connection_pool.as_deref()));
+    let opened = OpenedStream { stream, peer, upstream, guard: Some(Box::new(guard)) };
+    opened.confirmed(opening.when).await
+}
+
+/// Opens a stream to a part of a remote cluster's split, or to the whole priority if it has no part that accepts it.
+async fn open_part(
+    worker: &Rc<Worker>,
+    candidates: &Candidates<'_>,
+    parts: Option<&Parts>,
+    cluster: &ClusterName,
+    order: &PriorityOrder<'_>,
+    opening: Opening<'_>,
+) -> Result<OpenedStream, ConnectError> {
+    let mut failed = FailedParts::default();
+    let mut unconfirmed = None;
+    loop {
+        let part = choose_part(candidates.target, parts, &failed, candidates.hash);
+        // Unlike a request, a connection tries each part only once, because that includes several endpoints.
+        if let Some(error) = unconfirmed.take_if(|_| part.is_none_or(|(part, _)| failed.unanswered.contains(&part))) {
+            return Err(error);
+        }
+        let priority = part.map_or(candidates.priority, |(_, narrowed)| narrowed);
+        match (open_remote(worker, &Candidates { priority, ..*candidates }, cluster, order, opening).await, part) {
+            (Err(ConnectError::Refused(_)), Some((part, _))) => failed.refused.push(part),
+            (Err(error @ ConnectError::Unconfirmed(_)), Some((part, _))) => {
+                failed.unanswered.push(part);
+                unconfirmed = Some(error);
+            }
+            (opened, _) => return opened,
+        }
+    }
+}
+
+/// Opens a stream to a remote cluster. If an endpoint refuses it, the gateway is asked for another one.
+async fn open_remote(
+    worker: &Rc<Worker>,
+    candidates: &Candidates<'_>,
+    cluster: &ClusterName,
+    order: &PriorityOrder<'_>,
+    opening: Opening<'_>,
+) -> Result<OpenedStream, ConnectError> {
+    let mut refusing = vec![];
+    loop {
+        let opened = open_through_gateway(worker, candidates, cluster, order, opening.host, refusing.clone()).await?;
+        refusing.push(opened.upstream.to_string());
+        match opened.confirmed(opening.when).await {
+            Err(_) if refusing.len() < MAX_REMOTE_ENDPOINTS.min(candidates.priority.usable as usize) => {}
+            confirmed => return confirmed.map_err(ConnectError::Unconfirmed),
+        }
+    }
+}
+
+async fn open_through_gateway(
+    worker: &Rc<Worker>,
+    candidates: &Candidates<'_>,
+    cluster: &ClusterName,
+    order: &PriorityOrder<'_>,
+    host: &str,
+    avoid: Vec<String>,
+) -> Result<OpenedStream, ConnectError> {
+    let Candidates { target, priority, hash, .. } = *candidates;
+    let key = target.pool_key(priority, cluster, Protocol::Http1);
+    let opener = StreamOpener::new(target, priority, &key, avoid).with_affinity(hash);
+    let opener = opener.with_last_resort(order.is_last_resort(cluster));
+    let began = Instant::now();
+    let opened = match opener.open(worker, InnerProtocol::Tcp).await {
+        Err(error) if Silence::of(&error, began.elapsed(), target) == Some(Silence::Lasting) => Err(error),
+        // Nothing was sent yet. If there are several gateways, the second attempt uses another one.
+        Err(_) => opener.open(worker, InnerProtocol::Tcp).await,
+        opened => opened,
+    };
+    let (stream, peer, accept, _) = opened?;
+    debug_log::attempt_with_result(target, cluster, &accept.endpoint_id, "connected");
+    let stream = expiring(Box::new(worker.shared.connector.name_host(stream, host)), key.settings.as_deref());
+    Ok(OpenedStream { stream: Rewind::new(stream), peer, upstream: accept.endpoint_id.into(), guard: None })
+}

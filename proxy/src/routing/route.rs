@@ -1,0 +1,232 @@
+//! Selects the route of a request, and forwards the request within the route's timeout.
+
+mod actions;
+pub(crate) mod destination;
+mod mirror;
+mod own_request;
+mod request_info;
+
+use std::{borrow::Cow, net::IpAddr, pin::Pin, rc::Rc, time::Duration};
+
+use isthmus_core::{
+    model::{Actions, HeaderChanges, Retries, WeightedDestination, filter::Direction},
+    name::HostScope,
+    request::{
+        claims::Claims,
+        filter::{Arrival, RouteId},
+        headers::Formats,
+        response_flag::ResponseFlag,
+        route::{Matched, RouteTable, cors, pick_destination},
+    },
+};
+use isthmus_http::{Body, Request, RequestHead};
+
+use self::destination::{Called, Destination, Unroutable, log_route};
+pub(crate) use self::{own_request::route_request, request_info::RequestInfo};
+use crate::{
+    clock::Expiry,
+    protocol::{
+        body::{deadline::Timer, replay::may_be_long, upload::Upload},
+        headers::{HeadText, source},
+    },
+    routing::forward::{self, HopRecorder, Outcome, Target},
+    telemetry::Record,
+    worker::Worker,
+};
+
+/// The header by which an application replaces the timeout of the route, in milliseconds. 0: no limit.
+const TIMEOUT_HEADER: &str = "x-envoy-upstream-rq-timeout-ms";
+
+static DEFAULT_RETRIES: Retries = Retries::DEFAULT;
+
+/// The routes for a request, and how it arrived.
+#[derive(Clone, Copy)]
+pub(crate) struct Routing<'a> {
+    /// They are tried in this order.
+    pub(crate) tables: &'a [&'a RouteTable],
+    /// The port that the client connected to.
+    pub(crate) port: u16,
+    pub(crate) scheme: &'a str,
+    /// The address of the client, if a trusted proxy named it.
+    pub(crate) client: Option<IpAddr>,
+    /// The claims of the token that an ingress has verified.
+    pub(crate) claims: Option<&'a Claims>,
+}
+
+impl<'a> Routing<'a> {
+    /// Tells filters how the request arrived.
+    pub(crate) fn arrival(&self, called: Option<Called<'a>>) -> Arrival<'a> {
+        let Self { port, scheme, client, .. } = *self;
+        let direction = if called.is_some() { Direction::Outbound } else { Direction::Ingress };
+        let service = called.map(|called| &*called.state.destination_service(HostScope::Cluster).host);
+        Arrival { direction, scheme, service, port, target_port: port, caller: None, client }
+    }
+}
+
+/// What routing decided for one request.
+pub(crate) struct SelectedRoute<'a> {
+    worker: &'a Rc<Worker>,
+    routing: Routing<'a>,
+    /// `None` at an ingress.
+    called: Option<Called<'a>>,
+    matched: Option<(Matched<'a>, &'a RouteTable)>,
+    to: Option<&'a WeightedDestination>,
+    destination: Result<Destination<'a>, Unroutable>,
+    cors: cors::Decision,
+}
+
+impl<'a> SelectedRoute<'a> {
+    /// Selects the first route that matches, and one of its destinations by weight. A service without routes for this
+    /// port and workload has the route `default`, to itself.
+    pub(crate) fn new(
+        worker: &'a Rc<Worker>,
+        routing: Routing<'a>,
+        called: Option<Called<'a>>,
+        head: &RequestHead,
+    ) -> Self {
+        let Routing { tables, port, scheme, .. } = routing;
+        let mut cors = cors::Decision::default();
+        let mut matched = None;
+        for &table in tables {
+            if table.routes().is_empty() {
+                continue;
+            }
+            let text = HeadText::new(head).with_claims(routing.claims);
+            let request = text.at(worker, scheme, port);
+            let Some(found) = table.find(&request) else { continue };
+            if let Some(policy) = found.route.actions.as_ref().and_then(|actions| actions.cors.as_ref()) {
+                cors = cors::decide(policy, &request);
+            }
+            matched = Some((found, table));
+            break;
+        }
+        let to = matched.and_then(|(matched, _)| pick_destination(&matched.route.destinations, fastrand::u64(..)));
+        let not_found = |detail| Err((ResponseFlag::NoRouteFound, detail));
+        let destination = match (to, matched, called) {
+            (Some(to), ..) => Destination::resolve(worker, to, called, port),
+            (_, Some((matched, _)), _) => not_found(format!("route {} has no known destination", matched.name())),
+            // Routes that apply to this port and workload replace the default route, so a request that matches none of
+            // them has no destination.
+            (.., Some(Called { state, .. })) if state.routes.applies_to(port, source(worker)) => {
+                not_found(format!("no route of {} matches", state.service.name))
+            }
+            (.., Some(called)) => Destination::of_default_route(worker, called, port),
+            (.., None) => not_found("no route matches".into()),
+        };
+        let name = || Some(matched.map_or("default".into(), |(matched, _)| matched.name()));
+        log_route("request", name, &destination);
+        Self { worker, routing, called, matched, to, destination, cors }
+    }
+
+    /// Names the route and its destination in a record.
+    pub(crate) fn describe(&self, record: &mut Record) {
+        if let Ok(destination) = &self.destination {
+            destination.describe(record);
+            record.route = Cow::Borrowed("default");
+        }
+        if let Some((matched, _)) = &self.matched {
+            record.route = matched.name().into_owned().into();
+        }
+    }
+
+    /// Returns the name of the route that has matched, or else an empty one.
+    pub(crate) fn name(&self) -> String {
+        self.matched.map(|(matched, _)| matched.name().into_owned()).unwrap_or_default()
+    }
+
+    /// Tells filters the route that a record names.
+    pub(crate) fn id(&self, record: &'a Record) -> RouteId<'a> {
+        let origins =
+            self.matched.and_then(|(matched, table)| Some((&*matched.route.origin, &*table.routes().first()?.origin)));
+        let (origin, table) = origins.unwrap_or_default();
+        RouteId { name: &record.route, origin, table }
+    }
+
+    /// Does what the route says, up to the head of the response.
+    pub(crate) async fn serve(&self, mut request: Request, record: &Record, hops: &HopRecorder) -> Outcome {
+        let delay = self.delay();
+        if let Some(delay) = delay {
+            tokio::time::sleep(delay).await;
+        }
+        let mut outcome = match (self.answer(&request.head), &self.destination) {
+            (Some(answer), _) => answer,
+            (None, Err((flag, detail))) => Outcome::failed(*flag, detail.clone()),
+            (None, Ok(destination)) => {
+                let timeout = self.timeout(&mut request);
+                self.change_request(&mut request, record);
+                let retries = self.matched.map_or(&DEFAULT_RETRIES, |(matched, _)| &matched.route.retries);
+                let may_switch = request.head.may_switch();
+                let has_timeout = timeout.is_some() || retries.per_try_timeout.is_some();
+                // The body of a request that may switch protocols goes on for as long as its connection.
+                let awaits_upload = (has_timeout || may_be_long(&request.body)) && !may_switch;
+                let upload = if awaits_upload { Upload::of_request(&mut request) } else { None };
+                let target = Target {
+                    retries,
+                    expiry: timeout.map(|_| record.details.expiry.get_or_init(Expiry::default)),
+                    upload: upload.as_ref(),
+                    is_canary: self.to.is_some_and(|to| to.part_of.is_some() && !to.is_stable_part),
+                    details: Some(&record.details),
+                    ..destination.target(hops)
+                };
+                let forwarding = std::pin::pin!(forward::forward(self.worker, &target, request));
+                match timeout {
+                    None => forwarding.await,
+                    Some(timeout) => within(timeout, upload.clone(), record, may_switch, forwarding).await,
+                }
+            }
+        };
+        // An outcome has one flag, so an injected delay shows only if nothing else has set it.
+        outcome.flag = outcome.flag.or(delay.map(|_| ResponseFlag::DelayInjected));
+        outcome
+    }
+
+    /// Returns the timeout of a request. The client of an ingress cannot change it.
+    fn timeout(&self, request: &mut Request) -> Option<Duration> {
+        let of_route = self.matched.and_then(|(matched, _)| matched.route.timeout);
+        if !request.head.headers.contains(TIMEOUT_HEADER) {
+            return of_route;
+        }
+        let requested = request.head.headers.text_of(TIMEOUT_HEADER).parse::<u32>().ok();
+        Rc::make_mut(&mut request.head).headers.remove(TIMEOUT_HEADER);
+        let is_at_ingress = self.called.is_none();
+        match requested {
+            Some(_) if is_at_ingress => of_route,
+            Some(0) => None,
+            Some(millis) => Some(Duration::from_millis(millis.into())),
+            None => of_route,
+        }
+    }
+
+    fn actions(&self) -> Option<&'a Actions> {
+        let (matched, _) = self.matched?;
+        matched.route.actions.as_deref()
+    }
+
+    /// Returns the changes of the route, and then those of its destination.
+    fn header_changes(&self) -> impl Iterator<Item = (&'a HeaderChanges, &'a Formats)> {
+        let changes = [self.actions().map(|actions| &actions.headers), self.to.and_then(|to| to.headers.as_deref())];
+        changes.into_iter().filter_map(|changes| Some((changes?, self.matched?.1.formats())))
+    }
+}
+
+/// Limits the time from the end of the request to the end of the response, or to its head if the connection may switch
+/// protocols.
+async fn within(
+    timeout: Duration,
+    upload: Option<Rc<Upload>>,
+    record: &Record,
+    may_switch: bool,
+    forwarding: Pin<&mut impl Future<Output = Outcome>>,
+) -> Outcome {
+    let expiry = record.details.expiry.get_or_init(Expiry::default);
+    let mut timer = Timer::new(timeout, upload);
+    let Some(mut outcome) = timer.limit(forwarding).await else {
+        expiry.set();
+        let detail = format!("route {} has a timeout of {timeout:?}", record.route);
+        return Outcome::failed(ResponseFlag::UpstreamRequestTimeout, detail);
+    };
+    if !may_switch && let Ok(response) = &mut outcome.response {
+        response.body = timer.limit_response(std::mem::replace(&mut response.body, Body::empty()), expiry.clone());
+    }
+    outcome
+}

@@ -1,0 +1,10 @@
+//! What a proxy does beside serving traffic: it follows the control plane and the gateways, exports telemetry, and
+//! answers the queries of operators and of the application.
+
+pub(crate) mod background;
+pub(crate) mod control_client;
+pub(crate) mod description;
+pub(crate) mod export;
+pub(crate) mod gateway_client;
+pub(crate) mod trace;
+pub(crate) mod workload_api;

@@ -1,0 +1,148 @@
+//! The TLS configuration of one server.
+
+use std::{sync::Arc, time::SystemTime};
+
+use isthmus_core::{
+    model::{
+        credential::Pem,
+        ingress::{CIPHER_SUITES, CURVES, CredentialSource, Termination, TlsVersion},
+    },
+    name::SpiffeId,
+};
+use isthmus_runtime::{
+    identity::Identity,
+    tls::{self, AllowedPeers, ClientAuth},
+};
+use rustls::{
+    ServerConfig,
+    client::verify_server_name,
+    crypto::{CryptoProvider, aws_lc_rs},
+    server::{ClientHello, NoServerSessionStorage, ParsedCertificate, ResolvesServerCert},
+    sign::CertifiedKey,
+    version::{TLS12, TLS13},
+};
+use rustls_pki_types::{CertificateDer, ServerName};
+
+use super::client_verifier::ClientVerifier;
+use crate::tls::credentials::certified_key;
+
+/// The certificates and roots of a server.
+#[derive(Default, PartialEq)]
+pub(super) struct Material {
+    certificates: Vec<Arc<Pem>>,
+    roots: Vec<Arc<Pem>>,
+}
+
+impl Material {
+    pub(super) fn load(
+        settings: &Termination,
+        mut read: impl FnMut(&CredentialSource) -> Result<Arc<Pem>, String>,
+    ) -> Result<Self, String> {
+        let certificates = settings.certificates.iter().map(&mut read).collect::<Result<_, _>>()?;
+        let roots = settings.clients.iter().flat_map(|clients| &clients.roots).map(read).collect::<Result<_, _>>()?;
+        Ok(Self { certificates, roots })
+    }
+}
+
+type Admission = Box<dyn Fn(&[CertificateDer<'_>]) -> bool + Send + Sync>;
+
+/// Terminates TLS.
+pub(crate) struct Acceptor {
+    pub(crate) config: Arc<ServerConfig>,
+    pub(super) material: Material,
+    admission: Admission,
+}
+
+impl Acceptor {
+    pub(super) fn new(settings: &Termination, material: Material, reads_http: bool) -> Result<Self, String> {
+        let keys =
+            material.certificates.iter().map(|pem| certified_key(pem).map(Arc::new)).collect::<Result<_, _>>()?;
+        let verifier = settings.clients.as_ref().map(|clients| ClientVerifier::new(clients, &material.roots));
+        let verifier = verifier.transpose()?.map(Arc::new);
+        let mut config = config(settings, Certificates(keys), verifier.clone()).map_err(|error| error.to_string())?;
+        config.alpn_protocols = match settings.alpn.as_slice() {
+            [] => default_alpn(reads_http).iter().map(|name| name.to_vec()).collect(),
+            names => names.iter().map(|name| name.clone().into_bytes()).collect(),
+        };
+        let admission: Admission = Box::new(move |chain| verifier.as_ref().is_none_or(|it| it.admits(chain)));
+        Ok(Self { config: Arc::new(config), material, admission })
+    }
+
+    /// Returns the configuration for workloads of this cluster: for these, or for all.
+    pub(super) fn mesh(identity: &Identity, clients: &[String], reads_http: bool) -> Self {
+        let (identity, own, clients) = (identity.clone(), identity.spiffe(), clients.to_vec());
+        let allows = Arc::new(move |id: &SpiffeId| {
+            id.trust_domain() == own.trust_domain() && (clients.is_empty() || clients.contains(&id.to_string()))
+        });
+        let peers = AllowedPeers::Matching(allows.clone());
+        let config = tls::server_config(&identity, peers, default_alpn(reads_http), ClientAuth::Required);
+        let admission: Admission = Box::new(move |chain| {
+            tls::verify_chain(&identity.trust(), chain, SystemTime::now()).is_ok_and(|id| allows(&id))
+        });
+        Self { config, material: Material::default(), admission }
+    }
+
+    /// Returns true if a client that has shown these certificates to an earlier configuration would pass this one.
+    pub(crate) fn admits(&self, chain: &[CertificateDer<'_>]) -> bool {
+        (self.admission)(chain)
+    }
+}
+
+fn default_alpn(reads_http: bool) -> &'static [&'static [u8]] {
+    if reads_http { &[b"h2", b"http/1.1", b"http/1.0"] } else { &[] }
+}
+
+fn config(
+    settings: &Termination,
+    certificates: Certificates,
+    verifier: Option<Arc<ClientVerifier>>,
+) -> Result<ServerConfig, rustls::Error> {
+    let versions = match settings.version {
+        None => vec![&TLS13, &TLS12],
+        Some(TlsVersion::Tls12) => vec![&TLS12],
+        Some(TlsVersion::Tls13) => vec![&TLS13],
+    };
+    let builder =
+        ServerConfig::builder_with_provider(Arc::new(provider(settings))).with_protocol_versions(&versions)?;
+    let builder = match verifier {
+        Some(verifier) => builder.with_client_cert_verifier(verifier),
+        None => builder.with_no_client_auth(),
+    };
+    let mut config = builder.with_cert_resolver(Arc::new(certificates));
+    config.session_storage = Arc::new(NoServerSessionStorage {});
+    // A resumed session would skip the check of a client's certificate, which may have expired.
+    if settings.clients.is_none() {
+        config.ticketer = aws_lc_rs::Ticketer::new()?;
+    }
+    Ok(config)
+}
+
+fn provider(settings: &Termination) -> CryptoProvider {
+    let is_chosen = |names: &[String], all: &[(&str, u16)], number: u16| {
+        names.is_empty() || names.iter().any(|name| all.contains(&(name, number)))
+    };
+    let mut provider = aws_lc_rs::default_provider();
+    provider.cipher_suites.retain(|suite| {
+        suite.tls13().is_some() || is_chosen(&settings.cipher_suites, &CIPHER_SUITES, suite.suite().into())
+    });
+    provider.kx_groups.retain(|group| is_chosen(&settings.curves, &CURVES, group.name().into()));
+    provider
+}
+
+#[derive(Debug)]
+struct Certificates(Vec<Arc<CertifiedKey>>);
+
+impl ResolvesServerCert for Certificates {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        if let [only] = self.0.as_slice() {
+            return Some(Arc::clone(only));
+        }
+        let name = hello.server_name().and_then(|name| ServerName::try_from(name).ok());
+        let has_name = |certified: &CertifiedKey| {
+            let leaf = certified.cert.first().and_then(|leaf| ParsedCertificate::try_from(leaf).ok());
+            leaf.zip(name.as_ref()).is_some_and(|(leaf, name)| verify_server_name(&leaf, name).is_ok())
+        };
+        let usable = self.0.iter().filter(|certified| certified.key.choose_scheme(hello.signature_schemes()).is_some());
+        usable.min_by_key(|certified| !has_name(certified)).cloned()
+    }
+}

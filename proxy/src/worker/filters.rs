@@ -1,0 +1,153 @@
+//! The filters of this proxy, and the token buckets of its rate limits. All workers share them, and the buckets outlive
+//! changes of the configuration.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use arc_swap::ArcSwapOption;
+use isthmus_core::{
+    model::{
+        Resource,
+        filter::{ConnectionSettings, Direction, FailureMode, Filter, Sharing},
+    },
+    request::{
+        filter::{Chain, Charge},
+        rate_limit::{Buckets, Grant, Leases},
+    },
+};
+use isthmus_runtime::{
+    feed::Upsert,
+    identity::Identity,
+    rate_limits::{Client, request},
+};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use crate::{clock::now, config::Config};
+
+const DIRECTIONS: [Direction; 3] = [Direction::Inbound, Direction::Outbound, Direction::Ingress];
+/// While control does not answer, one request in this time waits for it, unless the limit fails closed.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The filters that select this workload.
+#[derive(Default)]
+pub(crate) struct Filters {
+    /// By their key in the feed, in which those for all namespaces come first.
+    resources: Mutex<BTreeMap<Arc<str>, Vec<Filter>>>,
+    /// In the order of [`DIRECTIONS`].
+    chains: [ArcSwapOption<Chain>; 3],
+    changes: watch::Sender<()>,
+}
+
+impl Filters {
+    /// Applies an update of the feed. `is_shared` is true if the process serves other workloads too.
+    pub(crate) fn update(&self, config: &Config, is_shared: bool, upserts: &[Upsert], removals: &[String]) {
+        let selects =
+            |filter: &&Filter| filter.labels.iter().all(|(name, value)| config.labels.get(name) == Some(value));
+        let (mut resources, mut is_changed) = (self.resources.lock(), false);
+        for Upsert { key, resource, .. } in upserts {
+            if let Resource::Filters(new) = resource
+                && new.namespace.as_ref().is_none_or(|namespace| *namespace == config.namespace)
+            {
+                let usable = if is_shared { new.for_shared_process() } else { new.current().collect() };
+                let selected: Vec<_> = usable.into_iter().filter(selects).cloned().collect();
+                // Scripts lose their global variables with each change, so one for other workloads must not count.
+                if resources.get(key) != Some(&selected) {
+                    resources.insert(Arc::clone(key), selected);
+                    is_changed = true;
+                }
+            }
+        }
+        for key in removals {
+            is_changed |= resources.remove(key.as_str()).is_some();
+        }
+        if !is_changed {
+            return;
+        }
+        for (direction, chain) in DIRECTIONS.iter().zip(&self.chains) {
+            let filters = resources.values().flatten().filter(|filter| filter.directions.contains(direction));
+            let filters: Vec<_> = filters.cloned().collect();
+            chain.store((!filters.is_empty()).then(|| Arc::new(Chain::new(filters))));
+        }
+        self.changes.send_replace(());
+    }
+
+    /// Changes when other filters are in force.
+    pub(crate) fn changes(&self) -> watch::Receiver<()> {
+        self.changes.subscribe()
+    }
+
+    /// `None`: there are no filters for this direction.
+    pub(crate) fn chain(&self, direction: Direction) -> Option<Arc<Chain>> {
+        DIRECTIONS.iter().zip(&self.chains).find(|(own, _)| **own == direction)?.1.load_full()
+    }
+
+    /// Returns what the filters set for a connection to any of `ports`.
+    pub(crate) fn connection_settings(
+        &self,
+        direction: Direction,
+        ports: &[u16],
+        server_name: &str,
+    ) -> ConnectionSettings {
+        self.chain(direction).map(|chain| chain.connection_settings(ports, server_name)).unwrap_or_default()
+    }
+}
+
+/// The proxy's own buckets, and its part of those that control keeps.
+pub(crate) struct Tokens {
+    buckets: Mutex<Buckets>,
+    leases: Mutex<Leases>,
+    identity: Identity,
+    control: String,
+    client: OnceLock<Option<Client>>,
+    /// When control is tried again. `None`: it answers.
+    next_probe: Mutex<Option<Duration>>,
+}
+
+impl Tokens {
+    pub(crate) fn new(identity: Identity, control: String) -> Self {
+        let (buckets, leases, client, next_probe) = Default::default();
+        Self { buckets, leases, identity, control, client, next_probe }
+    }
+
+    /// Takes the token for a request. `None`: control did not answer, and the request passes unchecked.
+    ///
+    /// # Errors
+    /// Fails if control did not answer and the limit fails closed.
+    pub(crate) async fn take(&self, charge: &Charge<'_>) -> Result<Option<Grant>, &'static str> {
+        if let Some(sharing) = charge.sharing {
+            match (self.take_shared(charge, sharing).await, sharing.failure_mode) {
+                (None, FailureMode::Local) => {}
+                (None, FailureMode::Closed) => return Err("a rate limit fails closed, and control does not answer"),
+                (grant, _) => return Ok(grant),
+            }
+        }
+        Ok(Some(self.buckets.lock().take(now(), charge.key, charge.bucket, 1)))
+    }
+
+    async fn take_shared(&self, charge: &Charge<'_>, sharing: Sharing) -> Option<Grant> {
+        let wanted = match self.leases.lock().take(now(), charge.key) {
+            Ok(grant) => return Some(grant),
+            Err(wanted) => wanted,
+        };
+        match &mut *self.next_probe.lock() {
+            Some(next) if *next <= now() => *next = now() + PROBE_INTERVAL,
+            Some(_) if sharing.failure_mode != FailureMode::Closed => return None,
+            _ => {}
+        }
+        let client = self.client.get_or_init(|| Client::new(&self.identity, &self.control)).clone()?;
+        let answer = client.take(request(charge.key, charge.bucket, wanted), sharing.timeout).await;
+        let next_probe = answer.is_err().then(|| now() + PROBE_INTERVAL);
+        match (std::mem::replace(&mut *self.next_probe.lock(), next_probe), &answer) {
+            (None, Err(reason)) => {
+                tracing::warn!(reason, "control does not answer; rate limits follow their failureMode")
+            }
+            (Some(_), Ok(_)) => tracing::info!("control answers for rate limits again"),
+            _ => {}
+        }
+        Some(self.leases.lock().receive(now(), charge.key, answer.ok()?))
+    }
+}
