@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf};
 
-use isthmus_runtime::disk::{self, DiskError};
+use isthmus_base::disk::{self, DiskError};
 use isthmus_wire::federation::MemberRecord;
 use parking_lot::Mutex;
 use rustls_pki_types::DnsName;
@@ -99,7 +99,7 @@ fn is_host_and_port(address: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use isthmus_core::statement::{GatewayAddresses, Version};
+    use isthmus_types::statement::{GatewayAddresses, Version};
 
     use super::*;
 

@@ -11,7 +11,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{get, post},
 };
-use isthmus_runtime::wall_clock::unix_ms;
+use isthmus_base::wall_clock::unix_ms;
 use isthmus_wire::federation::PeerDetails;
 use serde::Deserialize;
 use serde_json::{Value, json};

@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use isthmus_runtime::config::Common;
+use isthmus_base::config::Common;
 use serde::{Deserialize, Serialize};
 
 /// The configuration of a member.

@@ -10,16 +10,16 @@ mod tcp;
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
-use isthmus_core::{
-    name::{InvalidName, SpiffeId, TrustDomain},
-    statement::GatewayAddresses,
-};
-use isthmus_runtime::{
+use isthmus_base::{
     backoff::Backoff,
     grpc,
     identity::Identity,
     tls::{self, AllowedPeers, KeyExchange},
     trust::TrustRoots,
+};
+use isthmus_types::{
+    name::{InvalidName, SpiffeId, TrustDomain},
+    statement::GatewayAddresses,
 };
 use isthmus_wire::MEMBER_ALPN;
 use isthmus_wire::federation::{Carrier, member_client::MemberClient};

@@ -46,16 +46,16 @@ pub enum Error {
     },
     /// Another file cannot be read or written.
     #[error(transparent)]
-    Disk(#[from] isthmus_runtime::disk::DiskError),
+    Disk(#[from] isthmus_base::disk::DiskError),
     /// The federation key cannot be read or created.
     #[error(transparent)]
-    Key(#[from] isthmus_runtime::federation_key::KeyError),
+    Key(#[from] isthmus_base::federation_key::KeyError),
     /// The admin port cannot be opened.
     #[error(transparent)]
-    Admin(#[from] isthmus_runtime::admin::AdminError),
+    Admin(#[from] isthmus_base::admin::AdminError),
     /// The member got no certificate.
     #[error(transparent)]
-    Enrol(#[from] isthmus_runtime::enrolment::EnrolError),
+    Enrol(#[from] isthmus_base::enrolment::EnrolError),
     /// The member's port cannot be opened.
     #[error(transparent)]
     Io(#[from] std::io::Error),

@@ -6,8 +6,8 @@ mod exchange;
 use std::{pin::Pin, sync::Arc};
 
 use futures_util::{Stream, StreamExt, stream};
-use isthmus_core::name::SpiffeId;
-use isthmus_runtime::grpc::PeerIdentity;
+use isthmus_base::grpc::PeerIdentity;
+use isthmus_types::name::SpiffeId;
 use isthmus_wire::{
     federation::{
         JoinRequest, JoinResponse, PublishResponse, SessionFrame, SignedStatement, WatchEvent, WatchRequest,

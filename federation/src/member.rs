@@ -27,7 +27,7 @@ use std::{
     time::Instant,
 };
 
-use isthmus_runtime::{drain::Drain, errors::root_cause, identity::Identity};
+use isthmus_base::{drain::Drain, errors::root_cause, identity::Identity};
 use isthmus_wire::{
     federation::{MemberDetails, SignedStatement},
     signing::FederationKey,

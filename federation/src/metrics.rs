@@ -2,7 +2,7 @@
 
 use std::time::UNIX_EPOCH;
 
-use isthmus_runtime::{
+use isthmus_base::{
     certificate,
     metrics::{Format, Gauges, Pending, Pieces, Source, pieces},
     trust::TrustRoots,

@@ -3,14 +3,14 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
-use isthmus_core::ports;
-use isthmus_runtime::{
+use isthmus_base::{
     admin::Admin,
     drain::Drain,
     enrolment, federation_key, grpc, listen, metrics,
     readiness::Readiness,
     tls::{self, AllowedPeers, ClientAuth},
 };
+use isthmus_types::ports;
 use isthmus_wire::MEMBER_ALPN;
 use isthmus_wire::federation::{exchange_server::ExchangeServer, member_server::MemberServer};
 use tokio::sync::watch;

@@ -17,7 +17,7 @@ mod verified;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_core::statement::{
+use isthmus_types::statement::{
     Version,
     lww_map::{self, Outcome},
 };

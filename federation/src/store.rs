@@ -12,7 +12,7 @@ use std::{
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use isthmus_core::statement::{
+use isthmus_types::statement::{
     Content, GatewayAddresses, TrustBundle, Version,
     lww_map::{LwwMap, Outcome, Write},
 };
@@ -425,7 +425,7 @@ impl StatementStore {
 
 #[cfg(test)]
 mod tests {
-    use isthmus_core::statement::ClusterInfo;
+    use isthmus_types::statement::ClusterInfo;
     use isthmus_wire::signing::FederationKey;
 
     use super::*;

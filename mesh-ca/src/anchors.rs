@@ -14,7 +14,7 @@ use std::{
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use isthmus_runtime::disk;
+use isthmus_base::disk;
 use rustls_pki_types::CertificateDer;
 use serde::{Deserialize, Serialize};
 

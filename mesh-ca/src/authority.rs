@@ -11,8 +11,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use isthmus_core::name::{ClusterName, MeshDomain, SpiffeId, TrustDomain};
-use isthmus_runtime::{
+use isthmus_base::{
     disk,
     drain::Drain,
     gateway_credential,
@@ -20,6 +19,7 @@ use isthmus_runtime::{
     trust::TrustRoots,
     wall_clock,
 };
+use isthmus_types::name::{ClusterName, MeshDomain, SpiffeId, TrustDomain};
 use isthmus_wire::identity::{GatewayCredential, IssueResponse};
 use parking_lot::Mutex;
 use rcgen::{KeyPair, PublicKeyData};

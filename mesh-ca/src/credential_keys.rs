@@ -13,7 +13,7 @@ use std::{
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use isthmus_runtime::disk;
+use isthmus_base::disk;
 use serde::{Deserialize, Serialize};
 
 use crate::{CaError, crypto};

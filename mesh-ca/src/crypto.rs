@@ -1,6 +1,6 @@
 //! Randomness and dates that every certificate needs.
 
-pub(crate) use isthmus_runtime::certificate::BACKDATE;
+pub(crate) use isthmus_base::certificate::BACKDATE;
 use rcgen::SerialNumber;
 
 use crate::CaError;

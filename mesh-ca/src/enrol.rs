@@ -5,8 +5,8 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use isthmus_core::name::{SpiffeId, TrustDomain};
-use isthmus_runtime::enrolment::Enrolment;
+use isthmus_base::enrolment::Enrolment;
+use isthmus_types::name::{SpiffeId, TrustDomain};
 use rustls_pki_types::CertificateDer;
 
 use crate::{

@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use isthmus_core::name::{InvalidName, TrustDomain};
-use isthmus_runtime::{disk::DiskError, identity::LeafError};
+use isthmus_base::{disk::DiskError, identity::LeafError};
+use isthmus_types::name::{InvalidName, TrustDomain};
 
 use crate::token::TokenError;
 

@@ -9,8 +9,8 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use isthmus_core::name::{SYSTEM_NAMESPACE, SpiffeId};
-use isthmus_runtime::grpc::PeerIdentity;
+use isthmus_base::grpc::PeerIdentity;
+use isthmus_types::name::{SYSTEM_NAMESPACE, SpiffeId};
 pub use isthmus_wire::identity::AmbientPod;
 use isthmus_wire::identity::{
     IssueRequest, IssueResponse,

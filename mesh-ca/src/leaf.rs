@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use isthmus_core::name::SpiffeId;
+use isthmus_types::name::SpiffeId;
 use rcgen::{
     Certificate, CertificateParams, DistinguishedName, ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose, PublicKeyData,
     SanType, SubjectPublicKeyInfo,

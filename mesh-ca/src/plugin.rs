@@ -15,8 +15,8 @@ pub(crate) mod signer_file;
 
 use std::{path::Path, time::SystemTime};
 
-use isthmus_core::name::{SpiffeId, TrustDomain};
-use isthmus_runtime::{disk, tls, trust::TrustRoots};
+use isthmus_base::{disk, tls, trust::TrustRoots};
+use isthmus_types::name::{SpiffeId, TrustDomain};
 use rcgen::{Issuer, KeyPair};
 use rustls_pki_types::CertificateDer;
 

@@ -9,8 +9,8 @@ use std::{
     time::SystemTime,
 };
 
-use isthmus_core::name::TrustDomain;
-use isthmus_runtime::{disk, trust_report::fingerprint};
+use isthmus_base::{disk, trust_report::fingerprint};
+use isthmus_types::name::TrustDomain;
 use serde::{Deserialize, Serialize};
 
 use crate::{CaError, PluginCa, plugin::signer_file};

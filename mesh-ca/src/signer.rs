@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::SystemTime};
 
-use isthmus_runtime::certificate;
+use isthmus_base::certificate;
 use rcgen::{Issuer, KeyPair};
 use rustls_pki_types::CertificateDer;
 use x509_parser::prelude::{FromDer, X509Certificate};

@@ -5,8 +5,8 @@
 use std::path::{Path, PathBuf};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use isthmus_core::name::TrustDomain;
-use isthmus_runtime::{disk, trust_report::fingerprint};
+use isthmus_base::{disk, trust_report::fingerprint};
+use isthmus_types::name::TrustDomain;
 use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, KeyPair, KeyUsagePurpose, SanType};
 use rustls_pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 use serde::{Deserialize, Serialize};

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::name::ClusterName;
+use isthmus_types::name::ClusterName;
 use serde::{Deserialize, Serialize};
 
 /// The port of all Bookinfo services.

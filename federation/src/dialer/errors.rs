@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use isthmus_core::statement::GatewayAddresses;
+use isthmus_types::statement::GatewayAddresses;
 use isthmus_wire::federation::Carrier;
 use parking_lot::Mutex;
 

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use isthmus_runtime::tls;
+use isthmus_base::tls;
 use quinn::{
     ClientConfig, ConnectionError, Endpoint, RecvStream, SendStream, TransportConfig, VarInt,
     crypto::rustls::QuicClientConfig,

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use isthmus_runtime::pending::Pending;
+use isthmus_base::pending::Pending;
 use isthmus_wire::federation::{ControlCall, ControlResponse};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;

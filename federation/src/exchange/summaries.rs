@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Instant};
 
-use isthmus_runtime::wall_clock::millis;
+use isthmus_base::wall_clock::millis;
 use isthmus_wire::{
     MAX_SUMMARY_SIZE,
     federation::{SignedSummary, SummaryPart},

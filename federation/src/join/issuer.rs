@@ -2,8 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use isthmus_core::name::ClusterName;
-use isthmus_runtime::trust;
+use isthmus_base::trust;
+use isthmus_types::name::ClusterName;
 use isthmus_wire::{
     federation::{JoinRequest, JoinResponse, MemberRecord},
     signing,
@@ -67,7 +67,7 @@ pub async fn issue_token(member: &Member, cluster: &str, ttl: Duration) -> Resul
 /// Fails if they differ so much that one cluster would refuse the new certificates of the other.
 pub fn check_clock(headers: &tonic::metadata::MetadataMap) -> Result<(), Refusal> {
     let seconds = headers.get(super::CLOCK_HEADER).and_then(|value| value.to_str().ok()?.parse().ok());
-    let Some(skew) = seconds.and_then(|seconds| isthmus_runtime::wall_clock::Skew::between(seconds, unix_now())) else {
+    let Some(skew) = seconds.and_then(|seconds| isthmus_base::wall_clock::Skew::between(seconds, unix_now())) else {
         return Ok(());
     };
     let error = format!("the clock of the joining cluster is {skew} that of the token's issuer");

@@ -2,11 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use isthmus_core::{
+use isthmus_base::{grpc, trust::TrustRoots};
+use isthmus_types::{
     name::{InvalidName, TrustDomain},
     statement::GatewayAddresses,
 };
-use isthmus_runtime::{grpc, trust::TrustRoots};
 use isthmus_wire::federation::{JoinRequest, JoinResponse, MemberRecord};
 use prost::Message;
 use rustls_pki_types::CertificateDer;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use isthmus_core::statement::GatewayAddresses;
+use isthmus_types::statement::GatewayAddresses;
 use isthmus_wire::federation::MemberRecord;
 
 use super::Member;

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use isthmus_runtime::{
+use isthmus_base::{
     disk,
     wall_clock::{millis, unix_ms},
 };

@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use isthmus_core::statement::GatewayAddresses;
-use isthmus_runtime::{backoff::Backoff, grpc};
+use isthmus_base::{backoff::Backoff, grpc};
+use isthmus_types::statement::GatewayAddresses;
 use isthmus_wire::federation::{MemberRecord, SessionFrame, SessionHello, session_frame::Body};
 use tokio::{task::JoinHandle, time::sleep};
 use tokio_stream::{StreamExt, wrappers::ReceiverStream};

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_runtime::disk;
+use isthmus_base::disk;
 
 use super::Member;
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use isthmus_core::statement::GatewayAddresses;
+use isthmus_types::statement::GatewayAddresses;
 use isthmus_wire::federation::MemberRecord;
 use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use isthmus_core::statement::operation::validate_text;
+use isthmus_types::statement::operation::validate_text;
 
 use super::Member;
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::{io, sync::Arc};
 
-use isthmus_runtime::disk;
+use isthmus_base::disk;
 use isthmus_wire::federation::MemberRecord;
 use prost::Message;
 use tokio::sync::mpsc;

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use isthmus_runtime::{trust::TrustRoots, trust_report};
+use isthmus_base::{trust::TrustRoots, trust_report};
 use isthmus_wire::federation::{MemberTrust, SignedStatement};
 use rustls_pki_types::CertificateDer;
 

@@ -1,7 +1,7 @@
 //! The status of the federation, and the reason why a write failed. While the voters change there are two voter sets,
 //! and each needs a majority (Raft, section 6).
 
-use isthmus_core::statement::Version;
+use isthmus_types::statement::Version;
 use isthmus_wire::federation::FederationStatus;
 use openraft::Membership;
 

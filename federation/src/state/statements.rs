@@ -1,7 +1,7 @@
 //! The statements of one cluster as the log keeps them: the latest signed statement or deletion under each key, and the
 //! statement that began the epoch. Everything is kept as it was signed, so it can be sent on and verified again.
 
-use isthmus_core::statement::{
+use isthmus_types::statement::{
     Content, Version,
     lww_map::{self, LwwMap, Outcome},
 };

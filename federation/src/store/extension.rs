@@ -1,7 +1,7 @@
-//! Judges the extension of a statement (`isthmus_core::statement::extension`) for the store. The Raft state never looks
+//! Judges the extension of a statement (`isthmus_types::statement::extension`) for the store. The Raft state never looks
 //! at an extension, because members of earlier releases do not, and all members must apply the log alike.
 
-use isthmus_core::statement::{Content, extension::MAX_EXTENSION_SIZE};
+use isthmus_types::statement::{Content, extension::MAX_EXTENSION_SIZE};
 use isthmus_wire::{federation::SignedStatement, signing};
 
 /// The reason why an extension is dropped.

@@ -2,15 +2,15 @@
 
 use std::{path::Path, sync::Arc};
 
+use isthmus_base::{
+    drain::Drain,
+    identity::{Identity, Leaf},
+    trust::TrustRoots,
+};
 use isthmus_federation::{
     Config, Error, Timing,
     member::Member,
     raft::{log::Log, state_machine::StateMachine},
-};
-use isthmus_runtime::{
-    drain::Drain,
-    identity::{Identity, Leaf},
-    trust::TrustRoots,
 };
 use isthmus_wire::signing::FederationKey;
 use rcgen::{CertificateParams, KeyPair, SanType};

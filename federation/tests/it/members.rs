@@ -17,8 +17,7 @@ use axum::{
     body::{self, Body},
     http::{Request, StatusCode},
 };
-use isthmus_federation::{Config, Timing, admin, grpc::Service, member::Member};
-use isthmus_runtime::{
+use isthmus_base::{
     drain::Drain,
     grpc,
     identity::{Identity, Leaf},
@@ -26,6 +25,7 @@ use isthmus_runtime::{
     tls::{self, AllowedPeers, ClientAuth},
     trust::TrustRoots,
 };
+use isthmus_federation::{Config, Timing, admin, grpc::Service, member::Member};
 use isthmus_wire::{
     MAX_SUMMARY_SIZE,
     federation::{SignedSummary, member_server::MemberServer},
@@ -335,7 +335,7 @@ fn a_cluster_whose_clock_is_wrong_by_an_hour_is_told_so_when_it_joins() {
     use isthmus_wire::federation::{JoinRequest, member_client::MemberClient};
     let east = Cluster::start_new("us-east", [127, 0, 216, 9]);
     let config = tls::anonymous_client_config(TrustRoots::clone(&east.identity.trust()), AllowedPeers::Any, &[ALPN]);
-    let now = isthmus_runtime::wall_clock::unix_ms() / 1000;
+    let now = isthmus_base::wall_clock::unix_ms() / 1000;
     for (clock, expected) in [(now + 3600, "min ahead of that of the token's issuer"), (now - 3600, "min behind")] {
         let join = async || {
             let mut request = tonic::Request::new(JoinRequest::default());

@@ -2,12 +2,12 @@
 
 mod extensions;
 
-use isthmus_core::statement::{ClusterInfo, Content};
 use isthmus_federation::{
     join,
     state::{Blob, Command, CommandResponse, Generation, MembershipChange, State},
     token,
 };
+use isthmus_types::statement::{ClusterInfo, Content};
 use isthmus_wire::{
     federation::{JoinRequest, MemberRecord, SignedStatement},
     signing::FederationKey,

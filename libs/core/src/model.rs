@@ -24,8 +24,9 @@ mod telemetry;
 mod traffic_policy;
 mod workload;
 
-use std::{collections::BTreeMap, net::SocketAddr};
+use std::net::SocketAddr;
 
+pub use isthmus_types::certificates::TrustBundles;
 use serde::{Deserialize, Serialize};
 
 pub use self::{
@@ -224,15 +225,6 @@ pub struct Mesh {
     /// connections.
     #[serde(rename = "member")]
     pub federation_member: Option<SocketAddr>,
-}
-
-/// The root certificates of all trust domains, DER in base64. A certificate chain is valid only with the roots of its
-/// own trust domain.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct TrustBundles {
-    /// The certificates and revocation lists by trust domain, as in [`crate::statement::TrustBundle`].
-    pub roots: BTreeMap<TrustDomain, Vec<String>>,
 }
 
 /// A remote cluster, as the local control plane sees it.

@@ -12,7 +12,7 @@
 //! | module | content |
 //! | --- | --- |
 //! | `plan` | the waves and the soak time, as annotations give them |
-//! | `status` | what a cluster publishes |
+//! | `status` | what a cluster publishes, from `isthmus-types` |
 //! | `history` | the state of each revision, from the status of a Canary or a Rollout |
 //! | `gate` | whom a cluster waits for |
 //! | `tracker` | all of the above for one service, with what must survive a restart |
@@ -24,8 +24,9 @@ mod plan;
 #[cfg(test)]
 mod properties;
 mod report;
-mod status;
 mod tracker;
+
+use isthmus_types::rollout as status;
 
 pub use self::{
     gate::{Peer, Verdict},

@@ -22,7 +22,7 @@ use rustls_pki_types::{CertificateDer, CertificateRevocationListDer, pem::PemObj
 
 pub use self::ca_client::{CaClient, CertificateError};
 use crate::{
-    enrolment::renewal::renewal_time,
+    enrolment::renewal_time,
     identity::{Identity, Leaf},
     tls::{self, AllowedPeers, ClientAuth, VerifiedPeer},
     trust::TrustRoots,

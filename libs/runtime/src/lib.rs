@@ -1,65 +1,24 @@
-//! What all roles share: sockets, files, signals, certificates, TLS, gRPC, DNS, logs and metrics.
+//! The I/O that the roles which carry or configure traffic share: the feed, DNS, and the networks of pods.
 //!
-//! A role decides in pure code of its own. I/O that works the same way in every role is implemented here, once.
+//! What every role needs, such as files, certificates, TLS and logs, is re-exported from [`isthmus_base`].
 //!
 //! | module | contents |
 //! | --- | --- |
-//! | [`config`] | reads configuration files; errors name file, line and field |
-//! | [`admin`] | the ports for administration, metrics and health, and the socket for commands; the admin port is also the lock of a process |
-//! | [`process`], [`parent_death`], [`version`] | how the process of a role begins; its end with its supervisor; its release and commit |
-//! | [`drain`] | the two steps in which a process stops |
 //! | [`rate_limits`] | takes tokens from the buckets that control keeps |
-//! | [`readiness`], [`metrics`], [`logs`], [`errors`] | readiness, Prometheus metrics, logs, and errors with their causes |
-//! | [`process_usage`], [`open_files`] | memory and CPU time of a process; its limit of open files |
-//! | [`disk`] | atomic, versioned state files |
-//! | [`identity`], [`enrolment`] | the certificate of a process: getting it, renewing it |
-//! | [`trust`], [`certificate`], [`spiffe`] | roots by trust domain; the content of certificates |
-//! | [`tls`] | TLS 1.3 between SPIFFE identities |
 //! | [`istio`] | the second certificate of a proxy, from an Istio that runs beside the mesh |
-//! | [`trust_report`] | the roots and the issuer that a process reports for rotations |
-//! | [`gateway_credential`] | the credential with which sidecars open streams at gateways |
-//! | [`federation_key`] | the key with which a cluster signs its statements |
-//! | [`grpc`], [`http1`] | servers and clients with limits |
-//! | [`users`], [`socket_owner`] | users of the machine; who owns the other end of a connection |
-//! | [`listen`], [`slots`], [`backoff`], [`wall_clock`] | sockets; limits on unauthenticated connections; delays between attempts; waiting for a time of day |
 //! | [`network`], [`packet_socket`] | sockets and names in the network of a pod; passing sockets between the processes of a node |
 //! | [`feed`] | the client of control's configuration feed |
 //! | [`dns`] | the DNS server for service names |
 
-pub mod admin;
-pub mod backoff;
-pub mod certificate;
-pub mod config;
-pub mod disk;
 pub mod dns;
-pub mod drain;
-pub mod enrolment;
-pub mod errors;
-pub mod federation_key;
 pub mod feed;
-pub mod gateway_credential;
-pub mod grpc;
-pub mod http1;
-pub mod identity;
 pub mod istio;
-pub mod listen;
-pub mod logs;
-pub mod metrics;
 pub mod network;
-pub mod open_files;
 pub mod packet_socket;
-pub mod parent_death;
-pub mod pending;
-pub mod process;
-pub mod process_usage;
 pub mod rate_limits;
-pub mod readiness;
-pub mod slots;
-pub mod socket_owner;
-pub mod spiffe;
-pub mod tls;
-pub mod trust;
-pub mod trust_report;
-pub mod users;
-pub mod version;
-pub mod wall_clock;
+
+pub use isthmus_base::{
+    admin, backoff, certificate, config, disk, drain, enrolment, errors, federation_key, gateway_credential, grpc,
+    http1, identity, listen, logs, metrics, open_files, parent_death, pending, process, process_usage, readiness,
+    slots, socket_owner, spiffe, tls, trust, trust_report, users, version, wall_clock,
+};

@@ -7,7 +7,7 @@
 
 use std::{path::Path, time::SystemTime};
 
-use isthmus_runtime::disk;
+use isthmus_base::disk;
 use tokio::sync::watch;
 
 use super::Ca;

@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use isthmus_runtime::{certificate, tls::PeerRefused};
+use isthmus_base::{certificate, tls::PeerRefused};
 use rcgen::KeyPair;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 use x509_parser::prelude::{FromDer, X509Certificate};

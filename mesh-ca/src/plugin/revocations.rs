@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use isthmus_runtime::{
+use isthmus_base::{
     certificate, disk,
     trust::{InvalidList, MAX_REVOCATION_BYTES, RevocationList},
 };

@@ -8,8 +8,8 @@
 use std::{collections::BTreeMap, path::Path, time::SystemTime};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use isthmus_core::name::TrustDomain;
-use isthmus_runtime::disk;
+use isthmus_base::disk;
+use isthmus_types::name::TrustDomain;
 use serde::{Deserialize, Serialize};
 
 use super::{FileContents, PluginCa};

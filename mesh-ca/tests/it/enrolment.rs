@@ -6,12 +6,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use isthmus_ca::{
-    Ca, Settings,
-    enrol::{EnrolmentRequest, mint},
-};
-use isthmus_core::name::{ClusterName, Locality, MeshDomain, SpiffeId};
-use isthmus_runtime::{
+use isthmus_base::{
     config::Common,
     drain::Drain,
     enrolment::{EnrolError, enrol},
@@ -20,6 +15,11 @@ use isthmus_runtime::{
     listen,
     tls::{self, AllowedPeers, ClientAuth},
 };
+use isthmus_ca::{
+    Ca, Settings,
+    enrol::{EnrolmentRequest, mint},
+};
+use isthmus_types::name::{ClusterName, Locality, MeshDomain, SpiffeId};
 use isthmus_wire::identity::{IssueRequest, certificate_authority_client::CertificateAuthorityClient};
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, IsCa, KeyPair, KeyUsagePurpose, SanType};
 use rustls_pki_types::{CertificateDer, ServerName};

@@ -6,13 +6,13 @@ mod revocation;
 use std::time::{Duration, SystemTime};
 
 use crate::support::{Authority, LOCATION, plugin_ca, read_plugin};
+use isthmus_base::{tls, trust::TrustRoots};
 use isthmus_ca::{
     PluginCa,
     enrol::{EnrolmentRequest, mint_with_plugin},
     plugin::{CERTIFICATE, CHAIN, FileContents, KEY, ROOT},
 };
-use isthmus_core::name::SpiffeId;
-use isthmus_runtime::{tls, trust::TrustRoots};
+use isthmus_types::name::SpiffeId;
 use rcgen::{ExtendedKeyUsagePurpose, IsCa, KeyPair, KeyUsagePurpose};
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 use time::OffsetDateTime;

@@ -6,15 +6,15 @@ use std::{
     time::Duration,
 };
 
-use isthmus_ca::{AmbientPod, Ca, ServiceAccount, Settings, TokenReviewError, TokenReviewer};
-use isthmus_core::name::{ClusterName, MeshDomain, SpiffeId};
-use isthmus_runtime::{
+use isthmus_base::{
     config::Common,
     drain::Drain,
     enrolment::{EnrolError, EnrolmentSource, PodEnrolment, enrol},
     grpc, listen,
     tls::{self, AllowedPeers, ClientAuth},
 };
+use isthmus_ca::{AmbientPod, Ca, ServiceAccount, Settings, TokenReviewError, TokenReviewer};
+use isthmus_types::name::{ClusterName, MeshDomain, SpiffeId};
 use isthmus_wire::identity::{IssueRequest, certificate_authority_client::CertificateAuthorityClient};
 
 type Answers = Arc<Mutex<Vec<Result<ServiceAccount, TokenReviewError>>>>;

@@ -5,8 +5,8 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use isthmus_base::tls;
 use isthmus_ca::{Ca, CaError, ServerLeaf, Settings};
-use isthmus_runtime::tls;
 use rustls_pki_types::ServerName;
 use tokio_rustls::{
     TlsAcceptor, TlsConnector,

@@ -5,13 +5,13 @@ use crate::support;
 use std::time::SystemTime;
 
 use crate::support::{Authority, plugin_ca, read_plugin};
-use isthmus_ca::{Ca, PluginCa, Settings, shared};
-use isthmus_core::name::SpiffeId;
-use isthmus_runtime::{
+use isthmus_base::{
     identity::{Identity, Leaf},
     tls::{self, PeerRefused},
     trust::TrustRoots,
 };
+use isthmus_ca::{Ca, PluginCa, Settings, shared};
+use isthmus_types::name::SpiffeId;
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, Issuer, KeyPair, SanType};
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 

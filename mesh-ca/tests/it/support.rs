@@ -6,7 +6,7 @@ use isthmus_ca::{
     Ca, PluginCa, PluginCaError, Settings,
     plugin::{CERTIFICATE, CHAIN, FileContents, KEY, ROOT},
 };
-use isthmus_core::name::{ClusterName, MeshDomain};
+use isthmus_types::name::{ClusterName, MeshDomain};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose};
 use time::OffsetDateTime;
 

@@ -2,18 +2,18 @@
 
 use std::time::{Duration, SystemTime};
 
-use isthmus_ca::{
-    Ca, Settings,
-    token::{self, Claims, TokenError},
-};
-use isthmus_core::name::SpiffeId;
-use isthmus_runtime::{
+use isthmus_base::{
     drain::Drain,
     grpc,
     identity::Identity,
     listen,
     tls::{self, AllowedPeers, ClientAuth},
 };
+use isthmus_ca::{
+    Ca, Settings,
+    token::{self, Claims, TokenError},
+};
+use isthmus_types::name::SpiffeId;
 use isthmus_wire::identity::{IssueRequest, certificate_authority_client::CertificateAuthorityClient};
 use proptest::prelude::*;
 use tonic::{Code, Status, service::Routes};

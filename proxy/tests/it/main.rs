@@ -14,7 +14,7 @@ mod callers;
 #[path = "../../../mesh-ca/tests/it/support/crl.rs"]
 mod crl;
 mod failover;
-#[path = "../../../libs/runtime/tests/it/support/frames.rs"]
+#[path = "../../../libs/base/tests/it/support/frames.rs"]
 mod frames;
 mod gateways;
 mod node_proxy;

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_runtime::tls::{self, AllowedPeers, ClientAuth};
+use isthmus_base::tls::{self, AllowedPeers, ClientAuth};
 use quinn::{Endpoint, ServerConfig, crypto::rustls::QuicServerConfig};
 use rustls::{NamedGroup, server::Acceptor};
 use serde_json::json;

@@ -1,7 +1,7 @@
 //! Members that have lost each other because their addresses changed meet again, with or without a quorum.
 
-use isthmus_core::statement::{ClusterInfo, Content, GatewayAddresses};
 use isthmus_federation::store::Ingested;
+use isthmus_types::statement::{ClusterInfo, Content, GatewayAddresses};
 use isthmus_wire::federation::SignedStatement;
 use serde_json::{Value, json};
 

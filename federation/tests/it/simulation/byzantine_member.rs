@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use isthmus_core::statement::{ClusterInfo, Content, Version};
 use isthmus_federation::state::Command;
+use isthmus_types::statement::{ClusterInfo, Content, Version};
 use isthmus_wire::federation::{SignedStatement, session_frame::Body};
 
 use crate::simulation::{

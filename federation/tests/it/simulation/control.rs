@@ -3,8 +3,8 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use isthmus_core::statement::{Content, Version, lww_map::next_epoch};
 use isthmus_federation::{store::StatementStore, watcher::stream_events};
+use isthmus_types::statement::{Content, Version, lww_map::next_epoch};
 use isthmus_wire::federation::{SignedStatement, Snapshot, WatchEvent, watch_event::Event};
 use tokio::sync::mpsc;
 

@@ -1,11 +1,11 @@
 //! Creates keys, join tokens and requests, statements and commands for the simulation.
 
-use isthmus_core::statement::{ClusterInfo, Content, ImportRules, Version};
 use isthmus_federation::{
     join,
     state::{Blob, Command, MembershipChange},
     token,
 };
+use isthmus_types::statement::{ClusterInfo, Content, ImportRules, Version};
 use isthmus_wire::{
     federation::{JoinRequest, MemberRecord, SignedStatement},
     signing::FederationKey,

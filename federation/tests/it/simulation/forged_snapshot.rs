@@ -12,8 +12,8 @@ use std::{
     },
 };
 
-use isthmus_core::statement::{ClusterInfo, Content, Version};
 use isthmus_federation::state::Blob;
+use isthmus_types::statement::{ClusterInfo, Content, Version};
 use parking_lot::Mutex;
 use prost::Message;
 use serde_json::Value;

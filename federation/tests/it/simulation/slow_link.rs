@@ -3,8 +3,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use isthmus_core::statement::{Consumers, Content, Export, Version};
 use isthmus_federation::Timing;
+use isthmus_types::statement::{Consumers, Content, Export, Version};
 use isthmus_wire::federation::SignedStatement;
 use openraft::rt::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;

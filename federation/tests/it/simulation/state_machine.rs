@@ -3,11 +3,11 @@
 use std::{collections::BTreeMap, io};
 
 use futures_util::{Stream, TryStreamExt, stream};
-use isthmus_core::statement::Version;
 use isthmus_federation::{
     raft::state_machine::StateMachine,
     state::{Blob, Command, MembershipChange, version_of},
 };
+use isthmus_types::statement::Version;
 use isthmus_wire::federation::{MemberRecord, SignedStatement};
 use openraft::{
     Entry, EntryPayload, OptionalSend,

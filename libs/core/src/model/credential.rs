@@ -1,34 +1,13 @@
 //! Certificates and keys from Secrets. Each resource is for one service account, and the feed sends it only to proxies
 //! that have proven this identity.
 
-use std::fmt;
-
+pub use isthmus_types::certificates::Pem;
 use serde::{Deserialize, Serialize};
 
 /// The annotation that lists the service accounts of a Secret's namespace whose proxies may read it, with commas.
 pub const READERS_ANNOTATION: &str = "isthmus.dev/service-accounts";
 /// The largest value of a Secret, as in Kubernetes. A larger one counts as missing.
 pub const MAX_BYTES: usize = 1 << 20;
-
-/// Certificates and a key in PEM. What is missing is empty.
-#[derive(Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Pem {
-    /// A certificate, followed by its issuers.
-    pub chain: String,
-    /// The key of that certificate. Dumps hide the field by this name.
-    pub private_key: String,
-    /// The roots by which peers are verified.
-    pub roots: String,
-    /// Certificate revocation lists.
-    pub revocations: String,
-}
-
-impl fmt::Debug for Pem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Pem").field("chain", &self.chain).field("roots", &self.roots).finish_non_exhaustive()
-    }
-}
 
 /// The content of a Secret for the proxies of one service account.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

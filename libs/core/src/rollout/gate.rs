@@ -44,8 +44,8 @@ impl Verdict {
     }
 
     pub(super) fn new(revision: &str, obstacle: Option<Obstacle>, waits: &[Wait]) -> Self {
-        let mut reasons = Vec::from_iter(obstacle.map(Obstacle::explain));
-        reasons.extend(waits.iter().take(MAX_EXPLAINED).map(|wait| wait.explain(revision)));
+        let mut reasons = Vec::from_iter(obstacle.map(explain_obstacle));
+        reasons.extend(waits.iter().take(MAX_EXPLAINED).map(|wait| explain_wait(wait, revision)));
         if waits.len() > MAX_EXPLAINED {
             reasons.push(format!("{} more clusters hold it back", waits.len() - MAX_EXPLAINED));
         }
@@ -58,42 +58,38 @@ impl Verdict {
     }
 }
 
-impl Obstacle {
-    fn explain(self) -> String {
-        match self {
-            Self::NoRevision => {
-                format!("the Canary or Rollout has no label {VERSION_LABEL}; name the revision in that label")
-            }
-            Self::InvalidPlan => format!(
-                "{WAVES_ANNOTATION} or {SOAK_ANNOTATION} is invalid; the status of the ServiceExport says what to write"
-            ),
-            Self::Unknown => "its objects have a fault that this release does not know".into(),
+fn explain_obstacle(obstacle: Obstacle) -> String {
+    match obstacle {
+        Obstacle::NoRevision => {
+            format!("the Canary or Rollout has no label {VERSION_LABEL}; name the revision in that label")
         }
+        Obstacle::InvalidPlan => format!(
+            "{WAVES_ANNOTATION} or {SOAK_ANNOTATION} is invalid; the status of the ServiceExport says what to write"
+        ),
+        Obstacle::Unknown => "its objects have a fault that this release does not know".into(),
     }
 }
 
-impl Wait {
-    /// Returns a sentence on why a revision waits.
-    pub(super) fn explain(&self, revision: &str) -> String {
-        let cluster = &self.cluster;
-        let remedy = || format!("to go on without it, run `isthmus rollout skip {cluster}`");
-        match self.cause {
-            Cause::Failed => format!("{revision} has failed in {cluster}"),
-            Cause::Reverted => format!("{cluster} has returned from {revision} to an earlier revision"),
-            Cause::OtherWaves => format!(
-                "{cluster} waits too, because its {WAVES_ANNOTATION} has another order; give all clusters the same waves"
-            ),
-            Cause::NotStarted => format!("{cluster} has not rolled {revision} out yet"),
-            Cause::Progressing => format!("{cluster} is rolling {revision} out"),
-            Cause::Soaking => format!("{revision} has succeeded in {cluster}, and its soak time is not over"),
-            Cause::Unreachable => format!("{cluster} cannot be reached; {}", remedy()),
-            Cause::Silent => format!(
-                "{cluster} publishes no revision, for which it needs a ServiceExport and a Canary or Rollout with the \
-                 label {VERSION_LABEL}; {}",
-                remedy()
-            ),
-            Cause::Unknown => format!("{cluster} holds {revision} back"),
-        }
+/// Returns a sentence on why a revision waits.
+pub(super) fn explain_wait(wait: &Wait, revision: &str) -> String {
+    let cluster = &wait.cluster;
+    let remedy = || format!("to go on without it, run `isthmus rollout skip {cluster}`");
+    match wait.cause {
+        Cause::Failed => format!("{revision} has failed in {cluster}"),
+        Cause::Reverted => format!("{cluster} has returned from {revision} to an earlier revision"),
+        Cause::OtherWaves => format!(
+            "{cluster} waits too, because its {WAVES_ANNOTATION} has another order; give all clusters the same waves"
+        ),
+        Cause::NotStarted => format!("{cluster} has not rolled {revision} out yet"),
+        Cause::Progressing => format!("{cluster} is rolling {revision} out"),
+        Cause::Soaking => format!("{revision} has succeeded in {cluster}, and its soak time is not over"),
+        Cause::Unreachable => format!("{cluster} cannot be reached; {}", remedy()),
+        Cause::Silent => format!(
+            "{cluster} publishes no revision, for which it needs a ServiceExport and a Canary or Rollout with the \
+             label {VERSION_LABEL}; {}",
+            remedy()
+        ),
+        Cause::Unknown => format!("{cluster} holds {revision} back"),
     }
 }
 

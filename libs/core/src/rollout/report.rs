@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{
-    gate::Verdict,
+    gate::{Verdict, explain_wait},
     status::{Cause, State, Status, Tool},
     tracker::{Inputs, Tracker},
 };
@@ -75,7 +75,7 @@ impl ClusterReport {
         let waits_for = waits.iter().map(|wait| WaitReport {
             cluster: wait.cluster.clone(),
             cause: wait.cause,
-            reason: wait.explain(revision),
+            reason: explain_wait(wait, revision),
             until_ms: wait.until_ms,
         });
         Self {

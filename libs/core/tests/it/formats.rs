@@ -1,4 +1,4 @@
-//! Statements between clusters, and resources for proxies, are JSON that other releases write and read.
+//! Resources for proxies are JSON that other releases write and read.
 //!
 //! Each golden file has every variant with every field. The test parses and serializes it, and fails if a key or a variant
 //! was renamed or removed. Many types reject unknown keys, so other releases would reject a renamed one.
@@ -8,7 +8,7 @@
 
 use std::{collections::BTreeSet, path::Path};
 
-use isthmus_core::{model::Resource, statement::Content};
+use isthmus_core::model::Resource;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
@@ -29,22 +29,6 @@ fn unchanged<T: DeserializeOwned + Serialize>(file: &str, text: &str) {
         let read = read.unwrap_or_else(|error| panic!("{file}: {golden} cannot be parsed: {error}; {remedy}"));
         let written = serde_json::to_value(read).unwrap();
         assert_eq!(written, golden, "{file}: the golden value (right) is serialized differently (left); {remedy}");
-    }
-}
-
-#[test]
-fn statements_keep_their_json_format() {
-    unchanged::<Content>("statements.json", include_str!("../formats/statements.json"));
-}
-
-#[test]
-fn extensions_of_statements_keep_their_json_format() {
-    for golden in serde_json::from_str::<Vec<Value>>(include_str!("../formats/extensions.json")).unwrap() {
-        let mut content = Content::decode(golden["content"].to_string().as_bytes()).unwrap();
-        content.extend(golden["extension"].to_string().as_bytes()).unwrap();
-        let encoded = content.encode().unwrap();
-        assert_eq!(serde_json::from_slice::<Value>(&encoded.content).unwrap(), golden["content"]);
-        assert_eq!(serde_json::from_slice::<Value>(&encoded.extension).unwrap(), golden["extension"]);
     }
 }
 

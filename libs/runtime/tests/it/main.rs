@@ -2,14 +2,9 @@
 
 #![allow(clippy::indexing_slicing, clippy::panic, clippy::unwrap_used, reason = "a test that fails says so by a panic")]
 
-mod admin;
 mod feed;
-mod floods;
-#[path = "support/frames.rs"]
-mod frames;
-mod grpc;
-mod http2;
 mod metrics_reference;
 mod parsers;
+#[allow(dead_code, reason = "the tests of isthmus-base use the rest")]
+#[path = "../../../base/tests/it/support.rs"]
 mod support;
-mod tls;

@@ -2,13 +2,13 @@
 
 use std::time::SystemTime;
 
-use isthmus_ca::plugin::revocations::{Authorities, FILE, Revocations};
-use isthmus_core::name::SpiffeId;
-use isthmus_runtime::{
+use isthmus_base::{
     identity::Identity,
     tls::{self, PeerRefused, VerifiedPeer},
     trust::TrustRoots,
 };
+use isthmus_ca::plugin::revocations::{Authorities, FILE, Revocations};
+use isthmus_types::name::SpiffeId;
 use rcgen::KeyPair;
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 

@@ -1,6 +1,6 @@
 //! Makes revocation lists. The tests of control and of the proxy use it too.
 
-use isthmus_runtime::certificate;
+use isthmus_base::certificate;
 use rcgen::{
     CertificateRevocationList, CertificateRevocationListParams, Issuer, KeyIdMethod, KeyPair, RevokedCertParams,
 };

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::statement::Version;
 use isthmus_federation::state::version_of;
+use isthmus_types::statement::Version;
 use isthmus_wire::federation::{SignedStatement, watch_event::Event};
 
 use crate::simulation::checker::{Invariant, TraceEvent};

@@ -1,0 +1,202 @@
+//! The metrics registry of a process, and the metrics that every process has.
+
+mod endpoint;
+mod format;
+mod gauges;
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use isthmus_types::escape;
+pub use prometheus::{self, Error, Registry};
+use prometheus::{
+    Counter, Gauge, Opts, TextEncoder,
+    core::{Collector, Desc},
+    proto::{MetricFamily, MetricType},
+};
+
+pub(crate) use self::endpoint::Endpoint;
+pub use self::{
+    endpoint::{Application, Pending, Source},
+    format::Format,
+    gauges::Gauges,
+};
+
+/// Creates a registry with the metrics of the build and of the process.
+///
+/// # Errors
+/// If a metric cannot be registered.
+pub fn registry(role: &str) -> Result<Registry, Error> {
+    let registry = Registry::new();
+    build_info(&registry, role)?;
+    registry.register(Box::new(Process::new()?))?;
+    Ok(registry)
+}
+
+/// Registers `isthmus_build_info{role,version} 1`.
+///
+/// # Errors
+/// If it is registered already.
+pub fn build_info(registry: &Registry, role: &str) -> Result<(), Error> {
+    let opts = Opts::new("isthmus_build_info", "This build; always 1.")
+        .const_label("role", role)
+        .const_label("version", env!("CARGO_PKG_VERSION"));
+    register_info(registry, opts)
+}
+
+/// Registers `istio_build{component,tag} 1`, by which Istio's boards count the releases in a mesh.
+///
+/// # Errors
+/// If it is registered already.
+pub fn istio_build(registry: &Registry, component: &str) -> Result<(), Error> {
+    let opts = Opts::new("istio_build", "This build; always 1.");
+    register_info(registry, opts.const_label("component", component).const_label("tag", env!("CARGO_PKG_VERSION")))
+}
+
+/// Registers `isthmus_component_info{local_cluster,role} 1`, by which queries tell the clusters in one Prometheus apart.
+pub(crate) fn component_info(registry: &Registry, cluster: &str, role: &str) -> Result<(), Error> {
+    let opts = Opts::new("isthmus_component_info", "Where this process runs; always 1.");
+    register_info(registry, opts.const_label("local_cluster", cluster).const_label("role", role))
+}
+
+fn register_info(registry: &Registry, opts: Opts) -> Result<(), Error> {
+    let info = Gauge::with_opts(opts)?;
+    info.set(1.0);
+    registry.register(Box::new(info))
+}
+
+/// The text of metrics, in pieces of whole lines. Each is written when it is asked for, so a scrape needs little memory.
+pub type Pieces = Box<dyn Iterator<Item = String> + Send>;
+
+/// Metrics in one piece of the text.
+const PIECE: usize = 64;
+
+/// Returns the text of metrics.
+#[must_use]
+pub fn pieces(families: Vec<MetricFamily>, format: Format) -> Pieces {
+    Box::new(families.into_iter().flat_map(move |mut family| {
+        let kind = match family.get_field_type() {
+            MetricType::COUNTER => "counter",
+            MetricType::HISTOGRAM => "histogram",
+            MetricType::SUMMARY => "summary",
+            MetricType::GAUGE | MetricType::UNTYPED => "gauge",
+        };
+        let mut header = format.header(family.name(), kind, family.help());
+        let mut metrics = family.take_metric().into_iter();
+        std::iter::from_fn(move || {
+            let some: Vec<_> = metrics.by_ref().take(PIECE).collect();
+            if some.is_empty() {
+                return None;
+            }
+            family.set_metric(some);
+            let mut text = String::new();
+            if let Err(error) = TextEncoder::new().encode_utf8(std::slice::from_ref(&family), &mut text) {
+                tracing::debug!(%error, "metrics cannot be written");
+            }
+            let mut piece = std::mem::take(&mut header);
+            piece.extend(escape::metrics(&text).split_inclusive('\n').filter(|line| !line.starts_with('#')));
+            Some(piece)
+        })
+    }))
+}
+
+/// Returns all metrics in Prometheus' text format.
+#[must_use]
+pub fn render(registry: &Registry) -> Vec<u8> {
+    pieces(registry.gather(), Format::Text).collect::<String>().into()
+}
+
+/// The standard `process_*` metrics. They are read from `/proc/self` at each scrape.
+struct Process {
+    cpu: Counter,
+    memory: Gauge,
+    files: Gauge,
+    threads: Gauge,
+    start: Gauge,
+}
+
+impl Process {
+    fn new() -> Result<Self, Error> {
+        let start = Gauge::new("process_start_time_seconds", "Unix time at which the process started.")?;
+        start.set(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64());
+        Ok(Self {
+            cpu: Counter::new("process_cpu_seconds_total", "User and system CPU time of the process.")?,
+            memory: Gauge::new("process_resident_memory_bytes", "Resident memory.")?,
+            files: Gauge::new("process_open_fds", "Open file descriptors.")?,
+            threads: Gauge::new("process_threads", "Threads.")?,
+            start,
+        })
+    }
+
+    fn collectors(&self) -> [&dyn Collector; 5] {
+        [&self.cpu, &self.memory, &self.files, &self.threads, &self.start]
+    }
+
+    fn read(&self) {
+        if let Some(fields) = ProcStat::read() {
+            let seconds = fields.ticks / rustix::param::clock_ticks_per_second() as f64;
+            self.cpu.inc_by((seconds - self.cpu.get()).max(0.0));
+            self.threads.set(fields.threads);
+            self.memory.set(fields.pages * rustix::param::page_size() as f64);
+        }
+        if let Ok(files) = std::fs::read_dir("/proc/self/fd") {
+            // One of the entries is the directory that is being read.
+            self.files.set(files.count().saturating_sub(1) as f64);
+        }
+    }
+}
+
+/// The fields of `/proc/self/stat` that are used (proc_pid_stat(5)).
+struct ProcStat {
+    ticks: f64,
+    threads: f64,
+    pages: f64,
+}
+
+impl ProcStat {
+    fn read() -> Option<Self> {
+        let text = std::fs::read_to_string("/proc/self/stat").ok()?;
+        // The process name may contain spaces and brackets, so fields are counted from its last bracket. The first one
+        // there is field 3.
+        let fields: Vec<&str> = text.rsplit_once(')')?.1.split_ascii_whitespace().collect();
+        let field = |number: usize| fields.get(number - 3)?.parse::<f64>().ok();
+        Some(Self { ticks: field(14)? + field(15)?, threads: field(20)?, pages: field(24)? })
+    }
+}
+
+impl Collector for Process {
+    fn desc(&self) -> Vec<&Desc> {
+        self.collectors().into_iter().flat_map(|collector| collector.desc()).collect()
+    }
+    fn collect(&self) -> Vec<MetricFamily> {
+        self.read();
+        self.collectors().into_iter().flat_map(|collector| collector.collect()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use prometheus::IntCounterVec;
+
+    use super::*;
+
+    #[test]
+    fn a_metric_with_many_labels_is_written_in_pieces_with_one_header() {
+        let (registry, counter) = (Registry::new(), IntCounterVec::new(Opts::new("a", "b"), &["number"]).unwrap());
+        registry.register(Box::new(counter.clone())).unwrap();
+        (0..150).for_each(|number| counter.with_label_values(&[number.to_string()]).inc());
+        let pieces: Vec<_> = pieces(registry.gather(), Format::Text).collect();
+        assert_eq!(pieces.len(), 3);
+        let text = pieces.concat();
+        assert!(text.starts_with("# HELP a b\n# TYPE a counter\n") && text.lines().count() == 152, "{text}");
+    }
+
+    #[test]
+    fn a_scrape_names_build_and_process() {
+        let text = String::from_utf8(render(&registry("gateway").unwrap())).unwrap();
+        for part in
+            ["isthmus_build_info{role=\"gateway\",version=", "process_resident_memory_bytes ", "process_open_fds "]
+        {
+            assert!(text.contains(part), "{part} in {text}");
+        }
+    }
+}
