@@ -21,7 +21,7 @@ const CLUSTERS: [&str; 3] = ["us-east", "us-west", "eu-west"];
 #[ignore = "needs the binaries of earlier releases: ISTHMUS_RELEASES"]
 async fn a_cluster_of_a_released_build_works_beside_two_of_this_one() {
     let _alone = MESH_LOCK.lock().await;
-    for release in Release::all() {
+    for release in Release::supported() {
         works_together(&release, 74, &["us-west"]).await;
     }
 }
@@ -30,7 +30,7 @@ async fn a_cluster_of_a_released_build_works_beside_two_of_this_one() {
 #[ignore = "needs the binaries of earlier releases: ISTHMUS_RELEASES"]
 async fn two_clusters_of_a_released_build_work_beside_one_of_this() {
     let _alone = MESH_LOCK.lock().await;
-    for release in Release::all() {
+    for release in Release::supported() {
         works_together(&release, 78, &["us-east", "eu-west"]).await;
     }
 }
@@ -81,7 +81,7 @@ async fn wait_until_served_by(mesh: &RunningMesh, client: &str, service: &str, c
     .await;
 }
 
-/// A release knows neither pods nor UDP ports. It must still accept the export, and call it as a whole.
+/// Release 0.2.0 knows neither pods nor UDP ports. It must still accept the export, and call it as a whole.
 async fn a_headless_export_is_called_by_both_builds(mesh: &RunningMesh, released: &[&str]) {
     let current: Vec<_> = CLUSTERS.into_iter().filter(|cluster| !released.contains(cluster)).collect();
     let exporter = current[0];

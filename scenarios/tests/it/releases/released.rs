@@ -12,6 +12,8 @@ use std::{
 pub const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/releases");
 /// The number of digits of a commit in the directory of the binaries.
 const COMMIT_DIGITS: usize = 7;
+/// A release works in one mesh with this many releases before it.
+const SUPPORTED_RELEASES: usize = 2;
 
 /// A release. Dropping it deletes the files that were unpacked from it.
 pub struct Release {
@@ -32,6 +34,11 @@ impl Release {
         versions.into_iter().map(release).collect()
     }
 
+    /// Returns the releases that work in one mesh with this build.
+    pub fn supported() -> Vec<Self> {
+        Self::all().into_iter().rev().take(SUPPORTED_RELEASES).collect()
+    }
+
     /// The version of the release.
     pub fn name(&self) -> String {
         self.data.file_name().expect("the directory has a name").to_string_lossy().into_owned()
@@ -41,8 +48,14 @@ impl Release {
     pub fn binary(&self) -> PathBuf {
         let binary = self.unpacked.path().join("isthmus");
         if !binary.exists() {
+            let compressed = self.compressed_binary();
             // Another process writes the file: Linux refuses to run a file that a forked process has open for writing.
-            self.unpack("xz -dc \"$0\" >isthmus && chmod 755 isthmus", &self.compressed_binary());
+            self.unpack("xz -dc \"$0\" >isthmus && chmod 755 isthmus", &compressed);
+            // The first releases have no separate program for the sidecar.
+            let sidecar = compressed.with_file_name("isthmus-proxy.xz");
+            if sidecar.exists() {
+                self.unpack("xz -dc \"$0\" >isthmus-proxy && chmod 755 isthmus-proxy", &sidecar);
+            }
         }
         binary
     }
