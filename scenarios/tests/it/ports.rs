@@ -35,7 +35,7 @@ const ROLLOUT: (&str, &str) = ("/rollout/bookinfo/ratings", r#""mayStart":false"
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_running_mesh_listens_and_answers_as_documented() {
-    let mesh = RunningMesh::start_plan(bookinfo::plan(1, 92).expect("the demo's plan")).await;
+    let mesh = RunningMesh::start_plan(bookinfo::plan(1, 100).expect("the demo's plan")).await;
     mesh.wait_for_response("us-east", &url("ratings", "/ratings/0")).await;
     let rows = reference::rows();
     for process in mesh.supervisor.processes().iter().filter(|process| process.role != Role::App) {
