@@ -107,7 +107,7 @@ impl TrafficResult {
     fn print(&self, scenario: &str) {
         let disturbed = disturbed_time(&self.gets, self.stall);
         let failed = |samples: &[Sample]| samples.iter().filter(|sample| sample.is_failure()).count();
-        // In the format of the scenario matrix, for `scenarios/measure`.
+        // In the format of the scenario matrix, for `benches/failover/measure`.
         println!(
             "ROW|{scenario}|{}|{}|{}|{}|{}|-|-|-|{} POSTs, {} failed; {} new streams, slowest {:.2} s",
             self.gets.len(),

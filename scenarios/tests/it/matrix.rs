@@ -1,7 +1,7 @@
 //! The failover matrix: scenarios in which a cluster fails completely or in part, each with real processes under load.
 //! A control load on a local service measures the machine itself.
 //!
-//! `scenarios/measure` runs all scenarios several times with a release build and writes `scenarios/RESULTS.md`. The
+//! `benches/failover/measure` runs all scenarios several times with a release build and writes `benches/failover/RESULTS.md`. The
 //! fast ones run with every `cargo test`. `ISTHMUS_ROWS=word,word` selects scenarios by words of their names; it is an
 //! error if none matches.
 
@@ -43,7 +43,7 @@ async fn fast_rows_on_the_emulated_network_hold() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "takes many minutes and needs an idle machine; scenarios/measure runs it"]
+#[ignore = "takes many minutes and needs an idle machine; benches/failover/measure runs it"]
 async fn every_row_holds() {
     scenario::run(scenarios().into_iter()).await;
 }

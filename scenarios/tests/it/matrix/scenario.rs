@@ -175,7 +175,7 @@ pub async fn run(scenarios: impl Iterator<Item = Scenario>) {
     assert!(failed.is_empty(), "failed scenarios: {failed:?}");
 }
 
-/// Prints one line, which `scenarios/measure` parses.
+/// Prints one line, which `benches/failover/measure` parses.
 fn print_results(scenario: &Scenario, results: &Results) {
     let millis = |time: Option<Duration>| time.map_or_else(|| "-".into(), |time| time.as_millis().to_string());
     println!(
