@@ -128,13 +128,12 @@ pub fn table(reports: &[Report]) -> String {
     let mut table = Table::new();
     table.load_style(ASCII_MARKDOWN);
     let headings = ["kB/connection", "build", "connections"].into_iter().chain(Role::ALL.map(Role::name));
-    table.set_header(headings.chain(["goal"]));
+    table.set_header(headings);
     for report in reports {
         for result in &report.results {
             let kb = |role| result.kb_by_role.get(&role).map_or_else(|| "-".to_owned(), |kb| format!("{kb:.1}"));
             let mut cells = vec![report.name.clone(), result.proxy.name().to_owned(), report.connections.to_string()];
             cells.extend(Role::ALL.map(kb));
-            cells.push(format!("{GOAL_KB} {}", if result.meets_goal { "met" } else { "missed" }));
             table.add_row(cells);
         }
     }
@@ -157,8 +156,9 @@ mod tests {
             BuildResult::new(ProxyUnderTest::Isthmus, [(Role::ClientSidecar, 9.0), (Role::ServerGateway, kb)].into())
         };
         let results = vec![result(40.0), result(40.5)];
+        assert!(results[0].meets_goal && !results[1].meets_goal);
         let table = table(&[Report { name: "memory/tcp".to_owned(), connections: 10, goal_kb: GOAL_KB, results }]);
         let rows: Vec<_> = table.lines().skip(2).collect();
-        assert!(rows[0].contains("40 met") && rows[1].contains("40.5") && rows[1].contains("40 missed"), "{table}");
+        assert!(rows[0].contains("40.0") && rows[1].contains("40.5"), "{table}");
     }
 }

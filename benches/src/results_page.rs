@@ -1,4 +1,4 @@
-//! Writes `benches/RESULTS.md`: results, versions, whether the goals are met, and how to repeat the measurement.
+//! Writes `benches/RESULTS.md`: results, versions, and how to repeat the measurement.
 //! The chart of the ratios is written beside the other pictures of the documentation.
 
 mod method;
@@ -8,7 +8,6 @@ use std::{fs, io::ErrorKind, path::Path};
 use anyhow::{Context, Result};
 
 use crate::{
-    case::{Case, ProxyUnderTest},
     chart,
     measure::Plan,
     memory,
@@ -59,32 +58,20 @@ fn write_below(root: &Path, results: &Results, plan: &Plan, versions: &[String])
     }
     if !results.cases.is_empty() {
         parts.push(method::cases());
-        parts.extend(results.cases.iter().flat_map(|report| [report.tables(), describe_goal(report)]));
+        parts.extend(results.cases.iter().map(Report::tables));
     }
     save(&path, format!("{}\n\n{MARKER}{kept}", parts.join("\n\n")))?;
     chart.map_or(Ok(()), |chart| save(&root.join(CHART), chart))
 }
 
-/// Compares the results of a case with its goal.
-fn describe_goal(report: &Report) -> String {
-    let Some(ratio) = report.isthmus_ratio(ProxyUnderTest::Envoy) else {
-        return "Envoy was not measured in this run, so it cannot be compared with the goal.".to_owned();
-    };
-    let (goal, is_met) = match report.case {
-        Case::Hop => (format!("a hop uses at most {HOP_GOAL} times the CPU time of Envoy"), ratio <= HOP_GOAL),
-        Case::Pair => ("a pair uses less CPU time than Envoy".to_owned(), ratio < 1.0),
-        Case::Remote => (
-            format!("a call to another cluster uses at most {REMOTE_GOAL} times the CPU time of Envoy"),
-            ratio <= REMOTE_GOAL,
-        ),
-    };
-    format!("Goal: {goal}. Result: {ratio:.2}, {}.", if is_met { "met" } else { "missed" })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{case::Role, measure::Sample, protocols::report::tests::report as row};
+    use crate::{
+        case::{Case, ProxyUnderTest, Role},
+        measure::Sample,
+        protocols::report::tests::report as row,
+    };
 
     fn report(case: Case, isthmus: f64, envoy: f64) -> Report {
         let sample = |proxy, cpu_micros| Sample {
@@ -97,16 +84,6 @@ mod tests {
             p99: 2,
         };
         Report::new(case, vec![sample(ProxyUnderTest::Isthmus, isthmus), sample(ProxyUnderTest::Envoy, envoy)])
-    }
-
-    #[test]
-    fn a_missed_goal_is_reported_with_its_value() {
-        assert!(describe_goal(&report(Case::Hop, 20.0, 40.0)).ends_with("0.50, met."));
-        assert!(describe_goal(&report(Case::Hop, 24.0, 40.0)).ends_with("0.60, missed."));
-        assert!(describe_goal(&report(Case::Pair, 44.0, 40.0)).ends_with("1.10, missed."));
-        assert!(describe_goal(&report(Case::Remote, 30.0, 50.0)).ends_with("0.60, missed."));
-        let empty = Report::new(Case::Hop, vec![]);
-        assert!(describe_goal(&empty).contains("was not measured"));
     }
 
     /// Writes the results of a run into a repository with this page, and returns the new page and the chart.
@@ -128,9 +105,7 @@ mod tests {
     #[test]
     fn the_page_contains_results_versions_and_the_command() {
         let [page, chart] = written(None);
-        for part in
-            ["--rounds 7 --seconds 3 --write", "isthmus 1; envoy 2.", "| hop", "0.50, met.", "0.75 missed", CHART]
-        {
+        for part in ["--rounds 7 --seconds 3 --write", "isthmus 1; envoy 2.", "| hop", "0.50", "0.90", CHART] {
             assert!(page.contains(part), "{part} is missing in {page}");
         }
         assert!(chart.contains("0.90"), "{chart}");

@@ -20,8 +20,6 @@ const SCRIPT: &str = "function envoy_on_response(handle)
   handle:headers():replace('x-script', 'saw-' .. handle:headers():get(':status'))
 end";
 const WRITTEN: &str = "x-script: saw-200";
-/// The most that the script may add in Isthmus, in microseconds of CPU time.
-const GOAL_MICROS: f64 = 10.0;
 
 /// The results of all proxies.
 #[derive(Debug, Serialize)]
@@ -124,9 +122,6 @@ impl fmt::Display for Report {
                 proxy.name()
             )?;
         }
-        let own = self.0.iter().find(|cost| cost.proxy == ProxyUnderTest::Isthmus).and_then(|cost| cost.added_micros);
-        let Some([_, added, _]) = own else { return Ok(()) };
-        let verdict = if added < GOAL_MICROS { "met" } else { "missed" };
-        write!(out, "\nGoal: the script adds less than {GOAL_MICROS} µs: {verdict}.")
+        Ok(())
     }
 }

@@ -15,8 +15,6 @@ use crate::{
     workspace::Workspace,
 };
 
-/// The most that all signals may add, in percent.
-const GOAL_PERCENT: f64 = 25.0;
 const DELIVERED_SPANS: &str = "isthmus_proxy_telemetry_entries_total{output=\"spans\",result=\"delivered\"} ";
 
 /// The results of all hops.
@@ -73,7 +71,6 @@ impl fmt::Display for Report {
         for Cost { signals, cpu_micros: [min, median, max], added_percent } in &self.0 {
             writeln!(out, "| {signals} | {median:.1} | {min:.1} – {max:.1} | {added_percent:.0} % |")?;
         }
-        let verdict = if self.0.iter().all(|cost| cost.added_percent <= GOAL_PERCENT) { "met" } else { "missed" };
-        write!(out, "\nGoal: metrics, log and 1 % of traces add at most {GOAL_PERCENT} %: {verdict}.")
+        Ok(())
     }
 }

@@ -4,7 +4,7 @@ use comfy_table::{Table, presets::ASCII_MARKDOWN};
 
 use super::report::{self, RowReport};
 use crate::{
-    case::ProxyUnderTest::{self, Envoy, Isthmus},
+    case::ProxyUnderTest::{self, Isthmus},
     report::ProxyResult,
     rows::Way,
     traffic::SMALL,
@@ -35,18 +35,13 @@ pub fn render(reports: &[RowReport]) -> String {
     parts.join("\n\n")
 }
 
-/// The range of the ratios, and how many bounds are met; `None` without ratios.
+/// The range of the ratios, and how many rows have failed; `None` without ratios.
 fn summary(reports: &[RowReport]) -> Option<String> {
     let (worst, highest) = report::worst(reports)?;
     let lowest = reports.iter().filter_map(|report| report.ratio).fold(highest, f64::min);
-    let count = |test: fn(&RowReport) -> bool| reports.iter().filter(|report| test(report)).count();
-    let bounded = count(|report| report.bounds.is_some());
-    let required = count(|report| report.meets_required == Some(true));
-    let goals = count(|report| report.meets_goal == Some(true));
-    let failed = count(|report| !report.failures.is_empty());
+    let failed = reports.iter().filter(|report| !report.failures.is_empty()).count();
     Some(format!(
         "Isthmus uses {lowest:.2} to {highest:.2} times the CPU time of Envoy; the worst row is `{}`.\n\
-         Required bounds met: {required} of {bounded}. Goals met: {goals} of {bounded}. \
          Rows with failed requests or checks: {failed} of {}.",
         worst.name,
         reports.len()
@@ -87,12 +82,6 @@ fn cpu_columns(way: Way, proxies: &[ProxyUnderTest]) -> Vec<Column> {
     for proxy in proxies.iter().copied().filter(|proxy| *proxy != Isthmus && proxies.contains(&Isthmus)) {
         let ratio = |_: &RowReport, result: &ProxyResult| Some(format!("{:.2}", result.isthmus_ratio?));
         columns.push(Column::of(proxy, format!("÷ {}", proxy.name()), ratio));
-        if proxy == Envoy && way != Way::TcpTunnel {
-            let required = |report: &RowReport| Some(verdict(report.bounds?.required, report.meets_required?));
-            let goal = |report: &RowReport| Some(verdict(report.bounds?.goal, report.meets_goal?));
-            columns.push(Column { heading: "required".to_owned(), cell: Box::new(required) });
-            columns.push(Column { heading: "goal".to_owned(), cell: Box::new(goal) });
-        }
     }
     columns
 }
@@ -140,10 +129,6 @@ fn throughput(body_bytes: usize, rate: f64) -> String {
     }
 }
 
-fn verdict(bound: f64, is_met: bool) -> String {
-    format!("{bound:.2} {}", if is_met { "met" } else { "missed" })
-}
-
 #[cfg(test)]
 mod tests {
     use super::{
@@ -157,20 +142,20 @@ mod tests {
     }
 
     #[test]
-    fn a_row_shows_roles_ratio_bounds_throughput_and_latency() {
+    fn a_row_shows_roles_ratio_throughput_and_latency() {
         let text = render(&[report("remote/tcp/1MB/upload", 160.0), report("pair/tcp/16kB/upload", 40.0)]);
         let rows = rows_of(&text, "tcp/1MB/upload");
-        assert_eq!(rows[0][1..], ["160 (120 + 40.0)", "100 (75.0 + 25.0)", "1.60", "2.00 met", "1.20 missed"]);
+        assert_eq!(rows[0][1..], ["160 (120 + 40.0)", "100 (75.0 + 25.0)", "1.60"]);
         assert_eq!(rows[1][1..], ["250 MB/s", "250 MB/s", "0.01 / 0.01", "0.01 / 0.01"]);
-        assert_eq!(rows_of(&text, "tcp/16kB/upload")[0][1..], ["40.0", "100", "0.40", "-", "-"]);
+        assert_eq!(rows_of(&text, "tcp/16kB/upload")[0][1..], ["40.0", "100", "0.40"]);
         assert!(text.contains("0.40 to 1.60 times") && text.contains("`remote/tcp/1MB/upload`"), "{text}");
-        assert!(text.contains("Required bounds met: 1 of 1. Goals met: 0 of 1."), "{text}");
+        assert!(text.contains("failed requests or checks: 0 of 2."), "{text}");
     }
 
     #[test]
     fn a_failure_takes_the_place_of_the_figures() {
         let text = render(&[failed_report("pair/tcp/1MB/upload")]);
-        assert_eq!(rows_of(&text, "tcp/1MB/upload")[0][1..], ["failed", "100", "-", "-", "-"]);
+        assert_eq!(rows_of(&text, "tcp/1MB/upload")[0][1..], ["failed", "100", "-"]);
         assert!(text.contains("Error: isthmus in pair/tcp/1MB/upload: 2 of 9 requests failed"), "{text}");
     }
 }

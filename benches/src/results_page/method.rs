@@ -55,7 +55,7 @@ pub(super) fn protocols(plan: &Plan) -> String {
 - HAProxy writes each line of its log at once. It is left out of gRPC downloads, some of which fail through version 2.6.
 - Packets between clusters have at most {MTU} bytes. The benchmark checks the datagram size of each QUIC tunnel, and that each gateway that takes TCP limits segments to {MAX_SEGMENT} bytes. The kernel still passes packets on in batches, as it does to a network card with segmentation offload.
 - CPU time and requests are counted from {warm_up} ms after the start of h2load, which leaves out the handshakes of its connections. A load lasts {seconds} s, and half as long for HAProxy and in rows without bounds.
-- `÷ envoy` is the CPU time of Isthmus divided by that of Envoy; `required` and `goal` are its upper bounds. Latencies are those at full load. A proxy with a failed request has no figures in that row."
+- `÷ envoy` is the CPU time of Isthmus divided by that of Envoy. Latencies are those at full load. A proxy with a failed request has no figures in that row."
     )
 }
 
