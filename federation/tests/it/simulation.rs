@@ -49,8 +49,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::simulation::scenario::{DEFAULT_SCENARIO, Outcome, run};
 
-/// The number of seeds in a default run.
-const SEEDS: u64 = 300;
+/// The number of seeds in a default run. Each takes a second or two, and the nightly workflow tries more.
+const SEEDS: u64 = 100;
 /// The number of trace lines that are printed for a violation.
 const PRINTED_LINES: usize = 60;
 
