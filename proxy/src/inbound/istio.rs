@@ -52,10 +52,13 @@ pub(super) async fn hello(
     first_bytes_timeout: Duration,
 ) -> Option<ClientHello> {
     let source = stream.tcp()?.peer_addr().ok()?.ip();
+    let is_opaque = || matches!(application_at(worker, to, source).protocol, Protocol::Tcp | Protocol::Tls);
     let timeout = {
         let snapshot = worker.shared.snapshot.load();
         match worker.shared.policies.of_port(to.port())?.mtls {
-            // Istio's sidecars send plaintext to such a port.
+            // Istio's sidecars send plaintext to such a port, except through a headless Service. An application that got
+            // their ClientHello could wait for a request for ever.
+            MtlsMode::Disable if snapshot.istio.pod(source).is_some() && !is_opaque() => first_bytes_timeout,
             MtlsMode::Disable => return None,
             // A client without TLS is refused anyway.
             MtlsMode::Strict => HANDSHAKE_TIMEOUT,

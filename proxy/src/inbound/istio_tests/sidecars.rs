@@ -86,6 +86,24 @@ async fn requests_with_each_of_istios_alpn_lists_are_judged_by_their_principal()
 }
 
 #[tokio::test]
+async fn a_sidecar_of_istios_is_served_with_and_without_tls_at_a_port_that_disables_it() {
+    run(async {
+        let istio = Authority::start();
+        let cart = pod("cart", [127, 0, 0, 1].into(), Proxy::Sidecar(CapturedPorts::AllExcept([].into())));
+        let sidecar = Sidecar::start(&istio, vec![cart, security(MtlsMode::Disable, vec![])]).await;
+        let to = sidecar.capture(http_application().await).await;
+        let (_envoy, entrances) = clients(&istio, [127, 72, 0, 40], &[Client("cart", HTTP1, to)]).await;
+        for entrance in [entrances[0], to] {
+            let stream = Box::new(TcpStream::connect(entrance).await.unwrap());
+            let (response, seen) = get(stream, Version::Http11, &[]).await;
+            assert_eq!(response.status.as_u16(), 200, "{entrance}");
+            assert!(!seen.contains("sa/cart"), "the certificate must not count: {seen}");
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn only_a_gateway_of_istios_may_name_the_certificate_of_its_own_client() {
     run(async {
         let istio = Authority::start();
