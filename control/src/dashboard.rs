@@ -15,9 +15,7 @@ mod actions;
 mod assets;
 mod calls;
 mod encoding;
-pub mod guard;
 mod operations;
-pub mod refusal;
 mod stream;
 mod trace;
 mod views;
@@ -33,11 +31,11 @@ use axum::{
     middleware::{from_fn, from_fn_with_state, map_response},
     routing::get,
 };
+pub use isthmus_api::dashboard::{RELAYED_PAGE_TYPE, guard, refusal};
 use isthmus_core::ports;
 use isthmus_runtime::{admin::Certificates, drain::Drain, http1, listen};
 use tokio::{net::TcpListener, task::JoinSet};
 
-pub use self::assets::RELAYED_PAGE_TYPE;
 use self::{access::Access, actions::Actions, calls::Calls, refusal::Refusal};
 use crate::{
     ca::Authority, config::Config, error::Error, federation::exchange::Exchange, observe::Observer, reconciler::Handle,

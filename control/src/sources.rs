@@ -13,5 +13,6 @@ mod parser;
 mod rejected_policies;
 pub mod resolver;
 mod saved_texts;
-pub mod search;
 mod unique_objects;
+
+pub use isthmus_config::search;

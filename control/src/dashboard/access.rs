@@ -11,6 +11,7 @@ use axum::{
     middleware::Next,
     response::Response,
 };
+pub use isthmus_api::dashboard::{LOGIN_HEADER, SECRET_FILE};
 use isthmus_kubernetes::{
     Client,
     login::{self, UserInfo},
@@ -24,12 +25,6 @@ use isthmus_runtime::{
 
 use self::api_server::ApiServer;
 use super::{guard::header, refusal::Refusal};
-
-/// The header with the secret of a login. The API server's proxy removes `Authorization`.
-pub const LOGIN_HEADER: &str = "x-isthmus-login";
-/// The file with the owner's secret, in the state directory of a control plane in an emulated network. The kernel does not
-/// name the owners of connections from other network namespaces.
-pub const SECRET_FILE: &str = "dashboard.secret";
 
 /// A caller whose name is proven.
 #[derive(Clone)]

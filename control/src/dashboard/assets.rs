@@ -11,15 +11,13 @@ use axum::{
     response::{IntoResponse, Redirect, Response},
 };
 use flate2::Compression;
+use isthmus_api::dashboard::RELAYED_PAGE_TYPE;
 
 use super::{
     access::LOGIN_HEADER,
     encoding::{accepts_gzip, gzip},
     guard::header,
 };
-
-/// The media type of the page on its way to `isthmus dashboard`. The API server's proxy rewrites what it knows as HTML.
-pub const RELAYED_PAGE_TYPE: &str = "application/vnd.isthmus.page";
 
 struct Asset {
     path: &'static str,
@@ -32,7 +30,11 @@ struct Asset {
 static ASSETS: LazyLock<[Asset; 4]> = LazyLock::new(|| {
     [
         Asset::new("/", "text/html; charset=utf-8", include_bytes!("../../../libs/dashboard/assets/index.html")),
-        Asset::new("/app.js", "text/javascript; charset=utf-8", include_bytes!("../../../libs/dashboard/assets/app.js")),
+        Asset::new(
+            "/app.js",
+            "text/javascript; charset=utf-8",
+            include_bytes!("../../../libs/dashboard/assets/app.js"),
+        ),
         Asset::new("/app.css", "text/css; charset=utf-8", include_bytes!("../../../libs/dashboard/assets/app.css")),
         Asset::new("/icon.svg", "image/svg+xml", include_bytes!("../../../libs/dashboard/assets/icon.svg")),
     ]

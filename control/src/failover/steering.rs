@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+pub use isthmus_api::RATE_WINDOW;
 use isthmus_config::compile::{FailoverByService, ServiceFailover};
 pub use isthmus_core::failover::steering::traffic_split;
 use isthmus_core::{
@@ -30,8 +31,6 @@ use super::{DecisionInputs, callers::Caller, history::History, operations::Opera
 /// A value for each cluster of each service.
 pub type ByServiceAndCluster<T> = BTreeMap<ServiceName, BTreeMap<ClusterName, T>>;
 
-/// The time over which displayed rates are averaged.
-pub const RATE_WINDOW: Duration = Duration::from_secs(5);
 /// For each 100 services, how long the state file may lag when one with full shares comes or goes. The file has all
 /// services, and its cost a second so stays the same.
 const SAVE_DELAY: Duration = Duration::from_secs(1);

@@ -6,6 +6,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use isthmus_config::compile::finding;
+pub use isthmus_config::search::Unreadable;
 use isthmus_core::{changed_keys::is_same, persistent_map::PersistentMap};
 
 use crate::objects::{Diagnostic, FileStatus};
@@ -35,15 +36,6 @@ type Texts = PersistentMap<String, Arc<str>>;
 pub type Content = Result<Arc<str>, Unreadable>;
 /// A listing of all files.
 pub type Listing = BTreeMap<String, Content>;
-
-/// A file whose text is not known, or only in part.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Unreadable {
-    /// The cause.
-    pub reason: String,
-    /// The text as far as it is known. It counts as a rejected one.
-    pub partial_text: Option<Arc<str>>,
-}
 
 impl<T: Clone> ValidatedFiles<T> {
     /// Creates the state from saved texts. Texts that this version cannot parse are dropped.

@@ -2,10 +2,11 @@
 //!
 //! Only control, the Kubernetes adapter and the command line use this crate. Proxies, gateways and the federation know the
 //! compiled model alone, so they neither contain this code nor are rebuilt when it changes. Like `isthmus-core`, it has no
-//! I/O, no clock and no async code.
+//! clock and no async code, and only [`search`] does I/O.
 //!
 //! | module | content |
 //! | --- | --- |
+//! | [`search`] | which files of a directory are configuration, and how they are read |
 //! | [`resource`] | the objects that users write, and their parser |
 //! | [`compile`](mod@compile) | from objects, workloads, statements and decisions to the model |
 //! | [`analysis`] | the faults of configuration files, without a mesh |
@@ -15,3 +16,4 @@ pub mod analysis;
 pub mod compile;
 pub mod explain;
 pub mod resource;
+pub mod search;

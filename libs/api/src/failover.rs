@@ -1,12 +1,15 @@
 //! The rows of `/api/failover` and `/api/verbs`.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use isthmus_core::{
     failover_policy::{Spill, WhenFull},
     name::ClusterName,
 };
 use serde::{Deserialize, Serialize};
+
+/// The time over which displayed rates are averaged.
+pub const RATE_WINDOW: Duration = Duration::from_secs(5);
 
 /// The routing of one service by one importing cluster.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -8,11 +8,10 @@ use std::{
     io::{self, Read},
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
-use isthmus_config::resource::{cost::MAX_FILE_BYTES, decode, policy_documents};
-
-use super::last_valid::Unreadable;
+use crate::resource::{cost::MAX_FILE_BYTES, decode, policy_documents};
 
 const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
 /// Folders that tools create, and that hold no configuration.
@@ -34,6 +33,15 @@ pub struct Found {
     pub skipped: Vec<(PathBuf, String)>,
     /// The folders whose content is unknown, each with the reason.
     pub unlisted: Vec<(PathBuf, String)>,
+}
+
+/// A file whose text is not known, or only in part.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Unreadable {
+    /// The cause.
+    pub reason: String,
+    /// The text as far as it is known. It counts as a rejected one.
+    pub partial_text: Option<Arc<str>>,
 }
 
 /// Searches a directory, and follows links. `entering` is called before each folder is listed.
@@ -171,9 +179,8 @@ pub fn is_other_json(path: &Path, text: &str) -> bool {
 mod tests {
     use std::os::unix::fs::symlink;
 
-    use isthmus_config::resource::recover_policies;
-
     use super::*;
+    use crate::resource::recover_policies;
 
     #[test]
     fn each_entry_is_found_or_skipped_with_a_reason() {

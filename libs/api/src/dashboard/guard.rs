@@ -9,7 +9,7 @@ use axum::{
     middleware::Next,
     response::Response,
 };
-use isthmus_runtime::admin::foreign_host;
+use isthmus_base::admin::foreign_host;
 
 use super::refusal::Refusal;
 
@@ -31,7 +31,8 @@ const POLICY: [(&str, &str); 6] = [
     ("vary", "accept-encoding"),
 ];
 
-pub(super) async fn add_policy(mut response: Response) -> Response {
+/// Adds the content security policy and its companions to a response.
+pub async fn add_policy(mut response: Response) -> Response {
     for (name, value) in POLICY {
         response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
     }
@@ -39,7 +40,7 @@ pub(super) async fn add_policy(mut response: Response) -> Response {
 }
 
 /// Returns a header if it is text.
-pub(super) fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+pub fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name)?.to_str().ok()
 }
 
