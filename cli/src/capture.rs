@@ -5,14 +5,14 @@
 use std::{io::ErrorKind, net::IpAddr};
 
 use anyhow::{Context, Result};
+use isthmus_args::CaptureArgs;
 use isthmus_capture::{
     Backend, Settings,
     iptables::{self, ExistingRules, Family},
     nft,
 };
+use isthmus_output::stdout;
 use isthmus_runtime::dns;
-
-use crate::{args::CaptureArgs, output::stdout};
 
 /// The nameservers of the pod. The kubelet writes the same file for all its containers.
 const RESOLV_CONF: &str = "/etc/resolv.conf";

@@ -6,14 +6,12 @@ use anyhow::{Context, Result};
 use clap_mangen::Man;
 use isthmus_core::selector::RELEASE;
 
-use crate::args;
-
 /// Writes `isthmus.1`, `isthmus-up.1` and so on.
 ///
 /// # Errors
 /// Fails if the directory cannot be created or written.
-pub fn write_pages(directory: &Path) -> Result<()> {
-    let mut command = args::command().disable_help_subcommand(true);
+pub fn write_pages(command: clap::Command, directory: &Path) -> Result<()> {
+    let mut command = command.disable_help_subcommand(true);
     // This gives each subcommand its full name.
     command.build();
     std::fs::create_dir_all(directory)
@@ -39,7 +37,7 @@ mod tests {
     fn nested_commands_get_pages_with_their_options() {
         let folder = tempfile::tempdir().unwrap();
         let directory = folder.path().join("man1");
-        write_pages(&directory).unwrap();
+        write_pages(isthmus_args::command(), &directory).unwrap();
         let page = |name| std::fs::read_to_string(directory.join(name)).unwrap();
         assert!(page("isthmus.1").contains("isthmus\\-up(1)"));
         assert!(page("isthmus-up.1").contains(&format!(r#".TH isthmus-up 1 "" "Isthmus {RELEASE}""#)));

@@ -4,8 +4,9 @@
 use std::{io::Write, path::Path, process::ExitCode};
 
 use anyhow::Context;
-use isthmus_core::{escape, name::ClusterDomain};
-use isthmus_runtime::{config::load_yaml, errors, version};
+use isthmus_core::name::ClusterDomain;
+use isthmus_output::stderr::format_error;
+use isthmus_runtime::{config::load_yaml, version};
 use serde::de::DeserializeOwned;
 
 /// The release and, if the build knew it, the commit: `1.2.3 (0a1b2c3d4)`.
@@ -59,21 +60,4 @@ pub fn use_cluster_domain_of_pod() {
 /// Fails if the file cannot be read, or is invalid.
 pub fn load_config<T: DeserializeOwned>(file: &Path) -> anyhow::Result<T> {
     load_yaml(file).with_context(|| format!("cannot use the configuration {}", file.display()))
-}
-
-/// Returns an error and its causes on one line.
-pub fn format_error(error: &anyhow::Error) -> String {
-    escape::line(&errors::chain(error.as_ref()).replace('\n', " ")).into_owned()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn error_is_one_line_with_each_cause_once() {
-        let error = anyhow::anyhow!("the disk\nis full").context("cannot write x").context("no token");
-        assert_eq!(format_error(&error), "no token: cannot write x: the disk is full");
-        assert_eq!(format_error(&anyhow::anyhow!("a\x1b[2J")), r"a\u001b[2J");
-    }
 }

@@ -5,6 +5,7 @@ mod proxy_program;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use isthmus_args::RoleCommand;
 use isthmus_runtime::{
     drain::{Drain, GRACE_PERIOD},
     process,
@@ -12,7 +13,6 @@ use isthmus_runtime::{
 use tokio::runtime::{Builder, Runtime};
 
 use crate::{
-    args::RoleCommand,
     program::{load_config, use_cluster_domain_of_pod},
     sidecar,
 };

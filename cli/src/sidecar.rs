@@ -1,25 +1,12 @@
 //! Runs a sidecar. Both programs, `isthmus` and `isthmus-proxy`, contain this module.
 
-use std::path::PathBuf;
-
 use anyhow::{Result, bail};
-use clap::Args;
+use isthmus_args::ProxyArgs;
 use isthmus_core::interception::SIDECAR_ID;
 use isthmus_proxy::pod;
 use isthmus_runtime::process;
 
 use crate::program::{load_config, use_cluster_domain_of_pod};
-
-#[derive(Debug, Args)]
-#[group(required = true, multiple = false)]
-pub struct ProxyArgs {
-    /// Read the configuration from this file.
-    #[arg(long, value_name = "FILE")]
-    pub config: Option<PathBuf>,
-    /// Read the configuration from the environment and files that injection has added to the pod.
-    #[arg(long)]
-    pub pod: bool,
-}
 
 /// Runs the sidecar until it has drained after a signal.
 ///

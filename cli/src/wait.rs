@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use isthmus_args::WaitArgs;
 use isthmus_capture::{Options, Settings, gate::Gate};
 use isthmus_core::{
     model::node_pod::{MAX_OPTION_BYTES, are_within_limit},
     ports::GATE_LISTENER,
 };
+use isthmus_output::stdout;
 use isthmus_runtime::drain::Drain;
 use tokio::time::{Instant, sleep};
-
-use crate::{args::WaitArgs, output::stdout};
 
 /// The time between two attempts.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);

@@ -20,7 +20,7 @@ struct Cli {
     #[arg(long, hide = true)]
     state_dir: Option<std::ffi::OsString>,
     #[command(flatten)]
-    proxy: sidecar::ProxyArgs,
+    proxy: isthmus_args::ProxyArgs,
 }
 
 fn main() -> ExitCode {

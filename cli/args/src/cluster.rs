@@ -1,0 +1,123 @@
+//! `isthmus cluster`.
+
+use clap::{Args, Subcommand, ValueEnum};
+use isthmus_core::name::ClusterName;
+use isthmus_output::OutputArgs;
+use serde::Serialize;
+
+use super::{ChangeArgs, DrainArgs, MemberSelector, completion::complete_cluster};
+
+#[derive(Debug, Subcommand)]
+pub enum ClusterCommand {
+    /// Kill the processes of a cluster on this machine; they stay down until `cluster start`.
+    Kill(ProcessArgs),
+    /// Start the processes that `cluster kill` has killed.
+    Start(ProcessArgs),
+    /// Restart the processes of a cluster on this machine one by one, as an upgrade does.
+    ///
+    /// Each process finishes its open requests first. The next one follows when it is ready again.
+    Restart(ProcessArgs),
+    /// Make a demo service on this machine hang, fail or run out of capacity in one cluster, or work again.
+    ///
+    /// Its pods stay ready. The fault affects HTTP and gRPC, and lasts until `none` or until the application restarts.
+    Fault(FaultArgs),
+    /// Move traffic away from a cluster or a zone, for example before maintenance; expires after --for.
+    Drain(DrainArgs),
+    /// End the drain or the drill of a cluster, so that traffic returns.
+    Undrain {
+        /// Choose the cluster.
+        #[arg(add = complete_cluster())]
+        cluster: ClusterName,
+        /// The zone whose drain ends, instead of the drain of the whole cluster.
+        #[arg(long)]
+        zone: Option<String>,
+        #[command(flatten)]
+        change: ChangeArgs,
+    },
+    /// Remove a cluster from the mesh; it can only return with a new key and a new token.
+    ///
+    /// Only operator clusters can do this; `isthmus cluster operators` lists them.
+    Eject {
+        /// Choose the cluster.
+        #[arg(add = complete_cluster())]
+        cluster: ClusterName,
+        #[command(flatten)]
+        selector: MemberSelector,
+    },
+    /// Tell a cluster the new address of another one that it has lost; this needs no quorum.
+    ///
+    /// The address is dialled until the other cluster publishes new ones, also after a restart. Whoever answers there
+    /// still has to prove its identity.
+    Address(AddressArgs),
+    /// Make a cluster the only voter in a mesh of two clusters.
+    ///
+    /// The mesh accepts changes as long as the voter runs.
+    Vote {
+        /// Choose the cluster.
+        #[arg(add = complete_cluster())]
+        cluster: ClusterName,
+        #[command(flatten)]
+        selector: MemberSelector,
+    },
+    /// List or replace the operator clusters, whose policies apply to the others.
+    Operators {
+        /// Replace the list with these clusters [default: only print it].
+        #[arg(add = complete_cluster())]
+        clusters: Vec<ClusterName>,
+        #[command(flatten)]
+        selector: MemberSelector,
+    },
+}
+
+#[derive(Debug, Args)]
+pub struct AddressArgs {
+    /// The cluster that has moved.
+    #[arg(add = complete_cluster())]
+    pub cluster: ClusterName,
+    /// The public addresses of its gateways, such as 203.0.113.7:15443; at most 16.
+    #[arg(required = true, value_name = "HOST:PORT")]
+    pub addresses: Vec<String>,
+    #[command(flatten)]
+    pub selector: MemberSelector,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct ProcessArgs {
+    /// Choose the cluster.
+    #[arg(add = complete_cluster())]
+    pub cluster: ClusterName,
+    /// Choose one process: control, federation, gateway, gateway-2, or a workload; can be repeated.
+    ///
+    /// WORKLOAD means its sidecar and its application, WORKLOAD.app only the application.
+    #[arg(long, value_name = "PROCESS")]
+    pub only: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct FaultArgs {
+    /// The cluster in which the service has the fault.
+    #[arg(add = complete_cluster())]
+    pub cluster: ClusterName,
+    /// The demo service, such as reviews, or one of its workloads, such as reviews-v1-a.
+    pub service: String,
+    /// The fault, which replaces an earlier one.
+    #[arg(value_enum)]
+    pub fault: Fault,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub enum Fault {
+    /// Accept requests, and answer none.
+    Hang,
+    /// Answer every request with 500.
+    Fail,
+    /// Serve 40 requests a second in each pod, and queue the rest.
+    Overload,
+    /// Work normally.
+    None,
+}

@@ -1,0 +1,180 @@
+//! `isthmus failover`, `isthmus service`, and options that they share with other commands.
+
+use std::{net::SocketAddr, time::Duration};
+
+use clap::{Args, Subcommand};
+use isthmus_core::name::ClusterName;
+use isthmus_output::OutputArgs;
+
+use super::{
+    completion::{complete_cluster, complete_service},
+    duration::parse_duration,
+};
+
+#[derive(Debug, Args)]
+pub struct DrainArgs {
+    /// Choose the cluster.
+    #[arg(add = complete_cluster())]
+    pub cluster: ClusterName,
+    /// The only zone of the cluster to drain, such as us-east-a; its traffic moves at once.
+    #[arg(long)]
+    pub zone: Option<String>,
+    /// Move traffic away gradually over this time, such as 10m; 0s moves it at once [default: 1m].
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    pub over: Option<Duration>,
+    #[command(flatten)]
+    pub operation: OperationArgs,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum ServiceCommand {
+    /// Move a service's traffic away from one cluster; expires after --for.
+    Evacuate {
+        /// Choose the service, as reviews.bookinfo or bookinfo/reviews.
+        #[arg(add = complete_service())]
+        service: String,
+        /// Move traffic away from this cluster.
+        #[arg(long, value_name = "CLUSTER", add = complete_cluster())]
+        from: ClusterName,
+        #[command(flatten)]
+        transition: TransitionArgs,
+        #[command(flatten)]
+        operation: OperationArgs,
+    },
+    /// End an evacuation, so that traffic returns to the cluster.
+    Restore {
+        /// Choose the service, as reviews.bookinfo or bookinfo/reviews.
+        #[arg(add = complete_service())]
+        service: String,
+        /// Let traffic return to this cluster.
+        #[arg(long, value_name = "CLUSTER", add = complete_cluster())]
+        from: ClusterName,
+        #[command(flatten)]
+        change: ChangeArgs,
+    },
+    /// Send a service's requests to one cluster while it can serve them; expires after --for.
+    Pin {
+        /// Choose the service, as reviews.bookinfo or bookinfo/reviews.
+        #[arg(add = complete_service())]
+        service: String,
+        /// Send the requests to this cluster.
+        #[arg(long, value_name = "CLUSTER", add = complete_cluster())]
+        to: ClusterName,
+        #[command(flatten)]
+        operation: OperationArgs,
+    },
+    /// End a pin, so that the failover policy decides again.
+    Unpin {
+        /// Choose the service, as reviews.bookinfo or bookinfo/reviews.
+        #[arg(add = complete_service())]
+        service: String,
+        #[command(flatten)]
+        change: ChangeArgs,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+pub enum FailoverCommand {
+    /// Show where each cluster sends the requests for each service, why, and what would change it.
+    Status {
+        /// Show only this service, with every cluster that can serve it.
+        #[arg(add = complete_service())]
+        service: Option<String>,
+        #[command(flatten)]
+        query: QueryArgs,
+    },
+    /// List active drains, evacuations, pins and drills, with author, reason and expiry.
+    #[command(alias = "verbs")]
+    Operations(QueryArgs),
+    /// List past failovers and operations, the oldest first.
+    History(QueryArgs),
+    /// Predict where traffic would go, and each cluster's load, if clusters failed or were drained.
+    ///
+    /// Changes nothing.
+    Simulate {
+        #[command(flatten)]
+        scenario: ScenarioArgs,
+        /// Exit with 1 if a service would become unavailable, requests would be rejected, or a cluster would be overloaded.
+        #[arg(long)]
+        fail_on_loss: bool,
+        #[command(flatten)]
+        query: QueryArgs,
+    },
+    /// Test the failure of a cluster: drain it at once, watch error rates, and print a report.
+    ///
+    /// Traffic returns when error rates rise, at Ctrl-C, after --for, or with `isthmus cluster undrain`.
+    Drill {
+        /// Choose the cluster.
+        #[arg(add = complete_cluster())]
+        cluster: ClusterName,
+        /// Let the drill expire after this time, such as 30s, 5m or 1h, even if this command was killed.
+        #[arg(long = "for", value_name = "DURATION", default_value = "5m", value_parser = parse_duration)]
+        duration: Duration,
+        /// Record this reason in the history.
+        #[arg(long, default_value = "", hide_default_value = true)]
+        reason: String,
+        #[command(flatten)]
+        query: QueryArgs,
+    },
+}
+
+#[derive(Debug, Args)]
+#[group(required = true, multiple = true)]
+pub struct ScenarioArgs {
+    /// Assume that these clusters have failed, with their clients; separate them with commas.
+    #[arg(long, value_name = "CLUSTERS", value_delimiter = ',', add = complete_cluster())]
+    pub down: Vec<ClusterName>,
+    /// Assume that these clusters are drained; their clients keep running and call other clusters.
+    #[arg(long, value_name = "CLUSTERS", value_delimiter = ',', add = complete_cluster())]
+    pub drained: Vec<ClusterName>,
+}
+
+#[derive(Clone, Copy, Debug, Args)]
+pub struct TransitionArgs {
+    /// Move traffic away gradually over this time, such as 10m; 0s moves it at once.
+    #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = parse_duration)]
+    pub over: Duration,
+}
+
+/// Options of every operation.
+#[derive(Debug, Args)]
+pub struct OperationArgs {
+    /// Let it expire after this time, such as 90s, 2m30s, 2h or 1d, at most 30d [default: 24h].
+    #[arg(long = "for", value_name = "DURATION", value_parser = parse_duration)]
+    pub duration: Option<Duration>,
+    #[command(flatten)]
+    pub change: ChangeArgs,
+}
+
+/// Options that starting and ending an operation have in common.
+#[derive(Debug, Args)]
+pub struct ChangeArgs {
+    /// Record this reason; `isthmus failover operations` and `history` show it.
+    #[arg(long, default_value = "", hide_default_value = true)]
+    pub reason: String,
+    #[command(flatten)]
+    pub selector: ControlSelector,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct QueryArgs {
+    #[command(flatten)]
+    pub selector: ControlSelector,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+#[derive(Debug, Default, Args)]
+pub struct ControlSelector {
+    /// Ask only this cluster's control plane.
+    ///
+    /// By default, `isthmus failover` asks all clusters, and lists come from the first one that responds. Changes go to an
+    /// operator cluster, or else to the affected one.
+    #[arg(long, value_name = "CLUSTER", add = complete_cluster())]
+    pub at: Option<ClusterName>,
+    /// Ask the control plane with this admin address, such as 127.1.1.1:15000.
+    #[arg(long, value_name = "ADDRESS", conflicts_with = "at")]
+    pub control: Option<SocketAddr>,
+}

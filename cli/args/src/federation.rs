@@ -1,0 +1,105 @@
+//! `isthmus bootstrap`, `token` and `join`, and the subcommands of `federation`.
+
+use std::{net::SocketAddr, path::PathBuf, time::Duration};
+
+use clap::{Args, Subcommand};
+use isthmus_core::name::ClusterName;
+use isthmus_output::OutputArgs;
+
+use super::{JoinInstallArgs, completion::complete_cluster, duration::parse_simple_duration};
+
+#[derive(Debug, Subcommand)]
+pub enum FederationCommand {
+    /// Start a new mesh with this cluster as its first member.
+    ///
+    /// On Kubernetes, the first `isthmus token create` does this by itself.
+    Bootstrap(MemberSelector),
+    /// Create, list and revoke tokens with which clusters join the mesh.
+    #[command(subcommand)]
+    Token(TokenCommand),
+    /// Join this cluster to a mesh, with a token from `isthmus token create`.
+    ///
+    /// On Kubernetes, it first installs the mesh if the cluster does not have it.
+    Join {
+        /// Use this token; - reads it from standard input.
+        token: String,
+        #[command(flatten)]
+        install: JoinInstallArgs,
+        #[command(flatten)]
+        selector: MemberSelector,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+pub enum TokenCommand {
+    /// Create a token with which one cluster can join the mesh once, and print it.
+    Create {
+        /// Choose the name of the cluster that will join.
+        #[arg(long, value_name = "NAME")]
+        cluster: ClusterName,
+        /// Let the token expire after this time, such as 30s, 15m, 1h or 7d.
+        #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = parse_simple_duration)]
+        ttl: Duration,
+        #[command(flatten)]
+        selector: MemberSelector,
+    },
+    /// List the join tokens of the mesh, without their secrets.
+    List {
+        #[command(flatten)]
+        selector: MemberSelector,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
+    /// Revoke a token that no cluster has used yet.
+    Revoke {
+        /// Choose the token by its id from `isthmus token list`, or give the token itself; - reads it from standard input.
+        token: String,
+        #[command(flatten)]
+        selector: MemberSelector,
+    },
+}
+
+/// The subcommands of `isthmus federation`.
+#[derive(Debug, Subcommand)]
+pub enum MembersCommand {
+    /// List the members of the federation, and whether they replicate with each other.
+    Status {
+        #[command(flatten)]
+        selector: MemberSelector,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
+    /// Write everything that the federation shares to a file, without stopping anything.
+    Backup {
+        /// Write to this file; an existing one is replaced.
+        file: PathBuf,
+        #[command(flatten)]
+        selector: MemberSelector,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
+    /// Start the federation anew from a backup, after most of its voters were lost for good.
+    ///
+    /// The federation server must have no state, and belong to an operator cluster. The other clusters join again with a
+    /// token.
+    Restore {
+        /// Read this file, which `isthmus federation backup` has written.
+        file: PathBuf,
+        #[command(flatten)]
+        selector: MemberSelector,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
+}
+
+/// Selects a federation member.
+#[derive(Debug, Args)]
+pub struct MemberSelector {
+    /// Send the command to this cluster of the mesh on this machine [default: the first cluster; for `join`, the one in
+    /// the token].
+    #[arg(long, value_name = "CLUSTER", add = complete_cluster())]
+    pub at: Option<ClusterName>,
+    /// Send the command to the federation server with this admin address, such as 127.1.2.1:15000.
+    #[arg(long, value_name = "ADDRESS", conflicts_with = "at")]
+    pub member: Option<SocketAddr>,
+}

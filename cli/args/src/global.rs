@@ -1,0 +1,20 @@
+//! The options that every command has for selecting Kubernetes clusters.
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+/// Heading of the options that every command has.
+pub const GLOBAL_OPTIONS: &str = "Global options";
+
+/// Selects Kubernetes clusters as kubectl does.
+#[derive(Debug, Default, Args)]
+#[command(next_help_heading = GLOBAL_OPTIONS)]
+pub struct ContextArgs {
+    /// Use the Kubernetes cluster of this kubeconfig context; repeat it to query several.
+    #[arg(long, global = true, value_name = "CONTEXT")]
+    pub context: Vec<String>,
+    /// Read contexts from this file, and use its current one without --context [default: as for kubectl].
+    #[arg(long, global = true, value_name = "FILE")]
+    pub kubeconfig: Option<PathBuf>,
+}

@@ -1,0 +1,124 @@
+//! `isthmus install`, `upgrade` and `uninstall`.
+
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use isthmus_core::name::{ClusterName, MeshDomain};
+use isthmus_output::{OutputArgs, OutputFormat};
+
+use super::duration::parse_simple_duration;
+use crate::settings::Setting;
+
+/// How long a join waits for the installation; images may be pulled over a slow connection.
+const JOIN_INSTALL_TIMEOUT: Duration = Duration::from_secs(300);
+
+#[derive(Debug, Subcommand)]
+pub enum InstallCommand {
+    /// Install the mesh in a Kubernetes cluster.
+    ///
+    /// Creates the same objects as the Helm chart. Connect clusters with `isthmus token create` and `isthmus join`.
+    Install(InstallArgs),
+    /// Upgrade the mesh in a Kubernetes cluster, with its CRDs, to this program's version.
+    ///
+    /// Keeps the settings of the installation, except for those given here. Sidecars are upgraded when their pods restart.
+    Upgrade(UpgradeArgs),
+    /// Remove the mesh from a Kubernetes cluster, and print what remains.
+    ///
+    /// Removes the webhooks first, so that pods can always start.
+    Uninstall(UninstallArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct InstallArgs {
+    /// Name this cluster; the name is unique in the mesh and cannot change later.
+    #[arg(long, value_name = "NAME")]
+    pub cluster: ClusterName,
+    /// Choose the domain of the mesh, the same for all its clusters.
+    #[arg(long, value_name = "DOMAIN", default_value = "mesh.local")]
+    pub mesh: MeshDomain,
+    #[command(flatten)]
+    pub rollout: RolloutArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct UpgradeArgs {
+    #[command(flatten)]
+    pub rollout: RolloutArgs,
+    /// Reset a value of the Helm chart to its default, such as gateway.service.loadBalancerClass; can be repeated.
+    #[arg(long, value_name = "KEY")]
+    pub unset: Vec<String>,
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct RolloutArgs {
+    /// Run this image in all components and sidecars [default: localhost/isthmus:VERSION].
+    #[arg(long, value_name = "IMAGE")]
+    pub image: Option<String>,
+    /// Set a value of the Helm chart, such as gateway.replicas=3; can be repeated. An unknown key lists all keys.
+    #[arg(long, value_name = "KEY=VALUE")]
+    pub set: Vec<Setting>,
+    /// Wait up to this time until everything runs, such as 30s or 5m.
+    #[arg(long, value_name = "TIME", num_args = 0..=1, default_value = "5m", default_missing_value = "5m", value_parser = parse_simple_duration)]
+    pub wait: Duration,
+    /// Return without waiting until everything runs.
+    #[arg(long, conflicts_with = "wait")]
+    pub no_wait: bool,
+    /// Print what would change, and change nothing.
+    #[arg(long)]
+    pub dry_run: bool,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+/// Options of a join for a cluster without the mesh.
+#[derive(Debug, Args)]
+pub struct JoinInstallArgs {
+    /// Fail if the mesh is not installed in the Kubernetes cluster, instead of installing it.
+    #[arg(long, conflicts_with_all = ["image", "set"])]
+    pub no_install: bool,
+    /// Install this image [default: as for `isthmus install`].
+    #[arg(long, value_name = "IMAGE")]
+    pub image: Option<String>,
+    /// Set a value of the Helm chart for the installation, such as gateway.replicas=3; can be repeated.
+    #[arg(long, value_name = "KEY=VALUE")]
+    pub set: Vec<Setting>,
+}
+
+impl JoinInstallArgs {
+    /// Returns true if any option is given.
+    pub fn is_set(&self) -> bool {
+        self.no_install || self.image.is_some() || !self.set.is_empty()
+    }
+
+    /// Returns the options for `install`.
+    pub fn into_rollout(self) -> RolloutArgs {
+        let output = OutputArgs { output: OutputFormat::Table };
+        RolloutArgs {
+            image: self.image,
+            set: self.set,
+            wait: JOIN_INSTALL_TIMEOUT,
+            no_wait: false,
+            dry_run: false,
+            output,
+        }
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct UninstallArgs {
+    /// Keep the CRDs, and with them all failover policies and exports.
+    #[arg(long)]
+    pub keep_crds: bool,
+    /// Keep the keys, the certificate authority and the federation server's volume, so that a new installation is the same
+    /// cluster.
+    #[arg(long)]
+    pub keep_state: bool,
+    /// Remove it without asking for confirmation.
+    #[arg(long)]
+    pub yes: bool,
+    /// Print what would change, and change nothing.
+    #[arg(long)]
+    pub dry_run: bool,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}

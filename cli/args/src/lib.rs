@@ -1,0 +1,63 @@
+//! The command line: commands, options and their help texts.
+//!
+//! | module | content |
+//! | --- | --- |
+//! | [`top_level`] | the commands directly below `isthmus` |
+//! | [`help`] | the top-level help, with commands grouped by purpose |
+//! | [`cluster`], [`dashboard`], [`diagnostics`], [`failover`], [`federation`], [`inspect`], [`install`], [`link`], [`local`], [`migrate`], [`node`], [`rollout`], [`roles`], [`trust`] | groups of commands |
+//! | [`capture`], [`inject`], [`tap`] | options of one command each |
+//! | [`global`], [`context`] | `--context` and `--kubeconfig`; the commands that accept them |
+//! | [`completion`] | names that the shell completes |
+//! | [`duration`], [`service_name`] | parsers of values |
+
+#![expect(missing_docs, reason = "clap turns doc comments into help texts, so only commands and options have them")]
+
+mod capture;
+mod cluster;
+mod completion;
+mod context;
+mod dashboard;
+mod diagnostics;
+mod duration;
+mod failover;
+mod federation;
+mod global;
+mod help;
+mod inject;
+mod inspect;
+mod install;
+mod link;
+mod local;
+mod migrate;
+mod node;
+mod roles;
+mod rollout;
+mod service_name;
+pub mod settings;
+mod tap;
+mod top_level;
+mod trust;
+
+pub use capture::{CaptureArgs, WaitArgs};
+pub use cluster::{AddressArgs, ClusterCommand, Fault, FaultArgs, ProcessArgs};
+pub use dashboard::{DashboardArgs, SortKey, TrafficArgs};
+pub use diagnostics::{BugReportArgs, ComponentSelector, DiagnosticsCommand, LogLevelArgs};
+pub use failover::{
+    ChangeArgs, ControlSelector, DrainArgs, FailoverCommand, OperationArgs, QueryArgs, ScenarioArgs, ServiceCommand,
+};
+pub use federation::{FederationCommand, MemberSelector, MembersCommand, TokenCommand};
+pub use global::ContextArgs;
+pub use help::command;
+pub use inject::{InjectArgs, ManifestFormat};
+pub use inspect::{AnalyzeArgs, AuthzCommand, ExplainArgs, ProxyConfigArgs, ProxySource, ProxyTable, ReportFormat};
+pub use install::{InstallArgs, InstallCommand, JoinInstallArgs, RolloutArgs, UninstallArgs, UpgradeArgs};
+pub use link::{LinkCommand, LinkSetArgs, LinkTestArgs, NetworkCommand};
+pub use local::{StateDirArg, UpArgs};
+pub use migrate::{MigrateBackArgs, MigrateCheckArgs, MigrateCommand, MigrateFinishArgs, MigrateMoveArgs};
+pub use node::NodeCommand;
+pub use roles::{FederationArgs, ProxyArgs, RoleCommand};
+pub use rollout::{RolloutCommand, SkipArgs};
+pub use service_name::parse_service;
+pub use tap::TapArgs;
+pub use top_level::{Cli, Command, ListCommand, TraceArgs, VersionArgs};
+pub use trust::{RotateArgs, TrustCommand};

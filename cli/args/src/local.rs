@@ -1,0 +1,102 @@
+//! Options of `isthmus up`, and the state directory of a mesh on this machine.
+
+use std::path::PathBuf;
+
+use anyhow::{Context, Result};
+use clap::Args;
+use isthmus_core::name::ClusterName;
+use isthmus_localmesh::state::StateDir;
+
+use super::global::GLOBAL_OPTIONS;
+
+/// Maximum number of gateways per cluster: a third one shows nothing that two do not.
+const MAX_GATEWAYS: i64 = 2;
+
+/// Environment variable with the default of `--state-dir`.
+const STATE_DIR_VARIABLE: &str = "ISTHMUS_STATE_DIR";
+
+// The variable is not declared to clap: a command without arguments would then fail instead of printing its help.
+#[derive(Clone, Debug, Default, Args)]
+#[command(next_help_heading = GLOBAL_OPTIONS)]
+pub struct StateDirArg {
+    /// Use the mesh on this machine with this state directory [env: ISTHMUS_STATE_DIR] [default:
+    /// ~/.local/state/isthmus].
+    #[arg(long, global = true, value_name = "DIR")]
+    pub(super) state_dir: Option<PathBuf>,
+}
+
+impl StateDirArg {
+    /// Returns true if the command may be meant for a mesh on this machine: its directory is given, or `up` has
+    /// created one before.
+    pub fn has_mesh(&self) -> bool {
+        let is_given = self.state_dir.is_some() || path_from_env(STATE_DIR_VARIABLE).is_some();
+        is_given || self.clone().resolve().is_ok_and(|state| state.has_mesh())
+    }
+
+    /// Returns the directory that is given, or the default one.
+    ///
+    /// # Errors
+    /// Fails if no directory is given and there is no home directory.
+    pub fn resolve(self) -> Result<StateDir> {
+        let default = || {
+            let home = || Some(path_from_env("HOME")?.join(".local/state"));
+            Some(path_from_env("XDG_STATE_HOME").or_else(home)?.join("isthmus"))
+        };
+        let path = self.state_dir.or_else(|| path_from_env(STATE_DIR_VARIABLE)).or_else(default);
+        StateDir::new(&path.context("there is no home directory; choose a directory with --state-dir")?)
+    }
+}
+
+fn path_from_env(variable: &str) -> Option<PathBuf> {
+    std::env::var_os(variable).filter(|value| !value.is_empty()).map(PathBuf::from)
+}
+
+#[derive(Debug, Args)]
+pub struct UpArgs {
+    /// Start this many clusters: up to 9, or up to 50 with --no-workloads.
+    #[arg(long, value_name = "NUMBER", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=50))]
+    pub clusters: u8,
+    /// Start only control, the federation member and the gateways of each cluster.
+    #[arg(long)]
+    pub no_workloads: bool,
+    /// Add a cluster without workloads that only votes, so that a mesh of two clusters survives the loss of one.
+    #[arg(long)]
+    pub witness: bool,
+    /// Start this many gateways per cluster; with two, one can stop without failed requests.
+    #[arg(
+        long,
+        value_name = "NUMBER",
+        default_value_t = 1,
+        value_parser = clap::value_parser!(u8).range(1..=MAX_GATEWAYS)
+    )]
+    pub gateways: u8,
+    /// Start no ingress in the clusters.
+    #[arg(long)]
+    pub no_ingress: bool,
+    /// The clusters through whose gateways two others may reach each other, separated by commas.
+    #[arg(long, value_name = "CLUSTER", value_delimiter = ',')]
+    pub transit: Vec<ClusterName>,
+    /// The time for which open connections outlive an outage of their link, 3 to 3600 [default: 60].
+    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(3..=3600))]
+    pub outage_timeout: Option<u32>,
+    /// Emulate a network with realistic round-trip times between the clusters (needs root).
+    ///
+    /// Each cluster gets a network namespace. `isthmus link` changes the network while the mesh runs.
+    #[arg(long)]
+    pub emulate_wan: bool,
+    /// Repeat the random packet losses and delays of a run with the same seed; `isthmus link list` shows it.
+    #[arg(long, value_name = "NUMBER", requires = "emulate_wan")]
+    pub seed: Option<u64>,
+    /// Return once the mesh responds, and keep it running in the background.
+    #[arg(long)]
+    pub detach: bool,
+    /// Give the first cluster the addresses 127.NUMBER.0.0/16, so that several meshes can run side by side.
+    #[arg(long, value_name = "NUMBER", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=240))]
+    pub first_number: u8,
+    /// Print lines of text instead of the live view.
+    #[arg(long)]
+    pub plain: bool,
+    /// Run as the background process of --detach.
+    #[arg(long, hide = true)]
+    pub background: bool,
+}

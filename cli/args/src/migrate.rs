@@ -1,0 +1,116 @@
+//! The commands for moving from Istio.
+
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use isthmus_output::OutputArgs;
+
+use super::{
+    duration::{parse_duration, parse_simple_duration},
+    inspect::ReportFormat,
+};
+
+#[derive(Debug, Subcommand)]
+pub enum MigrateCommand {
+    /// Show what blocks the move of each namespace from Istio, and what would differ.
+    ///
+    /// Reads clusters that have Istio, and changes nothing. Also prints the order of the namespaces, and the command that
+    /// installs Isthmus with Istio's settings. Give --context once for each cluster of the mesh. Exits with 1 if something
+    /// blocks a move.
+    Check(MigrateCheckArgs),
+    /// Move a namespace from Istio, one workload at a time, and go back if errors rise.
+    ///
+    /// Runs the check, changes the labels of the namespace, and restarts its workloads. After each one it watches the calls
+    /// to and from the new pods. Run it again to continue after an interruption. Exits with 1 if it has gone back or stopped.
+    Move(MigrateMoveArgs),
+    /// Give a namespace back to Istio.
+    ///
+    /// Restores the labels from before the move, and restarts the moved workloads one at a time. Run it again to continue
+    /// after an interruption.
+    Back(MigrateBackArgs),
+    /// Show the pods of each mesh, and the connections between the two.
+    Status(OutputArgs),
+    /// End the trust in Istio's roots, and print how to remove Istio.
+    ///
+    /// Refuses while Istio has a pod, or a peer of Istio has connected recently. Turns istio.coexist off, which restarts no
+    /// application, and takes Istio's CRDs from their installer, so that routes and policies outlive Istio.
+    Finish(MigrateFinishArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct MigrateCheckArgs {
+    /// The namespaces to report on [default: all that Istio serves].
+    #[arg(value_name = "NAMESPACE")]
+    pub namespaces: Vec<String>,
+    /// Print text, JSON whose keys stay the same in later releases, or SARIF 2.1.0.
+    #[arg(short, long, value_enum, default_value_t = ReportFormat::Text)]
+    pub output: ReportFormat,
+}
+
+#[derive(Debug, Args)]
+pub struct MigrateMoveArgs {
+    /// The namespace that moves.
+    pub namespace: String,
+    /// Move to ambient mode instead of sidecars.
+    #[arg(long, conflicts_with = "gateways")]
+    pub ambient: bool,
+    /// The only workload to restart, as NAME or KIND/NAME; any other new pod of the namespace moves too.
+    #[arg(long, value_name = "NAME")]
+    pub workload: Option<String>,
+    /// Print the patch of the namespace for GitOps, and change nothing.
+    #[arg(long, conflicts_with = "workload")]
+    pub print: bool,
+    /// Also restart Istio's injected gateways in the namespace, which then run the proxy of Isthmus.
+    #[arg(long)]
+    pub gateways: bool,
+    /// The share of denials, failed handshakes and 5xx among a workload's calls above which the namespace goes back.
+    #[arg(long, value_name = "PERCENT", default_value = "1", value_parser = parse_percent)]
+    pub max_errors: f64,
+    /// The time for which each workload is watched after its restart; with 0s, errors are not judged.
+    #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = parse_duration)]
+    pub watch: Duration,
+    /// The time in which the pods of one workload must be replaced and ready.
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = parse_simple_duration)]
+    pub timeout: Duration,
+}
+
+#[derive(Debug, Args)]
+pub struct MigrateBackArgs {
+    /// The namespace that goes back.
+    pub namespace: String,
+    /// Print the patch of the namespace for GitOps, and change nothing.
+    #[arg(long)]
+    pub print: bool,
+    /// The time in which the pods of one workload must be replaced and ready.
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = parse_simple_duration)]
+    pub timeout: Duration,
+}
+
+#[derive(Debug, Args)]
+pub struct MigrateFinishArgs {
+    /// The time for which no proxy may have had a new connection with a peer of Istio; 0s skips this check.
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = parse_duration)]
+    pub quiet_period: Duration,
+    /// The time in which the components of the mesh must be ready again.
+    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = parse_simple_duration)]
+    pub timeout: Duration,
+}
+
+fn parse_percent(text: &str) -> Result<f64, String> {
+    let number = text.strip_suffix('%').unwrap_or(text).parse().ok();
+    let invalid = || format!("{text:?} is not a percentage; write a number from 0 to 100, such as 0.5");
+    number.filter(|number| (0.0..=100.0).contains(number)).ok_or_else(invalid)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_percentage_is_a_number_from_0_to_100() {
+        assert_eq!(["0", "0.5", "100%"].map(parse_percent), [Ok(0.0), Ok(0.5), Ok(100.0)]);
+        for invalid in ["", "-1", "101", "NaN", "many"] {
+            assert!(parse_percent(invalid).is_err(), "{invalid}");
+        }
+    }
+}

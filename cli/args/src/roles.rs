@@ -1,0 +1,67 @@
+//! The components of a mesh, each a command that containers and `isthmus up` run.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+
+use super::MembersCommand;
+
+#[derive(Debug, Subcommand)]
+pub enum RoleCommand {
+    /// Run a cluster's control plane, with its certificate authority.
+    Control(ConfigArgs),
+    /// Run a cluster's federation server, which shares state with other clusters.
+    ///
+    /// Its subcommands list the members, and back up and restore what they share.
+    #[command(alias = "member")]
+    Federation(FederationArgs),
+    /// Run a gateway, which carries requests between clusters.
+    Gateway(ConfigArgs),
+    /// Run a node's agent, which redirects the traffic of its pods (needs root).
+    NodeAgent(ConfigArgs),
+    /// Run a node's proxy, which serves its pods in ambient mode.
+    NodeProxy(ConfigArgs),
+    /// Run a workload's sidecar.
+    Proxy(ProxyArgs),
+    /// Run a service of the demo application.
+    App(AppArgs),
+}
+
+#[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+pub struct FederationArgs {
+    #[command(subcommand)]
+    pub command: Option<MembersCommand>,
+    /// Read the configuration from this file.
+    #[arg(long, value_name = "FILE", required = true)]
+    pub config: Option<PathBuf>,
+}
+
+#[derive(Debug, Args)]
+#[group(required = true, multiple = false)]
+pub struct AppArgs {
+    /// Read the configuration from this file.
+    #[arg(long, value_name = "FILE")]
+    pub config: Option<PathBuf>,
+    /// Run the service of Istio's Bookinfo that the pod's name begins with, without a configuration file.
+    #[arg(long)]
+    pub pod: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct ConfigArgs {
+    /// Read the configuration from this file.
+    #[arg(long, value_name = "FILE")]
+    pub config: PathBuf,
+}
+
+#[derive(Debug, Args)]
+#[group(required = true, multiple = false)]
+pub struct ProxyArgs {
+    /// Read the configuration from this file.
+    #[arg(long, value_name = "FILE")]
+    pub config: Option<PathBuf>,
+    /// Read the configuration from the environment and files that injection has added to the pod.
+    #[arg(long)]
+    pub pod: bool,
+}

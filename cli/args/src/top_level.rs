@@ -1,0 +1,198 @@
+//! The commands directly below `isthmus`.
+
+use clap::{Args, Parser, Subcommand};
+use isthmus_output::OutputArgs;
+
+use crate::{
+    AnalyzeArgs, AuthzCommand, CaptureArgs, ClusterCommand, ContextArgs, DashboardArgs, DiagnosticsCommand,
+    ExplainArgs, FailoverCommand, FederationCommand, InjectArgs, InstallCommand, LinkCommand, MigrateCommand,
+    NodeCommand, ProxyConfigArgs, QueryArgs, RoleCommand, RolloutCommand, ServiceCommand, StateDirArg, TrafficArgs,
+    TrustCommand, UpArgs, WaitArgs,
+    completion::{complete_service, complete_workload},
+};
+
+#[derive(Debug, Args)]
+pub struct VersionArgs {
+    /// Print only the version of this program, and connect to nothing.
+    #[arg(long)]
+    pub client: bool,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+/// A service mesh across clusters, in which each cluster keeps its own keys.
+#[derive(Debug, Parser)]
+#[command(name = "isthmus", version, max_term_width = 120)]
+pub struct Cli {
+    #[command(flatten)]
+    pub contexts: ContextArgs,
+    #[command(flatten)]
+    pub state_dir: StateDirArg,
+    #[command(subcommand)]
+    pub command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// Start a mesh of several clusters on this machine, with a demo application.
+    ///
+    /// Shows the state of the mesh until Ctrl-C stops it. With --detach, the mesh keeps running in the background.
+    Up(UpArgs),
+    /// Stop the mesh on this machine.
+    Down,
+    /// Show the health of a mesh, on this machine or on Kubernetes.
+    Status {
+        #[command(flatten)]
+        output: OutputArgs,
+    },
+    /// Open the dashboard of the whole mesh in a browser.
+    ///
+    /// On Kubernetes it logs you in as the user of the context, and runs until Ctrl-C.
+    Dashboard(DashboardArgs),
+    /// Show requests, failures and latency of each service, in all clusters.
+    ///
+    /// In a terminal the table is updated until Ctrl-C.
+    Top(TrafficArgs),
+    /// Show which services call which, and which calls cross clusters.
+    ///
+    /// In a terminal the table is updated until Ctrl-C.
+    Edges(TrafficArgs),
+    /// Drain a cluster, remove it from the mesh, or stop and start its processes.
+    #[command(subcommand)]
+    Cluster(ClusterCommand),
+    /// Move a service's traffic away from a cluster, or pin it to one.
+    #[command(subcommand)]
+    Service(ServiceCommand),
+    /// Show where requests go and why, predict failures, and run failover drills.
+    #[command(subcommand)]
+    Failover(FailoverCommand),
+    /// Follow the releases of Flagger and Argo Rollouts through the clusters.
+    #[command(subcommand)]
+    Rollout(RolloutCommand),
+    /// Show the roots of all clusters, and replace that of one.
+    #[command(subcommand)]
+    Trust(TrustCommand),
+    /// Measure a link between clusters, or change the emulated network on this machine.
+    #[command(subcommand)]
+    Link(LinkCommand),
+    #[command(flatten)]
+    List(ListCommand),
+    /// Send a request to a service, and show every hop with its duration and identity.
+    Trace(TraceArgs),
+    #[command(flatten)]
+    Federation(FederationCommand),
+    #[command(flatten)]
+    Installation(InstallCommand),
+    #[command(flatten)]
+    Diagnostics(DiagnosticsCommand),
+    /// Find problems in a Kubernetes cluster, before or after installing the mesh.
+    ///
+    /// Suggests a solution for each. Exits with 1 if something does not work.
+    Check(OutputArgs),
+    /// Move from a running Istio, one namespace at a time.
+    #[command(subcommand)]
+    Migrate(MigrateCommand),
+    /// Show the agents and proxies of nodes, and end those that an upgrade has replaced.
+    #[command(subcommand)]
+    Node(NodeCommand),
+    /// Find errors in configuration files, without a mesh.
+    ///
+    /// Compiles the files as one cluster would, and reports each fault with its line. Exits with 1 if there is an error,
+    /// or no object at all.
+    Analyze(AnalyzeArgs),
+    /// Show which object and rule decide on a request, without sending it.
+    ///
+    /// Asks a running proxy, or reads files. Exits with 1 if the configuration makes the request fail, or if a policy
+    /// denies it.
+    Explain(ExplainArgs),
+    /// List the routes, clusters, endpoints or listeners that a proxy holds.
+    #[command(alias = "pc")]
+    ProxyConfig(ProxyConfigArgs),
+    /// Inspect the security policies of a workload.
+    #[command(subcommand)]
+    Authz(AuthzCommand),
+    /// Redirect this pod's traffic through its sidecar (needs root).
+    ///
+    /// Injected pods run it before their other containers. The options have the names of Istio's annotations.
+    Capture(CaptureArgs),
+    /// Wait until the node agent has redirected this pod's traffic.
+    ///
+    /// Injected pods run it before their other containers. The agent reads the options from the pod's specification.
+    Wait(WaitArgs),
+    /// Answer a call of the container runtime; the node agent installs this as a CNI plugin.
+    #[command(hide = true)]
+    CniPlugin,
+    /// Add the sidecar to the workloads in a YAML file.
+    ///
+    /// The result is the same as when the mesh injects their pods.
+    Inject(InjectArgs),
+    /// Print a script that lets your shell complete commands, clusters and services.
+    ///
+    /// Enable it in bash with: source <(isthmus completion bash)
+    Completion {
+        /// Print the script for this shell.
+        shell: clap_complete::Shell,
+    },
+    /// Write the man pages into a directory.
+    Man {
+        /// The directory, such as ~/.local/share/man/man1. It is created if it is missing.
+        directory: std::path::PathBuf,
+    },
+    /// Take all pods out of ambient mode and end the node proxies; the hooks of the Helm chart run it in a pod.
+    #[command(hide = true)]
+    RemoveAmbient,
+    /// Remove the mesh's block from the configuration of CoreDNS; the hooks of the Helm chart run it in a pod.
+    #[command(hide = true)]
+    RemoveDnsZone {
+        /// The namespace of CoreDNS.
+        namespace: String,
+        /// The ConfigMap with the block.
+        config_map: String,
+    },
+    /// Print the version of this program, and of each cluster of the mesh.
+    Version(VersionArgs),
+    #[command(flatten)]
+    Role(RoleCommand),
+}
+
+#[derive(Debug, Subcommand)]
+pub enum ListCommand {
+    /// List the clusters of the mesh, and their health as seen from one of them.
+    Clusters(QueryArgs),
+    /// List the services that clients in a cluster can call.
+    Services(QueryArgs),
+    /// List the endpoints of a service, in all clusters.
+    Endpoints {
+        /// Choose the service, as reviews.bookinfo or bookinfo/reviews.
+        #[arg(add = complete_service())]
+        service: String,
+        #[command(flatten)]
+        query: QueryArgs,
+    },
+    /// List proxies, gateways and agents, and whether each has the latest configuration.
+    ProxyStatus(QueryArgs),
+    /// List the configuration of a cluster, and the errors in it.
+    Config(QueryArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct TraceArgs {
+    /// Send the request from this workload, as WORKLOAD@CLUSTER, such as curl@us-east.
+    #[arg(add = complete_workload())]
+    pub from: String,
+    /// Send it to this service, with an optional port and path, such as details.bookinfo:9080/details/0.
+    #[arg(add = complete_service())]
+    pub to: String,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::command;
+
+    #[test]
+    fn command_line_definition_is_valid() {
+        command().debug_assert();
+    }
+}

@@ -1,0 +1,180 @@
+//! Pure: checks what pods need to use imports without their sidecar: the zone in the cluster's DNS, and the cluster proxy
+//! for UDP.
+
+use std::net::{IpAddr, SocketAddr};
+
+use isthmus_access::json::{list_at, text_at};
+use isthmus_core::name::SYSTEM_NAMESPACE;
+use isthmus_install::rollout::SystemObjects;
+use isthmus_kubernetes::coredns::{
+    CorednsConfig, SERVICE, ZONE,
+    files::{Files, Refusal, Source},
+};
+use isthmus_output::list::join_some;
+use serde_json::Value;
+
+use super::finding::Finding;
+
+const SUBJECT: &str = "Cluster DNS";
+const DNS_PORT: u16 = 53;
+
+/// What is known about the cluster's DNS and its imports.
+#[derive(Debug, Default)]
+pub struct Clusterset {
+    /// Where control keeps its block, if it does.
+    pub managed: Option<CorednsConfig>,
+    /// The ConfigMaps of CoreDNS. `None` if they or the Services could not be read.
+    pub config_maps: Option<Vec<Value>>,
+    /// The address of the Service `isthmus-dns`.
+    pub address: Option<IpAddr>,
+    /// The ServiceImports of all namespaces.
+    pub imports: Vec<Value>,
+}
+
+pub fn findings(clusterset: &Clusterset, system: &SystemObjects) -> Vec<Finding> {
+    let mut findings = dns_findings(clusterset);
+    findings.extend(udp_finding(&clusterset.imports, system));
+    findings
+}
+
+/// Nothing here is an error, because sidecars and node proxies resolve the zone anyway.
+fn dns_findings(clusterset: &Clusterset) -> Vec<Finding> {
+    let Some(config_maps) = &clusterset.config_maps else { return vec![] };
+    let Some(address) = clusterset.address else {
+        let message =
+            format!("there is no Service {SYSTEM_NAMESPACE}/{SERVICE}, so only pods of the mesh resolve {ZONE}");
+        return vec![Finding::warning(SUBJECT, message).remedy("run `isthmus upgrade` or `helm upgrade` to create it")];
+    };
+    let config = clusterset.managed.clone().unwrap_or_default();
+    let files = Files::new(&config, config_maps);
+    let sources = files.sources();
+    let refusal = clusterset.managed.as_ref().and_then(|_| files.plan(address).refusal);
+    let mut findings: Vec<_> = sources.iter().map(|source| source_finding(source, address)).collect();
+    match refusal {
+        Some(refusal) => {
+            let finding = Finding::warning(SUBJECT, format!("control does not add its block: {refusal}"));
+            let needs_lines = sources.is_empty() && !matches!(refusal, Refusal::Served(_));
+            findings.push(if needs_lines { finding.lines(files.lines_to_add(address)) } else { finding });
+        }
+        None if !sources.is_empty() => {}
+        None if clusterset.managed.is_some() => findings.push(
+            Finding::warning(SUBJECT, format!("control has not added {ZONE} to {} yet", config.reference()))
+                .remedy("if this lasts, see the log of control, and whether another program reverts the ConfigMap"),
+        ),
+        None => findings.push(missing_zone_finding(&files, &config, address)),
+    }
+    if !sources.is_empty() && !files.has_reload() {
+        let message =
+            format!("the Corefile has no `reload`, so CoreDNS reads the block for {ZONE} only when it starts");
+        let remedy =
+            format!("add `reload`, and run `kubectl -n {} rollout restart deployment coredns`", config.namespace);
+        findings.push(Finding::warning(SUBJECT, message).remedy(remedy));
+    }
+    findings
+}
+
+fn missing_zone_finding(files: &Files<'_>, config: &CorednsConfig, address: IpAddr) -> Finding {
+    let finding = if files.is_empty() {
+        Finding::note(
+            SUBJECT,
+            format!(
+                "{} has no Corefile, so it is not known whether pods outside the mesh resolve {ZONE}",
+                config.reference()
+            ),
+        )
+        .remedy(format!("let the cluster's DNS forward {ZONE} to {address}; the lines for CoreDNS are printed below"))
+    } else {
+        Finding::note(SUBJECT, format!("only pods of the mesh resolve {ZONE}")).remedy(format!(
+            "set dns.coredns.enabled=true, or add the lines that are printed below to the Corefile in {}",
+            config.reference()
+        ))
+    };
+    finding.lines(files.lines_to_add(address))
+}
+
+fn source_finding(source: &Source, address: IpAddr) -> Finding {
+    let Source { file, upstreams } = source;
+    let is_control = |upstream: &String| {
+        let upstream = upstream.trim_start_matches("dns://");
+        upstream.parse() == Ok(address) || upstream.parse() == Ok(SocketAddr::new(address, DNS_PORT))
+    };
+    if upstreams.is_empty() {
+        return Finding::note(SUBJECT, format!("another plugin answers for {ZONE}, in {file}"));
+    }
+    if upstreams.iter().all(is_control) {
+        return Finding::ok(SUBJECT, format!("{file} forwards {ZONE} to {address}"));
+    }
+    let message =
+        format!("{file} forwards {ZONE} to {}, but {SERVICE} has the address {address}", join_some(upstreams));
+    Finding::warning(SUBJECT, message).remedy(format!("write {address} there; dns.clusterIP keeps the address fixed"))
+}
+
+/// Sidecars do not capture UDP, so all pods need the cluster proxy to call such a port.
+fn udp_finding(imports: &[Value], system: &SystemObjects) -> Option<Finding> {
+    if system.workloads.iter().any(|workload| text_at(workload, "/metadata/name") == "isthmus-cluster-proxy") {
+        return None;
+    }
+    let has_udp =
+        |import: &&Value| list_at(import, "/spec/ports").iter().any(|port| text_at(port, "/protocol") == "UDP");
+    let name =
+        |import: &Value| format!("{}/{}", text_at(import, "/metadata/namespace"), text_at(import, "/metadata/name"));
+    let names: Vec<_> = imports.iter().filter(has_udp).map(name).collect();
+    let message = format!("it is off, so no pod here reaches the UDP ports of the imports {}", join_some(&names));
+    let remedy = "set clusterProxy.enabled=true if pods of this cluster call them";
+    (!names.is_empty()).then(|| Finding::warning("Cluster proxy", message).remedy(remedy))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::finding::{Severity, render};
+
+    const COREFILE: &str = ".:5353 {\n    kubernetes cluster.local\n    reload\n}\n";
+
+    fn check(corefile: &str, is_managed: bool) -> Vec<Finding> {
+        dns_findings(&Clusterset {
+            managed: is_managed.then(CorednsConfig::default),
+            config_maps: Some(vec![json!({ "metadata": { "name": "coredns" }, "data": { "Corefile": corefile } })]),
+            address: Some([10, 96, 0, 53].into()),
+            imports: vec![],
+        })
+    }
+
+    fn severities(findings: &[Finding]) -> Vec<Severity> {
+        findings.iter().map(|finding| finding.severity).collect()
+    }
+
+    #[test]
+    fn the_printed_lines_satisfy_the_check() {
+        let findings = check(COREFILE, false);
+        assert_eq!(severities(&findings), [Severity::Note]);
+        let lines = json!(findings)[0]["lines"].as_str().unwrap().to_owned();
+        assert!(lines.starts_with("clusterset.local:5353 {") && lines.contains("forward . 10.96.0.53\n"), "{lines}");
+        assert!(render(&findings).ends_with(&lines));
+        assert_eq!(severities(&check(&format!("{COREFILE}{lines}"), false)), [Severity::Ok]);
+    }
+
+    #[test]
+    fn a_wrong_address_a_missing_reload_and_a_block_that_control_cannot_write_are_warnings() {
+        let with_block = |upstream: &str| format!("{COREFILE}clusterset.local {{\n forward . {upstream}\n}}\n");
+        assert_eq!(severities(&check(&with_block("10.96.0.53:53"), false)), [Severity::Ok]);
+        assert!(check(&with_block("10.96.0.9"), false)[0].message.contains("to 10.96.0.9, but isthmus-dns has"));
+        let findings = check(&with_block("10.96.0.53").replace("reload", ""), false);
+        assert!(findings[1].severity == Severity::Warning && findings[1].message.contains("no `reload`"));
+        assert!(check(&with_block("10.96.0.53"), true)[1].message.contains("already serves"));
+        assert!(check(COREFILE, true)[0].message.contains("has not added"));
+    }
+
+    #[test]
+    fn an_import_with_a_udp_port_needs_the_cluster_proxy() {
+        let import = |name: &str, protocol: &str| json!({ "metadata": { "namespace": "a", "name": name }, "spec": { "ports": [{ "protocol": protocol }] } });
+        let imports = [import("web", "TCP"), import("dns", "UDP")];
+        let mut system = SystemObjects::default();
+        assert_eq!(udp_finding(&imports[..1], &system), None);
+        assert!(udp_finding(&imports, &system).unwrap().message.ends_with("imports a/dns"));
+        system.workloads.push(json!({ "metadata": { "name": "isthmus-cluster-proxy" } }));
+        assert_eq!(udp_finding(&imports, &system), None);
+    }
+}

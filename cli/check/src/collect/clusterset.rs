@@ -1,0 +1,33 @@
+//! Collects the configuration of CoreDNS and the ServiceImports.
+
+use isthmus_access::json::text_at;
+use isthmus_core::name::SYSTEM_NAMESPACE;
+use isthmus_install::dns_zone;
+use isthmus_kubernetes::coredns;
+use serde_json::Value;
+
+use super::{Collector, mcs_version};
+use crate::{clusterset::Clusterset, prerequisites::Prerequisites};
+
+/// `config_map` is that of the installation.
+pub(super) async fn collect(
+    collector: &mut Collector<'_>,
+    prerequisites: &Prerequisites,
+    config_map: &Value,
+) -> Clusterset {
+    let managed = dns_zone::configured(config_map);
+    let config_maps = managed.clone().unwrap_or_default().read(collector.objects).await;
+    let config_maps = collector.ok_or_record("Cluster DNS", config_maps.map_err(Into::into));
+    let services = prerequisites.services.iter().flatten();
+    let of_mesh = services.filter(|service| text_at(service, "/metadata/namespace") == SYSTEM_NAMESPACE);
+    let imports = match mcs_version(prerequisites, "serviceimports") {
+        Some(version) => collector.list(&version, "ServiceImport", None, "").await.unwrap_or_default(),
+        None => vec![],
+    };
+    Clusterset {
+        managed,
+        config_maps: config_maps.filter(|_| prerequisites.services.is_some()),
+        address: coredns::service_address(of_mesh),
+        imports,
+    }
+}

@@ -1,0 +1,41 @@
+//! Asks a bounded number of node agents, all at the same time, for their pods, their CNI plugin and their certificate.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use anyhow::Result;
+use futures_util::future::join_all;
+use isthmus_access::{json::text_at, node_agents::agents_to_ask, pods::node_of, target::MeshTarget};
+use isthmus_client::admin;
+use serde_json::Value;
+
+use crate::node_agent::report::{Report, has_plugin};
+
+/// The time for the metrics, which is the same as for the other requests.
+const METRICS_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Returns the reports by node. `pods` are those of all namespaces.
+pub(super) async fn collect(target: &MeshTarget, pods: &[Value]) -> BTreeMap<String, Report> {
+    let reports = agents_to_ask(pods).into_iter().map(async |agent| {
+        let report = ask(target, agent).await.unwrap_or_else(|error| Report {
+            agent: text_at(agent, "/metadata/name").to_owned(),
+            pods: Err(format!("{error:#}")),
+            has_plugin: None,
+            certificates: None,
+        });
+        (node_of(agent).to_owned(), report)
+    });
+    join_all(reports).await.into_iter().collect()
+}
+
+async fn ask(target: &MeshTarget, agent: &Value) -> Result<Report> {
+    let address = target.pod_admin_address(agent).await?;
+    // An agent that does not answer this is not asked for the rest.
+    let pods = admin::get_json(address, "/pods").await?;
+    let metrics = admin::get_bytes(address, "/metrics", METRICS_TIMEOUT).await.ok();
+    Ok(Report {
+        agent: text_at(agent, "/metadata/name").to_owned(),
+        pods: Ok(pods),
+        has_plugin: metrics.and_then(|metrics| has_plugin(&String::from_utf8_lossy(&metrics))),
+        certificates: admin::get_json(address, "/certificates").await.ok(),
+    })
+}

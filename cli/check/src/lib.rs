@@ -1,0 +1,117 @@
+//! `isthmus check`: finds problems of a cluster, before and after the mesh is installed, and names a remedy for each.
+//!
+//! ```text
+//! collect ──► facts: objects, and responses of admin ports ──► checks ──► findings
+//! ```
+//! Checks are pure functions of the facts. A request that fails is a finding too.
+//!
+//! | module | content |
+//! | --- | --- |
+//! | [`finding`] | a finding: subject, severity, message and remedy |
+//! | [`collect`] | queries the API server, and the mesh through it |
+//! | [`prerequisites`] | the Kubernetes cluster: version, permissions, nodes, storage |
+//! | [`clock`] | clocks that differ |
+//! | [`scope`], [`selector`] | which namespaces and pods are in the mesh |
+//! | [`environment`] | what surrounds these pods; it joins the next three |
+//! | [`admission`], [`test_pod`] | Pod Security, quotas, LimitRanges and whatever else refuses sidecars |
+//! | [`network_policies`] | NetworkPolicies that block the mesh's ports |
+//! | [`platform`] | Cilium, OpenShift, and policies of network plugins |
+//! | [`components`] | the mesh's own workloads and their release |
+//! | [`clusterset`] | `clusterset.local` in the cluster's DNS, and UDP ports that need the cluster proxy |
+//! | [`exposure`] | the gateways' load balancers and advertised addresses |
+//! | [`trust`] | root certificates, and whether all namespaces and webhooks have them |
+//! | [`coexistence`] | the roots of a running Istio, while the mesh trusts them |
+//! | [`certificates`] | certificates that were not renewed, and the authority that signs |
+//! | [`injection`] | the injection webhook, and sidecars that are missing or outdated |
+//! | [`istio_objects`] | objects of root namespaces, unsupported kinds, and labels of nodes |
+//! | [`sidecar_startup`] | sidecars that do not start |
+//! | [`node_agent`] | pods that wait for the node agent, nodes without one, and its CNI plugin |
+//! | [`ambient`] | ambient pods that are not enrolled, and the proxies of their nodes |
+//! | [`ports`] | ports that other pods occupy |
+//! | [`mesh_status`] | federation, remote clusters, proxies and configuration |
+
+pub mod admission;
+mod ambient;
+mod certificates;
+pub mod clock;
+mod clusterset;
+mod coexistence;
+mod collect;
+mod components;
+mod environment;
+mod exposure;
+mod finding;
+mod injection;
+mod istio_objects;
+mod mesh_status;
+pub mod network_policies;
+mod node_agent;
+mod platform;
+mod ports;
+mod prerequisites;
+pub mod scope;
+mod selector;
+mod sidecar_startup;
+mod test_pod;
+mod trust;
+
+use anyhow::{Result, bail};
+use isthmus_access::{json::full_name, target::MeshTarget};
+use isthmus_output::{OutputArgs, OutputFormat, stdout};
+
+pub use finding::{Finding, Severity};
+
+/// Checks a cluster and prints the findings.
+///
+/// # Errors
+/// If a finding is an error, or the API server cannot be reached.
+pub async fn run(target: &MeshTarget, output: OutputArgs) -> Result<()> {
+    let facts = collect::facts(target).await?;
+    let mut findings = facts.failures.clone();
+    findings.extend(prerequisites::findings(&facts.prerequisites));
+    if let Some(pods) = &facts.prerequisites.pods {
+        let namespaces = scope::namespaces(&facts.environment.injector, &facts.environment.namespaces, pods);
+        let ambient_pods = namespaces.iter().flat_map(|namespace| namespace.ambient_pods.iter().copied());
+        findings.extend(ports::findings(pods, &ambient_pods.map(full_name).collect()));
+    }
+    findings.extend(clock::findings(&facts.clocks));
+    findings.extend(environment::findings(&facts.environment, &facts.prerequisites));
+    findings.extend(istio_objects::findings(
+        &facts.istio_objects,
+        facts.prerequisites.nodes.as_deref().unwrap_or_default(),
+    ));
+    // Pods keep their gate when the mesh is uninstalled, so this is checked without an installation too.
+    findings.extend(node_agent::findings(
+        facts.prerequisites.pods.as_deref().unwrap_or_default(),
+        &facts.node_agents,
+        facts.clocks.api_server.unwrap_or(facts.clocks.local),
+    ));
+    findings.extend(facts.ambient().iter().flat_map(|ambient| ambient::findings(ambient, &facts.survey)));
+    match &facts.installed {
+        None if !facts.is_install_state_known => {}
+        None => findings.push(
+            Finding::note("Mesh", "not installed")
+                .remedy("run `isthmus install --cluster NAME`, or install the Helm chart"),
+        ),
+        Some(installed) => {
+            findings.extend(components::findings(installed));
+            findings.extend(exposure::findings(&installed.exposure, facts.prerequisites.cloud()));
+            findings.extend(clusterset::findings(&installed.clusterset, &installed.system));
+            findings.extend(trust::findings(installed, clock::now()));
+            findings.extend(coexistence::finding(&installed.config_map));
+            findings.extend(certificates::findings(&installed.certificates, clock::now()));
+            findings.extend(injection::findings(installed, &facts.environment));
+            findings.extend(sidecar_startup::findings(&installed.pods));
+            findings.extend(mesh_status::findings(&installed.status, &injection::pod_names(&installed.pods)));
+        }
+    }
+    match output.output {
+        OutputFormat::Json => stdout::write_line(serde_json::to_string_pretty(&findings)?),
+        OutputFormat::Table => stdout::write_line(finding::render(&findings)),
+    }
+    match findings.iter().filter(|finding| finding.severity == Severity::Error).count() {
+        0 => Ok(()),
+        1 => bail!("1 error found"),
+        count => bail!("{count} errors found"),
+    }
+}

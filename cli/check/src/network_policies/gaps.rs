@@ -1,0 +1,145 @@
+//! Pure: the connections of the mesh that a NetworkPolicy lacks. Policies only add up, so the remedy is a further policy
+//! for the same pods, and the user's own policy stays as it is.
+
+use std::collections::BTreeMap;
+
+use isthmus_access::{
+    json::text_at,
+    node_agents::{COMPONENT, RETIRING_COMPONENT},
+};
+use isthmus_core::{name::SYSTEM_NAMESPACE, ports};
+use serde_json::{Value, json};
+
+use super::{
+    rule::{DNS_PORT, Direction, Rule},
+    workload::{Workload, component_labels},
+};
+use crate::finding::Finding;
+
+/// Connections that are needed and not admitted.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Gap<'a> {
+    /// The calls that this rule admits at an application's port arrive at port 15006.
+    Rule(Rule<'a>),
+    /// The gateways call an exported service.
+    FromGateways,
+    /// Sidecars call this port of a component.
+    FromSidecars(u16),
+    /// The sidecar resolves the name of control.
+    ToDns,
+    ToControl,
+    ToGateways,
+    /// The node agents call control.
+    FromNodeAgents,
+    NodeAgentsToDns,
+    NodeAgentsToControl,
+}
+
+/// The gaps of the policies of one namespace, by the name of the policy.
+#[derive(Default)]
+pub struct Gaps<'a>(BTreeMap<&'a str, Vec<Gap<'a>>>);
+
+impl<'a> Gaps<'a> {
+    pub fn add(&mut self, policy: &'a Value, gap: Gap<'a>) {
+        let gaps = self.0.entry(text_at(policy, "/metadata/name")).or_default();
+        if !gaps.contains(&gap) {
+            gaps.push(gap);
+        }
+    }
+
+    /// Returns the finding of a policy, with the policy that closes its gaps. `None` if it has none.
+    pub fn finding(&self, policy: &Value, control: &Workload<'_>) -> Option<Finding> {
+        let name = text_at(policy, "/metadata/name");
+        let namespace = text_at(policy, "/metadata/namespace");
+        let gaps = self.0.get(name)?;
+        let mut spec = serde_json::Map::new();
+        let mut types = vec![];
+        // Only directions that the policy isolates have gaps, so the further policy blocks nothing new.
+        for direction in [Direction::Ingress, Direction::Egress] {
+            let of_direction = gaps.iter().filter(|gap| gap.direction() == direction);
+            let mut rules: Vec<_> = of_direction.map(|gap| gap.to_rule(control)).collect();
+            rules.dedup();
+            if !rules.is_empty() {
+                types.push(direction.policy_type());
+                spec.insert(direction.rules_field().into(), rules.into());
+            }
+        }
+        spec.insert("podSelector".into(), policy.pointer("/spec/podSelector").cloned().unwrap_or_else(|| json!({})));
+        spec.insert("policyTypes".into(), types.into());
+        let addition = format!("{name}-isthmus");
+        let manifest = json!({
+            "apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy",
+            "metadata": { "name": addition, "namespace": namespace }, "spec": spec,
+        });
+        let mut blocked: Vec<_> = gaps.iter().map(Gap::describe).collect();
+        blocked.dedup();
+        let mut remedy = format!("add the NetworkPolicy {addition}, which is printed below");
+        if gaps.iter().any(|gap| matches!(gap, Gap::Rule(_))) {
+            remedy.push_str("; port 15006 leads to all ports of a pod, so tell them apart with an AuthorizationPolicy");
+        }
+        // It is no error, because some network plugins enforce no policies.
+        let subject = format!("NetworkPolicy {namespace}/{name}");
+        Some(Finding::warning(subject, format!("it blocks {}", blocked.join("; "))).remedy(remedy).manifest(manifest))
+    }
+}
+
+impl Gap<'_> {
+    fn direction(&self) -> Direction {
+        match self {
+            Self::Rule(rule) => rule.direction,
+            Self::FromGateways | Self::FromSidecars(_) | Self::FromNodeAgents => Direction::Ingress,
+            Self::ToDns | Self::ToControl | Self::ToGateways => Direction::Egress,
+            Self::NodeAgentsToDns | Self::NodeAgentsToControl => Direction::Egress,
+        }
+    }
+
+    fn describe(&self) -> String {
+        match self {
+            Self::Rule(rule) => {
+                format!(
+                    "calls {} sidecars and ambient pods, which use port {}",
+                    rule.direction.peers_field(),
+                    ports::INBOUND
+                )
+            }
+            Self::FromGateways => format!("calls from other clusters (port {}, from the gateways)", ports::INBOUND),
+            Self::FromSidecars(port) => format!("connections of the mesh's proxies to port {port}"),
+            Self::ToDns => "DNS, which sidecars need to find control".into(),
+            Self::ToControl => format!("port {} of control, without which sidecars do not start", ports::CONTROL),
+            Self::ToGateways => format!("calls to other clusters (port {} of the gateways)", ports::GATEWAY_LOCAL),
+            Self::NodeAgentsToDns => "DNS, which node agents need to find control".into(),
+            Self::FromNodeAgents | Self::NodeAgentsToControl => {
+                format!("connections of node agents to port {} of control, without which new pods wait", ports::CONTROL)
+            }
+        }
+    }
+
+    /// Returns the rule that closes it.
+    fn to_rule(self, control: &Workload<'_>) -> Value {
+        let rule = |peers: &[Value], port: u16| {
+            let ports = json!([{ "port": port, "protocol": "TCP" }]);
+            let field = self.direction().peers_field();
+            if peers.is_empty() { json!({ "ports": ports }) } else { json!({ field: peers, "ports": ports }) }
+        };
+        let component = |name: &str| {
+            [json!({
+                "namespaceSelector": { "matchLabels": { "kubernetes.io/metadata.name": SYSTEM_NAMESPACE } },
+                "podSelector": { "matchLabels": component_labels(name) },
+            })]
+        };
+        match self {
+            Self::Rule(blocked) => rule(blocked.peers, ports::INBOUND),
+            Self::FromGateways => rule(&component("gateway"), ports::INBOUND),
+            Self::FromSidecars(port) => rule(&[], port),
+            Self::FromNodeAgents => {
+                rule(&[component(COMPONENT), component(RETIRING_COMPONENT)].concat(), ports::CONTROL)
+            }
+            Self::ToDns | Self::NodeAgentsToDns => {
+                json!({ "ports": (["UDP", "TCP"].map(|it| json!({ "port": DNS_PORT, "protocol": it }))) })
+            }
+            Self::ToControl | Self::NodeAgentsToControl if control.is_on_host_network => rule(&[], ports::CONTROL),
+            Self::ToControl | Self::NodeAgentsToControl => rule(&component("control"), ports::CONTROL),
+            Self::ToGateways => rule(&component("gateway"), ports::GATEWAY_LOCAL),
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! The links between clusters, for `isthmus status` on Kubernetes.
+
+use isthmus_dashboard::api::{Link, LinkState, Mesh};
+use isthmus_output::{table, transport::Transport};
+
+use super::headline::printable;
+
+/// Returns the links from the cluster that answers with an empty line after them, or nothing without any.
+pub fn render(mesh: &Mesh) -> String {
+    let links = mesh.links.iter().filter(|link| link.from == mesh.observer && link.state != LinkState::Unknown);
+    let rows: Vec<_> = links.map(|link| row(link, mesh.at_ms)).collect();
+    if rows.is_empty() {
+        return String::new();
+    }
+    table::render_rows(&["FROM", "TO", "RTT", "LOSS", "TRANSPORT", "REASON"], rows.into_iter()) + "\n\n"
+}
+
+fn row(link: &Link, now_ms: u64) -> Vec<String> {
+    let age_ms = link.transport_since_ms.map(|since_ms| now_ms.saturating_sub(since_ms));
+    let transport = Transport { name: &link.transport, via: link.via.as_deref().unwrap_or_default(), age_ms };
+    let cells = [
+        link.from.clone(),
+        link.to.clone(),
+        link.rtt_ms.map(|rtt_ms| format!("{rtt_ms:.1} ms")).unwrap_or_default(),
+        link.loss_ratio.map(|ratio| format!("{:.2} %", ratio * 100.0)).unwrap_or_default(),
+        if link.state == LinkState::Up { transport.describe() } else { "no path".into() },
+        link.transport_reason.clone(),
+    ];
+    cells.iter().map(|cell| table::format_value(&printable(cell).into())).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_link_has_its_transport_since_when_and_why() {
+        let link = |to: &str, state| Link { from: "east".into(), to: to.into(), state, ..Link::default() };
+        let over_tcp = Link {
+            transport: "tcp".into(),
+            transport_since_ms: Some(1000),
+            transport_reason: "UDP is blocked".into(),
+            rtt_ms: Some(30.0),
+            ..link("west", LinkState::Up)
+        };
+        let links = vec![over_tcp, link("north", LinkState::Lost), link("witness", LinkState::Unknown)];
+        let text = render(&Mesh { observer: "east".into(), at_ms: 61_000, links, ..Mesh::default() });
+        let lines: Vec<_> = text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
+        assert_eq!(lines[1..], ["east west 30.0 ms - tcp for 1m UDP is blocked", "east north - - no path -", ""]);
+    }
+}

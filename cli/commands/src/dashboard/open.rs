@@ -1,0 +1,80 @@
+//! `isthmus dashboard`: prints the address of the page and opens it. Where the browser cannot prove its user to control,
+//! the command stays and relays its requests.
+
+use std::{
+    net::{Ipv4Addr, SocketAddr},
+    process::{Command, Stdio},
+    sync::Arc,
+};
+
+use anyhow::{Context, Result};
+use isthmus_access::target::MeshTarget;
+use isthmus_api::dashboard::SECRET_FILE;
+use isthmus_args::DashboardArgs;
+use isthmus_core::ports;
+use isthmus_localmesh::state::StateDir;
+use isthmus_output::{stderr, stdout};
+use isthmus_runtime::{drain::Drain, http1, listen};
+
+use super::{relay, upstream::Upstream};
+use crate::shutdown::ShutdownSignal;
+
+/// Runs `isthmus dashboard`.
+pub async fn run(target: &MeshTarget, args: &DashboardArgs) -> Result<()> {
+    let upstream = match target {
+        MeshTarget::Kubernetes(kubernetes) => {
+            anyhow::ensure!(
+                args.selector.at.is_none() && args.selector.control.is_none(),
+                "on Kubernetes, --context alone selects the cluster"
+            );
+            Upstream::on_kubernetes(kubernetes.single_client().await?).await?
+        }
+        MeshTarget::Local(state) => {
+            let address = SocketAddr::new(target.control_plane_address(&args.selector).await?.ip(), ports::DASHBOARD);
+            let upstream = Upstream::on_host(address, secret_file(state, address)).await?;
+            if address.ip().is_loopback() && args.port.is_none() {
+                show(address, args);
+                return Ok(());
+            }
+            upstream
+        }
+    };
+    let upstream = Arc::new(upstream);
+    let served = serve(Arc::clone(&upstream), args).await;
+    upstream.log_out().await;
+    served
+}
+
+fn secret_file(state: &StateDir, control: SocketAddr) -> Option<std::path::PathBuf> {
+    let cluster =
+        state.plan().ok()?.clusters.into_iter().find(|cluster| cluster.addresses().control() == control.ip())?;
+    Some(state.process_dir(&cluster.name, "control").join(SECRET_FILE))
+}
+
+async fn serve(upstream: Arc<Upstream>, args: &DashboardArgs) -> Result<()> {
+    let mut shutdown = ShutdownSignal::listen()?;
+    let bind = |port| listen::tcp((Ipv4Addr::LOCALHOST, port).into());
+    let listener = args.port.map_or_else(|| bind(ports::DASHBOARD).or_else(|_| bind(0)), bind);
+    let listener = listener.context("the dashboard needs another --port")?;
+    show(listener.local_addr()?, args);
+    stderr::write_line("the page works while this command runs; Ctrl-C ends it");
+    tokio::select! {
+        () = http1::serve(listener, relay::router(upstream), Drain::new()) => {}
+        () = shutdown.received() => {}
+    }
+    Ok(())
+}
+
+fn show(address: SocketAddr, args: &DashboardArgs) {
+    let url = format!("http://{address}/");
+    stdout::write_line(&url);
+    if args.no_browser {
+        return;
+    }
+    let browser = std::env::var("BROWSER").ok().filter(|name| !name.is_empty()).unwrap_or_else(|| "xdg-open".into());
+    let started =
+        Command::new(&browser).arg(url).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
+    if let Err(error) = started {
+        stderr::write_line(format!("{browser} cannot be started: {error}; open the address yourself, or set BROWSER"));
+    }
+}

@@ -1,0 +1,86 @@
+//! `isthmus top` and `isthmus edges`: the requests of the whole mesh, live in a terminal and once in a pipe.
+
+use std::{io::IsTerminal, net::SocketAddr, time::Duration};
+
+use anyhow::{Context, Result};
+use isthmus_access::target::MeshTarget;
+use isthmus_args::{TrafficArgs, parse_service};
+use isthmus_client::admin;
+use isthmus_dashboard::api::Graph;
+use isthmus_output::{stdout, terminal::TerminalSize};
+
+use super::{
+    headline,
+    tables::{self, Selection},
+};
+use crate::shutdown::ShutdownSignal;
+
+const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
+
+/// What a row is.
+#[derive(Clone, Copy)]
+pub enum View {
+    Services,
+    Edges,
+}
+
+/// Runs `isthmus top` or `edges`.
+pub async fn run(target: &MeshTarget, view: View, args: &TrafficArgs) -> Result<()> {
+    let control = target.control_plane_address(&args.query.selector).await?;
+    // A mistake in the arguments ends the command before it takes the screen.
+    let text = render(control, view, args).await?;
+    if args.once || !args.query.output.is_table() || !std::io::stdout().is_terminal() {
+        stdout::write_line(text);
+        return Ok(());
+    }
+    let mut shutdown = ShutdownSignal::listen()?;
+    // The alternate screen, without a cursor.
+    stdout::write_unescaped("\x1b[?1049h\x1b[?25l");
+    tokio::select! {
+        () = redraw(target, control, view, args) => {}
+        () = shutdown.received() => {}
+    }
+    stdout::write_unescaped("\x1b[?25h\x1b[?1049l");
+    Ok(())
+}
+
+async fn redraw(target: &MeshTarget, mut control: SocketAddr, view: View, args: &TrafficArgs) {
+    loop {
+        let text = match render(control, view, args).await {
+            Ok(table) => headline::render(headline::of_control(control).await.as_ref()) + &table,
+            Err(error) => {
+                control = target.control_plane_address(&args.query.selector).await.unwrap_or(control);
+                format!("{error:#}\ntrying again")
+            }
+        };
+        stdout::write_unescaped(&frame(&text, TerminalSize::current()));
+        tokio::time::sleep(REFRESH_INTERVAL).await;
+    }
+}
+
+async fn render(control: SocketAddr, view: View, args: &TrafficArgs) -> Result<String> {
+    let service = args.service.as_deref().map(parse_service).transpose()?.map(|name| name.to_string());
+    let graph = admin::get_json(control, "/api/v1/graph").await;
+    let graph: Graph =
+        serde_json::from_value(graph.context("the control plane does not respond, or runs an earlier release")?)?;
+    let graph = Selection { service, namespace: args.namespace.clone(), sort: args.sort }.apply(graph)?;
+    Ok(match (view, args.query.output.is_table()) {
+        (View::Services, true) => tables::services(&graph.services),
+        (View::Edges, true) => tables::edges(&graph.edges),
+        (View::Services, false) => serde_json::to_string_pretty(&graph.services)?,
+        (View::Edges, false) => serde_json::to_string_pretty(&graph.edges)?,
+    })
+}
+
+/// Returns as much of the text as fits, to be written over the last frame.
+fn frame(text: &str, size: TerminalSize) -> String {
+    let height = size.rows.saturating_sub(2);
+    let footer = match text.lines().count().saturating_sub(height) {
+        0 => "Ctrl-C quits".to_owned(),
+        hidden => format!("{hidden} more with --once; Ctrl-C quits"),
+    };
+    let cut =
+        |line: &str| isthmus_core::escape::line(line).chars().take(size.columns.saturating_sub(1)).collect::<String>();
+    let lines: Vec<_> = text.lines().take(height).chain(["", &footer]).map(cut).collect();
+    format!("\x1b[H{}\x1b[J", lines.join("\x1b[K\r\n"))
+}

@@ -1,0 +1,71 @@
+//! `isthmus log-level`: shows or changes the log filter of running processes.
+
+use anyhow::{Result, bail};
+use futures_util::{StreamExt, stream};
+use isthmus_access::target::MeshTarget;
+use isthmus_args::LogLevelArgs;
+use isthmus_client::admin;
+use isthmus_output::{
+    stderr,
+    table::{self, Column, field},
+};
+use serde_json::{Value, json};
+
+use super::components::{CONCURRENCY, Component, Inventory, NODE_PROXY, TIMEOUT, nodes};
+
+const COLUMNS: [Column; 4] = [
+    ("CLUSTER", |row| field(row, "cluster")),
+    ("COMPONENT", |row| field(row, "name")),
+    ("ROLE", |row| field(row, "role")),
+    ("LEVEL", |row| error_of(row).map_or_else(|| field(row, "level"), |error| format!("failed: {error}"))),
+];
+
+/// Runs the command. A process that fails does not keep the others from being changed.
+pub async fn run(target: &MeshTarget, args: &LogLevelArgs) -> Result<()> {
+    let Inventory { mut components, mut failures, .. } = Inventory::find(target, &args.selector).await?;
+    let node_proxies = nodes::behind_ambient_pods(&components, &[NODE_PROXY]);
+    if !node_proxies.is_empty() {
+        stderr::write_line("ambient pods have the log level of their node's proxy, which serves other pods too");
+    }
+    let has_ambient_pods = components.iter().any(Component::is_ambient);
+    components.retain(|component| !component.is_ambient());
+    components.extend(node_proxies);
+    if has_ambient_pods && components.is_empty() {
+        bail!("no node proxy runs on the nodes of these ambient pods; `isthmus check` names the cause");
+    }
+    let rows = stream::iter(&components).map(|component| row(component, args)).buffered(CONCURRENCY);
+    let rows: Vec<_> = rows.collect().await;
+    let failed = rows.iter().filter_map(error_of).count();
+    table::print(&rows.into(), args.output, &COLUMNS)?;
+    if failed > 0 {
+        let all = components.len();
+        failures.push(format!("{failed} of {all} components failed; `isthmus status` shows whether they run"));
+    }
+    if !failures.is_empty() {
+        bail!("{}", failures.join("; "));
+    }
+    Ok(())
+}
+
+async fn row(component: &Component, args: &LogLevelArgs) -> Value {
+    let Component { cluster, name, role, .. } = component;
+    let level = request(component, args).await.map_err(|error| format!("{error:#}"));
+    json!({ "cluster": cluster, "name": name, "role": role, "level": level.as_ref().ok(), "error": level.as_ref().err() })
+}
+
+fn error_of(row: &Value) -> Option<&str> {
+    row.get("error")?.as_str()
+}
+
+async fn request(component: &Component, args: &LogLevelArgs) -> Result<Value> {
+    let port = component.admin().await?;
+    let address = port.address;
+    match &args.level {
+        Some(level) => {
+            let seconds = args.duration.map(|duration| format!("&seconds={}", duration.as_secs())).unwrap_or_default();
+            admin::post_json(address, &format!("/logging?level={level}{seconds}"), &Value::Null, TIMEOUT).await
+        }
+        None if args.reset => admin::delete_json(address, "/logging", &Value::Null, TIMEOUT).await,
+        None => admin::get_json(address, "/logging").await,
+    }
+}

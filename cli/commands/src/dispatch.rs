@@ -1,0 +1,100 @@
+//! Calls the function of each command.
+
+use isthmus_access::target::MeshTarget;
+use isthmus_args::{
+    ClusterCommand, Command, ContextArgs, FederationArgs, InstallCommand, LinkCommand, RoleCommand, StateDirArg,
+};
+use isthmus_install::{ambient_removal, dns_zone, install, uninstall};
+
+use crate::{
+    address,
+    dashboard::{
+        self,
+        traffic::{self, View},
+    },
+    diagnostics::{self, link_test},
+    failover, federation, inject,
+    inspect::{analyze, authz, explain, listing, proxy_config, trace},
+    local::{self, commands, link, up},
+    members, node, rollout, status, trust, version,
+};
+
+/// Runs a command for operators. `build` is the version of the program with its commit, which no library knows, so
+/// that a new commit compiles none of them again.
+///
+/// # Errors
+/// Fails if the command does.
+pub fn run(command: Command, contexts: ContextArgs, state: StateDirArg, build: &str) -> anyhow::Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime.block_on(dispatch(command, contexts, state, build))
+}
+
+async fn dispatch(command: Command, contexts: ContextArgs, state: StateDirArg, build: &str) -> anyhow::Result<()> {
+    match command {
+        Command::Up(up) => up::run(&state.resolve()?, &up).await,
+        Command::Down => commands::down(&state.resolve()?).await,
+        Command::Status { output } if contexts.is_given() => {
+            status::run(&MeshTarget::kubernetes(contexts), output).await
+        }
+        Command::Status { output } => commands::status(&state.resolve()?, output).await,
+        Command::Dashboard(args) => dashboard::open::run(&MeshTarget::resolve(contexts, state)?, &args).await,
+        Command::Top(args) => traffic::run(&MeshTarget::resolve(contexts, state)?, View::Services, &args).await,
+        Command::Edges(args) => traffic::run(&MeshTarget::resolve(contexts, state)?, View::Edges, &args).await,
+        Command::Cluster(command) => run_cluster_command(&MeshTarget::resolve(contexts, state)?, command).await,
+        Command::Service(command) => failover::service(&MeshTarget::resolve(contexts, state)?, command).await,
+        Command::Failover(command) => failover::run(&MeshTarget::resolve(contexts, state)?, command).await,
+        Command::Rollout(command) => rollout::run(&MeshTarget::resolve(contexts, state)?, command).await,
+        Command::Trust(command) => trust::run(&MeshTarget::resolve(contexts, state)?, command).await,
+        Command::Link(LinkCommand::Test(args)) => link_test::run(&MeshTarget::resolve(contexts, state)?, &args).await,
+        Command::Link(LinkCommand::Network(command)) => link::run(&state.resolve()?, command).await,
+        Command::List(command) => listing::run(&MeshTarget::resolve(contexts, state)?, command).await,
+        Command::Explain(args) => explain::run(|| MeshTarget::resolve(contexts, state), &args).await,
+        Command::Authz(command) => authz::run(|| MeshTarget::resolve(contexts, state), &command).await,
+        Command::ProxyConfig(args) => proxy_config::run(|| MeshTarget::resolve(contexts, state), &args).await,
+        Command::Trace(args) => trace::run(&MeshTarget::resolve(contexts, state)?, args).await,
+        Command::Federation(command) => federation::run(&MeshTarget::resolve(contexts, state)?, command).await,
+        Command::Installation(command) => run_installation(&MeshTarget::kubernetes(contexts), command).await,
+        Command::Diagnostics(command) => diagnostics::run(&MeshTarget::resolve(contexts, state)?, command).await,
+        Command::Check(output) => isthmus_check::run(&MeshTarget::kubernetes(contexts), output).await,
+        Command::Migrate(command) => isthmus_migrate::run(contexts, command).await,
+        Command::Node(command) => node::run(&MeshTarget::kubernetes(contexts), command).await,
+        Command::Inject(command) => inject::run(contexts, &command).await,
+        Command::RemoveAmbient => ambient_removal::run_in_pod().await,
+        Command::RemoveDnsZone { namespace, config_map } => dns_zone::run_in_pod(&namespace, &config_map).await,
+        Command::Version(args) => version::run(contexts, state, &args, build).await,
+        Command::Analyze(args) => analyze::run(&args),
+        Command::Role(RoleCommand::Federation(FederationArgs { command: Some(command), .. })) => {
+            members::run(&MeshTarget::resolve(contexts, state)?, command).await
+        }
+        // The program runs these itself.
+        Command::Role(_)
+        | Command::Capture(_)
+        | Command::Wait(_)
+        | Command::CniPlugin
+        | Command::Completion { .. }
+        | Command::Man { .. } => Ok(()),
+    }
+}
+
+async fn run_cluster_command(target: &MeshTarget, command: ClusterCommand) -> anyhow::Result<()> {
+    match command {
+        ClusterCommand::Kill(args) => commands::kill(target, args).await,
+        ClusterCommand::Start(args) => commands::start(target, args).await,
+        ClusterCommand::Restart(args) => commands::restart(target, args).await,
+        ClusterCommand::Fault(args) => local::fault::run(target, args).await,
+        ClusterCommand::Drain(drain) => failover::drain(target, drain).await,
+        ClusterCommand::Undrain { cluster, zone, change } => failover::undrain(target, cluster, zone, &change).await,
+        ClusterCommand::Eject { cluster, selector } => federation::eject(target, &cluster, &selector).await,
+        ClusterCommand::Address(args) => address::run(target, &args).await,
+        ClusterCommand::Vote { cluster, selector } => federation::move_vote(target, &cluster, &selector).await,
+        ClusterCommand::Operators { clusters, selector } => federation::operators(target, &clusters, &selector).await,
+    }
+}
+
+async fn run_installation(target: &MeshTarget, command: InstallCommand) -> anyhow::Result<()> {
+    match command {
+        InstallCommand::Install(install) => install::install(target, install).await,
+        InstallCommand::Upgrade(upgrade) => install::upgrade(target, &upgrade).await,
+        InstallCommand::Uninstall(uninstall) => uninstall::run(target, &uninstall).await,
+    }
+}

@@ -1,0 +1,51 @@
+//! Pure: request rates of services and importing clusters, from the rows of `/api/failover`.
+
+use isthmus_api::FailoverRow;
+use isthmus_core::failover::drill::RequestCounts;
+
+/// Requests per second.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RequestRate {
+    /// All requests.
+    pub requests: f64,
+    /// Requests that fail, or are refused because no cluster can take them.
+    pub failed: f64,
+}
+
+impl RequestRate {
+    /// Returns the fraction of requests that fail, from 0 to 1.
+    pub fn error_ratio(self) -> f64 {
+        if self.requests > 0.0 { self.failed / self.requests } else { 0.0 }
+    }
+
+    /// Returns the number of requests in this time.
+    pub fn counts_over(self, seconds: f64) -> RequestCounts {
+        let count = |rate: f64| (rate * seconds).round() as u64;
+        RequestCounts { requests: count(self.requests), failed: count(self.failed) }
+    }
+}
+
+/// Returns the requests per second of an importing cluster, and the fraction of them that fails.
+pub fn importer_rate(importer: &str, responses: &[(String, Vec<FailoverRow>)]) -> (f64, f64) {
+    let rows = responses.iter().flat_map(|(_, rows)| rows).filter(|row| row.importer == importer);
+    let total = rows.map(service_rate).fold(RequestRate::default(), |sum, rate| RequestRate {
+        requests: sum.requests + rate.requests,
+        failed: sum.failed + rate.failed,
+    });
+    (total.requests, total.error_ratio())
+}
+
+/// Returns the rate of one service. Refused requests count as failed.
+pub fn service_rate(row: &FailoverRow) -> RequestRate {
+    let refused = row.refused_per_second;
+    row.clusters.iter().fold(RequestRate { requests: refused, failed: refused }, |sum, cluster| RequestRate {
+        requests: sum.requests + cluster.requests_per_second,
+        failed: sum.failed + cluster.requests_per_second * cluster.error_rate,
+    })
+}
+
+/// Returns the attempts per second of an importing cluster that exceed a rate limit.
+pub fn rate_limited(importer: &str, responses: &[(String, Vec<FailoverRow>)]) -> f64 {
+    let rows = responses.iter().flat_map(|(_, rows)| rows).filter(|row| row.importer == importer);
+    rows.flat_map(|row| &row.clusters).fold(0.0, |sum, cluster| sum + cluster.rate_limited_per_second)
+}

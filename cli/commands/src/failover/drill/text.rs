@@ -1,0 +1,146 @@
+//! The text that a drill prints: at the start, each second, and at the end.
+
+use std::time::Duration;
+
+use isthmus_api::{StartRequest, Started};
+use isthmus_core::name::ClusterName;
+use isthmus_output::table;
+
+use super::{
+    monitor::{DrillMonitor, Progress},
+    report::{DrillEnd, ErrorIncrease, ImporterReport, Report},
+};
+use crate::failover::status::format_split;
+
+/// Describes a drill that was just started.
+pub fn started(request: &StartRequest, origin_cluster: &str, started: &Started, expires_at: &str) -> String {
+    let join_names = |clusters: &[ClusterName]| clusters.iter().map(ClusterName::as_str).collect::<Vec<_>>().join(", ");
+    let replication = match (started.uncommitted, started.quorum) {
+        (false, _) => "",
+        (true, true) => "; not replicated yet",
+        (true, false) => "; not replicated, because the federation has no quorum",
+    };
+    let reason = if request.reason.is_empty() { String::new() } else { format!(": {}", request.reason) };
+    let mut text = format!(
+        "{}, started in {origin_cluster} by {}{reason}; applies to {}{replication}\n",
+        request.action,
+        started.author.as_ref().unwrap_or(&request.author),
+        join_names(&started.applies_to)
+    );
+    if !started.not_applied_to.is_empty() {
+        let names = join_names(&started.not_applied_to);
+        text.push_str(&format!("ignored by {names}, because {origin_cluster} is not one of their operators\n"));
+    }
+    let cluster = request.action.cluster();
+    text.push_str(&format!(
+        "it ends at {expires_at}; to stop it earlier press Ctrl-C, or run `isthmus cluster undrain {cluster}` \
+         elsewhere\n"
+    ));
+    started.warnings.iter().for_each(|warning| text.push_str(&format!("! {}\n", isthmus_core::escape::line(warning))));
+    text
+}
+
+/// Returns one line with the progress of all importing clusters.
+pub fn progress(elapsed: Duration, monitor: &DrillMonitor) -> String {
+    let describe = |Progress { importer, moved, total, rate, error_ratio }: Progress<'_>| {
+        let moved = if total == 0 { String::new() } else { format!("{moved}/{total} services moved, ") };
+        format!("{importer} {moved}{rate:.1} req/s, {:.1} % fail", error_ratio * 100.0)
+    };
+    format!("{:>4} s  {}\n", elapsed.as_secs(), monitor.progress().map(describe).collect::<Vec<_>>().join("   "))
+}
+
+/// Renders the report: tables of importing clusters and services, and warnings.
+pub fn report(report: &Report) -> String {
+    let end = match &report.end {
+        DrillEnd::Completed => "completed".into(),
+        DrillEnd::Interrupted => "stopped by Ctrl-C".into(),
+        DrillEnd::Cancelled => "cancelled by another command".into(),
+        DrillEnd::Aborted { cluster, reason } => format!("STOPPED because of {cluster}: {reason}"),
+    };
+    let mut text = format!("\ndrill of {}, {} s: {end}\n", report.cluster, report.seconds);
+    let headings =
+        ["IMPORTER", "MOVED", "TOOK", "REQUESTS", "FAILED BEFORE", "FAILED DURING", "RATE LIMITED", "SLOWEST P90"];
+    let rows = report.importers.iter().map(|importer| importer_row(importer, &report.error_increases));
+    text.push_str(&table::render_rows(&headings, rows));
+    text.push('\n');
+    text.push_str(&service_table(report));
+    for increase in &report.error_increases {
+        text.push_str(&format!("! more requests failed than before: {}\n", increase.describe()));
+    }
+    if report.importers.iter().any(|importer| importer.rate_limited >= 1.0) {
+        text.push_str("! rate limits sent some requests to other clusters; DURING is the split before limits\n");
+    }
+    for (cluster, reason) in &report.unreachable {
+        text.push_str(&format!("! control of {cluster} did not answer every query: {reason}\n"));
+    }
+    text
+}
+
+/// Renders where the requests to each service went that used the drilled cluster.
+fn service_table(report: &Report) -> String {
+    let rows = report.importers.iter().flat_map(|importer| {
+        importer.services.iter().map(|service| {
+            let moved_after = service.moved_after_seconds;
+            vec![
+                service.service.clone(),
+                importer.importer.clone(),
+                format_split(&service.before),
+                format_split(&service.during),
+                moved_after.map_or_else(|| "did not move".into(), |seconds| format!("{seconds:.1} s")),
+            ]
+        })
+    });
+    match report.importers.iter().all(|importer| importer.total_services == 0) {
+        true => format!("! {} got no requests before the drill, so the drill shows nothing\n", report.cluster),
+        false => {
+            format!("\n{}\n", table::render_rows(&["SERVICE", "IMPORTER", "BEFORE", "DURING", "MOVED AFTER"], rows))
+        }
+    }
+}
+
+fn importer_row(importer: &ImporterReport, increases: &[ErrorIncrease]) -> Vec<String> {
+    let mark = if increases.iter().any(|increase| increase.importer == importer.importer) { "! " } else { "" };
+    vec![
+        importer.importer.clone(),
+        format!("{}/{}", importer.moved_services, importer.total_services),
+        importer.move_took_seconds.map_or_else(|| "-".into(), |seconds| format!("{seconds:.1} s")),
+        format!("{:.0}", importer.requests),
+        format!("{:.1} %", importer.error_rate_before * 100.0),
+        format!("{mark}{:.0} ({:.1} %)", importer.failed, importer.error_rate * 100.0),
+        format!("{:.0}", importer.rate_limited),
+        if importer.slowest_p90_ms == 0 { "-".into() } else { format!("{} ms", importer.slowest_p90_ms) },
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::failover::drill::monitor::tests::{responses, sample_monitor};
+
+    #[test]
+    fn report_lists_moves_and_failures() {
+        let aborted = DrillEnd::Aborted { cluster: "us".into(), reason: "10 % fail".into() };
+        let aborted = sample_monitor().into_report("us", Duration::from_millis(1400), aborted);
+        assert_eq!(aborted.abort_reason().unwrap(), "because of us: 10 % fail");
+        let text = report(&aborted);
+        let cells = |line: usize| text.lines().nth(line).unwrap().split_whitespace().collect::<Vec<_>>().join(" ");
+        assert_eq!(cells(1), "drill of eu, 1.4 s: STOPPED because of us: 10 % fail");
+        assert_eq!(cells(3), "us 1/2 0.4 s 28 0.0 % 1 (4.3 %) 12 4 ms");
+        assert_eq!(cells(6), "shop/cart us eu 100 % us 100 % 0.4 s");
+        assert_eq!(cells(7), "shop/only us eu 100 % eu 100 % did not move");
+        assert!(cells(8).starts_with("! rate limits sent some requests to other clusters"), "{text}");
+        assert_eq!(cells(9), "! control of ap did not answer every query: refused");
+        let mut failing = sample_monitor();
+        failing.update(Duration::from_secs(20), &responses(0.0, 0.5), vec![]);
+        let text = report(&failing.into_report("us", Duration::from_secs(20), DrillEnd::Completed));
+        assert!(
+            text.contains("! 94 (23.6 %)") && text.contains("! more requests failed than before: shop/cart from us"),
+            "{text}"
+        );
+        let idle = DrillMonitor::new(&"mars".parse().unwrap(), &[]);
+        let text = report(&idle.into_report("us", Duration::from_secs(1), DrillEnd::Completed));
+        assert!(text.ends_with("! mars got no requests before the drill, so the drill shows nothing\n"), "{text}");
+        let line = progress(Duration::from_millis(1400), &sample_monitor());
+        assert_eq!(line, "   1 s  us 1/2 services moved, 20.0 req/s, 5.0 % fail\n");
+    }
+}

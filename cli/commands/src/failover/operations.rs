@@ -1,0 +1,175 @@
+//! Starts, lists and cancels operations (drain, evacuate, pin), each through the control plane of one cluster.
+//!
+//! | module | content |
+//! | --- | --- |
+//! | [`author`] | the author that an operation records |
+//! | [`select_control`] | selects the control plane that starts an operation |
+//! | [`mod@cancel`] | cancels an operation in the cluster that started it |
+//! | [`text`] | what is printed after each |
+
+mod author;
+mod cancel;
+mod cancellation;
+mod select_control;
+mod text;
+
+use anyhow::{Result, anyhow};
+use isthmus_access::target::MeshTarget;
+use isthmus_api::{OperationRow, StartRequest};
+use isthmus_args::{ChangeArgs, OperationArgs, QueryArgs};
+use isthmus_client::admin::ErrorResponse;
+use isthmus_core::statement::operation::{Action, DEFAULT_DURATION};
+use isthmus_output::{OutputFormat, stdout, table, time_format};
+
+pub use author::{current_user, send as send_with_login};
+pub use cancel::{cancel, cancel_by_name, unpin};
+pub use select_control::{in_preference_order, send_to_first};
+
+use super::{
+    active::{self, ActiveOperation, merge},
+    control_planes::{ControlPlane, ControlPlanes, UnreachableControl, none_reachable, unreachable_warnings},
+};
+
+/// Starts an operation, and prints where it applies and how it ends.
+pub async fn start(target: &MeshTarget, action: Action, operation: OperationArgs) -> Result<()> {
+    let OperationArgs { duration, change: ChangeArgs { reason, selector, output } } = operation;
+    let controls =
+        in_preference_order(target, ControlPlanes::select(target, &selector).await?, &selector, action.cluster()).await;
+    let request = StartRequest { action, duration, author: current_user(), reason };
+    let (control, started) = send_to_first(&controls, &request).await?;
+    let all_controls = ControlPlanes::all(target, &selector).await?;
+    let unreachable = match all_controls.query::<Vec<OperationRow>>("/api/verbs").await {
+        Ok(responses) => responses.unreachable,
+        Err(_) => vec![],
+    };
+    if output.output == OutputFormat::Json {
+        let json = serde_json::json!({
+            "wish": request, "done_in": control.cluster, "done": started, "silent": unreachable,
+        });
+        stdout::write_line(serde_json::to_string_pretty(&json)?);
+    } else {
+        let expires_at = time_format::format_time_from_now(request.duration.unwrap_or(DEFAULT_DURATION));
+        stdout::write_text(&text::started(&text::StartSummary {
+            request: &request,
+            cluster: &control.cluster,
+            started: &started,
+            unreachable: &unreachable,
+            expires_at: &expires_at,
+        }));
+    }
+    select_control::check_applies_everywhere(&control.cluster, &started, &selector)
+}
+
+/// Sorts a failed request: a control plane either refused it, or did not answer.
+fn record_failure(
+    control: &ControlPlane,
+    error: &anyhow::Error,
+    refusals: &mut Vec<String>,
+    unreachable: &mut Vec<UnreachableControl>,
+) {
+    match error.downcast_ref::<ErrorResponse>() {
+        Some(ErrorResponse(reason)) => refusals.push(reason.clone()),
+        None => unreachable.push(UnreachableControl { cluster: control.cluster.clone(), reason: format!("{error:#}") }),
+    }
+}
+
+/// Returns the first refusal, and the clusters that did not answer.
+fn refusal_error(refusals: Vec<String>, unreachable: &[UnreachableControl]) -> anyhow::Error {
+    let Some(first) = refusals.into_iter().next() else { return anyhow!(none_reachable(unreachable)) };
+    let names: Vec<_> = unreachable.iter().map(|control| control.cluster.as_str()).collect();
+    match names.is_empty() {
+        true => anyhow!(first),
+        false => anyhow!("{first} (no response from {})", names.join(", ")),
+    }
+}
+
+/// Lists the active operations of all clusters.
+pub async fn list(target: &MeshTarget, query: &QueryArgs) -> Result<()> {
+    let responses =
+        ControlPlanes::select(target, &query.selector).await?.query::<Vec<OperationRow>>("/api/verbs").await?;
+    let operations = merge(&responses.by_cluster);
+    if query.output.output == OutputFormat::Json {
+        let json = serde_json::json!({ "verbs": operations, "silent": responses.unreachable });
+        stdout::write_line(serde_json::to_string_pretty(&json)?);
+        return Ok(());
+    }
+    stdout::write_text(&unreachable_warnings(&responses.unreachable));
+    match operations.is_empty() {
+        true => stdout::write_line("no active operations"),
+        false => stdout::write_line(render(&operations)),
+    }
+    Ok(())
+}
+
+fn render(operations: &[ActiveOperation]) -> String {
+    let or_dash = |text: String| if text.is_empty() { "-".into() } else { text };
+    let row = |operation: &ActiveOperation| {
+        let uncommitted = if operation.uncommitted { " (not replicated yet)" } else { "" };
+        vec![
+            operation.description.clone(),
+            operation.author.clone(),
+            or_dash(operation.reason.clone()),
+            time_format::format_time(operation.started_at_ms),
+            format!("{}{uncommitted}", operation.origin_cluster),
+            or_dash(operation.applies_to.join(",")),
+            or_dash(operation.not_applied_to.join(",")),
+            format!("{:.0} %", operation.remaining * 100.0),
+            time_format::format_duration(operation.expires_in_seconds),
+            operation.cancel_command.clone(),
+        ]
+    };
+    let headings = [
+        "OPERATION",
+        "AUTHOR",
+        "REASON",
+        "STARTED",
+        "STARTED IN",
+        "APPLIES TO",
+        "NOT APPLIED TO",
+        "REMAINING",
+        "EXPIRES IN",
+        "CANCEL WITH",
+    ];
+    table::render_rows(&headings, operations.iter().map(row))
+}
+
+/// Returns one line for each operation.
+pub fn describe_all(operations: &[ActiveOperation]) -> String {
+    operations
+        .iter()
+        .map(|operation| format!("» {}\n", isthmus_core::escape::line(&active::describe(operation))))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::failover::active::tests::row;
+
+    #[test]
+    fn first_refusal_is_reported_with_unreachable_controls() {
+        let unreachable = [UnreachableControl { cluster: "us".into(), reason: "refused".into() }];
+        let refusals = vec!["no cluster mars; there are a, b".into(), "other".into()];
+        let error = refusal_error(refusals, &unreachable).to_string();
+        assert_eq!(error, "no cluster mars; there are a, b (no response from us)");
+        let error = refusal_error(vec![], &unreachable).to_string();
+        assert!(error.starts_with("no control plane answers (us: refused"), "{error}");
+    }
+
+    #[test]
+    fn operation_row_has_author_reason_and_cancel_command() {
+        let operations = merge(&[("east".into(), vec![row("east", true)]), ("eu".into(), vec![row("east", false)])]);
+        let table = render(&operations);
+        let last = table.lines().nth(1).unwrap();
+        for part in
+            ["drain of eu over 10m", "ann@laptop", "kernel", "east", "40 %", "1h 59m", "isthmus cluster undrain eu"]
+        {
+            assert!(last.contains(part), "{part} is not in {last}");
+        }
+        let lines = describe_all(&operations);
+        assert!(
+            lines.starts_with("» drain of eu over 10m, started in east by ann@laptop: kernel; applies to east"),
+            "{lines}"
+        );
+    }
+}

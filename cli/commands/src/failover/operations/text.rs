@@ -1,0 +1,194 @@
+//! The text that is printed after an operation was started or cancelled: where it applies, and how it ends.
+
+use isthmus_api::{StartRequest, Started};
+use isthmus_core::{
+    duration,
+    name::ClusterName,
+    statement::operation::{Action, DEFAULT_DURATION},
+};
+use isthmus_output::time_format::format_duration;
+
+use super::cancellation::ClusterCancellation;
+use crate::failover::{
+    active::{cancel_command, undrain_zone_command},
+    control_planes::UnreachableControl,
+};
+
+/// What is known of an operation that was just started.
+pub struct StartSummary<'a> {
+    /// The request.
+    pub request: &'a StartRequest,
+    /// The cluster that started it.
+    pub cluster: &'a str,
+    /// The response of its control plane.
+    pub started: &'a Started,
+    /// The control planes that do not answer.
+    pub unreachable: &'a [UnreachableControl],
+    /// When it expires, as local time.
+    pub expires_at: &'a str,
+}
+
+/// Describes an operation that was just started.
+pub fn started(summary: &StartSummary<'_>) -> String {
+    let StartSummary { request, cluster, started, unreachable, expires_at } = summary;
+    let reason = if request.reason.is_empty() { String::new() } else { format!(": {}", request.reason) };
+    let author = started.author.as_ref().unwrap_or(&request.author);
+    let mut text = format!("{}, started in {cluster} by {author}{reason}\n", request.action);
+    text.push_str(&line("applies to", &join_names(&started.applies_to)));
+    if !started.not_applied_to.is_empty() {
+        let names = join_names(&started.not_applied_to);
+        text.push_str(&line(
+            "ignored by",
+            &format!("{names}, because {cluster} is not one of their operators; start it there too, with --at"),
+        ));
+    }
+    let applies =
+        |control: &&UnreachableControl| started.applies_to.iter().any(|name| name.as_str() == control.cluster);
+    for UnreachableControl { cluster, reason } in unreachable.iter().filter(applies) {
+        text.push_str(&line("delayed in", &format!("{cluster}, until control there answers: {reason}")));
+    }
+    text.push_str(&line("replicated", &replication(started)));
+    let duration = duration::format_duration(request.duration.unwrap_or(DEFAULT_DURATION));
+    text.push_str(&line("expires", &format!("in {duration}, at {expires_at}")));
+    text.push_str(&line("cancel", &cancel_command_for(&request.action)));
+    text.push_str(&line("watch", "isthmus failover status"));
+    started.warnings.iter().for_each(|warning| text.push_str(&format!("! {}\n", isthmus_core::escape::line(warning))));
+    text
+}
+
+fn line(key: &str, value: &str) -> String {
+    format!("  {key:<10}  {value}\n")
+}
+
+fn replication(started: &Started) -> String {
+    match (started.uncommitted, started.quorum) {
+        (false, _) => "yes, so it survives restarts".into(),
+        (true, true) => "not yet; `isthmus failover operations` shows when it is".into(),
+        (true, false) => {
+            let has_others = started.applies_to.len() > 1;
+            let others = if has_others { "; other clusters apply it once they receive it" } else { "" };
+            format!("not yet, because the federation has no quorum{others}")
+        }
+    }
+}
+
+fn join_names(clusters: &[ClusterName]) -> String {
+    clusters.iter().map(ClusterName::as_str).collect::<Vec<_>>().join(", ")
+}
+
+fn cancel_command_for(action: &Action) -> String {
+    let kind = match action {
+        Action::Drain { .. } => "drain",
+        Action::DrainZone { cluster, zone } => return undrain_zone_command(cluster.as_str(), zone),
+        Action::Evacuate { .. } => "evacuate",
+        Action::Pin { .. } => "pin",
+        Action::Drill { .. } => "drill",
+    };
+    cancel_command(kind, action.service().map(ToString::to_string).as_deref(), action.cluster().as_str())
+}
+
+/// Describes an operation that was just cancelled, and names the clusters that still apply it.
+pub fn cancelled(description: &str, ClusterCancellation { cluster, cancelled }: &ClusterCancellation) -> String {
+    if !cancelled.uncommitted {
+        return format!("{description} cancelled in {cluster}; traffic returns gradually: isthmus failover status\n");
+    }
+    let reason = if cancelled.quorum { "" } else { ", because the federation has no quorum" };
+    let remaining = match cancelled.still_active_in.is_empty() {
+        true => "; no other cluster applies it any more".into(),
+        false => {
+            let names = join_names(&cancelled.still_active_in);
+            let expires_in = format_duration(cancelled.ends_in_seconds);
+            format!("; until then it applies to {names}, for {expires_in} at most")
+        }
+    };
+    format!("{description} cancelled in {cluster}\n{}", line("replicated", &format!("not yet{reason}{remaining}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use isthmus_api::Cancelled;
+
+    use super::*;
+
+    fn name(text: &str) -> ClusterName {
+        text.parse().unwrap()
+    }
+
+    fn drain_request() -> StartRequest {
+        StartRequest {
+            action: Action::Drain { cluster: name("eu"), over: Duration::from_secs(600) },
+            duration: Some(Duration::from_secs(7200)),
+            author: "ann@laptop".into(),
+            reason: "kernel".into(),
+        }
+    }
+
+    fn response(uncommitted: bool, quorum: bool) -> Started {
+        Started {
+            author: None,
+            name: String::new(),
+            uncommitted,
+            quorum,
+            applies_to: vec![name("us"), name("eu")],
+            not_applied_to: vec![name("ap")],
+            warnings: vec!["nothing moves".into()],
+        }
+    }
+
+    fn summary(started: &Started, unreachable: &[UnreachableControl]) -> String {
+        let request = &drain_request();
+        super::started(&StartSummary { request, cluster: "us", started, unreachable, expires_at: "14:00:00" })
+    }
+
+    #[test]
+    fn summary_lists_clusters_expiry_cancel_command_and_warnings() {
+        let unreachable =
+            ["eu", "ap"].map(|cluster| UnreachableControl { cluster: cluster.into(), reason: "refused".into() });
+        assert_eq!(
+            summary(&response(false, true), &unreachable),
+            "drain of eu over 10m, started in us by ann@laptop: kernel\n\
+             \x20 applies to  us, eu\n\
+             \x20 ignored by  ap, because us is not one of their operators; start it there too, with --at\n\
+             \x20 delayed in  eu, until control there answers: refused\n\
+             \x20 replicated  yes, so it survives restarts\n\
+             \x20 expires     in 2h, at 14:00:00\n\
+             \x20 cancel      isthmus cluster undrain eu\n\
+             \x20 watch       isthmus failover status\n\
+             ! nothing moves\n"
+        );
+    }
+
+    #[test]
+    fn uncommitted_operation_is_marked() {
+        let without_quorum = summary(&response(true, false), &[]);
+        let expected = "  replicated  not yet, because the federation has no quorum; other clusters apply it once they \
+                        receive it\n";
+        assert!(without_quorum.contains(expected), "{without_quorum}");
+        let with_quorum = summary(&response(true, true), &[]);
+        assert!(with_quorum.contains("  replicated  not yet; `isthmus failover operations`"), "{with_quorum}");
+    }
+
+    #[test]
+    fn clusters_that_still_apply_a_cancelled_operation_are_named() {
+        let cancellation = |uncommitted, still_active_in| ClusterCancellation {
+            cluster: "us".into(),
+            cancelled: Cancelled {
+                name: String::new(),
+                uncommitted,
+                quorum: false,
+                still_active_in,
+                ends_in_seconds: 569,
+            },
+        };
+        let text = |uncommitted, active_in| cancelled("drain of eu", &cancellation(uncommitted, active_in));
+        assert!(text(false, vec![]).starts_with("drain of eu cancelled in us; traffic returns"));
+        assert_eq!(
+            text(true, vec![name("ap"), name("eu")]),
+            "drain of eu cancelled in us\n  replicated  not yet, because the federation has no quorum; until then it \
+             applies to ap, eu, for 9m 29s at most\n"
+        );
+        assert!(text(true, vec![]).ends_with("no quorum; no other cluster applies it any more\n"));
+    }
+}

@@ -1,0 +1,102 @@
+//! The commands for membership: `bootstrap`, `token`, `join`, and `cluster eject`, `vote` and `operators`.
+
+use std::net::SocketAddr;
+
+use anyhow::Result;
+use isthmus_access::target::MeshTarget;
+use isthmus_args::{FederationCommand, MemberSelector, TokenCommand};
+use isthmus_client::{admin, federation};
+use isthmus_core::name::ClusterName;
+use isthmus_federation::token::Token;
+use isthmus_install::install;
+use isthmus_output::{stderr, stdout, table::field};
+use serde_json::Value;
+
+use crate::tokens;
+
+/// Runs `isthmus bootstrap`, `token` or `join`.
+pub async fn run(target: &MeshTarget, command: FederationCommand) -> Result<()> {
+    match command {
+        FederationCommand::Bootstrap(selector) => {
+            let member = target.member_address(&selector, None).await?;
+            federation::bootstrap(member, &target.gateway_addresses().await?).await?;
+            stdout::write_line("mesh started; `isthmus token create --cluster NAME` lets another cluster join");
+        }
+        FederationCommand::Token(TokenCommand::Create { cluster, ttl, selector }) => {
+            let member = target.member_address(&selector, None).await?;
+            bootstrap_if_needed(target, member).await?;
+            stdout::write_line(federation::create_token(member, cluster.as_str(), ttl).await?);
+        }
+        FederationCommand::Token(TokenCommand::List { selector, output }) => {
+            tokens::list(target.member_address(&selector, None).await?, output).await?;
+        }
+        FederationCommand::Token(TokenCommand::Revoke { token, selector }) => {
+            tokens::revoke(target.member_address(&selector, None).await?, token).await?;
+        }
+        FederationCommand::Join { token, install, selector } => {
+            let token = if token == "-" { std::io::read_to_string(std::io::stdin())? } else { token };
+            let parsed = Token::parse(&token).map_err(|error| anyhow::anyhow!("{error}"))?;
+            let names = (parsed.cluster.as_str(), parsed.mesh.as_str());
+            install::install_before_join(target, &selector, names, install).await?;
+            let member = target.member_address(&selector, Some(&parsed.cluster)).await?;
+            let response = federation::join(member, token.trim(), &target.gateway_addresses().await?).await?;
+            let Token { cluster, mesh, issuer, .. } = &parsed;
+            if response.get("reconnected") == Some(&Value::Bool(true)) {
+                stdout::write_line(format_args!(
+                    "{cluster} is a member of mesh {mesh} already, and has reached {issuer} at the address in the token"
+                ));
+            } else {
+                stdout::write_line(format_args!("{cluster} joined mesh {mesh}"));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// On Kubernetes, starts the mesh if the cluster is in none yet. So after installing two clusters, one token joins
+/// them. The message goes to standard error, because standard output has the token and may be a pipe.
+async fn bootstrap_if_needed(target: &MeshTarget, address: SocketAddr) -> Result<()> {
+    let MeshTarget::Kubernetes(_) = target else { return Ok(()) };
+    let status = admin::get_json(address, "/status").await?;
+    if status.get("joined").and_then(Value::as_bool) == Some(true) {
+        return Ok(());
+    }
+    let response = federation::bootstrap(address, &target.gateway_addresses().await?).await?;
+    let (cluster, mesh) = (field(&response, "cluster"), field(&response, "mesh"));
+    stderr::write_line(format!("{cluster} started mesh {mesh}"));
+    Ok(())
+}
+
+/// Runs `isthmus cluster eject`: removes a cluster from the mesh.
+pub async fn eject(target: &MeshTarget, cluster: &ClusterName, selector: &MemberSelector) -> Result<()> {
+    let response = federation::eject(target.member_address(selector, None).await?, cluster.as_str()).await?;
+    if response.get("local") == Some(&Value::Bool(true)) {
+        stdout::write_line(format_args!(
+            "{cluster} is ejected by this cluster only; the others follow when the federation has a quorum ({})",
+            field(&response, "why")
+        ));
+    } else {
+        stdout::write_line(format_args!(
+            "{cluster} is ejected from the mesh; to return, it needs a new key and a new token"
+        ));
+    }
+    Ok(())
+}
+
+/// Runs `isthmus cluster vote`: in a mesh of two clusters, makes this one the only voter.
+pub async fn move_vote(target: &MeshTarget, cluster: &ClusterName, selector: &MemberSelector) -> Result<()> {
+    federation::transfer_vote(target.member_address(selector, None).await?, cluster.as_str()).await?;
+    stdout::write_line(format_args!("{cluster} is the only voter now"));
+    Ok(())
+}
+
+/// Runs `isthmus cluster operators`: replaces the operators of the mesh if any are given, then prints them.
+pub async fn operators(target: &MeshTarget, clusters: &[ClusterName], selector: &MemberSelector) -> Result<()> {
+    let member = target.member_address(selector, None).await?;
+    if !clusters.is_empty() {
+        let names: Vec<_> = clusters.iter().map(ClusterName::as_str).collect();
+        federation::set_operators(member, &names).await?;
+    }
+    federation::operators(member).await?.iter().for_each(stdout::write_line);
+    Ok(())
+}

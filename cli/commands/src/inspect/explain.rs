@@ -1,0 +1,105 @@
+//! `isthmus explain`: names the objects and rules that decide on a request, without sending it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context, Result, bail};
+use http::{Method, Uri};
+use isthmus_access::target::MeshTarget;
+use isthmus_args::ExplainArgs;
+use isthmus_config::explain::{Call, Explanation, check_destinations, explain};
+use isthmus_output::{stdout, table};
+
+use super::proxy_view;
+use crate::diagnostics::components::in_time;
+
+/// Runs `isthmus explain`.
+///
+/// # Errors
+/// Fails if the proxy cannot be asked, or if the configuration makes the request fail.
+pub async fn run(target: impl FnOnce() -> Result<MeshTarget>, args: &ExplainArgs) -> Result<()> {
+    let call = parse_call(&args.request, &args.headers)?;
+    let call = Call { claims: args.claims.clone().or_else(|| call.bearer_claims()), client: args.client_ip, ..call };
+    let explanation = if args.source.files.is_empty() {
+        in_mesh(&target()?, args, &call).await?
+    } else {
+        let view = proxy_view::load(target, args.from.as_deref(), &args.source).await?;
+        check_destinations(explain(&view, &call), &view, |_| Ok(&view))
+    };
+    if args.output.is_table() {
+        let rows =
+            explanation.steps.iter().map(|step| vec![step.step.into(), step.origin.clone(), step.detail.clone()]);
+        stdout::write_line(table::render_rows(&["STEP", "OBJECT", "DECISION"], rows));
+    } else {
+        stdout::write_line(serde_json::to_string_pretty(&explanation)?);
+    }
+    match explanation.error {
+        Some(reason) => bail!("the request would fail: {reason}"),
+        None => Ok(()),
+    }
+}
+
+/// Asks the caller's proxy for the route, and the control plane of each cluster on it for workloads and policies.
+async fn in_mesh(target: &MeshTarget, args: &ExplainArgs, call: &Call) -> Result<Explanation> {
+    let caller = proxy_view::of_workload(target, args.from.as_deref(), &args.source).await?;
+    let explanation = explain(&caller, call);
+    let endpoints = explanation.destinations.iter().flat_map(|share| &share.endpoints);
+    let reached: BTreeSet<_> = endpoints.filter(|(_, count)| **count > 0).map(|(cluster, _)| cluster).collect();
+    let mut views = BTreeMap::new();
+    for cluster in reached {
+        views.insert(cluster.clone(), in_time(proxy_view::of_cluster(target, cluster)).await);
+    }
+    Ok(check_destinations(explanation, &caller, |cluster| {
+        views.get(cluster).ok_or("it has no endpoint")?.as_ref().map_err(|error| format!("{error:#}"))
+    }))
+}
+
+/// Reads `[METHOD] URL`.
+fn parse_call(words: &[String], headers: &[(String, String)]) -> Result<Call> {
+    let (url, method) = words.split_last().context("the URL is missing")?;
+    let method = method.first().map_or_else(|| "GET".into(), |method| method.to_ascii_uppercase());
+    method.parse::<Method>().ok().with_context(|| format!("{method:?} is not a method; write the URL last"))?;
+    let has_scheme = url.split_once("://").is_some_and(|(scheme, _)| !scheme.contains('/'));
+    let wrong = || format!("{url:?} is not a URL; write it as http://reviews.bookinfo:9080/path");
+    let uri: Uri = format!("{}{url}", if has_scheme { "" } else { "http://" }).parse().ok().with_context(wrong)?;
+    let (scheme, authority) = uri.scheme_str().zip(uri.authority()).with_context(wrong)?;
+    let port = match (scheme, authority.port_u16()) {
+        (_, None) if authority.as_str() != authority.host() => bail!(wrong()),
+        ("http", port) => port.unwrap_or(80),
+        ("https" | "tls", port) => port.unwrap_or(443),
+        ("tcp", port) => port.context("a tcp:// URL needs a port")?,
+        _ => bail!("the scheme {scheme} is not supported; use http (also for gRPC), https, tcp or tls"),
+    };
+    let host_header = headers.iter().find(|(name, _)| name.eq_ignore_ascii_case("host"));
+    Ok(Call {
+        scheme: scheme.into(),
+        host: authority.host().to_ascii_lowercase(),
+        port,
+        method,
+        authority: host_header.map_or(authority.as_str(), |(_, value)| value).into(),
+        target: uri.query().map_or_else(|| uri.path().into(), |query| format!("{}?{query}", uri.path())),
+        headers: headers.to_vec(),
+        claims: None,
+        client: None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn method_scheme_and_port_have_the_defaults_of_curl() {
+        let parse = |text: &str| parse_call(&text.split(' ').map(String::from).collect::<Vec<_>>(), &[]);
+        for (text, expected) in [
+            ("reviews:9080/x?to=http://a", "GET http reviews 9080 /x?to=http://a"),
+            ("post https://Shop.example.com?a", "POST https shop.example.com 443 /?a"),
+            ("tcp://[fd00::1]:5432", "GET tcp [fd00::1] 5432 /"),
+        ] {
+            let Call { method, scheme, host, port, target, .. } = parse(text).unwrap();
+            assert_eq!(format!("{method} {scheme} {host} {port} {target}"), expected);
+        }
+        for wrong in ["tcp://db", "ftp://a", "a:99999", "http://a GET", "/path"] {
+            assert!(parse(wrong).is_err(), "{wrong}");
+        }
+    }
+}

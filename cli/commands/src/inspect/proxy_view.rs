@@ -1,0 +1,159 @@
+//! Gets what one proxy knows: from its admin port, or by compiling files.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, Result, bail};
+use isthmus_access::{
+    json::list_at,
+    target::{AdminPort, MeshTarget},
+};
+use isthmus_args::{ComponentSelector, ControlSelector, ProxySource};
+use isthmus_client::admin;
+use isthmus_config::{
+    analysis::{Analysis, Level, analyze},
+    explain::ProxyView,
+};
+use isthmus_core::model::{
+    Resource,
+    ingress::{EGRESS_ACCOUNT, GatewayNames, INGRESS_ACCOUNT, Settings, TARGET_PORTS, own_labels},
+    proxy::Proxy,
+};
+use isthmus_output::stderr;
+use serde_json::Value;
+
+use super::files;
+use crate::diagnostics::components::{Inventory, PROXY};
+
+/// The service account of a pod that names none.
+const DEFAULT_ACCOUNT: &str = "default";
+
+/// Returns the view of a workload's proxy. With files, no mesh is looked for.
+///
+/// # Errors
+/// Fails if there is no such workload, or if its proxy or the files cannot be read.
+pub async fn load(
+    target: impl FnOnce() -> Result<MeshTarget>,
+    workload: Option<&str>,
+    source: &ProxySource,
+) -> Result<ProxyView> {
+    if !source.files.is_empty() {
+        return of_files(workload, source);
+    }
+    of_workload(&target()?, workload, source).await
+}
+
+/// Returns the view of a workload's proxy in a running mesh.
+///
+/// # Errors
+/// Fails if there is no such workload, or if its proxy cannot be asked.
+pub async fn of_workload(target: &MeshTarget, workload: Option<&str>, source: &ProxySource) -> Result<ProxyView> {
+    let workload = workload.context("name a workload with --from, or files with -f")?;
+    let pattern = match (&source.namespace, target) {
+        (Some(namespace), MeshTarget::Kubernetes(_)) if !workload.contains('/') => format!("{namespace}/{workload}"),
+        _ => workload.to_owned(),
+    };
+    let found = Inventory::find(target, &ComponentSelector { components: vec![pattern], admin: vec![] }).await?;
+    let proxies: Vec<_> = found.components.iter().filter(|one| one.role == PROXY).collect();
+    // Ready pods come last.
+    let chosen = proxies.last().with_context(|| format!("{workload} is not a workload with a proxy"))?;
+    if proxies.len() > 1 {
+        stderr::write_line(format_args!("{} proxies match; this is {}@{}", proxies.len(), chosen.name, chosen.cluster));
+    }
+    let port = chosen.admin().await?;
+    let advice =
+        || format!("the proxy of {} does not describe itself; restart it if it is of an earlier release", chosen.name);
+    of_running(&port, settings(&port).await.with_context(advice)?).await
+}
+
+/// Returns the settings of the proxy with this admin port.
+///
+/// # Errors
+/// Fails if it does not respond, or is of a release without them.
+pub async fn settings(port: &AdminPort) -> Result<Proxy> {
+    Ok(serde_json::from_value(port.get_json("/workload").await?)?)
+}
+
+/// Returns the view of the proxy with this admin port. Resources that only a later release knows are left out.
+///
+/// # Errors
+/// Fails if it does not respond.
+pub async fn of_running(port: &AdminPort, proxy: Proxy) -> Result<ProxyView> {
+    // The view reads host names as that proxy does.
+    if let Some(domain) = &proxy.cluster_domain {
+        domain.set_for_process();
+    }
+    let dump: BTreeMap<String, Value> = serde_json::from_value(port.get_json("/config_dump").await?)?;
+    Ok(ProxyView::new(proxy, dump.into_values().filter_map(|body| serde_json::from_value(body).ok())))
+}
+
+/// Returns all resources of a cluster, from its control plane.
+///
+/// # Errors
+/// Fails if no context leads to the cluster, or if its control plane does not respond.
+pub async fn of_cluster(target: &MeshTarget, cluster: &str) -> Result<ProxyView> {
+    let selector = ControlSelector { at: Some(cluster.parse()?), control: None };
+    let dump = admin::get_json(target.control_plane_address(&selector).await?, "/config_dump").await?;
+    let resource = |one: &Value| serde_json::from_value(one.get("resource")?.clone()).ok();
+    Ok(ProxyView::new(Proxy::default(), list_at(&dump, "/resources").iter().filter_map(resource)))
+}
+
+fn of_files(workload: Option<&str>, source: &ProxySource) -> Result<ProxyView> {
+    let namespace = source.namespace.as_deref().unwrap_or("default");
+    let analysis = analyze(&files::read(&source.files)?, namespace)?;
+    if analysis.objects == 0 && analysis.messages.is_empty() {
+        bail!("the files have no object for the mesh");
+    }
+    analysis.messages.iter().filter(|message| message.level == Level::Error).for_each(stderr::write_line);
+    if analysis.has_refusals {
+        bail!("a mesh would refuse these files; correct them first");
+    }
+    let mut proxy = match workload.and_then(|workload| workload.split('@').next()) {
+        Some(workload) => proxy_in(&analysis, workload, namespace),
+        None => sidecar(namespace, DEFAULT_ACCOUNT, BTreeMap::new()),
+    };
+    proxy.cluster = workload.and_then(|workload| workload.split_once('@')).map(|(_, name)| name.parse()).transpose()?;
+    proxy.labels.extend(source.labels.iter().cloned());
+    Ok(ProxyView::new(proxy, analysis.compiled.resources.values().cloned()))
+}
+
+/// Returns the proxy of the mesh's ingress, or of a workload or Gateway in the files, by `[NAMESPACE/]NAME`.
+fn proxy_in(analysis: &Analysis, typed: &str, default_namespace: &str) -> Proxy {
+    let (wanted, name) = typed.split_once('/').map_or((None, typed), |(namespace, name)| (Some(namespace), name));
+    let ingress = |namespace: &str, account: &str, labels| Proxy {
+        ingress_ports: Some(TARGET_PORTS.into()),
+        ..sidecar(namespace, account, labels)
+    };
+    let names = match analysis.compiled.resources.get(Settings::KEY).map(AsRef::as_ref) {
+        Some(Resource::IngressSettings(settings)) => GatewayNames::new(settings.istio_gateway_names),
+        _ => GatewayNames::default(),
+    };
+    let is_named = |own: &&str| name.ends_with(own) || own.strip_suffix("gateway") == Some(name);
+    if let Some(own) = [INGRESS_ACCOUNT, EGRESS_ACCOUNT].into_iter().find(is_named) {
+        return ingress(names.namespace(), names.service_account(own), own_labels(own));
+    }
+    let is_wanted = |namespace: &str| wanted.is_none_or(|wanted| wanted == namespace);
+    let gateway = analysis.compiled.resources.values().find_map(|resource| match &**resource {
+        Resource::Ingress(one) if one.name == name && is_wanted(&one.namespace) && !one.own_namespace_only => {
+            Some(ingress(names.namespace(), names.service_account(INGRESS_ACCOUNT), one.selector.clone()))
+        }
+        Resource::Ingress(one) if one.name == name && is_wanted(&one.namespace) => {
+            Some(ingress(&one.namespace, INGRESS_ACCOUNT, one.selector.clone()))
+        }
+        _ => None,
+    });
+    let workload = |separator: char| {
+        let mut all = analysis.workloads.iter().filter(|one| is_wanted(one.identity.namespace()));
+        let found =
+            all.find(|one| one.id.as_str().strip_prefix(name).is_some_and(|rest| rest.starts_with(separator)))?;
+        Some(sidecar(found.identity.namespace(), found.identity.service_account(), found.labels.clone()))
+    };
+    workload('.').or(gateway).or_else(|| workload('-')).unwrap_or_else(|| {
+        let namespace = wanted.unwrap_or(default_namespace);
+        stderr::write_line(format_args!("the files have no {name}; it counts as a pod in {namespace} with app={name}"));
+        sidecar(namespace, DEFAULT_ACCOUNT, [("app".into(), name.into())].into())
+    })
+}
+
+fn sidecar(namespace: &str, account: &str, labels: BTreeMap<String, String>) -> Proxy {
+    Proxy { namespace: namespace.into(), service_account: account.into(), labels, ..Proxy::default() }
+}

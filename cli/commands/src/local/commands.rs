@@ -1,0 +1,100 @@
+//! `isthmus status`, `down` and `cluster kill`, `start` and `restart`, for a mesh on this machine. `isthmus up` carries
+//! them out.
+
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use isthmus_access::target::MeshTarget;
+use isthmus_args::ProcessArgs;
+use isthmus_core::name::ClusterName;
+use isthmus_localmesh::{
+    command_socket::{self, MeshCommand},
+    state::StateDir,
+    status::Status,
+};
+use isthmus_output::{OutputArgs, OutputFormat, stdout, table};
+use serde_json::Value;
+
+use crate::{dashboard::headline, local::live_view};
+
+/// How long `isthmus down` waits for the processes of the mesh. Each one is killed after 3 s.
+const DOWN_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Runs `isthmus down`.
+pub async fn down(state: &StateDir) -> Result<()> {
+    let response = command_socket::send_command(state, &MeshCommand::Down).await?;
+    let deadline = tokio::time::Instant::now() + DOWN_TIMEOUT;
+    // `isthmus up` holds the lock until its last process has ended.
+    while let Err(error) = state.lock() {
+        if tokio::time::Instant::now() > deadline {
+            return Err(error.context("the mesh did not stop"));
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    stdout::write_line(format_args!("the mesh has stopped (process {})", table::field(&response, "pid")));
+    Ok(())
+}
+
+/// Runs `isthmus status`.
+pub async fn status(state: &StateDir, output: OutputArgs) -> Result<()> {
+    let mut response = command_socket::send_command(state, &MeshCommand::Status).await?;
+    let situation = headline::find(&MeshTarget::Local(state.clone())).await.map(|mesh| mesh.summary);
+    if output.output == OutputFormat::Json {
+        if let Some(fields) = response.as_object_mut() {
+            fields.insert("summary".into(), serde_json::to_value(situation)?);
+        }
+        stdout::write_line(serde_json::to_string_pretty(&response)?);
+        return Ok(());
+    }
+    let status = serde_json::from_value::<Status>(response)?;
+    stdout::write_text(&headline::render(situation.as_ref()));
+    stdout::write_text(&live_view::render(&status));
+    let processes = status.clusters.iter().flat_map(|cluster| &cluster.processes);
+    let rows = Value::Array(processes.map(serde_json::to_value).collect::<Result<_, _>>()?);
+    let columns: [table::Column; 8] = [
+        ("CLUSTER", |row| table::field(row, "cluster")),
+        ("PROCESS", |row| table::field(row, "name")),
+        ("ROLE", |row| table::field(row, "role")),
+        ("ADDRESS", |row| table::field(row, "address")),
+        ("STATE", |row| table::field(row, "state")),
+        ("READY", |row| table::field(row, "ready")),
+        ("PID", |row| table::field(row, "pid")),
+        ("RESTARTS", |row| table::field(row, "restarts")),
+    ];
+    table::print(&rows, output, &columns)
+}
+
+/// Runs `isthmus cluster kill`.
+pub async fn kill(target: &MeshTarget, ProcessArgs { cluster, only }: ProcessArgs) -> Result<()> {
+    let command = MeshCommand::Kill { cluster: cluster.clone(), processes: only };
+    change_processes(target, command, "killed", &cluster).await
+}
+
+/// Runs `isthmus cluster start`.
+pub async fn start(target: &MeshTarget, ProcessArgs { cluster, only }: ProcessArgs) -> Result<()> {
+    let command = MeshCommand::Start { cluster: cluster.clone(), processes: only };
+    change_processes(target, command, "started", &cluster).await
+}
+
+/// Runs `isthmus cluster restart`.
+pub async fn restart(target: &MeshTarget, ProcessArgs { cluster, only }: ProcessArgs) -> Result<()> {
+    let command = MeshCommand::Restart { cluster: cluster.clone(), processes: only };
+    change_processes(target, command, "restarted", &cluster).await
+}
+
+/// Sends a command to `isthmus up`. `outcome` is the field of the response with the number of processes.
+async fn change_processes(
+    target: &MeshTarget,
+    command: MeshCommand,
+    outcome: &str,
+    cluster: &ClusterName,
+) -> Result<()> {
+    let response = command_socket::send_command(target.local_state()?, &command).await?;
+    let count = response.get(outcome).and_then(Value::as_u64).unwrap_or(0);
+    if count == 0 {
+        bail!("no process of {cluster} was killed, so there is none to start");
+    }
+    let noun = if count == 1 { "process" } else { "processes" };
+    stdout::write_line(format_args!("{outcome} {count} {noun} of {cluster}"));
+    Ok(())
+}

@@ -1,0 +1,164 @@
+//! `isthmus up`: starts a mesh on this machine, prints its progress, shows its status until it is stopped, and stops all
+//! processes.
+
+use std::{io::IsTerminal, sync::Arc, time::Duration};
+
+use anyhow::Result;
+use isthmus_args::UpArgs;
+use isthmus_localmesh::{
+    command_socket,
+    mesh::Mesh,
+    plan::{Plan, bookinfo},
+    state::{StartMode, StateDir},
+    status::Status,
+    supervisor::Event,
+};
+use isthmus_output::{stdout, terminal::TerminalSize};
+use tokio::sync::{Notify, broadcast};
+
+use crate::{
+    local::{SETTLE_TIMEOUT, detach::detach, hints::hints, isthmus_binary, live_view},
+    shutdown::ShutdownSignal,
+};
+
+/// Interval at which the live view is drawn.
+const REDRAW_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Runs `isthmus up` until a signal or `isthmus down` stops the mesh. With `--detach`, returns once the mesh responds.
+///
+/// # Errors
+/// Fails if the mesh cannot start, for example because an address is in use.
+pub async fn run(state: &StateDir, up: &UpArgs) -> Result<()> {
+    isthmus_runtime::disk::create_private_files();
+    let plan = initial_plan(up)?;
+    let plan = bookinfo::with_gateways(plan, up.gateways);
+    let plan = if up.witness { bookinfo::with_witness(plan)? } else { plan };
+    let plan = if up.emulate_wan { bookinfo::with_namespaces(plan) } else { plan };
+    let mut plan = plan.with_transit(&up.transit)?;
+    plan.tuning.wan_seed = up.seed;
+    plan.tuning.outage_timeout_seconds =
+        up.outage_timeout.filter(|seconds| *seconds != isthmus_gateway::config::OUTAGE_TIMEOUT_SECONDS);
+    if up.detach && !up.background {
+        return detach(state, up).await;
+    }
+    if up.background {
+        // In a new session, neither Ctrl-C nor the end of the terminal stops the mesh.
+        let _ = rustix::process::setsid();
+    }
+    // The kernel kills a child when the thread that started it ends, so this runs on the main thread.
+    foreground(state, plan, up).await
+}
+
+fn initial_plan(up: &UpArgs) -> Result<Plan> {
+    anyhow::ensure!(
+        up.first_number.checked_add(up.clusters).is_some_and(|end| end < u8::MAX),
+        "{} clusters do not fit into the addresses from {} on; choose a lower --first-number",
+        up.clusters,
+        up.first_number
+    );
+    if up.no_workloads {
+        return Ok(bookinfo::without_workloads(up.clusters, up.first_number)?);
+    }
+    anyhow::ensure!(
+        up.clusters <= bookinfo::MAX_CLUSTERS,
+        "the demo runs in {} clusters at most; add --no-workloads for more",
+        bookinfo::MAX_CLUSTERS
+    );
+    Ok(bookinfo::plan(up.clusters, up.first_number)?.with_ingress(!up.no_ingress))
+}
+
+async fn foreground(state: &StateDir, plan: Plan, up: &UpArgs) -> Result<()> {
+    let mut stop = ShutdownSignal::listen()?;
+    let open_files = isthmus_runtime::open_files::raise_limit();
+    stdout::write_line(format_args!("  each process may open {open_files} files"));
+    let (mesh, start_mode) = Mesh::spawn(plan, state.clone(), isthmus_binary()?)?;
+    if start_mode == StartMode::Resumed {
+        stdout::write_line(format_args!(
+            "continuing the mesh of an earlier run in {}; delete that directory for a new one",
+            state.path().display()
+        ));
+    }
+    let down = Arc::new(Notify::new());
+    tokio::spawn(command_socket::serve(command_socket::listen(state)?, Arc::clone(&mesh), Arc::clone(&down)));
+    let restarts = tokio::spawn(print_restarts(mesh.supervisor.events(), up.plain || !std::io::stdout().is_terminal()));
+    let started = tokio::select! {
+        started = mesh.bring_up(|step| stdout::write_line(format_args!("  {step}"))) => Some(started),
+        () = stop.received() => None,
+        () = down.notified() => None,
+    };
+    let result = match started {
+        Some(Ok(elapsed)) => {
+            stdout::write_line(format_args!("the mesh responds, {:.1} s after the start\n", elapsed.as_secs_f64()));
+            let table = live_view::render(&wait_until_settled(&mesh, &mut stop).await);
+            stdout::write_line(format_args!("{table}{}", hints(&mesh.plan, state)));
+            run_until_stopped(&mesh, up, &mut stop, &down).await;
+            Ok(())
+        }
+        Some(Err(error)) => {
+            Err(error.context(format!("the mesh did not start; its logs are in {}/logs", state.path().display())))
+        }
+        None => Ok(()),
+    };
+    restarts.abort();
+    stdout::write_line("stopping the mesh");
+    mesh.supervisor.stop().await;
+    let _ = std::fs::remove_file(state.socket());
+    result
+}
+
+/// Returns the status of the mesh once all clusters see each other as healthy, or after [`SETTLE_TIMEOUT`].
+async fn wait_until_settled(mesh: &Mesh, stop: &mut ShutdownSignal) -> Status {
+    let deadline = tokio::time::Instant::now() + SETTLE_TIMEOUT;
+    loop {
+        let status = mesh.status().await;
+        if status.is_converged() || tokio::time::Instant::now() > deadline {
+            return status;
+        }
+        tokio::select! {
+            () = tokio::time::sleep(Duration::from_millis(50)) => {}
+            () = stop.received() => return status,
+        }
+    }
+}
+
+/// Waits until the mesh is stopped. On a terminal, it draws the live view meanwhile.
+async fn run_until_stopped(mesh: &Mesh, up: &UpArgs, stop: &mut ShutdownSignal, down: &Notify) {
+    let live = std::io::stdout().is_terminal() && !up.plain;
+    let draw = async {
+        if !live {
+            return std::future::pending::<()>().await;
+        }
+        let mut tick = tokio::time::interval(REDRAW_INTERVAL);
+        let mut is_first = true;
+        loop {
+            tick.tick().await;
+            let mut frame =
+                live_view::render_frame(&mesh.status().await, &hints(&mesh.plan, &mesh.state), TerminalSize::current());
+            if std::mem::take(&mut is_first) {
+                frame.insert_str(0, "\x1b[2J");
+            }
+            stdout::write_unescaped(&frame);
+        }
+    };
+    tokio::select! {
+        () = draw => {},
+        () = stop.received() => {},
+        () = down.notified() => {},
+    }
+}
+
+/// Prints a line for each process that exited and will be restarted, unless the live view shows it.
+async fn print_restarts(mut events: broadcast::Receiver<Event>, is_plain: bool) {
+    loop {
+        match events.recv().await {
+            Ok(Event::Exited { process, reason, delay_ms }) if is_plain => {
+                stdout::write_line(format_args!(
+                    "! {} of {} exited ({reason}); restarting in {delay_ms} ms",
+                    process.name, process.cluster
+                ));
+            }
+            Ok(_) | Err(broadcast::error::RecvError::Lagged(_)) => {}
+            Err(broadcast::error::RecvError::Closed) => return,
+        }
+    }
+}

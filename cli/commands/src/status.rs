@@ -1,0 +1,122 @@
+//! `isthmus status` on Kubernetes: the mesh's workloads and sidecars with their readiness and image. `isthmus check`
+//! finds the causes of problems.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, Result, bail};
+use isthmus_access::{
+    json::{has_condition, list_at, text_at},
+    pods::{has_ended, sidecar_image},
+    target::MeshTarget,
+};
+use isthmus_install::{
+    cluster::KubernetesCluster,
+    release,
+    rollout::{self, SystemObjects},
+};
+use isthmus_kubernetes::kubectl::reference::ObjectKind;
+use isthmus_output::{
+    OutputArgs, stdout,
+    table::{self, Column, field},
+};
+use serde_json::{Value, json};
+
+use crate::dashboard::{headline, links};
+
+const COLUMNS: [Column; 5] = [
+    ("CLUSTER", |row| field(row, "cluster")),
+    ("COMPONENT", |row| field(row, "what")),
+    ("READY", |row| format!("{}/{}", field(row, "ready"), field(row, "wanted"))),
+    ("IMAGE", |row| field(row, "image")),
+    ("PROBLEM", |row| field(row, "missing")),
+];
+
+/// # Errors
+/// If a cluster cannot be reached, or has no mesh.
+pub async fn run(target: &MeshTarget, output: OutputArgs) -> Result<()> {
+    let mut rows = vec![];
+    for (context, cluster) in KubernetesCluster::connect_all(target).await? {
+        let found = read_rows(&cluster).await;
+        rows.extend(match context {
+            Some(context) => found.with_context(|| format!("in context {context}"))?,
+            None => found?,
+        });
+    }
+    if output.is_table()
+        && let Some(mesh) = headline::find(target).await
+    {
+        stdout::write_text(&headline::render(Some(&mesh.summary)));
+        stdout::write_text(&links::render(&mesh));
+    }
+    table::print(&Value::Array(rows), output, &COLUMNS)
+}
+
+async fn read_rows(cluster: &KubernetesCluster) -> Result<Vec<Value>> {
+    let Some(config_map) = cluster.objects.find(&release::config_map()).await? else {
+        bail!("the mesh is not installed in this cluster; run `isthmus install --cluster NAME`");
+    };
+    let pods = cluster.objects.list(&ObjectKind::new("v1", "Pod"), None, "").await?;
+    Ok(rows(text_at(&config_map, "/data/cluster"), &cluster.system_objects().await?, &pods))
+}
+
+/// Returns one row for each workload of the mesh, and one for each image of sidecars.
+fn rows(cluster: &str, system: &SystemObjects, pods: &[Value]) -> Vec<Value> {
+    let workload_row = |workload: &Value| {
+        let containers = list_at(workload, "/spec/template/spec/containers");
+        json!({
+            "cluster": cluster,
+            "what": rollout::kind_and_name(workload),
+            "ready": rollout::ready_pods(workload),
+            "wanted": rollout::desired_pods(workload),
+            "image": containers.first().map_or("", |container| text_at(container, "/image")),
+            "missing": rollout::unready_reason(workload, system).or_else(|| rollout::caveat(workload, system)),
+        })
+    };
+    let mut sidecars = BTreeMap::<&str, (u64, u64)>::new();
+    for pod in pods.iter().filter(|pod| !has_ended(pod)) {
+        if let Some(image) = sidecar_image(pod) {
+            let (ready, total) = sidecars.entry(image).or_default();
+            (*ready, *total) = (*ready + u64::from(has_condition(pod, "Ready")), *total + 1);
+        }
+    }
+    let sidecar_rows = sidecars.into_iter().map(|(image, (ready, wanted))| {
+        json!({ "cluster": cluster, "what": "pods with a sidecar", "ready": ready, "wanted": wanted, "image": image, "missing": null })
+    });
+    system.workloads.iter().map(workload_row).chain(sidecar_rows).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn workloads_are_listed_and_sidecars_grouped_by_image() {
+        let workload = json!({
+            "kind": "Deployment", "metadata": { "name": "isthmus-control" },
+            "spec": { "replicas": 2, "template": { "spec": { "containers": [{ "image": "i:2" }] } } },
+            "status": { "updatedReplicas": 2, "readyReplicas": 1, "replicas": 2 },
+        });
+        let pod = |image: &str, ready: &str, phase: &str| {
+            json!({
+                "spec": { "initContainers": [{ "name": "isthmus-proxy", "image": image }] },
+                "status": { "phase": phase, "conditions": [{ "type": "Ready", "status": ready }] },
+            })
+        };
+        let pods = [
+            pod("i:1", "True", "Running"),
+            pod("i:2", "False", "Pending"),
+            pod("i:1", "False", "Succeeded"),
+            json!({}),
+        ];
+        let rows = rows("us-east", &SystemObjects { workloads: vec![workload], ..SystemObjects::default() }, &pods);
+        let table = table::render(&Value::Array(rows), &COLUMNS).unwrap();
+        let lines: Vec<Vec<_>> = table
+            .lines()
+            .map(|line| line.split("  ").map(str::trim).filter(|cell| !cell.is_empty()).collect())
+            .collect();
+        assert_eq!(lines[1], ["us-east", "Deployment isthmus-control", "1/2", "i:2", "1 of 2 replicas are ready"]);
+        assert_eq!(lines[2], ["us-east", "pods with a sidecar", "1/1", "i:1", "-"]);
+        assert_eq!(lines[3], ["us-east", "pods with a sidecar", "0/1", "i:2", "-"]);
+        assert_eq!(lines.len(), 4);
+    }
+}

@@ -1,0 +1,40 @@
+//! Installs, upgrades and removes the mesh on Kubernetes, without Helm.
+//!
+//! | module | content |
+//! | --- | --- |
+//! | [`install`], [`uninstall`] | `isthmus install` and `isthmus upgrade`; `isthmus uninstall` |
+//! | [`manifests`] | the objects that the Helm chart renders by default, as part of the binary |
+//! | [`release`] | the installed release, and what may replace it |
+//! | [`render`] | pure: the objects for given names and settings |
+//! | [`crds`] | pure: which CRDs are left alone |
+//! | [`obstacles`] | changes that the API server refuses, and how they are applied anyway |
+//! | [`member`] | the volume and the pod of the federation member, which its StatefulSet does not change |
+//! | [`cluster`] | reads and applies objects |
+//! | [`istio_namespace`] | the gateways' objects in `istio-system` |
+//! | [`gated_pods`] | the pods that depend on the node agent when it is removed |
+//! | [`ambient_removal`] | takes all pods out of ambient mode, and ends the node proxies |
+//! | [`dns_zone`] | removes the mesh's block from the configuration of CoreDNS |
+//! | [`cloud`] | pure: the cloud of a cluster, and the exposure that its load balancers support |
+//! | [`istio_objects`] | the objects whose reach has changed, and those of unsupported kinds |
+//! | [`ownership`] | pure: whether the mesh created an object |
+//! | [`rollout`] | pure: why a workload is not ready |
+//! | [`progress`] | prints each step |
+
+pub mod ambient_removal;
+pub mod cloud;
+pub mod cluster;
+mod crds;
+pub mod dns_zone;
+mod gated_pods;
+pub mod install;
+pub mod istio_namespace;
+pub mod istio_objects;
+pub mod manifests;
+mod member;
+mod obstacles;
+pub mod ownership;
+pub mod progress;
+pub mod release;
+pub mod render;
+pub mod rollout;
+pub mod uninstall;

@@ -1,0 +1,98 @@
+//! Compiles a cluster's objects as `isthmus analyze` does, and decides what each message means for a move.
+
+use anyhow::Result;
+use isthmus_config::{
+    analysis::{InputFile, Level, Message, analyze},
+    resource::{config_map, istio::security},
+};
+use serde_json::Value;
+
+use super::reach;
+use crate::{
+    finding::Finding,
+    mesh::Mesh,
+    objects::{group_of, kind_of},
+    values::as_operator,
+};
+
+/// The codes of messages that say nothing about a move. Istio has the same unreachable rules, Secrets are not read, and
+/// ambient namespaces have a finding of their own.
+const IRRELEVANT: [&str; 4] = ["UnreachableRule", "IneffectiveMatch", "SecretNotFound", "Ambient"];
+/// The codes of messages about objects, or parts of objects, that the mesh refuses.
+const REFUSALS: [&str; 5] = ["Invalid", "UnsupportedKind", "Unreadable", "ProviderNotFound", "NotEnforced"];
+
+/// # Errors
+/// Fails if the objects cannot be compiled at all.
+pub fn findings(mesh: &Mesh<'_>) -> Result<Vec<Finding>> {
+    let operator = as_operator(&mesh.mesh_config.accepted);
+    let mut objects: Vec<&Value> = mesh.objects.all().filter(|object| is_configuration(object)).collect();
+    objects.extend(mesh.workloads().map(|workload| workload.object));
+    // Each object is a file whose name is its index, so that a message leads back to its object.
+    let inputs = objects.iter().copied().chain([&operator]);
+    let files: Vec<_> = inputs.enumerate().map(|(index, object)| as_file(index, object)).collect();
+    let mut findings = vec![];
+    for message in analyze(&files, "default")?.messages {
+        if IRRELEVANT.contains(&message.code.name) {
+            continue;
+        }
+        match message.file.parse().ok().and_then(|index: usize| objects.get(index)) {
+            Some(object) => findings.push(of_object(&message, object, mesh)),
+            // The message is about the `meshConfig`, which has no object of its own.
+            None => findings.push(finding(&message, message.level, mesh.istio.config_map).in_all_namespaces()),
+        }
+    }
+    Ok(findings)
+}
+
+fn is_configuration(object: &Value) -> bool {
+    match kind_of(object) {
+        "Namespace" | "Service" | "Ingress" | "IngressClass" => true,
+        "ConfigMap" => {
+            let mut keys = config_map::PATCHES.into_iter().chain([config_map::ROOTS]);
+            keys.any(|key| object.get("data").is_some_and(|data| data.get(key).is_some()))
+        }
+        _ => group_of(object).ends_with(".istio.io") || group_of(object).starts_with("gateway.networking."),
+    }
+}
+
+fn as_file(index: usize, object: &Value) -> InputFile {
+    let mut object = object.clone();
+    // The record of field managers is often larger than the object, and would count towards the limits.
+    if let Some(Value::Object(metadata)) = object.get_mut("metadata") {
+        metadata.remove("managedFields");
+    }
+    InputFile { name: index.to_string(), text: Ok(object.to_string()), is_found: false }
+}
+
+fn of_object(message: &Message, object: &Value, mesh: &Mesh<'_>) -> Finding {
+    let code = message.code.name;
+    let kind = kind_of(object);
+    // Istio applies a DestinationRule of a third namespace to no other callers either, whatever its `exportTo` says.
+    if kind == "VirtualService" && code == "Unsupported" && message.field == "spec.exportTo" {
+        return reach::of_export(Finding { code: "RouteScope", ..finding(message, Level::Error, object) }, object);
+    }
+    // A security policy that loses any part may allow more than in Istio.
+    let is_weakened = security::KINDS.contains(&kind) && code == "Unsupported";
+    let is_refused = message.level == Level::Error && REFUSALS.contains(&code);
+    if !is_weakened && !is_refused {
+        // A reference that leads nowhere does so in Istio too, so the move makes nothing worse.
+        return reach::of_selector(finding(message, message.level.min(Level::Warning), object), object, mesh);
+    }
+    let remedy = "change or remove the object, or leave the namespaces that need it with Istio";
+    let error = finding(message, Level::Error, object).remedy(remedy);
+    if kind == "DestinationRule" && reach::is_applied_by_callers(object) {
+        reach::of_destination_rule(error, object, mesh)
+    } else if reach::is_applied_by_callers(object) {
+        reach::of_export(error, object)
+    } else {
+        reach::of_selector(error, object, mesh)
+    }
+}
+
+fn finding(message: &Message, level: Level, object: &Value) -> Finding {
+    let reason = match message.field.as_str() {
+        "" | "kind" => message.reason.clone(),
+        field => format!("{field}: {}", message.reason),
+    };
+    Finding::new(level, message.code.name, object, reason)
+}

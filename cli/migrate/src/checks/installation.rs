@@ -1,0 +1,91 @@
+//! Checks the settings of Istio's installation, which affect every namespace.
+
+use isthmus_access::json::list_at;
+use isthmus_check::scope::Injector;
+use isthmus_config::analysis::Level;
+use isthmus_inject::names::INJECT;
+use serde_json::{Value, json};
+
+use crate::{
+    finding::Finding,
+    istio::{Istio, NODE_ACCOUNT, TRUSTED_NODE_ACCOUNTS, read_entry},
+    mesh::Mesh,
+    objects::{label, title},
+};
+
+pub fn findings(mesh: &Mesh<'_>) -> Vec<Finding> {
+    let mut findings = mesh.mesh_config.findings.clone();
+    findings.extend(mesh.istio.other_revisions.iter().filter_map(|other| differing_revision(&mesh.istio, other)));
+    if let Some((config_map, settings)) = &mesh.istio.injector {
+        findings.extend(injector_findings(config_map, settings));
+    }
+    findings.extend(shared_container_name(mesh));
+    findings.extend(untrusted_node_proxies(mesh));
+    findings.into_iter().map(Finding::in_all_namespaces).chain(second_injector(mesh)).collect()
+}
+
+fn shared_container_name(mesh: &Mesh<'_>) -> Option<Finding> {
+    (mesh.istio.has_cni_plugin && mesh.injection.proxy.istio_names == Some(true)).then(|| {
+        let reason =
+            "Isthmus gives its sidecars Istio's names, so Istio's CNI plugin would write its rules into their pods";
+        let remedy = "run `isthmus upgrade --unset injection.proxy.istioNames`, and set it again once Istio is removed";
+        Finding::new(Level::Error, "Injection", mesh.istio.config_map, reason).remedy(remedy)
+    })
+}
+
+fn untrusted_node_proxies(mesh: &Mesh<'_>) -> Option<Finding> {
+    let accounts = mesh.istio.needed_node_accounts().filter(|_| mesh.has_ambient_mode())?;
+    let reason =
+        format!("{TRUSTED_NODE_ACCOUNTS} lacks {NODE_ACCOUNT}, so ambient pods of Isthmus get no certificate from it");
+    let remedy = format!("set {TRUSTED_NODE_ACCOUNTS}={accounts} before you move a namespace with --ambient");
+    Some(Finding::new(Level::Warning, "NodeAccount", mesh.istio.istiod?, reason).remedy(remedy))
+}
+
+fn differing_revision(istio: &Istio<'_>, other: &Value) -> Option<Finding> {
+    // Each revision has an address of its own, so that field always differs.
+    let comparable = |mut config: serde_json::Map<String, Value>| {
+        if let Some(Value::Object(defaults)) = config.get_mut("defaultConfig") {
+            defaults.remove("discoveryAddress");
+        }
+        config
+    };
+    if read_entry(other, "mesh").is_ok_and(|config| comparable(config) == comparable(istio.mesh_config.clone())) {
+        return None;
+    }
+    let reason =
+        format!("its meshConfig differs from that of the {}, from which the values come", title(istio.config_map));
+    let remedy =
+        "Isthmus has one meshConfig for all namespaces, so make the revisions agree, or merge the values by hand";
+    Some(Finding::new(Level::Warning, "Revisions", other, reason).remedy(remedy))
+}
+
+fn injector_findings(config_map: &Value, settings: &Value) -> Vec<Finding> {
+    let mut findings = vec![];
+    let templates = list_at(settings, "/defaultTemplates").iter().filter_map(Value::as_str);
+    for template in templates.filter(|template| *template != "sidecar") {
+        let reason = format!("every pod gets the custom template {template}, and Isthmus has no templates");
+        let remedy = "set what the template adds in the workloads themselves, and remove it from defaultTemplates";
+        findings.push(Finding::new(Level::Error, "Injection", config_map, reason).remedy(remedy));
+    }
+    let selectors = [("neverInjectSelector", "false"), ("alwaysInjectSelector", "true")];
+    for (field, choice) in selectors {
+        if !list_at(settings, &format!("/{field}")).is_empty() {
+            let reason = format!("{field} chooses pods, and Isthmus does not read it");
+            let remedy = format!("give these pods the label isthmus.dev/inject={choice}");
+            findings.push(Finding::new(Level::Warning, "Injection", config_map, reason).remedy(remedy));
+        }
+    }
+    findings
+}
+
+/// Reports an installation of this mesh whose webhook answers to Istio's labels too.
+fn second_injector(mesh: &Mesh<'_>) -> Option<Finding> {
+    let configuration = mesh.objects.find("MutatingWebhookConfiguration", "", "isthmus-injection")?;
+    let injector = Injector { values: mesh.injection.clone(), webhooks: Some(configuration.clone()) };
+    let is_taken = |namespace: &Value| label(namespace, INJECT).is_none() && injector.selects(namespace, &json!({}));
+    let taken = mesh.namespaces.iter().filter(|(_, namespace)| is_taken(namespace.object)).map(|(name, _)| *name);
+    let reason =
+        "Isthmus injects the namespaces that have Istio's label, so their new pods may change the mesh unasked";
+    let remedy = "run `isthmus upgrade --set istio.coexist=true`";
+    Some(Finding::new(Level::Error, "Injection", configuration, reason).remedy(remedy).in_namespaces(taken))
+}

@@ -1,0 +1,100 @@
+//! Finds the namespaces whose proxies apply an object in Istio.
+
+use isthmus_access::json::{list_at, text_at};
+use serde_json::Value;
+
+use crate::{
+    calls::{ServiceKey, destinations_of},
+    finding::Finding,
+    mesh::{Mesh, Namespace},
+    objects::{kind_of, label, namespace_of},
+    workload::Mode,
+};
+
+/// The kinds whose selector, in the root namespace, selects workloads of all namespaces.
+const SELECTING_EVERYWHERE: [&str; 5] =
+    ["EnvoyFilter", "WasmPlugin", "TrafficExtension", "AuthorizationPolicy", "RequestAuthentication"];
+/// The further kinds that are for all workloads if they are in the root namespace and have no selector.
+const DEFAULTS: [&str; 4] = ["PeerAuthentication", "Sidecar", "Telemetry", "ProxyConfig"];
+
+/// Extends a finding to the workloads that its object selects from the root namespace.
+pub fn of_selector(finding: Finding, object: &Value, mesh: &Mesh<'_>) -> Finding {
+    let kind = kind_of(object);
+    let has_targets = object.pointer("/spec/targetRef").is_some() || !list_at(object, "/spec/targetRefs").is_empty();
+    if namespace_of(object) != mesh.istio.root_namespace() || has_targets {
+        return finding;
+    }
+    let paths = ["/spec/selector/matchLabels", "/spec/workloadSelector/labels"];
+    let selector = paths.into_iter().find_map(|path| object.pointer(path)?.as_object());
+    let labels: Vec<_> = selector.into_iter().flatten().collect();
+    let patches = list_at(object, "/spec/configPatches");
+    let is_for_gateways = !patches.is_empty() && patches.iter().all(|it| text_at(it, "/match/context") == "GATEWAY");
+    if labels.is_empty() && !is_for_gateways && (SELECTING_EVERYWHERE.contains(&kind) || DEFAULTS.contains(&kind)) {
+        return finding.in_all_namespaces();
+    }
+    if !SELECTING_EVERYWHERE.contains(&kind) {
+        return finding;
+    }
+    let is_selected = |namespace: &Namespace<'_>| {
+        let mut workloads = namespace.workloads.iter();
+        workloads.any(|workload| {
+            let has_mode = if is_for_gateways { workload.mode == Some(Mode::Gateway) } else { workload.mode.is_some() };
+            has_mode && labels.iter().all(|(key, value)| label(workload.template, key) == value.as_str())
+        })
+    };
+    finding.in_namespaces(mesh.namespaces.iter().filter(|(_, it)| is_selected(it)).map(|(name, _)| *name))
+}
+
+/// Returns true for an object that the sidecars of callers apply, wherever these run.
+pub fn is_applied_by_callers(object: &Value) -> bool {
+    match kind_of(object) {
+        "VirtualService" => {
+            let gateways = list_at(object, "/spec/gateways");
+            gateways.is_empty() || gateways.iter().any(|gateway| gateway == "mesh")
+        }
+        "DestinationRule" => object.pointer("/spec/workloadSelector").is_none(),
+        "ServiceEntry" => true,
+        _ => false,
+    }
+}
+
+/// Extends a finding to the namespaces to which its object is exported.
+pub fn of_export(finding: Finding, object: &Value) -> Finding {
+    let exported: Vec<_> = list_at(object, "/spec/exportTo").iter().filter_map(Value::as_str).collect();
+    if exported.is_empty() || exported.contains(&"*") {
+        return finding.in_all_namespaces();
+    }
+    finding.in_namespaces(exported.into_iter().map(|name| if name == "." { namespace_of(object) } else { name }))
+}
+
+/// Extends a finding to the namespaces that call the host of its DestinationRule, and that apply the rule.
+pub fn of_destination_rule(finding: Finding, rule: &Value, mesh: &Mesh<'_>) -> Finding {
+    let own = namespace_of(rule);
+    // The objects do not show who calls a wildcard or a host outside the cluster.
+    let Some(service) = service_of(text_at(rule, "/spec/host"), own, mesh) else { return of_export(finding, rule) };
+    // Istio looks for a rule in the caller's namespace, in that of the service, and in the root namespace.
+    if own != service.0 && own != mesh.istio.root_namespace() {
+        return finding;
+    }
+    let callers = mesh.calls.namespaces.iter().filter(|(_, callee)| *callee == service.0).map(|(caller, _)| *caller);
+    let mut affected: Vec<_> = callers.chain([service.0]).collect();
+    let is_routed_by_gateway = |route: &Value| {
+        list_at(route, "/spec/gateways").iter().any(|gateway| gateway != "mesh")
+            && destinations_of(route).iter().any(|host| service_of(host, namespace_of(route), mesh) == Some(service))
+    };
+    if mesh.objects.of_kind("VirtualService").iter().any(is_routed_by_gateway) {
+        affected.extend(mesh.namespaces.iter().filter(|(_, it)| it.has(Mode::Gateway)).map(|(name, _)| *name));
+    }
+    let exported = of_export(finding.clone(), rule);
+    affected.retain(|name| exported.all_namespaces || exported.namespaces.contains(*name));
+    finding.in_namespaces(affected)
+}
+
+/// Returns the Service of the cluster that a host in an object of `namespace` names.
+fn service_of<'a>(host: &'a str, namespace: &'a str, mesh: &Mesh<'_>) -> Option<ServiceKey<'a>> {
+    let mut labels = host.split('.');
+    let name = labels.next()?;
+    let namespace = labels.next().unwrap_or(namespace);
+    let is_of_cluster = labels.next().is_none_or(|label| label == "svc");
+    (is_of_cluster && mesh.objects.find("Service", namespace, name).is_some()).then_some((namespace, name))
+}
