@@ -1,12 +1,13 @@
 //! A running member: its configuration, sessions, statement store and Raft, and the tasks that join them.
 
 mod addresses;
-pub(crate) mod background;
+mod background;
 mod bootstrap;
 mod compaction;
 mod details;
 mod dial;
 mod exclusion;
+mod intervals;
 mod local_ejection;
 mod propose;
 mod raft_membership;

@@ -6,8 +6,14 @@ use prost::Message;
 use tokio::{sync::mpsc, time::Instant};
 
 use super::{
-    Member, compaction::compact_log, details::refresh_details, dial::dial_members, exclusion::share_log_state,
-    raft_membership::reconcile_membership, summaries::share_summaries,
+    Member,
+    compaction::compact_log,
+    details::refresh_details,
+    dial::dial_members,
+    exclusion::share_log_state,
+    intervals::{POLL_INTERVAL, STATUS_INTERVAL},
+    raft_membership::reconcile_membership,
+    summaries::share_summaries,
 };
 use crate::{
     batch,
@@ -16,10 +22,6 @@ use crate::{
     state::{Blob, Command},
 };
 
-/// The interval at which tasks check for members to dial, silent sessions and changes of the membership.
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// The interval at which watchers get the status.
-pub(super) const STATUS_INTERVAL: Duration = Duration::from_secs(1);
 /// Control publishes a heartbeat every second. After this time without one, other members need another sign of life.
 const HEARTBEAT_OVERDUE: Duration = Duration::from_millis(1100);
 /// The interval at which an unchanged reachability is repeated, in case a full queue has dropped it.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Member, background::POLL_INTERVAL, raft_metrics};
+use super::{Member, intervals::POLL_INTERVAL, raft_metrics};
 
 /// Takes a snapshot whenever one is due, and deletes the entries up to the one before. So a member that lags a little
 /// still catches up by the log.

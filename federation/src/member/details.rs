@@ -8,7 +8,7 @@ use isthmus_base::{
 };
 use isthmus_wire::federation::{ChangeDetails, MemberDetails, MemberRecord, PeerDetails};
 
-use super::{Member, background::STATUS_INTERVAL};
+use super::{Member, intervals::STATUS_INTERVAL};
 use crate::{dialer::carrier_name, state::Command};
 
 const MAX_TOKENS: usize = 200;

@@ -9,7 +9,7 @@ use tokio::{task::JoinHandle, time::sleep};
 use tokio_stream::{StreamExt, wrappers::ReceiverStream};
 use tonic::{Response, Status, Streaming};
 
-use super::{Member, background::POLL_INTERVAL};
+use super::{Member, intervals::POLL_INTERVAL};
 use crate::{
     dialer::{Connection, DialErrors, Dialer},
     session::SessionHandle,

@@ -10,7 +10,7 @@ use isthmus_wire::{
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::{Member, background::POLL_INTERVAL};
+use super::{Member, intervals::POLL_INTERVAL};
 use crate::{
     blocking,
     log_check::LogCheck,

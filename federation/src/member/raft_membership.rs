@@ -10,7 +10,7 @@ use isthmus_wire::federation::MemberRecord;
 use openraft::ChangeMembers;
 use tokio::time::Instant;
 
-use super::{Member, background::POLL_INTERVAL, raft_metrics};
+use super::{Member, intervals::POLL_INTERVAL, raft_metrics};
 use crate::{
     raft::{Node, Raft},
     voters::{self, Connectivity, Step, catch_up::CatchUp},

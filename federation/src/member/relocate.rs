@@ -7,7 +7,7 @@ use isthmus_wire::federation::MemberRecord;
 use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Member, background::POLL_INTERVAL};
+use super::{Member, intervals::POLL_INTERVAL};
 use crate::{
     address_hints,
     dialer::{DialErrors, carrier_name},

@@ -10,7 +10,7 @@ use isthmus_wire::{
 };
 use tokio::task::JoinHandle;
 
-use super::{Member, background::STATUS_INTERVAL};
+use super::{Member, intervals::STATUS_INTERVAL};
 use crate::exchange::summaries::parts;
 
 /// The time in which a member has to confirm a part.

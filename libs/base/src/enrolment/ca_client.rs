@@ -199,7 +199,7 @@ impl CaClient {
         let leaf = Leaf::new(chain, &issued.key)?
             .with_credential(issued.answer.credential.clone(), issued.answer.credential_keys.clone());
         report_skew(&leaf);
-        if let Err(error) = identity_file::store(&self.file, &issued) {
+        if let Err(error) = identity_file::store(&self.file, &issued.key, &issued.answer) {
             tracing::warn!(%error, "the certificate is in use but could not be stored; a restart needs the CA");
         }
         Ok(leaf)

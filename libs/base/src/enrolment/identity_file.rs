@@ -3,11 +3,11 @@
 use std::{path::Path, time::SystemTime};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use isthmus_wire::identity::GatewayCredential;
+use isthmus_wire::identity::{GatewayCredential, IssueResponse};
 use rustls_pki_types::CertificateDer;
 use serde::{Deserialize, Serialize};
 
-use super::{EnrolError, Enrolment, ca_client::Issued};
+use super::{EnrolError, Enrolment};
 use crate::{
     disk::{self, DiskError},
     identity::{Leaf, LeafError},
@@ -29,12 +29,11 @@ struct SavedIdentity {
     credential_keys: Vec<String>,
 }
 
-pub(super) fn store(file: &Path, issued: &Issued) -> Result<(), DiskError> {
+pub(super) fn store(file: &Path, key: &[u8], answer: &IssueResponse) -> Result<(), DiskError> {
     let text = |bytes: &Vec<u8>| STANDARD.encode(bytes);
-    let answer = &issued.answer;
     let saved = SavedIdentity {
         chain: answer.chain.iter().map(text).collect(),
-        key: text(&issued.key),
+        key: STANDARD.encode(key),
         credential: answer.credential.as_ref().map(|credential| (text(&credential.ticket), text(&credential.key))),
         credential_keys: answer.credential_keys.iter().map(text).collect(),
     };

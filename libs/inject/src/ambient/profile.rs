@@ -7,13 +7,17 @@ use isthmus_core::{model::is_default, ports};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{gate, settings};
+use super::gate;
 use crate::{
     decide::{OTHER_MESHES, has_sidecar},
-    names::{INJECTED_LABEL, ISTIO_STATUS, MIRROR_POD, PROXY_CONTAINER},
+    names::{INJECTED_LABEL, ISTHMUS_PREFIX, ISTIO_STATUS, MIRROR_POD, PROXY_CONTAINER},
     pod::Pod,
     probe::handler::port_in_pod,
 };
+
+pub(super) const DNS_CAPTURE: &str = "ambient.istio.io/dns-capture";
+pub(super) const BYPASS_INBOUND: &str = "ambient.istio.io/bypass-inbound-capture";
+pub(super) const VIRTUAL_INTERFACES: &str = "istio.io/reroute-virtual-interfaces";
 
 /// Istio's node agent sets this annotation to `enabled` on the pods that it has given to ztunnel.
 const ISTIO_REDIRECTION: &str = "ambient.istio.io/redirection";
@@ -66,6 +70,12 @@ pub enum Obstacle {
     Ztunnel,
 }
 
+/// Returns true for an annotation that may be a setting.
+fn may_read(name: &str) -> bool {
+    [DNS_CAPTURE, BYPASS_INBOUND, VIRTUAL_INTERFACES].contains(&name)
+        || [ISTHMUS_PREFIX, "traffic.sidecar.istio.io/"].iter().any(|prefix| name.starts_with(prefix))
+}
+
 impl Profile {
     /// Reads a pod, or the template of one.
     #[must_use]
@@ -75,7 +85,7 @@ impl Profile {
             return Self { obstacle: Some(obstacle), has_gate, ..Self::default() };
         }
         let text = |pointer| pod.0.pointer(pointer).and_then(Value::as_str);
-        let annotations = pod.annotations().into_iter().filter(|(name, _)| settings::may_read(name));
+        let annotations = pod.annotations().into_iter().filter(|(name, _)| may_read(name));
         Self {
             obstacle: None,
             has_gate,

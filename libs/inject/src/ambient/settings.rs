@@ -6,19 +6,14 @@ use isthmus_core::{
     model::{CapturedPorts, node_pod},
 };
 
-use super::profile::Profile;
+use super::profile::{BYPASS_INBOUND, DNS_CAPTURE, Profile, VIRTUAL_INTERFACES};
 use crate::{
     annotation::{Annotations, Bool, InvalidAnnotation},
     dns,
-    names::ISTHMUS_PREFIX,
     settings::{CONCURRENCY, WorkerCount, captured_ports},
     traffic::CaptureRules,
     values::Values,
 };
-
-const DNS_CAPTURE: &str = "ambient.istio.io/dns-capture";
-const BYPASS_INBOUND: &str = "ambient.istio.io/bypass-inbound-capture";
-const VIRTUAL_INTERFACES: &str = "istio.io/reroute-virtual-interfaces";
 
 /// The settings of an ambient pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,12 +27,6 @@ pub struct Settings {
     pub concurrency: Option<u16>,
     /// Settings that are not supported, in a sentence each.
     pub warnings: Vec<String>,
-}
-
-/// Returns true for an annotation that may be a setting.
-pub(super) fn may_read(name: &str) -> bool {
-    [DNS_CAPTURE, BYPASS_INBOUND, VIRTUAL_INTERFACES].contains(&name)
-        || [ISTHMUS_PREFIX, "traffic.sidecar.istio.io/"].iter().any(|prefix| name.starts_with(prefix))
 }
 
 impl Settings {
