@@ -42,10 +42,6 @@ use crate::{
     sources::istio_roots,
 };
 
-/// The default log filter. kube's own log lines are off: its client logs every failed request as an error, and the
-/// callers here log the failures that matter.
-const DEFAULT_LOG_FILTER: &str = "info,kube_client=off,kube_runtime=off";
-
 /// Runs one cluster's control plane until the drain.
 ///
 /// # Errors
@@ -57,7 +53,7 @@ pub fn run(config: Config, drain: Drain) -> BoxFuture<'static, Result<(), Error>
 
 async fn run_until_drained(config: Config, drain: Drain) -> Result<(), Error> {
     // The binary may have initialized logging already. Then its filter stays.
-    let _ = logs::init("control", config.common.log.as_deref().unwrap_or(DEFAULT_LOG_FILTER), false);
+    let _ = logs::init("control", config.common.log.as_deref().unwrap_or("info"), false);
     let admin = Admin::bind(&config.common, "control")?;
     isthmus_runtime::disk::make_dir(&config.common.state_dir)?;
     let registry = metric::registry("control")?;

@@ -21,9 +21,6 @@ pub const MESH_DOMAIN: &str = "mesh.local";
 /// The position of the ingress among the workloads: its address is x.C.80.1.
 const INGRESS_INDEX: u8 = 70;
 
-/// openraft warns about every peer that is not up yet; the member itself logs when the federation has no quorum.
-const DEFAULT_LOG_FILTER: &str = "info,openraft=error";
-
 /// A local mesh.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -76,7 +73,7 @@ impl Default for Tuning {
             transit: vec![],
             stats_eviction: None,
             wan_seed: None,
-            log: DEFAULT_LOG_FILTER.into(),
+            log: "info".into(),
         }
     }
 }

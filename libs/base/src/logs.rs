@@ -1,5 +1,7 @@
 //! Writes logs to standard error, one line an event. The level can be changed while the process runs.
 
+mod filter;
+
 use std::{
     io::{self, Write},
     sync::OnceLock,
@@ -11,9 +13,13 @@ use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 use tracing_subscriber::{EnvFilter, Layer, Registry, layer::SubscriberExt, reload, util::SubscriberInitExt};
 
+use self::filter::Filter;
+
 static FILTER: OnceLock<reload::Handle<EnvFilter, Registry>> = OnceLock::new();
 /// The filter of the configuration.
 static CONFIGURED: Mutex<String> = Mutex::new(String::new());
+/// The filter in force, as operators see it.
+static CURRENT: Mutex<Option<String>> = Mutex::new(None);
 /// The task that ends a temporary filter.
 static PENDING_RESET: Mutex<Option<AbortHandle>> = Mutex::new(None);
 
@@ -23,16 +29,17 @@ static PENDING_RESET: Mutex<Option<AbortHandle>> = Mutex::new(None);
 /// # Errors
 /// If `level` is not a valid filter.
 pub fn init(role: &str, level: &str, json: bool) -> Result<(), String> {
-    let filter = parse(level)?;
+    let Filter { shown, effective } = Filter::parse(level)?;
     level.clone_into(&mut CONFIGURED.lock());
     if FILTER.get().is_some() {
         return set_level(level, None);
     }
-    let (filter, handle) = reload::Layer::new(filter);
+    let (filter, handle) = reload::Layer::new(effective);
     let lines = tracing_subscriber::fmt::layer().with_writer(|| OneLine(io::stderr()));
     let lines = if json { lines.json().boxed() } else { lines.with_ansi(false).with_target(false).boxed() };
     // In tests, another subscriber may exist already. Then the level of this process is fixed.
     if tracing_subscriber::registry().with(filter).with(lines).try_init().is_ok() {
+        *CURRENT.lock() = Some(shown);
         let _ = FILTER.set(handle);
         tracing::debug!(role, level, "logging");
     }
@@ -54,18 +61,10 @@ impl<W: Write> Write for OneLine<W> {
     }
 }
 
-/// Crates that had another name in an earlier release. Filters that name them still work.
-const RENAMED_CRATES: [(&str, &str); 1] = [("isthmus_scenarios", "isthmus_localmesh")];
-
-fn parse(level: &str) -> Result<EnvFilter, String> {
-    let renamed = RENAMED_CRATES.iter().fold(level.to_owned(), |level, (old, new)| level.replace(old, new));
-    EnvFilter::try_new(renamed).map_err(|error| format!("{level:?} is not a log filter: {error}"))
-}
-
 /// Returns the current filter, or `None` if [`init`] was not called.
 #[must_use]
 pub fn level() -> Option<String> {
-    FILTER.get()?.with_current(ToString::to_string).ok()
+    CURRENT.lock().clone()
 }
 
 /// Changes the filter. After `duration`, which needs a Tokio runtime, the configured one applies again.
@@ -74,7 +73,10 @@ pub fn level() -> Option<String> {
 /// If the text is not a valid filter, or if this process writes no logs.
 pub fn set_level(level: &str, duration: Option<Duration>) -> Result<(), String> {
     let handle = FILTER.get().ok_or("the log level of this process is fixed")?;
-    handle.reload(parse(level)?).map_err(|error| error.to_string())?;
+    let filter = Filter::parse(level)?;
+    let mut current = CURRENT.lock();
+    handle.reload(filter.effective).map_err(|error| error.to_string())?;
+    *current = Some(filter.shown);
     let reset = duration.map(|duration| {
         let task = tokio::spawn(async move {
             tokio::time::sleep(duration).await;
@@ -138,10 +140,5 @@ mod tests {
         tracing::subscriber::with_default(subscriber, || tracing::error!(error = %"a\nforged\u{2028}", "invalid"));
         let log = std::fs::read_to_string(file.path()).unwrap();
         assert!(log.ends_with("invalid error=a\\nforged\\u2028\n") && log.lines().count() == 1, "{log}");
-    }
-
-    #[test]
-    fn a_filter_that_names_a_renamed_crate_sets_the_level_of_the_new_one() {
-        assert_eq!(parse("info,isthmus_scenarios=debug").unwrap().to_string(), "isthmus_localmesh=debug,info");
     }
 }

@@ -165,7 +165,11 @@ pub const EXAMPLES: [Example; 6] = [
         file: "ratings.yaml",
         text: include_str!("../../../../deploy/examples/bookinfo/ratings.yaml"),
     },
-    Example { app: Some("echo"), file: "echo.yaml", text: include_str!("../../../../deploy/examples/bookinfo/echo.yaml") },
+    Example {
+        app: Some("echo"),
+        file: "echo.yaml",
+        text: include_str!("../../../../deploy/examples/bookinfo/echo.yaml"),
+    },
     Example {
         app: None,
         file: "reviews-routes.yaml",
