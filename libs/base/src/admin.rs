@@ -24,6 +24,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{get, post},
 };
+use futures_util::future::BoxFuture;
 use isthmus_types::{name::ClusterName, ports};
 use serde::Deserialize;
 use tokio::net::{TcpListener, UnixListener};
@@ -269,53 +270,55 @@ impl Admin {
     }
 
     /// Serves the three ports until everything must end. They stay open during the drain.
-    pub async fn serve(self, registry: Registry, readiness: Readiness, drain: Drain) {
-        let cluster = self.cluster.as_ref().map_or("", ClusterName::as_str);
-        let registered = metrics::component_info(&registry, cluster, &self.role);
-        if let Err(error) = registered.and(registry.register(Box::new(self.certificates.clone()))) {
-            tracing::debug!(%error, "a metric cannot be registered");
-        }
-        let admin = admin_routes(self.version_info(), drain.clone());
-        let [mut metrics, own] = Endpoint { registry, ..self.metrics }.routes();
-        let health = health_routes(readiness.clone());
-        let mut admin = admin.merge(metrics.clone()).merge(health.clone());
-        if let Some(quit) = self.quit {
-            let istio = istio::Endpoints { quit, readiness, drain: drain.clone() };
-            admin = admin.merge(istio.admin_routes());
-            metrics = metrics.merge(health.clone()).merge(istio.agent_routes());
-        }
-        let health = health.merge(self.health);
-        if self.is_also_on_loopback {
-            let [_, on_metrics, on_health] = &self.listeners;
-            serve_on_loopback(on_metrics, &metrics, &drain);
-            serve_on_loopback(on_health, &health, &drain);
-            self.own_metrics.iter().for_each(|listener| serve_on_loopback(listener, &own, &drain));
-        }
-        if let Some(dump) = self.dump {
-            admin = admin.route("/config_dump", get(move || std::future::ready(Json(dump()))));
-        }
-        let certificates = self.certificates;
-        admin = admin.route("/certificates", get(move || std::future::ready(Json(certificates.rows()))));
-        let (on_tcp, on_socket) = divide(admin.merge(self.routes), self.command_routes, self.commands);
-        let socket_drain = drain.clone();
-        let serve_socket = async move {
-            if let Some((listener, routes)) = on_socket {
-                http1::serve_unix(listener, routes, socket_drain).await;
+    pub fn serve(self, registry: Registry, readiness: Readiness, drain: Drain) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let cluster = self.cluster.as_ref().map_or("", ClusterName::as_str);
+            let registered = metrics::component_info(&registry, cluster, &self.role);
+            if let Err(error) = registered.and(registry.register(Box::new(self.certificates.clone()))) {
+                tracing::debug!(%error, "a metric cannot be registered");
             }
-        };
-        let serve_own = async {
-            if let Some(listener) = self.own_metrics {
-                http1::serve(listener, own, drain.clone()).await;
+            let admin = admin_routes(self.version_info(), drain.clone());
+            let [mut metrics, own] = Endpoint { registry, ..self.metrics }.routes();
+            let health = health_routes(readiness.clone());
+            let mut admin = admin.merge(metrics.clone()).merge(health.clone());
+            if let Some(quit) = self.quit {
+                let istio = istio::Endpoints { quit, readiness, drain: drain.clone() };
+                admin = admin.merge(istio.admin_routes());
+                metrics = metrics.merge(health.clone()).merge(istio.agent_routes());
             }
-        };
-        let [on_admin, on_metrics, on_health] = self.listeners;
-        tokio::join!(
-            http1::serve(on_admin, on_tcp.layer(middleware::from_fn(refuse_web_pages)), drain.clone()),
-            http1::serve(on_metrics, metrics, drain.clone()),
-            http1::serve(on_health, health, drain.clone()),
-            serve_own,
-            serve_socket,
-        );
+            let health = health.merge(self.health);
+            if self.is_also_on_loopback {
+                let [_, on_metrics, on_health] = &self.listeners;
+                serve_on_loopback(on_metrics, &metrics, &drain);
+                serve_on_loopback(on_health, &health, &drain);
+                self.own_metrics.iter().for_each(|listener| serve_on_loopback(listener, &own, &drain));
+            }
+            if let Some(dump) = self.dump {
+                admin = admin.route("/config_dump", get(move || std::future::ready(Json(dump()))));
+            }
+            let certificates = self.certificates;
+            admin = admin.route("/certificates", get(move || std::future::ready(Json(certificates.rows()))));
+            let (on_tcp, on_socket) = divide(admin.merge(self.routes), self.command_routes, self.commands);
+            let socket_drain = drain.clone();
+            let serve_socket = async move {
+                if let Some((listener, routes)) = on_socket {
+                    http1::serve_unix(listener, routes, socket_drain).await;
+                }
+            };
+            let serve_own = async {
+                if let Some(listener) = self.own_metrics {
+                    http1::serve(listener, own, drain.clone()).await;
+                }
+            };
+            let [on_admin, on_metrics, on_health] = self.listeners;
+            tokio::join!(
+                http1::serve(on_admin, on_tcp.layer(middleware::from_fn(refuse_web_pages)), drain.clone()),
+                http1::serve(on_metrics, metrics, drain.clone()),
+                http1::serve(on_health, health, drain.clone()),
+                serve_own,
+                serve_socket,
+            );
+        })
     }
 }
 

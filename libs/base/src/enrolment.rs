@@ -20,6 +20,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::BoxFuture;
 use isthmus_types::name::{InvalidName, TrustDomain};
 pub use isthmus_wire::identity::AmbientPod;
 use serde::{Deserialize, Serialize};
@@ -159,16 +160,22 @@ pub async fn enrol_on_behalf_of(pod: AmbientPod, common: &Common, drain: &Drain)
     enrol_for(common, Some(pod), drain).await
 }
 
-async fn enrol_for(common: &Common, pod: Option<AmbientPod>, drain: &Drain) -> Result<Identity, EnrolError> {
-    disk::make_dir(&common.state_dir)?;
-    let enrolment = common.enrolment.clone().ok_or(EnrolError::NotConfigured)?;
-    let client = CaClient::new(common, enrolment, pod)?;
-    let identity = match client.saved_identity() {
-        Some(identity) => identity,
-        None => first_identity(&client, drain).await?,
-    };
-    tokio::spawn(renewal::run(client, identity.clone(), drain.clone()));
-    Ok(identity)
+fn enrol_for<'a>(
+    common: &'a Common,
+    pod: Option<AmbientPod>,
+    drain: &'a Drain,
+) -> BoxFuture<'a, Result<Identity, EnrolError>> {
+    Box::pin(async move {
+        disk::make_dir(&common.state_dir)?;
+        let enrolment = common.enrolment.clone().ok_or(EnrolError::NotConfigured)?;
+        let client = CaClient::new(common, enrolment, pod)?;
+        let identity = match client.saved_identity() {
+            Some(identity) => identity,
+            None => first_identity(&client, drain).await?,
+        };
+        tokio::spawn(renewal::run(client, identity.clone(), drain.clone()));
+        Ok(identity)
+    })
 }
 
 async fn first_identity(client: &CaClient, drain: &Drain) -> Result<Identity, EnrolError> {

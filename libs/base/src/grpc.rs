@@ -11,6 +11,7 @@ mod peer_stream;
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
+use futures_util::future::BoxFuture;
 use hyper_util::rt::TokioIo;
 use isthmus_types::name::SpiffeId;
 use rustls::{ClientConfig, ServerConfig};
@@ -67,18 +68,17 @@ impl PeerIdentity {
 /// Returns a channel to `address`, which connects when it is used. The peer must have one of the allowed identities.
 #[must_use]
 pub fn channel(identity: &Identity, address: impl ToString, accept: AllowedPeers) -> Channel {
-    watched_channel(tls::client_config(identity, accept, &[ALPN]), Some(identity.clone()), address)
+    watched_channel(tls::client_config(identity, accept, &[ALPN]), Some(identity.clone()), address.to_string().into())
 }
 
 /// As [`channel`], with a given TLS configuration, for single calls: the peer is checked only in the handshake.
 #[must_use]
 pub fn channel_with(config: Arc<ClientConfig>, address: impl ToString) -> Channel {
-    watched_channel(config, None, address)
+    watched_channel(config, None, address.to_string().into())
 }
 
 /// As [`channel_with`]. A connection ends when `identity` no longer trusts its peer.
-fn watched_channel(config: Arc<ClientConfig>, identity: Option<Identity>, address: impl ToString) -> Channel {
-    let address: Arc<str> = address.to_string().into();
+fn watched_channel(config: Arc<ClientConfig>, identity: Option<Identity>, address: Arc<str>) -> Channel {
     endpoint().connect_with_connector_lazy(tower::service_fn(move |_| {
         let config = config.clone();
         let identity = identity.clone();
@@ -142,37 +142,39 @@ pub async fn serve(listener: TcpListener, tls: Arc<ServerConfig>, routes: tonic:
 }
 
 /// As [`serve`]. A connection ends when `identity` no longer trusts its peer.
-pub async fn serve_watched(
+pub fn serve_watched(
     listener: TcpListener,
     tls: Arc<ServerConfig>,
     identity: Option<Identity>,
     keepalive: Keepalive,
     routes: tonic::service::Routes,
     drain: Drain,
-) {
-    let (sender, incoming) = mpsc::channel(ACCEPT_QUEUE);
-    let accepting = accept_all(listener, TlsAcceptor::from(tls), identity, keepalive, sender, &drain);
-    let draining = {
-        let drain = drain.clone();
-        async move { drain.draining().await }
-    };
-    let serving = Server::builder()
-        .http2_keepalive_interval(Some(keepalive.ping_interval()))
-        .http2_keepalive_timeout(Some(PING_TIMEOUT))
-        .http2_max_header_list_size(MAX_HEADER_BYTES)
-        .max_concurrent_streams(MAX_STREAMS)
-        .add_routes(routes)
-        .serve_with_incoming_shutdown(tokio_stream::wrappers::ReceiverStream::new(incoming), draining);
-    let both = async {
-        let (served, ()) = tokio::join!(serving, accepting);
-        if let Err(error) = served {
-            tracing::error!(%error, "the gRPC server failed");
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let (sender, incoming) = mpsc::channel(ACCEPT_QUEUE);
+        let accepting = accept_all(listener, TlsAcceptor::from(tls), identity, keepalive, sender, &drain);
+        let draining = {
+            let drain = drain.clone();
+            async move { drain.draining().await }
+        };
+        let serving = Server::builder()
+            .http2_keepalive_interval(Some(keepalive.ping_interval()))
+            .http2_keepalive_timeout(Some(PING_TIMEOUT))
+            .http2_max_header_list_size(MAX_HEADER_BYTES)
+            .max_concurrent_streams(MAX_STREAMS)
+            .add_routes(routes)
+            .serve_with_incoming_shutdown(tokio_stream::wrappers::ReceiverStream::new(incoming), draining);
+        let both = async {
+            let (served, ()) = tokio::join!(serving, accepting);
+            if let Err(error) = served {
+                tracing::error!(%error, "the gRPC server failed");
+            }
+        };
+        tokio::select! {
+            () = both => {}
+            () = drain.closed() => {}
         }
-    };
-    tokio::select! {
-        () = both => {}
-        () = drain.closed() => {}
-    }
+    })
 }
 
 async fn accept_all(

@@ -10,6 +10,7 @@ use std::{
 };
 
 use axum::Router;
+use futures_util::future::BoxFuture;
 use hyper_util::{
     rt::{TokioIo, TokioTimer},
     service::TowerToHyperService,
@@ -49,17 +50,19 @@ pub enum Connection {
 }
 
 /// Serves until everything must end, so that metrics and health stay available during a drain.
-pub async fn serve(listener: TcpListener, router: Router, drain: Drain) {
-    let slots = Slots::new(MAX_CONNECTIONS);
-    loop {
-        let (stream, from) = tokio::select! {
-            accepted = listen::accept(&listener) => accepted,
-            () = drain.closed() => return,
-        };
-        let _ = stream.set_nodelay(true);
-        let connection = stream.local_addr().ok().map(|to| Connection::Tcp { from, to });
-        spawn_connection((stream, connection), from.ip(), &slots, (router.clone(), drain.clone()));
-    }
+pub fn serve(listener: TcpListener, router: Router, drain: Drain) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let slots = Slots::new(MAX_CONNECTIONS);
+        loop {
+            let (stream, from) = tokio::select! {
+                accepted = listen::accept(&listener) => accepted,
+                () = drain.closed() => return,
+            };
+            let _ = stream.set_nodelay(true);
+            let connection = stream.local_addr().ok().map(|to| Connection::Tcp { from, to });
+            spawn_connection((stream, connection), from.ip(), &slots, (router.clone(), drain.clone()));
+        }
+    })
 }
 
 /// Serves a Unix socket, as [`serve`] does.

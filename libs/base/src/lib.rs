@@ -21,6 +21,9 @@
 //! | [`grpc`], [`http1`] | servers and clients with limits |
 //! | [`users`], [`socket_owner`] | users of the machine; who owns the other end of a connection |
 //! | [`listen`], [`slots`], [`backoff`], [`wall_clock`] | sockets; limits on unauthenticated connections; delays between attempts; waiting for a time of day |
+//!
+//! Servers and clients that several crates use return boxed futures. An `async fn` would be compiled again in each crate
+//! that awaits it.
 
 pub mod admin;
 pub mod backoff;

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
+use futures_util::future::BoxFuture;
 use isthmus_core::name::SYSTEM_NAMESPACE;
 use kube::{
     Client, Config,
@@ -114,25 +115,28 @@ impl ApiServerConfig {
     ///
     /// # Errors
     /// [`ClientError`].
-    pub async fn client(&self) -> Result<Client, ClientError> {
-        let mut config = match (&self.kubeconfig, &self.context) {
-            (None, Some(context)) => return Err(ClientError::ContextWithoutKubeconfig(context.clone())),
-            (None, None) => Config::incluster().map_err(|source| ClientError::NotInPod(Box::new(source)))?,
-            (Some(file), context) => {
-                let wrong = |source| ClientError::Kubeconfig { file: file.clone(), source: Box::new(source) };
-                let options = KubeConfigOptions { context: context.clone(), ..KubeConfigOptions::default() };
-                let kubeconfig = Kubeconfig::read_from(file).map_err(wrong)?;
-                let proxy = forward_proxy::of_context(&kubeconfig, context.as_deref());
-                let mut config = Config::from_custom_kubeconfig(kubeconfig, &options).await.map_err(wrong)?;
-                config.proxy_url = forward_proxy::choose(&config.cluster_url, proxy, |name| std::env::var(name).ok())?;
-                config
-            }
-        };
-        config.read_timeout = Some(READ_TIMEOUT);
-        let url = config.cluster_url.to_string();
-        let client = ClientBuilder::try_from(config);
-        let client = client.map_err(|source| ClientError::InvalidConfig { url, source: Box::new(source) })?;
-        Ok(client.with_layer(&CountingLayer).build())
+    pub fn client(&self) -> BoxFuture<'_, Result<Client, ClientError>> {
+        Box::pin(async move {
+            let mut config = match (&self.kubeconfig, &self.context) {
+                (None, Some(context)) => return Err(ClientError::ContextWithoutKubeconfig(context.clone())),
+                (None, None) => Config::incluster().map_err(|source| ClientError::NotInPod(Box::new(source)))?,
+                (Some(file), context) => {
+                    let wrong = |source| ClientError::Kubeconfig { file: file.clone(), source: Box::new(source) };
+                    let options = KubeConfigOptions { context: context.clone(), ..KubeConfigOptions::default() };
+                    let kubeconfig = Kubeconfig::read_from(file).map_err(wrong)?;
+                    let proxy = forward_proxy::of_context(&kubeconfig, context.as_deref());
+                    let mut config = Config::from_custom_kubeconfig(kubeconfig, &options).await.map_err(wrong)?;
+                    config.proxy_url =
+                        forward_proxy::choose(&config.cluster_url, proxy, |name| std::env::var(name).ok())?;
+                    config
+                }
+            };
+            config.read_timeout = Some(READ_TIMEOUT);
+            let url = config.cluster_url.to_string();
+            let client = ClientBuilder::try_from(config);
+            let client = client.map_err(|source| ClientError::InvalidConfig { url, source: Box::new(source) })?;
+            Ok(client.with_layer(&CountingLayer).build())
+        })
     }
 }
 

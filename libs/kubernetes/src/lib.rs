@@ -42,6 +42,9 @@
 //! | [`login`] | who uses the dashboard, and what RBAC allows that user |
 //! | `reconcile`, `owner_reference` | schedule of the loops that write objects, and the owner of these objects |
 //! | [`kubectl`] | what the CLI needs, like kubectl: kubeconfig contexts, objects of any kind, port forwarding |
+//!
+//! Servers and clients that several crates use return boxed futures. An `async fn` would be compiled again in each crate
+//! that awaits it.
 
 mod access_review;
 pub mod cache;

@@ -137,7 +137,7 @@ async fn release(pods: &Api<Pod>, name: &str, uid: &str, owner_uid: &str) -> Res
     let ownership = json!({ "metadata": { "uid": uid, "ownerReferences": [owner] } });
     let how = PatchParams { field_manager: Some(FIELD_MANAGER.into()), ..PatchParams::default() };
     for patch in [label, ownership] {
-        found(pods.patch(name, &how, &Patch::Merge(patch))).await?;
+        found(pods.patch_metadata(name, &how, &Patch::Merge(patch))).await?;
     }
     Ok(())
 }

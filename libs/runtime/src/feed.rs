@@ -206,6 +206,11 @@ pub fn subscribe_served_by(
         traces: traces.clone(),
     };
     let subscriber = stream::Subscriber::new(identity.clone(), control.to_string(), hello, cache_dir, links);
-    tokio::spawn(subscriber.served_by(node_proxy).run(drain));
+    spawn(subscriber.served_by(node_proxy), drain);
     (Updates(received), Reporter { registration, reports, connected: is_connected, traces, subscriptions })
+}
+
+/// Starts the task of a subscription. This function is not generic, so the task is compiled here and not with each caller.
+fn spawn(subscriber: stream::Subscriber, drain: Drain) {
+    tokio::spawn(subscriber.run(drain));
 }

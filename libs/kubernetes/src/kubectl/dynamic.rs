@@ -3,6 +3,7 @@
 
 use std::time::SystemTime;
 
+use futures_util::future::BoxFuture;
 use http::{Request, header};
 use isthmus_runtime::errors;
 use k8s_openapi::api::core::v1::Pod;
@@ -81,93 +82,117 @@ impl DynamicClient {
     ///
     /// # Errors
     /// [`ObjectError`].
-    pub async fn apply(&self, object: &Reference, document: &Value, dry_run: bool) -> Result<ApplyResult, ObjectError> {
-        let before = self.find(object).await?;
-        let mut how = PatchParams::apply(self.field_manager).force();
-        how.dry_run = dry_run;
-        let (api, _) = self.api(&object.kind, object.namespace.as_deref());
-        let after = api.patch(&object.name, &how, &Patch::Apply(document)).await;
-        let after = after.map_err(|error| request_error(object.to_string(), "applied", error))?;
-        Ok(before.map_or(ApplyResult::Created, |before| compare(&before, &to_json(&after))))
+    pub fn apply<'a>(
+        &'a self,
+        object: &'a Reference,
+        document: &'a Value,
+        dry_run: bool,
+    ) -> BoxFuture<'a, Result<ApplyResult, ObjectError>> {
+        Box::pin(async move {
+            let before = self.find(object).await?;
+            let mut how = PatchParams::apply(self.field_manager).force();
+            how.dry_run = dry_run;
+            let (api, _) = self.api(&object.kind, object.namespace.as_deref());
+            let after = api.patch(&object.name, &how, &Patch::Apply(document)).await;
+            let after = after.map_err(|error| request_error(object.to_string(), "applied", error))?;
+            Ok(before.map_or(ApplyResult::Created, |before| compare(&before, &to_json(&after))))
+        })
     }
 
     /// Changes fields of an object with a JSON merge patch.
     ///
     /// # Errors
     /// [`ObjectError`].
-    pub async fn patch(&self, object: &Reference, patch: &Value) -> Result<(), ObjectError> {
-        let (api, _) = self.api(&object.kind, object.namespace.as_deref());
-        let how = PatchParams { field_manager: Some(self.field_manager.into()), ..PatchParams::default() };
-        let patched = api.patch(&object.name, &how, &Patch::Merge(patch)).await;
-        patched.map(drop).map_err(|error| request_error(object.to_string(), "changed", error))
+    pub fn patch<'a>(&'a self, object: &'a Reference, patch: &'a Value) -> BoxFuture<'a, Result<(), ObjectError>> {
+        Box::pin(async move {
+            let (api, _) = self.api(&object.kind, object.namespace.as_deref());
+            let how = PatchParams { field_manager: Some(self.field_manager.into()), ..PatchParams::default() };
+            let patched = api.patch(&object.name, &how, &Patch::Merge(patch)).await;
+            patched.map(drop).map_err(|error| request_error(object.to_string(), "changed", error))
+        })
     }
 
     /// Creates an object and returns it; with `dry_run` nothing is stored.
     ///
     /// # Errors
     /// [`ObjectError`].
-    pub async fn create(&self, object: &Reference, document: &Value, dry_run: bool) -> Result<Value, ObjectError> {
-        let wrong = |error| request_error(object.to_string(), "created", error);
-        let (api, _) = self.api(&object.kind, object.namespace.as_deref());
-        let document =
-            serde_json::from_value(document.clone()).map_err(|error| wrong(kube::Error::SerdeError(error)))?;
-        let how = PostParams { dry_run, ..PostParams::default() };
-        api.create(&how, &document).await.map(|made| to_json(&made)).map_err(wrong)
+    pub fn create<'a>(
+        &'a self,
+        object: &'a Reference,
+        document: &'a Value,
+        dry_run: bool,
+    ) -> BoxFuture<'a, Result<Value, ObjectError>> {
+        Box::pin(async move {
+            let wrong = |error| request_error(object.to_string(), "created", error);
+            let (api, _) = self.api(&object.kind, object.namespace.as_deref());
+            let document =
+                serde_json::from_value(document.clone()).map_err(|error| wrong(kube::Error::SerdeError(error)))?;
+            let how = PostParams { dry_run, ..PostParams::default() };
+            api.create(&how, &document).await.map(|made| to_json(&made)).map_err(wrong)
+        })
     }
 
     /// Reads an object; `None` if it or its kind does not exist.
     ///
     /// # Errors
     /// [`ObjectError`].
-    pub async fn find(&self, object: &Reference) -> Result<Option<Value>, ObjectError> {
-        let (api, _) = self.api(&object.kind, object.namespace.as_deref());
-        let found = api.get_opt(&object.name).await;
-        found.map(|found| found.as_ref().map(to_json)).map_err(|error| request_error(object.to_string(), "read", error))
+    pub fn find<'a>(&'a self, object: &'a Reference) -> BoxFuture<'a, Result<Option<Value>, ObjectError>> {
+        Box::pin(async move {
+            let (api, _) = self.api(&object.kind, object.namespace.as_deref());
+            let found = api.get_opt(&object.name).await;
+            found
+                .map(|found| found.as_ref().map(to_json))
+                .map_err(|error| request_error(object.to_string(), "read", error))
+        })
     }
 
     /// Lists the objects of a kind, in all namespaces if none is given; empty if the kind does not exist.
     ///
     /// # Errors
     /// [`ObjectError`].
-    pub async fn list(
-        &self,
-        kind: &ObjectKind,
-        namespace: Option<&str>,
-        selector: &str,
-    ) -> Result<Vec<Value>, ObjectError> {
-        let (api, resource) = self.api(kind, namespace);
-        match api.list(&ListParams::default().labels(selector)).await {
-            Ok(list) => Ok(list.items.iter().map(to_json).map(|object| with_type(object, kind)).collect()),
-            Err(kube::Error::Api(status)) if status.code == 404 => Ok(vec![]),
-            Err(error) => Err(request_error(resource.plural, "listed", error)),
-        }
+    pub fn list<'a>(
+        &'a self,
+        kind: &'a ObjectKind,
+        namespace: Option<&'a str>,
+        selector: &'a str,
+    ) -> BoxFuture<'a, Result<Vec<Value>, ObjectError>> {
+        Box::pin(async move {
+            let (api, resource) = self.api(kind, namespace);
+            match api.list(&ListParams::default().labels(selector)).await {
+                Ok(list) => Ok(list.items.iter().map(to_json).map(|object| with_type(object, kind)).collect()),
+                Err(kube::Error::Api(status)) if status.code == 404 => Ok(vec![]),
+                Err(error) => Err(request_error(resource.plural, "listed", error)),
+            }
+        })
     }
 
     /// Lists kind and metadata of everything that can be deleted in a namespace.
     ///
     /// # Errors
     /// [`ObjectError`], also if the API server cannot list all its kinds.
-    pub async fn list_namespace(&self, namespace: &str) -> Result<Vec<Value>, ObjectError> {
-        let wrong = |error| request_error(format!("the content of {namespace}"), "listed", error);
-        let discovery = Discovery::new(self.client.clone()).run_aggregated().await.map_err(wrong)?;
-        let mut objects = vec![];
-        for (resource, capabilities) in discovery.groups().flat_map(|group| group.recommended_resources()) {
-            let can = |verb| capabilities.supports_operation(verb);
-            if capabilities.scope != Scope::Namespaced || !can(verbs::LIST) || !can(verbs::DELETE) {
-                continue;
-            }
-            let api: Api<DynamicObject> = Api::namespaced_with(self.client.clone(), namespace, &resource);
-            let kind = ObjectKind { api_version: resource.api_version.clone(), kind: resource.kind.clone() };
-            match api.list_metadata(&ListParams::default()).await {
-                Ok(list) => {
-                    let items = list.items.iter().map(|item| serde_json::to_value(item).unwrap_or_default());
-                    objects.extend(items.map(|object| with_type(object, &kind)));
+    pub fn list_namespace<'a>(&'a self, namespace: &'a str) -> BoxFuture<'a, Result<Vec<Value>, ObjectError>> {
+        Box::pin(async move {
+            let wrong = |error| request_error(format!("the content of {namespace}"), "listed", error);
+            let discovery = Discovery::new(self.client.clone()).run_aggregated().await.map_err(wrong)?;
+            let mut objects = vec![];
+            for (resource, capabilities) in discovery.groups().flat_map(|group| group.recommended_resources()) {
+                let can = |verb| capabilities.supports_operation(verb);
+                if capabilities.scope != Scope::Namespaced || !can(verbs::LIST) || !can(verbs::DELETE) {
+                    continue;
                 }
-                Err(kube::Error::Api(status)) if status.code == 404 => {}
-                Err(error) => return Err(wrong(error)),
+                let api: Api<DynamicObject> = Api::namespaced_with(self.client.clone(), namespace, &resource);
+                let kind = ObjectKind { api_version: resource.api_version.clone(), kind: resource.kind.clone() };
+                match api.list_metadata(&ListParams::default()).await {
+                    Ok(list) => {
+                        let items = list.items.iter().map(|item| serde_json::to_value(item).unwrap_or_default());
+                        objects.extend(items.map(|object| with_type(object, &kind)));
+                    }
+                    Err(kube::Error::Api(status)) if status.code == 404 => {}
+                    Err(error) => return Err(wrong(error)),
+                }
             }
-        }
-        Ok(objects)
+            Ok(objects)
+        })
     }
 
     /// Deletes an object; returns false if it did not exist.
@@ -194,46 +219,57 @@ impl DynamicClient {
         self.delete_with(pod, &DeleteParams::background().grace_period(seconds)).await
     }
 
-    async fn delete_with(&self, object: &Reference, how: &DeleteParams) -> Result<bool, ObjectError> {
-        let (api, _) = self.api(&object.kind, object.namespace.as_deref());
-        match api.delete(&object.name, how).await {
-            Ok(_) => Ok(true),
-            Err(kube::Error::Api(status)) if status.code == 404 => Ok(false),
-            Err(error) => Err(request_error(object.to_string(), "deleted", error)),
-        }
+    fn delete_with<'a>(
+        &'a self,
+        object: &'a Reference,
+        how: &'a DeleteParams,
+    ) -> BoxFuture<'a, Result<bool, ObjectError>> {
+        Box::pin(async move {
+            let (api, _) = self.api(&object.kind, object.namespace.as_deref());
+            match api.delete(&object.name, how).await {
+                Ok(_) => Ok(true),
+                Err(kube::Error::Api(status)) if status.code == 404 => Ok(false),
+                Err(error) => Err(request_error(object.to_string(), "deleted", error)),
+            }
+        })
     }
 
     /// Reads the last lines of a container's log, or of the log from before its last restart.
     ///
     /// # Errors
     /// [`ObjectError`].
-    pub async fn log(
-        &self,
-        pod: &Reference,
-        container: &str,
+    pub fn log<'a>(
+        &'a self,
+        pod: &'a Reference,
+        container: &'a str,
         lines: u32,
         previous: bool,
-    ) -> Result<String, ObjectError> {
-        let pods = Api::<Pod>::namespaced(self.client.clone(), pod.namespace.as_deref().unwrap_or_default());
-        let (container, tail_lines) = (Some(container.to_owned()), Some(lines.into()));
-        let log = pods.logs(&pod.name, &LogParams { container, tail_lines, previous, ..LogParams::default() }).await;
-        log.map_err(|error| request_error(format!("the log of {pod}"), "read", error))
+    ) -> BoxFuture<'a, Result<String, ObjectError>> {
+        Box::pin(async move {
+            let pods = Api::<Pod>::namespaced(self.client.clone(), pod.namespace.as_deref().unwrap_or_default());
+            let (container, tail_lines) = (Some(container.to_owned()), Some(lines.into()));
+            let log =
+                pods.logs(&pod.name, &LogParams { container, tail_lines, previous, ..LogParams::default() }).await;
+            log.map_err(|error| request_error(format!("the log of {pod}"), "read", error))
+        })
     }
 
     /// Reads the version and the clock of the API server.
     ///
     /// # Errors
     /// [`ObjectError`].
-    pub async fn server_info(&self) -> Result<ServerInfo, ObjectError> {
-        let wrong = |error| request_error("the API server's version".into(), "read", error);
-        let request = Request::get("/version").body(kube::client::Body::empty());
-        let request = request.map_err(|error| wrong(kube::Error::HttpError(error)))?;
-        let before = SystemTime::now();
-        let answer = self.client.send(request).await.map_err(wrong)?;
-        let local_clock = (before, SystemTime::now());
-        let date = answer.headers().get(header::DATE).and_then(|date| date.to_str().ok()).map(ToOwned::to_owned);
-        let version = self.client.apiserver_version().await.map_err(wrong)?.git_version;
-        Ok(ServerInfo { version, date, local_clock })
+    pub fn server_info(&self) -> BoxFuture<'_, Result<ServerInfo, ObjectError>> {
+        Box::pin(async move {
+            let wrong = |error| request_error("the API server's version".into(), "read", error);
+            let request = Request::get("/version").body(kube::client::Body::empty());
+            let request = request.map_err(|error| wrong(kube::Error::HttpError(error)))?;
+            let before = SystemTime::now();
+            let answer = self.client.send(request).await.map_err(wrong)?;
+            let local_clock = (before, SystemTime::now());
+            let date = answer.headers().get(header::DATE).and_then(|date| date.to_str().ok()).map(ToOwned::to_owned);
+            let version = self.client.apiserver_version().await.map_err(wrong)?.git_version;
+            Ok(ServerInfo { version, date, local_clock })
+        })
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use futures_util::future::BoxFuture;
 use kube::{
     Client, Config,
     config::{KubeConfigOptions, Kubeconfig, KubeconfigError},
@@ -45,19 +46,24 @@ pub fn current_context() -> Option<String> {
 ///
 /// # Errors
 /// [`ContextError`].
-pub async fn client(kubeconfig: Option<&Path>, context: Option<&str>) -> Result<Client, ContextError> {
-    let file = kubeconfig.map_or_else(|| "the kubeconfig".into(), |file| format!("kubeconfig {}", file.display()));
-    let what = context.map_or_else(|| file.clone(), |context| format!("context {context} of {file}"));
-    let wrong = |source| ContextError::Kubeconfig { what, source };
-    let options = KubeConfigOptions { context: context.map(ToOwned::to_owned), ..KubeConfigOptions::default() };
-    let read = kubeconfig.map_or_else(Kubeconfig::read, Kubeconfig::read_from);
-    let kubeconfig = match read {
-        Ok(kubeconfig) => kubeconfig,
-        Err(error) => return Err(wrong(error)),
-    };
-    let proxy = forward_proxy::of_context(&kubeconfig, context);
-    let mut config = Config::from_custom_kubeconfig(kubeconfig, &options).await.map_err(wrong)?;
-    config.proxy_url = forward_proxy::choose(&config.cluster_url, proxy, |name| std::env::var(name).ok())?;
-    let url = config.cluster_url.to_string();
-    forward_proxy::client(config).map_err(|source| ContextError::Client { url, source: Box::new(source) })
+pub fn client<'a>(
+    kubeconfig: Option<&'a Path>,
+    context: Option<&'a str>,
+) -> BoxFuture<'a, Result<Client, ContextError>> {
+    Box::pin(async move {
+        let file = kubeconfig.map_or_else(|| "the kubeconfig".into(), |file| format!("kubeconfig {}", file.display()));
+        let what = context.map_or_else(|| file.clone(), |context| format!("context {context} of {file}"));
+        let wrong = |source| ContextError::Kubeconfig { what, source };
+        let options = KubeConfigOptions { context: context.map(ToOwned::to_owned), ..KubeConfigOptions::default() };
+        let read = kubeconfig.map_or_else(Kubeconfig::read, Kubeconfig::read_from);
+        let kubeconfig = match read {
+            Ok(kubeconfig) => kubeconfig,
+            Err(error) => return Err(wrong(error)),
+        };
+        let proxy = forward_proxy::of_context(&kubeconfig, context);
+        let mut config = Config::from_custom_kubeconfig(kubeconfig, &options).await.map_err(wrong)?;
+        config.proxy_url = forward_proxy::choose(&config.cluster_url, proxy, |name| std::env::var(name).ok())?;
+        let url = config.cluster_url.to_string();
+        forward_proxy::client(config).map_err(|source| ContextError::Client { url, source: Box::new(source) })
+    })
 }

@@ -2,6 +2,7 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
+use futures_util::future::BoxFuture;
 pub use k8s_openapi::api::core::v1::Pod;
 use kube::{Api, Client, ResourceExt, api::ListParams};
 use tokio::{
@@ -86,18 +87,20 @@ impl PortForward {
 }
 
 /// Forwards one connection, through a stream of its own.
-async fn forward_connection(pods: Api<Pod>, name: String, port: u16, mut tcp: TcpStream) {
-    let mut forwarder = match pods.portforward(&name, &[port]).await {
-        Ok(forwarder) => forwarder,
-        Err(error) => return tracing::debug!(%error, pod = name, port, "the API server refuses to forward a port"),
-    };
-    if let Some(mut stream) = forwarder.take_stream(port) {
-        let _ = copy_bidirectional(&mut tcp, &mut stream).await;
-    }
-    // The stream is closed; `join` sends the close frame of the websocket.
-    if let Err(error) = forwarder.join().await {
-        tracing::debug!(%error, pod = name, port, "a forwarded connection failed");
-    }
+fn forward_connection(pods: Api<Pod>, name: String, port: u16, mut tcp: TcpStream) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut forwarder = match pods.portforward(&name, &[port]).await {
+            Ok(forwarder) => forwarder,
+            Err(error) => return tracing::debug!(%error, pod = name, port, "the API server refuses to forward a port"),
+        };
+        if let Some(mut stream) = forwarder.take_stream(port) {
+            let _ = copy_bidirectional(&mut tcp, &mut stream).await;
+        }
+        // The stream is closed; `join` sends the close frame of the websocket.
+        if let Err(error) = forwarder.join().await {
+            tracing::debug!(%error, pod = name, port, "a forwarded connection failed");
+        }
+    })
 }
 
 /// Returns the first ready pod that matches the selector, by name; `preferred` wins if it is ready.
@@ -111,12 +114,17 @@ pub async fn find_ready_pod(
     preferred: Option<&str>,
 ) -> Result<Pod, PortForwardError> {
     let pods = Api::<Pod>::namespaced(client.clone(), namespace);
-    let result = pods.list(&ListParams::default().labels(selector)).await;
+    let result = list(pods, ListParams::default().labels(selector)).await;
     let list_error =
         |source| PortForwardError::ListFailed { namespace: namespace.to_owned(), source: Box::new(source) };
-    let mut pods = result.map_err(list_error)?.items;
+    let mut pods = result.map_err(list_error)?;
     pods.sort_by_key(|pod| (preferred != Some(pod.name_any().as_str()), pod.name_any()));
     first_ready(pods, what, namespace)
+}
+
+/// Lists whole pods. Their deserializer is large, and behind this boxed future it is compiled once.
+fn list(pods: Api<Pod>, params: ListParams) -> BoxFuture<'static, kube::Result<Vec<Pod>>> {
+    Box::pin(async move { Ok(pods.list(&params).await?.items) })
 }
 
 fn first_ready(pods: Vec<Pod>, what: &str, namespace: &str) -> Result<Pod, PortForwardError> {
@@ -137,9 +145,9 @@ pub async fn find_workload_pod(client: &Client, namespace: Option<&str>, name: &
         None => Api::<Pod>::all(client.clone()),
     };
     let searched = namespace.unwrap_or("(all)").to_owned();
-    let result = pods.list(&ListParams::default()).await;
+    let result = list(pods, ListParams::default()).await;
     let list_error = |source| PortForwardError::ListFailed { namespace: searched.clone(), source: Box::new(source) };
-    let mut pods = result.map_err(list_error)?.items;
+    let mut pods = result.map_err(list_error)?;
     pods.retain(|pod| belongs_to(pod, name));
     pods.sort_by_key(|pod| (pod.name_any() != name, pod.namespace(), pod.name_any()));
     first_ready(pods, name, &searched)

@@ -7,6 +7,7 @@
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwapOption;
+use futures_util::future::BoxFuture;
 use hickory_proto::{
     op::ResponseCode,
     rr::{RData, Record, rdata::SOA},
@@ -120,13 +121,16 @@ pub async fn serve_forwarding_sockets(
     run(udp, tcp, Server::new(zone, fallback_response), drain).await;
 }
 
-async fn run(udp: UdpSocket, tcp: TcpListener, server: Server, drain: Drain) {
-    let server = Arc::new(server);
-    tokio::select! {
-        () = serve_udp(Arc::clone(&server), Arc::new(udp)) => {}
-        () = serve_tcp(server, tcp, drain.clone()) => {}
-        () = drain.closed() => {}
-    }
+fn run(udp: UdpSocket, tcp: TcpListener, server: Server, drain: Drain) -> BoxFuture<'static, ()> {
+    // The future is boxed, so that its code is compiled here and not in each crate that awaits it.
+    Box::pin(async move {
+        let server = Arc::new(server);
+        tokio::select! {
+            () = serve_udp(Arc::clone(&server), Arc::new(udp)) => {}
+            () = serve_tcp(server, tcp, drain.clone()) => {}
+            () = drain.closed() => {}
+        }
+    })
 }
 
 /// How names outside the mesh are answered.

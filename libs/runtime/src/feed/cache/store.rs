@@ -196,7 +196,8 @@ fn read_entries<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Entries, D
 
 fn read_entry(key: &str, value: &Value) -> Option<Entry> {
     let (version, resource) = (value.get("version")?.as_u64()?, value.get("resource")?);
-    let read = Resource::deserialize(resource).ok()?;
+    // Reading from the value itself would compile the model's deserializer a second time.
+    let read = Resource::from_json(resource.to_string().as_bytes()).ok()?;
     // The fields have the order in which control writes them, so the bytes are usually the same.
     let body = Body::encode(&read)?;
     (body.key() == key).then_some(Entry { version, body })
