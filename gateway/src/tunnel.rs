@@ -4,26 +4,29 @@
 pub mod datagrams;
 mod drain;
 pub mod outbox;
+mod quality;
+mod stream_counts;
 pub mod traffic;
 
 use std::{
     collections::BTreeSet,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize},
     },
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use isthmus_core::name::{ClusterName, TrustDomain};
-use isthmus_runtime::wall_clock::micros;
 use parking_lot::Mutex;
 use tokio::{runtime::Handle, sync::watch};
 
+pub use self::stream_counts::StreamGuard;
 use self::{
     datagrams::Datagrams,
     drain::DrainState,
     outbox::Outbox,
+    quality::NOT_SUSPECTED,
     traffic::{Alarm, Traffic},
 };
 use crate::{
@@ -31,11 +34,6 @@ use crate::{
     probes::ProbeTracker,
     transport::{Transport, connection::Connection},
 };
-
-/// A tunnel counts as free of loss again after this time without noticeable loss.
-const LOSS_MEMORY: Duration = Duration::from_secs(30);
-/// No stream is without an answer.
-const NOT_SUSPECTED: u64 = u64::MAX;
 
 /// The identity and direction of a tunnel.
 #[derive(Clone, Debug)]
@@ -140,13 +138,6 @@ pub struct Tunnel {
     answers_when_suspected: AtomicU64,
 }
 
-/// Counts a stream on its tunnel until it is dropped.
-#[derive(Debug)]
-pub struct StreamGuard {
-    tunnel: Arc<Tunnel>,
-    counter: fn(&Tunnel) -> &AtomicUsize,
-}
-
 impl Tunnel {
     /// Creates a tunnel of the current worker, whose hellos were exchanged at `now`.
     #[must_use]
@@ -186,124 +177,5 @@ impl Tunnel {
             drain_state: watch::Sender::new(DrainState::Active),
             answers_when_suspected: AtomicU64::new(NOT_SUSPECTED),
         }
-    }
-
-    /// Records the answer to a probe.
-    pub fn on_probe_answer(&self, sequence: u64, now: Instant) {
-        let mut probes = self.probes.lock();
-        probes.on_answer(sequence, now);
-        if let Some(rtt) = probes.median_rtt() {
-            self.set_rtt(rtt);
-        }
-    }
-
-    /// Sets the round trip.
-    pub fn set_rtt(&self, rtt: Duration) {
-        self.rtt_us.store(micros(rtt), Ordering::Relaxed);
-    }
-
-    /// Returns the median round trip of the last probes, or that of the handshake before the first answer.
-    #[must_use]
-    pub fn rtt(&self) -> Duration {
-        Duration::from_micros(self.rtt_us())
-    }
-
-    /// Returns [`Tunnel::rtt`] in microseconds.
-    #[must_use]
-    pub fn rtt_us(&self) -> u64 {
-        self.rtt_us.load(Ordering::Relaxed)
-    }
-
-    /// Records that packets of this gateway are being lost at a noticeable rate.
-    pub fn on_loss(&self, now: Instant) {
-        *self.lossy_at.lock() = Some(now);
-    }
-
-    /// Returns true if no packets of this gateway were lost lately.
-    #[must_use]
-    pub fn is_loss_free(&self, now: Instant) -> bool {
-        self.lossy_at.lock().is_none_or(|at| now.saturating_duration_since(at) >= LOSS_MEMORY)
-    }
-
-    /// Returns a number that grows with every sign that the peer gets what is sent.
-    #[must_use]
-    pub fn answers(&self) -> u64 {
-        self.connection.stats().answers
-    }
-
-    /// Marks the tunnel suspect, because a stream got no answer and nothing else did either. Other tunnels are preferred
-    /// until an answer arrives.
-    pub fn mark_suspect(&self) {
-        self.answers_when_suspected.store(self.answers(), Ordering::Relaxed);
-    }
-
-    /// Returns true if no answer has arrived since [`Tunnel::mark_suspect`].
-    #[must_use]
-    pub fn is_marked_suspect(&self) -> bool {
-        let then = self.answers_when_suspected.load(Ordering::Relaxed);
-        then != NOT_SUSPECTED && then == self.answers()
-    }
-
-    /// Returns the number of open streams.
-    #[must_use]
-    pub fn streams(&self) -> usize {
-        self.opened() + self.accepted_streams()
-    }
-
-    /// Returns the number of open streams that this gateway opened.
-    #[must_use]
-    pub fn opened(&self) -> usize {
-        self.opened.load(Ordering::Relaxed)
-    }
-
-    /// Returns the number of open streams that the peer opened.
-    #[must_use]
-    pub fn accepted_streams(&self) -> usize {
-        self.accepted.load(Ordering::Relaxed)
-    }
-
-    /// Returns the number of streams whose local reader has taken nothing for a while.
-    #[must_use]
-    pub fn stalled_streams(&self) -> usize {
-        self.stalled.load(Ordering::Relaxed)
-    }
-
-    /// Counts a stream that this gateway opens, until the guard is dropped.
-    pub fn count_opened(self: &Arc<Self>) -> StreamGuard {
-        StreamGuard::new(self, |tunnel| &tunnel.opened)
-    }
-
-    /// Counts a stream that the peer opened, until the guard is dropped.
-    pub fn count_accepted(self: &Arc<Self>) -> StreamGuard {
-        StreamGuard::new(self, |tunnel| &tunnel.accepted)
-    }
-
-    /// Counts a stream as stalled, until the guard is dropped.
-    pub fn count_stalled(self: &Arc<Self>) -> StreamGuard {
-        StreamGuard::new(self, |tunnel| &tunnel.stalled)
-    }
-
-    /// Counts a tunnel in transit that runs on this one and ends here, until the guard is dropped.
-    pub fn count_carried(self: &Arc<Self>) -> StreamGuard {
-        StreamGuard::new(self, |tunnel| &tunnel.carried)
-    }
-
-    /// Returns true if streams of this gateway run on the tunnel, directly or in transit.
-    #[must_use]
-    pub fn is_in_use(&self) -> bool {
-        self.opened() > 0 || self.carried.load(Ordering::Relaxed) > 0
-    }
-}
-
-impl StreamGuard {
-    fn new(tunnel: &Arc<Tunnel>, counter: fn(&Tunnel) -> &AtomicUsize) -> Self {
-        counter(tunnel).fetch_add(1, Ordering::Relaxed);
-        Self { tunnel: tunnel.clone(), counter }
-    }
-}
-
-impl Drop for StreamGuard {
-    fn drop(&mut self) {
-        (self.counter)(&self.tunnel).fetch_sub(1, Ordering::Relaxed);
     }
 }

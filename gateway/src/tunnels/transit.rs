@@ -9,7 +9,7 @@ use isthmus_core::name::ClusterName;
 use isthmus_wire::tunnel::TransitOffer;
 
 use super::cluster::ClusterTunnels;
-use crate::tunnel::Tunnel;
+use crate::{transport::Transport, tunnel::Tunnel};
 
 /// The most clusters in an offer. So many names of the greatest length fit into a frame.
 pub const MAX_OFFERED: usize = 240;
@@ -31,6 +31,13 @@ pub struct TransitRoute {
 pub(super) fn offer(clusters: &Clusters) -> TransitOffer {
     let reachable = clusters.iter().filter(|(_, peer)| peer.configured && direct_tunnels(peer).next().is_some());
     TransitOffer { clusters: reachable.take(MAX_OFFERED).map(|(name, _)| name.to_string()).collect() }
+}
+
+/// Sends the offer, if the peer can use it.
+pub(super) fn send_offer(tunnel: &Tunnel, offer: &TransitOffer) {
+    if !tunnel.peer.is_version_1() && tunnel.info.transport != Transport::Transit {
+        tunnel.outbox.send_transit_offer(offer.clone());
+    }
 }
 
 /// Returns the routes to all clusters that want transit.
