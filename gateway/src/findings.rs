@@ -15,6 +15,8 @@ const FLAP_WINDOW: Duration = Duration::from_secs(60);
 const FLAPS: usize = 3;
 /// A condition is reported once it has lasted for this time.
 const PERSISTENT: Duration = Duration::from_secs(4);
+/// How often a path is sampled while it stays up or down. Findings are reported no more often.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 /// The usual round trip is the smallest one of the current window of this length and the one before it.
 const RTT_WINDOW: Duration = Duration::from_secs(300);
 /// The round trip has risen if it exceeds twice the usual one by this much.
@@ -120,6 +122,7 @@ impl Detour<'_> {
 #[derive(Debug, Default)]
 pub struct History {
     last: Sample,
+    sampled_at: Option<Instant>,
     interruptions: VecDeque<Instant>,
     congested_since: Option<Instant>,
     cannot_dial_since: Option<Instant>,
@@ -133,6 +136,13 @@ pub struct History {
 }
 
 impl History {
+    /// Returns true if a sample should be recorded. A path that goes up or down is sampled at once, so that the shortest
+    /// interruption counts.
+    pub(crate) fn is_sample_due(&self, is_up: bool, now: Instant) -> bool {
+        is_up != self.last.is_up
+            || self.sampled_at.is_none_or(|at| now.saturating_duration_since(at) >= SAMPLE_INTERVAL)
+    }
+
     /// Records the state of the path at `now`.
     pub fn record(&mut self, sample: Sample, now: Instant) {
         if sample.is_silent && self.last.is_up {
@@ -156,6 +166,7 @@ impl History {
         // The queue of a full link explains a longer round trip.
         track(&mut self.slow_since, is_slow && !sample.is_congested);
         self.last = sample;
+        self.sampled_at = Some(now);
     }
 
     fn record_rtt(&mut self, rtt: Duration, now: Instant) {
@@ -265,6 +276,17 @@ mod tests {
         }
         let findings = history.findings(&"west".parse().unwrap(), Transport::Quic, None, |_| None, now);
         findings.into_iter().map(|finding| finding.message).collect()
+    }
+
+    #[test]
+    fn a_steady_path_is_sampled_at_intervals_and_an_interruption_at_once() {
+        let start = Instant::now();
+        let mut history = History::default();
+        assert!(history.is_sample_due(false, start));
+        history.record(up(), start);
+        assert!(!history.is_sample_due(true, start + SAMPLE_INTERVAL / 2));
+        assert!(history.is_sample_due(true, start + SAMPLE_INTERVAL));
+        assert!(history.is_sample_due(false, start));
     }
 
     #[test]

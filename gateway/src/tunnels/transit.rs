@@ -28,9 +28,20 @@ pub struct TransitRoute {
 }
 
 /// Returns the clusters to which this gateway can pass on a stream. Transit never leads through a second cluster.
-pub(super) fn offer(clusters: &Clusters) -> TransitOffer {
+fn offered(clusters: &Clusters) -> impl Iterator<Item = &str> {
     let reachable = clusters.iter().filter(|(_, peer)| peer.configured && direct_tunnels(peer).next().is_some());
-    TransitOffer { clusters: reachable.take(MAX_OFFERED).map(|(name, _)| name.to_string()).collect() }
+    reachable.take(MAX_OFFERED).map(|(name, _)| name.as_str())
+}
+
+/// Brings the offer up to date, and sends it to all peers if it has changed.
+pub(super) fn update_offer(offer: &mut TransitOffer, clusters: &Clusters) {
+    if offered(clusters).eq(offer.clusters.iter().map(String::as_str)) {
+        return;
+    }
+    offer.clusters = offered(clusters).map(ToOwned::to_owned).collect();
+    for monitor in clusters.values().flat_map(|peer| &peer.tunnels) {
+        send_offer(&monitor.tunnel, offer);
+    }
 }
 
 /// Sends the offer, if the peer can use it.
@@ -40,15 +51,19 @@ pub(super) fn send_offer(tunnel: &Tunnel, offer: &TransitOffer) {
     }
 }
 
-/// Returns the routes to all clusters that want transit.
-pub(super) fn routes(clusters: &Clusters) -> BTreeSet<TransitRoute> {
-    let mut routes = BTreeSet::new();
-    for cluster in clusters.iter().filter(|(_, peer)| peer.wants_transit).map(|(name, _)| name) {
-        let offering = clusters.iter().filter(|(via, peer)| *via != cluster && carrier(peer, cluster).is_some());
-        let found = offering.map(|(via, _)| TransitRoute { cluster: cluster.clone(), via: via.clone() });
-        routes.extend(found.take(MAX_ROUTES));
+/// Brings the routes to all clusters that want transit up to date. Returns true if they have changed.
+pub(super) fn update_routes(routes: &mut BTreeSet<TransitRoute>, clusters: &Clusters) -> bool {
+    let wanting = clusters.iter().filter(|(_, peer)| peer.wants_transit);
+    let wanted = wanting.flat_map(|(cluster, _)| {
+        let offering = clusters.iter().filter(move |(via, peer)| *via != cluster && carrier(peer, cluster).is_some());
+        offering.take(MAX_ROUTES).map(move |(via, _)| (cluster, via))
+    });
+    // Both sequences are ordered by the destination, and then by the cluster that gives transit.
+    let has_changed = wanted.clone().ne(routes.iter().map(|route| (&route.cluster, &route.via)));
+    if has_changed {
+        *routes = wanted.map(|(cluster, via)| TransitRoute { cluster: cluster.clone(), via: via.clone() }).collect();
     }
-    routes
+    has_changed
 }
 
 /// Returns the best tunnel to `via` whose gateway offers transit to the cluster `to`.

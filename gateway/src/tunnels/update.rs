@@ -45,14 +45,9 @@ impl Tunnels {
             }
             changed
         });
-        let routes = transit::routes(&peers);
-        self.0.transit_routes.send_if_modified(|current| std::mem::replace(current, routes) != *current);
-        if let Some(last_offer) = &self.0.transit_offer {
-            let offer = transit::offer(&peers);
-            if std::mem::replace(&mut *last_offer.lock(), offer.clone()) != offer {
-                let monitors = peers.values().flat_map(|peer| &peer.tunnels);
-                monitors.for_each(|monitor| transit::send_offer(&monitor.tunnel, &offer));
-            }
+        self.0.transit_routes.send_if_modified(|routes| transit::update_routes(routes, &peers));
+        if let Some(offer) = &self.0.transit_offer {
+            transit::update_offer(&mut offer.lock(), &peers);
         }
         pace
     }

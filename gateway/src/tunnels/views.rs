@@ -160,9 +160,13 @@ impl ClusterTunnels {
         }
     }
 
-    /// Records the present state for later findings.
+    /// Records the present state for later findings, if a sample is due.
     pub(super) fn record_history(&mut self, now: Instant) {
         let Some(state) = self.state() else { return };
+        let is_up = state == State::Up;
+        if !self.history.is_sample_due(is_up, now) {
+            return;
+        }
         let transport = self.selection.transport();
         let is_published = |transport| match transport {
             Transport::Quic => !self.addresses.udp.is_empty(),
@@ -173,7 +177,7 @@ impl ClusterTunnels {
         let speaks_tcp = self.carriers().all(|monitor| !monitor.tunnel.peer.is_version_1());
         let has_shrunk = |monitor: &&Monitor| monitor.stats.black_holes > 0 && monitor.stats.mtu < monitor.largest_mtu;
         let sample = Sample {
-            is_up: state == State::Up,
+            is_up,
             is_silent: state >= State::Suspect,
             rtt: Duration::from_micros(self.rtt_us()),
             is_congested: self.tunnels.iter().any(|monitor| congested_direction(monitor).is_some()),
