@@ -4,7 +4,7 @@ use isthmus_core::{
     model::{Resource, TransitExclusion},
     statement::Consumers,
 };
-use isthmus_gateway::{Config, stream::Stream, transport::Transport};
+use isthmus_gateway::{Config, stream::Stream, throttling::Rates, transport::Transport};
 use isthmus_wire::tunnel::{Header, Purpose};
 use tokio::net::TcpListener;
 
@@ -86,6 +86,29 @@ async fn transit_follows_its_first_half_to_another_transport() {
     cable.pull(true);
     wait_until("transit runs over TCP", || carriers(&mesh.east_gateway).iter().any(|id| id.contains("/tcp/"))).await;
     mesh.connect().await.expect_to_carry().await;
+}
+
+#[tokio::test]
+async fn transit_leaves_a_throttled_half_and_keeps_its_open_streams() {
+    let mesh = Mesh::with_transit().await;
+    let hub = &mesh.hub.name;
+    let tunnels = &mesh.east_gateway.context.tunnels;
+    let carrier_over = |transport| {
+        let active = tunnels.all().into_iter().filter(|tunnel| tunnel.info.dialled && !tunnel.is_draining());
+        active.filter_map(|tunnel| tunnel.info.carrier.clone()).find(|carrier| carrier.info.transport == transport)
+    };
+    // Only a tunnel in use is examined for throttling, and east has no stream of its own to the hub.
+    let is_quic_in_use = || carrier_over(Transport::Quic).is_some_and(|carrier| carrier.is_in_use());
+    wait_until("transit counts as a use of QUIC", is_quic_in_use).await;
+    mesh.east_gateway.apply([mesh.hub.remote_cluster_with(&[mesh.hub_gateway.tunnel], &[mesh.hub_gateway.edge])]);
+    wait_until("TCP stands by", || tunnels.usable(hub, Some(Transport::Tcp)).is_some()).await;
+    let mut open = mesh.connect().await;
+
+    tunnels.set_throttled(hub, Some(Rates { quic: 1e6, tcp: 100e6 }));
+    let has_moved = || carrier_over(Transport::Tcp).is_some() && carrier_over(Transport::Quic).is_none();
+    wait_until("transit has moved to TCP", has_moved).await;
+    mesh.connect().await.expect_to_carry().await;
+    open.expect_to_carry().await;
 }
 
 #[tokio::test]
