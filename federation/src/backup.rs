@@ -60,7 +60,8 @@ pub fn decode(file: &[u8]) -> Result<State, Refusal> {
     let no_backup =
         || Refusal::new("this is not the backup of a federation", "use a file of `isthmus federation backup`");
     let end = file.iter().position(|byte| *byte == b'\n').ok_or_else(no_backup)?;
-    let (header, content) = (file.get(..end).unwrap_or_default(), file.get(end + 1..).unwrap_or_default());
+    let header = file.get(..end).unwrap_or_default();
+    let content = file.get(end + 1..).unwrap_or_default();
     let header: Header = serde_json::from_slice(header).map_err(|_| no_backup())?;
     if header.format != FORMAT {
         return Err(no_backup());

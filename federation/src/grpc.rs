@@ -120,7 +120,9 @@ impl MemberService for Service {
 }
 
 fn publish_statement(member: &Member, statement: &SignedStatement) -> PublishResponse {
-    let (key, epoch, number) = (statement.key.clone(), statement.epoch, statement.number);
+    let key = statement.key.clone();
+    let epoch = statement.epoch;
+    let number = statement.number;
     let highest = member.store.highest_version(&statement.cluster);
     let outcome = if statement.cluster != member.cluster() {
         Outcome::Refused(format!("{} cannot publish statements of {}", member.cluster(), statement.cluster))

@@ -140,7 +140,8 @@ impl LogCheck {
         let mut state = LogState { mesh, cluster, raft_id, ..self.log.state(self.machine.applied())? };
         if state.index < stated.index {
             // The last applied entry is not in the log yet.
-            (state.term, state.index) = (stated.term, stated.index);
+            state.term = stated.term;
+            state.index = stated.index;
         }
         state.excluded = self.local_exclusion().unwrap_or_default();
         if (LogState { signature: vec![], ..stated.clone() }) != state {
@@ -183,7 +184,8 @@ impl LogCheck {
     }
 
     fn explain_generations(&self, hello: &SessionHello) -> String {
-        let (local, other) = (&self.owner.cluster, &hello.cluster);
+        let local = &self.owner.cluster;
+        let other = &hello.cluster;
         let (restored, earlier) = if hello.generation.is_empty() { (local, other) } else { (other, local) };
         format!(
             "{restored} has restored the federation from a backup, and {earlier} still belongs to the one before; so they \

@@ -15,7 +15,8 @@ pub(crate) struct Metrics(pub(crate) PendingMember);
 
 impl Source for Metrics {
     fn pieces(&self, format: Format) -> Pending<'_, Pieces> {
-        let (mut gauges, member) = (Gauges::default(), self.0.borrow().clone());
+        let mut gauges = Gauges::default();
+        let member = self.0.borrow().clone();
         // Before a cluster has joined, the lack of a quorum is no fault.
         if let Some(member) = member.filter(|member| member.is_joined()) {
             add_status(&mut gauges, &member);
@@ -35,7 +36,8 @@ fn add_status(gauges: &mut Gauges, member: &Member) {
     for (role, clusters) in [("voter", &status.voters), ("learner", &status.learners)] {
         gauges.gauge("isthmus_federation_members", "Members.", &[("raft_role", role)], clusters.len() as f64);
         for cluster in clusters.iter().filter(|cluster| *cluster != member.cluster()) {
-            let (labels, is_up) = ([("cluster", cluster.as_str())], status.sessions.contains(cluster));
+            let labels = [("cluster", cluster.as_str())];
+            let is_up = status.sessions.contains(cluster);
             gauges.gauge("isthmus_federation_peer_up", "1 while a member is connected.", &labels, is_up);
         }
     }
@@ -50,7 +52,8 @@ fn add_invalid_extensions(gauges: &mut Gauges, member: &Member) {
 
 fn add_roots(gauges: &mut Gauges, trust: &TrustRoots) {
     for domain in trust.domains() {
-        let (labels, roots) = ([("trust_domain", domain.as_str())], trust.roots(domain));
+        let labels = [("trust_domain", domain.as_str())];
+        let roots = trust.roots(domain);
         gauges.gauge("isthmus_trust_roots", "Trusted roots.", &labels, roots.len() as f64);
         let expiry = |root| certificate::validity(root).ok()?.1.duration_since(UNIX_EPOCH).ok();
         if let Some(last) = roots.iter().filter_map(expiry).max() {

@@ -249,7 +249,8 @@ mod tests {
             (pending.open(Carrier::Tcp, 2), frames)
         };
         // Both sides dialled at once, and each sends on the session that it opened.
-        let ((first, mut first_frames), (second, mut second_frames)) = (open(), open());
+        let (first, mut first_frames) = open();
+        let (second, mut second_frames) = open();
         assert!(first.handle_frame(reachability(&["local"])).is_none());
         let request = SessionFrame { id: 9, body: Some(Body::Propose(vec![])) };
         assert!(second.handle_frame(request).is_some(), "now something arrived on the second session last");

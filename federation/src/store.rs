@@ -476,7 +476,8 @@ mod tests {
         let store = StatementStore::default();
         store.update_member("mesh", record.clone());
         let publish = |domain: &str, number: u64, root: &[u8]| {
-            let (trust_domain, roots) = (domain.parse().unwrap(), vec![STANDARD.encode(root)]);
+            let trust_domain = domain.parse().unwrap();
+            let roots = vec![STANDARD.encode(root)];
             let content = Content::TrustBundle(TrustBundle { trust_domain, roots });
             store.ingest(&signed(&key, "east", &content, number))
         };

@@ -153,7 +153,8 @@ mod tests {
     #[test]
     fn an_interrupted_membership_change_is_finished() {
         let node = |id: u64| (id, Node { cluster: format!("c-{id}") });
-        let (one, all) = (BTreeSet::from([1]), BTreeSet::from([1, 2, 3]));
+        let one = BTreeSet::from([1]);
+        let all = BTreeSet::from([1, 2, 3]);
         let members: BTreeMap<_, _> = [1, 2, 3].map(node).into();
         let step =
             |configs| next_step(&Membership::new_with_defaults(configs, []), 2, &members, |_, _| reachable_member(2).1);

@@ -16,7 +16,8 @@ pub async fn stream_events(
     loop {
         let (missed, mut events) = store.watch(revision, &history);
         for event in missed {
-            (revision, history) = (event.revision, event.history.clone());
+            revision = event.revision;
+            history = event.history.clone();
             if events_out.send(event).await.is_err() {
                 return;
             }
@@ -24,7 +25,8 @@ pub async fn stream_events(
         loop {
             match events.recv().await {
                 Ok(event) => {
-                    (revision, history) = (event.revision, event.history.clone());
+                    revision = event.revision;
+                    history = event.history.clone();
                     if events_out.send(event).await.is_err() {
                         return;
                     }

@@ -51,8 +51,10 @@ const LOAD_THREAD: &str = "load";
 
 fn main() {
     let load = Builder::new_multi_thread().worker_threads(1).thread_name(LOAD_THREAD).enable_all().build().unwrap();
-    let (mut east, mut west) = (Cluster::new("east"), Cluster::new("west"));
-    (east.own_threads, west.own_threads) = (true, true);
+    let mut east = Cluster::new("east");
+    let mut west = Cluster::new("west");
+    east.own_threads = true;
+    west.own_threads = true;
     let others = Builder::new_multi_thread().worker_threads(1).thread_name("gateways").enable_all().build().unwrap();
     let (mut east_gateway, west_gateway) = others.block_on(async {
         (east.gateway("gateway", NO_MEMBER, &[&west]), west.gateway("gateway", NO_MEMBER, &[&east]))
@@ -66,7 +68,8 @@ fn main() {
     for (name, interval) in [("as busy as possible", Duration::ZERO), ("3,200 requests/s", INTERVAL)] {
         let mut costs: Vec<_> = (0..RUNS).map(|_| measure(&load, (&east, &east_gateway), interval)).collect();
         costs.sort_by(|a, b| a.0.total_cmp(&b.0));
-        let (best, median) = (costs[0], costs[RUNS / 2]);
+        let best = costs[0];
+        let median = costs[RUNS / 2];
         println!(
             "{name}: {:.1} µs of CPU a request and gateway, best {:.1}; {:.0} requests/s",
             median.0, best.0, median.1
@@ -92,7 +95,8 @@ async fn serve() -> SocketAddr {
 
 async fn answer(mut tcp: TcpStream) {
     tcp.set_nodelay(true).unwrap();
-    let (mut request, response) = ([0; REQUEST], [2; RESPONSE]);
+    let mut request = [0; REQUEST];
+    let response = [2; RESPONSE];
     while tcp.read_exact(&mut request).await.is_ok() {
         if request[0] == 0 {
             let part = vec![3; 1 << 16];
@@ -113,9 +117,13 @@ fn measure(load: &Runtime, (east, gateway): (&Cluster, &Running), interval: Dura
         })
         .collect();
     std::thread::sleep(Duration::from_millis(300));
-    let (before, began, cpu) = (requests.load(Ordering::Relaxed), Instant::now(), gateway_cpu());
+    let before = requests.load(Ordering::Relaxed);
+    let began = Instant::now();
+    let cpu = gateway_cpu();
     std::thread::sleep(RUN);
-    let (after, seconds, cpu) = (requests.load(Ordering::Relaxed), began.elapsed().as_secs_f64(), gateway_cpu() - cpu);
+    let after = requests.load(Ordering::Relaxed);
+    let seconds = began.elapsed().as_secs_f64();
+    let cpu = gateway_cpu() - cpu;
     clients.iter().for_each(|client| client.abort());
     let count = (after - before) as f64;
     (cpu * 1e6 / 2.0 / count, count / seconds)
@@ -123,7 +131,8 @@ fn measure(load: &Runtime, (east, gateway): (&Cluster, &Running), interval: Dura
 
 async fn request_again(mut tcp: TcpStream, interval: Duration, requests: Arc<AtomicU64>) {
     tcp.set_nodelay(true).unwrap();
-    let (request, mut response) = ([1; REQUEST], [0; RESPONSE]);
+    let request = [1; REQUEST];
+    let mut response = [0; RESPONSE];
     let mut due = tokio::time::Instant::now() + interval.mul_f64(fastrand::f64());
     loop {
         if !interval.is_zero() {
@@ -139,9 +148,11 @@ async fn request_again(mut tcp: TcpStream, interval: Duration, requests: Arc<Ato
 /// Returns the seconds that a download takes, and the CPU time of both gateways.
 async fn download(east: &Cluster, gateway: &Running) -> (f64, f64) {
     let mut call = call_until(east, gateway.local, &header("west"), "accepted").await;
-    let (began, cpu) = (Instant::now(), gateway_cpu());
+    let began = Instant::now();
+    let cpu = gateway_cpu();
     call.tcp.write_all(&[0; REQUEST]).await.unwrap();
-    let (mut received, mut part) = (0, vec![0; 1 << 18]);
+    let mut received = 0;
+    let mut part = vec![0; 1 << 18];
     while received < DOWNLOAD {
         received += call.tcp.read(&mut part).await.unwrap();
     }

@@ -19,7 +19,8 @@ pub enum Parsed {
 /// Reads the ClientHello at the start of `bytes`.
 #[must_use]
 pub fn parse(bytes: &[u8]) -> Parsed {
-    let (mut acceptor, mut remaining) = (Acceptor::default(), bytes);
+    let mut acceptor = Acceptor::default();
+    let mut remaining = bytes;
     loop {
         match acceptor.accept() {
             Ok(Some(accepted)) => {

@@ -55,7 +55,8 @@ mod tests {
 
     #[test]
     fn a_connection_counts_until_its_guard_is_dropped() {
-        let (open, id): (_, EndpointId) = (ConnectionCounts::default(), "a".parse().unwrap());
+        let open = ConnectionCounts::default();
+        let id: EndpointId = "a".parse().unwrap();
         let take = |expected: usize| {
             let chosen = open.choose(|count| Some((id.clone(), count(&id))));
             let (open_connections, guard) = chosen.unwrap();

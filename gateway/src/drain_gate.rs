@@ -70,12 +70,14 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn it_closes_after_a_quiet_period_or_at_the_timeout() {
-        let (idle_gate, began) = (DrainGate::default(), Instant::now());
+        let idle_gate = DrainGate::default();
+        let began = Instant::now();
         assert!(idle_gate.admit());
         idle_gate.shut().await;
         assert!(!idle_gate.admit() && began.elapsed() == QUIET_PERIOD);
 
-        let (busy_gate, began) = (DrainGate::default(), Instant::now());
+        let busy_gate = DrainGate::default();
+        let began = Instant::now();
         let new_streams = async {
             while busy_gate.admit() {
                 tokio::time::sleep(QUIET_PERIOD / 2).await;

@@ -90,7 +90,8 @@ impl Path {
         if state == self.state {
             return false;
         }
-        (self.state, self.since) = (state, now);
+        self.state = state;
+        self.since = now;
         true
     }
 

@@ -36,7 +36,8 @@ pub async fn serve(context: &Context, mut tcp: TcpStream, version: u32) {
 
 async fn send_updates(context: &Context, tcp: &mut TcpStream, version: u32) -> std::io::Result<()> {
     let mut connectivity = context.tunnels.connectivity();
-    let (mut sent, mut sent_draining) = (ConnectivityMap::default(), None);
+    let mut sent = ConnectivityMap::default();
+    let mut sent_draining = None;
     let mut sink = [0; 64];
     let mut keepalive = tokio::time::interval(KEEPALIVE_INTERVAL);
     keepalive.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -51,7 +52,8 @@ async fn send_updates(context: &Context, tcp: &mut TcpStream, version: u32) -> s
         }
         updates.iter().try_for_each(|update| encode(update, &mut out)).map_err(std::io::Error::other)?;
         tcp.write_all(&out).await?;
-        (sent, sent_draining) = (now, Some(draining));
+        sent = now;
+        sent_draining = Some(draining);
         tokio::select! {
             changed = connectivity.changed() => changed.map_err(std::io::Error::other)?,
             () = context.drain.draining(), if !draining => {}

@@ -247,7 +247,8 @@ mod tests {
         assert!(!pulse.is_suspect(start + 650 * MS, 200 * MS), "four round trips are longer");
         assert_eq!(pulse.on_answer(probe, start + 800 * MS), Some(550 * MS));
         assert!(!pulse.is_suspect(start + 5_000 * MS, MS));
-        let (first, second) = (pulse.next_probe(start + 900 * MS), pulse.next_probe(start + 901 * MS));
+        let first = pulse.next_probe(start + 900 * MS);
+        let second = pulse.next_probe(start + 901 * MS);
         pulse.on_answer(second, start + 902 * MS);
         assert_eq!(pulse.on_answer(first, start + 903 * MS), None, "a later answer settles the earlier probe");
     }

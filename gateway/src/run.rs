@@ -221,8 +221,10 @@ async fn run_until_drained(config: Config, drain: Drain) -> Result<(), Error> {
     let common = &config.common;
     let admin = Admin::bind(common, "gateway")?;
     let registry = metrics::registry("gateway")?;
-    let (metrics, readiness) = (Metrics::new(&registry)?, Readiness::new());
-    let (identity_ready, feed_ready) = (readiness.require("identity"), readiness.require("feed"));
+    let metrics = Metrics::new(&registry)?;
+    let readiness = Readiness::new();
+    let identity_ready = readiness.require("identity");
+    let feed_ready = readiness.require("feed");
     let tunnels_ready = readiness.require("tunnels");
     let context = Arc::new(OnceLock::new());
     let admin = admin.router(admin::routes(&context));
@@ -238,7 +240,8 @@ async fn run_until_drained(config: Config, drain: Drain) -> Result<(), Error> {
     let hello = feed::Hello { role: feed::Role::Gateway, name: common.name.clone(), node: String::new() };
     let cache = common.state_dir.join("feed");
     let (mut updates, reporter) = feed::subscribe(&identity, &config.control, hello, cache, drain.clone());
-    let (snapshots, tunnels) = (gateway.context.snapshots.clone(), gateway.context.tunnels.clone());
+    let snapshots = gateway.context.snapshots.clone();
+    let tunnels = gateway.context.tunnels.clone();
     let feed_task = tokio::spawn(async move {
         let mut tunnels_ready = Some(tunnels_ready);
         while let Some(update) = updates.next().await {

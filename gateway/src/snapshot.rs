@@ -111,7 +111,8 @@ struct Inner {
 
 impl Default for SnapshotStore {
     fn default() -> Self {
-        let (current, changes) = (ArcSwap::from_pointee(Snapshot::default()), watch::Sender::new(0));
+        let current = ArcSwap::from_pointee(Snapshot::default());
+        let changes = watch::Sender::new(0);
         let (permission_changes, heartbeat) = Default::default();
         Self(Arc::new(Inner { current, changes, permission_changes, heartbeat, udp_watchers: Mutex::default() }))
     }
@@ -169,7 +170,8 @@ impl SnapshotStore {
         // Most updates are heartbeats and failover decisions, for which nothing is copied.
         let current = self.current();
         let mut next = Cow::Borrowed(&*current);
-        let (mut changed, mut refused) = (false, Vec::new());
+        let mut changed = false;
+        let mut refused = Vec::new();
         for resource in upserts {
             match resource {
                 Resource::Cluster(cluster) => {

@@ -111,7 +111,8 @@ impl Anchors {
     /// Adds the certificate that is to sign next. Fails if the list is full.
     pub(crate) fn announce(&mut self, der: &CertificateDer<'_>, now: SystemTime) -> Result<(), CaError> {
         let certificate = STANDARD.encode(der);
-        let (min_expiry, new_expiry) = (unix_seconds(now + self.leaf_ttl / 2), unix_seconds(now + self.leaf_ttl));
+        let min_expiry = unix_seconds(now + self.leaf_ttl / 2);
+        let new_expiry = unix_seconds(now + self.leaf_ttl);
         let list = self.list.extended(&certificate, min_expiry, new_expiry);
         if list.0.iter().all(|(existing, _)| *existing != certificate) {
             return Err(CaError::TooManyAnchors { max: MAX_ANCHORS });
@@ -290,7 +291,8 @@ mod tests {
 
         #[test]
         fn merging_drops_certificates_and_expiries_only_above_the_limit(a in lists(), b in lists()) {
-            let (merged, both) = (a.merged(&b), [&a.0[..], &b.0[..]].concat());
+            let merged = a.merged(&b);
+            let both = [&a.0[..], &b.0[..]].concat();
             let dropped = |(name, expiry): &&(String, u64)| !merged.0.iter().any(|(other, at)| other == name && at >= expiry);
             for (_, expiry) in both.iter().filter(dropped) {
                 prop_assert!(merged.0.len() == MAX_ANCHORS && merged.0.iter().all(|(_, at)| at >= expiry));

@@ -153,8 +153,8 @@ impl Ca {
         let rotation = RotationState::load(dir)?;
         anchors.remove(|anchor| rotation.is_retired(anchor) && *anchor != *signer.anchor)?;
         persist_signer(dir, &signer, &trust_domain)?;
-        let (roots, anchors_file) =
-            (watch::Sender::new(anchors.certificates()), watch::Sender::new(anchors.to_bytes()?));
+        let roots = watch::Sender::new(anchors.certificates());
+        let anchors_file = watch::Sender::new(anchors.to_bytes()?);
         Ok(Self(Arc::new(Inner {
             dir: dir.to_owned(),
             trust_domain,
@@ -245,7 +245,9 @@ impl Ca {
     pub fn local_identity(&self, id: &SpiffeId, drain: Drain) -> Result<Identity, CaError> {
         let mut signer_changes = self.signer_changes();
         let identity = Identity::new(self.issue_local(id)?, self.trust_roots());
-        let (ca, id, renewed) = (self.clone(), id.clone(), identity.clone());
+        let ca = self.clone();
+        let id = id.clone();
+        let renewed = identity.clone();
         tokio::spawn(async move {
             let renew_forever = async {
                 loop {

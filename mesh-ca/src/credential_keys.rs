@@ -172,7 +172,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let rotation = Duration::from_secs(1000);
         let mut roots = CredentialKeys::open_or_create(dir.path(), rotation, Duration::from_secs(100)).unwrap();
-        let (before, later) = (roots.all(), SystemTime::now() + rotation * 2);
+        let before = roots.all();
+        let later = SystemTime::now() + rotation * 2;
         let mine = roots.proposal(later).unwrap();
         let other_proposal = roots.proposal(later).unwrap();
         assert_ne!(mine, other_proposal);
@@ -185,7 +186,8 @@ mod tests {
     #[test]
     fn a_new_key_is_announced_before_it_signs_and_the_old_one_stays_known() {
         let dir = tempfile::tempdir().unwrap();
-        let (rotation, announced) = (Duration::from_secs(1000), Duration::from_secs(100));
+        let rotation = Duration::from_secs(1000);
+        let announced = Duration::from_secs(100);
         let mut roots = CredentialKeys::open_or_create(dir.path(), rotation, announced).unwrap();
         let now = SystemTime::now();
         let first = roots.signing_key(now).unwrap();

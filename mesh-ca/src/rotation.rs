@@ -76,7 +76,8 @@ impl RotationState {
 
     /// Starts a rotation to this CA.
     pub fn start(&mut self, successor: &PluginCa, author: String, now_ms: u64) {
-        let (root, ignored) = (fingerprint(successor.certificate()), BTreeSet::new());
+        let root = fingerprint(successor.certificate());
+        let ignored = BTreeSet::new();
         self.last =
             Some(Progress { root, step: Step::Announced, author, started_ms: now_ms, step_ms: now_ms, ignored });
         self.successor = signer_file::encode_files(&successor.signer);
@@ -85,7 +86,8 @@ impl RotationState {
     /// Records that a step is done.
     pub fn complete(&mut self, step: Step, now_ms: u64) {
         if let Some(last) = &mut self.last {
-            (last.step, last.step_ms) = (step, now_ms);
+            last.step = step;
+            last.step_ms = now_ms;
         }
         if step >= Step::Switched {
             self.successor.clear();

@@ -99,7 +99,8 @@ pub(crate) fn open_for_plugin(
         }
     };
     if stored.trust_domain != *domain {
-        let (found, expected) = (stored.trust_domain, domain.clone());
+        let found = stored.trust_domain;
+        let expected = domain.clone();
         return Err(CaError::TrustDomainMismatch { path, found, expected });
     }
     let key = STANDARD.decode(&stored.token_key).map_err(|error| damaged(error.to_string()))?;
@@ -113,14 +114,16 @@ pub(crate) fn open_for_plugin(
 fn decode_authority(path: &Path, stored: StoredAuthority, domain: &TrustDomain) -> Result<Authority, CaError> {
     let damaged = |reason: String| CaError::Damaged { path: path.to_owned(), reason };
     if stored.trust_domain != *domain {
-        let (found, expected) = (stored.trust_domain, domain.clone());
+        let found = stored.trust_domain;
+        let expected = domain.clone();
         return Err(CaError::TrustDomainMismatch { path: path.to_owned(), found, expected });
     }
     let decode = |text: &str| STANDARD.decode(text).map_err(|error| damaged(error.to_string()));
     let key = PrivatePkcs8KeyDer::from(decode(&stored.key)?);
     let key = KeyPair::from_pkcs8_der_and_sign_algo(&key, &rcgen::PKCS_ECDSA_P256_SHA256)
         .map_err(|error| damaged(format!("the root's key: {error}")))?;
-    let (root, token_key) = (CertificateDer::from(decode(&stored.root)?), decode(&stored.token_key)?);
+    let root = CertificateDer::from(decode(&stored.root)?);
+    let token_key = decode(&stored.token_key)?;
     if token_key.len() != TOKEN_KEY_LENGTH {
         return Err(damaged("the token key has the wrong length".into()));
     }
@@ -140,7 +143,8 @@ fn generate_authority(domain: &TrustDomain) -> Result<StoredAuthority, CaError> 
 
 /// Creates a root that replaces the first one. Its subject is unique, because verifiers look up issuers by subject.
 pub(crate) fn generate_next_root(domain: &TrustDomain) -> Result<(rcgen::Certificate, KeyPair), CaError> {
-    let (mut params, key) = (root_params(domain)?, KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?);
+    let mut params = root_params(domain)?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let unit = format!("{NEXT_ROOT_UNIT}{:016x}", fingerprint(key.public_key_raw()));
     params.distinguished_name.push(DnType::OrganizationalUnitName, unit);
     Ok((params.self_signed(&key)?, key))

@@ -99,7 +99,8 @@ mod tests {
 
     #[test]
     fn a_token_is_valid_until_it_expires_and_any_changed_byte_is_refused() {
-        let (key, now) = ([1u8; 32], SystemTime::now());
+        let key = [1u8; 32];
+        let now = SystemTime::now();
         let claims = Claims {
             ns: "bookinfo".into(),
             sa: "reviews".into(),

@@ -32,7 +32,8 @@ impl Exchange for Service {
 
     async fn call(&self, request: Request<ControlCall>) -> Result<Response<ControlResponse>, Status> {
         self.check_is_control(&request)?;
-        let (member, call) = (&self.0, request.into_inner());
+        let member = &self.0;
+        let call = request.into_inner();
         let to = call.to.clone();
         if to == member.cluster() {
             return Ok(Response::new(member.controls.call(&to, call).await));
@@ -67,7 +68,8 @@ impl Exchange for Service {
 }
 
 async fn send_events(member: Arc<Member>, out: mpsc::Sender<Result<ExchangeEvent, Status>>) {
-    let (mut summaries, mut details) = (member.summaries.reader(), member.details.subscribe());
+    let mut summaries = member.summaries.reader();
+    let mut details = member.details.subscribe();
     let mut calls = member.controls.subscribe();
     while let Ok(slot) = out.reserve().await {
         let event = tokio::select! {

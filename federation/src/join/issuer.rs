@@ -41,7 +41,8 @@ pub async fn issue_token(member: &Member, cluster: &str, ttl: Duration) -> Resul
         let remedy = "expose the gateways of this cluster, or create the token in a cluster whose gateways are exposed";
         return Err(Refusal::new(error, remedy));
     }
-    let (id, secret) = (token::to_hex(&token::random_bytes(8)?), token::random_bytes(32)?);
+    let id = token::to_hex(&token::random_bytes(8)?);
+    let secret = token::random_bytes(32)?;
     let expires = unix_now() + ttl.as_secs();
     let hash = token::hash_secret(&secret);
     member
@@ -137,7 +138,8 @@ pub fn check_request(
     match state.members().find(|member| shares_ca_key(member, request)) {
         None => Ok(()),
         Some(member) => {
-            let (name, cluster) = (&request.cluster, &member.cluster);
+            let name = &request.cluster;
+            let cluster = &member.cluster;
             let error = format!(
                 "{name} and {cluster} have the same certificate authority, so each could issue certificates for the \
                  other's workloads"

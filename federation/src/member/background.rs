@@ -83,7 +83,8 @@ async fn propose_batch(member: &Member) -> bool {
 async fn send_reachability(member: Arc<Member>) {
     let mut changes = member.sessions.watch_changes();
     changes.mark_changed();
-    let (mut last_sent, mut sent_at) = (vec![], Instant::now());
+    let mut last_sent = vec![];
+    let mut sent_at = Instant::now();
     loop {
         let sessions_changed = tokio::select! {
             changed = changes.changed() => if changed.is_ok() { true } else { return },
@@ -95,7 +96,8 @@ async fn send_reachability(member: Arc<Member>) {
         let interval = if has_heartbeats { REACHABILITY_INTERVAL } else { STATUS_INTERVAL };
         if sessions_changed || clusters != last_sent || sent_at.elapsed() >= interval {
             member.sessions.send_reachability(clusters.clone());
-            (last_sent, sent_at) = (clusters, Instant::now());
+            last_sent = clusters;
+            sent_at = Instant::now();
         }
     }
 }

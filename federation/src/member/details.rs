@@ -33,12 +33,14 @@ pub(super) async fn refresh_details(member: Arc<Member>) {
         member.raft.get().map_or(0, |(_, _, identity)| identity.membership_history.len().saturating_sub(1));
     let mut known = member.history_length().max(before_join);
     while member.drain.unless_draining(tokio::time::sleep(STATUS_INTERVAL)).await.is_some() {
-        let (length, now_ms) = (member.history_length(), unix_ms());
+        let length = member.history_length();
+        let now_ms = unix_ms();
         if length > known {
             for position in known..length {
                 times.entry(position).or_insert(now_ms);
             }
-            (times, known) = (times.split_off(&length.saturating_sub(MAX_CHANGES)), length);
+            times = times.split_off(&length.saturating_sub(MAX_CHANGES));
+            known = length;
             store_times(&member, times.clone()).await;
         }
         let lists =

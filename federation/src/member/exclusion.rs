@@ -119,7 +119,9 @@ impl Member {
 
 /// Tells the other members the state of this one's log whenever it changes, and stores theirs.
 pub(super) async fn share_log_state(member: Arc<Member>) {
-    let (mut last_sent, mut stamped_at, mut is_failing) = (None, Instant::now(), false);
+    let mut last_sent = None;
+    let mut stamped_at = Instant::now();
+    let mut is_failing = false;
     while member.drain.unless_draining(tokio::time::sleep(POLL_INTERVAL)).await.is_some() {
         let Some(check) = member.log_check.get().cloned() else { continue };
         let is_stamp_due = stamped_at.elapsed() >= STAMP_INTERVAL;

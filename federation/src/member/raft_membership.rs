@@ -31,7 +31,9 @@ fn update_last_connected(member: &Member, last_connected: &mut LastConnected) {
 
 /// Changes the Raft membership step by step while this member is the leader.
 pub(super) async fn reconcile_membership(member: Arc<Member>) {
-    let (mut last_connected, mut catch_up, start) = (LastConnected::new(), CatchUp::default(), Instant::now());
+    let mut last_connected = LastConnected::new();
+    let mut catch_up = CatchUp::default();
+    let start = Instant::now();
     while member.drain.unless_draining(tokio::time::sleep(POLL_INTERVAL)).await.is_some() {
         update_last_connected(&member, &mut last_connected);
         let Some(raft) = member.raft() else { continue };

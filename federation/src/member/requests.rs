@@ -71,7 +71,9 @@ impl Member {
                 }
                 request => request,
             };
-            let (member, responses, from) = (Arc::clone(self), session.sender(), cluster.to_owned());
+            let member = Arc::clone(self);
+            let responses = session.sender();
+            let from = cluster.to_owned();
             tokio::spawn(async move {
                 if let Some(body) = member.handle_request(&from, request).await {
                     let _ = responses.send(SessionFrame { id, body: Some(body) }).await;

@@ -73,7 +73,8 @@ impl Member {
 
     /// Returns the join entry with which the local cluster begins a generation.
     fn check_restorable(&self, state: &State) -> Result<MemberRecord, Refusal> {
-        let (mesh, cluster) = (&self.config.common.mesh, self.cluster());
+        let mesh = &self.config.common.mesh;
+        let cluster = self.cluster();
         if state.mesh() != mesh.as_str() {
             let error = format!("the backup is of mesh {:?}, and this cluster is configured for {mesh}", state.mesh());
             return Err(Refusal::new(error, "use a backup of this mesh"));

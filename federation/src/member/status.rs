@@ -42,7 +42,8 @@ impl Member {
         let Some(raft) = self.raft() else { return FederationStatus::default() };
         let metrics = raft_metrics(raft);
         let membership = metrics.membership_config.membership();
-        let (sets, committed) = (self.voter_sets(membership), self.committed_version());
+        let sets = self.voter_sets(membership);
+        let committed = self.committed_version();
         FederationStatus {
             leader: metrics.current_leader.map(|id| cluster_of(membership, id)).unwrap_or_default(),
             term: metrics.current_term,
@@ -96,7 +97,9 @@ fn explain_write_failure(sets: &[VoterSet], leader: Option<&str>, local_cluster:
         let unreachable: Vec<_> =
             set.iter().filter(|(_, reachable)| !reachable).map(|(cluster, _)| cluster.as_str()).collect();
         let when = if sets.len() > 1 { " while the voters are being changed" } else { "" };
-        let (reachable, all, unreachable) = (reachable_count(set), set.len(), unreachable.join(", "));
+        let reachable = reachable_count(set);
+        let all = set.len();
+        let unreachable = unreachable.join(", ");
         return Refusal::new(
             format!(
                 "no quorum{when}: {reachable} of {all} voters can be reached from {local_cluster} ({unreachable} cannot)"
@@ -121,7 +124,8 @@ mod tests {
 
     #[test]
     fn joint_consensus_needs_a_majority_of_both_voter_sets() {
-        let (before, after) = (set(&[("us", false)]), set(&[("us", false), ("eu", true), ("ap", true)]));
+        let before = set(&[("us", false)]);
+        let after = set(&[("us", false), ("eu", true), ("ap", true)]);
         assert_eq!(set_without_majority(std::slice::from_ref(&after)), None);
         let both = [before.clone(), after];
         assert_eq!(set_without_majority(&both), Some(&before));

@@ -156,7 +156,8 @@ impl<C: MeshTypeConfig> RaftLogReader<C> for Log {
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<EntryOf<C>>, io::Error> {
         let transaction = self.0.begin_read().map_err(io_error)?;
         let table = transaction.open_table(LOG).map_err(io_error)?;
-        let (mut entries, mut size) = (vec![], 0);
+        let mut entries = vec![];
+        let mut size = 0;
         for entry in table.range(start..end).map_err(io_error)? {
             let (_, bytes) = entry.map_err(io_error)?;
             size += bytes.value().len();
@@ -191,7 +192,8 @@ impl<C: MeshTypeConfig> RaftLogStorage<C> for Log {
     }
 
     async fn save_vote(&mut self, vote: &VoteOf<C>) -> Result<(), io::Error> {
-        let (log, vote) = (self.clone(), *vote);
+        let log = self.clone();
+        let vote = *vote;
         blocking::run(move || log.set_meta("vote", &vote)).await
     }
 
@@ -229,7 +231,8 @@ impl<C: MeshTypeConfig> RaftLogStorage<C> for Log {
 
     async fn purge(&mut self, upto: LogIdOf<C>) -> Result<(), io::Error> {
         // In one transaction, because openraft does not start with a log that ends before its purged position.
-        let (bytes, last) = (serde_json::to_vec(&upto)?, upto.index());
+        let bytes = serde_json::to_vec(&upto)?;
+        let last = upto.index();
         self.write(move |transaction| {
             transaction.open_table(META)?.insert("purged", bytes.as_slice())?;
             Ok(transaction.open_table(LOG)?.retain_in(..=last, |_, _| false)?)

@@ -45,9 +45,11 @@ impl State {
     /// # Errors
     /// Returns the reason if the cluster is not an operator, or has another key.
     pub fn begin_generation(&mut self, record: MemberRecord, token: String, key: &FederationKey) -> Result<(), String> {
-        let (mesh, cluster) = (self.mesh.clone(), record.cluster.clone());
+        let mesh = self.mesh.clone();
+        let cluster = record.cluster.clone();
         // Nobody can redeem the token, because no secret has an empty hash.
-        let (hash, expires) = (Blob(vec![]), 0);
+        let hash = Blob(vec![]);
+        let expires = 0;
         let issue = MembershipChange::IssueToken { id: token.clone(), cluster: cluster.clone(), hash, expires };
         let raft_id = self.next_raft_id() + SKIPPED_RAFT_IDS;
         let mut record = MemberRecord { raft_id, issuer: cluster.clone(), ..record };

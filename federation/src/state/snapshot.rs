@@ -62,7 +62,8 @@ impl State {
     /// Names what is missing or older.
     pub fn check_follows(&self, earlier: &Self) -> Result<(), String> {
         if self.membership_history.len() < earlier.membership_history.len() {
-            let (count, known) = (self.membership_history.len(), earlier.membership_history.len());
+            let count = self.membership_history.len();
+            let known = earlier.membership_history.len();
             return Err(format!("it has {count} membership changes, but {known} are already known"));
         }
         self.check_common_history(&earlier.membership_history)?;

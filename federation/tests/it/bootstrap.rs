@@ -47,7 +47,8 @@ fn members(member: &Member) -> Vec<String> {
 #[tokio::test]
 async fn a_bootstrap_that_was_interrupted_is_finished_when_the_member_starts_again() {
     let key = FederationKey::generate_pkcs8().unwrap();
-    let (whole, interrupted) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let whole = tempfile::tempdir().unwrap();
+    let interrupted = tempfile::tempdir().unwrap();
     let first = open(whole.path(), &key).await.unwrap();
     first.bootstrap().await.unwrap();
 
@@ -78,7 +79,8 @@ async fn of_two_bootstraps_at_once_one_starts_the_mesh() {
 async fn a_state_directory_that_another_member_uses_is_left_alone() {
     let folder = tempfile::tempdir().unwrap();
     let key = FederationKey::generate_pkcs8().unwrap();
-    let (first, second) = (open(folder.path(), &key).await.unwrap(), open(folder.path(), &key).await.unwrap());
+    let first = open(folder.path(), &key).await.unwrap();
+    let second = open(folder.path(), &key).await.unwrap();
     first.bootstrap().await.unwrap();
     let stored = std::fs::read(folder.path().join("member.json")).unwrap();
     let refusal = second.bootstrap().await.unwrap_err();

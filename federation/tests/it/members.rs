@@ -107,7 +107,8 @@ impl Cluster {
     fn start(&mut self) {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let member = runtime.block_on(async {
-            let (key, drain) = (FederationKey::from_pkcs8(&self.key).unwrap(), Drain::new());
+            let key = FederationKey::from_pkcs8(&self.key).unwrap();
+            let drain = Drain::new();
             let member = Member::open(self.config(), self.identity.clone(), key, drain.clone()).await.unwrap();
             let tls = tls::server_config(&self.identity, AllowedPeers::Any, &[ALPN, grpc::ALPN], ClientAuth::Optional);
             let routes = tonic::service::Routes::new(MemberServer::new(Service(Arc::clone(&member))));
@@ -317,8 +318,11 @@ fn a_summary_is_relayed_between_members_without_a_session() {
         cluster.start();
         cluster
     });
-    let ((_, sender), (runtime, receiver)) = (west.running.as_ref().unwrap(), south.running.as_ref().unwrap());
-    let (mesh, cluster, content) = ("mesh.local".into(), "us-west".into(), vec![7; MAX_SUMMARY_SIZE].into());
+    let (_, sender) = west.running.as_ref().unwrap();
+    let (runtime, receiver) = south.running.as_ref().unwrap();
+    let mesh = "mesh.local".into();
+    let cluster = "us-west".into();
+    let content = vec![7; MAX_SUMMARY_SIZE].into();
     let mut summary = SignedSummary { mesh, cluster, version: 1, content, ..SignedSummary::default() };
     receiver.key.sign_summary(&mut summary);
     assert!(sender.accept_summary("us-west", summary.clone()).unwrap_err().contains("not signed"));

@@ -108,7 +108,8 @@ fn every_invariant_holds_for_every_seed() {
 #[test]
 fn one_seed_runs_the_same_way_twice() {
     let seed = env_number("ISTHMUS_SEED").unwrap_or(1);
-    let (first, second) = (run(seed, DEFAULT_SCENARIO, true), run(seed, DEFAULT_SCENARIO, true));
+    let first = run(seed, DEFAULT_SCENARIO, true);
+    let second = run(seed, DEFAULT_SCENARIO, true);
     if env_number("ISTHMUS_SEED").is_some() {
         println!("{}", first.trace.join("\n"));
     }

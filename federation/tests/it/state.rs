@@ -108,7 +108,9 @@ fn regions(state: &State, cluster: &str) -> Vec<String> {
 
 #[test]
 fn a_token_admits_one_key_and_that_key_may_retry() {
-    let (east, west, thief) = (Cluster::new("east"), Cluster::new("west"), Cluster::new("west"));
+    let east = Cluster::new("east");
+    let west = Cluster::new("west");
+    let thief = Cluster::new("west");
     let mut state = bootstrapped(&east);
     token_for(&mut state, &east, "west", "t");
     assert_refused(&join(&mut state, "unknown", west.record(&east, 2)), "not known");
@@ -126,7 +128,9 @@ fn a_token_admits_one_key_and_that_key_may_retry() {
 
 #[test]
 fn a_join_entry_that_the_issuer_did_not_countersign_changes_nothing() {
-    let (east, west, other) = (Cluster::new("east"), Cluster::new("west"), Cluster::new("east"));
+    let east = Cluster::new("east");
+    let west = Cluster::new("west");
+    let other = Cluster::new("east");
     let mut state = bootstrapped(&east);
     token_for(&mut state, &east, "west", "t");
     assert_refused(&join(&mut state, "t", west.record(&other, 2)), "not signed");
@@ -135,7 +139,8 @@ fn a_join_entry_that_the_issuer_did_not_countersign_changes_nothing() {
 
 #[test]
 fn a_statement_signed_by_another_cluster_is_ignored() {
-    let (east, west) = (Cluster::new("east"), Cluster::new("west"));
+    let east = Cluster::new("east");
+    let west = Cluster::new("west");
     let mut state = bootstrapped(&east);
     token_for(&mut state, &east, "west", "t");
     join(&mut state, "t", west.record(&east, 2));
@@ -150,7 +155,9 @@ fn a_statement_signed_by_another_cluster_is_ignored() {
 
 #[test]
 fn a_reinstalled_cluster_starts_over_and_its_old_key_is_ignored() {
-    let (east, before, after) = (Cluster::new("east"), Cluster::new("west"), Cluster::new("west"));
+    let east = Cluster::new("east");
+    let before = Cluster::new("west");
+    let after = Cluster::new("west");
     let mut state = bootstrapped(&east);
     token_for(&mut state, &east, "west", "first");
     join(&mut state, "first", before.record(&east, 2));
@@ -174,7 +181,8 @@ fn east_and_west(east: &Cluster, west: &Cluster) -> State {
 
 #[test]
 fn only_operators_eject_and_an_ejected_key_never_rejoins() {
-    let (east, west) = (Cluster::new("east"), Cluster::new("west"));
+    let east = Cluster::new("east");
+    let west = Cluster::new("west");
     let mut state = east_and_west(&east, &west);
     assert_refused(&state.apply(west.ejection_of(&east)).0, "not an operator");
     assert_refused(&state.apply(east.ejection_of(&east)).0, "last operator");
@@ -191,7 +199,8 @@ fn only_operators_eject_and_an_ejected_key_never_rejoins() {
 
 #[test]
 fn forged_and_replayed_membership_changes_have_no_effect() {
-    let (east, west) = (Cluster::new("east"), Cluster::new("west"));
+    let east = Cluster::new("east");
+    let west = Cluster::new("west");
     let mut state = east_and_west(&east, &west);
     let forged = |change: MembershipChange| change.sign("mesh", "east", &west.key);
     for change in [
@@ -215,7 +224,8 @@ fn forged_and_replayed_membership_changes_have_no_effect() {
 
 #[test]
 fn a_token_issuer_that_is_not_an_operator_cannot_replace_another_cluster() {
-    let (east, west) = (Cluster::new("east"), Cluster::new("west"));
+    let east = Cluster::new("east");
+    let west = Cluster::new("west");
     let mut state = east_and_west(&east, &west);
     token_for(&mut state, &west, "east", "replacement");
     let impostor = Cluster::new("east");
@@ -226,7 +236,8 @@ fn a_token_issuer_that_is_not_an_operator_cannot_replace_another_cluster() {
 
 #[test]
 fn a_cluster_that_rejoins_with_its_key_gets_a_new_raft_id() {
-    let (east, west) = (Cluster::new("east"), Cluster::new("west"));
+    let east = Cluster::new("east");
+    let west = Cluster::new("west");
     let mut state = east_and_west(&east, &west);
     token_for(&mut state, &east, "west", "again");
     assert_eq!(join(&mut state, "again", west.record(&east, 3)), CommandResponse::Applied);
@@ -243,7 +254,8 @@ fn resent_snapshot(state: &State, change: impl FnOnce(&mut serde_json::Value)) -
 
 #[test]
 fn a_snapshot_with_forged_content_is_refused() {
-    let (east, west) = (Cluster::new("east"), Cluster::new("west"));
+    let east = Cluster::new("east");
+    let west = Cluster::new("west");
     let mut state = east_and_west(&east, &west);
     let earlier = state.clone();
     state.apply(west.statement(&west, "newer", 2));
@@ -266,7 +278,8 @@ fn a_snapshot_with_forged_content_is_refused() {
 
 #[test]
 fn a_history_that_omits_an_ejection_or_starts_differently_is_refused() {
-    let (east, west) = (Cluster::new("east"), Cluster::new("west"));
+    let east = Cluster::new("east");
+    let west = Cluster::new("west");
     let before = east_and_west(&east, &west);
     let mut ejected = before.clone();
     assert_eq!(ejected.apply(east.ejection_of(&west)).0, CommandResponse::Applied);
@@ -278,7 +291,8 @@ fn a_history_that_omits_an_ejection_or_starts_differently_is_refused() {
 
 #[test]
 fn a_join_entry_cannot_make_its_cluster_an_operator() {
-    let (east, west) = (Cluster::new("east"), Cluster::new("west"));
+    let east = Cluster::new("east");
+    let west = Cluster::new("west");
     let mut state = bootstrapped(&east);
     token_for(&mut state, &east, "west", "t");
     let mut record = MemberRecord::decode(west.record(&east, 2).0.as_slice()).unwrap();
@@ -294,8 +308,10 @@ fn certificate(key: &rcgen::KeyPair, name: &str) -> Vec<u8> {
 
 #[test]
 fn a_cluster_that_shares_a_ca_key_with_a_member_cannot_join() {
-    let (east, west) = (Cluster::new("east"), Cluster::new("west"));
-    let (one, other) = (rcgen::KeyPair::generate().unwrap(), rcgen::KeyPair::generate().unwrap());
+    let east = Cluster::new("east");
+    let west = Cluster::new("west");
+    let one = rcgen::KeyPair::generate().unwrap();
+    let other = rcgen::KeyPair::generate().unwrap();
     let mut state = State::default();
     let mut record = MemberRecord::decode(east.record(&east, 1).0.as_slice()).unwrap();
     record.roots = vec![certificate(&one, "east")];
@@ -326,7 +342,8 @@ fn a_cluster_that_shares_a_ca_key_with_a_member_cannot_join() {
 
 #[test]
 fn a_restored_federation_begins_a_generation_and_learns_of_later_ejections() {
-    let (east, west) = (Cluster::new("east"), Cluster::new("west"));
+    let east = Cluster::new("east");
+    let west = Cluster::new("west");
     let mut state = east_and_west(&east, &west);
     token_for(&mut state, &east, "north", "unused");
     let mut restored = state.clone();

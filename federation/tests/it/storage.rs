@@ -43,7 +43,8 @@ fn assert_kept(error: Option<Error>, file: &str, reason: &str) {
 #[tokio::test]
 async fn files_that_another_process_has_open_are_not_called_damaged() {
     let folder = tempfile::tempdir().unwrap();
-    let (log, state) = (folder.path().join("log.redb"), folder.path().join("state.redb"));
+    let log = folder.path().join("log.redb");
+    let state = folder.path().join("state.redb");
     let _other_process = (Log::open(&log, true).unwrap(), open_state(&state).unwrap());
     assert_kept(Log::open(&log, false).err(), "log.redb", "in use by another process");
     assert_kept(open_state(&state).err(), "state.redb", "in use by another process");
@@ -59,7 +60,8 @@ fn write(path: &Path, table: &str, key: &str, value: &[u8]) {
 #[tokio::test]
 async fn files_of_a_later_release_are_not_called_damaged() {
     let folder = tempfile::tempdir().unwrap();
-    let (log, state) = (folder.path().join("log.redb"), folder.path().join("state.redb"));
+    let log = folder.path().join("log.redb");
+    let state = folder.path().join("state.redb");
     write(&log, "meta", "version", b"3");
     write(&state, "snapshot", "snapshot", br#"{"version":3,"applied":"in another form"}"#);
     assert_kept(Log::open(&log, false).err(), "log.redb", "from another release");

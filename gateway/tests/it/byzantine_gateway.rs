@@ -22,7 +22,9 @@ struct Mesh {
 
 impl Mesh {
     async fn new() -> Self {
-        let (east, west, north) = (Cluster::new("east"), Cluster::new("west"), Cluster::new("north"));
+        let east = Cluster::new("east");
+        let west = Cluster::new("west");
+        let north = Cluster::new("north");
         let mut east_gateway = east.gateway("gateway", NO_MEMBER, &[&west]);
         let west_gateway = west.gateway("gateway", NO_MEMBER, &[&east, &north]);
         west_gateway.apply(reviews(Consumers::All, &[("reviews-1", echo().await)]));
@@ -142,11 +144,14 @@ async fn garbage_on_a_control_stream_ends_only_its_tunnel() {
 
 #[tokio::test]
 async fn a_root_of_one_cluster_proves_no_gateway_of_another() {
-    let (east, west, north) = (Cluster::new("east"), Cluster::new("west"), Cluster::new("north"));
+    let east = Cluster::new("east");
+    let west = Cluster::new("west");
+    let north = Cluster::new("north");
     let west_gateway = west.gateway("gateway", NO_MEMBER, &[&east, &north]);
     west_gateway.apply([east.remote_cluster_at(&[]), north.remote_cluster_at(&[])]);
     // North publishes a CA as its own that signs names of east.
-    let (forger, context) = (Cluster::new("east"), &west_gateway.context);
+    let forger = Cluster::new("east");
+    let context = &west_gateway.context;
     let mut roots = (*context.identity.trust()).clone();
     roots.add(north.ca.trust_domain(), forger.ca.roots().remove(0));
     context.identity.set_trust(roots);

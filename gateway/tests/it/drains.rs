@@ -26,7 +26,8 @@ const LATE: Duration = Duration::from_millis(30);
 /// Returns the result of a future, and the longest delay of a timer in this runtime meanwhile.
 async fn with_timer_delay<T>(future: impl Future<Output = T>) -> (T, Duration) {
     const TICK: Duration = Duration::from_millis(5);
-    let (due, longest) = (Cell::new(Instant::now() + TICK), Cell::new(Duration::ZERO));
+    let due = Cell::new(Instant::now() + TICK);
+    let longest = Cell::new(Duration::ZERO);
     let measure = async {
         loop {
             tokio::time::sleep_until(due.get()).await;
@@ -52,10 +53,13 @@ struct Mesh {
 }
 
 async fn mesh() -> Mesh {
-    let (east, west) = (Cluster::new("east"), Cluster::new("west"));
+    let east = Cluster::new("east");
+    let west = Cluster::new("west");
     let mut east_gateway = east.gateway("gateway", NO_MEMBER, &[&west]);
-    let (first, second) = (west.gateway("gateway", NO_MEMBER, &[&east]), west.second_gateway(NO_MEMBER, &[&east]));
-    let (cable, echo) = (Cable::new(first.tunnel).await, echo().await);
+    let first = west.gateway("gateway", NO_MEMBER, &[&east]);
+    let second = west.second_gateway(NO_MEMBER, &[&east]);
+    let cable = Cable::new(first.tunnel).await;
+    let echo = echo().await;
     for gateway in [&first, &second] {
         gateway.apply(reviews(Consumers::All, &[("reviews-1", echo)]));
         gateway.apply([east.remote_cluster_at(&[east_gateway.tunnel])]);
@@ -190,7 +194,8 @@ async fn a_tunnel_drains_when_its_address_is_removed_and_is_dialled_again_when_t
 
 #[tokio::test]
 async fn the_only_gateway_of_a_cluster_refuses_new_streams_only_after_it_announced_its_drain() {
-    let (east, west) = (Cluster::new("east"), Cluster::new("west"));
+    let east = Cluster::new("east");
+    let west = Cluster::new("west");
     let mut east_gateway = east.gateway("gateway", NO_MEMBER, &[&west]);
     let west_gateway = west.gateway("gateway", NO_MEMBER, &[&east]);
     west_gateway.apply(reviews(Consumers::All, &[("reviews-1", echo().await)]));

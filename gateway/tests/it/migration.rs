@@ -32,7 +32,8 @@ impl Mesh {
         west.configure = |config| config.workers = Some(8);
         let mut east_gateway = east.gateway("gateway", NO_MEMBER, &[&west]);
         let west_gateway = west.gateway("gateway", NO_MEMBER, &[&east]);
-        let (cable, app) = (Cable::new(west_gateway.tunnel).await, TcpListener::bind("127.0.0.1:0").await.unwrap());
+        let cable = Cable::new(west_gateway.tunnel).await;
+        let app = TcpListener::bind("127.0.0.1:0").await.unwrap();
         for gateway in [&east_gateway, &west_gateway] {
             gateway.apply(reviews(Consumers::All, &[("reviews-1", app.local_addr().unwrap())]));
         }
@@ -70,7 +71,8 @@ fn addresses_of(tunnel: &std::sync::Arc<isthmus_gateway::tunnel::Tunnel>) -> (St
 
 /// Sends bytes from one end of a stream to the other.
 async fn carry(from: &mut (impl AsyncWrite + Unpin), to: &mut (impl AsyncRead + Unpin)) {
-    let (part, mut received) = (vec![7; PART], vec![0; PART]);
+    let part = vec![7; PART];
+    let mut received = vec![0; PART];
     let carried = async { tokio::try_join!(from.write_all(&part), to.read_exact(&mut received)) };
     tokio::time::timeout(LIMIT, carried).await.expect("the stream stalled").expect("the stream broke");
     assert!(received == part);

@@ -21,7 +21,8 @@ struct Mesh {
 
 impl Mesh {
     async fn new() -> Self {
-        let (east, west) = (Cluster::new("east"), Cluster::new("west"));
+        let east = Cluster::new("east");
+        let west = Cluster::new("west");
         let mut east_gateway = east.gateway("gateway", NO_MEMBER, &[&west]);
         let west_gateway = west.gateway("gateway", NO_MEMBER, &[&east]);
         let cable = Cable::new(east_gateway.tunnel).await;

@@ -19,7 +19,8 @@ async fn wait_for_state(updates: &mut mpsc::UnboundedReceiver<PathUpdate>, state
 
 #[tokio::test]
 async fn a_broken_path_is_suspect_and_then_lost_until_it_works_again() {
-    let (east, west) = (Cluster::new("east"), Cluster::new("west"));
+    let east = Cluster::new("east");
+    let west = Cluster::new("west");
     let mut east_gateway = east.gateway("gateway", NO_MEMBER, &[&west]);
     let west_gateway = west.gateway("gateway", NO_MEMBER, &[&east]);
     let cable = Cable::new(west_gateway.tunnel).await;
@@ -50,7 +51,8 @@ async fn a_broken_path_is_suspect_and_then_lost_until_it_works_again() {
 
 #[tokio::test]
 async fn a_stream_without_an_answer_is_refused_with_a_timeout() {
-    let (east, west) = (Cluster::new("east"), Cluster::new("west"));
+    let east = Cluster::new("east");
+    let west = Cluster::new("west");
     let mut east_gateway = east.gateway("gateway", NO_MEMBER, &[&west]);
     let west_gateway = west.gateway("gateway", NO_MEMBER, &[&east]);
     let cable = Cable::new(west_gateway.tunnel).await;
@@ -63,7 +65,9 @@ async fn a_stream_without_an_answer_is_refused_with_a_timeout() {
 
 #[tokio::test]
 async fn only_a_gateway_of_the_expected_cluster_is_accepted() {
-    let (east, west, north) = (Cluster::new("east"), Cluster::new("west"), Cluster::new("north"));
+    let east = Cluster::new("east");
+    let west = Cluster::new("west");
+    let north = Cluster::new("north");
     let mut east_gateway = east.gateway("gateway", NO_MEMBER, &[&west, &north]);
     // At the address of west there is a gateway of north, and then another component of west. Both sides report why the
     // tunnel is refused.
@@ -98,7 +102,8 @@ async fn only_a_gateway_of_the_expected_cluster_is_accepted() {
 
 #[tokio::test]
 async fn a_heartbeat_reaches_remote_control_and_an_ejected_cluster_loses_its_tunnels() {
-    let (east, west) = (Cluster::new("east"), Cluster::new("west"));
+    let east = Cluster::new("east");
+    let west = Cluster::new("west");
     let mut east_gateway = east.gateway("gateway", NO_MEMBER, &[&west]);
     let mut west_gateway = west.gateway("gateway", NO_MEMBER, &[&east]);
     west_gateway.apply([east.remote_cluster_at(&[east_gateway.tunnel])]);
@@ -125,7 +130,8 @@ async fn a_heartbeat_reaches_remote_control_and_an_ejected_cluster_loses_its_tun
 
 #[tokio::test]
 async fn peers_detect_a_restarted_gateway_at_once_by_its_stateless_resets() {
-    let (east, west) = (Cluster::new("east"), Cluster::new("west"));
+    let east = Cluster::new("east");
+    let west = Cluster::new("west");
     let mut east_gateway = east.gateway("gateway", NO_MEMBER, &[&west]);
     let dir = Arc::new(tempfile::tempdir().unwrap());
     let first = KillableGateway::start(&west, &dir, 0, &[&east]).await;

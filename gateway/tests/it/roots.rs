@@ -45,7 +45,9 @@ async fn a_gateway_with_an_unexpected_root_is_refused_and_the_reason_is_logged_o
     let subscriber = tracing_subscriber::fmt().with_ansi(false).with_writer(lines.clone()).finish();
     let _guard = tracing::subscriber::set_default(subscriber);
     // The gateway at the address of west has another CA than east expects, as after a new installation without a join.
-    let (east, known, other) = (Cluster::new("east"), Cluster::new("west"), Cluster::new("west"));
+    let east = Cluster::new("east");
+    let known = Cluster::new("west");
+    let other = Cluster::new("west");
     let east_gateway = east.gateway("gateway", NO_MEMBER, &[&known]);
     let at_other = other.gateway("gateway", NO_MEMBER, &[&east]);
     at_other.apply([east.remote_cluster_at(&[east_gateway.tunnel])]);
@@ -84,7 +86,8 @@ impl rustls::time_provider::TimeProvider for HourBehind {
 
 #[tokio::test]
 async fn both_ends_of_a_tunnel_ask_about_clocks_that_differ_by_an_hour() {
-    let (east, west) = (Cluster::new("east"), Cluster::new("west"));
+    let east = Cluster::new("east");
+    let west = Cluster::new("west");
     let mut gateway = east.gateway("gateway", NO_MEMBER, &[&west]);
     let config =
         tls::client_config(&west.identity("gateway", &[&east]), tls::AllowedPeers::Any, &[b"isthmus-tunnel/1"]);

@@ -15,8 +15,10 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// Returns east and west with tunnels between them, and `reviews` in west at `endpoints`.
 async fn mesh(consumers: Consumers, endpoints: &[(&str, SocketAddr)]) -> (Cluster, Cluster, Running, Running) {
-    let (mut east, mut west) = (Cluster::new("east"), Cluster::new("west"));
-    (east.own_threads, west.own_threads) = (true, true);
+    let mut east = Cluster::new("east");
+    let mut west = Cluster::new("west");
+    east.own_threads = true;
+    west.own_threads = true;
     let mut east_gateway = east.gateway("gateway", NO_MEMBER, &[&west]);
     let west_gateway = west.gateway("gateway", NO_MEMBER, &[&east]);
     west_gateway.apply(reviews(consumers, endpoints));

@@ -28,7 +28,8 @@ async fn send(to: SocketAddr, bytes: &[u8]) -> Vec<u8> {
 
 #[tokio::test]
 async fn garbage_on_any_port_is_rejected_and_the_gateway_keeps_serving() {
-    let (east, west) = (Cluster::new("east"), Cluster::new("west"));
+    let east = Cluster::new("east");
+    let west = Cluster::new("west");
     let mut east_gateway = east.gateway("gateway", NO_MEMBER, &[&west]);
     let west_gateway = west.gateway("gateway", NO_MEMBER, &[&east]);
     west_gateway.apply(reviews(Consumers::All, &[("reviews-1", echo().await)]));
@@ -117,7 +118,8 @@ fn member_hello() -> Vec<u8> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn more_incomplete_connections_than_slots_keep_out_neither_sidecars_nor_members() {
     let member = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (east, west) = (Cluster::new("east"), Cluster::new("west"));
+    let east = Cluster::new("east");
+    let west = Cluster::new("west");
     let mut east_gateway = east.gateway("gateway", member.local_addr().unwrap(), &[&west]);
     let west_gateway = west.gateway("gateway", NO_MEMBER, &[&east]);
     west_gateway.apply(reviews(Consumers::All, &[("reviews-1", echo().await)]));
@@ -126,7 +128,8 @@ async fn more_incomplete_connections_than_slots_keep_out_neither_sidecars_nor_me
     east_gateway.wait_for_tunnels(2).await;
     let mut earlier = support::call_until(&east, east_gateway.local, &header("west"), "accepted").await;
 
-    let (hello, cut) = (member_hello(), signed(&east, Kind::SignedHeader, header("west").encode_to_vec()));
+    let hello = member_hello();
+    let cut = signed(&east, Kind::SignedHeader, header("west").encode_to_vec());
     let to_local: [&[u8]; 3] = [&[], &cut[..cut.len() / 2], &[0xA9, 2, 0x40, 0]];
     let to_edge: [&[u8]; 2] = [&[], &hello[..hello.len() / 2]];
     let mut flood = vec![];

@@ -255,7 +255,9 @@ impl Admin {
     }
 
     fn version_info(&self) -> serde_json::Value {
-        let (role, name, cluster) = (&self.role, &self.name, &self.cluster);
+        let role = &self.role;
+        let name = &self.name;
+        let cluster = &self.cluster;
         let mut version = serde_json::json!({
             "role": role,
             "name": name,
@@ -342,7 +344,8 @@ fn divide(routes: Router, command_routes: Router, commands: Commands) -> (Router
         Commands::Socket(AdminSocket { path, listener }) => (NoCommands::UseSocket(path), Some(listener)),
         Commands::Nowhere(error) => (NoCommands::NoSocket(error.to_string()), None),
     };
-    let (reason, everything) = (Arc::new(reason), routes.clone().merge(command_routes.clone()));
+    let reason = Arc::new(reason);
+    let everything = routes.clone().merge(command_routes.clone());
     let refused = command_routes.layer(middleware::from_fn_with_state(Arc::clone(&reason), refuse_command));
     let questions = routes.layer(middleware::from_fn_with_state(reason, refuse_changes));
     (questions.merge(refused), socket.map(|listener| (listener, everything)))

@@ -38,10 +38,12 @@ mod tests {
 
     #[test]
     fn delays_grow_to_the_limit_and_reset_after_a_success() {
-        let (min, max) = (Duration::from_millis(100), Duration::from_secs(1));
+        let min = Duration::from_millis(100);
+        let max = Duration::from_secs(1);
         let mut backoff = Backoff::new(min, max);
         for step in [100u64, 200, 400, 800, 1000, 1000] {
-            let (wait, step) = (backoff.next(), Duration::from_millis(step));
+            let wait = backoff.next();
+            let step = Duration::from_millis(step);
             assert!(wait >= step / 2 && wait <= step, "{wait:?} of {step:?}");
         }
         backoff.reset();

@@ -54,7 +54,8 @@ impl Drain {
     /// If the system refuses the signal handlers.
     pub fn from_signals(grace: Duration) -> io::Result<Self> {
         let drain = Self::new();
-        let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+        let mut terminate = signal(SignalKind::terminate())?;
+        let mut interrupt = signal(SignalKind::interrupt())?;
         let mut hangup = signal(SignalKind::hangup())?;
         let trigger = drain.trigger();
         tokio::spawn(async move {
@@ -77,7 +78,8 @@ impl Drain {
 
     /// Closes `grace` after the drain has started. Call it inside a Tokio runtime.
     pub fn close_after(&self, grace: Duration) {
-        let (drain, trigger) = (self.clone(), self.trigger());
+        let drain = self.clone();
+        let trigger = self.trigger();
         tokio::spawn(async move {
             drain.draining().await;
             tokio::time::sleep(grace).await;

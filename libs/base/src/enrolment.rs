@@ -185,7 +185,8 @@ async fn first_identity(client: &CaClient, drain: &Drain) -> Result<Identity, En
         let reason = match drain.unless_draining(client.request_leaf(None)).await.ok_or(EnrolError::Drained)? {
             Ok(issued) => return client.create_identity(issued),
             Err(IssueError::Refused(reason)) => {
-                let (workload, ca) = (client.workload.clone(), client.enrolment.control.clone());
+                let workload = client.workload.clone();
+                let ca = client.enrolment.control.clone();
                 return Err(EnrolError::Refused { workload, ca, reason });
             }
             Err(IssueError::Unavailable(reason)) => reason,

@@ -104,7 +104,8 @@ mod tests {
     #[test]
     fn a_header_signed_under_either_current_key_names_its_sender() {
         let now = SystemTime::now();
-        let (old, new) = (vec![1u8; 32], vec![2u8; 32]);
+        let old = vec![1u8; 32];
+        let new = vec![2u8; 32];
         for root in [&old, &new] {
             let credential = issue(root, &id(), now + Duration::from_secs(60));
             let signed = sign_header(&credential, b"header".to_vec());

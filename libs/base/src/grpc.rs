@@ -185,7 +185,8 @@ async fn accept_all(
     sender: mpsc::Sender<io::Result<PeerStream>>,
     drain: &Drain,
 ) {
-    let (handshakes, anonymous_slots) = (Slots::new(MAX_HANDSHAKES), Slots::new(MAX_ANONYMOUS));
+    let handshakes = Slots::new(MAX_HANDSHAKES);
+    let anonymous_slots = Slots::new(MAX_ANONYMOUS);
     loop {
         let (stream, from) = tokio::select! {
             accepted = listen::accept(&listener) => accepted,
@@ -194,8 +195,11 @@ async fn accept_all(
         if let Err(error) = keepalive.configure(&stream) {
             tracing::debug!(%from, %error, "cannot turn TCP keepalive on");
         }
-        let (tls, sender, anonymous_slots) = (tls.clone(), sender.clone(), anonymous_slots.clone());
-        let (slot, identity) = (handshakes.acquire(from.ip()), identity.clone());
+        let tls = tls.clone();
+        let sender = sender.clone();
+        let anonymous_slots = anonymous_slots.clone();
+        let slot = handshakes.acquire(from.ip());
+        let identity = identity.clone();
         tokio::spawn(async move {
             let shaken = slot.unless_evicted(handshake(stream, from, tls)).await;
             drop(slot);

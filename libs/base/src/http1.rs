@@ -60,7 +60,7 @@ pub fn serve(listener: TcpListener, router: Router, drain: Drain) -> BoxFuture<'
             };
             let _ = stream.set_nodelay(true);
             let connection = stream.local_addr().ok().map(|to| Connection::Tcp { from, to });
-            spawn_connection((stream, connection), from.ip(), &slots, (router.clone(), drain.clone()));
+            spawn_connection(stream, connection, from.ip(), &slots, router.clone(), drain.clone());
         }
     })
 }
@@ -76,12 +76,7 @@ pub async fn serve_unix(listener: UnixListener, router: Router, drain: Drain) {
         match accepted {
             Ok((stream, _)) => {
                 let connection = stream.peer_cred().ok().map(|peer| Connection::Unix { user: peer.uid() });
-                spawn_connection(
-                    (stream, connection),
-                    Ipv4Addr::LOCALHOST.into(),
-                    &slots,
-                    (router.clone(), drain.clone()),
-                );
+                spawn_connection(stream, connection, Ipv4Addr::LOCALHOST.into(), &slots, router.clone(), drain.clone());
             }
             Err(error) => {
                 tracing::debug!(%error, "cannot accept a connection of the admin socket");
@@ -92,10 +87,12 @@ pub async fn serve_unix(listener: UnixListener, router: Router, drain: Drain) {
 }
 
 fn spawn_connection<S>(
-    (stream, connection): (S, Option<Connection>),
+    stream: S,
+    connection: Option<Connection>,
     from: IpAddr,
     slots: &Slots,
-    (router, drain): (Router, Drain),
+    router: Router,
+    drain: Drain,
 ) where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {

@@ -181,7 +181,8 @@ mod tests {
 
     #[test]
     fn a_metric_with_many_labels_is_written_in_pieces_with_one_header() {
-        let (registry, counter) = (Registry::new(), IntCounterVec::new(Opts::new("a", "b"), &["number"]).unwrap());
+        let registry = Registry::new();
+        let counter = IntCounterVec::new(Opts::new("a", "b"), &["number"]).unwrap();
         registry.register(Box::new(counter.clone())).unwrap();
         (0..150).for_each(|number| counter.with_label_values(&[number.to_string()]).inc());
         let pieces: Vec<_> = pieces(registry.gather(), Format::Text).collect();

@@ -24,7 +24,8 @@ impl<T> Pending<T> {
         let mut calls = self.0.lock();
         calls.retain(|_, caller| !caller.is_closed());
         (calls.len() < MAX_CALLS).then(|| {
-            let (id, (caller, response)) = (fastrand::u64(..), oneshot::channel());
+            let id = fastrand::u64(..);
+            let (caller, response) = oneshot::channel();
             calls.insert(id, caller);
             (id, response)
         })

@@ -78,7 +78,8 @@ mod tests {
     #[tokio::test]
     async fn a_process_is_ready_when_all_conditions_are_and_lists_missing_ones() {
         let readiness = Readiness::new();
-        let (feed, tls) = (readiness.require("feed"), readiness.require("identity"));
+        let feed = readiness.require("feed");
+        let tls = readiness.require("identity");
         tls.set_ready();
         assert_eq!(readiness.missing(), ["feed"]);
         let waiting = tokio::spawn({

@@ -164,7 +164,8 @@ mod tests {
     #[tokio::test]
     async fn the_oldest_connection_of_a_source_is_evicted_first() {
         let slots = Slots::new(2);
-        let (first, second) = (slots.acquire(source(1)), slots.acquire(source(1)));
+        let first = slots.acquire(source(1));
+        let second = slots.acquire(source(1));
         let third = slots.acquire(source(1));
         first.evicted().await;
         assert!(!is_evicted(&second).await && !is_evicted(&third).await);
@@ -173,7 +174,8 @@ mod tests {
     #[tokio::test]
     async fn unused_connections_of_a_source_are_evicted_before_used_ones() {
         let slots = Slots::new(2);
-        let (used, unused) = (slots.acquire(source(1)), slots.acquire(source(1)));
+        let used = slots.acquire(source(1));
+        let unused = slots.acquire(source(1));
         used.mark_used();
         let third = slots.acquire(source(1));
         unused.evicted().await;

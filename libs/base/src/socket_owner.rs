@@ -40,7 +40,8 @@ impl SocketOwners {
     /// # Errors
     /// If neither netlink nor `/proc` answers.
     pub fn find(&mut self, from: SocketAddr, to: SocketAddr) -> io::Result<Option<u32>> {
-        let (from, to) = (canonical(from), canonical(to));
+        let from = canonical(from);
+        let to = canonical(to);
         match self.ask(from, to) {
             Ok(Some(Owner { inode: 0, .. })) => Ok(None),
             Ok(Some(owner)) => Ok(Some(owner.user)),
@@ -126,7 +127,8 @@ fn parse_response(response: &[u8]) -> Result<Option<Owner>, Errno> {
 
 /// Finds a socket in the text of `/proc/net/tcp` or `tcp6`.
 fn find_in_table(table: &str, from: SocketAddr, to: SocketAddr) -> Option<Owner> {
-    let (from, to) = (hex(from), hex(to));
+    let from = hex(from);
+    let to = hex(to);
     table.lines().find_map(|line| {
         let fields: Vec<_> = line.split_whitespace().collect();
         let is_wanted = fields.get(1) == Some(&from.as_str()) && fields.get(2) == Some(&to.as_str());
@@ -158,7 +160,8 @@ mod tests {
             let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
             let (server, from) = listener.accept().unwrap();
             let to = server.local_addr().unwrap();
-            let (user, mut owners) = (rustix::process::geteuid().as_raw(), SocketOwners::default());
+            let user = rustix::process::geteuid().as_raw();
+            let mut owners = SocketOwners::default();
             assert_eq!(owners.find(from, to).unwrap(), Some(user), "{address}");
             assert_eq!(owners.find(from, to).unwrap(), Some(user), "the netlink socket is used again");
             let table = std::fs::read_to_string(if from.is_ipv4() { "/proc/net/tcp" } else { "/proc/net/tcp6" });
@@ -171,14 +174,16 @@ mod tests {
     #[test]
     fn a_listener_on_the_port_of_a_client_is_not_its_owner() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let (from, to) = (listener.local_addr().unwrap(), "127.0.0.1:1".parse().unwrap());
+        let from = listener.local_addr().unwrap();
+        let to = "127.0.0.1:1".parse().unwrap();
         assert_eq!(SocketOwners::default().find(from, to).unwrap(), None);
     }
 
     #[test]
     fn addresses_are_printed_as_the_kernel_does() {
         let line = "   1: 0100007F:0016 0200007F:9C40 01 00000000:00000000 00:00000000 00000000  1000        0 4711 1";
-        let (from, to) = ("127.0.0.1:22".parse().unwrap(), "127.0.0.2:40000".parse().unwrap());
+        let from = "127.0.0.1:22".parse().unwrap();
+        let to = "127.0.0.2:40000".parse().unwrap();
         if cfg!(target_endian = "little") {
             assert_eq!(find_in_table(line, from, to), Some(Owner { user: 1000, inode: 4711 }));
         }

@@ -28,7 +28,8 @@ pub fn format_fingerprint(fingerprint: u64) -> String {
 /// Returns the first of these roots that signed a certificate. One that is not valid now has no issuer.
 #[must_use]
 pub fn issuer<'a>(leaf: &Leaf, roots: &'a [CertificateDer<'static>]) -> Option<&'a CertificateDer<'static>> {
-    let (without_intermediates, now) = (leaf.chain().get(..1)?, SystemTime::now());
+    let without_intermediates = leaf.chain().get(..1)?;
+    let now = SystemTime::now();
     roots.iter().find(|root| {
         let only = TrustRoots::for_domain(leaf.spiffe.trust_domain(), [(*root).clone()]);
         tls::verify_chain(&only, without_intermediates, now).is_ok()

@@ -20,7 +20,8 @@ pub fn user_id(user: &str) -> io::Result<u32> {
 /// Returns the name of a user, or `uid 1000` for one that `/etc/passwd` does not have.
 #[must_use]
 pub fn user_name(id: u32) -> String {
-    let (entries, number) = (std::fs::read_to_string("/etc/passwd").unwrap_or_default(), id.to_string());
+    let entries = std::fs::read_to_string("/etc/passwd").unwrap_or_default();
+    let number = id.to_string();
     let entry = entries.lines().find(|line| line.split(':').nth(2) == Some(&number));
     entry.and_then(|line| line.split(':').next()).map_or_else(|| format!("uid {id}"), ToOwned::to_owned)
 }

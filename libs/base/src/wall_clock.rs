@@ -80,7 +80,8 @@ mod tests {
 
     #[test]
     fn a_wait_ends_after_a_suspension_and_after_the_clock_was_set() {
-        let (start, hour) = (SystemTime::now(), Duration::from_secs(3600));
+        let start = SystemTime::now();
+        let hour = Duration::from_secs(3600);
         let next = |now| next_sleep(start, now, start + 12 * hour);
         assert_eq!(next(start), Some(MAX_SLEEP));
         assert_eq!(next(start + 12 * hour - Duration::from_secs(1)), Some(Duration::from_secs(1)));

@@ -14,7 +14,8 @@ pub fn changed_keys<'a, K: Ord, V>(
     new: &'a BTreeMap<K, V>,
     is_same: impl Fn(&V, &V) -> bool,
 ) -> Vec<&'a K> {
-    let (mut old, mut new) = (old.iter().peekable(), new.iter().peekable());
+    let mut old = old.iter().peekable();
+    let mut new = new.iter().peekable();
     let mut changed = vec![];
     loop {
         let order = match (old.peek(), new.peek()) {

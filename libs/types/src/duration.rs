@@ -77,7 +77,8 @@ pub mod optional_text {
 /// Formats a duration for [`parse`]: in whole hours, minutes or seconds, else in milliseconds.
 #[must_use]
 pub fn format_duration(duration: Duration) -> String {
-    let (seconds, millis) = (duration.as_secs(), duration.as_millis());
+    let seconds = duration.as_secs();
+    let millis = duration.as_millis();
     match () {
         () if millis % 1000 != 0 => format!("{millis}ms"),
         () if seconds > 0 && seconds % 3600 == 0 => format!("{}h", seconds / 3600),

@@ -223,9 +223,11 @@ mod tests {
         fn it_behaves_like_a_btree_map_and_leaves_its_clones_alone(
             edits in vec((0..500_usize, 1..150_usize, 1..4_usize, any::<Option<bool>>()), 1..30),
         ) {
-            let (mut map, mut model) = (PersistentMap::default(), BTreeMap::new());
+            let mut map = PersistentMap::default();
+            let mut model = BTreeMap::new();
             for (first, count, step, value) in edits {
-                let (old_map, old_model) = (map.clone(), model.clone());
+                let old_map = map.clone();
+                let old_model = model.clone();
                 for key in (first..first + count).step_by(step) {
                     match value {
                         Some(value) => prop_assert_eq!(map.insert(key, value), model.insert(key, value)),
@@ -244,7 +246,8 @@ mod tests {
     #[test]
     fn a_comparison_looks_only_at_the_chunks_that_changed() {
         let old: PersistentMap<_, _> = (0..10_000).map(|key| (key, 0)).collect();
-        let (mut new, compared) = (old.clone(), Cell::new(0));
+        let mut new = old.clone();
+        let compared = Cell::new(0);
         new.remove(&64);
         new.insert(7000, 1);
         let changes = new.changes_since(&old, |one, other| {

@@ -161,7 +161,8 @@ mod tests {
     fn same_as_importer_is_the_importing_clusters_value_and_selects_nothing_without_one() {
         let same =
             PropertySelector { match_properties: values(&[("continent", SAME_AS_IMPORTER)]), ..Default::default() };
-        let (eu, us) = (values(&[("continent", "eu")]), values(&[("continent", "us")]));
+        let eu = values(&[("continent", "eu")]);
+        let us = values(&[("continent", "us")]);
         assert!(same.selects(&eu, &eu) && !same.selects(&us, &eu));
         assert!(!same.selects(&eu, &Values::new()));
         let other = PropertySelector {

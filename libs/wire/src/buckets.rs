@@ -86,7 +86,8 @@ mod tests {
 
     #[test]
     fn a_digest_depends_on_what_is_in_the_bucket_and_not_on_the_order() {
-        let (one, other) = (("service/shop/cart", 1), ("endpoints/shop/cart", 2));
+        let one = ("service/shop/cart", 1);
+        let other = ("endpoints/shop/cart", 2);
         assert_eq!(digests([one, other]), digests([other, one]));
         assert_ne!(digests([one, other]), digests([one]));
         assert_ne!(digests([one]), digests([("service/shop/cart", 2)]));

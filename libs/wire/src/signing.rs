@@ -127,8 +127,8 @@ pub fn are_all_signed(statements: &[(&SignedStatement, &[u8])]) -> bool {
 
 /// Returns `None` if the key or the signature has a wrong length.
 fn batch_item(statement: &SignedStatement, key: &[u8]) -> Option<batch::Item> {
-    let (key, signature) =
-        (VerificationKeyBytes::try_from(key).ok()?, Signature::from_slice(&statement.signature).ok()?);
+    let key = VerificationKeyBytes::try_from(key).ok()?;
+    let signature = Signature::from_slice(&statement.signature).ok()?;
     Some((key, signature, &statement_bytes(statement)).into())
 }
 
@@ -195,7 +195,8 @@ fn length_prefixed<'a>(domain: &'a str, fields: impl IntoIterator<Item = &'a [u8
 }
 
 fn statement_bytes(s: &SignedStatement) -> Vec<u8> {
-    let (epoch, number) = (s.epoch.to_be_bytes(), s.number.to_be_bytes());
+    let epoch = s.epoch.to_be_bytes();
+    let number = s.number.to_be_bytes();
     let fields = [s.mesh.as_bytes(), s.cluster.as_bytes(), s.key.as_bytes(), &epoch, &number, &s.content];
     length_prefixed("isthmus-statement-v1", fields)
 }

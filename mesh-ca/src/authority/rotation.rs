@@ -50,7 +50,8 @@ impl Ca {
     /// Returns true if this plugin CA signs.
     #[must_use]
     pub fn signs_with(&self, plugin: &PluginCa) -> bool {
-        let (current, other) = (self.signer(), &plugin.signer);
+        let current = self.signer();
+        let other = &plugin.signer;
         current.anchor == other.anchor && current.intermediates == other.intermediates
     }
 
@@ -99,9 +100,11 @@ impl Ca {
     ) -> Result<(), CaError> {
         let mut anchors = self.0.anchors.lock();
         update(&mut anchors)?;
-        let (signer, rotation) = (self.signer(), self.rotation());
+        let signer = self.signer();
+        let rotation = self.rotation();
         anchors.remove(|anchor| rotation.is_retired(anchor) && *anchor != *signer.anchor)?;
-        let (mut certificates, bytes) = (anchors.certificates(), anchors.to_bytes()?);
+        let mut certificates = anchors.certificates();
+        let bytes = anchors.to_bytes()?;
         // A replica that has not switched yet keeps extending the old signer.
         certificates.sort_by_key(|certificate| *certificate != signer.anchor);
         self.0.anchors_file.send_if_modified(|published| std::mem::replace(published, bytes.clone()) != bytes);

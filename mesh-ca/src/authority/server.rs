@@ -62,7 +62,8 @@ impl Ca {
         };
         params.subject_alt_names = dns_names.iter().map(subject_alt_name).collect::<Result<_, _>>()?;
         params.use_authority_key_identifier_extension = true;
-        let (not_before, not_after) = (params.not_before.into(), params.not_after.into());
+        let not_before = params.not_before.into();
+        let not_after = params.not_after.into();
         let certificate = params.signed_by(&key, &signer.issuer)?;
         let key = PrivatePkcs8KeyDer::from(key.serialize_der());
         Ok(ServerLeaf { chain: signer.chain_for(certificate.der()), key, not_before, not_after })

@@ -105,7 +105,8 @@ impl Ca {
     }
 
     fn merge_rotation(&self, bytes: &[u8]) -> Result<(), CaError> {
-        let (shared, mut local) = (RotationState::parse(bytes)?, self.0.rotation.lock());
+        let shared = RotationState::parse(bytes)?;
+        let mut local = self.0.rotation.lock();
         if shared.revision >= local.revision && shared != *local {
             disk::write_atomic(self.0.dir.join(ROTATION), bytes)?;
             *local = shared;

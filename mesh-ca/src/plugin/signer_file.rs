@@ -46,7 +46,8 @@ impl PluginCa {
     pub(crate) fn parse(path: &Path, bytes: &[u8], domain: &TrustDomain, now: SystemTime) -> Result<Self, CaError> {
         let stored: StoredSigner = disk::parse_versioned(path, FORMAT_VERSION, bytes)?;
         if stored.trust_domain != *domain {
-            let (found, expected) = (stored.trust_domain, domain.clone());
+            let found = stored.trust_domain;
+            let expected = domain.clone();
             return Err(CaError::TrustDomainMismatch { path: path.to_owned(), found, expected });
         }
         let mut plugin = Self::decode(path, stored.files, domain, now)?;

@@ -44,7 +44,8 @@ struct Cluster {
 impl Cluster {
     fn new(leaf_ttl: Duration) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let (name, mesh): (ClusterName, MeshDomain) = ("east".parse().unwrap(), "mesh.local".parse().unwrap());
+        let name: ClusterName = "east".parse().unwrap();
+        let mesh: MeshDomain = "mesh.local".parse().unwrap();
         let settings = Settings { leaf_ttl, ..Settings::default() };
         let ca = Ca::open_or_create(&dir.path().join("ca"), &mesh, &name, settings).unwrap();
         let drain = Drain::new();
@@ -191,7 +192,8 @@ async fn a_gateway_credential_authenticates_its_workload_at_the_gateway() {
 
 #[tokio::test]
 async fn an_expired_or_foreign_token_is_refused_with_its_reason() {
-    let (cluster, other) = (Cluster::new(DAY), Cluster::new(DAY));
+    let cluster = Cluster::new(DAY);
+    let other = Cluster::new(DAY);
     let late = cluster.common("shop", "cart", Duration::ZERO);
     let error = within_a_minute("the refusal", enrol(&late, &cluster.drain)).await.unwrap_err().to_string();
     assert!(error.contains("expired") && error.contains("create a new one"), "{error}");
@@ -256,7 +258,8 @@ async fn leaves_of_two_seconds_are_renewed_and_an_open_connection_stays() {
         within_a_minute("a connection", dialled).await
     };
     let mut old = dial().await;
-    let (mut renewals, first) = (client.leaf_changes(), client.leaf());
+    let mut renewals = client.leaf_changes();
+    let first = client.leaf();
     // The certificate with which the connection was opened expires before this loop ends.
     while client.leaf().not_before <= first.not_after - Duration::from_secs(60) {
         within_a_minute("a renewal", renewals.changed()).await.unwrap();

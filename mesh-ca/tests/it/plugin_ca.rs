@@ -44,7 +44,8 @@ fn set_file(files: &mut FileContents, name: &str, text: impl Into<Vec<u8>>) {
 #[test]
 fn a_ca_made_by_istios_tools_signs_leaves_that_verify_under_it_and_its_root() {
     for key in [ISTIO_FILES[1].1, RSA_PKCS8] {
-        let (mut files, dir) = (istio_files(), tempfile::tempdir().unwrap());
+        let mut files = istio_files();
+        let dir = tempfile::tempdir().unwrap();
         set_file(&mut files, KEY, key);
         let ca = plugin_ca(&dir, "east", &files);
         let id = SpiffeId::system(ca.trust_domain(), "gateway").unwrap();
@@ -110,7 +111,8 @@ fn a_secret_of_cert_manager_is_used_before_istios_files_and_stored_under_their_n
 
 #[test]
 fn an_error_of_a_secret_of_cert_manager_names_its_entries() {
-    let (root, other) = (Authority::root(|_| {}), Authority::root(|_| {}));
+    let root = Authority::root(|_| {});
+    let other = Authority::root(|_| {});
     let signer = root.intermediate(|_| {});
     let error_with = |name: &str, text: Option<&str>| {
         refusal(tls_secret(&signer, &[], &root), |files| match text {
@@ -226,7 +228,8 @@ fn no_leaf_outlives_its_signer() {
 
 #[test]
 fn a_plugin_ca_is_read_from_a_directory_and_enrols_processes() {
-    let (dir, state) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let state = tempfile::tempdir().unwrap();
     for (name, text) in ISTIO_FILES {
         std::fs::write(dir.path().join(name), text).unwrap();
     }
@@ -241,7 +244,8 @@ fn a_plugin_ca_is_read_from_a_directory_and_enrols_processes() {
         control: "control:15012",
     };
     let enrolment = mint_with_plugin(state.path(), &read().unwrap(), &request).unwrap();
-    let (mesh, cluster) = ("mesh.test".parse().unwrap(), "east".parse().unwrap());
+    let mesh = "mesh.test".parse().unwrap();
+    let cluster = "east".parse().unwrap();
     let settings = isthmus_ca::Settings::default();
     let ca = isthmus_ca::Ca::open_with_plugin(state.path(), &mesh, &cluster, read().unwrap(), settings).unwrap();
     let id = ca.verify_enrolment(&enrolment.token, SystemTime::now()).unwrap();

@@ -55,7 +55,8 @@ fn account() -> Result<ServiceAccount, TokenReviewError> {
 impl Cluster {
     fn new(leaf_ttl: Duration, answers: Vec<Result<ServiceAccount, TokenReviewError>>) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let (cluster, mesh): (ClusterName, MeshDomain) = ("east".parse().unwrap(), "mesh.test".parse().unwrap());
+        let cluster: ClusterName = "east".parse().unwrap();
+        let mesh: MeshDomain = "mesh.test".parse().unwrap();
         let settings = Settings { leaf_ttl, ..Settings::default() };
         let ca = Ca::open_or_create(&dir.path().join("ca"), &mesh, &cluster, settings).unwrap();
         let drain = Drain::new();

@@ -29,7 +29,8 @@ fn forged_chain(authority: &Authority, id: &str) -> Vec<CertificateDer<'static>>
 #[test]
 fn a_ca_cannot_issue_for_another_cluster_under_the_same_root() {
     let root = Authority::root(|_| {});
-    let (east, west) = (root.intermediate(|_| {}), root.intermediate(|_| {}));
+    let east = root.intermediate(|_| {});
+    let west = root.intermediate(|_| {});
     let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
     let east_ca = plugin_ca(&dirs[0], "east", &east.files(&[], &root));
     let west_ca = plugin_ca(&dirs[1], "west", &west.files(&[], &root));
@@ -38,7 +39,8 @@ fn a_ca_cannot_issue_for_another_cluster_under_the_same_root() {
     for ca in [&east_ca, &west_ca] {
         ca.roots().into_iter().for_each(|root| known.add(ca.trust_domain(), root));
     }
-    let (control, now) = ("spiffe://west.mesh.test/ns/isthmus-system/sa/control", SystemTime::now());
+    let control = "spiffe://west.mesh.test/ns/isthmus-system/sa/control";
+    let now = SystemTime::now();
     let forged = forged_chain(&east, control);
     let refused = tls::verify_chain(&known, &forged, now).unwrap_err();
     assert!(matches!(refused, PeerRefused::ForeignRoot { .. }), "{refused}");
@@ -70,8 +72,10 @@ fn is_trusted(ca: &Ca, leaf: &Leaf) -> bool {
 #[test]
 fn a_new_signer_is_announced_first_and_the_old_one_trusted_until_its_last_leaf_expires() {
     let root = Authority::root(|_| {});
-    let (old, new) = (root.intermediate(|_| {}), root.intermediate(|_| {}));
-    let (old, new) = (old.files(&[], &root), new.files(&[], &root));
+    let old = root.intermediate(|_| {});
+    let new = root.intermediate(|_| {});
+    let old = old.files(&[], &root);
+    let new = new.files(&[], &root);
     let dir = tempfile::tempdir().unwrap();
     let ca = plugin_ca(&dir, "east", &old);
     let mut changes = ca.watch_roots();
@@ -99,7 +103,8 @@ fn a_new_signer_is_announced_first_and_the_old_one_trusted_until_its_last_leaf_e
 #[test]
 fn a_plugin_ca_replaces_the_self_signed_root() {
     let dir = tempfile::tempdir().unwrap();
-    let (mesh, cluster) = ("mesh.test".parse().unwrap(), "east".parse().unwrap());
+    let mesh = "mesh.test".parse().unwrap();
+    let cluster = "east".parse().unwrap();
     let self_signed = Ca::open_or_create(dir.path(), &mesh, &cluster, Settings::default()).unwrap();
     let before = issue_cart_leaf(&self_signed);
     // Directories of early releases have no list of trust anchors.
@@ -122,7 +127,8 @@ fn a_new_plugin_ca_wins_over_the_stored_one_and_older_copies() {
     let dir = tempfile::tempdir().unwrap();
     let signer_file = |ca: &Ca| ca.to_shared(SystemTime::now()).unwrap()[shared::SIGNER].clone();
     let first = plugin_ca(&dir, "east", &old);
-    let (before, domain) = (signer_file(&first), first.trust_domain().clone());
+    let before = signer_file(&first);
+    let domain = first.trust_domain().clone();
     assert!(PluginCa::load(dir.path(), &domain, SystemTime::now()).unwrap().is_some());
     let expired = PluginCa::load(dir.path(), &domain, SystemTime::now() + hour * 2).err().unwrap().to_string();
     assert!(expired.contains("signing.json") && expired.contains("expired"), "{expired}");

@@ -32,9 +32,11 @@ fn params(name: &str) -> CertificateParams {
 
 impl Authority {
     pub fn root(change: impl FnOnce(&mut CertificateParams)) -> Self {
-        let (mut params, key) = (params("Root CA"), KeyPair::generate().unwrap());
+        let mut params = params("Root CA");
+        let key = KeyPair::generate().unwrap();
         change(&mut params);
-        let (pem, text) = (params.self_signed(&key).unwrap().pem(), key.serialize_pem());
+        let pem = params.self_signed(&key).unwrap().pem();
+        let text = key.serialize_pem();
         Self { pem, key: text, issuer: Issuer::new(params, key) }
     }
 
@@ -46,7 +48,8 @@ impl Authority {
     pub fn intermediate_with_key(&self, key: KeyPair, change: impl FnOnce(&mut CertificateParams)) -> Self {
         let mut params = params("Intermediate CA");
         change(&mut params);
-        let (pem, text) = (params.signed_by(&key, &self.issuer).unwrap().pem(), key.serialize_pem());
+        let pem = params.signed_by(&key, &self.issuer).unwrap().pem();
+        let text = key.serialize_pem();
         Self { pem, key: text, issuer: Issuer::new(params, key) }
     }
 
@@ -65,7 +68,8 @@ pub fn read_plugin(files: &FileContents) -> Result<PluginCa, PluginCaError> {
 
 /// Opens the CA of a cluster with a plugin CA.
 pub fn plugin_ca(dir: &tempfile::TempDir, cluster: &str, files: &FileContents) -> Ca {
-    let (mesh, cluster): (MeshDomain, ClusterName) = ("mesh.test".parse().unwrap(), cluster.parse().unwrap());
+    let mesh: MeshDomain = "mesh.test".parse().unwrap();
+    let cluster: ClusterName = cluster.parse().unwrap();
     let plugin = PluginCa::read(LOCATION, files, &cluster.trust_domain(&mesh), SystemTime::now()).unwrap();
     Ca::open_with_plugin(dir.path(), &mesh, &cluster, plugin, Settings::default()).unwrap()
 }

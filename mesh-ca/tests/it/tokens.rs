@@ -22,7 +22,8 @@ const KEY: [u8; 32] = [7; 32];
 
 fn open(name: &str) -> (tempfile::TempDir, Ca) {
     let dir = tempfile::tempdir().unwrap();
-    let (mesh, name) = ("mesh.local".parse().unwrap(), name.parse().unwrap());
+    let mesh = "mesh.local".parse().unwrap();
+    let name = name.parse().unwrap();
     let ca = Ca::open_or_create(dir.path(), &mesh, &name, Settings::default()).unwrap();
     (dir, ca)
 }

@@ -74,7 +74,8 @@ impl Log {
             meta.retain(|key, _| key == "version").map_err(io_error)?;
             if let Some(start) = start {
                 let vote = Vote::<LeaderId>::new(start.leader_id.term + 1, raft_id);
-                let (start, vote) = (serde_json::to_vec(&start)?, serde_json::to_vec(&vote)?);
+                let start = serde_json::to_vec(&start)?;
+                let vote = serde_json::to_vec(&vote)?;
                 meta.insert("purged", start.as_slice()).map_err(io_error)?;
                 meta.insert("vote", vote.as_slice()).map_err(io_error)?;
             }
@@ -108,7 +109,8 @@ impl Log {
     /// # Errors
     /// Fails if the disk does.
     pub(crate) fn state(&self, applied: Option<LogIdOf<TypeConfig>>) -> io::Result<LogState> {
-        let (stamps, voted_term) = (self.stamps()?, self.voted_term()?);
+        let stamps = self.stamps()?;
+        let voted_term = self.voted_term()?;
         let mut state = LogState {
             stamp: stamps.last,
             stamp_id: stamps.id(stamps.last).unwrap_or_default(),
@@ -118,7 +120,8 @@ impl Log {
         if let Some(applied) = applied
             && self.term_at(applied.index)? == Some(applied.leader_id.term)
         {
-            (state.term, state.index) = (applied.leader_id.term, applied.index);
+            state.term = applied.leader_id.term;
+            state.index = applied.index;
         }
         Ok(state)
     }

@@ -117,14 +117,16 @@ async fn propose(mesh: &SimulatedMesh, attacker: &Member, command: Command) {
 
 /// Returns a join entry that the victim did not countersign, with a token that it did not issue.
 fn invented_member(mesh: &SimulatedMesh, attacker: &Member, victim: &str) -> Command {
-    let (key, id) = (fixtures::key(mesh.random_below(u64::MAX)), format!("lie{}", mesh.random_below(1 << 32)));
+    let key = fixtures::key(mesh.random_below(u64::MAX));
+    let id = format!("lie{}", mesh.random_below(1 << 32));
     let token = JoinToken { id, cluster: "atlantis".into(), issuer: victim.into(), secret: vec![] };
     fixtures::join(&fixtures::request(&token, &key), victim, &attacker.key, 90)
 }
 
 /// Tries to replace the victim, with a token that the byzantine member issued and countersigned itself.
 async fn replace_cluster(mesh: &SimulatedMesh, attacker: &Member, victim: &str) {
-    let (key, id) = (fixtures::key(mesh.random_below(u64::MAX)), format!("usurp{}", mesh.random_below(1 << 32)));
+    let key = fixtures::key(mesh.random_below(u64::MAX));
+    let id = format!("usurp{}", mesh.random_below(1 << 32));
     let token = JoinToken { id, cluster: victim.into(), issuer: attacker.cluster().into(), secret: vec![] };
     propose(mesh, attacker, fixtures::token(&token, &attacker.key)).await;
     let next = attacker.state_machine.with_state(|state| state.next_raft_id());

@@ -101,7 +101,8 @@ impl WatcherState {
     }
 
     fn apply(&mut self, event: WatchEvent) {
-        (self.revision, self.history) = (event.revision, event.history);
+        self.revision = event.revision;
+        self.history = event.history;
         match event.event {
             Some(Event::Snapshot(snapshot)) => {
                 self.store = StatementStore::default();
@@ -153,7 +154,8 @@ pub async fn watch(mesh: Arc<SimulatedMesh>, at: usize, watcher: Arc<parking_lot
                 continue;
             }
             mesh.checker.record(&TraceEvent::Watched { cluster: member.cluster(), event: &event });
-            let (revision, history) = (event.revision + 1, event.history.clone());
+            let revision = event.revision + 1;
+            let history = event.history.clone();
             watcher.lock().apply(event);
             if let Some(stale) = member.stale_statements.lock().pop() {
                 let event = WatchEvent { revision, history, event: Some(Event::Statement(stale)) };

@@ -74,7 +74,8 @@ fn partition(mesh: &SimulatedMesh) {
 }
 
 fn cut_one_direction(mesh: &SimulatedMesh) {
-    let (from, to) = (any_cluster(mesh), any_cluster(mesh));
+    let from = any_cluster(mesh);
+    let to = any_cluster(mesh);
     mesh.network.cut(mesh.name(from), mesh.name(to));
     mesh.checker.log(&format!("messages from {} to {} are lost", mesh.name(from), mesh.name(to)));
 }

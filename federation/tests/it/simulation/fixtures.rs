@@ -49,7 +49,8 @@ pub fn bootstrap(cluster: &str, key: &FederationKey) -> (Command, Blob) {
 
 /// Returns the command that issues a token.
 pub fn token(join_token: &JoinToken, issuer: &FederationKey) -> Command {
-    let (id, cluster) = (join_token.id.clone(), join_token.cluster.clone());
+    let id = join_token.id.clone();
+    let cluster = join_token.cluster.clone();
     let change =
         MembershipChange::IssueToken { id, cluster, hash: token::hash_secret(&join_token.secret), expires: u64::MAX };
     change.sign(MESH, &join_token.issuer, issuer)

@@ -121,7 +121,8 @@ impl Member {
             keys: Arc::clone(&context.keys),
             old_key_versions: BTreeMap::new(),
         };
-        let (cluster, generation) = (context.cluster.clone(), Generation::default());
+        let cluster = context.cluster.clone();
+        let generation = Generation::default();
         let owner = Owner { mesh: MESH.into(), cluster, raft_id: identity.raft_id, generation };
         let check = LogCheck::open(log.clone(), machine.clone(), owner).map_err(|error| error.to_string())?;
         let sessions = Arc::new(Sessions::new(context.clone(), Arc::clone(&key), identity.raft_id, check));

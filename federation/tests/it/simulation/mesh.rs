@@ -71,8 +71,10 @@ pub struct SimulatedMesh {
 impl SimulatedMesh {
     /// Creates clusters that do not belong to a mesh yet.
     pub fn new(seed: u64, count: usize, bug: Option<Bug>, raft: RaftSettings) -> Arc<Self> {
-        let (network, checker) = (Network::new(seed ^ 0x6e65), Checker::default());
-        let (keys, forger) = (Keys::default(), SnapshotForger::default());
+        let network = Network::new(seed ^ 0x6e65);
+        let checker = Checker::default();
+        let keys = Keys::default();
+        let forger = SnapshotForger::default();
         let clusters = CLUSTER_NAMES.iter().take(count).enumerate().map(|(at, name)| {
             let context = Context {
                 cluster: (*name).to_owned(),
@@ -203,8 +205,8 @@ impl SimulatedMesh {
                 slot.restarting = true;
                 drop(slot);
                 self.checker.log(&format!("{} is down", self.name(at)));
-                let (mesh, delay) =
-                    (Arc::clone(&self), if self.is_healed() { 50 } else { 50 + self.random_below(1500) });
+                let mesh = Arc::clone(&self);
+                let delay = if self.is_healed() { 50 } else { 50 + self.random_below(1500) };
                 spawn(async move {
                     sleep_ms(delay).await;
                     mesh.start_member(at).await;
@@ -229,15 +231,16 @@ impl SimulatedMesh {
     /// admitted.
     pub async fn join_cluster(&self, at: usize, issuer: usize, race: bool) -> bool {
         let Some(member) = self.member(issuer) else { return false };
-        let (id, secret) =
-            (format!("t{:x}", self.random_below(1 << 32)), self.random_below(u64::MAX).to_be_bytes().to_vec());
+        let id = format!("t{:x}", self.random_below(1 << 32));
+        let secret = self.random_below(u64::MAX).to_be_bytes().to_vec();
         let token = JoinToken { id, cluster: self.name(at).to_owned(), issuer: self.name(issuer).to_owned(), secret };
         let command = fixtures::token(&token, &member.key);
         self.tokens.lock().push((token.clone(), command.clone()));
         if member.write(&command).await.is_err() {
             return false;
         }
-        let (one, other) = (Arc::new(self.new_key(at)), race.then(|| Arc::new(self.new_key(at))));
+        let one = Arc::new(self.new_key(at));
+        let other = race.then(|| Arc::new(self.new_key(at)));
         let second = async {
             match &other {
                 Some(key) => self.redeem(&token, key).await,

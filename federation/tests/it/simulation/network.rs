@@ -203,8 +203,11 @@ impl Network {
 
     fn deliver(&self, from: &str, to: &str, message: Message, reply: Arc<Mutex<Option<oneshot::Sender<Message>>>>) {
         for delay in self.delivery_delays(from, to, &message) {
-            let (network, message, reply) = (self.clone(), message.clone(), Arc::clone(&reply));
-            let (from, to) = (from.to_owned(), to.to_owned());
+            let network = self.clone();
+            let message = message.clone();
+            let reply = Arc::clone(&reply);
+            let from = from.to_owned();
+            let to = to.to_owned();
             spawn(async move {
                 sleep(delay).await;
                 let endpoint = network.0.lock().endpoints.get(&to).cloned();

@@ -53,7 +53,8 @@ async fn wait_until(description: &str, condition: impl Fn() -> bool) {
 /// Writes a join token to the log. Returns false without a quorum.
 async fn issue_token(mesh: &SimulatedMesh, issuer: usize, id: &str) -> bool {
     let Some(member) = mesh.member(issuer) else { return false };
-    let (id, issuer) = (id.to_owned(), member.cluster().to_owned());
+    let id = id.to_owned();
+    let issuer = member.cluster().to_owned();
     let token = JoinToken { id, cluster: "ap-south".into(), issuer, secret: vec![] };
     member.write(&fixtures::token(&token, &member.key)).await.is_ok()
 }

@@ -129,7 +129,8 @@ pub async fn dial_members(member: Arc<Member>) {
 
 /// Tells the other members the state of this one's log whenever it changes, and stores theirs.
 pub async fn share_log_state(member: Arc<Member>) {
-    let (mut last_sent, mut is_reported) = (None, false);
+    let mut last_sent = None;
+    let mut is_reported = false;
     while member.is_up() {
         sleep_ms(200).await;
         let _ = member.sessions.check.save();

@@ -99,7 +99,8 @@ async fn catch_up_after(mesh: &SimulatedMesh, count: u64) -> usize {
         mesh.network.cut(mesh.name(other), mesh.name(2));
     }
     publish(mesh, count).await;
-    let (term, installed) = (first(mesh).metrics().current_term, installed_snapshots(mesh));
+    let term = first(mesh).metrics().current_term;
+    let installed = installed_snapshots(mesh);
     for other in [0, 1] {
         mesh.network.set_bandwidth(mesh.name(other), mesh.name(2), LINK);
     }
@@ -137,7 +138,9 @@ fn writes_do_not_wait_for_new_members_that_have_no_log_yet() {
         }
         let joining = Arc::clone(&mesh);
         spawn(async move { join(&joining, &[1, 2]).await });
-        let (member, start, mut number) = (first(&mesh), now(), 2000);
+        let member = first(&mesh);
+        let start = now();
+        let mut number = 2000;
         while !(mesh.member(2).is_some() && faults::is_stable(&mesh)) {
             assert!(now() - start < Duration::from_secs(60), "the new members do not vote");
             let written_at = now();

@@ -125,8 +125,11 @@ impl CheckedStateMachine {
     fn copy_of_used_token(&self, used: &str, key: &[u8]) -> Option<(String, Command)> {
         let token = self.inner.with_state(|state| state.token(used).cloned());
         let token = token.filter(|token| token.redeemed_by.as_ref().is_some_and(|redeemer| redeemer.0 != key))?;
-        let (id, issuer_key) = (format!("{used}, again"), self.keys.lock().get(&token.issuer).cloned()?);
-        let (cluster, hash, expires) = (token.cluster, token.hash, token.expires);
+        let id = format!("{used}, again");
+        let issuer_key = self.keys.lock().get(&token.issuer).cloned()?;
+        let cluster = token.cluster;
+        let hash = token.hash;
+        let expires = token.expires;
         let change = MembershipChange::IssueToken { id: id.clone(), cluster, hash, expires };
         Some((id, change.sign(MESH, &token.issuer, &issuer_key)))
     }

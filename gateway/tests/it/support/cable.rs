@@ -44,7 +44,8 @@ impl Cable {
         let address = front.local_addr().unwrap();
         let source = Ipv4Addr::LOCALHOST.into();
         let pulled = Arc::<AtomicBool>::default();
-        let (backs, tasks) = (HashMap::new(), JoinSet::new());
+        let backs = HashMap::new();
+        let tasks = JoinSet::new();
         let nat = Nat { front: front.clone(), to, pulled: pulled.clone(), source, backs, tasks };
         let nat = Arc::new(Mutex::new(nat));
         let closed_inwards = Arc::<AtomicBool>::default();

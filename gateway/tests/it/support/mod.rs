@@ -71,7 +71,8 @@ pub struct Cluster {
 
 impl Cluster {
     pub fn new(name: &str) -> Self {
-        let (dir, name) = (tempfile::tempdir().unwrap(), name.parse().unwrap());
+        let dir = tempfile::tempdir().unwrap();
+        let name = name.parse().unwrap();
         let ca = Ca::open_or_create(dir.path(), &mesh(), &name, Settings::default()).unwrap();
         Self { name, ca, own_threads: false, configure: |_| (), set_limits: |_| (), dir }
     }
@@ -149,7 +150,8 @@ impl Cluster {
             admin: None,
             log: None,
         };
-        let (control, member) = ("127.0.0.1:1".to_owned(), member.to_string());
+        let control = "127.0.0.1:1".to_owned();
+        let member = member.to_string();
         let drain_deadline_seconds = DRAIN_DEADLINE_SECONDS;
         let mut config = Config {
             common,
@@ -169,8 +171,11 @@ impl Cluster {
         let threads = if self.own_threads { Threads::start(config.workers()).unwrap() } else { Threads::current() };
         let mut gateway = Gateway::bind(&config, ports, identity, metrics, drain, threads)?;
         (self.set_limits)(&mut gateway.context.limits);
-        let (tunnel, edge, local) = (gateway.tunnel, gateway.edge, gateway.local);
-        let (context, (reports, received)) = (gateway.context.clone(), mpsc::unbounded_channel());
+        let tunnel = gateway.tunnel;
+        let edge = gateway.edge;
+        let local = gateway.local;
+        let context = gateway.context.clone();
+        let (reports, received) = mpsc::unbounded_channel();
         let task = tokio::spawn(gateway.serve(move |report| drop(reports.send(report))));
         Ok(Running { context, tunnel, edge, local, reports: received, trigger, task, dir })
     }

@@ -89,7 +89,8 @@ pub(super) async fn refuse_command(State(reason): State<Arc<NoCommands>>, reques
     if is_from_owner(&request) {
         return next.run(request).await;
     }
-    let (method, path) = (request.method(), request.uri().path());
+    let method = request.method();
+    let path = request.uri().path();
     match &*reason {
         NoCommands::UseSocket(socket) => refusal(
             &format!(

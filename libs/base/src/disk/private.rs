@@ -90,7 +90,8 @@ mod tests {
     #[test]
     fn files_that_others_could_read_become_private() {
         let dir = tempfile::tempdir().unwrap();
-        let (state, outside) = (dir.path().join("state"), dir.path().join("outside"));
+        let state = dir.path().join("state");
+        let outside = dir.path().join("outside");
         std::fs::create_dir_all(state.join("raft")).unwrap();
         let mode = |path: &Path| std::fs::metadata(path).unwrap().permissions().mode() & 0o777;
         let log = state.join("raft/log.redb");

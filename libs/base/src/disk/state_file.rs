@@ -51,7 +51,9 @@ impl StateFile {
     /// Creates the handle of a file. `what` names the content in log lines, such as "registrations".
     #[must_use]
     pub fn new(path: PathBuf, what: &'static str) -> Self {
-        let (failing, waiting, attempted) = (AtomicBool::new(false), Mutex::default(), watch::Sender::new(0));
+        let failing = AtomicBool::new(false);
+        let waiting = Mutex::default();
+        let attempted = watch::Sender::new(0);
         Self(Arc::new(Shared { path, what, failing, waiting, attempted }))
     }
 

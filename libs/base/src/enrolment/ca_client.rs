@@ -78,7 +78,8 @@ impl CaClient {
         let enrolled = local_roots(&enrolment);
         let roots_file = RootsFile::new(&common.state_dir, &enrolled);
         let initial_roots = roots_file.load().unwrap_or_else(|| enrolled.clone());
-        let (enrolled_roots, answered_roots) = (LastSeen::new(&enrolled), LastSeen::new(&initial_roots));
+        let enrolled_roots = LastSeen::new(&enrolled);
+        let answered_roots = LastSeen::new(&initial_roots);
         let workload = common.name.clone();
         Ok(Self {
             workload,

@@ -28,7 +28,8 @@ impl LastSeen {
 
     /// Trusts the roots that are new in the source. Returns true if the source has changed.
     pub(super) fn update(&self, identity: &Identity, current: &[CertificateDer<'static>]) -> bool {
-        let (last, trusted) = (std::mem::replace(&mut *self.0.lock(), current.to_vec()), identity.local_roots());
+        let last = std::mem::replace(&mut *self.0.lock(), current.to_vec());
+        let trusted = identity.local_roots();
         let is_new = |root| !last.contains(root) && !trusted.contains(root);
         if current.iter().any(is_new) {
             // The source is ahead of the feed, so it also knows better which root signs.
@@ -79,7 +80,8 @@ impl RootsFile {
                 continue;
             }
             let roots = current.iter().map(|root| STANDARD.encode(root)).collect();
-            let (path, saved) = (self.path.clone(), SavedRoots { replaces: self.replaces.clone(), roots });
+            let path = self.path.clone();
+            let saved = SavedRoots { replaces: self.replaces.clone(), roots };
             match tokio::task::spawn_blocking(move || disk::store_versioned(path, LAYOUT, &saved)).await {
                 Ok(Err(error)) => {
                     tracing::warn!(%error, "new roots are in use but could not be stored; a restart may need a new enrolment");

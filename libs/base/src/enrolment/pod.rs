@@ -42,7 +42,8 @@ mod tests {
     #[test]
     fn the_error_names_each_missing_or_empty_file() {
         let folder = tempfile::tempdir().unwrap();
-        let (token, roots) = (folder.path().join("token"), folder.path().join("roots.pem"));
+        let token = folder.path().join("token");
+        let roots = folder.path().join("roots.pem");
         let pod = PodEnrolment {
             service_account_token: token.clone(),
             roots: roots.clone(),

@@ -73,7 +73,8 @@ async fn wait_until_outdated(client: &CaClient, identity: &Identity, delay: &mut
 
 /// Returns true if the certificate is revoked, or not from the root that signs now.
 fn is_outdated(identity: &Identity) -> bool {
-    let (leaf, roots) = (identity.leaf(), identity.local_roots());
+    let leaf = identity.leaf();
+    let roots = identity.local_roots();
     is_revoked(identity) || leaf.is_valid(SystemTime::now()) && trust_report::issuer(&leaf, &roots) != roots.first()
 }
 

@@ -54,7 +54,8 @@ mod tests {
         let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         Keepalive::Tcp.configure(&stream).unwrap();
         let socket = SockRef::from(&stream);
-        let (idle, limit) = (socket.tcp_keepalive_time().unwrap(), socket.tcp_user_timeout().unwrap().unwrap());
+        let idle = socket.tcp_keepalive_time().unwrap();
+        let limit = socket.tcp_user_timeout().unwrap().unwrap();
         assert!(socket.keepalive().unwrap() && PING_INTERVAL < idle && idle < limit);
         assert_eq!(limit, PING_INTERVAL + PING_TIMEOUT);
     }

@@ -47,7 +47,8 @@ impl Version1Verifier {
     fn check(&self, leaf: &X509Certificate<'_>, now: UnixTime) -> Result<(), CertificateError> {
         let mut roots = self.roots.iter().flat_map(certificate::parse).filter(may_sign_any_name);
         let root = roots.find(|root| certificate::has_issued(root, leaf)).ok_or(CertificateError::UnknownIssuer)?;
-        let (now, lists) = (i64::try_from(now.as_secs()).unwrap_or(i64::MAX), || self.lists.iter().flatten());
+        let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
+        let lists = || self.lists.iter().flatten();
         if now < leaf.validity().not_before.timestamp() {
             Err(CertificateError::NotValidYet)
         } else if now > leaf.validity().not_after.timestamp() {

@@ -149,7 +149,8 @@ impl Verifier {
             let lists: Vec<_> = self.revocations.iter().collect();
             let revocation = RevocationOptionsBuilder::new(&lists).ok();
             let revocation = revocation.map(|options| options.with_depth(RevocationCheckDepth::EndEntity).build());
-            let (algorithms, usage) = (PROVIDER.signature_verification_algorithms.all, KeyUsage::server_auth());
+            let algorithms = PROVIDER.signature_verification_algorithms.all;
+            let usage = KeyUsage::server_auth();
             leaf.verify_for_usage(algorithms, &self.roots.roots, intermediates, now, usage, revocation, None)
                 .map_err(|error| format!("is not trusted ({error}); check it and the roots of the client"))?;
         }

@@ -93,7 +93,8 @@ impl TrustWatch {
     /// The peer is no longer trusted.
     pub fn check(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         if let Some(Poll::Ready(reason)) = self.receiver.as_mut().map(|receiver| Pin::new(receiver).poll(cx)) {
-            (self.receiver, self.reason) = (None, reason.ok());
+            self.receiver = None;
+            self.reason = reason.ok();
         }
         match &self.reason {
             Some(reason) => Err(io::Error::new(io::ErrorKind::ConnectionAborted, reason.to_string())),

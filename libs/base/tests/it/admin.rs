@@ -85,7 +85,8 @@ async fn a_proxy_that_no_kubelet_ends_quits_on_request() {
 
 #[tokio::test]
 async fn each_port_serves_its_routes() {
-    let (readiness, drain) = (Readiness::new(), Drain::new());
+    let readiness = Readiness::new();
+    let drain = Drain::new();
     let feed = readiness.require("feed");
     let admin = Admin::bind_at("127.0.0.1".parse().unwrap(), ANY, "proxy", "cart")
         .unwrap()
@@ -169,7 +170,8 @@ async fn oversized_and_incomplete_requests_are_closed_and_do_not_affect_others()
 
 #[tokio::test]
 async fn the_user_of_a_request_on_the_socket_is_its_peer() {
-    let (dir, drain) = (tempfile::tempdir().unwrap(), Drain::new());
+    let dir = tempfile::tempdir().unwrap();
+    let drain = Drain::new();
     let socket = dir.path().join("admin.sock");
     let routes = Router::new().fallback(async |request: Extensions| format!("{:?}", calling_user(&request)));
     tokio::spawn(http1::serve_unix(UnixListener::bind(&socket).unwrap(), routes, drain.clone()));

@@ -65,7 +65,9 @@ fn client_hello(root: &Root) -> Vec<u8> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn more_incomplete_handshakes_than_slots_do_not_delay_other_clients() {
     let root = Root::new();
-    let (address, client, hello) = (serve(&root), root.identity(CLIENT), client_hello(&root));
+    let address = serve(&root);
+    let client = root.identity(CLIENT);
+    let hello = client_hello(&root);
     let mut flood = vec![];
     for index in 0..FLOOD {
         let mut connection = TcpStream::connect(address).await.unwrap();
@@ -85,7 +87,8 @@ async fn more_incomplete_handshakes_than_slots_do_not_delay_other_clients() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn anonymous_clients_that_stay_or_send_too_much_do_not_affect_others() {
     let root = Root::new();
-    let (address, client) = (serve(&root), root.identity(CLIENT));
+    let address = serve(&root);
+    let client = root.identity(CLIENT);
     let config = tls::anonymous_client_config(root.trust("east.mesh"), AllowedPeers::Any, &[grpc::ALPN]);
     let connector = TlsConnector::from(config.clone());
     let mut anonymous = vec![];

@@ -110,7 +110,8 @@ async fn a_client_without_a_certificate_is_anonymous_and_one_with_an_unknown_roo
 #[tokio::test]
 async fn a_channel_reconnects_to_a_restarted_server_and_its_errors_name_the_address() {
     let root = Root::new();
-    let (identity, client) = (root.identity(SERVER), root.identity(CLIENT));
+    let identity = root.identity(SERVER);
+    let client = root.identity(CLIENT);
     let (first, address) = listener();
     let drain = Drain::new();
     let server = serve(first, &identity, &drain);
@@ -141,7 +142,9 @@ async fn a_channel_reconnects_to_a_restarted_server_and_its_errors_name_the_addr
 #[tokio::test]
 async fn either_side_ends_a_connection_whose_peer_it_no_longer_trusts() {
     let distrust = async |side: usize| {
-        let (root, drain, (listener, address)) = (Root::new(), Drain::new(), listener());
+        let root = Root::new();
+        let drain = Drain::new();
+        let (listener, address) = listener();
         let sides = [SERVER, "spiffe://west.mesh/ns/shop/sa/cart"].map(|name| root.identity(name));
         sides.iter().for_each(|one| one.set_trust(support::both((&root, "east.mesh"), (&root, "west.mesh"))));
         serve(listener, &sides[0], &drain);

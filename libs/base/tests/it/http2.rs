@@ -80,10 +80,12 @@ async fn no_attack_exhausts_memory_or_blocks_other_clients() {
     let mut client = CertificateAuthorityClient::new(grpc::channel(&identity, address, AllowedPeers::Any));
     within_limit("an answer", client.issue(IssueRequest::default())).await.unwrap();
     for attack in attacks() {
-        let (name, before) = (attack.name, resident());
+        let name = attack.name;
+        let before = resident();
         let running = run(attack, &identity, address);
         tokio::pin!(running);
-        let (mut calls, mut peak) = (0, before);
+        let mut calls = 0;
+        let mut peak = before;
         let sent = loop {
             tokio::select! {
                 sent = &mut running => break sent,

@@ -71,8 +71,10 @@ fn refused(roots: &isthmus_base::trust::TrustRoots, der: rustls_pki_types::Certi
 
 #[tokio::test]
 async fn workloads_of_two_trust_domains_connect_and_see_the_identity_of_their_peer() {
-    let (east, west) = (Root::new(), Root::new());
-    let (client, server) = (east.identity(EAST), west.identity(WEST));
+    let east = Root::new();
+    let west = Root::new();
+    let client = east.identity(EAST);
+    let server = west.identity(WEST);
     client.set_trust(both((&east, "east.mesh"), (&west, "west.mesh")));
     server.set_trust(both((&east, "east.mesh"), (&west, "west.mesh")));
     let address = serve(&server, AllowedPeers::Any).await;
@@ -86,7 +88,8 @@ async fn workloads_of_two_trust_domains_connect_and_see_the_identity_of_their_pe
 
 #[tokio::test]
 async fn a_root_signs_only_identities_of_its_own_trust_domain() {
-    let (east, west) = (Root::new(), Root::new());
+    let east = Root::new();
+    let west = Root::new();
     let roots = both((&east, "east.mesh"), (&west, "west.mesh"));
     let (forged, _) = west.sign(&[EAST], |_| {});
     let text = refused(&roots, forged).to_string();
@@ -103,8 +106,10 @@ async fn a_root_signs_only_identities_of_its_own_trust_domain() {
 
 #[tokio::test]
 async fn a_client_of_an_unknown_trust_domain_is_refused() {
-    let (east, west) = (Root::new(), Root::new());
-    let (client, server) = (east.identity(EAST), west.identity(WEST));
+    let east = Root::new();
+    let west = Root::new();
+    let client = east.identity(EAST);
+    let server = west.identity(WEST);
     client.set_trust(both((&east, "east.mesh"), (&west, "west.mesh")));
     let address = serve(&server, AllowedPeers::Any).await;
     // With TLS 1.3 the client finishes its handshake before the server has seen the certificate.
@@ -168,7 +173,8 @@ async fn an_unexpected_identity_is_refused_and_the_error_names_both() {
 #[tokio::test]
 async fn a_renewed_certificate_is_used_for_new_connections_and_open_ones_continue() {
     let east = Root::new();
-    let (client, server) = (east.identity(EAST), east.identity("spiffe://east.mesh/ns/shop/sa/web"));
+    let client = east.identity(EAST);
+    let server = east.identity("spiffe://east.mesh/ns/shop/sa/web");
     let address = serve(&server, AllowedPeers::Any).await;
     let mut old = dial(&client, AllowedPeers::Any, address).await.unwrap();
     let before = old.get_ref().1.peer_certificates().unwrap().to_vec();
@@ -186,8 +192,10 @@ async fn a_renewed_certificate_is_used_for_new_connections_and_open_ones_continu
 
 #[tokio::test]
 async fn local_roots_cannot_be_removed_and_a_removed_trust_domain_is_refused() {
-    let (east, west) = (Root::new(), Root::new());
-    let (client, server) = (east.identity(EAST), west.identity(WEST));
+    let east = Root::new();
+    let west = Root::new();
+    let client = east.identity(EAST);
+    let server = west.identity(WEST);
     client.set_trust(both((&east, "east.mesh"), (&west, "west.mesh")));
     server.set_trust(both((&east, "east.mesh"), (&west, "west.mesh")));
     let address = serve(&server, AllowedPeers::Any).await;

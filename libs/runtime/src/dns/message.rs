@@ -68,7 +68,8 @@ pub(super) fn parse(bytes: &[u8]) -> Parsed {
     if message.metadata.op_code != OpCode::Query {
         return wrong(message.metadata.op_code, ResponseCode::NotImp);
     }
-    let (metadata, max_payload) = (message.metadata, message.edns.as_ref().map(Edns::max_payload));
+    let metadata = message.metadata;
+    let max_payload = message.edns.as_ref().map(Edns::max_payload);
     match <[Query; 1]>::try_from(message.queries) {
         Ok([query]) => Parsed::Question(Box::new(Question { metadata, query, max_payload })),
         Err(_) => wrong(OpCode::Query, ResponseCode::FormErr),

@@ -78,7 +78,8 @@ impl Zone {
 /// # Errors
 /// If the address cannot be bound.
 pub fn serve(address: SocketAddr, zone: Zone, drain: Drain) -> io::Result<impl Future<Output = ()> + Send> {
-    let (udp, tcp) = (listen::udp(address)?, listen::tcp(address)?);
+    let udp = listen::udp(address)?;
+    let tcp = listen::tcp(address)?;
     Ok(serve_sockets(udp, tcp, zone, drain))
 }
 
@@ -105,7 +106,8 @@ pub fn serve_forwarding(
     upstream: Option<Upstream>,
     drain: Drain,
 ) -> io::Result<impl Future<Output = ()> + Send> {
-    let (udp, tcp) = (listen::udp(address)?, listen::tcp(address)?);
+    let udp = listen::udp(address)?;
+    let tcp = listen::tcp(address)?;
     Ok(serve_forwarding_sockets(udp, tcp, zone, upstream, drain))
 }
 
@@ -294,7 +296,9 @@ async fn serve_udp(server: Arc<Server>, socket: Arc<UdpSocket>) {
                 server.overloaded(&deferred, true)
             }
             Action::Defer(deferred) => {
-                let (server, socket, message) = (Arc::clone(&server), Arc::clone(&socket), message.to_vec());
+                let server = Arc::clone(&server);
+                let socket = Arc::clone(&socket);
+                let message = message.to_vec();
                 tokio::spawn(async move {
                     send(&socket, from, &server.deferred_response(&message, deferred, true).await).await;
                 });
@@ -316,7 +320,9 @@ async fn serve_tcp(server: Arc<Server>, listener: TcpListener, drain: Drain) {
     let slots = Slots::new(MAX_CONNECTIONS);
     loop {
         let (stream, from) = listen::accept(&listener).await;
-        let (server, slot, drain) = (Arc::clone(&server), slots.acquire(from.ip()), drain.clone());
+        let server = Arc::clone(&server);
+        let slot = slots.acquire(from.ip());
+        let drain = drain.clone();
         tokio::spawn(async move {
             tokio::select! {
                 _ = slot.unless_evicted(serve_connection(&server, stream)) => {}

@@ -230,8 +230,8 @@ mod tests {
 
     #[tokio::test]
     async fn after_a_failure_the_next_nameserver_is_asked() {
-        let (failing, working) =
-            (UdpSocket::bind("127.71.0.5:0").await.unwrap(), UdpSocket::bind("127.71.0.6:0").await.unwrap());
+        let failing = UdpSocket::bind("127.71.0.5:0").await.unwrap();
+        let working = UdpSocket::bind("127.71.0.6:0").await.unwrap();
         let upstream = Upstream::new([&failing, &working].map(|server| server.local_addr().unwrap()));
         let serve = async |server: &UdpSocket, code: u8| {
             let mut received = [0; 64];

@@ -59,14 +59,16 @@ impl Cache {
 
     /// Writes changes to disk until everything must end, the last ones included. There must be one such task only.
     pub(super) fn persist(&mut self, drain: Drain) -> impl Future<Output = ()> + Send + 'static {
-        let (mut changes, last_good) = (self.changes.subscribe(), Arc::clone(&self.last_good));
+        let mut changes = self.changes.subscribe();
+        let last_good = Arc::clone(&self.last_good);
         let mut store = self.store.take();
         async move {
             let mut failing = false;
             while changed(&mut changes, failing).await {
                 let _ = drain.unless_draining(wait_for_rest(&changes)).await;
                 changes.mark_unchanged();
-                let (last_good, taken) = (Arc::clone(&last_good), store.take());
+                let last_good = Arc::clone(&last_good);
+                let taken = store.take();
                 let written = tokio::task::spawn_blocking(move || {
                     let mut store = taken?;
                     let written = store.write(&last_good);

@@ -17,10 +17,12 @@ pub struct RefusalLog(Arc<Mutex<Vec<RefusedConnections>>>);
 impl RefusalLog {
     /// Counts a connection. `peer` is a proven identity or an IP address.
     pub fn record(&self, peer: impl Display, reason: &str) {
-        let (mut peer, mut reason) = (peer.to_string(), reason.chars().take(MAX_REASON).collect::<String>());
+        let mut peer = peer.to_string();
+        let mut reason = reason.chars().take(MAX_REASON).collect::<String>();
         let mut refusals = self.0.lock();
         if refusals.len() >= MAX_REFUSALS && !refusals.iter().any(|one| one.peer == peer && one.reason == reason) {
-            (peer, reason) = ("other clients".into(), "various reasons".into());
+            peer = "other clients".into();
+            reason = "various reasons".into();
         }
         match refusals.iter_mut().find(|one| one.peer == peer && one.reason == reason) {
             Some(known) => known.count += 1,

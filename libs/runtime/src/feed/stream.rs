@@ -140,7 +140,8 @@ impl Subscriber {
             upserts.iter().for_each(|upsert| self.apply_cached_trust(&upsert.resource));
             let keys: Vec<_> = upserts.iter().map(|upsert| upsert.key.to_string()).collect();
             let (ack, answer) = oneshot::channel();
-            let (ack, complete) = (AckHandle(ack), rest.peek().is_none());
+            let ack = AckHandle(ack);
+            let complete = rest.peek().is_none();
             let update = Update { upserts, removals: vec![], synced: false, complete, from_disk: true, ack };
             if self.channels.updates.send(update).await.is_err() {
                 return;
@@ -175,7 +176,8 @@ impl Subscriber {
         if !last_reason.is_empty() {
             tracing::info!(control = self.control, "feed reconnected");
         }
-        let (mut pending, mut trust) = (None, TrustReports::new(&self.identity));
+        let mut pending = None;
+        let mut trust = TrustReports::new(&self.identity);
         loop {
             if self.step(&mut responses, &sender, &mut pending, &mut trust).await?.is_none() {
                 return Ok(());
@@ -253,7 +255,9 @@ impl Subscriber {
     /// Decodes a message, applies new roots, and delivers the rest to the receiver.
     async fn deliver(&mut self, response: FeedResponse) -> Result<PendingUpdate, Status> {
         self.check_release(&response)?;
-        let (nonce, run, synced) = (response.nonce, response.run.clone(), response.synced);
+        let nonce = response.nonce;
+        let run = response.run.clone();
+        let synced = response.synced;
         let mut message = self.cache.read(|good| decode(response, &good.entries));
         let mut good = vec![];
         for upsert in message.upserts {
@@ -269,11 +273,13 @@ impl Subscriber {
         }
         // Roots can be replaced but not removed. Without any, control could not be reached any more.
         message.removals.retain(|key| key != "trust");
-        let (removals, refusals) = (message.removals, message.refusals);
+        let removals = message.removals;
+        let refusals = message.refusals;
         let (ack, answer) = oneshot::channel();
         let entry = |upsert: &Upsert| Entry { version: upsert.version, body: upsert.body.clone() };
         let upserts = good.iter().map(entry).collect();
-        let (ack, removed) = (AckHandle(ack), removals.clone());
+        let ack = AckHandle(ack);
+        let removed = removals.clone();
         let update = Update { upserts: good, removals: removed, synced, complete: synced, from_disk: false, ack };
         self.channels.updates.send(update).await.map_err(|_| Status::cancelled("the subscription was dropped"))?;
         Ok(PendingUpdate { nonce, run, upserts, removals, refusals, answer })

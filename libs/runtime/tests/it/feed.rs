@@ -57,7 +57,8 @@ impl Stream {
     }
     /// Sends an update as a control plane that does not know the state of remote clusters yet.
     async fn send_partial(&self, nonce: u64, run: &str, upserts: Vec<WireResource>, removals: &[&str]) {
-        let (run, removals) = (run.into(), texts(removals));
+        let run = run.into();
+        let removals = texts(removals);
         self.answer(FeedResponse { nonce, run, upserts, removals, partial: true, ..synced_response() }).await;
     }
     async fn answer(&self, response: FeedResponse) {
@@ -121,7 +122,8 @@ fn serve(root: &Root, listener: tokio::net::TcpListener) -> (Drain, mpsc::Receiv
 
 fn mesh(member: u16) -> Resource {
     let federation_member = Some(SocketAddr::from(([127, 0, 0, 1], member)));
-    let (domain, cluster) = ("mesh".parse().unwrap(), "east".parse().unwrap());
+    let domain = "mesh".parse().unwrap();
+    let cluster = "east".parse().unwrap();
     Resource::Mesh(Mesh { domain, cluster, gateways: vec![], federation_member })
 }
 
@@ -292,7 +294,8 @@ async fn a_partial_update_removes_nothing_of_remote_clusters() {
     let (mut updates, _reporter) = setup.subscribe(&Drain::new());
     let mut stream = setup.stream().await;
     hello(&mut stream).await;
-    let (east, west) = (Root::new().trust("east.mesh"), Root::new().trust("west.mesh"));
+    let east = Root::new().trust("east.mesh");
+    let west = Root::new().trust("west.mesh");
     let imported: Resource = Resource::Endpoints(Endpoints {
         service: "shop/stock".parse().unwrap(),
         local: vec![],

@@ -43,7 +43,9 @@ fn encode(limit: &BurnRate) -> String {
 fn decode(name: &str) -> Option<BurnRate> {
     let mut numbers = name.strip_prefix(PREFIX)?.split('-').map(|number| number.parse::<u32>().ok());
     let rate = |thousandths: u32| f64::from(thousandths) / 1000.0;
-    let (above, below, over) = (numbers.next()??, numbers.next()?, numbers.next()??);
+    let above = numbers.next()??;
+    let below = numbers.next()?;
+    let over = numbers.next()??;
     let over = Duration::from_millis(over.into());
     Some(BurnRate { above: rate(above), below: below.map(rate), over, objectives: vec![] })
 }

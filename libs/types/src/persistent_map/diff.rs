@@ -27,7 +27,8 @@ impl<'a, K, V> Cursor<'a, K, V> {
             (self.entries, other.entries, self.chunks, other.chunks)
             && Arc::ptr_eq(one, another)
         {
-            (self.chunks, other.chunks) = (rest, others);
+            self.chunks = rest;
+            other.chunks = others;
         }
     }
 }

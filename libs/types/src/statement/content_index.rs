@@ -28,7 +28,8 @@ impl ContentIndex {
         }
         match content.service() {
             Some(service) => {
-                let (service, mut contents) = (service.clone(), self.services.remove(service).unwrap_or_default());
+                let service = service.clone();
+                let mut contents = self.services.remove(&service).unwrap_or_default();
                 Arc::make_mut(&mut contents).insert(key, content);
                 self.services.insert(service, contents);
             }

@@ -31,7 +31,8 @@ fn blocks() -> Vec<(String, String)> {
         let [request, response] = [method.is_client_streaming(), method.is_server_streaming()]
             .map(|streams| if streams { "stream " } else { "" });
         let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
-        let (input, output) = (shape(&method.input(), 0), shape(&method.output(), 0));
+        let input = shape(&method.input(), 0);
+        let output = shape(&method.output(), 0);
         blocks.push((format!("rpc {path} {request}{input} returns {response}{output}"), format!("rpc {path}")));
     }
     for message in pool.all_messages().filter(|message| !message.is_map_entry()) {
@@ -53,7 +54,8 @@ fn shape(message: &MessageDescriptor, depth: usize) -> String {
             format!(" oneof {index}")
         });
         let label = if field.is_list() { "repeated " } else { "" };
-        let (indent, oneof) = ("  ".repeat(depth + 1), oneof.unwrap_or_default());
+        let indent = "  ".repeat(depth + 1);
+        let oneof = oneof.unwrap_or_default();
         let _ = writeln!(text, "{indent}{} {label}{}{oneof}", field.number(), kind(&field, depth + 1));
     }
     text + &"  ".repeat(depth) + "}"

@@ -33,7 +33,8 @@ fn authorities() -> [Authority; 3] {
 }
 
 fn in_force(authority: &Authority, revoked: &CertificateDer<'_>) -> Revocations {
-    let (mut lists, pem) = (Revocations::default(), list(authority, 2020, &[revoked]));
+    let mut lists = Revocations::default();
+    let pem = list(authority, 2020, &[revoked]);
     assert_eq!(lists.update(pem.as_bytes(), Authorities { known: &[der(authority)], signing: &[] }), []);
     lists
 }
@@ -86,8 +87,10 @@ fn an_open_connection_outlasts_the_retirement_of_its_root_but_not_its_revocation
 #[test]
 fn a_bad_file_withdraws_nothing_and_says_why() {
     let ([root, old, signer], [impostor, ..]) = (authorities(), authorities());
-    let (known, before) = ([der(&root), der(&signer)], in_force(&root, &der(&old)));
-    let (authorities, mut lists) = (Authorities { known: &known, signing: &known[1..] }, before.clone());
+    let known = [der(&root), der(&signer)];
+    let before = in_force(&root, &der(&old));
+    let authorities = Authorities { known: &known, signing: &known[1..] };
+    let mut lists = before.clone();
     for (pem, reason) in [
         (root.pem.clone(), "X509 CRL blocks"),
         (list(&root, 2021, &[])[..100].to_owned(), "X509 CRL blocks"),

@@ -30,7 +30,8 @@ impl TokenAdmitsOneKey {
         if *first == record.federation_key {
             return Ok(());
         }
-        let (one, other) = (short_hex(first), short_hex(&record.federation_key));
+        let one = short_hex(first);
+        let other = short_hex(&record.federation_key);
         Err(format!("token {token} admitted key {one} and, at {cluster}, also {other}"))
     }
 }

@@ -28,7 +28,8 @@ impl VersionsNeverDecrease {
     fn check_shown(&mut self, observer: &str, history: &str, statement: &SignedStatement) -> Result<(), String> {
         let key = self.keys.get(&(observer.to_owned(), statement.cluster.clone())).cloned().unwrap_or_default();
         let id = (observer.to_owned(), history.to_owned(), statement.cluster.clone(), key, statement.key.clone());
-        let (new, old) = (version_of(statement), self.shown.insert(id, version_of(statement)));
+        let new = version_of(statement);
+        let old = self.shown.insert(id, version_of(statement));
         match old.filter(|old| *old >= new) {
             Some(old) => {
                 Err(format!("{observer} was shown {}/{} at {old:?}, then at {new:?}", statement.cluster, statement.key))

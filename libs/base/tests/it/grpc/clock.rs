@@ -14,7 +14,8 @@ use super::*;
 /// Dates a certificate for ten minutes, by a clock that is so many hours ahead.
 fn date(params: &mut rcgen::CertificateParams, hours: i64) {
     let now = OffsetDateTime::now_utc() + time::Duration::hours(hours);
-    (params.not_before, params.not_after) = (now - Duration::from_secs(60), now + Duration::from_secs(600));
+    params.not_before = now - Duration::from_secs(60);
+    params.not_after = now + Duration::from_secs(600);
 }
 
 fn skewed(root: &Root, name: &str, hours: i64) -> Identity {
@@ -50,7 +51,8 @@ impl CertificateAuthority for SkewedCa {
         let mut csr = rcgen::CertificateSigningRequestParams::from_der(&request.into_inner().csr.into()).unwrap();
         csr.params.subject_alt_names = vec![rcgen::SanType::URI(CLIENT.try_into().unwrap())];
         date(&mut csr.params, self.1);
-        let (chain, roots) = (vec![csr.signed_by(&self.0.issuer).unwrap().der().to_vec()], vec![self.0.der().to_vec()]);
+        let chain = vec![csr.signed_by(&self.0.issuer).unwrap().der().to_vec()];
+        let roots = vec![self.0.der().to_vec()];
         Ok(Response::new(IssueResponse { chain, roots, ..Default::default() }))
     }
 }
@@ -60,11 +62,15 @@ async fn enrolment_says_how_wrong_the_clock_is() {
     for (hours, expected) in
         [(0, None), (1, Some("min behind that of control")), (-1, Some("min ahead of that of control"))]
     {
-        let (root, dir, (listener, address)) = (Root::new(), tempfile::tempdir().unwrap(), listener());
-        let (log, file) = (dir.path().join("log"), dir.path().join("enrolment"));
+        let root = Root::new();
+        let dir = tempfile::tempdir().unwrap();
+        let (listener, address) = listener();
+        let log = dir.path().join("log");
+        let file = dir.path().join("enrolment");
         let subscriber = tracing_subscriber::fmt().with_writer(Arc::new(std::fs::File::create(&log).unwrap())).finish();
         let _guard = tracing::subscriber::set_default(subscriber);
-        let (trust_domain, roots) = ("east.mesh".parse().unwrap(), vec![root.certificate.pem()]);
+        let trust_domain = "east.mesh".parse().unwrap();
+        let roots = vec![root.certificate.pem()];
         Enrolment { trust_domain, roots, control: address.to_string(), token: "token".into() }.write(&file).unwrap();
         let config = tls::server_config(&root.identity(SERVER), AllowedPeers::Any, &[grpc::ALPN], ClientAuth::Optional);
         let routes = Routes::new(CertificateAuthorityServer::new(SkewedCa(root, hours)));

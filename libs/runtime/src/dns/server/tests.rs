@@ -37,7 +37,8 @@ async fn query_udp(at: SocketAddr, name: &str) -> (ResponseCode, Vec<Ipv4Addr>) 
 }
 
 async fn query_tcp(at: SocketAddr, name: &str) -> (ResponseCode, Vec<Ipv4Addr>) {
-    let (mut stream, question) = (TcpStream::connect(at).await.unwrap(), question(name));
+    let mut stream = TcpStream::connect(at).await.unwrap();
+    let question = question(name);
     stream.write_u16(u16::try_from(question.len()).unwrap()).await.unwrap();
     stream.write_all(&question).await.unwrap();
     let mut answer = vec![0; usize::from(stream.read_u16().await.unwrap())];
@@ -48,9 +49,12 @@ async fn query_tcp(at: SocketAddr, name: &str) -> (ResponseCode, Vec<Ipv4Addr>) 
 #[tokio::test]
 async fn queries_are_answered_over_udp_and_tcp_and_fail_until_the_table_is_set() {
     let any = "127.0.0.1:0".parse().unwrap();
-    let (udp, tcp) = (listen::udp(any).unwrap(), listen::tcp(any).unwrap());
-    let (at_udp, at_tcp) = (udp.local_addr().unwrap(), tcp.local_addr().unwrap());
-    let (zone, (trigger, drain)) = (Zone::default(), Drain::pair());
+    let udp = listen::udp(any).unwrap();
+    let tcp = listen::tcp(any).unwrap();
+    let at_udp = udp.local_addr().unwrap();
+    let at_tcp = tcp.local_addr().unwrap();
+    let zone = Zone::default();
+    let (trigger, drain) = Drain::pair();
     let serving = tokio::spawn(serve_sockets(udp, tcp, zone.clone(), drain));
     assert_eq!(query_udp(at_udp, NAME).await.0, ResponseCode::ServFail);
     let address = Ipv4Addr::new(127, 1, 11, 16);
@@ -67,9 +71,12 @@ async fn queries_are_answered_over_udp_and_tcp_and_fail_until_the_table_is_set()
 #[tokio::test]
 async fn floods_and_garbage_do_not_block_other_queries() {
     let any = "127.0.0.1:0".parse().unwrap();
-    let (udp, tcp) = (listen::udp(any).unwrap(), listen::tcp(any).unwrap());
-    let (at_udp, at_tcp) = (udp.local_addr().unwrap(), tcp.local_addr().unwrap());
-    let (zone, drain) = (Zone::default(), Drain::new());
+    let udp = listen::udp(any).unwrap();
+    let tcp = listen::tcp(any).unwrap();
+    let at_udp = udp.local_addr().unwrap();
+    let at_tcp = tcp.local_addr().unwrap();
+    let zone = Zone::default();
+    let drain = Drain::new();
     tokio::spawn(serve_sockets(udp, tcp, zone, drain));
     let mut flood = vec![];
     for index in 0..MAX_CONNECTIONS * 2 {

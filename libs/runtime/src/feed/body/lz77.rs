@@ -64,9 +64,12 @@ impl Positions {
 }
 
 pub(super) fn compress(key: &[u8], json: &[u8]) -> Vec<u8> {
-    let (mut text, mut positions) = ([DICTIONARY, key].concat(), DICTIONARY_POSITIONS.clone());
+    let mut text = [DICTIONARY, key].concat();
+    let mut positions = DICTIONARY_POSITIONS.clone();
     positions.extend(&text, DICTIONARY.len());
-    let (mut at, mut written, mut output) = (text.len(), text.len(), Vec::with_capacity(json.len()));
+    let mut at = text.len();
+    let mut written = text.len();
+    let mut output = Vec::with_capacity(json.len());
     text.extend(json);
     while at < text.len() {
         let Some((length, distance)) = positions.find(&text, at) else {

@@ -67,7 +67,8 @@ pub(super) struct Store {
 impl Store {
     /// Reads the files. Returns the run of control and its resources too.
     pub(super) fn open(dir: PathBuf) -> (Self, String, Entries) {
-        let (file, journal_file) = (dir.join("feed.json"), dir.join("feed.journal"));
+        let file = dir.join("feed.json");
+        let journal_file = dir.join("feed.journal");
         let stored = disk::make_dir(&dir).and_then(|()| disk::load_versioned::<Stored>(&file, LAYOUT));
         let (run, entries) = match stored {
             Ok(Some(Stored { run, generation, mut resources })) => {
@@ -121,7 +122,8 @@ fn write_line(journal: &File, old: &Entries, new: &Entries) -> io::Result<()> {
 
 fn write_file(file: &mut dyn Write, run: &str, generation: &str, entries: &Entries) -> io::Result<()> {
     let mut file = BufWriter::new(file);
-    let (run, generation) = (serde_json::to_string(run)?, serde_json::to_string(generation)?);
+    let run = serde_json::to_string(run)?;
+    let generation = serde_json::to_string(generation)?;
     write!(file, r#"{{"version":{LAYOUT},"body":{{"run":{run},"generation":{generation},"resources":"#)?;
     write_entries(&mut file, entries.iter())?;
     file.write_all(b"}}")?;
@@ -195,7 +197,8 @@ fn read_entries<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Entries, D
 }
 
 fn read_entry(key: &str, value: &Value) -> Option<Entry> {
-    let (version, resource) = (value.get("version")?.as_u64()?, value.get("resource")?);
+    let version = value.get("version")?.as_u64()?;
+    let resource = value.get("resource")?;
     // Reading from the value itself would compile the model's deserializer a second time.
     let read = Resource::from_json(resource.to_string().as_bytes()).ok()?;
     // The fields have the order in which control writes them, so the bytes are usually the same.

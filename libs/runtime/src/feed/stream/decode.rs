@@ -25,7 +25,8 @@ pub(super) struct Message {
 pub(super) fn decode(response: FeedResponse, known: &Entries) -> Message {
     let FeedResponse { upserts: sent, mut removals, complete, partial, .. } = response;
     removals.extend(others_in(&complete, &sent, known));
-    let (mut upserts, mut refusals) = (vec![], vec![]);
+    let mut upserts = vec![];
+    let mut refusals = vec![];
     let capacity = MAX_RESOURCES.saturating_sub(known.len());
     for resource in sent {
         let parsed = if upserts.len() < capacity { parse(&resource) } else { Err("too many resources".to_owned()) };
@@ -62,7 +63,8 @@ fn parse(resource: &wire::Resource) -> Result<Upsert, String> {
     if read.key() != resource.key {
         return Err(format!("its content has the key {:?}", read.key()));
     }
-    let (key, body) = (resource.key.as_str().into(), Body::new(&resource.key, &resource.body));
+    let key = resource.key.as_str().into();
+    let body = Body::new(&resource.key, &resource.body);
     Ok(Upsert { key, version: resource.version, resource: read, body })
 }
 
@@ -97,7 +99,8 @@ mod tests {
     fn unreadable_policies_deny_everything_unless_there_is_an_earlier_version() {
         let body = br#"{"kind": "security", "namespace": "shop", "newer": 1}"#.to_vec().into();
         let upserts = vec![wire::Resource { key: "security/shop".into(), version: 2, body }];
-        let (response, mut known) = (FeedResponse { upserts, ..FeedResponse::default() }, Entries::default());
+        let response = FeedResponse { upserts, ..FeedResponse::default() };
+        let mut known = Entries::default();
         let first = decode(response.clone(), &known);
         assert_eq!(
             first.upserts[0].resource,

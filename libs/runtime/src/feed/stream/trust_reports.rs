@@ -15,7 +15,8 @@ pub(super) struct TrustReports {
 
 impl TrustReports {
     pub(super) fn new(identity: &Identity) -> Self {
-        let (mut trust_changes, leaf_changes) = (identity.trust_changes(), identity.leaf_changes());
+        let mut trust_changes = identity.trust_changes();
+        let leaf_changes = identity.leaf_changes();
         trust_changes.mark_changed();
         Self { identity: identity.clone(), trust_changes, leaf_changes, last: TrustReport::default() }
     }
