@@ -46,7 +46,8 @@ use crate::{
     security::{Client, Proof, Reason, refusal_reason::RefusalReason},
     telemetry::{certificate::PeerCertificate, details::Downstream},
     upstream::{
-        connect::{InnerProtocol, knows_offers, parse_server_name, parse_workload_port},
+        connect::{parse_server_name, parse_workload_port},
+        inner_protocol::{InnerProtocol, knows_offers},
         pool::Peer,
         preface::PrefacedStream,
     },

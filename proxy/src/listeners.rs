@@ -47,7 +47,7 @@ use crate::{
     routing::route::destination::Called,
     snapshot::ServiceState,
     telemetry::details::Downstream,
-    upstream::connect::InnerProtocol,
+    upstream::inner_protocol::InnerProtocol,
     worker::Worker,
 };
 

@@ -17,6 +17,7 @@ mod addressing;
 mod build;
 mod builder;
 mod catalog;
+mod context;
 mod declared_ports;
 mod entry;
 mod exporters;
@@ -62,7 +63,7 @@ use parking_lot::Mutex;
 
 use self::{
     addresses::AddressIndex,
-    build::Context,
+    context::Context,
     declared_ports::DeclaredPorts,
     externals::Externals,
     istio::IstioPeers,

@@ -7,6 +7,7 @@ pub(crate) mod decisions;
 pub(crate) mod details;
 mod encode;
 mod external_hosts;
+mod family;
 pub(crate) mod head;
 pub(crate) mod istio;
 mod labels;
@@ -18,6 +19,7 @@ pub(crate) mod queue;
 mod record;
 pub(crate) mod sampling;
 pub(crate) mod script_metadata;
+mod series;
 pub(crate) mod signals;
 mod span;
 mod tap;
@@ -28,8 +30,9 @@ use std::{rc::Rc, time::Duration};
 use self::{external_hosts::ExternalHosts, metrics::Recorder};
 pub(crate) use self::{
     labels::{DestinationService, GrpcStatus, PeerLabels},
-    metrics::{Metrics, series::Counter},
+    metrics::Metrics,
     record::{Record, Reporter},
+    series::Counter,
 };
 use crate::clock::now;
 

@@ -2,7 +2,7 @@
 //!
 //! | module | purpose |
 //! | --- | --- |
-//! | `connect`, `preface` | inner connections over mTLS, and the frame that each side sends first |
+//! | `connect`, `inner_protocol`, `preface` | inner connections over mTLS, and the frame that each side sends first |
 //! | `dial` | plaintext connections to the application and to destinations outside the mesh |
 //! | `istio` | how a pod of Istio's is reached |
 //! | `own_address` | the source address of connections to other workloads, on hosts |
@@ -18,6 +18,7 @@ pub(crate) mod connect;
 pub(crate) mod dial;
 pub(crate) mod endpoint_stats;
 pub(crate) mod external;
+pub(crate) mod inner_protocol;
 pub(crate) mod istio;
 pub(crate) mod lifetime;
 pub(crate) mod local_address;

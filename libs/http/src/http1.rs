@@ -6,6 +6,7 @@ mod decode;
 mod encode;
 mod fields;
 mod head;
+mod section;
 mod server;
 
 pub use client::{Connection, Pool};

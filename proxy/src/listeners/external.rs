@@ -34,7 +34,7 @@ use crate::{
         DestinationService, Record, Reporter,
         details::{Downstream, Upstream},
     },
-    upstream::{connect::InnerProtocol, dial::Dial, istio::IstioHop},
+    upstream::{dial::Dial, inner_protocol::InnerProtocol, istio::IstioHop},
     worker::Worker,
 };
 

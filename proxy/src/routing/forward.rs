@@ -56,12 +56,12 @@ use isthmus_http::{Exchange, Request, RequestHead};
 
 pub(crate) use self::{
     affinity::{Affinity, RemoteHashing},
-    attempt_error::ALL_EJECTED,
+    attempt_error::{ALL_EJECTED, Silence},
     candidates::{Candidates, TriedUpstreams},
     connect::Connecting,
     external::server_of,
     hop::{Hop, HopRecorder},
-    order::{PriorityOrder, Silence},
+    order::PriorityOrder,
     outcome::Outcome,
     plain::send_plain,
     refusal::{RateLimited, format_rate, is_failed_over, no_usable_endpoint},

@@ -14,7 +14,8 @@ use isthmus_core::{model::HostDefinition, name::ServiceName};
 
 use super::{
     ServiceState,
-    build::{Context, Imported},
+    build::Imported,
+    context::Context,
     inputs::{Inputs, Kind, Parsed, Summary},
     viewpoint::Viewpoint,
 };

@@ -8,7 +8,7 @@ use isthmus_core::{
     name::{ClusterName, HostScope},
 };
 
-use super::build::Context;
+use super::context::Context;
 
 /// Who exports which port of a service.
 #[derive(Clone, Copy)]

@@ -15,7 +15,7 @@ use isthmus_core::{
     service_address,
 };
 
-use super::{build::Context, inputs::Summary, pod_addresses::PodAddresses};
+use super::{context::Context, inputs::Summary, pod_addresses::PodAddresses};
 
 /// An address with its protocol, TCP or UDP.
 pub(crate) type ListenAddress = (SocketAddr, PortProtocol);

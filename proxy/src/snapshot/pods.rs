@@ -16,7 +16,7 @@ use isthmus_core::{
     },
 };
 
-use super::{Priorities, ServicePriorities, ServiceState, Snapshot, UdpPorts, build::Context, inputs::Kind};
+use super::{Priorities, ServicePriorities, ServiceState, Snapshot, UdpPorts, context::Context, inputs::Kind};
 use crate::upstream::cluster::UpstreamCluster;
 
 /// The pods of a headless import.

@@ -5,10 +5,9 @@
 //! ```
 //! A request costs one lookup in its worker's cache and some atomic additions. It takes no lock and reads no label.
 
-mod family;
 mod label_set;
 mod recorder;
-pub(super) mod series;
+mod store;
 mod text;
 
 use std::{num::NonZeroU32, sync::Arc, time::Duration};
@@ -17,8 +16,9 @@ use isthmus_runtime::metrics::{Format, Pending, Pieces, Source, istio_build};
 use prometheus::{IntCounter, IntCounterVec, Opts, Registry};
 
 pub(super) use self::recorder::Recorder;
-use self::{family::FAMILIES, series::Store};
+use self::store::Store;
 use super::{decisions::DecisionCounter, istio::IstioMetrics};
+use crate::telemetry::family::FAMILIES;
 
 /// Time without use after which a label set is forgotten, unless the configuration says otherwise.
 const DEFAULT_EVICTION: Duration = Duration::from_secs(3600);

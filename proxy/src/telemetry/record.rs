@@ -8,7 +8,7 @@ use super::{
     details::Details,
     head::Head,
     labels::{DestinationService, GrpcStatus, PeerLabels},
-    metrics::series::OpenConnection,
+    series::OpenConnection,
 };
 
 /// The side that reports.

@@ -26,13 +26,16 @@ use rustls::CommonState;
 use crate::{
     telemetry::{PeerLabels, details::Upstream},
     upstream::{
-        connect::knows_offers,
         dial::{Dial, SourceAddress},
         external::Server,
+        inner_protocol::knows_offers,
         lifetime::{Usage, max_idle},
         preface::ReceivedPreface,
     },
 };
+
+/// A new connection, with its other end.
+pub(crate) type Connected = (Box<dyn Transport>, Peer);
 
 /// New HTTP/2 connections that take no request, after which a request fails. The first may have met a restart.
 const MAX_UNUSABLE: usize = 2;

@@ -13,7 +13,8 @@ use http::{Method, StatusCode};
 use super::{
     connection::Buffered,
     encode::{BodyWriter, Framing, WriteError, write_request},
-    head::{EndFinder, ReceivedResponse, read_response},
+    head::{ReceivedResponse, read_response},
+    section::EndFinder,
 };
 use crate::{
     Body, Delivery, Exchange, RequestHead, Response, SendError, Transport,

@@ -2,7 +2,7 @@
 
 use bytes::{Buf, BytesMut};
 
-use super::head::{EndFinder, HeadError, read_trailers};
+use super::section::{EndFinder, HeadError, read_trailers};
 use crate::{BodyError, body::Frame};
 
 /// Limit of the line that begins a chunk, with its extensions.

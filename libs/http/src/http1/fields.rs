@@ -3,7 +3,7 @@
 
 use http::StatusCode;
 
-use super::head::HeadError;
+use super::section::HeadError;
 use crate::{
     Headers, Version,
     headers::{CLIENT_CERTIFICATE, is_named},

@@ -15,7 +15,8 @@ use super::{
     connection::Buffered,
     decode::Decoder,
     encode::{BodyWriter, Framing, WriteError, expects_continue, write_interim, write_response},
-    head::{EndFinder, HeadError, ReceivedRequest, read_request},
+    head::{ReceivedRequest, read_request},
+    section::{EndFinder, HeadError},
 };
 use crate::{
     Body, Exchange, Refusal, Request, Response, Rewind, Service, Settings, Transport, Version,

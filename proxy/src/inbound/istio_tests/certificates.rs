@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     routing::forward::connect_by_address,
-    upstream::{connect::InnerProtocol, dial::Dial},
+    upstream::{dial::Dial, inner_protocol::InnerProtocol},
 };
 
 const CART: &str = "cluster.local/ns/shop/sa/cart";

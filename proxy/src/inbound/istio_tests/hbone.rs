@@ -31,7 +31,7 @@ use super::{
 use crate::{
     protocol::body_tunnel::Tunnel,
     routing::forward::connect_by_address,
-    upstream::{connect::InnerProtocol, dial::Dial, tls_transport::TlsTransport},
+    upstream::{dial::Dial, inner_protocol::InnerProtocol, tls_transport::TlsTransport},
 };
 
 async fn hbone_port(sidecar: &Sidecar) -> SocketAddr {

@@ -32,7 +32,7 @@ use crate::{
     inbound::istio::version_for_application,
     protocol::detect::read_client_hello,
     routing::forward::{connect_by_address, send_plain},
-    upstream::{connect::InnerProtocol, dial::Dial},
+    upstream::{dial::Dial, inner_protocol::InnerProtocol},
     worker::istio::metadata,
 };
 

@@ -26,7 +26,7 @@ use crate::{
         route::destination::{Called, Destination},
     },
     snapshot::{self, service_destination},
-    upstream::{connect::InnerProtocol, dial::Dial, external::ServerTls, local_address},
+    upstream::{dial::Dial, external::ServerTls, inner_protocol::InnerProtocol, local_address},
     worker::Worker,
 };
 

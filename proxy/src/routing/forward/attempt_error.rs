@@ -9,7 +9,6 @@ use isthmus_core::request::{
 };
 use isthmus_http::{Delivery, Reset, Response, SendError, StatusCode};
 
-use super::order::Silence;
 use crate::{
     protocol::mesh_headers::DECLINED,
     upstream::{circuit_breaker::Overflow, pool::Peer},
@@ -52,6 +51,17 @@ pub(super) enum DirectConnection {
     New,
     /// It may have been idle, and closed by the application just when the request came.
     Reused,
+}
+
+/// How a stream failed to open, if the reason may be a silent path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Silence {
+    /// The stream was not waited for, because acknowledgements are overdue. That is no failure of the cluster.
+    Overdue,
+    /// A longer wait may succeed.
+    Brief,
+    /// It was waited for as a last resort.
+    Lasting,
 }
 
 impl AttemptError {

@@ -6,7 +6,7 @@ use isthmus_core::{
     model::{ConnectionPool, Endpoint, EndpointState},
     name::{SYSTEM_NAMESPACE, ServiceName},
 };
-use isthmus_http::{Transport, http2};
+use isthmus_http::http2;
 use isthmus_wire::tunnel::Metadata;
 use tokio::io::AsyncWriteExt as _;
 
@@ -14,17 +14,15 @@ use super::{Target, connect_by_address, istio};
 use crate::{
     telemetry::metadata,
     upstream::{
-        connect::InnerProtocol,
         dial::Dial,
         endpoint_stats::EndpointStats,
         external::{Server, ServerAddress, open_tunnel},
+        inner_protocol::InnerProtocol,
         lifetime, local_address, own_address,
-        pool::{Http2Connection, Peer, PoolKey},
+        pool::{Connected, Http2Connection, Peer, PoolKey},
     },
     worker::Worker,
 };
-
-pub(super) type Connected = (Box<dyn Transport>, Peer);
 
 /// How often a connection that is still being opened checks whether its endpoint is gone. It is the time after which
 /// TCP sends its first packet again, so an endpoint that answers is not given up.

@@ -8,8 +8,25 @@ use isthmus_core::{
     request::retry::{AttemptEnd, Retry},
 };
 
-use super::{Target, attempt_error::AttemptResult, retry_state::NoRetry};
+use super::{Target, attempt_error::AttemptResult};
 use crate::upstream::connect::ConnectError;
+
+/// Why the result of an attempt goes to the client.
+#[derive(Clone, Copy)]
+pub(super) enum NoRetry {
+    /// No policy retries this error: the client has left, or a limit of this proxy refused the attempt.
+    NeverRetried,
+    NotInPolicy,
+    BodyNotKept,
+    ClientHalfClosed,
+    /// The request has used its free attempts as well as its route's retries.
+    TooManyAttempts,
+    RouteLimit,
+    /// A second application has broken its connection on this request.
+    SecondCrash,
+    Budget,
+    CircuitBreaker,
+}
 
 /// Logs an attempt at an endpoint, with the status of its response or the flag of its error.
 #[inline]

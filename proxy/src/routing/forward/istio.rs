@@ -10,10 +10,15 @@ use isthmus_runtime::tls;
 use rustls::pki_types::ServerName;
 use tokio_rustls::TlsConnector;
 
-use super::connect::Connected;
 use crate::{
     telemetry::istio::{Direction, IstioMetrics, Protocol},
-    upstream::{connect::InnerProtocol, dial::Dial, istio::IstioHop, pool::Peer, tls_transport::TlsTransport},
+    upstream::{
+        dial::Dial,
+        inner_protocol::InnerProtocol,
+        istio::IstioHop,
+        pool::{Connected, Peer},
+        tls_transport::TlsTransport,
+    },
     worker::{
         Shared, Worker,
         istio::{ALPN, metadata},

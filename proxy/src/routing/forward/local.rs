@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     telemetry::head::authority,
-    upstream::{connect::InnerProtocol, external::Server, lifetime::max_idle, pool::Opening},
+    upstream::{external::Server, inner_protocol::InnerProtocol, lifetime::max_idle, pool::Opening},
     worker::{
         Worker,
         istio::{metadata, request::for_istio},

@@ -10,7 +10,7 @@ use isthmus_core::{
     request::priority::{Priority, PriorityList, Scope},
 };
 
-use super::Target;
+use super::{Target, attempt_error::Silence};
 use crate::{
     upstream::{connect::ConnectError, path::PathState},
     worker::Shared,
@@ -31,17 +31,6 @@ pub(super) enum Turn {
     Resend,
     /// An endpoint has declined the request. That endpoint remains, so no silent cluster is waited for.
     Spill,
-}
-
-/// How a stream failed to open, if the reason may be a silent path.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Silence {
-    /// The stream was not waited for, because acknowledgements are overdue. That is no failure of the cluster.
-    Overdue,
-    /// A longer wait may succeed.
-    Brief,
-    /// It was waited for as a last resort.
-    Lasting,
 }
 
 impl Silence {

@@ -13,8 +13,8 @@ use super::{
 };
 use crate::{
     upstream::{
-        connect::InnerProtocol,
         dial::Dial,
+        inner_protocol::InnerProtocol,
         lifetime::MAX_IDLE,
         pool::{Opening, Peer, PoolKey},
     },

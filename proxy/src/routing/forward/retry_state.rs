@@ -11,7 +11,11 @@ use isthmus_core::{
 };
 use isthmus_http::{Headers, Response};
 
-use super::{OutgoingRequest, Target, attempt_error::DirectConnection, debug_log};
+use super::{
+    OutgoingRequest, Target,
+    attempt_error::DirectConnection,
+    debug_log::{self, NoRetry},
+};
 use crate::{
     clock::now,
     protocol::mesh_headers::RESPONSE_FLAGS,
@@ -20,23 +24,6 @@ use crate::{
 
 /// Attempts of one request beyond its route's retries, including those that sent nothing.
 const MAX_FREE_ATTEMPTS: u32 = 10;
-
-/// Why the result of an attempt goes to the client.
-#[derive(Clone, Copy)]
-pub(super) enum NoRetry {
-    /// No policy retries this error: the client has left, or a limit of this proxy refused the attempt.
-    NeverRetried,
-    NotInPolicy,
-    BodyNotKept,
-    ClientHalfClosed,
-    /// The request has used [`MAX_FREE_ATTEMPTS`] as well as its route's retries.
-    TooManyAttempts,
-    RouteLimit,
-    /// A second application has broken its connection on this request.
-    SecondCrash,
-    Budget,
-    CircuitBreaker,
-}
 
 /// The retries of one request so far.
 #[derive(Default)]

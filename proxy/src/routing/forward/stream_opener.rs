@@ -11,8 +11,9 @@ use super::{RemoteHashing, Target, affinity::header_field, order::last_resort_ti
 use crate::{
     telemetry::metadata,
     upstream::{
-        connect::{ConnectError, InnerProtocol, TunnelTarget, TunnelledStream},
+        connect::{ConnectError, TunnelTarget, TunnelledStream},
         endpoint_stats::RemoteEndpoints,
+        inner_protocol::InnerProtocol,
         lifetime,
         path::PathState,
         pool::{

@@ -30,7 +30,8 @@ use crate::{
     upstream::{
         circuit_breaker::CircuitBreaker,
         cluster::Call,
-        connect::{ConnectError, InnerProtocol},
+        connect::ConnectError,
+        inner_protocol::InnerProtocol,
         lifetime::expiring,
         pool::{Peer, remote::Protocol},
     },

@@ -11,8 +11,8 @@ use super::istio;
 use crate::{
     telemetry::metadata,
     upstream::{
-        connect::InnerProtocol,
         dial::{Dial, SourceAddress},
+        inner_protocol::InnerProtocol,
         istio::IstioHop,
         pool::Peer,
     },

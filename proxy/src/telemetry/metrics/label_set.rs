@@ -9,8 +9,8 @@ use std::{
 
 use isthmus_core::escape;
 
-use super::family::Group;
 use crate::telemetry::{
+    family::Group,
     labels::{UNKNOWN, fingerprint},
     record::{Record, Reporter},
 };

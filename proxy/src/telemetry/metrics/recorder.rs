@@ -9,13 +9,13 @@ use isthmus_core::telemetry::{
 
 use super::{
     Metrics,
-    family::Group,
     label_set::{self, LabelSet},
-    series::{Counter, OpenConnection, Series},
 };
 use crate::telemetry::{
+    family::Group,
     labels::GrpcStatus,
     record::{Record, Reporter},
+    series::{Counter, OpenConnection, Series},
 };
 
 /// Limit of a cache. When it is reached, the cache is cleared.

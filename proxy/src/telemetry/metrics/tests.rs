@@ -5,7 +5,7 @@ use std::ops::Range;
 use isthmus_core::telemetry::metrics::{Metric, MetricOverride, MetricOverrides};
 use isthmus_wire::tunnel::Metadata;
 
-use super::{series::MAX_LABEL_SETS, *};
+use super::{store::MAX_LABEL_SETS, *};
 use crate::{
     clock::now,
     telemetry::{DestinationService, PeerLabels, Record, Reporter},

@@ -7,7 +7,7 @@ use std::{
 
 use isthmus_runtime::metrics::Format;
 
-use super::{
+use crate::telemetry::{
     family::Family,
     series::{Exemplar, Series},
 };

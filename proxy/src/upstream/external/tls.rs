@@ -18,7 +18,7 @@ use tokio_rustls::TlsConnector;
 
 use crate::{
     tls::credentials::Credentials,
-    upstream::{connect::InnerProtocol, tls_transport::TlsTransport},
+    upstream::{inner_protocol::InnerProtocol, tls_transport::TlsTransport},
 };
 
 /// The largest file with certificates, in bytes. All public roots have a fifth of it.

@@ -14,8 +14,8 @@ use crate::{
     routing::forward::{
         Outcome,
         attempt_error::{AttemptError, DirectConnection},
-        debug_log,
-        retry_state::{NoRetry, end_of, sidecar_failure},
+        debug_log::{self, NoRetry},
+        retry_state::{end_of, sidecar_failure},
     },
 };
 
