@@ -2,7 +2,7 @@
 //! state and cannot reach a federation member is in that situation. Its clients then keep what they know of remote
 //! clusters.
 
-use super::{Endpoints, Failover, Resource, Service, TrustBundles};
+use super::{Endpoints, Failover, Resource, Service, Splits, TrustBundles};
 use crate::name::ServiceName;
 
 /// Rewrites an update that is marked `partial`, so that the receiver can apply it like any other. It neither removes
@@ -12,35 +12,78 @@ pub fn merge_partial<'a>(
     upserts: Vec<Resource>,
     removals: Vec<String>,
 ) -> (Vec<Resource>, Vec<String>) {
-    let imported = |service: &ServiceName| match known(&format!("endpoints/{service}")) {
-        Some(Resource::Endpoints(endpoints)) => !endpoints.remote.is_empty(),
-        _ => false,
-    };
     let merge_known = |new: Resource| match known(&new.key()) {
         Some(old) => merge(new, old),
         None => new,
     };
+    let endpoints_of = |service: &ServiceName| match known(&format!("endpoints/{service}")) {
+        Some(Resource::Endpoints(endpoints)) => Some(endpoints),
+        _ => None,
+    };
     let mut upserts: Vec<_> = upserts.into_iter().map(merge_known).collect();
     let mut remaining_removals = vec![];
     for key in removals {
-        match known(&key) {
-            Some(Resource::TrustBundles(_) | Resource::Cluster(_)) => {}
-            // Its policy may be that of an operator, which this control plane does not know yet.
-            Some(Resource::TransitExclusion(_) | Resource::SpillRules(_)) => {}
-            // So may the operation.
-            Some(Resource::Drained(_)) => {}
-            // These follow from the exports of all clusters.
-            Some(Resource::Import(_) | Resource::Pods(_) | Resource::ClusterProxyListeners(_)) => {}
-            Some(Resource::Service(Service { name: service, .. }) | Resource::Failover(Failover { service, .. }))
-                if imported(service) => {}
-            Some(Resource::Endpoints(Endpoints { service, remote, .. })) if !remote.is_empty() => {
-                let (service, remote) = (service.clone(), remote.clone());
-                upserts.push(Resource::Endpoints(Endpoints { service, local: vec![], remote }));
-            }
-            _ => remaining_removals.push(key),
+        match known(&key).map_or(Remainder::Nothing, |old| remainder(old, endpoints_of)) {
+            Remainder::All => {}
+            Remainder::Part(remote) => upserts.push(*remote),
+            Remainder::Nothing => remaining_removals.push(key),
         }
     }
     (upserts, remaining_removals)
+}
+
+/// What stays of a resource that a partial update removes.
+enum Remainder {
+    All,
+    Part(Box<Resource>),
+    Nothing,
+}
+
+/// Decides what stays of a removed resource. Like [`merge`], it names every kind, so that a new kind needs a decision.
+fn remainder<'a>(old: &Resource, endpoints_of: impl Fn(&ServiceName) -> Option<&'a Endpoints>) -> Remainder {
+    let imported = |service| endpoints_of(service).filter(|endpoints| !endpoints.remote.is_empty());
+    match old {
+        Resource::TrustBundles(_) | Resource::Cluster(_) => Remainder::All,
+        // The policy or operation may be that of an operator, which this control plane does not know yet.
+        Resource::TransitExclusion(_) | Resource::SpillRules(_) | Resource::Drained(_) => Remainder::All,
+        // These follow from the exports of all clusters.
+        Resource::Import(_) | Resource::Pods(_) | Resource::ClusterProxyListeners(_) => Remainder::All,
+        Resource::Service(Service { name: service, .. }) | Resource::Failover(Failover { service, .. }) => {
+            imported(service).map_or(Remainder::Nothing, |_| Remainder::All)
+        }
+        // This control plane compiles no routing for a service that only other clusters have.
+        Resource::CallerRouting(routing) => match imported(&routing.service) {
+            Some(endpoints) if endpoints.local.is_empty() => Remainder::All,
+            _ => Remainder::Nothing,
+        },
+        Resource::Endpoints(old) if old.remote.is_empty() => Remainder::Nothing,
+        Resource::Endpoints(old) => {
+            Remainder::Part(Resource::Endpoints(Endpoints { local: vec![], ..old.clone() }).into())
+        }
+        Resource::Splits(old) if old.remote.is_empty() => Remainder::Nothing,
+        Resource::Splits(old) => Remainder::Part(Resource::Splits(Splits { local: vec![], ..old.clone() }).into()),
+        Resource::Mesh(_)
+        | Resource::UnmeshedEndpoints(_)
+        | Resource::TerminatingEndpoints(_)
+        | Resource::UdpTargets(_)
+        | Resource::ClusterProxyReplicas(_)
+        | Resource::ClusterProxyEndpoints(_)
+        | Resource::Workload(_)
+        | Resource::ExternalService(_)
+        | Resource::Sidecars(_)
+        | Resource::Node(_)
+        | Resource::NodePod(_)
+        | Resource::Telemetry(_)
+        | Resource::Ingress(_)
+        | Resource::IngressSettings(_)
+        | Resource::Credential(_)
+        | Resource::Filters(_)
+        | Resource::Security(_)
+        | Resource::IstioSettings(_)
+        | Resource::IstioPod(_)
+        | Resource::IstioWaypoint(_)
+        | Resource::Heartbeat { .. } => Remainder::Nothing,
+    }
 }
 
 /// Takes the local part from `new` and the remote part from `old`.
@@ -53,6 +96,9 @@ fn merge(new: Resource, old: &Resource) -> Resource {
         }
         (Resource::Endpoints(new), Resource::Endpoints(old)) => {
             Resource::Endpoints(Endpoints { remote: old.remote.clone(), ..new })
+        }
+        (Resource::Splits(new), Resource::Splits(old)) => {
+            Resource::Splits(Splits { remote: old.remote.clone(), ..new })
         }
         (Resource::Service(mut new), Resource::Service(old)) if old.clusterset => {
             new.clusterset = true;
@@ -78,120 +124,50 @@ fn merge(new: Resource, old: &Resource) -> Resource {
         }
         // The local export alone says neither which export is the oldest, nor which pods the other clusters have.
         (Resource::Import(_), Resource::Import(_)) | (Resource::Pods(_), Resource::Pods(_)) => old.clone(),
-        (new, _) => new,
+        // One key has one kind, so only a service that no cluster exports gets here.
+        (
+            new,
+            Resource::TrustBundles(_)
+            | Resource::Endpoints(_)
+            | Resource::Splits(_)
+            | Resource::Service(_)
+            | Resource::Failover(_)
+            | Resource::TransitExclusion(_)
+            | Resource::SpillRules(_)
+            | Resource::Import(_)
+            | Resource::Pods(_),
+        ) => new,
+        // What this control plane does say of these kinds is current.
+        (
+            new,
+            Resource::Cluster(_)
+            | Resource::Drained(_)
+            | Resource::CallerRouting(_)
+            | Resource::ClusterProxyListeners(_)
+            | Resource::Mesh(_)
+            | Resource::UnmeshedEndpoints(_)
+            | Resource::TerminatingEndpoints(_)
+            | Resource::UdpTargets(_)
+            | Resource::ClusterProxyReplicas(_)
+            | Resource::ClusterProxyEndpoints(_)
+            | Resource::Workload(_)
+            | Resource::ExternalService(_)
+            | Resource::Sidecars(_)
+            | Resource::Node(_)
+            | Resource::NodePod(_)
+            | Resource::Telemetry(_)
+            | Resource::Ingress(_)
+            | Resource::IngressSettings(_)
+            | Resource::Credential(_)
+            | Resource::Filters(_)
+            | Resource::Security(_)
+            | Resource::IstioSettings(_)
+            | Resource::IstioPod(_)
+            | Resource::IstioWaypoint(_)
+            | Resource::Heartbeat { .. },
+        ) => new,
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use std::collections::BTreeMap;
-
-    use super::*;
-    use crate::model::{
-        ClusterHealth, Endpoint, EndpointState, FailoverCluster, FailoverTier, Group, RemoteCluster, TransitExclusion,
-    };
-
-    fn service() -> ServiceName {
-        ServiceName::new("shop", "cart").unwrap()
-    }
-
-    fn endpoints(local: &[&str], remote: &[&str]) -> Resource {
-        let endpoint = |id: &&str| Endpoint {
-            id: id.parse().unwrap(),
-            address: "10.1.0.1:15006".parse().unwrap(),
-            locality: crate::name::Locality::default(),
-            labels: BTreeMap::new(),
-            identity: "spiffe://east.mesh.test/ns/shop/sa/cart".parse().unwrap(),
-            weight: 1,
-            state: EndpointState::Ready,
-            targets: BTreeMap::new(),
-            reach: Default::default(),
-        };
-        let group = Group {
-            zone: "a".into(),
-            labels: BTreeMap::new(),
-            identities: ["spiffe://west.mesh.test/ns/shop/sa/cart".parse().unwrap()].into(),
-            usable: 2,
-            total: 2,
-            weight: 2,
-        };
-        Resource::Endpoints(Endpoints {
-            service: service(),
-            local: local.iter().map(endpoint).collect(),
-            remote: remote.iter().map(|name| (name.parse().unwrap(), vec![group.clone()])).collect(),
-        })
-    }
-
-    fn failover(clusters: &[&str]) -> Resource {
-        let member = |name: &&str| FailoverCluster { name: name.parse().unwrap(), weight: 1.0, proxy_quotas: None };
-        let members = clusters.iter().map(member).collect();
-        let tiers = vec![FailoverTier { name: "first".into(), share: 1.0, clusters: members }];
-        Resource::Failover(Failover { service: service(), tiers, when_nothing_healthy: None })
-    }
-
-    fn cluster() -> Resource {
-        let name: crate::name::ClusterName = "west".parse().unwrap();
-        Resource::Cluster(RemoteCluster {
-            trust_domain: name.trust_domain(&"mesh.test".parse().unwrap()),
-            name,
-            region: "r".into(),
-            gateways: crate::statement::GatewayAddresses::default(),
-            share: 1.0,
-            health: ClusterHealth::Healthy,
-            rtt_us: 1,
-        })
-    }
-
-    fn trust(domains: &[(&str, &str)]) -> Resource {
-        let roots = domains.iter().map(|(domain, root)| (domain.parse().unwrap(), vec![(*root).to_owned()]));
-        Resource::TrustBundles(TrustBundles { roots: roots.collect() })
-    }
-
-    fn merged(had: &[Resource], upserts: Vec<Resource>, removals: &[&str]) -> (Vec<Resource>, Vec<String>) {
-        let had: BTreeMap<_, _> = had.iter().map(|resource| (resource.key(), resource)).collect();
-        merge_partial(|key| had.get(key).copied(), upserts, removals.iter().map(|key| (*key).to_owned()).collect())
-    }
-
-    #[test]
-    fn a_partial_update_replaces_only_the_local_part() {
-        let had =
-            [endpoints(&["a"], &["west"]), failover(&["east", "west"]), trust(&[("east.t", "1"), ("west.t", "2")])];
-        let (upserts, removals) =
-            merged(&had, vec![endpoints(&["b"], &[]), failover(&["east"]), trust(&[("east.t", "3")])], &[]);
-        let wanted =
-            [endpoints(&["b"], &["west"]), failover(&["east", "west"]), trust(&[("east.t", "3"), ("west.t", "2")])];
-        assert_eq!((upserts, removals), (wanted.into(), vec![]));
-    }
-
-    #[test]
-    fn a_partial_update_removes_nothing_of_remote_clusters() {
-        let had = [cluster(), endpoints(&[], &["west"]), failover(&["west"])];
-        let (upserts, removals) =
-            merged(&had, vec![], &["cluster/west", "endpoints/shop/cart", "failover/shop/cart", "node/n1"]);
-        assert_eq!((upserts, removals), (vec![endpoints(&[], &["west"])], vec!["node/n1".to_owned()]));
-    }
-
-    #[test]
-    fn a_partial_update_allows_no_transit_that_was_ruled_out() {
-        let exclusion = |clusters: &[&str]| {
-            let clusters = clusters.iter().map(|name| name.parse().unwrap()).collect();
-            Resource::TransitExclusion(TransitExclusion { service: service(), clusters })
-        };
-        let had = [exclusion(&["west"])];
-        assert_eq!(merged(&had, vec![exclusion(&[])], &[]), (had.to_vec(), vec![]));
-        assert_eq!(merged(&had, vec![], &["transit/shop/cart"]), (vec![], vec![]));
-    }
-
-    #[test]
-    fn purely_local_resources_can_be_removed() {
-        let keys = ["endpoints/shop/cart", "failover/shop/cart"];
-        let (upserts, removals) = merged(&[endpoints(&["a"], &[]), failover(&["east"])], vec![], &keys);
-        assert_eq!((upserts, removals), (vec![], keys.map(str::to_owned).into()));
-    }
-
-    #[test]
-    fn a_receiver_without_resources_accepts_all() {
-        let all = vec![endpoints(&["a"], &[]), failover(&["east"]), trust(&[("east.t", "1")])];
-        assert_eq!(merged(&[], all.clone(), &[]), (all, vec![]));
-    }
-}
+mod tests;

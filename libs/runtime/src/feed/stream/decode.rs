@@ -73,8 +73,8 @@ fn parse(resource: &wire::Resource) -> Result<Upsert, String> {
 fn merge_partial(upserts: Vec<Upsert>, removals: Vec<String>, known: &Entries) -> (Vec<Upsert>, Vec<String>) {
     let upserts: Vec<_> = upserts.into_iter().map(|upsert| upsert.resource).collect();
     let mut keys: BTreeSet<String> = upserts.iter().map(Resource::key).chain(removals.iter().cloned()).collect();
-    // Whether other clusters have a service depends on its endpoints.
-    let services = keys.iter().filter_map(|key| key.split_once('/'));
+    // Whether other clusters have a service depends on its endpoints. The key of a routing names the callers first.
+    let services = keys.iter().filter_map(|key| key.strip_prefix("caller-routing/").unwrap_or(key).split_once('/'));
     let endpoints: Vec<_> = services.map(|(_, name)| format!("endpoints/{name}")).collect();
     keys.extend(endpoints);
     let before = keys.into_iter().filter_map(|key| {
