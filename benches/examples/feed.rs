@@ -120,7 +120,7 @@ async fn follow(identity: Identity, control: SocketAddr, index: u64, received: A
     loop {
         let hello = Hello {
             wire_min: 1,
-            wire_max: 1,
+            wire_max: *isthmus_wire::WIRE_VERSIONS.end(),
             role: Role::Proxy.into(),
             name: format!("load-{index}"),
             digests: if run == buckets::CONTENT_RUN { digests.clone() } else { vec![] },

@@ -7,6 +7,7 @@
 //! service account in `isthmus-system`.
 
 mod capture_events;
+mod downgrade;
 mod hello;
 mod pod_namespaces;
 mod progress;
@@ -24,7 +25,7 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use self::session::Session;
+use self::{downgrade::OldForms, session::Session};
 use crate::reconciler::Handle;
 
 /// The gRPC service on port 15012.
@@ -34,6 +35,7 @@ pub struct Service {
     trust_domain: TrustDomain,
     drain: Drain,
     turns: Arc<Semaphore>,
+    old_forms: OldForms,
     /// The queue of Kubernetes Events. `None` on hosts.
     events: Option<mpsc::Sender<Event>>,
 }
@@ -42,7 +44,7 @@ impl Service {
     /// Creates the service for the clients of one trust domain.
     #[must_use]
     pub fn new(reconciler: Handle, trust_domain: TrustDomain, drain: Drain) -> Self {
-        Self { reconciler, trust_domain, drain, turns: turn::turns(), events: None }
+        Self { reconciler, trust_domain, drain, turns: turn::turns(), old_forms: OldForms::default(), events: None }
     }
 
     /// Writes what node agents report about their pods into this queue.
@@ -69,11 +71,10 @@ impl feed_server::Feed for Service {
     async fn stream(&self, request: Request<Streaming<FeedRequest>>) -> Result<Response<Self::StreamStream>, Status> {
         let identity = self.authenticate(&request)?;
         let (out, responses) = mpsc::channel(1);
-        let (shared, drain) = ((self.reconciler.clone(), self.turns.clone()), self.drain.clone());
-        let events = self.events.clone();
+        let service = self.clone();
         tokio::spawn(async move {
             let requests = request.into_inner();
-            if let Err(status) = Session::serve(shared, events, identity, requests, out.clone(), drain).await {
+            if let Err(status) = Session::serve(service, identity, requests, out.clone()).await {
                 tracing::debug!(%status, "a feed stream ended with an error");
                 let _ = out.send(Err(status)).await;
             }

@@ -25,6 +25,13 @@ pub(super) fn role_of(hello: &Hello, identity: &SpiffeId) -> Result<Role, Status
         );
         return Err(Status::failed_precondition(reason));
     }
+    // Releases 0.1.0 and 0.2.0 have the same wire version, and only this flag tells them apart.
+    if hello.wire_max == 1 && !hello.reads_traffic_kinds {
+        return Err(Status::failed_precondition(
+            "the caller runs release 0.1.0, and this control plane serves 0.2.0 and later; restart the caller with a \
+             current image or program",
+        ));
+    }
     hello.name.parse::<EndpointId>().map_err(|error| Status::invalid_argument(error.to_string()))?;
     match hello.role() {
         WireRole::Proxy | WireRole::Ingress => Ok(Role::Proxy),
@@ -55,6 +62,15 @@ pub(super) fn served_by(hello: &Hello) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_first_release_is_refused_and_the_second_is_served() {
+        let identity = "spiffe://east.mesh.test/ns/shop/sa/cart".parse().unwrap();
+        let role = WireRole::Proxy.into();
+        let first = Hello { wire_min: 1, wire_max: 1, role, name: "a".into(), ..Hello::default() };
+        assert!(role_of(&first, &identity).unwrap_err().message().contains("runs release 0.1.0"));
+        assert_eq!(role_of(&Hello { reads_traffic_kinds: true, ..first }, &identity).unwrap(), Role::Proxy);
+    }
 
     #[test]
     fn a_node_agent_needs_its_identity_and_a_node() {

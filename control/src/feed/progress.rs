@@ -16,6 +16,7 @@ use isthmus_wire::{
 };
 
 use super::{
+    downgrade::{Downgrade, OldForms},
     pod_namespaces::{Change, PodNamespaces},
     scoped::Scoped,
 };
@@ -26,9 +27,6 @@ use crate::{
 
 /// The approximate maximum of resources in one message, in bytes. Each stream keeps a buffer of about this size.
 const MAX_MESSAGE_BYTES: usize = 32 << 10;
-
-/// The first wire version whose gateways know transit.
-const TRANSIT_VERSION: u32 = 2;
 
 /// The digest that stands for unknown content. No bucket of control has it, so the client gets every bucket whole.
 const UNKNOWN: u64 = 1;
@@ -79,10 +77,7 @@ pub(super) struct Progress {
     own: Vec<(String, Option<u64>)>,
     /// What a node proxy gets in place of the telemetry, filters and security of one namespace.
     pod_namespaces: Option<PodNamespaces>,
-    /// True if the client replaces whole buckets. Older ones need the key of each removed resource.
-    replaces_buckets: bool,
-    /// The keys in the hello of an older client, until the first message tells it which ones are removed.
-    keys: Vec<String>,
+    downgrade: Downgrade,
     known: Known,
     pass: Option<Pass>,
     /// True if the last message came from a partial snapshot.
@@ -132,40 +127,25 @@ fn size_of(difference: &Difference) -> usize {
     upserts + difference.removals.iter().map(|key| key.len()).sum::<usize>()
 }
 
-/// The client cannot be told what it must remove, because it is older than this control. After a new hello it can.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct NeedsHello;
-
 impl Progress {
     /// Returns what a client has when it connects.
-    pub(super) fn new(role: Role, identity: &SpiffeId, mut hello: Hello) -> Self {
+    pub(super) fn new(role: Role, identity: &SpiffeId, mut hello: Hello, old_forms: OldForms) -> Self {
         let is_sidecar = role == Role::Proxy && hello.role() != WireRole::AmbientPod;
+        let is_ingress = hello.role() == WireRole::Ingress;
         let pod_namespaces =
             (role == Role::NodeProxy).then(|| PodNamespaces::new(&hello.node, &mut hello.scoped_versions));
-        let proxies = if hello.reads_spill_rules { Audience::Proxies } else { Audience::ProxiesWithoutSpillRules };
+        let Hello { wire_max, versions, run, node, digests, scoped_versions, .. } = hello;
+        let downgrade = Downgrade::new(wire_max, old_forms);
         let (audience, scoped) = match role {
-            Role::Proxy if !is_sidecar => {
-                (Audience::NodeAgents, Scoped::of_ambient_pod(identity, std::mem::take(&mut hello.scoped_versions)))
-            }
-            Role::Proxy if hello.reads_traffic_kinds => {
-                let known = std::mem::take(&mut hello.scoped_versions);
-                let audience = if hello.reads_workloads { proxies } else { Audience::ProxiesWithoutWorkloads };
-                (audience, Scoped::new(identity, hello.role() == WireRole::Ingress, known))
-            }
-            Role::Proxy => (Audience::OlderSidecars, Scoped::default()),
-            Role::Gateway if hello.wire_max >= TRANSIT_VERSION => {
-                (Audience::Gateways, Scoped::of_gateway(std::mem::take(&mut hello.scoped_versions)))
-            }
-            Role::Gateway => (Audience::OlderGateways, Scoped::default()),
-            Role::NodeProxy => {
-                (proxies, Scoped::of_node_proxy(&hello.node, std::mem::take(&mut hello.scoped_versions)))
-            }
-            Role::NodeAgent => {
-                (Audience::NodeAgents, Scoped::of_node_agent(&hello.node, std::mem::take(&mut hello.scoped_versions)))
-            }
+            Role::Proxy if is_sidecar => (downgrade.proxies(), Scoped::new(identity, is_ingress, scoped_versions)),
+            Role::Proxy => (Audience::NodeAgents, Scoped::of_ambient_pod(identity, scoped_versions)),
+            Role::Gateway => match downgrade.gateways() {
+                Audience::Gateways => (Audience::Gateways, Scoped::of_gateway(scoped_versions)),
+                older => (older, Scoped::default()),
+            },
+            Role::NodeProxy => (downgrade.proxies(), Scoped::of_node_proxy(&node, scoped_versions)),
+            Role::NodeAgent => (Audience::NodeAgents, Scoped::of_node_agent(&node, scoped_versions)),
         };
-        let namespace = identity.namespace();
-        let Hello { versions, run, node, digests, replaces_buckets, reads_telemetry, .. } = hello;
         let has_content_versions = run == buckets::CONTENT_RUN;
         let known = if digests.len() == buckets::COUNT && has_content_versions {
             digests
@@ -175,25 +155,20 @@ impl Progress {
         } else {
             vec![UNKNOWN; buckets::COUNT]
         };
-        let keys = if replaces_buckets { vec![] } else { versions.into_keys().collect() };
         let node = ((is_sidecar || role == Role::NodeProxy) && !node.is_empty()).then(|| format!("node/{node}"));
-        let telemetry = (is_sidecar && reads_telemetry).then(|| [None, Some(namespace)].map(Telemetry::key));
-        let has_policies = is_sidecar && audience.has_policies();
-        let filters = has_policies.then(|| [None, Some(namespace)].map(Filters::key));
-        let security = has_policies.then(|| [None, Some(namespace)].map(Security::key));
-        let of_namespace = [telemetry, filters, security].into_iter().flatten().flatten();
-        let own = node.into_iter().chain(of_namespace).map(|key| (key, None)).collect();
-        let (pass, partial) = Default::default();
+        let scopes = [None, Some(identity.namespace())];
+        let of_namespace =
+            is_sidecar.then(|| [scopes.map(Telemetry::key), scopes.map(Filters::key), scopes.map(Security::key)]);
+        let own = node.into_iter().chain(of_namespace.into_iter().flatten().flatten()).map(|key| (key, None)).collect();
         Self {
             audience,
             scoped,
             own,
             pod_namespaces,
-            replaces_buckets,
-            keys,
+            downgrade,
             known: Known::Digests(known),
-            pass,
-            partial,
+            pass: None,
+            partial: false,
         }
     }
 
@@ -204,11 +179,6 @@ impl Progress {
         }
     }
 
-    /// Returns true if the client reads security policies.
-    pub(super) fn gets_policies(&self) -> bool {
-        self.audience.has_policies()
-    }
-
     /// Returns true until the client has had everything once.
     pub(super) fn is_initial(&self) -> bool {
         matches!(self.known, Known::Digests(_))
@@ -216,31 +186,21 @@ impl Progress {
 
     /// Notices that a snapshot is no longer partial. The client has merged what it got with what it had, so all is sent
     /// again.
-    ///
-    /// # Errors
-    /// [`NeedsHello`].
-    pub(super) fn observe(&mut self, snapshot: &Snapshot) -> Result<(), NeedsHello> {
+    pub(super) fn observe(&mut self, snapshot: &Snapshot) {
         if std::mem::replace(&mut self.partial, snapshot.partial) && !snapshot.partial {
-            if !self.replaces_buckets {
-                return Err(NeedsHello);
-            }
             self.known = Known::Digests(vec![UNKNOWN; buckets::COUNT]);
             self.own.iter_mut().for_each(|(_, version)| *version = None);
             self.scoped.forget_versions();
             self.pod_namespaces.iter_mut().for_each(PodNamespaces::forget_versions);
             self.pass = None;
         }
-        Ok(())
     }
 
     /// Returns the next message; `None` if the client has everything.
-    ///
-    /// # Errors
-    /// [`NeedsHello`].
-    pub(super) fn next_part(&mut self, snapshot: &Snapshot) -> Result<Option<Part>, NeedsHello> {
+    pub(super) fn next_part(&mut self, snapshot: &Snapshot) -> Option<Part> {
         let has_version = matches!(&self.known, Known::Versions(known) if known.first == snapshot.version);
         if self.pass.is_none() && has_version && !self.scoped.has_new_subscription() {
-            return Ok(None);
+            return None;
         }
         let first = self.pass.is_none();
         let new_pass = Pass { versions: Versions { first: snapshot.version, later: vec![] }, next_bucket: 0 };
@@ -248,12 +208,10 @@ impl Progress {
         let mut part = Part { version: versions.first, first, last: true, ..Part::default() };
         if first {
             self.add_own(snapshot, &mut part);
-            let stale = std::mem::take(&mut self.keys).into_iter().filter(|key| !self.is_in(snapshot, key));
-            part.removals.extend(stale);
         }
         if next_bucket == 0 && !(self.add_pod_namespaces(snapshot, &mut part) && self.add_scoped(snapshot, &mut part)) {
             self.pass = Some(Pass { versions, next_bucket });
-            return Ok(Some(Part { last: false, ..part }));
+            return Some(Part { last: false, ..part });
         }
         versions.continue_with(next_bucket, snapshot.version);
         for (index, bucket) in snapshot.buckets().iter().enumerate().skip(next_bucket) {
@@ -264,21 +222,17 @@ impl Progress {
             if !part.is_empty() && part.bytes + size_of(&difference) > MAX_MESSAGE_BYTES {
                 part.last = false;
                 self.pass = Some(Pass { versions, next_bucket: index });
-                return Ok(Some(part));
+                return Some(part);
             }
-            if difference.complete && !self.replaces_buckets && !self.is_initial() {
-                return Err(NeedsHello);
-            }
-            let complete = difference.complete && self.replaces_buckets;
-            part.add(index, Difference { complete, ..difference });
+            part.add(index, difference);
         }
         self.known = Known::Versions(versions);
-        Ok(Some(part))
+        Some(part)
     }
 
     /// Returns what the client lacks of a bucket.
     fn difference(&self, index: usize, bucket: &Bucket) -> Difference {
-        let mut difference = match &self.known {
+        match &self.known {
             Known::Versions(known) => bucket.changes_since(known.of(index), self.audience),
             Known::Digests(known) => match known.get(index).copied().unwrap_or(UNKNOWN) {
                 known if known == bucket.digest(self.audience) => Difference::default(),
@@ -286,18 +240,13 @@ impl Progress {
                 0 => Difference { complete: false, ..bucket.whole(self.audience) },
                 _ => bucket.whole(self.audience),
             },
-        };
-        if !self.replaces_buckets {
-            // Releases before the buckets do not know these resources, and would report them as rejected.
-            difference.upserts.retain(|resource| !resource.key.starts_with("caller-routing/"));
         }
-        difference
     }
 
     /// Adds what has changed in the namespaces of a node's pods. Returns false if the message is full.
     fn add_pod_namespaces(&mut self, snapshot: &Snapshot, part: &mut Part) -> bool {
         let Some(namespaces) = &mut self.pod_namespaces else { return true };
-        for change in namespaces.take_changes(snapshot) {
+        for change in namespaces.take_changes(snapshot, &self.downgrade) {
             match change {
                 Change::Upsert(resource) => {
                     part.bytes += resource.json.len();
@@ -332,21 +281,13 @@ impl Progress {
     /// Adds the resources outside the buckets that have changed.
     fn add_own(&mut self, snapshot: &Snapshot, part: &mut Part) {
         for (key, known) in &mut self.own {
-            let resource = snapshot.get(key);
-            let version = Some(resource.map_or(0, |resource| resource.version));
+            let resource = self.downgrade.resource(snapshot, key);
+            let version = Some(resource.as_ref().map_or(0, |resource| resource.version));
             if std::mem::replace(known, version) != version {
-                part.upserts.extend(resource.cloned());
                 part.removals.extend(resource.is_none().then(|| key.clone()));
+                part.upserts.extend(resource);
             }
         }
-    }
-
-    /// Returns true if the snapshot has a resource for this client.
-    fn is_in(&self, snapshot: &Snapshot, key: &str) -> bool {
-        let is_relevant = self.audience.gets(key) || self.own.iter().any(|(own, _)| own == key);
-        let is_gateway = matches!(self.audience, Audience::Gateways | Audience::OlderGateways);
-        // Heartbeats come by a channel of their own.
-        is_relevant && snapshot.get(key).is_some() || key == "lease" && is_gateway
     }
 }
 

@@ -10,13 +10,13 @@ use isthmus_wire::{
     buckets,
     feed::{CaptureEvent, FeedRequest, FeedResponse, Nack, Resource as WireResource, feed_request},
 };
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 use tonic::{Status, Streaming};
 
 use super::{
-    capture_events,
+    Service, capture_events,
     hello::{role_of, served_by},
-    progress::{NeedsHello, Part, Progress},
+    progress::{Part, Progress},
     turn::Turn,
 };
 use crate::{
@@ -83,13 +83,12 @@ pub(super) struct Session {
 impl Session {
     /// Serves a stream until it ends, and reports the client as connected and disconnected.
     pub(super) async fn serve(
-        (reconciler, turns): (Handle, Arc<Semaphore>),
-        events: Option<mpsc::Sender<Event>>,
+        service: Service,
         identity: SpiffeId,
         mut requests: Streaming<FeedRequest>,
         out: Responses,
-        drain: Drain,
     ) -> Result<(), Status> {
+        let Service { reconciler, turns, old_forms, events, drain, .. } = service;
         let first = tokio::time::timeout(HELLO_TIMEOUT, requests.message()).await;
         let first = first.map_err(|_| Status::deadline_exceeded("the stream sent no hello in time"))??;
         let Some(FeedRequest { request: Some(feed_request::Request::Hello(hello)) }) = first else {
@@ -109,7 +108,7 @@ impl Session {
             is_ambient: served_by.is_some(),
             node: hello.node.clone(),
             events,
-            progress: Progress::new(role, &identity, hello),
+            progress: Progress::new(role, &identity, hello, old_forms),
             turn: Turn::new(turns),
             nonce,
             unacked,
@@ -174,12 +173,11 @@ impl Session {
             return Ok(());
         }
         let Some(snapshot) = snapshots.borrow_and_update().clone() else { return Ok(()) };
-        let needs_hello = |NeedsHello| Status::unavailable("this control has to compare all resources again");
-        self.progress.observe(&snapshot).map_err(needs_hello)?;
+        self.progress.observe(&snapshot);
         if self.progress.is_initial() && !self.turn.has_begun() {
             return Ok(());
         }
-        let Some(part) = self.progress.next_part(&snapshot).map_err(needs_hello)? else { return Ok(()) };
+        let Some(part) = self.progress.next_part(&snapshot) else { return Ok(()) };
         if part.is_empty() && part.first && self.synced {
             return Ok(());
         }
@@ -323,8 +321,6 @@ impl Session {
             ));
         }
         let workload = registry::check(&self.identity, registration).map_err(|error| error.to_string())?;
-        // The node proxy gets the policies of an ambient pod on its own stream.
-        let is_older = !self.is_ambient && !self.progress.gets_policies();
-        Ok(registry::RegisteredWorkload { is_older, is_ambient: self.is_ambient, ..workload })
+        Ok(registry::RegisteredWorkload { is_ambient: self.is_ambient, ..workload })
     }
 }

@@ -1,7 +1,8 @@
 //! The compiled configuration that proxies and gateways run on.
 //!
 //! Control compiles it and sends it over the feed, one resource at a time, as JSON with [`Resource::key`] as key.
-//! Proxies and gateways keep the last valid version of each resource on disk.
+//! Proxies and gateways keep the last valid version of each resource on disk. [`legacy`] reads the forms of earlier
+//! wire versions.
 
 pub mod cluster_proxy;
 pub mod credential;
@@ -12,6 +13,7 @@ pub mod filter;
 mod import;
 pub mod ingress;
 pub mod istio;
+pub mod legacy;
 pub mod node_pod;
 pub mod partial;
 pub mod proxy;

@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::reconciler::snapshot_cache::SnapshotCache;
 
-/// A client that keeps the version of each resource. An older one knows neither digests nor whole buckets.
+/// A client that keeps the version of each resource. An older one has wire version 1.
 struct Client {
     role: Role,
     is_older: bool,
@@ -19,13 +19,17 @@ struct Client {
 }
 
 fn hello(is_older: bool, run: &str, versions: &BTreeMap<String, u64>) -> Hello {
-    let (node, run) = ("n1".into(), run.to_owned());
-    if is_older || run != buckets::CONTENT_RUN {
-        let versions: HashMap<_, _> = versions.clone().into_iter().collect();
-        return Hello { node, run, versions, replaces_buckets: !is_older, ..Hello::default() };
+    let wire_max = if is_older { 1 } else { *isthmus_wire::WIRE_VERSIONS.end() };
+    let hello = Hello { wire_max, node: "n1".into(), run: run.to_owned(), ..Hello::default() };
+    if run != buckets::CONTENT_RUN {
+        return Hello { versions: HashMap::from_iter(versions.clone()), ..hello };
     }
     let digests = buckets::digests(versions.iter().map(|(key, version)| (key.as_str(), *version)));
-    Hello { node, run, digests, replaces_buckets: true, ..Hello::default() }
+    Hello { digests, ..hello }
+}
+
+fn begin(role: Role, identity: &SpiffeId, hello: Hello) -> Progress {
+    Progress::new(role, identity, hello, OldForms::default())
 }
 
 fn identity(namespace: &str, account: &str) -> SpiffeId {
@@ -35,31 +39,26 @@ fn identity(namespace: &str, account: &str) -> SpiffeId {
 impl Client {
     fn new(role: Role, is_older: bool) -> Self {
         let versions = BTreeMap::new();
-        let progress = Progress::new(role, &identity("shop", "cart"), hello(is_older, "", &versions));
+        let progress = begin(role, &identity("shop", "cart"), hello(is_older, "", &versions));
         Self { role, is_older, versions, progress, messages: 0 }
     }
 
     fn reconnect(&mut self, run: &str) {
-        self.progress = Progress::new(self.role, &identity("shop", "cart"), hello(self.is_older, run, &self.versions));
+        self.progress = begin(self.role, &identity("shop", "cart"), hello(self.is_older, run, &self.versions));
     }
 
     /// Applies messages until there is none. Returns the number of resources in them.
     fn catch_up(&mut self, snapshot: &Snapshot) -> usize {
         let mut received = 0;
         loop {
-            let next = self.progress.observe(snapshot).and_then(|()| self.progress.next_part(snapshot));
-            let Ok(next) = next else {
-                self.reconnect(buckets::CONTENT_RUN);
-                continue;
-            };
-            let Some(part) = next else { return received };
+            self.progress.observe(snapshot);
+            let Some(part) = self.progress.next_part(snapshot) else { return received };
             received += part.upserts.len();
             self.apply(&part);
         }
     }
 
     fn apply(&mut self, part: &Part) {
-        assert!(!self.is_older || part.complete.is_empty(), "an older client ignores it");
         self.messages += 1;
         let sent: Vec<&str> = part.upserts.iter().map(|resource| &*resource.key).collect();
         let is_complete = |key: &str| {
@@ -107,13 +106,10 @@ fn expected(snapshot: &Snapshot, role: Role) -> BTreeMap<String, u64> {
 }
 
 #[test]
-fn a_sidecar_gets_the_telemetry_of_the_mesh_and_of_its_namespace_if_it_can_read_it() {
+fn a_sidecar_gets_the_telemetry_of_the_mesh_and_of_its_namespace() {
     let of = |namespace: Option<&str>| Telemetry { namespace: namespace.map(Into::into), ..Telemetry::default() };
     let all = [None, Some("shop"), Some("bank")].map(|namespace| Arc::new(Resource::Telemetry(of(namespace).into())));
     let (mut cache, mut client) = (snapshot(all.into()), Client::new(Role::Proxy, false));
-    assert_eq!(client.catch_up(cache.snapshot()), 0);
-    let hello = Hello { reads_telemetry: true, ..hello(false, "", &BTreeMap::new()) };
-    client.progress = Progress::new(Role::Proxy, &identity("shop", "cart"), hello);
     client.catch_up(cache.snapshot());
     assert_eq!(Vec::from_iter(client.versions.keys()), ["telemetry/*", "telemetry/shop"]);
     cache.replace(vec![]).unwrap();
@@ -130,9 +126,9 @@ fn a_client_that_has_everything_gets_one_empty_message_from_a_restarted_control(
         assert!(client.messages > 1, "each message is small");
         let restarted = snapshot(resources());
         client.reconnect(buckets::CONTENT_RUN);
-        let part = client.progress.next_part(restarted.snapshot()).unwrap().unwrap();
+        let part = client.progress.next_part(restarted.snapshot()).unwrap();
         assert!(part.last && part.upserts.is_empty() && part.complete.is_empty(), "{role:?} {is_older}: {part:?}");
-        assert!(client.progress.next_part(restarted.snapshot()).unwrap().is_none());
+        assert!(client.progress.next_part(restarted.snapshot()).is_none());
         client.reconnect("a run of an older control");
         assert!(client.catch_up(restarted.snapshot()) >= 500, "versions of another kind say nothing");
         assert_eq!(client.versions, expected(restarted.snapshot(), role));
@@ -145,7 +141,7 @@ fn a_resource_that_changes_during_a_pass_is_sent_once_in_each_version() {
     let (mut cache, mut client) = (snapshot(all(0)), Client::new(Role::Proxy, false));
     let mut sent = 0;
     for clusters in 1..4 {
-        let part = client.progress.next_part(cache.snapshot()).unwrap().unwrap();
+        let part = client.progress.next_part(cache.snapshot()).unwrap();
         assert!(!part.last);
         sent += part.upserts.len();
         client.apply(&part);
@@ -195,11 +191,10 @@ fn the_proven_identity_decides_who_gets_gateways_and_keys() {
         ("isthmus-system", "ingressgateway", WireRole::Ingress, vec!["ingress/*", shop, other]),
     ] {
         let mut client = Client::new(Role::Proxy, false);
-        assert_eq!(client.catch_up(cache.snapshot()), 0, "an older sidecar knows none of them");
         client.versions = [(key.into(), 1), ("ingress/shop/istio/deleted".into(), 1)].into();
         let (role, scoped_versions) = (role.into(), client.versions.clone().into_iter().collect());
-        let hello = Hello { role, scoped_versions, reads_traffic_kinds: true, ..hello(false, "", &BTreeMap::new()) };
-        client.progress = Progress::new(Role::Proxy, &identity(namespace, account), hello);
+        let hello = Hello { role, scoped_versions, ..hello(false, "", &BTreeMap::new()) };
+        client.progress = begin(Role::Proxy, &identity(namespace, account), hello);
         client.catch_up(cache.snapshot());
         assert_eq!(Vec::from_iter(client.versions.keys()), expected, "{namespace}/{account}");
     }
@@ -209,21 +204,20 @@ fn the_proven_identity_decides_who_gets_gateways_and_keys() {
 fn a_proxy_gets_the_policies_of_the_mesh_and_of_its_proven_namespace_in_its_first_message() {
     let policies = |key| Arc::new(Resource::Security(Security::unreadable(key).unwrap().into()));
     let cache = snapshot(["security/*", "security/shop", "security/bank"].map(policies).into());
-    for (reads_traffic_kinds, expected) in [(true, vec!["security/*", "security/shop"]), (false, vec![])] {
-        let hello = Hello { reads_traffic_kinds, ..hello(false, "", &BTreeMap::new()) };
-        let mut progress = Progress::new(Role::Proxy, &identity("shop", "cart"), hello);
-        let first = progress.next_part(cache.snapshot()).unwrap().unwrap();
+    let expected = ["security/*", "security/shop"];
+    for wire_max in isthmus_wire::WIRE_VERSIONS {
+        let hello = Hello { wire_max, ..hello(false, "", &BTreeMap::new()) };
+        let mut progress = begin(Role::Proxy, &identity("shop", "cart"), hello);
+        let first = progress.next_part(cache.snapshot()).unwrap();
         assert_eq!(first.upserts.iter().map(|resource| &*resource.key).collect::<Vec<_>>(), expected);
-        assert_eq!(progress.gets_policies(), reads_traffic_kinds);
     }
 }
 
 #[test]
-fn older_sidecars_and_gateways_get_only_what_they_can_read() {
+fn gateways_get_nothing_that_only_callers_need() {
     for key in ["external/com/example", "sidecar/shop", "caller-routing/shop/example.com/api", "failover/com/*"] {
-        assert!(Audience::Proxies.gets(key) && !Audience::OlderSidecars.gets(key) && !Audience::Gateways.gets(key));
+        assert!(Audience::Proxies.gets(key) && !Audience::OlderGateways.gets(key) && !Audience::Gateways.gets(key));
     }
-    assert!(Audience::OlderSidecars.gets("caller-routing/shop/shop/cart"));
 }
 
 #[test]
@@ -232,19 +226,14 @@ fn only_proxies_that_read_them_get_the_rules_for_spilling_and_what_is_drained() 
     let added = [Resource::SpillRules(rules), Resource::Drained(Default::default())].map(Arc::new);
     let cache = snapshot([endpoints(1, 1)].into_iter().chain(added).collect());
     for role in [Role::Proxy, Role::NodeProxy, Role::Gateway] {
-        for reads_spill_rules in [true, false] {
+        for wire_max in isthmus_wire::WIRE_VERSIONS {
             let mut client = Client::new(role, false);
-            let hello = Hello {
-                reads_spill_rules,
-                reads_workloads: true,
-                reads_traffic_kinds: true,
-                ..hello(false, "", &BTreeMap::new())
-            };
-            client.progress = Progress::new(role, &identity("shop", "cart"), hello);
+            let hello = Hello { wire_max, ..hello(false, "", &BTreeMap::new()) };
+            client.progress = begin(role, &identity("shop", "cart"), hello);
             client.catch_up(cache.snapshot());
             let has = ["endpoints/shop/s1", "spill/shop/s1", "drained"].map(|key| client.versions.contains_key(key));
-            let gets_them = reads_spill_rules && role != Role::Gateway;
-            assert_eq!(has, [true, gets_them, gets_them], "{role:?} {reads_spill_rules}");
+            let gets_them = wire_max >= 3 && role != Role::Gateway;
+            assert_eq!(has, [true, gets_them, gets_them], "{role:?} {wire_max}");
         }
     }
 }
@@ -253,15 +242,13 @@ fn only_proxies_that_read_them_get_the_rules_for_spilling_and_what_is_drained() 
 fn only_proxies_that_read_them_get_the_resources_of_pods() {
     let terminating = isthmus_core::model::TerminatingEndpoints { service: service(1), ids: [].into() };
     let cache = snapshot(vec![endpoints(1, 1), Arc::new(Resource::TerminatingEndpoints(terminating))]);
-    for (role, reads_workloads, gets_it) in
-        [(Role::Proxy, true, true), (Role::Proxy, false, false), (Role::Gateway, true, false)]
-    {
+    for (role, wire_max, gets_it) in [(Role::Proxy, 2, true), (Role::Proxy, 1, false), (Role::Gateway, 2, false)] {
         let mut client = Client::new(role, false);
-        let hello = Hello { reads_workloads, reads_traffic_kinds: true, ..hello(false, "", &BTreeMap::new()) };
-        client.progress = Progress::new(role, &identity("shop", "cart"), hello);
+        let hello = Hello { wire_max, ..hello(false, "", &BTreeMap::new()) };
+        client.progress = begin(role, &identity("shop", "cart"), hello);
         client.catch_up(cache.snapshot());
         assert!(client.versions.contains_key("endpoints/shop/s1"));
-        assert_eq!(client.versions.contains_key("terminating/shop/s1"), gets_it, "{role:?} {reads_workloads}");
+        assert_eq!(client.versions.contains_key("terminating/shop/s1"), gets_it, "{role:?} {wire_max}");
     }
     assert!(Audience::Proxies.gets("workload/shop/a") && !Audience::ProxiesWithoutWorkloads.gets("workload/shop/a"));
     assert!(Audience::Proxies.gets("istio/settings"));
@@ -301,7 +288,7 @@ fn a_node_proxy_gets_the_namespaces_of_its_pods_and_keeps_them_after_the_pods_ar
     proxy.catch_up(cache.snapshot());
     assert_eq!(Vec::from_iter(proxy.versions.keys()), ["endpoints/shop/s1", "node/n1", "telemetry/*"]);
     cache.replace(with(pod("n1"))).unwrap();
-    let part = proxy.progress.next_part(cache.snapshot()).unwrap().unwrap();
+    let part = proxy.progress.next_part(cache.snapshot()).unwrap();
     assert_eq!(Vec::from_iter(part.upserts.iter().map(|one| &*one.key)), ["telemetry/shop", "node-pod/n1/a"]);
     proxy.apply(&part);
     cache.replace(rest.clone()).unwrap();
@@ -316,12 +303,27 @@ fn a_node_proxy_gets_the_namespaces_of_its_pods_and_keeps_them_after_the_pods_ar
 fn the_stream_of_an_ambient_pod_gets_no_configuration_and_is_told_that_it_has_everything() {
     let cache = snapshot(vec![endpoints(1, 1), node("n1"), Arc::new(Resource::Telemetry(Telemetry::default().into()))]);
     let role = WireRole::AmbientPod.into();
-    let hello = Hello { role, reads_traffic_kinds: true, reads_telemetry: true, ..hello(false, "", &BTreeMap::new()) };
-    let mut progress = Progress::new(Role::Proxy, &identity("shop", "cart"), hello);
-    let part = progress.next_part(cache.snapshot()).unwrap().unwrap();
+    let hello = Hello { role, ..hello(false, "", &BTreeMap::new()) };
+    let mut progress = begin(Role::Proxy, &identity("shop", "cart"), hello);
+    let part = progress.next_part(cache.snapshot()).unwrap();
     assert!(part.is_empty() && part.last, "{part:?}");
     progress.subscribe(vec!["pods/shop/s1".into()]);
-    assert!(progress.next_part(cache.snapshot()).unwrap().is_none());
+    assert!(progress.next_part(cache.snapshot()).is_none());
+}
+
+#[test]
+fn sidecars_and_node_proxies_get_filters_in_the_form_of_their_version() {
+    let filter = r#"{"origin":"a","labels":{},"directions":[],"level":"route","conditions":[],"action":"grpcWeb"}"#;
+    let one_list = format!(r#"{{"kind":"filters","namespace":null,"filters":[{filter}]}}"#);
+    let two_lists = format!(r#"{{"kind":"filters","namespace":null,"filters":[],"newer_filters":[{filter}]}}"#);
+    let cache = snapshot(vec![Arc::new(Resource::from_json(one_list.as_bytes()).unwrap())]);
+    for role in [Role::Proxy, Role::NodeProxy] {
+        for (wire_max, expected) in [(1, &two_lists), (2, &two_lists), (3, &one_list)] {
+            let hello = Hello { wire_max, ..hello(false, "", &BTreeMap::new()) };
+            let part = begin(role, &identity("shop", "cart"), hello).next_part(cache.snapshot()).unwrap();
+            assert_eq!(part.wire_resources()[0].body, expected.as_bytes(), "{role:?} of version {wire_max}");
+        }
+    }
 }
 
 fn transit_exclusion(index: u16) -> Arc<Resource> {
@@ -332,16 +334,13 @@ fn transit_exclusion(index: u16) -> Arc<Resource> {
 #[test]
 fn only_gateways_of_version_2_get_exclusions_of_transit_and_all_digests_agree() {
     let resources = || vec![endpoints(1, 1), transit_exclusion(1)];
-    for (role, wire_max, reads_traffic_kinds, gets_it) in [
-        (Role::Gateway, 2, true, true),
-        (Role::Gateway, 1, true, false),
-        (Role::Proxy, 2, true, false),
-        (Role::Proxy, 1, false, false),
-    ] {
+    for (role, wire_max, gets_it) in
+        [(Role::Gateway, 2, true), (Role::Gateway, 1, false), (Role::Proxy, 3, false), (Role::Proxy, 1, false)]
+    {
         let mut client = Client::new(role, false);
         let connect = |client: &mut Client| {
-            let hello = Hello { wire_max, reads_traffic_kinds, ..hello(false, buckets::CONTENT_RUN, &client.versions) };
-            client.progress = Progress::new(role, &identity("shop", "cart"), hello);
+            let hello = Hello { wire_max, ..hello(false, buckets::CONTENT_RUN, &client.versions) };
+            client.progress = begin(role, &identity("shop", "cart"), hello);
         };
         connect(&mut client);
         client.catch_up(snapshot(resources()).snapshot());
@@ -350,7 +349,7 @@ fn only_gateways_of_version_2_get_exclusions_of_transit_and_all_digests_agree() 
         connect(&mut client);
         assert_eq!(client.catch_up(restarted.snapshot()), 0, "{role:?} of version {wire_max} has everything");
         restarted.replace(vec![endpoints(1, 1)]).unwrap();
-        let part = client.progress.next_part(restarted.snapshot()).unwrap().unwrap();
+        let part = client.progress.next_part(restarted.snapshot()).unwrap();
         assert_eq!(part.removals.len(), usize::from(gets_it));
     }
 }
@@ -359,9 +358,9 @@ fn only_gateways_of_version_2_get_exclusions_of_transit_and_all_digests_agree() 
 fn a_gateway_gets_an_exclusion_of_transit_in_the_message_that_has_its_service() {
     let cache = snapshot((0..1000).flat_map(|index| [endpoints(index, 1), transit_exclusion(index)]).collect());
     let hello = Hello { wire_max: 2, ..hello(false, "", &BTreeMap::new()) };
-    let mut progress = Progress::new(Role::Gateway, &identity("isthmus-system", "gateway"), hello);
+    let mut progress = begin(Role::Gateway, &identity("isthmus-system", "gateway"), hello);
     let mut messages = 0;
-    while let Some(part) = progress.next_part(cache.snapshot()).unwrap() {
+    while let Some(part) = progress.next_part(cache.snapshot()) {
         let names = |kind| Vec::from_iter(part.upserts.iter().filter_map(|resource| resource.key.strip_prefix(kind)));
         assert_eq!(names("endpoints/"), names("transit/"));
         messages += 1;
@@ -385,7 +384,7 @@ proptest! {
             match step {
                 0 => continue,
                 // One message of a pass, which later ones continue with a newer snapshot.
-                1 => if let Ok(Some(part)) = client.progress.next_part(cache.snapshot()) { client.apply(&part) },
+                1 => if let Some(part) = client.progress.next_part(cache.snapshot()) { client.apply(&part) },
                 2 => client.reconnect(buckets::CONTENT_RUN),
                 _ => drop(client.catch_up(cache.snapshot())),
             }

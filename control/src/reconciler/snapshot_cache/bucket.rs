@@ -52,12 +52,12 @@ impl Difference {
 pub enum Audience {
     /// Sidecars and ingresses, which get all but the exclusions of transit.
     Proxies,
-    /// Sidecars and ingresses of releases that would reject the rules for spilling, and what is drained.
+    /// Sidecars and ingresses of wire version 2. They would reject the rules for spilling, and what is drained.
     ProxiesWithoutSpillRules,
-    /// Sidecars and ingresses of releases that would reject the resources of single pods, of terminating endpoints, of
-    /// imports, of splits and of Istio.
+    /// Sidecars and ingresses of wire version 1. They would also reject the resources of single pods, of terminating
+    /// endpoints, of imports, of splits and of Istio.
     ProxiesWithoutWorkloads,
-    /// Sidecars of releases that know only services of the mesh, and would reject the rest.
+    /// Sidecars of release 0.1.0. The feed refuses them, so they get nothing.
     OlderSidecars,
     /// Gateways between clusters. They need neither the failover nor the routes of services.
     Gateways,
@@ -102,11 +102,11 @@ impl Audience {
             (Self::ProxiesWithoutWorkloads, kind) => {
                 !matches!(kind, "workload" | "terminating" | "import" | "udp" | "split" | "istio")
             }
+            (Self::OlderSidecars, _) => false,
             (Self::NodeAgents, kind) => kind == "trust",
             (Self::Gateways, "udp" | "split") => true,
             (_, "mesh" | "trust" | "cluster") => true,
-            (_, "service" | "endpoints") | (Self::OlderSidecars, "failover") => is_service(name),
-            (Self::OlderSidecars, "caller-routing") => name.split_once('/').is_some_and(|(_, name)| is_service(name)),
+            (_, "service" | "endpoints") => is_service(name),
             _ => false,
         }
     }

@@ -45,7 +45,7 @@ async fn sidecars_learn_of_an_overdue_answer_and_of_the_recovery() {
     let link = Link::new(&[Transport::Quic], |_| ()).await;
     let mut ends = link.connect().await;
     let mut updates = subscribe(&link.east, link.east_gateway.local).await;
-    wait_for_update(&mut updates, "the gateway states its version", |update| update.wire_max == 2).await;
+    wait_for_update(&mut updates, "the gateway states its version", |update| update.wire_max >= 2).await;
     // If this machine stalls, the tunnel is suspect without having been seen overdue. Then the cable is pulled again.
     for pulls in 1.. {
         link.pull(true);

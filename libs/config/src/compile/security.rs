@@ -87,10 +87,10 @@ impl Scopes {
                 sources.entry(Some(namespace.to_owned())).or_default();
             }
         }
-        // Besides its plan, a namespace with waypoints depends on the ingresses and on the policies of the mesh.
-        let mut are_plans_outdated = self.update_ingresses(lookup, names);
-        let (mut changes, mut is_mesh_outdated) = (vec![], has_new_settings);
-        let no_policies = Security::default();
+        // Besides its plan, a namespace with waypoints depends on the ingresses.
+        let are_plans_outdated = self.update_ingresses(lookup, names);
+        let mut changes = vec![];
+        let mut is_mesh_outdated = has_new_settings;
         for (name, sources) in sources {
             let mut scope = self.scopes.remove(&name).unwrap_or_default();
             let mut is_changed = scope.resolve(name.as_deref(), sources, &roots, lookup, outdated, names);
@@ -102,14 +102,11 @@ impl Scopes {
             if is_changed || has_new_settings || are_plans_outdated && !scope.plan.is_empty() {
                 let mut output = policies::compile(name.as_deref(), &scope.policies, &self.settings);
                 if let Some(namespace) = &name {
-                    let mesh = self.scopes.get(&None).map_or(&no_policies, |root| &root.for_mesh);
                     let own = &mut output.own;
-                    output.findings.extend(waypoint_stage::add(namespace, &scope.plan, &self.ingresses, mesh, own));
+                    output.findings.extend(waypoint_stage::add(namespace, &scope.plan, &self.ingresses, own));
                     changes.push(change(name.clone(), output.own));
                 }
-                let has_new_part = scope.for_mesh != output.mesh;
-                is_mesh_outdated |= has_new_part;
-                are_plans_outdated |= has_new_part && name.is_none();
+                is_mesh_outdated |= scope.for_mesh != output.mesh;
                 scope.for_mesh = output.mesh;
                 scope.findings = output.findings;
             }

@@ -43,7 +43,7 @@ pub(super) fn compile(
 ) -> (Vec<Resource>, Vec<Finding>) {
     let mut findings = vec![];
     let config = mesh_config(objects, &mut findings).unwrap_or(&inputs.local_cluster.mesh_config);
-    // Older sidecars refuse the field, and newer ones get it with their scope.
+    // Sidecars get this field with their scope.
     let config = &MeshConfig { outbound_traffic_policy: None, ..config.clone() };
     let namespaces = active_objects(objects, &mut findings);
     let selectors = namespaces.iter().map(|(namespace, entries)| (*namespace, selectors(entries)));

@@ -6,10 +6,7 @@ mod connection;
 mod limit;
 mod script;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::RangeInclusive,
-};
+use std::{collections::BTreeMap, ops::RangeInclusive};
 
 use serde::{Deserialize, Serialize};
 
@@ -29,36 +26,24 @@ use crate::{
 };
 
 /// The filters for the proxies of a namespace.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Filters {
     /// `None`: they are for all namespaces, and come first.
     pub namespace: Option<String>,
-    /// The filters whose actions release 0.2.0 knows, in their order.
+    /// The filters in their order.
     pub filters: Vec<Filter>,
-    /// The other filters, in their order. That release would refuse the whole resource for an unknown action.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub newer_filters: Vec<Filter>,
 }
 
 impl Filters {
-    /// Divides filters among the two lists. An older proxy cannot ask an authorizer, so it gets a fallback that denies
-    /// the requests, unless they may pass when the authorizer fails.
+    /// Returns the resource with these filters.
     #[must_use]
-    pub fn new(namespace: Option<String>, all: Vec<Filter>) -> Self {
-        let (newer_filters, mut filters): (Vec<_>, Vec<_>) = all.into_iter().partition(|it| it.action.is_newer());
-        for filter in &newer_filters {
-            if let Action::Authorize(own) = &filter.action
-                && own.authorizer.status_on_error().is_some()
-            {
-                filters.push(Filter { action: Action::deny(), is_fallback: true, ..filter.clone() });
-            }
-        }
-        Self { namespace, filters, newer_filters }
+    pub fn new(namespace: Option<String>, filters: Vec<Filter>) -> Self {
+        Self { namespace, filters }
     }
 
-    /// Returns the filters for a proxy of this release.
+    /// Returns the filters for a proxy that runs all scripts.
     pub fn current(&self) -> impl Iterator<Item = &Filter> {
-        self.filters.iter().filter(|filter| !filter.is_fallback).chain(&self.newer_filters)
+        self.filters.iter().filter(|filter| !filter.is_fallback)
     }
 
     /// Returns the filters for a process that holds the keys of several namespaces. It runs only the scripts of the root
@@ -68,10 +53,7 @@ impl Filters {
         if self.namespace.is_none() {
             return self.current().collect();
         }
-        let (scripts, others): (Vec<_>, Vec<_>) = self.newer_filters.iter().partition(|it| it.action.is_of_scripts());
-        let origins: BTreeSet<_> = scripts.into_iter().map(|script| &script.origin).collect();
-        let older = self.filters.iter().filter(|filter| !filter.is_fallback || origins.contains(&filter.origin));
-        older.chain(others).collect()
+        self.filters.iter().filter(|filter| !filter.action.is_of_scripts()).collect()
     }
 
     /// Returns the key in the feed.
@@ -96,7 +78,7 @@ pub struct Filter {
     pub conditions: Vec<Condition>,
     /// What it does.
     pub action: Action,
-    /// True if it is only for proxies that do not read [`Filters::newer_filters`], or do not run the script of its origin.
+    /// True if it is only for proxies that do not run the script of its origin.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_fallback: bool,
 }
@@ -238,21 +220,6 @@ impl Action {
     #[must_use]
     pub fn is_of_scripts(&self) -> bool {
         matches!(self, Self::Script(_) | Self::RouteScript(_) | Self::Cluster(_))
-    }
-
-    /// Returns true unless release 0.2.0 knows the action. The old ones are listed, so that a further one counts as newer.
-    fn is_newer(&self) -> bool {
-        !matches!(
-            self,
-            Self::Limit(_)
-                | Self::LocalLimit(_)
-                | Self::GlobalLimit(_)
-                | Self::Describe(_)
-                | Self::RequestHeaders(_)
-                | Self::ResponseHeaders(_)
-                | Self::Respond(_)
-                | Self::MapReply(_)
-        )
     }
 }
 

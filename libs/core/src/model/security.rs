@@ -8,7 +8,7 @@ pub mod authorization;
 mod peer;
 pub mod waypoint;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -26,8 +26,7 @@ use crate::{
 type Labels = BTreeMap<String, String>;
 
 /// The policies of a namespace or of the mesh. In each list the oldest object comes first.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Security {
     /// `None`: they are for all namespaces.
     pub namespace: Option<String>,
@@ -39,6 +38,9 @@ pub struct Security {
     pub authorization: Vec<Targeted<AuthorizationPolicy>>,
     /// The rules of each RequestAuthentication.
     pub jwt: Vec<Targeted<Vec<JwtRule>>>,
+    /// The waypoints in front of the workloads of the namespace.
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub waypoints: waypoint::Waypoints,
 }
 
 impl Security {
@@ -94,14 +96,17 @@ pub struct Targeted<T> {
 }
 
 /// A selector, or what an item of `targetRefs` stands for. The default is every port of every workload.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Target {
     /// The namespace of the workloads. `None`: any that gets the resource.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub namespace: Option<String>,
-    /// The labels that they must have, and any [`waypoint::Mark`].
+    /// The labels that they must have.
     pub labels: Labels,
+    /// The names of labels that they must lack. Only the targets in [`Security::waypoints`] have any.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub without_labels: BTreeSet<String>,
     /// Their ports. Empty: all.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ports: Vec<u16>,
@@ -111,7 +116,9 @@ impl Target {
     /// Returns true if it matches some port of this workload.
     #[must_use]
     pub fn selects(&self, namespace: &str, labels: &Labels) -> bool {
-        self.namespace.as_ref().is_none_or(|own| own == namespace) && has_all(labels, &self.labels)
+        self.namespace.as_ref().is_none_or(|own| own == namespace)
+            && has_all(labels, &self.labels)
+            && !self.without_labels.iter().any(|name| labels.contains_key(name))
     }
 }
 

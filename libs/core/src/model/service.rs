@@ -85,8 +85,8 @@ pub struct CallerRouting {
     pub subsets: BTreeMap<String, Subset>,
     /// As in [`Service`].
     pub policy: TrafficPolicy,
-    /// The routing with all its fields. The three above, like those of a [`Service`] in the feed, have only what older
-    /// sidecars can read.
+    /// The routing with all its fields. The three above, like those of a [`Service`] in the feed, have only the basic
+    /// form ([`Routing::reduced`]).
     #[serde(default, skip_serializing_if = "is_default")]
     pub complete: Option<Box<Routing>>,
     /// The namespaces whose proxies know the service; `None`: all. Only the resource for [`ALL_CALLERS`] has it. Older
@@ -119,7 +119,7 @@ pub struct Routing {
 }
 
 impl Routing {
-    /// Returns the part that older sidecars can read.
+    /// Returns the basic form, which the resource of the service has.
     #[must_use]
     pub fn reduced(&self) -> Self {
         Self {

@@ -7,9 +7,8 @@ use isthmus_core::{
         Resource,
         istio::{Proxy, Waypoint},
         security::{
-            MtlsMode, Target, Targeted,
-            authorization::AuthorizationPolicy,
-            waypoint::{Account, Binding, Mark},
+            MtlsMode, Target,
+            waypoint::{Account, BoundPorts},
         },
     },
     ports,
@@ -125,17 +124,13 @@ async fn a_tunnel_leads_only_to_this_pods_application() {
 async fn a_call_from_istios_waypoint_is_not_judged_by_the_waypoints_policies_again() {
     run(async {
         let istio = Authority::start();
-        let binding = Binding { account: Account { namespace: "shop", name: "waypoint" }, serves_ingress: false };
-        let marked = |mark: Mark<'_>| vec![mark.on(&Target::default(), &[])];
-        let policies = vec![
-            Targeted {
-                targets: marked(Mark::Binding(binding)),
-                policy: AuthorizationPolicy::deny_all("shop", "bound"),
-            },
-            allow("cart", marked(Mark::Policy)),
-            allow("waypoint", vec![Target::default()]),
-        ];
-        let sidecar = Sidecar::start(&istio, vec![security(MtlsMode::Strict, policies)]).await;
+        let everywhere = || vec![Target::default()];
+        let of_workload = vec![allow("waypoint", everywhere())];
+        let Resource::Security(mut policies) = security(MtlsMode::Strict, of_workload) else { panic!("another kind") };
+        let account = Account { namespace: "shop", name: "waypoint" }.into();
+        policies.waypoints.bindings.push(BoundPorts { target: Target::default(), account, serves_ingress: false });
+        policies.waypoints.authorization.push(allow("cart", everywhere()));
+        let sidecar = Sidecar::start(&istio, vec![Resource::Security(policies)]).await;
         let to = hbone_port(&sidecar).await;
         let application = http_application().await.to_string();
         for (account, expected) in [("waypoint", 200), ("cart", 200), ("thief", 403)] {

@@ -116,7 +116,8 @@ async fn sidecars_translate_where_a_port_or_a_filter_asks_for_it() {
         let resource = serde_json::to_string(&*mesh.compiled[0].resources["service/bookinfo/web"]).unwrap();
         assert!(!resource.contains("grpc_web"), "older sidecars would refuse {resource}");
         if let Some(Resource::Filters(all)) = mesh.compiled[0].resources.get("filters/bookinfo").map(AsRef::as_ref) {
-            assert!(all.filters.is_empty(), "older sidecars would refuse {all:?}");
+            let split = isthmus_core::model::legacy::SplitFilters::from(all);
+            assert!(split.filters.is_empty(), "older sidecars would refuse {split:?}");
         }
     }
     let outside = serve_grpc(([127, 0, 0, 1], 0).into()).await;

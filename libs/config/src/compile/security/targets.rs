@@ -147,7 +147,7 @@ impl Lookup<'_> {
         let key = format!("Gateway/{}/{}", gateway.namespace(), gateway.object.metadata.name);
         let Status::Gateway(status) = self.gateways.get(&key)? else { return None };
         let labels = [(GATEWAY_LABEL.into(), status.deployment.gateway_label.clone())].into();
-        let own = Target { namespace: Some(gateway.namespace().into()), labels, ports: vec![] };
+        let own = Target { namespace: Some(gateway.namespace().into()), labels, ..Target::default() };
         Some(if gateway.is_from_api_server() { own } else { shared_ingress() })
     }
 
@@ -201,12 +201,17 @@ fn workloads(namespace: &str, labels: BTreeMap<String, String>, ports: BTreeSet<
                       the workloads, or an egress gateway, by their labels";
         return Err((Kind::NotEnforced, reason.into()));
     }
-    Ok(vec![Target { namespace: Some(namespace.into()), labels, ports: ports.into_iter().collect() }])
+    Ok(vec![Target {
+        namespace: Some(namespace.into()),
+        labels,
+        ports: ports.into_iter().collect(),
+        ..Target::default()
+    }])
 }
 
 pub(super) fn shared_ingress() -> Target {
     let labels = [("istio".into(), INGRESS_ACCOUNT.into())].into();
-    Target { namespace: Some(SYSTEM_NAMESPACE.into()), labels, ports: vec![] }
+    Target { namespace: Some(SYSTEM_NAMESPACE.into()), labels, ..Target::default() }
 }
 
 fn missing(kind: &str, namespace: &str, name: &str) -> (Kind, String) {

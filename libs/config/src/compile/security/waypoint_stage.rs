@@ -1,8 +1,5 @@
 //! Adds to the resource of a namespace its bindings to waypoints, and a copy of each policy that those waypoints have.
-//!
-//! [`isthmus_core::model::security::waypoint`] says how both are marked.
 
-mod earlier_proxies;
 mod service_ports;
 
 use std::{
@@ -16,14 +13,11 @@ use isthmus_core::{
     model::security::{
         Security, Target, Targeted,
         authorization::AuthorizationPolicy,
-        waypoint::{Account, Binding, Mark},
+        waypoint::{Account, BoundPorts, Waypoints},
     },
 };
 
-use self::{
-    earlier_proxies::{Effects, Others},
-    service_ports::{AddressTests, Outcome},
-};
+use self::service_ports::{AddressTests, Outcome};
 use super::{
     authorization,
     policies::MAX_BYTES,
@@ -37,8 +31,6 @@ use crate::{
     resource::{Body, istio::security::SecuritySpec},
 };
 
-/// The name of the denial that the bindings travel with. Only a proxy of an earlier release applies it.
-const NEEDS_UPGRADE: &str = "waypoint-needs-newer-proxy";
 /// The name of the denial that stands for policies that do not fit.
 const TOO_LARGE: &str = "waypoint-policies-too-large";
 
@@ -66,36 +58,21 @@ impl Content {
         let tests = AddressTests::new(&policy);
         Some(Self::Authorization(policy, tests))
     }
-
-    fn effects(&self) -> Effects {
-        match self {
-            Self::Authorization(policy, _) => Effects::of_policy(policy),
-            Self::Jwt(_) => Effects::JWT,
-        }
-    }
 }
 
 struct TooLarge;
 
-/// Adds the bindings and their policies to `own`. `mesh` has the policies of the root namespaces. If they do not fit, the
-/// bound workloads deny everything, and the findings say so.
-pub(super) fn add(
-    namespace: &str,
-    plan: &[Bound],
-    ingresses: &Accounts,
-    mesh: &Security,
-    own: &mut Security,
-) -> Vec<Finding> {
+/// Adds the bindings and their policies to `own`. If they do not fit, the bound workloads deny everything, and the
+/// findings say so.
+pub(super) fn add(namespace: &str, plan: &[Bound], ingresses: &Accounts, own: &mut Security) -> Vec<Finding> {
     if plan.is_empty() {
         return vec![];
     }
     let room = MAX_BYTES.saturating_sub(json_size(&*own));
-    let others = Others::new(namespace, mesh, own);
     let builder = Builder { namespace, room, contents: BTreeMap::new(), copies: BTreeMap::new() };
-    match builder.build(plan, ingresses, &others) {
+    match builder.build(plan, ingresses) {
         Ok(added) => {
-            own.authorization.extend(added.authorization);
-            own.jwt.extend(added.jwt);
+            own.waypoints = added;
             vec![]
         }
         Err(TooLarge) => deny(namespace, plan, room, own),
@@ -127,32 +104,21 @@ struct Builder<'a> {
 }
 
 impl Builder<'_> {
-    fn build(mut self, plan: &[Bound], ingresses: &Accounts, others: &Others) -> Result<Security, TooLarge> {
-        let waypoints: BTreeSet<_> = plan.iter().map(|bound| bound.waypoint.located.qualified_name()).collect();
-        let mut marks = vec![];
+    fn build(mut self, plan: &[Bound], ingresses: &Accounts) -> Result<Waypoints, TooLarge> {
+        let mut added = Waypoints {
+            gateways: plan.iter().map(|bound| bound.waypoint.located.qualified_name()).collect(),
+            ingresses: ingresses.iter().map(|(namespace, name)| Account { namespace, name }.into()).collect(),
+            ..Waypoints::default()
+        };
+        self.reserve(json_size(&added))?;
         for bound in plan {
-            let mut effects = Effects::default();
             for located in bound.waypoint.policies.iter().chain(&bound.policies) {
-                effects = effects.and(self.add_policy(located, bound)?);
+                self.add_policy(located, bound)?;
             }
-            let mut added = Vec::from_iter(self.binding(bound));
-            let judged = target(self.namespace, bound, &judged_ports(bound));
-            // An earlier proxy cannot tell that a pod lacks a label, so it would join the policies of two waypoints.
-            let is_ambiguous = !bound.without.is_empty() && waypoints.len() > 1 && effects.is_enforced();
-            if is_ambiguous || others.would_mix(effects, &judged) {
-                added.push(judged);
-            }
-            self.reserve(json_size(&added))?;
-            marks.extend(added);
+            let binding = self.binding(bound);
+            self.reserve(json_size(&binding) + 1)?;
+            added.bindings.extend(binding);
         }
-        for (namespace, name) in ingresses {
-            let mark = Mark::Ingress(Account { namespace, name }).on(&Target::default(), &[]);
-            self.reserve(json_size(&mark) + 1)?;
-            marks.push(mark);
-        }
-        let denial = AuthorizationPolicy::deny_all(self.namespace, NEEDS_UPGRADE);
-        let mut added = Security::default();
-        added.authorization.push(Targeted { targets: marks, policy: denial });
         for ((place, outcomes), targets) in self.copies {
             match self.contents.get(&place).and_then(Option::as_deref) {
                 Some(Content::Authorization(policy, _)) => {
@@ -165,35 +131,33 @@ impl Builder<'_> {
         Ok(added)
     }
 
-    /// Returns the mark of a binding. Callers count as the waypoint only on ports that are known to be the Service's.
-    fn binding(&self, bound: &Bound) -> Option<Target> {
+    /// Returns the ports of a binding. Callers count as the waypoint only on ports that are known to be the Service's.
+    fn binding(&self, bound: &Bound) -> Option<BoundPorts> {
         let known: BTreeSet<u16> = bound.ports.iter().flat_map(BTreeMap::values).flatten().copied().collect();
         if bound.ports.is_some() && known.is_empty() {
             return None;
         }
         let account = Account { namespace: bound.waypoint.located.namespace(), name: &bound.waypoint.service_account };
-        let mark = Mark::Binding(Binding { account, serves_ingress: bound.serves_ingress });
-        Some(mark.on(&target(self.namespace, bound, &known), bound.without))
+        let target = exact_target(self.namespace, bound, &known);
+        Some(BoundPorts { target, account: account.into(), serves_ingress: bound.serves_ingress })
     }
 
-    fn add_policy(&mut self, located: &Located, bound: &Bound) -> Result<Effects, TooLarge> {
+    fn add_policy(&mut self, located: &Located, bound: &Bound) -> Result<(), TooLarge> {
         let place = (Arc::clone(&located.file), located.index);
         let content = self.contents.entry(place.clone()).or_insert_with(|| Content::new(located).map(Arc::new));
-        let Some(content) = content.clone() else { return self.reserve(1).map(|()| Effects::default()) };
+        let Some(content) = content.clone() else { return self.reserve(1) };
         for (outcomes, ports) in self.ports_by_outcomes(&content, bound)? {
-            let plain = target(self.namespace, bound, &ports);
-            // The unmarked target is for proxies of earlier releases.
-            let targets = [Mark::Policy.on(&plain, bound.without), plain];
+            let target = exact_target(self.namespace, bound, &ports);
             let key = (place.clone(), outcomes);
             let content_bytes = match &*content {
                 _ if self.copies.contains_key(&key) => 0,
                 Content::Authorization(policy, _) => json_size(&service_ports::apply(policy, &key.1)),
                 Content::Jwt(rules) => json_size(rules),
             };
-            self.reserve(OVERHEAD + content_bytes + json_size(&targets))?;
-            self.copies.entry(key).or_default().extend(targets);
+            self.reserve(OVERHEAD + content_bytes + json_size(&target))?;
+            self.copies.entry(key).or_default().push(target);
         }
-        Ok(content.effects())
+        Ok(())
     }
 
     /// Groups the target ports by what a policy's tests of the address come to there. An empty set stands for all ports.
@@ -234,5 +198,16 @@ fn union(sets: &[&BTreeSet<u16>]) -> BTreeSet<u16> {
 }
 
 fn target(namespace: &str, bound: &Bound, ports: &BTreeSet<u16>) -> Target {
-    Target { namespace: Some(namespace.into()), labels: bound.labels.clone(), ports: ports.iter().copied().collect() }
+    Target {
+        namespace: Some(namespace.into()),
+        labels: bound.labels.clone(),
+        ports: ports.iter().copied().collect(),
+        ..Target::default()
+    }
+}
+
+/// Returns the target without the pods whose own labels overrule the binding.
+fn exact_target(namespace: &str, bound: &Bound, ports: &BTreeSet<u16>) -> Target {
+    let without_labels = bound.without.iter().copied().map(String::from).collect();
+    Target { without_labels, ..target(namespace, bound, ports) }
 }

@@ -57,7 +57,7 @@ impl CompiledService {
         self.draft.as_ref().map(|draft| &draft.routed).filter(|routed| !routed.definitions.is_empty())
     }
 
-    /// Returns true for a host outside Kubernetes. It has no failover, and no resources that older releases know.
+    /// Returns true for a host outside Kubernetes. It has no failover.
     pub(crate) fn is_external(&self) -> bool {
         !self.definitions().is_empty() || self.routed_host().is_some() || !self.service.name.is_kubernetes()
     }

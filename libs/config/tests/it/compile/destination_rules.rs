@@ -45,7 +45,7 @@ fn the_first_of_two_policies_counts_whole_and_both_rules_say_so() {
 }
 
 #[test]
-fn older_sidecars_get_only_the_fields_that_they_know() {
+fn the_resource_of_the_service_has_only_the_basic_fields() {
     let policy = "trafficPolicy: {tls: {mode: ISTIO_MUTUAL}, loadBalancer: {simple: LEAST_REQUEST}, \
                   outlierDetection: {consecutive5xxErrors: 3, interval: 10s}}";
     let compiled =

@@ -7,6 +7,7 @@ use isthmus_core::{
     model::{
         Resource,
         filter::{Action, Coding, ConnectionSettings, Direction, Filter, Filters, ProxyHeader},
+        legacy::SplitFilters,
     },
     request::filter::Chain,
 };
@@ -103,7 +104,7 @@ fn of_patches_for_several_releases_the_newest_apply() {
     assert_eq!(filters(&[&hops(r"^1\.18\.2$", 1)]).len(), 1);
     let compiled = compile(&[&hops(r"^1\.(19|2[0-9]).*", 2), &hops(r"^1\.9.*", 1)]);
     assert_eq!(finding_fields(&compiled), [(Kind::Unsupported, "spec.configPatches[1].match.proxy.proxyVersion")]);
-    assert_eq!(Chain::new(resource(&compiled).newer_filters).connection_settings(&[80], "").trusted_proxies, Some(2));
+    assert_eq!(Chain::new(resource(&compiled).filters).connection_settings(&[80], "").trusted_proxies, Some(2));
 }
 
 #[test]
@@ -125,12 +126,13 @@ fn a_compressor_is_read_in_its_older_and_its_newer_form() {
 fn an_older_proxy_keeps_its_filters_and_denies_in_place_of_an_authorizer() {
     let header = patch("VIRTUAL_HOST", "", "MERGE", "response_headers_to_remove: [server]");
     let all = resource(&compile(&[&header, &http_filter("", "a", OPA), &manager("", "xff_num_trusted_hops: 1")]));
-    let older: Vec<_> = all.filters.iter().map(|filter| &filter.action).collect();
+    let split = SplitFilters::from(&all);
+    let older: Vec<_> = split.filters.iter().map(|filter| &filter.action).collect();
     assert!(matches!(older[..], [Action::ResponseHeaders(_), denial] if *denial == Action::deny()), "{older:?}");
-    assert!(all.current().all(|filter| filter.action != Action::deny()));
+    assert!(all.filters.iter().all(|filter| filter.action != Action::deny()));
     let lenient = resource(&compile(&[&http_filter("", "a", &format!("{OPA}, failure_mode_allow: true"))]));
-    assert_eq!(lenient.filters, []);
-    let grpc_web = resource(&compile(&[&http_filter("", "a", "v3.GrpcWeb")]));
+    assert_eq!(SplitFilters::from(&lenient).filters, []);
+    let grpc_web = SplitFilters::from(&resource(&compile(&[&http_filter("", "a", "v3.GrpcWeb")])));
     assert_eq!((grpc_web.filters.len(), grpc_web.newer_filters.len()), (0, 1));
 }
 

@@ -106,7 +106,7 @@ fn a_destination_has_the_scope_of_its_name_unless_it_repeats_the_host() {
 }
 
 #[test]
-fn older_sidecars_get_only_the_fields_that_they_know() {
+fn the_resource_of_the_service_has_only_the_basic_fields() {
     let spec = "hosts: [details], tcp: [{TO}], http: [{match: [{uri: {regex: /a.*}}], TO}, {match: [{name: b, port: 1}], \
                 rewrite: {uri: /b}, retries: {attempts: 3, retryOn: '5xx, 429,deadline-exceeded'}, TO}]";
     let compiled = compile(&[("bookinfo/a", spec)]);

@@ -1,7 +1,6 @@
 //! Objects that were written for Istio's waypoints keep their effect, and allow no more than there.
 
 mod bindings;
-mod earlier_proxies;
 mod routes;
 
 use isthmus_config::{

@@ -1,10 +1,10 @@
-//! Routes as older sidecars can read them. They know conditions on path, method, headers and port, weights, timeouts and a
-//! number of retries, and refuse a resource with anything else.
+//! The basic form of a route, as the resource of a service has it: conditions on path, method, headers and port, weights,
+//! timeouts and a number of retries. Every gateway and proxy parses that resource, so it has no regular expression to compile.
 
 use super::{HttpMatch, HttpRoute, Retries, StringMatch, WeightedDestination};
 
 impl HttpRoute {
-    /// Returns the route without its actions, and without the conditions that older sidecars cannot check. `None` if no
+    /// Returns the route without its actions, and without the conditions that the basic form lacks. `None` if no
     /// condition is left. A redirect or direct response has no destination, so its requests fail.
     #[must_use]
     pub fn reduced(&self) -> Option<Self> {

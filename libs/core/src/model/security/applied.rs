@@ -6,7 +6,7 @@ use super::{
     Labels, Mtls, PeerPolicy, Security, Settings, Target, Targeted,
     authorization::AuthorizationPolicy,
     has_all,
-    waypoint::{self, Account, Binding, Bindings, Mark, Stage},
+    waypoint::{self, Account, Binding, Bindings, Stage},
 };
 use crate::jwt::JwtRule;
 
@@ -15,26 +15,28 @@ use crate::jwt::JwtRule;
 struct Selected<'a, T> {
     targets: Vec<&'a Target>,
     policy: &'a T,
+    is_of_waypoint: bool,
 }
 
 impl<'a, T> Selected<'a, T> {
     /// Returns the policies that have a target for which `applies` is true.
-    fn all(policies: impl Iterator<Item = &'a Targeted<T>>, applies: impl Fn(&Target) -> bool) -> Vec<Self> {
-        let select = |Targeted { targets, policy }: &'a Targeted<T>| {
-            // Beside marked targets, the others are for earlier releases.
-            let has_marks = targets.iter().any(|target| Mark::of(target).is_some());
-            let current = targets.iter().filter(|target| !has_marks || Mark::of(target).is_some());
-            let targets: Vec<&'a Target> = current.filter(|target| applies(target)).collect();
-            (!targets.is_empty()).then_some(Self { targets, policy })
+    fn all(
+        plain: impl Iterator<Item = &'a Targeted<T>>,
+        of_waypoints: impl Iterator<Item = &'a Targeted<T>>,
+        applies: impl Fn(&Target) -> bool,
+    ) -> Vec<Self> {
+        let select = |Targeted { targets, policy }: &'a Targeted<T>, is_of_waypoint| {
+            let targets: Vec<&'a Target> = targets.iter().filter(|target| applies(target)).collect();
+            (!targets.is_empty()).then_some(Self { targets, policy, is_of_waypoint })
         };
-        policies.filter_map(select).collect()
+        plain.filter_map(|one| select(one, false)).chain(of_waypoints.filter_map(|one| select(one, true))).collect()
     }
 
     /// Returns the policies with those of their targets that put them into a stage.
     fn of_stage(all: &[Self], stage: Stage) -> Vec<Self> {
         let narrow = |one: &Self| {
-            let targets: Vec<&'a Target> = one.targets.iter().copied().filter(|it| is_in(it, stage)).collect();
-            (!targets.is_empty()).then_some(Self { targets, policy: one.policy })
+            let targets: Vec<&'a Target> = one.targets.iter().copied().filter(|it| one.is_in(it, stage)).collect();
+            (!targets.is_empty()).then_some(Self { targets, ..*one })
         };
         all.iter().filter_map(narrow).collect()
     }
@@ -43,16 +45,20 @@ impl<'a, T> Selected<'a, T> {
         let has_port = |one: &&Target| one.ports.is_empty() || port.is_some_and(|port| one.ports.contains(&port));
         self.targets.iter().any(has_port).then_some(self.policy)
     }
-}
 
-fn is_in(target: &Target, stage: Stage) -> bool {
-    let is_marked = Mark::of(target).is_some();
-    match stage {
-        Stage::Only => !is_marked,
-        Stage::Waypoint => is_marked,
-        // Only an item of `targetRefs` gives a target a namespace.
-        Stage::Unbound => !is_marked && target.namespace.is_some(),
-        Stage::Workload => !is_marked && target.namespace.is_none(),
+    fn is_in(&self, target: &Target, stage: Stage) -> bool {
+        match stage {
+            Stage::Only => !self.is_of_waypoint,
+            Stage::Waypoint => self.is_of_waypoint,
+            // Only an item of `targetRefs` gives a target a namespace.
+            Stage::Unbound => !self.is_of_waypoint && target.namespace.is_some(),
+            Stage::Workload => !self.is_of_waypoint && target.namespace.is_none(),
+        }
+    }
+
+    /// Returns the ports on which it is the policy of a waypoint.
+    fn waypoint_ports(&self) -> impl Iterator<Item = Option<u16>> {
+        self.targets.iter().copied().filter(|_| self.is_of_waypoint).flat_map(waypoint::ports_of)
     }
 }
 
@@ -83,20 +89,18 @@ impl<'a> Applied<'a> {
         };
         let peers = [oldest_peer(own, false), oldest_peer(own, true), oldest_peer(mesh, true)];
         let both = || mesh.into_iter().chain(own);
-        let applies = |target: &Target| match Mark::of(target) {
-            None => target.selects(namespace, labels),
-            Some(mark) => mark == Mark::Policy && waypoint::selects(target, namespace, labels),
-        };
-        let authorization = Selected::all(both().flat_map(|one| &one.authorization), applies);
-        let jwt = Selected::all(both().flat_map(|one| &one.jwt), applies);
-        let all_targets = both().flat_map(|one| &one.authorization).flat_map(|one| &one.targets);
-        let bindings = Bindings::new(all_targets, namespace, labels);
+        let waypoints = || both().map(|one| &one.waypoints);
+        let applies = |target: &Target| target.selects(namespace, labels);
+        let authorization = Selected::all(
+            both().flat_map(|one| &one.authorization),
+            waypoints().flat_map(|one| &one.authorization),
+            applies,
+        );
+        let jwt = Selected::all(both().flat_map(|one| &one.jwt), waypoints().flat_map(|one| &one.jwt), applies);
+        let bindings = Bindings::new(waypoints(), namespace, labels);
         let mut staged_ports: BTreeSet<_> = bindings.ports().collect();
-        let selecting =
-            authorization.iter().flat_map(|one| &one.targets).chain(jwt.iter().flat_map(|one| &one.targets));
-        for target in selecting.filter(|target| is_in(target, Stage::Waypoint)) {
-            staged_ports.extend(waypoint::ports_of(target));
-        }
+        staged_ports.extend(authorization.iter().flat_map(Selected::waypoint_ports));
+        staged_ports.extend(jwt.iter().flat_map(Selected::waypoint_ports));
         Self {
             settings: mesh.and_then(|mesh| mesh.settings.clone()).unwrap_or_default(),
             peers: peers.into_iter().flatten().collect(),

@@ -1,23 +1,79 @@
 //! What binds a workload to one of Istio's waypoints, and which policies are meant for that waypoint.
 //!
 //! No waypoint runs. The proxy of the workload takes its place, and judges a call in several [`Stage`]s.
-//!
-//! A proxy of an earlier release refuses a resource with a field that it does not know, and goes on with the policies
-//! that it had, which may allow more. So all of this travels in the labels of [`Target`]s, under names that no pod can
-//! have, and a target with such a [`Mark`] selects nothing at an earlier proxy. If a policy has marked targets, its
-//! unmarked targets are for earlier proxies alone.
+
+mod mark;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
 };
 
-use super::{Labels, Target};
+use serde::{Deserialize, Serialize};
 
-/// The label with the mark. The labels of Kubernetes cannot have a `*`.
-const MARK: &str = "*waypoint";
-/// The beginning of a label whose rest is the name of a label that the workload must lack.
-const WITHOUT: &str = "*waypoint-without:";
+pub use self::mark::{Mark, has_reserved_label};
+use super::{Labels, Target, Targeted, authorization::AuthorizationPolicy};
+use crate::jwt::JwtRule;
+
+/// The waypoints that the workloads of a namespace are bound to, with the policies of [`Stage::Waypoint`].
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Waypoints {
+    /// Their Gateways, as `namespace/name`. Wire versions before 3 do not tell them.
+    pub gateways: BTreeSet<String>,
+    /// The ports at which callers count as a waypoint.
+    pub bindings: Vec<BoundPorts>,
+    /// The service accounts of the ingresses, whose calls pass a waypoint only if the binding says so.
+    pub ingresses: Vec<OwnedAccount>,
+    /// Their AuthorizationPolicies.
+    pub authorization: Vec<Targeted<AuthorizationPolicy>>,
+    /// The rules of each of their RequestAuthentications.
+    pub jwt: Vec<Targeted<Vec<JwtRule>>>,
+}
+
+/// Ports of some workloads, with the waypoint in front of them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct BoundPorts {
+    /// The workloads and their ports.
+    pub target: Target,
+    /// As in [`Binding`].
+    pub account: OwnedAccount,
+    /// As in [`Binding`].
+    pub serves_ingress: bool,
+}
+
+impl BoundPorts {
+    /// Returns the waypoint.
+    #[must_use]
+    pub fn binding(&self) -> Binding<'_> {
+        Binding { account: self.account.as_account(), serves_ingress: self.serves_ingress }
+    }
+}
+
+/// An [`Account`] that owns its names.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct OwnedAccount {
+    /// Its namespace.
+    pub namespace: String,
+    /// Its name.
+    pub name: String,
+}
+
+impl OwnedAccount {
+    /// Borrows the names.
+    #[must_use]
+    pub fn as_account(&self) -> Account<'_> {
+        Account { namespace: &self.namespace, name: &self.name }
+    }
+}
+
+impl From<Account<'_>> for OwnedAccount {
+    fn from(account: Account<'_>) -> Self {
+        Self { namespace: account.namespace.to_owned(), name: account.name.to_owned() }
+    }
+}
 
 /// A set of policies that decides by itself. Every stage of a port must allow a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -57,62 +113,6 @@ pub struct Binding<'a> {
     pub serves_ingress: bool,
 }
 
-/// What a marked target says.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mark<'a> {
-    /// The policy belongs to [`Stage::Waypoint`] on the selected ports.
-    Policy,
-    /// The selected ports are bound to a waypoint. The policy does not apply.
-    Binding(Binding<'a>),
-    /// An ingress has this service account. The policy does not apply.
-    Ingress(Account<'a>),
-}
-
-impl<'a> Mark<'a> {
-    /// Returns a target with this mark, for the workloads of `target` that have none of the labels in `without`.
-    #[must_use]
-    pub fn on(self, target: &Target, without: &[&str]) -> Target {
-        let text = match self {
-            Self::Policy => "policy".to_owned(),
-            Self::Binding(Binding { account, serves_ingress: false }) => format!("binding/{account}"),
-            Self::Binding(Binding { account, serves_ingress: true }) => format!("binding-with-ingress/{account}"),
-            Self::Ingress(account) => format!("ingress/{account}"),
-        };
-        let mut marked = target.clone();
-        marked.labels.insert(MARK.into(), text);
-        marked.labels.extend(without.iter().map(|name| (format!("{WITHOUT}{name}"), String::new())));
-        marked
-    }
-
-    /// Returns the mark of a target, if it has one.
-    pub(super) fn of(target: &'a Target) -> Option<Self> {
-        let parts: Vec<&'a str> = target.labels.get(MARK)?.splitn(3, '/').collect();
-        Some(match *parts.as_slice() {
-            [kind @ ("binding" | "binding-with-ingress"), namespace, name] => {
-                Self::Binding(Binding { account: Account { namespace, name }, serves_ingress: kind != "binding" })
-            }
-            ["ingress", namespace, name] => Self::Ingress(Account { namespace, name }),
-            // Bindings travel with a denial, so a mark of a later release denies.
-            _ => Self::Policy,
-        })
-    }
-}
-
-/// Returns true if a selector has a label that only marks may use. A user's selector must not pass for a mark.
-#[must_use]
-pub fn has_reserved_label(selector: &Labels) -> bool {
-    selector.keys().any(|name| name.starts_with(MARK))
-}
-
-/// Returns true if a marked target matches some port of a workload.
-pub(super) fn selects(target: &Target, namespace: &str, labels: &Labels) -> bool {
-    let is_met = |(name, value): (&String, &String)| match name.strip_prefix(WITHOUT) {
-        Some(absent) => !labels.contains_key(absent),
-        None => name == MARK || labels.get(name) == Some(value),
-    };
-    target.namespace.as_ref().is_none_or(|own| own == namespace) && target.labels.iter().all(is_met)
-}
-
 /// Returns the ports of a target. `None` stands for all ports.
 pub(super) fn ports_of(target: &Target) -> impl Iterator<Item = Option<u16>> {
     target.ports.iter().copied().map(Some).chain(target.ports.is_empty().then_some(None))
@@ -127,20 +127,15 @@ pub(super) struct Bindings<'a> {
 }
 
 impl<'a> Bindings<'a> {
-    pub(super) fn new(targets: impl Iterator<Item = &'a Target>, namespace: &str, labels: &Labels) -> Self {
+    pub(super) fn new(all: impl Iterator<Item = &'a Waypoints>, namespace: &str, labels: &Labels) -> Self {
         let mut bindings = Self::default();
-        for target in targets {
-            match Mark::of(target).filter(|_| selects(target, namespace, labels)) {
-                Some(Mark::Binding(binding)) => {
-                    for port in ports_of(target) {
-                        bindings.by_port.entry(port).or_default().insert(binding);
-                    }
+        for waypoints in all {
+            for bound in waypoints.bindings.iter().filter(|bound| bound.target.selects(namespace, labels)) {
+                for port in ports_of(&bound.target) {
+                    bindings.by_port.entry(port).or_default().insert(bound.binding());
                 }
-                Some(Mark::Ingress(account)) => {
-                    bindings.ingresses.insert(account);
-                }
-                Some(Mark::Policy) | None => {}
             }
+            bindings.ingresses.extend(waypoints.ingresses.iter().map(OwnedAccount::as_account));
         }
         // A new ingress must not count as a change for the workloads that it means nothing to.
         if bindings.by_port.is_empty() {

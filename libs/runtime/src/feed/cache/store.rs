@@ -10,7 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use isthmus_core::model::{Resource, security::Security};
+use isthmus_core::model::{Resource, legacy::SplitFilters, security::Security};
 use parking_lot::Mutex;
 use serde::{
     Deserialize, Deserializer, Serialize,
@@ -130,12 +130,22 @@ fn write_file(file: &mut dyn Write, run: &str, generation: &str, entries: &Entri
     file.flush()
 }
 
-/// Writes resources as they came: their encodings are JSON already.
+/// Returns a resource as it came, but filters in two lists. After a rollback, release 0.2.0 would start without the filters
+/// of a single list, and a node proxy of 0.3.0 would run the scripts of every namespace.
+fn stored_form(body: &Body) -> serde_json::Result<Vec<u8>> {
+    if body.key().starts_with("filters/")
+        && let Some(Resource::Filters(filters)) = body.resource()
+    {
+        return serde_json::to_vec(&SplitFilters::from(&filters));
+    }
+    Ok(body.json())
+}
+
 fn write_entries<'a>(file: &mut impl Write, entries: impl Iterator<Item = &'a Entry>) -> io::Result<()> {
     let mut separator = "{";
     for Entry { version, body } in entries {
         write!(file, r#"{separator}{}:{{"version":{version},"resource":"#, serde_json::to_string(body.key())?)?;
-        file.write_all(&body.json())?;
+        file.write_all(&stored_form(body)?)?;
         file.write_all(b"}")?;
         separator = ",";
     }

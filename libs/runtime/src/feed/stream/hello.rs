@@ -28,7 +28,6 @@ pub(super) fn message(hello: &Hello, good: &LastKnownGood, control_is_older: boo
         reads_telemetry: true,
         reads_workloads: true,
         reads_traffic_kinds: true,
-        reads_spill_rules: true,
         served_by: String::new(),
         scoped_versions: scoped.map(|(key, version)| (key.to_owned(), version)).collect(),
     }

@@ -122,7 +122,7 @@ impl Translator<'_> {
         self.route.warnings.extend(filters::ignored_headers(&rule.filters, path));
         let route = self.without_conditions(rule, path);
         for (rank, mut condition) in conditions {
-            // Only a change of the path needs the prefix of all paths. Without it, older sidecars can use the rule.
+            // Only a change of the path needs the prefix of all paths.
             let rewrites =
                 route.actions.as_ref().is_some_and(|all| all.rewrite_path.is_some() || all.redirect.is_some());
             condition.uri.take_if(|uri| !rewrites && *uri == StringMatch::PathPrefix(String::new()));

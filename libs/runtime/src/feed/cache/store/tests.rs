@@ -69,3 +69,15 @@ fn the_journal_stays_smaller_than_the_file_or_its_minimum_and_another_files_jour
         ("old", vec!["node/o"])
     );
 }
+
+#[test]
+fn filters_are_stored_in_the_form_that_earlier_releases_read() {
+    let filter = r#"{"origin":"a","labels":{},"directions":[],"level":"route","conditions":[],"action":"grpcWeb"}"#;
+    let json = format!(r#"{{"kind":"filters","namespace":"shop","filters":[{filter}]}}"#);
+    let entry = Entry { version: 1, body: Body::new("filters/shop", json.as_bytes()) };
+    let mut written = vec![];
+    write_entries(&mut written, std::iter::once(&entry)).unwrap();
+    assert!(String::from_utf8_lossy(&written).contains(&format!(r#""filters":[],"newer_filters":[{filter}]"#)));
+    let read = read_entries(&mut serde_json::Deserializer::from_slice(&written)).unwrap();
+    assert_eq!(read.get("filters/shop").unwrap().body.resource(), entry.body.resource());
+}

@@ -1,4 +1,4 @@
-//! Finds the workloads at which a proxy of an earlier release would allow too much.
+//! Finds the workloads at which a proxy of wire version 1 would allow too much.
 //!
 //! Such a proxy knows no stages, and puts the policies of a waypoint into one set with all others. That is safe unless
 //! both sides have ALLOW policies, or the tokens that one side accepts could satisfy a rule of the other.
@@ -31,7 +31,7 @@ impl Effects {
         }
     }
 
-    pub(super) fn and(self, other: Self) -> Self {
+    fn and(self, other: Self) -> Self {
         Self {
             allows: self.allows || other.allows,
             restricts: self.restricts || other.restricts,
@@ -58,9 +58,9 @@ pub(super) struct Others {
 }
 
 impl Others {
-    pub(super) fn new(namespace: &str, mesh: &Security, own: &Security) -> Self {
+    pub(super) fn new(namespace: &str, mesh: Option<&Security>, own: &Security) -> Self {
         let mut found: Vec<(&Target, Effects)> = vec![];
-        for security in [mesh, own] {
+        for security in mesh.into_iter().chain([own]) {
             for one in &security.authorization {
                 found.extend(one.targets.iter().map(|target| (target, Effects::of_policy(&one.policy))));
             }

@@ -1,0 +1,118 @@
+//! What clients of earlier wire versions get: fewer kinds of resources, and filters and waypoints in their old forms.
+//!
+//! The compiler and the snapshot have only the current forms. An old form is made when the first such client needs it, and
+//! all streams share it. Where an older proxy cannot enforce a protection, its form denies the requests.
+
+mod single_stage;
+mod waypoints;
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, Weak},
+};
+
+use isthmus_core::model::{Resource, is_default, legacy::SplitFilters, security::Security};
+use isthmus_wire::buckets;
+use parking_lot::Mutex;
+
+use crate::reconciler::snapshot_cache::{Audience, Snapshot, VersionedResource};
+
+/// The first wire version that has the current forms.
+const CURRENT_FORMS: u32 = 3;
+
+/// The old forms that were made, by key. Clones share them.
+#[derive(Clone, Default)]
+pub(super) struct OldForms(Arc<Mutex<HashMap<Arc<str>, OldForm>>>);
+
+struct OldForm {
+    source: Weak<VersionedResource>,
+    /// The version of the mesh's policies, if the form depends on them.
+    mesh_version: Option<u64>,
+    encoded: Arc<VersionedResource>,
+}
+
+/// Adapts the snapshot to the wire version of one client.
+pub(super) struct Downgrade {
+    wire_version: u32,
+    forms: OldForms,
+}
+
+impl Downgrade {
+    pub(super) fn new(wire_version: u32, forms: OldForms) -> Self {
+        Self { wire_version, forms }
+    }
+
+    /// Returns the kinds that a proxy of this version reads.
+    pub(super) fn proxies(&self) -> Audience {
+        match self.wire_version {
+            ..=1 => Audience::ProxiesWithoutWorkloads,
+            2 => Audience::ProxiesWithoutSpillRules,
+            _ => Audience::Proxies,
+        }
+    }
+
+    /// Returns the kinds that a gateway of this version reads.
+    pub(super) fn gateways(&self) -> Audience {
+        if self.wire_version <= 1 { Audience::OlderGateways } else { Audience::Gateways }
+    }
+
+    /// Returns a resource with the encoding that the client reads, and with the version of that encoding.
+    pub(super) fn resource(&self, snapshot: &Snapshot, key: &str) -> Option<Arc<VersionedResource>> {
+        let source = snapshot.get(key)?;
+        Some(match &*source.resource {
+            _ if self.wire_version >= CURRENT_FORMS => Arc::clone(source),
+            Resource::Filters(filters) => {
+                self.forms.of(source, None, || serde_json::to_vec(&SplitFilters::from(filters)))
+            }
+            Resource::Security(own) if !is_default(&own.waypoints) => {
+                let mesh = snapshot.get(&Security::key(None));
+                self.forms.of(source, mesh.map(|mesh| mesh.version), || {
+                    let marked = waypoints::as_marks(own, mesh.and_then(|mesh| security(&mesh.resource)));
+                    serde_json::to_vec(&Resource::Security(marked.into()))
+                })
+            }
+            _ => Arc::clone(source),
+        })
+    }
+}
+
+impl OldForms {
+    /// Returns the old form of a resource. It calls `encode` only if that form is missing or outdated.
+    fn of(
+        &self,
+        source: &Arc<VersionedResource>,
+        mesh_version: Option<u64>,
+        encode: impl FnOnce() -> serde_json::Result<Vec<u8>>,
+    ) -> Arc<VersionedResource> {
+        let weak = Arc::downgrade(source);
+        let mut forms = self.0.lock();
+        if let Some(form) = forms.get(&source.key)
+            && form.source.ptr_eq(&weak)
+            && form.mesh_version == mesh_version
+        {
+            return Arc::clone(&form.encoded);
+        }
+        // A client rejects an empty body and keeps what it has, whereas it could misread the current form.
+        let json = encode().unwrap_or_else(|error| {
+            tracing::error!(key = %source.key, %error, "a resource cannot be encoded for older proxies; upgrade them");
+            vec![]
+        });
+        let encoded = Arc::new(VersionedResource {
+            key: Arc::clone(&source.key),
+            changed_at: source.changed_at,
+            version: buckets::content_version(&json),
+            resource: Arc::clone(&source.resource),
+            json: json.into(),
+        });
+        forms.retain(|_, form| form.source.strong_count() > 0);
+        forms.insert(Arc::clone(&source.key), OldForm { source: weak, mesh_version, encoded: Arc::clone(&encoded) });
+        encoded
+    }
+}
+
+fn security(resource: &Resource) -> Option<&Security> {
+    if let Resource::Security(security) = resource { Some(security) } else { None }
+}
+
+#[cfg(test)]
+mod tests;
