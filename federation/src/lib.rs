@@ -39,7 +39,7 @@ pub mod grpc;
 pub mod join;
 pub mod log_check;
 pub mod member;
-mod metrics;
+pub mod metrics;
 pub mod raft;
 mod run;
 pub mod session;

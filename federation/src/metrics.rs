@@ -1,5 +1,7 @@
 //! The metrics of a member, read at each scrape. Label values are names of members.
 
+pub mod catalog;
+
 use std::time::UNIX_EPOCH;
 
 use isthmus_base::{
@@ -29,36 +31,32 @@ impl Source for Metrics {
 
 fn add_status(gauges: &mut Gauges, member: &Member) {
     let status = member.status();
-    gauges.gauge("isthmus_federation_quorum", "1 while a leader and most voters are reachable.", &[], status.quorum);
-    gauges.gauge("isthmus_federation_leader", "1 while this member leads.", &[], status.leader == member.cluster());
-    gauges.gauge("isthmus_federation_term", "The Raft term.", &[], status.term as f64);
-    gauges.gauge("isthmus_federation_applied_index", "The last applied entry of the log.", &[], status.applied as f64);
+    gauges.set(&catalog::QUORUM, &[], status.quorum);
+    gauges.set(&catalog::LEADER, &[], status.leader == member.cluster());
+    gauges.set(&catalog::TERM, &[], status.term as f64);
+    gauges.set(&catalog::APPLIED_INDEX, &[], status.applied as f64);
     for (role, clusters) in [("voter", &status.voters), ("learner", &status.learners)] {
-        gauges.gauge("isthmus_federation_members", "Members.", &[("raft_role", role)], clusters.len() as f64);
+        gauges.set(&catalog::MEMBERS, &[role], clusters.len() as f64);
         for cluster in clusters.iter().filter(|cluster| *cluster != member.cluster()) {
-            let labels = [("cluster", cluster.as_str())];
-            let is_up = status.sessions.contains(cluster);
-            gauges.gauge("isthmus_federation_peer_up", "1 while a member is connected.", &labels, is_up);
+            gauges.set(&catalog::PEER_UP, &[cluster.as_str()], status.sessions.contains(cluster));
         }
     }
 }
 
 fn add_invalid_extensions(gauges: &mut Gauges, member: &Member) {
     for (cluster, count) in member.store.invalid_extensions() {
-        let help = "Extensions of statements that were dropped as invalid since the member started.";
-        gauges.gauge("isthmus_federation_invalid_extensions", help, &[("cluster", cluster.as_str())], count as f64);
+        gauges.set(&catalog::INVALID_EXTENSIONS, &[cluster.as_str()], count as f64);
     }
 }
 
 fn add_roots(gauges: &mut Gauges, trust: &TrustRoots) {
     for domain in trust.domains() {
-        let labels = [("trust_domain", domain.as_str())];
+        let labels = [domain.as_str()];
         let roots = trust.roots(domain);
-        gauges.gauge("isthmus_trust_roots", "Trusted roots.", &labels, roots.len() as f64);
+        gauges.set(&catalog::TRUST_ROOTS, &labels, roots.len() as f64);
         let expiry = |root| certificate::validity(root).ok()?.1.duration_since(UNIX_EPOCH).ok();
         if let Some(last) = roots.iter().filter_map(expiry).max() {
-            let help = "Unix time at which the last root of a trust domain expires.";
-            gauges.gauge("isthmus_trust_root_expiry_timestamp_seconds", help, &labels, last.as_secs_f64());
+            gauges.set(&catalog::TRUST_ROOT_EXPIRY, &labels, last.as_secs_f64());
         }
     }
 }

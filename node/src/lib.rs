@@ -28,7 +28,7 @@ mod announcer;
 pub mod cni;
 pub mod config;
 pub mod error;
-mod metrics;
+pub mod metrics;
 mod nameservers;
 pub mod namespace;
 mod pods;

@@ -28,7 +28,7 @@
 //! | `worker` | the state of a workload, such as its policies and filters, and the state of each worker |
 //! | `snapshot` | the immutable configuration that requests are decided on |
 //! | `upstream` | connections and their pools, the state of endpoints and paths |
-//! | `telemetry` | metrics, access logs, spans and taps |
+//! | `telemetry`, [`metrics`] | metrics, access logs, spans and taps |
 //! | `tls`, [`jwt`] | certificates from Secrets and the servers that use them; the verification of tokens |
 //! | `config` | configuration, from a file or from the environment of an injected pod |
 
@@ -42,6 +42,7 @@ mod inbound;
 mod ingress;
 pub mod jwt;
 mod listeners;
+pub mod metrics;
 pub mod node;
 mod outbound;
 mod protocol;

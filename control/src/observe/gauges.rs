@@ -7,6 +7,7 @@ use isthmus_dashboard::Dashboard;
 use isthmus_runtime::metrics::{Format, Gauges, Pending, Pieces, Source, pieces};
 
 use super::Observer;
+use crate::metrics::catalog;
 
 /// Time after which a scrape goes on without them.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -25,9 +26,7 @@ fn burn_rates(dashboard: &Dashboard) -> Gauges {
     for (service, objectives) in dashboard.objectives() {
         for (name, burn) in objectives.iter().flat_map(|one| one.burn_rates.iter().map(|burn| (&one.name, burn))) {
             let window = format_duration(Duration::from_millis(burn.window_ms));
-            let labels = [("service", service.as_str()), ("objective", name), ("window", &window)];
-            let help = "How many times faster than allowed the mesh spends an error budget";
-            gauges.gauge("isthmus_slo_burn_rate", help, &labels, burn.rate.unwrap_or_default());
+            gauges.set(&catalog::SLO_BURN_RATE, &[service.as_str(), name, &window], burn.rate.unwrap_or_default());
         }
     }
     gauges

@@ -7,6 +7,7 @@ use isthmus_runtime::metrics::{Format, Gauges, Pending, Pieces, Source, pieces};
 use tokio::sync::{Mutex, oneshot};
 
 use super::{Handle, Input, Reconciler, steering::health_label};
+use crate::metrics::catalog;
 
 /// Time for which scrapes get the same values, because anybody may scrape.
 const MAX_AGE: Duration = Duration::from_secs(2);
@@ -68,7 +69,7 @@ impl Reconciler {
         let operations = self.failover.operation_rows(self.timestamps().now);
         for verb in ["drain", "drainZone", "evacuate", "pin", "drill"] {
             let count = operations.iter().filter(|row| row.applies_here && row.verb == verb).count();
-            gauges.gauge("isthmus_control_operations", "Operations in force", &[("operation", verb)], count as f64);
+            gauges.set(&catalog::OPERATIONS, &[verb], count as f64);
         }
         gauges
     }
@@ -78,16 +79,13 @@ impl Reconciler {
         for row in
             self.cluster_rows().iter().filter(|row| !row.is_local && (row.tunnels > 0 || !row.gateways.is_empty()))
         {
-            let cluster = ("cluster", row.name.as_str());
+            let cluster = row.name.as_str();
             for state in HEALTH_STATES {
-                let labels = [cluster, ("standing", health_label(state))];
-                gauges.gauge("isthmus_control_cluster_health", "1 for the current state", &labels, state == row.health);
+                gauges.set(&catalog::CLUSTER_HEALTH, &[cluster, health_label(state)], state == row.health);
             }
-            let help = "The part of its normal traffic that a cluster may get";
-            gauges.gauge("isthmus_control_cluster_share_ratio", help, &[cluster], row.share);
+            gauges.set(&catalog::CLUSTER_SHARE_RATIO, &[cluster], row.share);
             if let Some(age) = row.heartbeat_age_ms {
-                let help = "Time since the last heartbeat of a cluster";
-                gauges.gauge("isthmus_control_heartbeat_age_seconds", help, &[cluster], age as f64 / 1e3);
+                gauges.set(&catalog::HEARTBEAT_AGE_SECONDS, &[cluster], age as f64 / 1e3);
             }
         }
     }
@@ -106,13 +104,7 @@ impl Reconciler {
         }
         rates.sort_by(|(_, a), (_, b)| b.total_cmp(a));
         for (service, rate) in rates.into_iter().take(MAX_SERVICES) {
-            let help = "Requests a second that other clusters would send to an exported service";
-            gauges.gauge(
-                "isthmus_control_demand_requests_per_second",
-                help,
-                &[("service", &service.to_string())],
-                rate,
-            );
+            gauges.set(&catalog::DEMAND_REQUESTS_PER_SECOND, &[&service.to_string()], rate);
         }
     }
 
@@ -128,8 +120,7 @@ impl Reconciler {
             if moved > 0.0 {
                 failed_over += 1;
                 if failed_over <= MAX_SERVICES {
-                    let help = "The part of a service's requests that leaves its first tier";
-                    gauges.gauge("isthmus_control_failover_ratio", help, &[("service", &service.to_string())], moved);
+                    gauges.set(&catalog::FAILOVER_RATIO, &[&service.to_string()], moved);
                 }
             } else if split.values().any(|part| *part > 0.0) {
                 normal += 1;
@@ -138,7 +129,7 @@ impl Reconciler {
             }
         }
         for (state, count) in [("normal", normal), ("failed_over", failed_over), ("unavailable", unavailable)] {
-            gauges.gauge("isthmus_control_services", "Services with endpoints", &[("state", state)], count as f64);
+            gauges.set(&catalog::SERVICES, &[state], count as f64);
         }
     }
 }

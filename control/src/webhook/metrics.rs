@@ -1,6 +1,8 @@
 //! Metrics of the webhooks.
 
-use prometheus::{Histogram, HistogramOpts, IntCounterVec, Opts, Registry};
+use prometheus::{Histogram, IntCounterVec, Registry};
+
+use crate::metrics::catalog;
 
 /// Handles of the metrics `isthmus_control_webhook_*`.
 #[derive(Clone, Debug)]
@@ -18,12 +20,9 @@ impl Metrics {
     /// # Errors
     /// Fails if a metric of the same name is registered already.
     pub fn new(registry: &Registry) -> Result<Self, prometheus::Error> {
-        let opts = Opts::new("isthmus_control_webhook_reviews_total", "Admission reviews by webhook and outcome");
-        let reviews = IntCounterVec::new(opts, &["webhook", "outcome"])?;
-        let opts = HistogramOpts::new("isthmus_control_webhook_seconds", "Time from a complete review to its response");
-        let seconds = Histogram::with_opts(opts.buckets(vec![0.0005, 0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1.0, 5.0]))?;
-        registry.register(Box::new(reviews.clone()))?;
-        registry.register(Box::new(seconds.clone()))?;
+        let reviews = catalog::WEBHOOK_REVIEWS.register(registry)?;
+        let buckets = &[0.0005, 0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1.0, 5.0];
+        let seconds = catalog::WEBHOOK_SECONDS.with_buckets(buckets).register(registry)?;
         Ok(Self { reviews, seconds })
     }
 

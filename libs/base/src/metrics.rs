@@ -1,5 +1,7 @@
 //! The metrics registry of a process, and the metrics that every process has.
 
+pub mod catalog;
+mod definition;
 mod endpoint;
 mod format;
 mod gauges;
@@ -9,17 +11,19 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use isthmus_types::escape;
 pub use prometheus::{self, Error, Registry};
 use prometheus::{
-    Counter, Gauge, Opts, TextEncoder,
+    Counter, Gauge, GaugeVec, TextEncoder,
     core::{Collector, Desc},
     proto::{MetricFamily, MetricType},
 };
 
 pub(crate) use self::endpoint::Endpoint;
 pub use self::{
+    definition::{Definition, Description, Handle},
     endpoint::{Application, Pending, Source},
     format::Format,
     gauges::Gauges,
 };
+pub use crate::metric_catalog;
 
 /// Creates a registry with the metrics of the build and of the process.
 ///
@@ -37,10 +41,7 @@ pub fn registry(role: &str) -> Result<Registry, Error> {
 /// # Errors
 /// If it is registered already.
 pub fn build_info(registry: &Registry, role: &str) -> Result<(), Error> {
-    let opts = Opts::new("isthmus_build_info", "This build; always 1.")
-        .const_label("role", role)
-        .const_label("version", env!("CARGO_PKG_VERSION"));
-    register_info(registry, opts)
+    register_info(registry, &catalog::BUILD_INFO, &[role, env!("CARGO_PKG_VERSION")])
 }
 
 /// Registers `istio_build{component,tag} 1`, by which Istio's boards count the releases in a mesh.
@@ -48,20 +49,17 @@ pub fn build_info(registry: &Registry, role: &str) -> Result<(), Error> {
 /// # Errors
 /// If it is registered already.
 pub fn istio_build(registry: &Registry, component: &str) -> Result<(), Error> {
-    let opts = Opts::new("istio_build", "This build; always 1.");
-    register_info(registry, opts.const_label("component", component).const_label("tag", env!("CARGO_PKG_VERSION")))
+    register_info(registry, &catalog::ISTIO_BUILD, &[component, env!("CARGO_PKG_VERSION")])
 }
 
 /// Registers `isthmus_component_info{local_cluster,role} 1`, by which queries tell the clusters in one Prometheus apart.
 pub(crate) fn component_info(registry: &Registry, cluster: &str, role: &str) -> Result<(), Error> {
-    let opts = Opts::new("isthmus_component_info", "Where this process runs; always 1.");
-    register_info(registry, opts.const_label("local_cluster", cluster).const_label("role", role))
+    register_info(registry, &catalog::COMPONENT_INFO, &[role, cluster])
 }
 
-fn register_info(registry: &Registry, opts: Opts) -> Result<(), Error> {
-    let info = Gauge::with_opts(opts)?;
-    info.set(1.0);
-    registry.register(Box::new(info))
+fn register_info(registry: &Registry, info: &Definition<GaugeVec>, labels: &[&str]) -> Result<(), Error> {
+    info.register(registry)?.get_metric_with_label_values(labels)?.set(1.0);
+    Ok(())
 }
 
 /// The text of metrics, in pieces of whole lines. Each is written when it is asked for, so a scrape needs little memory.
@@ -116,13 +114,13 @@ struct Process {
 
 impl Process {
     fn new() -> Result<Self, Error> {
-        let start = Gauge::new("process_start_time_seconds", "Unix time at which the process started.")?;
+        let start = catalog::PROCESS_START_TIME_SECONDS.create()?;
         start.set(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64());
         Ok(Self {
-            cpu: Counter::new("process_cpu_seconds_total", "User and system CPU time of the process.")?,
-            memory: Gauge::new("process_resident_memory_bytes", "Resident memory.")?,
-            files: Gauge::new("process_open_fds", "Open file descriptors.")?,
-            threads: Gauge::new("process_threads", "Threads.")?,
+            cpu: catalog::PROCESS_CPU_SECONDS.create()?,
+            memory: catalog::PROCESS_RESIDENT_MEMORY_BYTES.create()?,
+            files: catalog::PROCESS_OPEN_FDS.create()?,
+            threads: catalog::PROCESS_THREADS.create()?,
             start,
         })
     }
@@ -182,8 +180,7 @@ mod tests {
     #[test]
     fn a_metric_with_many_labels_is_written_in_pieces_with_one_header() {
         let registry = Registry::new();
-        let counter = IntCounterVec::new(Opts::new("a", "b"), &["number"]).unwrap();
-        registry.register(Box::new(counter.clone())).unwrap();
+        let counter = Definition::<IntCounterVec>::new("a", &["number"], "b").register(&registry).unwrap();
         (0..150).for_each(|number| counter.with_label_values(&[number.to_string()]).inc());
         let pieces: Vec<_> = pieces(registry.gather(), Format::Text).collect();
         assert_eq!(pieces.len(), 3);

@@ -11,17 +11,19 @@ use std::{
 };
 
 use http::{Method, Request, Response, Uri};
-use isthmus_runtime::metrics::{
-    self, Registry,
-    prometheus::{IntCounterVec, Opts},
-};
+use isthmus_runtime::metrics::{self, Registry, metric_catalog, prometheus::IntCounterVec};
 use tower::{Layer, Service};
+
+metric_catalog! {
+    /// Requests to the API server, in the terms of RBAC. The code is `none` without a response.
+    KUBERNETES_REQUESTS: IntCounterVec =
+        "isthmus_kubernetes_requests_total" { verb, group, resource, subresource, code };
+}
 
 /// Shared by all clients of the process.
 static REQUESTS: LazyLock<Option<IntCounterVec>> = LazyLock::new(|| {
-    let opts = Opts::new("isthmus_kubernetes_requests_total", "Requests to the API server, by resource and verb");
     // The metric's name and labels are valid; a test in this file registers them.
-    IntCounterVec::new(opts, &["verb", "group", "resource", "subresource", "code"]).ok()
+    KUBERNETES_REQUESTS.create().ok()
 });
 
 /// Adds the counters to the metrics of a role.

@@ -18,7 +18,7 @@ use tokio::net::TcpStream;
 
 use isthmus_runtime::network::Network;
 
-use crate::{config::Config, upstream::dial::Dial};
+use crate::{config::Config, metrics::catalog, upstream::dial::Dial};
 
 /// The field in which Prometheus tells how long it waits.
 const TIMEOUT_HEADER: &str = "x-prometheus-scrape-timeout-seconds";
@@ -44,8 +44,7 @@ impl Scraper {
             tracing::error!(%address, "application_metrics is ignored: it names a port of the sidecar itself");
             return Ok(None);
         }
-        let up = IntGauge::new("isthmus_proxy_application_scrape_up", "1 if the application's metrics were read.")?;
-        registry.register(Box::new(up.clone()))?;
+        let up = catalog::APPLICATION_SCRAPE_UP.register(registry)?;
         let path = format!("/{}", target.path.trim_start_matches('/'));
         Ok(Some(Self {
             dial: Dial::application(address, config.capture, None),

@@ -4,13 +4,16 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use isthmus_runtime::metrics::{Format, Pending, Pieces, Source};
 use prometheus::{
-    CounterVec, IntCounterVec, IntGaugeVec, Opts,
+    IntGaugeVec,
     core::{Collector, Desc},
     proto::MetricFamily,
 };
 
 use super::status::{POD_LABEL, Phase, Status, Statuses};
-use crate::telemetry::Metrics;
+use crate::{
+    metrics::node::{POD_CPU_SECONDS, POD_THROTTLED, PROXY_PODS},
+    telemetry::Metrics,
+};
 
 /// The metrics that are in the registries of the pods, and those about the pods.
 pub(super) struct PodCollector {
@@ -20,8 +23,7 @@ pub(super) struct PodCollector {
 
 impl PodCollector {
     pub(super) fn new(statuses: Statuses) -> prometheus::Result<Self> {
-        let options = Opts::new("isthmus_node_proxy_pods", "Pods that this node proxy has, by phase.");
-        Ok(Self { statuses, pods: IntGaugeVec::new(options, &["phase"])? })
+        Ok(Self { statuses, pods: PROXY_PODS.create()? })
     }
 }
 
@@ -49,10 +51,8 @@ impl Collector for PodCollector {
 }
 
 fn usage(pods: &BTreeMap<String, Arc<Status>>) -> prometheus::Result<Vec<MetricFamily>> {
-    let options = Opts::new("isthmus_node_pod_cpu_seconds_total", "Time that the worker threads have spent on a pod.");
-    let time = CounterVec::new(options, &[POD_LABEL])?;
-    let options = Opts::new("isthmus_node_pod_throttled_total", "How often a pod was held back at its share or limit.");
-    let throttled = IntCounterVec::new(options, &[POD_LABEL, "resource"])?;
+    let time = POD_CPU_SECONDS.create()?;
+    let throttled = POD_THROTTLED.create()?;
     for (pod, status) in pods {
         let Status { account, connections, .. } = &**status;
         time.with_label_values(&[pod]).inc_by(account.time().as_secs_f64());

@@ -3,11 +3,11 @@
 use std::rc::Rc;
 
 use isthmus_core::jwt::{Key, KeySource, MAX_KEY_SET_BYTES, ProxySettings, Url, parse_key_set};
-use prometheus::{IntCounterVec, Opts, Registry};
+use prometheus::{IntCounterVec, Registry};
 use serde_json::Value;
 use tokio::{sync::Semaphore, time::timeout};
 
-use crate::{routing::callout::download::Download, worker::Worker};
+use crate::{metrics::catalog, routing::callout::download::Download, worker::Worker};
 
 /// Fetches that run at once. A workload may have thousands of issuers.
 const MAX_FETCHES: usize = 32;
@@ -19,10 +19,7 @@ pub(crate) struct Fetcher {
 
 impl Fetcher {
     pub(crate) fn new(registry: &Registry) -> Result<Self, prometheus::Error> {
-        let options = Opts::new("isthmus_proxy_jwks_fetches_total", "Fetches of the key sets of JWT rules.");
-        let results = IntCounterVec::new(options, &["result"])?;
-        registry.register(Box::new(results.clone()))?;
-        Ok(Self { results })
+        Ok(Self { results: catalog::JWKS_FETCHES.register(registry)? })
     }
 
     pub(crate) async fn serve(self, worker: Rc<Worker>) {

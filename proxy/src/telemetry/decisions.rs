@@ -43,8 +43,6 @@ pub(crate) struct DecisionCounter {
 }
 
 impl DecisionCounter {
-    pub(super) const LABELS: [&str; 4] = ["action", "result", "policy", "dry_run"];
-
     pub(super) fn new(counter: IntCounterVec) -> Self {
         Self { counter, policies: Arc::default() }
     }
@@ -68,13 +66,12 @@ impl DecisionCounter {
 
 #[cfg(test)]
 mod tests {
-    use prometheus::Opts;
-
     use super::*;
+    use crate::metrics::catalog;
 
     #[test]
     fn policies_beyond_the_limit_are_counted_together() {
-        let counter = IntCounterVec::new(Opts::new("a", "b"), &DecisionCounter::LABELS).unwrap();
+        let counter = catalog::AUTHORIZATION.create().unwrap();
         let decisions = DecisionCounter::new(counter.clone());
         (0..MAX_POLICIES + 3).chain([0]).for_each(|name| decisions.count("DENY", "denied", &name.to_string(), false));
         let count = |policy| counter.with_label_values(&["DENY", "denied", policy, "false"]).get();

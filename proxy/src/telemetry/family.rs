@@ -1,6 +1,9 @@
-//! The names, types and buckets of Istio's standard metrics.
+//! The groups and buckets of Istio's standard metrics.
 
 use isthmus_core::telemetry::metrics::Metric::{self, *};
+use isthmus_runtime::metrics::Description;
+
+use crate::metrics::standard;
 
 /// Istio's buckets, in milliseconds.
 const DURATION_BUCKETS: [f64; 19] =
@@ -38,14 +41,14 @@ pub(super) struct Family {
 }
 
 impl Family {
-    const fn new(name: &'static str, metric: Metric, help: &'static str) -> Self {
+    const fn new(description: Description, metric: Metric) -> Self {
         let (bounds, scale): (&[f64], _) = match metric {
             // It is recorded in microseconds.
             RequestDuration => (&DURATION_BUCKETS, 1e3),
             RequestSize | ResponseSize => (&SIZE_BUCKETS, 1.0),
             _ => (&[], 1.0),
         };
-        Self { name, metric, help, bounds, scale }
+        Self { name: description.name, metric, help: description.help, bounds, scale }
     }
 
     pub(super) fn is_counter(&self) -> bool {
@@ -54,14 +57,14 @@ impl Family {
 }
 
 pub(super) static FAMILIES: [Family; Metric::ALL.len()] = [
-    Family::new("istio_requests_total", RequestCount, "Requests."),
-    Family::new("istio_request_duration_milliseconds", RequestDuration, "Duration of requests."),
-    Family::new("istio_request_bytes", RequestSize, "Bytes of request bodies."),
-    Family::new("istio_response_bytes", ResponseSize, "Bytes of response bodies."),
-    Family::new("istio_request_messages_total", GrpcRequestMessages, "gRPC messages from clients."),
-    Family::new("istio_response_messages_total", GrpcResponseMessages, "gRPC messages to clients."),
-    Family::new("istio_tcp_connections_opened_total", TcpOpenedConnections, "Connections opened."),
-    Family::new("istio_tcp_connections_closed_total", TcpClosedConnections, "Connections closed."),
-    Family::new("istio_tcp_received_bytes_total", TcpReceivedBytes, "Bytes from clients."),
-    Family::new("istio_tcp_sent_bytes_total", TcpSentBytes, "Bytes to clients."),
+    Family::new(standard::ISTIO_REQUESTS.description, RequestCount),
+    Family::new(standard::ISTIO_REQUEST_DURATION_MILLISECONDS.description, RequestDuration),
+    Family::new(standard::ISTIO_REQUEST_BYTES.description, RequestSize),
+    Family::new(standard::ISTIO_RESPONSE_BYTES.description, ResponseSize),
+    Family::new(standard::ISTIO_REQUEST_MESSAGES.description, GrpcRequestMessages),
+    Family::new(standard::ISTIO_RESPONSE_MESSAGES.description, GrpcResponseMessages),
+    Family::new(standard::ISTIO_TCP_CONNECTIONS_OPENED.description, TcpOpenedConnections),
+    Family::new(standard::ISTIO_TCP_CONNECTIONS_CLOSED.description, TcpClosedConnections),
+    Family::new(standard::ISTIO_TCP_RECEIVED_BYTES.description, TcpReceivedBytes),
+    Family::new(standard::ISTIO_TCP_SENT_BYTES.description, TcpSentBytes),
 ];

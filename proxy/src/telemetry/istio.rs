@@ -1,7 +1,9 @@
 //! The metrics of connections with Istio's proxies. `isthmus migrate` reads them. They have no series without an Istio.
 
 use isthmus_runtime::wall_clock::unix_ms;
-use prometheus::{IntCounterVec, IntGaugeVec, Opts, Registry};
+use prometheus::{IntCounterVec, IntGaugeVec, Registry};
+
+use crate::metrics::catalog;
 
 /// Which side of a connection this proxy is.
 #[derive(Clone, Copy)]
@@ -28,22 +30,11 @@ pub(crate) struct IstioMetrics {
 
 impl IstioMetrics {
     pub(crate) fn new(registry: &Registry) -> Result<Self, prometheus::Error> {
-        let connections = Opts::new("isthmus_istio_connections_total", "Connections with proxies of Istio.");
-        let failures =
-            Opts::new("isthmus_istio_handshake_failures_total", "Failed TLS handshakes with proxies of Istio.");
-        let last = Opts::new(
-            "isthmus_istio_last_connection_timestamp_seconds",
-            "Unix time of the last connection with a proxy of Istio, or of the last request from one.",
-        );
-        let metrics = Self {
-            connections: IntCounterVec::new(connections, &["direction", "protocol"])?,
-            handshake_failures: IntCounterVec::new(failures, &["direction"])?,
-            last_connection: IntGaugeVec::new(last, &[])?,
-        };
-        registry.register(Box::new(metrics.connections.clone()))?;
-        registry.register(Box::new(metrics.handshake_failures.clone()))?;
-        registry.register(Box::new(metrics.last_connection.clone()))?;
-        Ok(metrics)
+        Ok(Self {
+            connections: catalog::ISTIO_CONNECTIONS.register(registry)?,
+            handshake_failures: catalog::ISTIO_HANDSHAKE_FAILURES.register(registry)?,
+            last_connection: catalog::ISTIO_LAST_CONNECTION.register(registry)?,
+        })
     }
 
     pub(crate) fn count_connection(&self, direction: Direction, protocol: Protocol) {

@@ -13,12 +13,12 @@ mod text;
 use std::{num::NonZeroU32, sync::Arc, time::Duration};
 
 use isthmus_runtime::metrics::{Format, Pending, Pieces, Source, istio_build};
-use prometheus::{IntCounter, IntCounterVec, Opts, Registry};
+use prometheus::{IntCounter, IntCounterVec, Registry};
 
 pub(super) use self::recorder::Recorder;
 use self::store::Store;
 use super::{decisions::DecisionCounter, istio::IstioMetrics};
-use crate::telemetry::family::FAMILIES;
+use crate::{metrics::catalog, telemetry::family::FAMILIES};
 
 /// Time without use after which a label set is forgotten, unless the configuration says otherwise.
 const DEFAULT_EVICTION: Duration = Duration::from_secs(3600);
@@ -45,71 +45,23 @@ pub(crate) struct Metrics {
 
 impl Metrics {
     pub(crate) fn new(registry: &Registry, eviction_seconds: Option<NonZeroU32>) -> Result<Self, prometheus::Error> {
-        let counter = |name: &str, help: &str, labels: &[&str]| {
-            let counter = IntCounterVec::new(Opts::new(name, help), labels)?;
-            registry.register(Box::new(counter.clone()))?;
-            Ok::<_, prometheus::Error>(counter)
-        };
-        let help = "Requests and connections that count under the labels `other`.";
-        let overflow = IntCounter::new("isthmus_proxy_metrics_overflow_total", help)?;
-        registry.register(Box::new(overflow.clone()))?;
         istio_build(registry, "proxy")?;
         Ok(Self {
             stores: FAMILIES.iter().map(Store::new).collect(),
             eviction: eviction_seconds.map_or(DEFAULT_EVICTION, |seconds| Duration::from_secs(seconds.get().into())),
-            overflow,
+            overflow: catalog::METRICS_OVERFLOW.register(registry)?,
             istio: IstioMetrics::new(registry)?,
-            refused: counter(
-                "isthmus_proxy_refused_total",
-                "Refused connections, by port and reason.",
-                &["port", "reason"],
-            )?,
-            limited: counter(
-                "isthmus_limited_requests_total",
-                "Requests and connections that exceeded the rate limit of a cluster.",
-                &["destination_service", "destination_cluster"],
-            )?,
-            declined: counter(
-                "isthmus_declined_requests_total",
-                "Requests that an endpoint declined, by the state of its application.",
-                &["destination_service", "destination_cluster", "reason"],
-            )?,
-            authorization: DecisionCounter::new(counter(
-                "isthmus_proxy_authorization_total",
-                "Decisions of authorization policies on requests and TCP connections.",
-                &DecisionCounter::LABELS,
-            )?),
-            terminated: counter(
-                "isthmus_proxy_terminated_total",
-                "Open requests and connections that a change of policies or trust has ended.",
-                &["reason"],
-            )?,
-            script_failures: counter(
-                "isthmus_proxy_script_failures_total",
-                "Runs of Lua scripts that raised an error or exceeded a limit, by reason.",
-                &["reason"],
-            )?,
-            udp_flows: counter(
-                "isthmus_proxy_udp_flows_total",
-                "UDP flows that were opened, by the cluster of their endpoint.",
-                &["destination_service", "destination_cluster"],
-            )?,
-            udp_datagrams: counter(
-                "isthmus_proxy_udp_datagrams_total",
-                "UDP datagrams that were passed on, by direction.",
-                &["destination_service", "direction"],
-            )?,
-            udp_dropped: counter(
-                "isthmus_proxy_udp_dropped_total",
-                "UDP datagrams that were dropped, by reason.",
-                &["reason"],
-            )?,
-            retries: counter("isthmus_proxy_retries_total", "Failed attempts, by response flag.", &["why"])?,
-            hedges: counter(
-                "isthmus_proxy_hedges_total",
-                "Requests that were sent elsewhere because their tunnel was silent, by result.",
-                &["result"],
-            )?,
+            refused: catalog::REFUSED.register(registry)?,
+            limited: catalog::LIMITED_REQUESTS.register(registry)?,
+            declined: catalog::DECLINED_REQUESTS.register(registry)?,
+            authorization: DecisionCounter::new(catalog::AUTHORIZATION.register(registry)?),
+            terminated: catalog::TERMINATED.register(registry)?,
+            script_failures: catalog::SCRIPT_FAILURES.register(registry)?,
+            udp_flows: catalog::UDP_FLOWS.register(registry)?,
+            udp_datagrams: catalog::UDP_DATAGRAMS.register(registry)?,
+            udp_dropped: catalog::UDP_DROPPED.register(registry)?,
+            retries: catalog::RETRIES.register(registry)?,
+            hedges: catalog::HEDGES.register(registry)?,
         })
     }
 

@@ -7,8 +7,10 @@ use std::sync::{
 };
 
 use parking_lot::Mutex;
-use prometheus::{IntCounter, IntCounterVec, Opts, Registry};
+use prometheus::{IntCounter, IntCounterVec, Registry};
 use tokio::sync::mpsc;
+
+use crate::metrics::catalog;
 
 /// Entries in their order.
 #[derive(Default)]
@@ -50,11 +52,7 @@ pub(super) struct Counters(IntCounterVec);
 
 impl Counters {
     pub(super) fn new(registry: &Registry) -> Result<Self, prometheus::Error> {
-        let options =
-            Opts::new("isthmus_proxy_telemetry_entries_total", "Log entries and spans, by output and result.");
-        let counters = IntCounterVec::new(options, &["output", "result"])?;
-        registry.register(Box::new(counters.clone()))?;
-        Ok(Self(counters))
+        catalog::TELEMETRY_ENTRIES.register(registry).map(Self)
     }
 
     /// Returns a new queue that counts under the name of its output.

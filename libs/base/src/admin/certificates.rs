@@ -13,7 +13,11 @@ use prometheus::{
 };
 use serde::Serialize;
 
-use crate::{certificate::authority_key_id, identity::Identity, metrics::Gauges};
+use crate::{
+    certificate::authority_key_id,
+    identity::Identity,
+    metrics::{Gauges, catalog},
+};
 
 type Validity = (SystemTime, SystemTime);
 type ReadCertificate = Box<dyn Fn() -> (Validity, Option<String>) + Send + Sync>;
@@ -82,11 +86,8 @@ impl Collector for Certificates {
     fn collect(&self) -> Vec<MetricFamily> {
         let mut gauges = Gauges::default();
         for row in self.rows() {
-            let labels = [("certificate", row.certificate)];
-            let help = "Unix time at which a certificate of this process expires.";
-            gauges.gauge("isthmus_certificate_expiry_timestamp_seconds", help, &labels, row.not_after as f64);
-            let help = "Unix time from which a certificate of this process is valid.";
-            gauges.gauge("isthmus_certificate_start_timestamp_seconds", help, &labels, row.not_before as f64);
+            gauges.set(&catalog::CERTIFICATE_EXPIRY, &[row.certificate], row.not_after as f64);
+            gauges.set(&catalog::CERTIFICATE_START, &[row.certificate], row.not_before as f64);
         }
         gauges.families()
     }

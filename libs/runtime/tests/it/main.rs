@@ -3,7 +3,6 @@
 #![allow(clippy::indexing_slicing, clippy::panic, clippy::unwrap_used, reason = "a test that fails says so by a panic")]
 
 mod feed;
-mod metrics_reference;
 mod parsers;
 #[allow(dead_code, reason = "the tests of isthmus-base use the rest")]
 #[path = "../../../base/tests/it/support.rs"]

@@ -1,0 +1,24 @@
+//! The names, labels and meanings of the metrics of a member.
+
+use isthmus_base::metrics::metric_catalog;
+
+metric_catalog! {
+    /// 1 while this member has a leader and reaches most voters.
+    QUORUM: GaugeVec = "isthmus_federation_quorum";
+    /// 1 while this member leads.
+    LEADER: GaugeVec = "isthmus_federation_leader";
+    /// The Raft term.
+    TERM: GaugeVec = "isthmus_federation_term";
+    /// The last applied entry of the log.
+    APPLIED_INDEX: GaugeVec = "isthmus_federation_applied_index";
+    /// Members that are a `voter` or `learner`.
+    MEMBERS: GaugeVec = "isthmus_federation_members" { raft_role };
+    /// 1 while that member is connected.
+    PEER_UP: GaugeVec = "isthmus_federation_peer_up" { cluster };
+    /// Extensions of that cluster's statements that were dropped since this member started.
+    INVALID_EXTENSIONS: GaugeVec = "isthmus_federation_invalid_extensions" { cluster };
+    /// Trusted roots.
+    TRUST_ROOTS: GaugeVec = "isthmus_trust_roots" { trust_domain };
+    /// Unix time at which the last root of a trust domain expires.
+    TRUST_ROOT_EXPIRY: GaugeVec = "isthmus_trust_root_expiry_timestamp_seconds" { trust_domain };
+}

@@ -1,0 +1,50 @@
+//! The metrics that a proxy has for each workload, beside Istio's standard metrics.
+
+use isthmus_runtime::metrics::metric_catalog;
+
+metric_catalog! {
+    /// Failed attempts, by response flag. Most are retried.
+    RETRIES: IntCounterVec = "isthmus_proxy_retries_total" { why };
+    /// Requests that were sent elsewhere because their tunnel was silent: `won`, `lost`, `failed`, or `diverted` before
+    /// they were sent.
+    HEDGES: IntCounterVec = "isthmus_proxy_hedges_total" { result };
+    /// Requests and connections beyond the quota of a cluster.
+    LIMITED_REQUESTS: IntCounterVec = "isthmus_limited_requests_total" { destination_service, destination_cluster };
+    /// Requests that an endpoint declined as `overloaded`, `hanging` or `failing`. They do not count in
+    /// `istio_requests_total`.
+    DECLINED_REQUESTS: IntCounterVec =
+        "isthmus_declined_requests_total" { destination_service, destination_cluster, reason };
+    /// Decisions of policies: `allowed`, `denied` or `matched`. The policy is `NAMESPACE/NAME`, `none`, or `other`
+    /// beyond 1,000 names. A call counts once under `ALLOW` or `DENY`, and again for each authorizer, for `AUDIT` and
+    /// for each action in dry run.
+    AUTHORIZATION: IntCounterVec = "isthmus_proxy_authorization_total" { action, result, policy, dry_run };
+    /// Refused connections at the port `inbound`, `outbound` or `ingress`.
+    REFUSED: IntCounterVec = "isthmus_proxy_refused_total" { port, reason };
+    /// Open requests and connections that a change has ended: `policy`, `plaintext`, `untrusted`, `without_tls` or
+    /// `not_offered`.
+    TERMINATED: IntCounterVec = "isthmus_proxy_terminated_total" { reason };
+    /// Fetches of JWT keys: `success` or `failure`.
+    JWKS_FETCHES: IntCounterVec = "isthmus_proxy_jwks_fetches_total" { result };
+    /// Failures of Lua scripts: `error`, `call`, `protected_header`, `load`, `invalid`, `time`, `memory`, `stack`,
+    /// `body` or `overflow`.
+    SCRIPT_FAILURES: IntCounterVec = "isthmus_proxy_script_failures_total" { reason };
+    /// Opened UDP flows. A flow counts again each time it moves.
+    UDP_FLOWS: IntCounterVec = "isthmus_proxy_udp_flows_total" { destination_service, destination_cluster };
+    /// UDP datagrams that were `sent` to the endpoint or `received` from it.
+    UDP_DATAGRAMS: IntCounterVec = "isthmus_proxy_udp_datagrams_total" { destination_service, direction };
+    /// Dropped UDP datagrams: `no_upstream`, `send_failed`, or `queue_full` at 256 KiB for a flow or 16 MiB for a
+    /// worker.
+    UDP_DROPPED: IntCounterVec = "isthmus_proxy_udp_dropped_total" { reason };
+    /// Connections with Istio's proxies, `inbound` or `outbound`, over `mtls` or `hbone`.
+    ISTIO_CONNECTIONS: IntCounterVec = "isthmus_istio_connections_total" { direction, protocol };
+    /// Failed TLS handshakes with Istio's proxies.
+    ISTIO_HANDSHAKE_FAILURES: IntCounterVec = "isthmus_istio_handshake_failures_total" { direction };
+    /// Unix time of the last connection with a proxy of Istio, or of the last request from one.
+    ISTIO_LAST_CONNECTION: IntGaugeVec = "isthmus_istio_last_connection_timestamp_seconds";
+    /// Entries for `log_file`, `log_otlp` or `spans`, with the result `delivered`, `queue_full` or `failed`.
+    TELEMETRY_ENTRIES: IntCounterVec = "isthmus_proxy_telemetry_entries_total" { output, result };
+    /// Requests and connections beyond the limit of label sets.
+    METRICS_OVERFLOW: IntCounter = "isthmus_proxy_metrics_overflow_total";
+    /// 1 if the application's metrics were read at the last scrape.
+    APPLICATION_SCRAPE_UP: IntGauge = "isthmus_proxy_application_scrape_up";
+}
