@@ -5,7 +5,7 @@ use std::{net::IpAddr, path::PathBuf};
 use clap::{Args, Subcommand, ValueEnum};
 use isthmus_config::analysis::Level;
 use isthmus_core::request::claims::Claims;
-use isthmus_output::OutputArgs;
+use isthmus_output::{OutputArgs, OutputFormat};
 
 use super::completion::{complete_service, complete_workload};
 
@@ -20,7 +20,7 @@ pub struct AnalyzeArgs {
     /// Exit with 1 if a message has this level or a higher one.
     #[arg(long, value_enum, ignore_case = true, default_value_t = Threshold::Error, value_name = "LEVEL")]
     pub failure_threshold: Threshold,
-    /// Print a line for each message, JSON whose keys stay the same in later releases, or SARIF 2.1.0.
+    /// The format; SARIF has version 2.1.0.
     #[arg(short, long, value_enum, default_value_t = ReportFormat::Text)]
     pub output: ReportFormat,
 }
@@ -30,7 +30,20 @@ pub enum ReportFormat {
     #[value(alias = "table", alias = "log")]
     Text,
     Json,
+    Yaml,
     Sarif,
+}
+
+impl ReportFormat {
+    /// Returns the syntax in which a report is written. That of SARIF is JSON.
+    pub fn syntax(self) -> OutputArgs {
+        let output = match self {
+            Self::Text => OutputFormat::Table,
+            Self::Json | Self::Sarif => OutputFormat::Json,
+            Self::Yaml => OutputFormat::Yaml,
+        };
+        OutputArgs { output }
+    }
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]

@@ -42,7 +42,7 @@ pub struct MigrateCheckArgs {
     /// The namespaces to report on [default: all that Istio serves].
     #[arg(value_name = "NAMESPACE")]
     pub namespaces: Vec<String>,
-    /// Print text, JSON whose keys stay the same in later releases, or SARIF 2.1.0.
+    /// The format; SARIF has version 2.1.0.
     #[arg(short, long, value_enum, default_value_t = ReportFormat::Text)]
     pub output: ReportFormat,
 }

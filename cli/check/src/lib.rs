@@ -57,7 +57,7 @@ mod trust;
 
 use anyhow::{Result, bail};
 use isthmus_access::{json::full_name, target::MeshTarget};
-use isthmus_output::{OutputArgs, OutputFormat, stdout};
+use isthmus_output::{OutputArgs, stdout};
 
 pub use finding::{Finding, Severity};
 
@@ -105,10 +105,7 @@ pub async fn run(target: &MeshTarget, output: OutputArgs) -> Result<()> {
             findings.extend(mesh_status::findings(&installed.status, &injection::pod_names(&installed.pods)));
         }
     }
-    match output.output {
-        OutputFormat::Json => stdout::write_line(serde_json::to_string_pretty(&findings)?),
-        OutputFormat::Table => stdout::write_line(finding::render(&findings)),
-    }
+    stdout::write_line(if output.is_table() { finding::render(&findings) } else { output.document(&findings)? });
     match findings.iter().filter(|finding| finding.severity == Severity::Error).count() {
         0 => Ok(()),
         1 => bail!("1 error found"),

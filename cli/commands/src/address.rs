@@ -29,8 +29,8 @@ pub async fn run(target: &MeshTarget, args: &AddressArgs) -> Result<()> {
     let response = federation::set_address(member, args.cluster.as_str(), &args.addresses).await?;
     let text = describe(&Relocation::deserialize(&response)?);
     match args.output.output {
-        OutputFormat::Json => {
-            stdout::write_line(serde_json::to_string_pretty(&response)?);
+        OutputFormat::Json | OutputFormat::Yaml => {
+            stdout::write_line(args.output.document(&response)?);
             text.map(drop)
         }
         OutputFormat::Table => text.map(stdout::write_line),

@@ -7,7 +7,7 @@ use isthmus_access::target::MeshTarget;
 use isthmus_args::MembersCommand;
 use isthmus_client::federation;
 use isthmus_output::{
-    OutputArgs, OutputFormat, stdout,
+    OutputArgs, stdout,
     table::{self, Column, field},
 };
 use isthmus_runtime::disk;
@@ -68,10 +68,7 @@ pub async fn run(target: &MeshTarget, command: MembersCommand) -> Result<()> {
 }
 
 fn print(result: &Value, output: OutputArgs, text: impl FnOnce(&Value) -> String) -> Result<()> {
-    match output.output {
-        OutputFormat::Json => stdout::write_line(serde_json::to_string_pretty(result)?),
-        OutputFormat::Table => stdout::write_line(text(result)),
-    }
+    stdout::write_line(if output.is_table() { text(result) } else { output.document(result)? });
     Ok(())
 }
 

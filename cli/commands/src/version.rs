@@ -46,7 +46,7 @@ pub async fn run(contexts: ContextArgs, state: StateDirArg, args: &VersionArgs, 
     };
     if !args.output.is_table() {
         let client = json!({ "version": RELEASE, "commit": isthmus_runtime::version::commit() });
-        stdout::write_line(format_args!("{:#}", json!({ "client": client, "clusters": clusters })));
+        stdout::write_line(args.output.document(&json!({ "client": client, "clusters": clusters }))?);
     } else if !clusters.is_empty() {
         stdout::write_line("");
         table::print(&clusters.into(), args.output, &COLUMNS)?;

@@ -111,10 +111,11 @@ pub async fn status(contexts: ContextArgs, output: OutputArgs) -> Result<()> {
         sections.push(status.render(cluster_time(&api).await?));
         clusters.push(status);
     }
-    match output.output {
-        OutputFormat::Json => stdout::write_line(serde_json::to_string_pretty(&json!({ "clusters": clusters }))?),
-        OutputFormat::Table => stdout::write_line(sections.join("\n\n")),
-    }
+    stdout::write_line(if output.is_table() {
+        sections.join("\n\n")
+    } else {
+        output.document(&json!({ "clusters": clusters }))?
+    });
     Ok(())
 }
 

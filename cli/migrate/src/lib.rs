@@ -92,8 +92,8 @@ async fn check(contexts: ContextArgs, args: &MigrateCheckArgs) -> Result<()> {
     let report = report::build(&clusters, &args.namespaces)?;
     match args.output {
         ReportFormat::Text => stdout::write_line(text::render(&report)),
-        ReportFormat::Json => stdout::write_line(serde_json::to_string_pretty(&report)?),
-        ReportFormat::Sarif => stdout::write_line(serde_json::to_string_pretty(&sarif::log(&report))?),
+        ReportFormat::Json | ReportFormat::Yaml => stdout::write_line(args.output.syntax().document(&report)?),
+        ReportFormat::Sarif => stdout::write_line(args.output.syntax().document(&sarif::log(&report))?),
     }
     let blocked = report.blocked_namespaces();
     if !blocked.is_empty() {

@@ -5,7 +5,7 @@ use comfy_table::{ContentArrangement, Table, presets};
 use isthmus_core::escape;
 use serde_json::Value;
 
-use crate::{OutputArgs, OutputFormat, stdout};
+use crate::{OutputArgs, stdout};
 
 /// The most characters of a cell. Every row is as wide as the widest, so one long cell would cost its length in each row.
 const MAX_CELL_WIDTH: usize = 2000;
@@ -18,10 +18,7 @@ pub type Column = (&'static str, fn(&Value) -> String);
 /// # Errors
 /// Fails if `list` is not a JSON array.
 pub fn print(list: &Value, output: OutputArgs, columns: &[Column]) -> Result<()> {
-    match output.output {
-        OutputFormat::Json => stdout::write_line(serde_json::to_string_pretty(list)?),
-        OutputFormat::Table => stdout::write_line(render(list, columns)?),
-    }
+    stdout::write_line(if output.is_table() { render(list, columns)? } else { output.document(list)? });
     Ok(())
 }
 

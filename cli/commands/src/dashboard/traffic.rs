@@ -67,8 +67,8 @@ async fn render(control: SocketAddr, view: View, args: &TrafficArgs) -> Result<S
     Ok(match (view, args.query.output.is_table()) {
         (View::Services, true) => tables::services(&graph.services),
         (View::Edges, true) => tables::edges(&graph.edges),
-        (View::Services, false) => serde_json::to_string_pretty(&graph.services)?,
-        (View::Edges, false) => serde_json::to_string_pretty(&graph.edges)?,
+        (View::Services, false) => args.query.output.document(&graph.services)?,
+        (View::Edges, false) => args.query.output.document(&graph.edges)?,
     })
 }
 

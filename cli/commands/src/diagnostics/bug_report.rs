@@ -57,7 +57,7 @@ pub async fn run(target: &MeshTarget, args: &BugReportArgs) -> Result<()> {
         print_gaps(failures.len(), skipped, skipped_agents);
         stdout::write_line(format!("wrote {}; it has names and addresses, but no keys or tokens", path.display()));
     } else {
-        stdout::write_line(serde_json::to_string_pretty(&summary)?);
+        stdout::write_line(args.output.document(&summary)?);
     }
     Ok(())
 }

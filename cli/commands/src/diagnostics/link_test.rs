@@ -59,7 +59,7 @@ pub async fn run(target: &MeshTarget, args: &LinkTestArgs) -> Result<()> {
     if args.output.is_table() && !measurements.is_empty() {
         stdout::write_line(render(args, &measurements));
     } else if !measurements.is_empty() {
-        stdout::write_line(serde_json::to_string_pretty(&json!({ "from": from, "to": to, "phases": measurements }))?);
+        stdout::write_line(args.output.document(&json!({ "from": from, "to": to, "phases": measurements }))?);
     }
     result
 }

@@ -78,7 +78,11 @@ async fn print(mut rows: impl Stream<Item = Row<'_>> + Unpin, args: &TapArgs) ->
         let Some(row) = rows.next().await else {
             bail!("no proxy is left; `isthmus proxy-status` lists those that run")
         };
-        let line = if args.output.is_table() { describe(&row.event) } else { serde_json::to_string(&row)? };
+        let line = if args.output.is_table() {
+            describe(&row.event)
+        } else {
+            args.output.record(serde_json::to_string(&row)?)
+        };
         // The reader may have closed the pipe, such as `| head`.
         if stdout::try_write_line(line).is_err() {
             break;

@@ -22,7 +22,7 @@ use isthmus_access::target::MeshTarget;
 use isthmus_api::{FailoverRow, OperationRow, StartRequest, Started};
 use isthmus_args::QueryArgs;
 use isthmus_core::{name::ClusterName, statement::operation::Action};
-use isthmus_output::{OutputFormat, stdout, time_format::format_time_from_now};
+use isthmus_output::{stdout, time_format::format_time_from_now};
 use tokio::time::Instant;
 
 use self::{monitor::DrillMonitor, report::DrillEnd};
@@ -65,7 +65,7 @@ pub async fn run(target: &MeshTarget, request: DrillRequest, query: &QueryArgs) 
         reason: request.reason.clone(),
     };
     let (control, started) = operations::send_to_first(&controls, &start).await?;
-    let prints_progress = query.output.output == OutputFormat::Table;
+    let prints_progress = query.output.is_table();
     if prints_progress {
         let expires_at = format_time_from_now(request.duration);
         stdout::write_text(&text::started(&start, &control.cluster, &started, &expires_at));
@@ -83,7 +83,7 @@ pub async fn run(target: &MeshTarget, request: DrillRequest, query: &QueryArgs) 
     let report = monitor.into_report(&control.cluster, drill.started_at.elapsed(), end);
     match prints_progress {
         true => stdout::write_text(&text::report(&report)),
-        false => stdout::write_line(serde_json::to_string_pretty(&report)?),
+        false => stdout::write_line(query.output.document(&report)?),
     }
     cancelled?;
     match (report.abort_reason(), report.describe_error_increases()) {

@@ -4,7 +4,7 @@ use anyhow::Result;
 use isthmus_access::target::MeshTarget;
 use isthmus_api::{Event, OPERATION};
 use isthmus_args::QueryArgs;
-use isthmus_output::{OutputFormat, stdout, table, time_format::format_time};
+use isthmus_output::{stdout, table, time_format::format_time};
 use serde::Serialize;
 
 use super::control_planes::{ControlPlanes, unreachable_warnings};
@@ -20,9 +20,9 @@ struct HistoryEntry {
 pub async fn run(target: &MeshTarget, query: &QueryArgs) -> Result<()> {
     let responses = ControlPlanes::select(target, &query.selector).await?.query::<Vec<Event>>("/api/history").await?;
     let entries = merge(responses.by_cluster);
-    if query.output.output == OutputFormat::Json {
+    if !query.output.is_table() {
         let json = serde_json::json!({ "events": entries, "silent": responses.unreachable });
-        stdout::write_line(serde_json::to_string_pretty(&json)?);
+        stdout::write_line(query.output.document(&json)?);
         return Ok(());
     }
     stdout::write_text(&unreachable_warnings(&responses.unreachable));

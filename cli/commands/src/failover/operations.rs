@@ -19,7 +19,7 @@ use isthmus_api::{OperationRow, StartRequest};
 use isthmus_args::{ChangeArgs, OperationArgs, QueryArgs};
 use isthmus_client::admin::ErrorResponse;
 use isthmus_core::statement::operation::{Action, DEFAULT_DURATION};
-use isthmus_output::{OutputFormat, stdout, table, time_format};
+use isthmus_output::{stdout, table, time_format};
 
 pub use author::{current_user, send as send_with_login};
 pub use cancel::{cancel, cancel_by_name, unpin};
@@ -42,11 +42,11 @@ pub async fn start(target: &MeshTarget, action: Action, operation: OperationArgs
         Ok(responses) => responses.unreachable,
         Err(_) => vec![],
     };
-    if output.output == OutputFormat::Json {
+    if !output.is_table() {
         let json = serde_json::json!({
             "wish": request, "done_in": control.cluster, "done": started, "silent": unreachable,
         });
-        stdout::write_line(serde_json::to_string_pretty(&json)?);
+        stdout::write_line(output.document(&json)?);
     } else {
         let expires_at = time_format::format_time_from_now(request.duration.unwrap_or(DEFAULT_DURATION));
         stdout::write_text(&text::started(&text::StartSummary {
@@ -88,9 +88,9 @@ pub async fn list(target: &MeshTarget, query: &QueryArgs) -> Result<()> {
     let responses =
         ControlPlanes::select(target, &query.selector).await?.query::<Vec<OperationRow>>("/api/verbs").await?;
     let operations = merge(&responses.by_cluster);
-    if query.output.output == OutputFormat::Json {
+    if !query.output.is_table() {
         let json = serde_json::json!({ "verbs": operations, "silent": responses.unreachable });
-        stdout::write_line(serde_json::to_string_pretty(&json)?);
+        stdout::write_line(query.output.document(&json)?);
         return Ok(());
     }
     stdout::write_text(&unreachable_warnings(&responses.unreachable));

@@ -16,7 +16,7 @@ use isthmus_access::target::MeshTarget;
 use isthmus_api::{Scenario, ServiceForecast};
 use isthmus_args::QueryArgs;
 use isthmus_core::name::ClusterName;
-use isthmus_output::{OutputFormat, stdout, table};
+use isthmus_output::{stdout, table};
 use serde_json::Value;
 
 use self::outcome::Outcome;
@@ -49,8 +49,8 @@ pub async fn run(target: &MeshTarget, request: SimulationRequest<'_>, query: &Qu
     let responses = controls.query::<Vec<ServiceForecast>>(&path).await?;
     let forecasts: Vec<_> = responses.by_cluster.into_iter().flat_map(|(_, forecasts)| forecasts).collect();
     let outcome = Outcome::new(scenario, &forecasts, responses.unreachable);
-    if query.output.output == OutputFormat::Json {
-        stdout::write_line(serde_json::to_string_pretty(&outcome)?);
+    if !query.output.is_table() {
+        stdout::write_line(query.output.document(&outcome)?);
     } else {
         stdout::write_text(&unreachable_warnings(&outcome.unreachable));
         stdout::write_text(&text::render(&outcome));

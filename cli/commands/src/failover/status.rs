@@ -12,7 +12,7 @@ use isthmus_dashboard::{
     api::{Problem, ProblemKind},
     shares,
 };
-use isthmus_output::{OutputFormat, stdout, table, time_format::format_duration};
+use isthmus_output::{stdout, table, time_format::format_duration};
 use serde::Serialize;
 
 use super::{
@@ -53,8 +53,8 @@ pub async fn run(target: &MeshTarget, service: Option<&str>, query: &QueryArgs) 
         }
         status.operations.retain(|operation| operation.service.as_ref().is_none_or(|name| name == service));
     }
-    if query.output.output == OutputFormat::Json {
-        stdout::write_line(serde_json::to_string_pretty(&status)?);
+    if !query.output.is_table() {
+        stdout::write_line(query.output.document(&status)?);
         return Ok(());
     }
     stdout::write_text(&render(&status, service.is_some()));

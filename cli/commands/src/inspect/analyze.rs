@@ -18,8 +18,10 @@ pub fn run(args: &AnalyzeArgs) -> Result<()> {
     let analysis = analyze(&files, &args.namespace)?;
     match args.output {
         ReportFormat::Text => analysis.messages.iter().for_each(stdout::write_line),
-        ReportFormat::Json => stdout::write_line(serde_json::to_string_pretty(&analysis.messages)?),
-        ReportFormat::Sarif => stdout::write_line(serde_json::to_string_pretty(&sarif::log(&analysis.messages))?),
+        ReportFormat::Json | ReportFormat::Yaml => {
+            stdout::write_line(args.output.syntax().document(&analysis.messages)?)
+        }
+        ReportFormat::Sarif => stdout::write_line(args.output.syntax().document(&sarif::log(&analysis.messages))?),
     }
     let files = format!("{}{}", count(files.len(), "file"), passed_over(&analysis));
     if analysis.objects == 0 && analysis.messages.is_empty() {

@@ -18,7 +18,7 @@ pub async fn run(target: impl FnOnce() -> Result<MeshTarget>, command: &AuthzCom
     if output.is_table() {
         stdout::write_line(table::render_rows(&["PORT", "ACTION", "OBJECT", "DETAIL"], rows.into_iter().map(cells)));
     } else {
-        stdout::write_line(serde_json::to_string_pretty(&rows)?);
+        stdout::write_line(output.document(&rows)?);
     }
     Ok(())
 }

@@ -30,7 +30,7 @@ pub async fn run(target: impl FnOnce() -> Result<MeshTarget>, args: &ExplainArgs
             explanation.steps.iter().map(|step| vec![step.step.into(), step.origin.clone(), step.detail.clone()]);
         stdout::write_line(table::render_rows(&["STEP", "OBJECT", "DECISION"], rows));
     } else {
-        stdout::write_line(serde_json::to_string_pretty(&explanation)?);
+        stdout::write_line(args.output.document(&explanation)?);
     }
     match explanation.error {
         Some(reason) => bail!("the request would fail: {reason}"),

@@ -9,7 +9,6 @@ use isthmus_access::{
 use isthmus_args::{ControlSelector, ListCommand, QueryArgs, parse_service};
 use isthmus_client::admin;
 use isthmus_output::{
-    OutputFormat,
     table::{self, Column, field, unwrap_list},
     transport::Transport,
 };
@@ -24,9 +23,7 @@ pub async fn run(target: &MeshTarget, command: ListCommand) -> Result<()> {
             let rows = fetch(target, &query.selector, "/api/proxies").await?;
             table::print(&rows, query.output, &proxy_columns(&rows))
         }
-        ListCommand::Config(query) if query.output.output == OutputFormat::Json => {
-            print(target, &query, "/api/config", &[]).await
-        }
+        ListCommand::Config(query) if !query.output.is_table() => print(target, &query, "/api/config", &[]).await,
         ListCommand::Config(query) => {
             let files = fetch(target, &query.selector, "/api/config").await?;
             table::print(&row_per_error(&files), query.output, &CONFIG)

@@ -12,7 +12,7 @@ use isthmus_localmesh::{
     state::StateDir,
     status::Status,
 };
-use isthmus_output::{OutputArgs, OutputFormat, stdout, table};
+use isthmus_output::{OutputArgs, stdout, table};
 use serde_json::Value;
 
 use crate::{dashboard::headline, local::live_view};
@@ -39,11 +39,11 @@ pub async fn down(state: &StateDir) -> Result<()> {
 pub async fn status(state: &StateDir, output: OutputArgs) -> Result<()> {
     let mut response = command_socket::send_command(state, &MeshCommand::Status).await?;
     let situation = headline::find(&MeshTarget::Local(state.clone())).await.map(|mesh| mesh.summary);
-    if output.output == OutputFormat::Json {
+    if !output.is_table() {
         if let Some(fields) = response.as_object_mut() {
             fields.insert("summary".into(), serde_json::to_value(situation)?);
         }
-        stdout::write_line(serde_json::to_string_pretty(&response)?);
+        stdout::write_line(output.document(&response)?);
         return Ok(());
     }
     let status = serde_json::from_value::<Status>(response)?;

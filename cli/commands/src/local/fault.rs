@@ -47,7 +47,7 @@ pub async fn run(target: &MeshTarget, FaultArgs { cluster, service, fault, outpu
     let pods: Vec<_> = workloads.iter().map(|workload| workload.name.as_str()).collect();
     if !output.is_table() {
         let done = json!({ "cluster": name, "fault": fault, "workloads": pods });
-        stdout::write_line(serde_json::to_string_pretty(&done)?);
+        stdout::write_line(output.document(&done)?);
         return Ok(());
     }
     let subject = if pods == [service.as_str()] { String::new() } else { format!(" ({})", pods.join(", ")) };

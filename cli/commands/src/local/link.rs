@@ -34,7 +34,7 @@ pub async fn run(state: &StateDir, command: NetworkCommand) -> Result<()> {
     stdout::write_line(if output.is_table() {
         summary(outcome, count, &scope)
     } else {
-        summary_json(outcome, count, &scope)?
+        output.document(&summary_json(outcome, count, &scope))?
     });
     Ok(())
 }
@@ -46,8 +46,8 @@ fn summary(outcome: &str, count: u64, scope: &LinkSelector) -> String {
 }
 
 /// Returns the result for programs.
-fn summary_json(outcome: &str, count: u64, scope: &LinkSelector) -> Result<String> {
-    Ok(serde_json::to_string_pretty(&json!({ "done": outcome, "directions": count, "scope": scope }))?)
+fn summary_json(outcome: &str, count: u64, scope: &LinkSelector) -> Value {
+    json!({ "done": outcome, "directions": count, "scope": scope })
 }
 
 /// Describes the links that a scope selects.
@@ -117,7 +117,7 @@ mod tests {
     #[test]
     fn json_output_has_outcome_and_scope() {
         let scope = LinkSelector { cluster: Some("a".parse().unwrap()), peer: None, one_way: true };
-        let output: Value = serde_json::from_str(&summary_json("healed", 2, &scope).unwrap()).unwrap();
+        let output = summary_json("healed", 2, &scope);
         let scope = json!({ "one": "a", "other": null, "one_way": true });
         assert_eq!(output, json!({ "done": "healed", "directions": 2, "scope": scope }));
     }

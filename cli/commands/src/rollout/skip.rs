@@ -47,7 +47,7 @@ pub async fn run(target: &MeshTarget, args: SkipArgs) -> Result<()> {
     if output.is_table() {
         recorded.iter().map(|one| describe(one, &request)).for_each(stdout::write_line);
     } else {
-        stdout::write_line(serde_json::to_string_pretty(&recorded)?);
+        stdout::write_line(output.document(&recorded)?);
     }
     Ok(())
 }

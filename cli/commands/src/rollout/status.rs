@@ -25,7 +25,7 @@ pub async fn run(target: &MeshTarget, service: Option<&str>, query: &QueryArgs) 
         bail!("no cluster has a Canary or a Rollout for {service}; `isthmus rollout status` lists those that exist");
     }
     if !query.output.is_table() {
-        stdout::write_line(serde_json::to_string_pretty(&reports)?);
+        stdout::write_line(query.output.document(&reports)?);
     } else if reports.is_empty() {
         stdout::write_line("no service has a Canary or a Rollout");
     } else {

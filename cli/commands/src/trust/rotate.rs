@@ -31,7 +31,7 @@ pub(super) async fn run(target: &MeshTarget, args: &RotateArgs) -> Result<()> {
     let started = serde_json::from_value(started.with_context(|| format!("cannot rotate the root of {cluster}"))?)?;
     let (status, waiting_for) = follow(target, args, control.admin_address, started).await;
     if !args.output.is_table() {
-        stdout::write_line(serde_json::to_string_pretty(&status)?);
+        stdout::write_line(args.output.document(&status)?);
     }
     let state = match status.step {
         Step::Retired => return Ok(()),

@@ -21,7 +21,7 @@ pub(super) async fn run(target: &MeshTarget, query: &QueryArgs) -> Result<()> {
     stdout::write_line(if query.output.is_table() {
         render(&serde_json::from_value::<Vec<TrustRow>>(rows)?, unix_ms())
     } else {
-        serde_json::to_string_pretty(&rows)?
+        query.output.document(&rows)?
     });
     Ok(())
 }

@@ -9,7 +9,7 @@ use isthmus_api::{CancelRequest, Cancelled, LOGIN_REQUIRED, OperationRow};
 use isthmus_args::ChangeArgs;
 use isthmus_client::admin::ErrorResponse;
 use isthmus_core::{name::ServiceName, statement::operation::Action};
-use isthmus_output::{OutputFormat, stdout, time_format};
+use isthmus_output::{stdout, time_format};
 
 use super::{author, cancellation::ClusterCancellation, record_failure, refusal_error, text};
 use crate::failover::{
@@ -57,9 +57,9 @@ pub async fn cancel(target: &MeshTarget, action: &Action, change: &ChangeArgs) -
         return Err(explained.unwrap_or_else(|| refusal_error(refusals, &unreachable)));
     }
     remove_informed_clusters(&all_controls, &mut cancellations).await;
-    if change.output.output == OutputFormat::Json {
+    if !change.output.is_table() {
         let json = serde_json::json!({ "taken_back": cancellations, "silent": unreachable });
-        stdout::write_line(serde_json::to_string_pretty(&json)?);
+        stdout::write_line(change.output.document(&json)?);
         return Ok(());
     }
     for cancellation in &cancellations {
