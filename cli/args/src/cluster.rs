@@ -5,10 +5,12 @@ use isthmus_core::name::ClusterName;
 use isthmus_output::OutputArgs;
 use serde::Serialize;
 
-use super::{ChangeArgs, DrainArgs, MemberSelector, completion::complete_cluster};
+use super::{ChangeArgs, DrainArgs, MemberSelector, QueryArgs, completion::complete_cluster};
 
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
+    /// List the clusters, as `isthmus clusters` does.
+    List(QueryArgs),
     /// Kill the processes of a cluster on this machine; they stay down until `cluster start`.
     Kill(ProcessArgs),
     /// Start the processes that `cluster kill` has killed.

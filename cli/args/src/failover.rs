@@ -26,8 +26,19 @@ pub struct DrainArgs {
     pub operation: OperationArgs,
 }
 
+#[derive(Debug, Args)]
+pub struct ServicesArgs {
+    /// Show only this namespace.
+    #[arg(short, long)]
+    pub namespace: Option<String>,
+    #[command(flatten)]
+    pub query: QueryArgs,
+}
+
 #[derive(Debug, Subcommand)]
 pub enum ServiceCommand {
+    /// List the services, as `isthmus services` does.
+    List(ServicesArgs),
     /// Move a service's traffic away from one cluster; expires after --for.
     Evacuate {
         /// Choose the service, as reviews.bookinfo or bookinfo/reviews.

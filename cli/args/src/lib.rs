@@ -44,6 +44,7 @@ pub use dashboard::{DashboardArgs, SortKey, TrafficArgs};
 pub use diagnostics::{BugReportArgs, ComponentSelector, DiagnosticsCommand, LogLevelArgs};
 pub use failover::{
     ChangeArgs, ControlSelector, DrainArgs, FailoverCommand, OperationArgs, QueryArgs, ScenarioArgs, ServiceCommand,
+    ServicesArgs,
 };
 pub use federation::{FederationCommand, MemberSelector, MembersCommand, TokenCommand};
 pub use global::ContextArgs;

@@ -58,7 +58,7 @@ pub struct MigrateMoveArgs {
     #[arg(long, value_name = "NAME")]
     pub workload: Option<String>,
     /// Print the patch of the namespace for GitOps, and change nothing.
-    #[arg(long, conflicts_with = "workload")]
+    #[arg(long, visible_alias = "dry-run", conflicts_with = "workload")]
     pub print: bool,
     /// Also restart Istio's injected gateways in the namespace, which then run the proxy of Isthmus.
     #[arg(long)]
@@ -79,7 +79,7 @@ pub struct MigrateBackArgs {
     /// The namespace that goes back.
     pub namespace: String,
     /// Print the patch of the namespace for GitOps, and change nothing.
-    #[arg(long)]
+    #[arg(long, visible_alias = "dry-run")]
     pub print: bool,
     /// The time in which the pods of one workload must be replaced and ready.
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = parse_simple_duration)]

@@ -6,8 +6,8 @@ use isthmus_output::OutputArgs;
 use crate::{
     AnalyzeArgs, AuthzCommand, CaptureArgs, ClusterCommand, ContextArgs, DashboardArgs, DiagnosticsCommand,
     ExplainArgs, FailoverCommand, FederationCommand, InjectArgs, InstallCommand, LinkCommand, MigrateCommand,
-    NodeCommand, ProxyConfigArgs, QueryArgs, RoleCommand, RolloutCommand, ServiceCommand, StateDirArg, TrafficArgs,
-    TrustCommand, UpArgs, WaitArgs,
+    NodeCommand, ProxyConfigArgs, QueryArgs, RoleCommand, RolloutCommand, ServiceCommand, ServicesArgs, StateDirArg,
+    TrafficArgs, TrustCommand, UpArgs, WaitArgs,
     completion::{complete_service, complete_workload},
 };
 
@@ -160,7 +160,7 @@ pub enum ListCommand {
     /// List the clusters of the mesh, and their health as seen from one of them.
     Clusters(QueryArgs),
     /// List the services that clients in a cluster can call.
-    Services(QueryArgs),
+    Services(ServicesArgs),
     /// List the endpoints of a service, in all clusters.
     Endpoints {
         /// Choose the service, as reviews.bookinfo or bookinfo/reviews.

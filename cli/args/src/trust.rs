@@ -11,6 +11,7 @@ use super::{completion::complete_cluster, duration::parse_simple_duration, failo
 #[derive(Debug, Subcommand)]
 pub enum TrustCommand {
     /// List the roots of all clusters, who accepts them, and when they expire.
+    #[command(visible_alias = "status")]
     Show(QueryArgs),
     /// Replace the root of a cluster and all its certificates, without failing a request.
     ///

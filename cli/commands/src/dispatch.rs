@@ -2,7 +2,8 @@
 
 use isthmus_access::target::MeshTarget;
 use isthmus_args::{
-    ClusterCommand, Command, ContextArgs, FederationArgs, InstallCommand, LinkCommand, RoleCommand, StateDirArg,
+    ClusterCommand, Command, ContextArgs, FederationArgs, InstallCommand, LinkCommand, ListCommand, RoleCommand,
+    StateDirArg,
 };
 use isthmus_install::{ambient_removal, dns_zone, install, uninstall};
 
@@ -78,6 +79,7 @@ async fn dispatch(command: Command, contexts: ContextArgs, state: StateDirArg, b
 
 async fn run_cluster_command(target: &MeshTarget, command: ClusterCommand) -> anyhow::Result<()> {
     match command {
+        ClusterCommand::List(query) => listing::run(target, ListCommand::Clusters(query)).await,
         ClusterCommand::Kill(args) => commands::kill(target, args).await,
         ClusterCommand::Start(args) => commands::start(target, args).await,
         ClusterCommand::Restart(args) => commands::restart(target, args).await,

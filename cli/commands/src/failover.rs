@@ -23,8 +23,10 @@ use std::time::Duration;
 
 use anyhow::Result;
 use isthmus_access::target::MeshTarget;
-use isthmus_args::{ChangeArgs, DrainArgs, FailoverCommand, ScenarioArgs, ServiceCommand, parse_service};
+use isthmus_args::{ChangeArgs, DrainArgs, FailoverCommand, ListCommand, ScenarioArgs, ServiceCommand, parse_service};
 use isthmus_core::{name::ClusterName, statement::operation::Action};
+
+use crate::inspect::listing;
 
 pub use self::{
     control_planes::{ControlPlanes, TIMEOUT, unreachable_warnings},
@@ -50,6 +52,7 @@ pub async fn run(target: &MeshTarget, command: FailoverCommand) -> Result<()> {
 /// Runs `isthmus service`.
 pub async fn service(target: &MeshTarget, command: ServiceCommand) -> Result<()> {
     match command {
+        ServiceCommand::List(args) => listing::run(target, ListCommand::Services(args)).await,
         ServiceCommand::Evacuate { service, from, transition, operation } => {
             let action = Action::Evacuate { service: parse_service(&service)?, cluster: from, over: transition.over };
             operations::start(target, action, operation).await

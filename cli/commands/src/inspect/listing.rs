@@ -18,7 +18,13 @@ use serde_json::Value;
 pub async fn run(target: &MeshTarget, command: ListCommand) -> Result<()> {
     match command {
         ListCommand::Clusters(query) => print(target, &query, "/api/clusters", &CLUSTERS).await,
-        ListCommand::Services(query) => print(target, &query, "/api/services", &SERVICES).await,
+        ListCommand::Services(args) => {
+            let mut rows = fetch(target, &args.query.selector, "/api/services").await?;
+            if let Some(namespace) = &args.namespace {
+                rows = services_in(namespace, &rows);
+            }
+            table::print(&rows, args.query.output, &SERVICES)
+        }
         ListCommand::ProxyStatus(query) => {
             let rows = fetch(target, &query.selector, "/api/proxies").await?;
             table::print(&rows, query.output, &proxy_columns(&rows))
@@ -49,6 +55,11 @@ pub async fn fetch(target: &MeshTarget, selector: &ControlSelector, path: &str) 
     let control = target.control_plane_address(selector).await?;
     let response = admin::get_json(control, path).await;
     Ok(unwrap_list(response.with_context(|| format!("the control plane at {control} did not respond"))?))
+}
+
+fn services_in(namespace: &str, rows: &Value) -> Value {
+    let prefix = format!("{namespace}/");
+    list_at(rows, "").iter().filter(|row| text_at(row, "/service").starts_with(&prefix)).cloned().collect()
 }
 
 /// Returns one row for each valid file, and one for each error in the others.
@@ -238,5 +249,11 @@ mod tests {
         let active = ["a.yaml", "yes", "3", "spec", "missing"];
         let earlier = ["b.yaml", "earlier", "version", "3", "spec", "missing"];
         assert_eq!(rows, [&active[..], &active, &earlier, &["c.yaml", "no", "-", "-", "-"]]);
+    }
+
+    #[test]
+    fn a_namespace_selects_services_by_its_whole_name() {
+        let rows = json!([{ "service": "shop/cart" }, { "service": "shop-2/cart" }, { "service": "bank/shop" }]);
+        assert_eq!(services_in("shop", &rows), json!([{ "service": "shop/cart" }]));
     }
 }
