@@ -5,7 +5,7 @@ use isthmus_core::name::ClusterName;
 use isthmus_output::OutputArgs;
 use serde::Serialize;
 
-use super::{ChangeArgs, DrainArgs, MemberSelector, QueryArgs, completion::complete_cluster};
+use super::{ChangeArgs, DrainArgs, MemberSelector, QueryArgs, completion::complete_cluster, confirm::ConfirmArgs};
 
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
@@ -45,6 +45,8 @@ pub enum ClusterCommand {
         cluster: ClusterName,
         #[command(flatten)]
         selector: MemberSelector,
+        #[command(flatten)]
+        confirm: ConfirmArgs,
     },
     /// Tell a cluster the new address of another one that it has lost; this needs no quorum.
     ///
@@ -68,6 +70,8 @@ pub enum ClusterCommand {
         clusters: Vec<ClusterName>,
         #[command(flatten)]
         selector: MemberSelector,
+        #[command(flatten)]
+        confirm: ConfirmArgs,
     },
 }
 

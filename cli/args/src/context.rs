@@ -2,7 +2,7 @@
 
 use anyhow::{Result, bail};
 
-use super::{Command, ContextArgs, FederationArgs, LinkCommand, RoleCommand, RolloutCommand, TrustCommand};
+use super::{Command, ContextArgs, Effect, FederationArgs, LinkCommand, RoleCommand};
 
 impl ContextArgs {
     /// Returns true if the user selected a Kubernetes cluster.
@@ -11,7 +11,7 @@ impl ContextArgs {
     }
 
     /// Adds the current context if none is given, like kubectl. This applies only to commands that change nothing, and
-    /// only if there is no mesh on this machine.
+    /// only if no mesh runs on this machine.
     #[must_use]
     pub fn or_current(
         mut self,
@@ -19,22 +19,7 @@ impl ContextArgs {
         command: &Command,
         has_local_mesh: impl FnOnce() -> bool,
     ) -> Self {
-        let is_query = matches!(
-            command,
-            Command::Status { .. }
-                | Command::List(_)
-                | Command::Dashboard(_)
-                | Command::Top(_)
-                | Command::Trust(TrustCommand::Show(_))
-                | Command::Rollout(RolloutCommand::Status { .. })
-                | Command::Edges(_)
-                | Command::Trace(_)
-                | Command::Explain(_)
-                | Command::ProxyConfig(_)
-                | Command::Authz(_)
-        );
-        let is_query = is_query || matches!(command, Command::Diagnostics(command) if command.is_query());
-        if !self.is_given() && is_query && !has_local_mesh() {
+        if !self.is_given() && command.effect() == Effect::Query && !has_local_mesh() {
             self.context.extend(current());
         }
         self

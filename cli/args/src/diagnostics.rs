@@ -27,13 +27,6 @@ pub enum DiagnosticsCommand {
     BugReport(BugReportArgs),
 }
 
-impl DiagnosticsCommand {
-    /// Returns true if it changes nothing in the mesh.
-    pub fn is_query(&self) -> bool {
-        !matches!(self, Self::LogLevel(args) if args.reset || args.level.is_some())
-    }
-}
-
 #[derive(Debug, Args)]
 pub struct ComponentSelector {
     /// Choose all, control, federation, gateway, proxy, node, node=NAME, node-proxy, a workload or NAMESPACE/POD; add

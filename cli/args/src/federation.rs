@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use isthmus_core::name::ClusterName;
 use isthmus_output::OutputArgs;
 
-use super::{JoinInstallArgs, completion::complete_cluster, duration::parse_simple_duration};
+use super::{JoinInstallArgs, completion::complete_cluster, confirm::ConfirmArgs, duration::parse_simple_duration};
 
 #[derive(Debug, Subcommand)]
 pub enum FederationCommand {
@@ -89,6 +89,8 @@ pub enum MembersCommand {
         selector: MemberSelector,
         #[command(flatten)]
         output: OutputArgs,
+        #[command(flatten)]
+        confirm: ConfirmArgs,
     },
 }
 

@@ -114,7 +114,7 @@ pub struct UninstallArgs {
     #[arg(long)]
     pub keep_state: bool,
     /// Remove it without asking for confirmation.
-    #[arg(long)]
+    #[arg(short, long)]
     pub yes: bool,
     /// Print what would change, and change nothing.
     #[arg(long)]

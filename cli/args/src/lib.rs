@@ -7,6 +7,7 @@
 //! | [`cluster`], [`dashboard`], [`diagnostics`], [`failover`], [`federation`], [`inspect`], [`install`], [`link`], [`local`], [`migrate`], [`node`], [`rollout`], [`roles`], [`trust`] | groups of commands |
 //! | [`capture`], [`inject`], [`tap`] | options of one command each |
 //! | [`global`], [`context`] | `--context` and `--kubeconfig`; the commands that accept them |
+//! | [`effect`], [`confirm`] | which commands only read, and which ask before they act; `--yes` |
 //! | [`completion`] | names that the shell completes |
 //! | [`duration`], [`service_name`] | parsers of values |
 
@@ -15,10 +16,12 @@
 mod capture;
 mod cluster;
 mod completion;
+mod confirm;
 mod context;
 mod dashboard;
 mod diagnostics;
 mod duration;
+mod effect;
 mod failover;
 mod federation;
 mod global;
@@ -42,6 +45,7 @@ pub use capture::{CaptureArgs, WaitArgs};
 pub use cluster::{AddressArgs, ClusterCommand, Fault, FaultArgs, ProcessArgs};
 pub use dashboard::{DashboardArgs, SortKey, TrafficArgs};
 pub use diagnostics::{BugReportArgs, ComponentSelector, DiagnosticsCommand, LogLevelArgs};
+pub use effect::Effect;
 pub use failover::{
     ChangeArgs, ControlSelector, DrainArgs, FailoverCommand, OperationArgs, QueryArgs, ScenarioArgs, ServiceCommand,
     ServicesArgs,

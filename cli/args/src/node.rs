@@ -3,6 +3,8 @@
 use clap::Subcommand;
 use isthmus_output::OutputArgs;
 
+use crate::confirm::ConfirmArgs;
+
 #[derive(Debug, Subcommand)]
 pub enum NodeCommand {
     /// List the generations of each node's agent and proxy, and the pods that hold old ones open.
@@ -21,5 +23,7 @@ pub enum NodeCommand {
     Retire {
         /// The node whose old generations end.
         node: String,
+        #[command(flatten)]
+        confirm: ConfirmArgs,
     },
 }

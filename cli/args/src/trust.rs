@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use isthmus_core::name::ClusterName;
 use isthmus_output::OutputArgs;
 
-use super::{completion::complete_cluster, duration::parse_simple_duration, failover::QueryArgs};
+use super::{completion::complete_cluster, confirm::ConfirmArgs, duration::parse_simple_duration, failover::QueryArgs};
 
 #[derive(Debug, Subcommand)]
 pub enum TrustCommand {
@@ -40,4 +40,6 @@ pub struct RotateArgs {
     pub control: Option<SocketAddr>,
     #[command(flatten)]
     pub output: OutputArgs,
+    #[command(flatten)]
+    pub confirm: ConfirmArgs,
 }

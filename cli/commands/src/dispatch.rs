@@ -2,10 +2,11 @@
 
 use isthmus_access::target::MeshTarget;
 use isthmus_args::{
-    ClusterCommand, Command, ContextArgs, FederationArgs, InstallCommand, LinkCommand, ListCommand, RoleCommand,
-    StateDirArg,
+    ClusterCommand, Command, ContextArgs, Effect, FederationArgs, InstallCommand, LinkCommand, ListCommand,
+    RoleCommand, StateDirArg,
 };
 use isthmus_install::{ambient_removal, dns_zone, install, uninstall};
+use isthmus_output::terminal;
 
 use crate::{
     address,
@@ -26,6 +27,11 @@ use crate::{
 /// # Errors
 /// Fails if the command does.
 pub fn run(command: Command, contexts: ContextArgs, state: StateDirArg, build: &str) -> anyhow::Result<()> {
+    if let Effect::Irreversible { question } = command.effect()
+        && terminal::is_interactive()
+    {
+        anyhow::ensure!(terminal::confirm(&question)?, "not confirmed, so nothing was changed");
+    }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(dispatch(command, contexts, state, build))
 }
@@ -86,10 +92,12 @@ async fn run_cluster_command(target: &MeshTarget, command: ClusterCommand) -> an
         ClusterCommand::Fault(args) => local::fault::run(target, args).await,
         ClusterCommand::Drain(drain) => failover::drain(target, drain).await,
         ClusterCommand::Undrain { cluster, zone, change } => failover::undrain(target, cluster, zone, &change).await,
-        ClusterCommand::Eject { cluster, selector } => federation::eject(target, &cluster, &selector).await,
+        ClusterCommand::Eject { cluster, selector, .. } => federation::eject(target, &cluster, &selector).await,
         ClusterCommand::Address(args) => address::run(target, &args).await,
         ClusterCommand::Vote { cluster, selector } => federation::move_vote(target, &cluster, &selector).await,
-        ClusterCommand::Operators { clusters, selector } => federation::operators(target, &clusters, &selector).await,
+        ClusterCommand::Operators { clusters, selector, .. } => {
+            federation::operators(target, &clusters, &selector).await
+        }
     }
 }
 

@@ -47,7 +47,7 @@ pub async fn run(target: &MeshTarget, command: MembersCommand) -> Result<()> {
                 )
             })
         }
-        MembersCommand::Restore { file, selector, output } => {
+        MembersCommand::Restore { file, selector, output, .. } => {
             let backup = std::fs::read(&file).with_context(|| format!("cannot read {}", file.display()))?;
             let restored = federation::restore(target.member_address(&selector, None).await?, backup).await?;
             print(&restored, output, |row| {

@@ -21,6 +21,6 @@ pub async fn run(target: &MeshTarget, command: NodeCommand) -> Result<()> {
     let client = kubernetes.single_client().await?;
     match command {
         NodeCommand::Status { nodes, output } => status::run(&client, &nodes, output).await,
-        NodeCommand::Retire { node } => retire::run(&client, &node).await,
+        NodeCommand::Retire { node, .. } => retire::run(&client, &node).await,
     }
 }

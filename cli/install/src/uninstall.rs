@@ -9,7 +9,7 @@
 mod leftovers;
 mod plan;
 
-use std::io::{BufRead, IsTerminal, Write};
+use std::io::IsTerminal;
 
 use anyhow::{Result, bail};
 use isthmus_access::target::MeshTarget;
@@ -19,7 +19,7 @@ use isthmus_kubernetes::{
     coredns::CorednsConfig,
     kubectl::reference::{ObjectKind, Reference},
 };
-use isthmus_output::stdout;
+use isthmus_output::terminal;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
@@ -105,11 +105,7 @@ fn confirm(removal: &Removal, name: &str) -> Result<bool> {
     }
     let has_crds = !removal.in_phase(Phase::Crds).is_empty();
     let with = if has_crds { ", including the CRDs and with them all policies and exports" } else { "" };
-    stdout::write_text(&format!("Delete {} objects of the mesh from {name}{with}? [y/N] ", removal.len()));
-    let mut answer = String::new();
-    std::io::stdin().lock().read_line(&mut answer)?;
-    let _ = std::io::stdout().flush();
-    Ok(["y", "yes"].contains(&answer.trim().to_lowercase().as_str()))
+    Ok(terminal::confirm(&format!("Delete {} objects of the mesh from {name}{with}?", removal.len()))?)
 }
 
 /// Deletes the objects phase by phase, and waits after each phase that requires it.

@@ -7,7 +7,7 @@
 //! | [`sarif`] | the frame of a log in SARIF |
 //! | [`stdout`] | writes lines with control characters escaped, and ignores a closed pipe |
 //! | [`table`] | renders JSON objects as a table |
-//! | [`terminal`] | the size of the terminal |
+//! | [`terminal`] | the size of the terminal, and confirmations |
 //! | [`time_format`], [`transport`] | times, durations and the transport of a link, for people |
 
 mod format;

@@ -1,4 +1,25 @@
-//! The size of the terminal, for live views.
+//! The size of the terminal, for live views, and questions to its user.
+
+use std::io::{self, IsTerminal, Write};
+
+use isthmus_core::escape;
+
+/// Returns true if somebody can see a question and answer it. A script that captures the output of a command often
+/// leaves it the terminal as input, so the input alone does not tell.
+pub fn is_interactive() -> bool {
+    io::stdin().is_terminal() && io::stderr().is_terminal()
+}
+
+/// Asks a question on standard error, and returns true if the answer is yes.
+///
+/// # Errors
+/// Fails if the terminal cannot be written or read.
+pub fn confirm(question: &str) -> io::Result<bool> {
+    write!(io::stderr(), "{} [y/N] ", escape::line(question))?;
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer)?;
+    Ok(["y", "yes"].contains(&answer.trim().to_lowercase().as_str()))
+}
 
 /// The size of a terminal, in characters.
 #[derive(Clone, Copy, Debug)]

@@ -1,0 +1,184 @@
+//! What each command does to a mesh. No match here has a wildcard, so a new command does not compile without an answer.
+
+use isthmus_core::name::ClusterName;
+
+use crate::{
+    ClusterCommand, Command, DiagnosticsCommand, FailoverCommand, FederationArgs, FederationCommand, MembersCommand,
+    NodeCommand, RoleCommand, RolloutCommand, ServiceCommand, TokenCommand, TrustCommand, confirm::ConfirmArgs,
+};
+
+/// Decides whether a command may use the current context of kubectl, and whether it asks first.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// It only reads a mesh, which may be on this machine or on Kubernetes.
+    Query,
+    /// It makes a change that cannot be taken back, and `--yes` is not given.
+    Irreversible { question: String },
+    /// It makes any other change, uses no mesh, or chooses its mesh by itself.
+    Other,
+}
+
+impl Command {
+    /// Returns what the command does with these arguments.
+    pub fn effect(&self) -> Effect {
+        match self {
+            Self::Status { .. }
+            | Self::List(_)
+            | Self::Dashboard(_)
+            | Self::Top(_)
+            | Self::Edges(_)
+            | Self::Trace(_)
+            | Self::Explain(_)
+            | Self::ProxyConfig(_)
+            | Self::Authz(_) => Effect::Query,
+            Self::Cluster(command) => of_cluster(command),
+            Self::Service(command) => match command {
+                ServiceCommand::List(_) => Effect::Query,
+                ServiceCommand::Evacuate { .. }
+                | ServiceCommand::Restore { .. }
+                | ServiceCommand::Pin { .. }
+                | ServiceCommand::Unpin { .. } => Effect::Other,
+            },
+            Self::Failover(command) => match command {
+                FailoverCommand::Status { .. }
+                | FailoverCommand::Operations(_)
+                | FailoverCommand::History(_)
+                | FailoverCommand::Simulate { .. } => Effect::Query,
+                FailoverCommand::Drill { .. } => Effect::Other,
+            },
+            Self::Rollout(RolloutCommand::Status { .. }) => Effect::Query,
+            Self::Rollout(RolloutCommand::Skip(_)) => Effect::Other,
+            Self::Trust(TrustCommand::Show(_)) => Effect::Query,
+            // A rotation that waits for everybody fails no request.
+            Self::Trust(TrustCommand::Rotate(args)) if args.ignore.is_empty() => Effect::Other,
+            Self::Trust(TrustCommand::Rotate(args)) => {
+                let ignored = args.ignore.join(", ");
+                ask(args.confirm, format!("Replace the root of {}, even if that cuts off {ignored}?", args.cluster))
+            }
+            Self::Federation(command) => match command {
+                FederationCommand::Token(TokenCommand::List { .. }) => Effect::Query,
+                FederationCommand::Token(TokenCommand::Create { .. } | TokenCommand::Revoke { .. })
+                | FederationCommand::Bootstrap(_)
+                | FederationCommand::Join { .. } => Effect::Other,
+            },
+            Self::Role(RoleCommand::Federation(FederationArgs { command: Some(command), .. })) => match command {
+                MembersCommand::Status { .. } | MembersCommand::Backup { .. } => Effect::Query,
+                MembersCommand::Restore { confirm, .. } => {
+                    ask(*confirm, "Start the federation anew? All other clusters have to join again.".into())
+                }
+            },
+            Self::Diagnostics(command) => match command {
+                DiagnosticsCommand::LogLevel(args) if args.reset || args.level.is_some() => Effect::Other,
+                DiagnosticsCommand::LogLevel(_) | DiagnosticsCommand::Tap(_) | DiagnosticsCommand::BugReport(_) => {
+                    Effect::Query
+                }
+            },
+            Self::Node(NodeCommand::Retire { node, confirm }) => {
+                ask(*confirm, format!("End the old generations on {node}, and reset their connections?"))
+            }
+            // `link test` changes nothing, but it fills a link that requests need.
+            Self::Link(_) => Effect::Other,
+            // These choose their mesh by themselves. `uninstall` asks once it knows what it would delete.
+            Self::Up(_)
+            | Self::Down
+            | Self::Installation(_)
+            | Self::Check(_)
+            | Self::Migrate(_)
+            | Self::Node(NodeCommand::Status { .. })
+            | Self::Inject(_)
+            | Self::Version(_) => Effect::Other,
+            Self::Analyze(_)
+            | Self::Completion { .. }
+            | Self::Man { .. }
+            | Self::Role(_)
+            | Self::Capture(_)
+            | Self::Wait(_)
+            | Self::CniPlugin
+            | Self::RemoveAmbient
+            | Self::RemoveDnsZone { .. } => Effect::Other,
+        }
+    }
+}
+
+fn of_cluster(command: &ClusterCommand) -> Effect {
+    match command {
+        ClusterCommand::List(_) => Effect::Query,
+        ClusterCommand::Operators { clusters, .. } if clusters.is_empty() => Effect::Query,
+        ClusterCommand::Operators { clusters, confirm, .. } => {
+            let names = clusters.iter().map(ClusterName::as_str).collect::<Vec<_>>().join(", ");
+            ask(*confirm, format!("Replace the operator clusters with {names}? No other cluster can undo this."))
+        }
+        ClusterCommand::Eject { cluster, confirm, .. } => {
+            ask(*confirm, format!("Eject {cluster} from the mesh? It can only return with a new key."))
+        }
+        ClusterCommand::Kill(_)
+        | ClusterCommand::Start(_)
+        | ClusterCommand::Restart(_)
+        | ClusterCommand::Fault(_)
+        | ClusterCommand::Drain(_)
+        | ClusterCommand::Undrain { .. }
+        | ClusterCommand::Address(_)
+        | ClusterCommand::Vote { .. } => Effect::Other,
+    }
+}
+
+fn ask(confirm: ConfirmArgs, question: String) -> Effect {
+    if confirm.yes { Effect::Other } else { Effect::Irreversible { question } }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+    use crate::Cli;
+
+    fn effect(typed: &str) -> Effect {
+        Cli::try_parse_from(format!("isthmus {typed}").split(' ')).unwrap().command.effect()
+    }
+
+    #[test]
+    fn irreversible_commands_ask_unless_they_are_confirmed() {
+        for typed in [
+            "cluster eject x",
+            "cluster operators x",
+            "federation restore x",
+            "node retire x",
+            "trust rotate x --ignore y",
+        ] {
+            assert!(matches!(effect(typed), Effect::Irreversible { .. }), "{typed}");
+            assert_eq!(effect(&format!("{typed} --yes")), Effect::Other, "{typed}");
+        }
+    }
+
+    #[test]
+    fn only_the_commands_of_a_group_that_read_are_queries() {
+        for typed in [
+            "failover status",
+            "failover history",
+            "failover operations",
+            "failover simulate --down x",
+            "federation status",
+            "federation backup x",
+            "token list",
+            "cluster operators",
+            "cluster list",
+            "service list -n x",
+            "trust status",
+            "log-level",
+        ] {
+            assert_eq!(effect(typed), Effect::Query, "{typed}");
+        }
+        for typed in [
+            "failover drill x",
+            "federation --config x",
+            "token revoke x",
+            "trust rotate x",
+            "log-level --reset",
+            "migrate move x --dry-run",
+            "migrate back x --dry-run",
+        ] {
+            assert_eq!(effect(typed), Effect::Other, "{typed}");
+        }
+    }
+}
