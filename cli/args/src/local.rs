@@ -26,11 +26,11 @@ pub struct StateDirArg {
 }
 
 impl StateDirArg {
-    /// Returns true if the command may be meant for a mesh on this machine: its directory is given, or `up` has
-    /// created one before.
+    /// Returns true if the command may be meant for a mesh on this machine: its directory is given, or a mesh runs
+    /// in the default directory.
     pub fn has_mesh(&self) -> bool {
         let is_given = self.state_dir.is_some() || path_from_env(STATE_DIR_VARIABLE).is_some();
-        is_given || self.clone().resolve().is_ok_and(|state| state.has_mesh())
+        is_given || self.clone().resolve().is_ok_and(|state| state.is_running())
     }
 
     /// Returns the directory that is given, or the default one.

@@ -180,6 +180,13 @@ impl StateDir {
         self.0.join("mesh.json").exists()
     }
 
+    /// Returns true if a mesh runs here now.
+    #[must_use]
+    pub fn is_running(&self) -> bool {
+        // A killed mesh leaves the file of its socket behind. A test of the lock could make a concurrent `up` fail.
+        std::os::unix::net::UnixStream::connect(self.socket()).is_ok()
+    }
+
     /// Reads the plan of an earlier run; `None` if there was none.
     fn read_plan(&self) -> Result<Option<Plan>> {
         let path = self.0.join("mesh.json");
@@ -280,5 +287,16 @@ mod tests {
         assert!(foreign.contains("is not empty and has no mesh"), "{foreign}");
         let long = StateDir::new(&dir.path().join("a".repeat(120))).unwrap().lock().unwrap_err().to_string();
         assert!(long.contains("is too long for a socket"), "{long}");
+    }
+
+    #[test]
+    fn the_files_of_a_stopped_mesh_are_no_running_mesh() {
+        let dir = tempfile::tempdir().unwrap();
+        let state = StateDir::new(dir.path()).unwrap();
+        fs::write(dir.path().join("mesh.json"), "{}").unwrap();
+        let listener = std::os::unix::net::UnixListener::bind(state.socket()).unwrap();
+        assert!(state.is_running());
+        drop(listener);
+        assert!(state.has_mesh() && !state.is_running());
     }
 }
