@@ -7,13 +7,13 @@ mod kubernetes;
 use std::{fmt, net::SocketAddr};
 
 use anyhow::{Context, Result, bail};
-use isthmus_args::{ContextArgs, ControlSelector, MemberSelector, StateDirArg};
+use isthmus_args::{ContextArgs, ControlSelector, MemberSelector, StateDirArg, WorkloadName};
 use isthmus_client::admin;
 use isthmus_core::{name::ClusterName, ports};
 use isthmus_kubernetes::Client;
 use isthmus_localmesh::{
     mesh,
-    plan::{ClusterPlan, process::Role},
+    plan::{ClusterPlan, WorkloadPlan, process::Role},
     state::StateDir,
 };
 use serde_json::Value;
@@ -212,24 +212,37 @@ impl MeshTarget {
         bail!("no gateway of {cluster} responds; `isthmus status` shows whether one runs")
     }
 
-    /// Returns a workload of a cluster by its name.
+    /// Returns a workload by its name. Without a cluster, it is that of the last cluster that has one, as for `explain`.
     ///
     /// # Errors
     /// See [`MeshTarget::control_planes`]. Also fails if the workload does not exist.
-    pub async fn trace_source(&self, workload: &str, cluster: &str) -> Result<TraceSource> {
+    pub async fn trace_source(&self, wanted: WorkloadName<'_>) -> Result<TraceSource> {
         let state = match self {
-            Self::Kubernetes(kubernetes) => return kubernetes.trace_source(workload, cluster).await,
+            Self::Kubernetes(kubernetes) => return kubernetes.trace_source(wanted).await,
             Self::Local(state) => state,
         };
         let plan = state.plan()?;
-        let cluster = plan.find_cluster(cluster)?;
-        let workload = cluster.workload(workload).with_context(|| {
+        let cluster = match wanted.cluster {
+            Some(name) => plan.find_cluster(name)?,
+            None => {
+                let found = plan.clusters.iter().rfind(|cluster| find_workload(cluster, wanted).is_some());
+                found.or(plan.clusters.first()).context("the mesh has no clusters")?
+            }
+        };
+        let workload = find_workload(cluster, wanted).with_context(|| {
+            let workload = wanted.namespace.into_iter().chain([wanted.name]).collect::<Vec<_>>().join("/");
             let names = cluster.workloads.iter().map(|workload| workload.name.as_str()).collect::<Vec<_>>();
             format!("there is no workload {workload} in {}, only {}", cluster.name, names.join(", "))
         })?;
         let place = SourcePlace::Host(SocketAddr::new(cluster.address_of(workload), ports::ADMIN));
         Ok(TraceSource { workload: workload.name.clone(), place, control: control_plane_of(cluster) })
     }
+}
+
+fn find_workload<'a>(cluster: &'a ClusterPlan, wanted: WorkloadName<'_>) -> Option<&'a WorkloadPlan> {
+    wanted
+        .readings()
+        .find_map(|reading| cluster.workload(reading.name).filter(|found| reading.allows_namespace(&found.namespace)))
 }
 
 fn control_plane_of(cluster: &ClusterPlan) -> ControlPlane {

@@ -9,7 +9,7 @@
 //! | [`global`], [`context`] | `--context` and `--kubeconfig`; the commands that accept them |
 //! | [`effect`], [`confirm`] | which commands only read, and which ask before they act; `--yes` |
 //! | [`completion`] | names that the shell completes |
-//! | [`duration`], [`service_name`] | parsers of values |
+//! | [`duration`], [`service_name`], [`workload_name`] | parsers of values |
 
 #![expect(missing_docs, reason = "clap turns doc comments into help texts, so only commands and options have them")]
 
@@ -40,6 +40,7 @@ pub mod settings;
 mod tap;
 mod top_level;
 mod trust;
+mod workload_name;
 
 pub use capture::{CaptureArgs, WaitArgs};
 pub use cluster::{AddressArgs, ClusterCommand, Fault, FaultArgs, ProcessArgs};
@@ -66,3 +67,4 @@ pub use service_name::parse_service;
 pub use tap::TapArgs;
 pub use top_level::{Cli, Command, ListCommand, TraceArgs, VersionArgs};
 pub use trust::{RotateArgs, TrustCommand};
+pub use workload_name::WorkloadName;

@@ -177,7 +177,7 @@ pub enum ListCommand {
 
 #[derive(Debug, Args)]
 pub struct TraceArgs {
-    /// Send the request from this workload, as WORKLOAD@CLUSTER, such as curl@us-east.
+    /// Send the request from this workload, such as curl or bookinfo/curl@us-east.
     #[arg(add = complete_workload())]
     pub from: String,
     /// Send it to this service, with an optional port and path, such as details.bookinfo:9080/details/0.

@@ -4,7 +4,7 @@
 use std::{cell::RefCell, net::SocketAddr, path::PathBuf};
 
 use anyhow::{Context, Result, bail};
-use isthmus_args::ContextArgs;
+use isthmus_args::{ContextArgs, WorkloadName};
 use isthmus_client::admin;
 use isthmus_core::{
     name::{ClusterName, SYSTEM_NAMESPACE},
@@ -133,21 +133,32 @@ impl KubernetesTarget {
     }
 
     /// Finds a pod by its name, or the first one of a workload, such as `productpage` or `bookinfo/productpage`.
-    pub async fn trace_source(&self, workload: &str, cluster: &str) -> Result<TraceSource> {
-        for context in &self.contexts {
+    pub async fn trace_source(&self, wanted: WorkloadName<'_>) -> Result<TraceSource> {
+        let mut contexts: Vec<_> = self.contexts.iter().collect();
+        if wanted.cluster.is_none() {
+            contexts.reverse();
+        }
+        let mut failure = None;
+        for context in contexts {
             let control = self.control_plane(context).await?;
-            if control.cluster == cluster {
-                let client = self.client(context).await?;
-                let (namespace, name) = match workload.split_once('/') {
-                    Some((namespace, name)) => (Some(namespace), name),
-                    None => (None, workload),
-                };
-                let pod = port_forward::find_workload_pod(&client, namespace, name).await?;
-                let place = SourcePlace::Pod { client, pod: serde_json::to_value(&pod)? };
-                return Ok(TraceSource { workload: port_forward::pod_name(&pod), place, control });
+            if !wanted.allows_cluster(&control.cluster) {
+                continue;
+            }
+            let client = self.client(context).await?;
+            for reading in wanted.readings() {
+                match port_forward::find_workload_pod(&client, reading.namespace, reading.name).await {
+                    Ok(pod) => {
+                        let place = SourcePlace::Pod { client, pod: serde_json::to_value(&pod)? };
+                        return Ok(TraceSource { workload: port_forward::pod_name(&pod), place, control });
+                    }
+                    Err(error) => failure = Some(error),
+                }
             }
         }
-        bail!("no given context leads to {cluster}; add its context with --context")
+        if let Some(error) = failure {
+            return Err(error.into());
+        }
+        bail!("no given context leads to {}; add its context with --context", wanted.cluster.unwrap_or("a cluster"))
     }
 }
 

@@ -96,7 +96,7 @@ mod tests {
     #[test]
     fn a_limit_holds_for_one_role_in_each_cluster() {
         let component = |(cluster, role): (&str, &str)| {
-            let place = Place::Host { admin: "127.0.0.1:0".parse().unwrap(), files: None };
+            let place = Place::Host { admin: "127.0.0.1:0".parse().unwrap(), files: None, namespace: None };
             Component { cluster: cluster.into(), name: String::new(), role: role.into(), place }
         };
         let all = [("a", NODE), ("a", NODE), ("a", PROXY), ("a", PROXY), ("b", NODE)];

@@ -15,7 +15,7 @@ use isthmus_access::{
     pods::{has_ended, node_of},
     target::{AdminPort, MeshTarget},
 };
-use isthmus_args::ComponentSelector;
+use isthmus_args::{ComponentSelector, WorkloadName};
 use isthmus_client::admin;
 use isthmus_core::{name::SYSTEM_NAMESPACE, ports};
 use isthmus_inject::names::INJECTED_LABEL;
@@ -49,10 +49,11 @@ pub struct Component {
 
 /// Where a process runs.
 pub enum Place {
-    /// On a host, with its admin port. Its log and its configuration are known if `isthmus up` runs it.
+    /// On a host, with its admin port. Its log, configuration and namespace are known if `isthmus up` runs it.
     Host {
         admin: SocketAddr,
         files: Option<[PathBuf; 2]>,
+        namespace: Option<String>,
     },
     Pod {
         client: Client,
@@ -102,27 +103,35 @@ impl Component {
     }
 
     fn matches(&self, pattern: &str) -> bool {
-        let (wanted, cluster) = pattern.split_once('@').unwrap_or((pattern, &self.cluster));
-        let is_named =
-            |name: &str| name.strip_prefix(wanted).is_some_and(|rest| rest.is_empty() || rest.starts_with('-'));
-        let (namespace, pod) = self.name.split_once('/').unwrap_or(("", &self.name));
+        let workload = WorkloadName::parse(pattern);
+        if !workload.allows_cluster(&self.cluster) {
+            return false;
+        }
+        let (namespace, pod) = match &self.place {
+            Place::Host { namespace: Some(namespace), .. } => (namespace.as_str(), self.name.as_str()),
+            _ => self.name.split_once('/').unwrap_or(("", &self.name)),
+        };
+        // With a namespace, a word such as `gateway` is no role.
+        if workload.namespace.is_some() {
+            return workload.matches(namespace, pod);
+        }
+        let wanted = workload.name;
         let is_of_node = [NODE, NODE_PROXY].contains(&self.role.as_str());
         if let Some(node) = wanted.strip_prefix("node=") {
             let is_on_node = matches!(&self.place, Place::Pod { pod, .. } if node_of(pod) == node);
-            return cluster == self.cluster && is_of_node && is_on_node;
+            return is_of_node && is_on_node;
         }
-        cluster == self.cluster
-            && match wanted {
-                "all" => true,
-                "control" | "federation" | "gateway" | PROXY => wanted == self.role,
-                // For other roles this word stays the name of a workload, as in releases without agents.
-                NODE if is_of_node => true,
-                NODE_PROXY if self.role == NODE_PROXY => true,
-                // `isthmus proxy-status` writes this prefix before the pod of a node proxy.
-                _ if self.role == NODE_PROXY && wanted.strip_prefix(PROXY_NAME_PREFIX) == Some(pod) => true,
-                // `isthmus proxy-status` and istioctl write POD.NAMESPACE.
-                _ => is_named(&self.name) || is_named(pod) || wanted.rsplit_once('.') == Some((pod, namespace)),
-            }
+        match wanted {
+            "all" => true,
+            "control" | "federation" | "gateway" | PROXY => wanted == self.role,
+            // For other roles this word stays the name of a workload, as in releases without agents.
+            NODE if is_of_node => true,
+            NODE_PROXY if self.role == NODE_PROXY => true,
+            // `isthmus proxy-status` writes this prefix before the pod of a node proxy.
+            _ if self.role == NODE_PROXY && wanted.strip_prefix(PROXY_NAME_PREFIX) == Some(pod) => true,
+            // The name begins with the namespace, so `isthmus` selects all pods of `isthmus-system`.
+            _ => workload.matches(namespace, pod) || workload.matches(namespace, &self.name),
+        }
     }
 }
 
@@ -167,7 +176,12 @@ impl Inventory {
     async fn add_host(&mut self, admin: SocketAddr) -> Result<()> {
         let version = admin::get_json(admin, "/version").await?;
         let [cluster, name, role] = ["/cluster", "/name", "/role"].map(|key| text_at(&version, key).to_owned());
-        self.components.push(Component { cluster, name, role, place: Place::Host { admin, files: None } });
+        self.components.push(Component {
+            cluster,
+            name,
+            role,
+            place: Place::Host { admin, files: None, namespace: None },
+        });
         Ok(())
     }
 
@@ -177,11 +191,14 @@ impl Inventory {
             self.clusters.push((name.to_string(), Resources::Directory(state.config_dir(name))));
             for process in cluster.processes().into_iter().filter(|process| process.role != Role::App) {
                 let files = Some([state.log_file(name, &process.name), state.process_config(name, &process.name)]);
+                let workload =
+                    cluster.workloads.iter().find(|workload| cluster.address_of(workload) == process.address);
+                let namespace = workload.map(|workload| workload.namespace.clone());
                 self.components.push(Component {
                     cluster: name.to_string(),
                     name: process.name.trim_end_matches(".sidecar").to_owned(),
                     role: process.role.subcommand().to_owned(),
-                    place: Place::Host { admin: SocketAddr::new(process.address, ports::ADMIN), files },
+                    place: Place::Host { admin: SocketAddr::new(process.address, ports::ADMIN), files, namespace },
                 });
             }
         }
@@ -265,7 +282,7 @@ mod tests {
 
     #[test]
     fn a_component_is_selected_by_role_workload_or_pod_and_by_cluster() {
-        let place = Place::Host { admin: "127.0.0.1:0".parse().unwrap(), files: None };
+        let place = Place::Host { admin: "127.0.0.1:0".parse().unwrap(), files: None, namespace: None };
         let pod = Component { cluster: "east".into(), name: "shop/gateway-v1-7c9".into(), role: PROXY.into(), place };
         for pattern in ["all", "proxy@east", "gateway-v1", "shop/gateway", "gateway-v1-7c9.shop@east"] {
             assert!(pod.matches(pattern), "{pattern}");
@@ -278,7 +295,7 @@ mod tests {
     #[test]
     fn node_selects_the_agents_and_still_a_workload_of_that_name() {
         let component = |name: &str, role: &str| {
-            let place = Place::Host { admin: "127.0.0.1:0".parse().unwrap(), files: None };
+            let place = Place::Host { admin: "127.0.0.1:0".parse().unwrap(), files: None, namespace: None };
             Component { cluster: "east".into(), name: name.into(), role: role.into(), place }
         };
         let agent = component("isthmus-system/isthmus-node-x2", NODE);

@@ -7,7 +7,7 @@ use isthmus_access::{
     json::list_at,
     target::{AdminPort, MeshTarget},
 };
-use isthmus_args::{ComponentSelector, ControlSelector, ProxySource};
+use isthmus_args::{ComponentSelector, ControlSelector, ProxySource, WorkloadName};
 use isthmus_client::admin;
 use isthmus_config::{
     analysis::{Analysis, Level, analyze},
@@ -49,7 +49,9 @@ pub async fn load(
 pub async fn of_workload(target: &MeshTarget, workload: Option<&str>, source: &ProxySource) -> Result<ProxyView> {
     let workload = workload.context("name a workload with --from, or files with -f")?;
     let pattern = match (&source.namespace, target) {
-        (Some(namespace), MeshTarget::Kubernetes(_)) if !workload.contains('/') => format!("{namespace}/{workload}"),
+        (Some(namespace), MeshTarget::Kubernetes(_)) if WorkloadName::parse(workload).namespace.is_none() => {
+            format!("{namespace}/{workload}")
+        }
         _ => workload.to_owned(),
     };
     let found = Inventory::find(target, &ComponentSelector { components: vec![pattern], admin: vec![] }).await?;
@@ -107,18 +109,29 @@ fn of_files(workload: Option<&str>, source: &ProxySource) -> Result<ProxyView> {
     if analysis.has_refusals {
         bail!("a mesh would refuse these files; correct them first");
     }
-    let mut proxy = match workload.and_then(|workload| workload.split('@').next()) {
+    let workload = workload.map(WorkloadName::parse);
+    let mut proxy = match workload {
         Some(workload) => proxy_in(&analysis, workload, namespace),
         None => sidecar(namespace, DEFAULT_ACCOUNT, BTreeMap::new()),
     };
-    proxy.cluster = workload.and_then(|workload| workload.split_once('@')).map(|(_, name)| name.parse()).transpose()?;
+    proxy.cluster = workload.and_then(|workload| workload.cluster).map(str::parse).transpose()?;
     proxy.labels.extend(source.labels.iter().cloned());
     Ok(ProxyView::new(proxy, analysis.compiled.resources.values().cloned()))
 }
 
-/// Returns the proxy of the mesh's ingress, or of a workload or Gateway in the files, by `[NAMESPACE/]NAME`.
-fn proxy_in(analysis: &Analysis, typed: &str, default_namespace: &str) -> Proxy {
-    let (wanted, name) = typed.split_once('/').map_or((None, typed), |(namespace, name)| (Some(namespace), name));
+/// Returns the proxy of a workload. A workload that the files lack counts as a pod with its name as the label `app`.
+fn proxy_in(analysis: &Analysis, workload: WorkloadName<'_>, default_namespace: &str) -> Proxy {
+    workload.readings().find_map(|reading| find_proxy(analysis, reading)).unwrap_or_else(|| {
+        let WorkloadName { namespace, name, .. } = workload.readings().last().unwrap_or(workload);
+        let namespace = namespace.unwrap_or(default_namespace);
+        stderr::write_line(format_args!("the files have no {name}; it counts as a pod in {namespace} with app={name}"));
+        sidecar(namespace, DEFAULT_ACCOUNT, [("app".into(), name.into())].into())
+    })
+}
+
+/// Returns the proxy of the mesh's ingress, or of a workload or Gateway in the files.
+fn find_proxy(analysis: &Analysis, wanted: WorkloadName<'_>) -> Option<Proxy> {
+    let name = wanted.name;
     let ingress = |namespace: &str, account: &str, labels| Proxy {
         ingress_ports: Some(TARGET_PORTS.into()),
         ..sidecar(namespace, account, labels)
@@ -129,9 +142,9 @@ fn proxy_in(analysis: &Analysis, typed: &str, default_namespace: &str) -> Proxy 
     };
     let is_named = |own: &&str| name.ends_with(own) || own.strip_suffix("gateway") == Some(name);
     if let Some(own) = [INGRESS_ACCOUNT, EGRESS_ACCOUNT].into_iter().find(is_named) {
-        return ingress(names.namespace(), names.service_account(own), own_labels(own));
+        return Some(ingress(names.namespace(), names.service_account(own), own_labels(own)));
     }
-    let is_wanted = |namespace: &str| wanted.is_none_or(|wanted| wanted == namespace);
+    let is_wanted = |namespace: &str| wanted.allows_namespace(namespace);
     let gateway = analysis.compiled.resources.values().find_map(|resource| match &**resource {
         Resource::Ingress(one) if one.name == name && is_wanted(&one.namespace) && !one.own_namespace_only => {
             Some(ingress(names.namespace(), names.service_account(INGRESS_ACCOUNT), one.selector.clone()))
@@ -147,11 +160,7 @@ fn proxy_in(analysis: &Analysis, typed: &str, default_namespace: &str) -> Proxy 
             all.find(|one| one.id.as_str().strip_prefix(name).is_some_and(|rest| rest.starts_with(separator)))?;
         Some(sidecar(found.identity.namespace(), found.identity.service_account(), found.labels.clone()))
     };
-    workload('.').or(gateway).or_else(|| workload('-')).unwrap_or_else(|| {
-        let namespace = wanted.unwrap_or(default_namespace);
-        stderr::write_line(format_args!("the files have no {name}; it counts as a pod in {namespace} with app={name}"));
-        sidecar(namespace, DEFAULT_ACCOUNT, [("app".into(), name.into())].into())
-    })
+    workload('.').or(gateway).or_else(|| workload('-'))
 }
 
 fn sidecar(namespace: &str, account: &str, labels: BTreeMap<String, String>) -> Proxy {

@@ -6,11 +6,14 @@ use isthmus_access::{
     json::{list_at, text_at},
     target::{AdminPort, MeshTarget, SourcePlace},
 };
-use isthmus_args::{TraceArgs, parse_service};
+use isthmus_args::{TraceArgs, WorkloadName, parse_service};
 use isthmus_client::admin;
 use isthmus_config::explain::ProxyView;
 use isthmus_core::name::HostScope;
-use isthmus_output::table::{self, Column, field};
+use isthmus_output::{
+    stderr,
+    table::{self, Column, field},
+};
 use serde_json::Value;
 
 use super::{proxy_view, url::percent_encode};
@@ -20,10 +23,11 @@ use super::{proxy_view, url::percent_encode};
 /// # Errors
 /// Fails if no request was sent, or if the request failed after all its attempts.
 pub async fn run(target: &MeshTarget, trace: TraceArgs) -> Result<()> {
-    let (workload, cluster) = trace.from.split_once('@').with_context(|| {
-        format!("{:?} is not a workload; write it as WORKLOAD@CLUSTER, such as curl@us-east", trace.from)
-    })?;
-    let source = target.trace_source(workload, cluster).await?;
+    let workload = WorkloadName::parse(&trace.from);
+    let source = target.trace_source(workload).await?;
+    if workload.cluster.is_none() {
+        stderr::write_line(format_args!("this is {}@{}", source.workload, source.control.cluster));
+    }
     let destination = Destination::parse(&trace.to)?;
     let proxy = match &source.place {
         SourcePlace::Host(address) => AdminPort::at(*address),
