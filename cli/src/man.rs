@@ -12,6 +12,9 @@ use isthmus_core::selector::RELEASE;
 /// Fails if the directory cannot be created or written.
 pub fn write_pages(command: clap::Command, directory: &Path) -> Result<()> {
     let mut command = command.disable_help_subcommand(true);
+    for name in isthmus_args::COMPONENTS {
+        command = command.mut_subcommand(name, |component| component.hide(false));
+    }
     // This gives each subcommand its full name.
     command.build();
     std::fs::create_dir_all(directory)
@@ -41,6 +44,7 @@ mod tests {
         let page = |name| std::fs::read_to_string(directory.join(name)).unwrap();
         assert!(page("isthmus.1").contains("isthmus\\-up(1)"));
         assert!(page("isthmus-up.1").contains(&format!(r#".TH isthmus-up 1 "" "Isthmus {RELEASE}""#)));
+        assert!(page("isthmus-gateway.1").contains("\\-\\-config"));
         assert!(page("isthmus-token-create.1").contains("\\-\\-cluster"));
     }
 }

@@ -53,7 +53,7 @@ pub use failover::{
 };
 pub use federation::{FederationCommand, MemberSelector, MembersCommand, TokenCommand};
 pub use global::ContextArgs;
-pub use help::command;
+pub use help::{COMPONENTS, GROUPS, command};
 pub use inject::{InjectArgs, ManifestFormat};
 pub use inspect::{AnalyzeArgs, AuthzCommand, ExplainArgs, ProxyConfigArgs, ProxySource, ProxyTable, ReportFormat};
 pub use install::{InstallArgs, InstallCommand, JoinInstallArgs, RolloutArgs, UninstallArgs, UpgradeArgs};

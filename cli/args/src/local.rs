@@ -19,8 +19,7 @@ const STATE_DIR_VARIABLE: &str = "ISTHMUS_STATE_DIR";
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = GLOBAL_OPTIONS)]
 pub struct StateDirArg {
-    /// Use the mesh on this machine with this state directory [env: ISTHMUS_STATE_DIR] [default:
-    /// ~/.local/state/isthmus].
+    /// A local mesh's directory [env: ISTHMUS_STATE_DIR].
     #[arg(long, global = true, value_name = "DIR")]
     pub(super) state_dir: Option<PathBuf>,
 }

@@ -10,9 +10,7 @@ use super::MembersCommand;
 pub enum RoleCommand {
     /// Run a cluster's control plane, with its certificate authority.
     Control(ConfigArgs),
-    /// Run a cluster's federation server, which shares state with other clusters.
-    ///
-    /// Its subcommands list the members, and back up and restore what they share.
+    /// List the members of the federation, and back up and restore what they share.
     #[command(alias = "member")]
     Federation(FederationArgs),
     /// Run a gateway, which carries requests between clusters.
@@ -28,11 +26,11 @@ pub enum RoleCommand {
 }
 
 #[derive(Debug, Args)]
-#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true, arg_required_else_help = true)]
 pub struct FederationArgs {
     #[command(subcommand)]
     pub command: Option<MembersCommand>,
-    /// Read the configuration from this file.
+    /// Run the cluster's federation server with this configuration, as its container does.
     #[arg(long, value_name = "FILE", required = true)]
     pub config: Option<PathBuf>,
 }
