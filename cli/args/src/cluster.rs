@@ -51,7 +51,7 @@ pub enum ClusterCommand {
     /// Tell a cluster the new address of another one that it has lost; this needs no quorum.
     ///
     /// The address is dialled until the other cluster publishes new ones, also after a restart. Whoever answers there
-    /// still has to prove its identity.
+    /// still has to prove its identity. Exits with 1 if the other cluster is not reached there.
     Address(AddressArgs),
     /// Make a cluster the only voter in a mesh of two clusters.
     ///

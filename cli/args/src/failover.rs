@@ -114,6 +114,7 @@ pub enum FailoverCommand {
     /// Test the failure of a cluster: drain it at once, watch error rates, and print a report.
     ///
     /// Traffic returns when error rates rise, at Ctrl-C, after --for, or with `isthmus cluster undrain`.
+    /// Exits with 1 if the drill was aborted, or more requests failed than before.
     Drill {
         /// Choose the cluster.
         #[arg(add = complete_cluster())]
@@ -179,7 +180,7 @@ pub struct QueryArgs {
 
 #[derive(Debug, Default, Args)]
 pub struct ControlSelector {
-    /// Ask only this cluster's control plane.
+    /// The cluster that receives the command.
     ///
     /// By default, `isthmus failover` asks all clusters, and lists come from the first one that responds. Changes go to an
     /// operator cluster, or else to the affected one.

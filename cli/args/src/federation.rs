@@ -97,8 +97,10 @@ pub enum MembersCommand {
 /// Selects a federation member.
 #[derive(Debug, Args)]
 pub struct MemberSelector {
-    /// Send the command to this cluster of the mesh on this machine [default: the first cluster; for `join`, the one in
-    /// the token].
+    /// The cluster that receives the command.
+    ///
+    /// The default is the cluster of the context. On this machine it is the first cluster, or for `join` the one in the
+    /// token.
     #[arg(long, value_name = "CLUSTER", add = complete_cluster())]
     pub at: Option<ClusterName>,
     /// Send the command to the federation server with this admin address, such as 127.1.2.1:15000.

@@ -17,6 +17,7 @@ pub enum LinkCommand {
     /// Measure what the link between two clusters carries in each direction, and its latency meanwhile.
     ///
     /// The test fills the link, so requests that cross it are slower while it runs.
+    /// Exits with 1 if a phase could not be measured.
     Test(LinkTestArgs),
     #[command(flatten)]
     Network(NetworkCommand),

@@ -13,7 +13,8 @@ use super::{
 pub enum RolloutCommand {
     /// Show each cluster's revision and canary weight, and which clusters it waits for.
     ///
-    /// Exits with 1 if the current revision of a cluster was rolled back.
+    /// One cluster is enough to ask. Exits with 1 if the current revision of a cluster was rolled back, or if the
+    /// service has no rollout.
     Status {
         /// The only service to show, as reviews.bookinfo or bookinfo/reviews.
         #[arg(add = complete_service())]
@@ -24,7 +25,7 @@ pub enum RolloutCommand {
     /// Let the revisions that wait for a cluster go on without it.
     ///
     /// It counts in each cluster that the command reaches, and in the clusters of which those are operators. The next
-    /// revision waits for the cluster again.
+    /// revision waits for the cluster again. Exits with 1 if no revision waits.
     Skip(SkipArgs),
 }
 

@@ -37,6 +37,7 @@ pub enum Command {
     /// Start a mesh of several clusters on this machine, with a demo application.
     ///
     /// Shows the state of the mesh until Ctrl-C stops it. With --detach, the mesh keeps running in the background.
+    /// The default of --state-dir is ~/.local/state/isthmus.
     Up(UpArgs),
     /// Stop the mesh on this machine.
     Down,
@@ -78,6 +79,9 @@ pub enum Command {
     #[command(flatten)]
     List(ListCommand),
     /// Send a request to a service, and show every hop with its duration and identity.
+    ///
+    /// A short name stands for the svc.clusterset.local name if the service has one. Exits with 1 if there is no
+    /// response, or a 5xx.
     Trace(TraceArgs),
     #[command(flatten)]
     Federation(FederationCommand),
@@ -128,7 +132,8 @@ pub enum Command {
     Inject(InjectArgs),
     /// Print a script that lets your shell complete commands, clusters and services.
     ///
-    /// Enable it in bash with: source <(isthmus completion bash)
+    /// Enable it in bash with `source <(isthmus completion bash)`, in zsh likewise after compinit, and in fish with
+    /// `isthmus completion fish | source`. Names come from the mesh on this machine.
     Completion {
         /// Print the script for this shell.
         shell: clap_complete::Shell,

@@ -15,5 +15,6 @@ mod failover;
 mod inject;
 mod install;
 mod link;
+mod reference;
 mod support;
 mod up;
