@@ -144,7 +144,7 @@ fn every_listing_has_json_output(mesh: &TestMesh) {
         (&["config"], "reviews.yaml"),
         (&["cluster", "list"], "us-east"),
         (&["service", "list", "-n", "bookinfo"], "bookinfo/reviews"),
-        (&["trust", "status"], "ACCEPTED BY"),
+        (&["trust", "status"], "us-east"),
         (&["trace", "curl", "reviews.bookinfo/reviews/0"], "200 OK"),
         (&["trace", "bookinfo/curl@us-east", "reviews.bookinfo/reviews/0"], "200 OK"),
         (&["proxy-config", "routes", "bookinfo/curl"], "reviews"),
@@ -166,6 +166,9 @@ fn every_listing_has_json_output(mesh: &TestMesh) {
         let json = mesh.run_ok(&[args, &["-o", "json"]].concat());
         let value: serde_json::Value = serde_json::from_str(&json).unwrap_or_else(|error| panic!("{error}: {json}"));
         assert!(value.to_string().contains(part), "{part} is not in {value}");
+        let yaml = mesh.run_ok(&[args, &["-o", "yaml"]].concat());
+        let value: serde_json::Value = serde_saphyr::from_str(&yaml).unwrap_or_else(|error| panic!("{error}: {yaml}"));
+        assert!(!yaml.starts_with(['{', '[']) && !value.is_string() && value.to_string().contains(part), "{yaml}");
     }
     for shell in ["bash", "zsh", "fish"] {
         assert!(mesh.run_ok(&["completion", shell]).contains("ISTHMUS_COMPLETE"), "{shell}");
