@@ -8,6 +8,9 @@ use isthmus_args::{COMPONENTS, GROUPS};
 /// An argument that this many commands have alike is described once.
 const SHARED_FROM: usize = 3;
 
+/// Commands with many options that only shape a trial on one machine. The page leaves these options to the help.
+const TRIAL_COMMANDS: [&str; 4] = ["up", "link set", "link cut", "link heal"];
+
 /// The number of commands that have each argument, by the argument's line.
 type Uses = BTreeMap<String, usize>;
 
@@ -17,11 +20,11 @@ fn the_manual_lists_every_command() {
     root.build();
     let find = |name: &str| root.find_subcommand(name).unwrap();
     let mut uses = Uses::new();
-    for argument in leaves(&root).into_iter().flat_map(arguments) {
+    for argument in leaves(&root).into_iter().flat_map(described_arguments) {
         *uses.entry(line(argument)).or_default() += 1;
     }
     let mut text: String = root.get_arguments().filter(|argument| argument.is_global_set()).map(line).collect();
-    text += "\nThese arguments mean the same in each command that names them without a description:\n\n";
+    text += "\nThese options mean the same in each command that names them without a description:\n\n";
     text.extend(uses.iter().filter(|(_, count)| **count >= SHARED_FROM).map(|(line, _)| line.as_str()));
     for (task, names) in GROUPS {
         text += &format!("\n## {task}\n");
@@ -48,9 +51,18 @@ fn arguments(command: &Command) -> impl Iterator<Item = &Arg> {
     command.get_arguments().filter(is_own).filter(|argument| !argument.is_hide_set())
 }
 
+/// Leaves out required names and paths, which the usage line explains.
+fn described_arguments(command: &Command) -> impl Iterator<Item = &Arg> {
+    arguments(command).filter(|argument| {
+        !argument.is_positional() || !argument.is_required_set() || !argument.get_possible_values().is_empty()
+    })
+}
+
 fn section(command: &Command, uses: &Uses) -> String {
-    let (shared, own): (Vec<_>, Vec<_>) = arguments(command).partition(|argument| uses[&line(argument)] >= SHARED_FROM);
-    let mut usage = command.get_bin_name().unwrap().trim_start_matches("isthmus ").to_owned();
+    let (shared, own): (Vec<_>, Vec<_>) =
+        described_arguments(command).partition(|argument| uses[&line(argument)] >= SHARED_FROM);
+    let name = command.get_bin_name().unwrap().trim_start_matches("isthmus ");
+    let mut usage = name.to_owned();
     usage.extend(command.get_visible_aliases().map(|alias| format!("|{alias}")));
     for argument in arguments(command).filter(|argument| argument.is_positional() || argument.is_required_set()) {
         usage += &format!(" {argument}");
@@ -59,7 +71,9 @@ fn section(command: &Command, uses: &Uses) -> String {
     let shared = if shared.is_empty() { String::new() } else { format!(" `[--{}]`", shared.join("|--")) };
     let mut text =
         format!("\n**`{usage}`**{shared}\n\n{}\n", sentences(command.get_long_about().or(command.get_about())));
-    if !own.is_empty() {
+    if TRIAL_COMMANDS.contains(&name) {
+        text += &format!("`isthmus help {name}` lists its options.\n");
+    } else if !own.is_empty() {
         text.push('\n');
         text.extend(own.into_iter().map(line));
     }
