@@ -1,9 +1,9 @@
 //! Requests of the application: finds the service, selects a route, forwards the request and records it.
 
 pub(crate) mod dns;
+mod filtering;
 mod passthrough;
 pub(crate) mod pod;
-mod scripted;
 pub(crate) mod stream;
 pub(crate) mod subscription;
 pub(crate) mod udp;
@@ -132,14 +132,15 @@ async fn serve_routed(
 ) -> Response {
     let arrival = routing.arrival(called);
     let chain = worker.shared.filters.chain(arrival.direction);
-    // An ingress has run its scripts together with its policies.
-    if let Some(chain) = chain.as_ref().filter(|chain| chain.has_scripts() && earlier.scripts.is_none())
+    // An ingress has taken its steps together with its policies. The client's sidecar has no policies that an authorizer
+    // could precede, so without scripts it asks all authorizers after routing.
+    if let Some(chain) = chain.as_ref().filter(|chain| chain.has_scripts() && !earlier.has_run_scripts())
         && let Some(called) = called
     {
-        let scripted = scripted::run(worker, chain, routing, called, &mut info, &mut request).await;
-        earlier = scripted.earlier;
-        if scripted.has_other_host {
-            return scripted::serve_by_host(worker, routing, called, earlier, info, request).await;
+        let has_other_host;
+        (earlier, has_other_host) = filtering::admit(worker, chain, routing, called, &mut info, &mut request).await;
+        if has_other_host {
+            return filtering::serve_by_host(worker, routing, called, earlier, info, request).await;
         }
     }
     let denial = info.denial.take();
@@ -148,8 +149,9 @@ async fn serve_routed(
     let service = called.map_or(&worker.shared.passthrough, |called| called.state.destination_service(called.scope));
     let (mut record, mut measurement) = info.record(worker, service, &worker.shared.no_upstream);
     // The filters of the listener come before routing, so routes match the headers as those filters leave them.
-    let mut filters =
-        chain.as_ref().map(|chain| ActiveFilters::begin(worker, chain, arrival, earlier, &mut request, &mut record));
+    let mut filters = chain
+        .as_ref()
+        .map(|chain| ActiveFilters::before_routing(worker, chain, arrival, earlier, &mut request, &mut record));
     let translates_grpc_web = is_grpc_web_port || filters.as_deref().is_some_and(ActiveFilters::translates_grpc_web);
     let translation = if translates_grpc_web && denial.is_none() {
         Translation::begin(worker, &mut request, &mut record, &mut measurement)
@@ -163,7 +165,7 @@ async fn serve_routed(
     let outcome = if let Some(denial) = denial {
         *denial
     } else if let Some(filters) = &mut filters
-        && let Some(answer) = Box::pin(filters.admit(route.id(&record), &mut request, &record)).await
+        && let Some(answer) = Box::pin(filters.after_routing(route.id(&record), &mut request, &record)).await
     {
         answer
     } else {
@@ -181,11 +183,7 @@ async fn serve_routed(
     }
     route.change_response(&mut response, &mut record);
     if let Some(filters) = filters {
-        filters.change_response(&mut response, is_local, &mut record);
-        if filters.has_scripts() {
-            Box::pin(filters.run_scripts(&mut response, &mut record, measurement.began)).await;
-        }
-        filters.compress(&mut response);
+        Box::pin(filters.on_response(&mut response, is_local, &mut record, measurement.began)).await;
     }
     match translation {
         None => record_at_end(worker, measurement, record, response, guard, on_end),

@@ -1,4 +1,4 @@
-//! Runs one Lua script on one message. `filter_chain` decides which scripts run and when, and `isthmus-lua` is the engine.
+//! Runs one Lua script on one message. `chain` decides which scripts run and when, and `isthmus-lua` is the engine.
 //!
 //! | module | purpose |
 //! | --- | --- |

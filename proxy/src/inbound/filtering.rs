@@ -10,7 +10,7 @@ use isthmus_http::{Request, RequestHead, Response};
 
 use super::{Application, Caller};
 use crate::{
-    filters::chain::{ActiveFilters, Authorization, Earlier, Entry, Location, Position, RequestScripts},
+    filters::chain::{self, ActiveFilters, Earlier, Entry, Location},
     protocol::{
         headers::HeadText,
         response::{Pending, error_response},
@@ -32,12 +32,7 @@ pub(super) struct Filtering<'a> {
 
 impl<'a> Filtering<'a> {
     /// `None`: the workload has no inbound filters.
-    pub(super) fn new(
-        worker: &'a Rc<Worker>,
-        caller: &'a Caller,
-        application: &'a Application,
-        connection: &security::Arrival,
-    ) -> Option<Box<Self>> {
+    pub(super) fn new(worker: &'a Rc<Worker>, caller: &'a Caller, application: &'a Application) -> Option<Box<Self>> {
         let chain = worker.shared.filters.chain(Direction::Inbound)?;
         let target_port = application.address.port();
         let snapshot = worker.shared.snapshot.load();
@@ -56,59 +51,46 @@ impl<'a> Filtering<'a> {
             caller: caller.client.identity.as_ref(),
             client: None,
         };
-        let authorization = chain.has_authorizers.then(|| Authorization::new(connection.clone(), None));
-        Some(Box::new(Self { worker, chain, arrival, service, earlier: Earlier { authorization, scripts: None } }))
+        Some(Box::new(Self { worker, chain, arrival, service, earlier: Earlier::default() }))
     }
 
     /// Takes a request through the security policies, and through the scripts and authorizers that stand among them.
-    pub(super) async fn check(
+    pub(super) async fn admit(
         &mut self,
         connection: security::Arrival,
         request: &mut Request,
         record: &Record,
-    ) -> Result<Permit, Box<Denial>> {
-        let mut authorization = self.earlier.authorization.take();
-        if self.chain.has_scripts() {
-            let locate = |head: &RequestHead| Location { route: self.route(head).0.into_owned(), virtual_host: None };
-            let entry = Entry {
-                chain: &self.chain,
-                arrival: self.arrival,
-                connection: Some(&connection),
-                locate: &locate,
-                record,
-            };
-            let mut scripts = RequestScripts::new(self.worker, entry, authorization, request);
-            let admitted = scripts.admit(connection.clone(), request).await;
-            self.earlier = scripts.finish(request);
-            return admitted;
-        }
-        let mut checked = Ok(());
-        if let Some(authorization) = &mut authorization {
-            let (name, origin) = self.route(&request.head);
-            let route = RouteId { name: &name, origin, table: "" };
-            let position = Position { chain: &self.chain, arrival: self.arrival, route };
-            checked = authorization.before_policies(self.worker, position, request, record).await;
-        }
-        self.earlier.authorization = authorization;
-        checked?;
-        security::admit_request(self.worker, connection, request, record, None).await
+    ) -> Result<Option<Permit>, Box<Denial>> {
+        let locate = |head: &RequestHead| Location { route: self.route(head).0.into_owned(), virtual_host: None };
+        let entry = Entry {
+            chain: &self.chain,
+            arrival: self.arrival,
+            connection: Some(&connection),
+            virtual_host: None,
+            locate: &locate,
+            record,
+        };
+        let admission = chain::admit(self.worker, entry, request).await;
+        self.earlier = admission.earlier;
+        admission.verdict
     }
 
     /// Takes a request through the filters. Returns them for its response, and their answer if they give one. A request
     /// that a policy has denied takes no token of a rate limit.
-    pub(super) async fn admit(
+    pub(super) async fn around_routing(
         &mut self,
         request: &mut Request,
         record: &mut Record,
     ) -> (Option<Box<ActiveFilters<'_>>>, Option<Response>) {
         let earlier = std::mem::take(&mut self.earlier);
-        let mut filters = ActiveFilters::begin(self.worker, &self.chain, self.arrival, earlier, request, record);
+        let mut filters =
+            ActiveFilters::before_routing(self.worker, &self.chain, self.arrival, earlier, request, record);
         if record.details.denial().is_some() {
             return (Some(filters), None);
         }
         let (name, origin) = self.route(&request.head);
         let pending = Pending::new(self.worker, record, std::time::Instant::now());
-        let answer = filters.admit(RouteId { name: &name, origin, table: "" }, request, record).await;
+        let answer = filters.after_routing(RouteId { name: &name, origin, table: "" }, request, record).await;
         pending.answered();
         let answer = answer.map(|outcome| {
             record.flag = outcome.flag;

@@ -124,14 +124,14 @@ async fn handle_request(worker: Rc<Worker>, caller: Rc<Caller>, mut request: Req
     let arrival =
         Arrival { original_client: client_of_ingress(&worker, &caller, &request), ..caller.arrival(&application) };
     record.details.forwarded_client = arrival.original_client;
-    let mut filtering = Filtering::new(&worker, &caller, &application, &arrival);
+    let mut filtering = Filtering::new(&worker, &caller, &application);
     let pending = Pending::new(&worker, &record, began);
     let admitted = match &mut filtering {
-        Some(filtering) => Box::pin(filtering.check(arrival, &mut request, &record)).await,
-        None => security::admit_request(&worker, arrival, &mut request, &record, None).await,
+        Some(filtering) => Box::pin(filtering.admit(arrival, &mut request, &record)).await,
+        None => security::admit_request(&worker, arrival, &mut request, &record, None).await.map(Some),
     };
     let (permit, denial) = match admitted {
-        Ok(permit) => (Some(permit), None),
+        Ok(permit) => (permit, None),
         Err(denial) => (None, Some(denial)),
     };
     pending.answered();
@@ -197,7 +197,7 @@ async fn respond(
 ) -> Responded {
     let Delivery { caller, application, version, .. } = delivery;
     let (filters, mut answer) = match &mut filtering {
-        Some(filtering) => Box::pin(filtering.admit(&mut request, record)).await,
+        Some(filtering) => Box::pin(filtering.around_routing(&mut request, record)).await,
         None => (None, None),
     };
     if let Some(denial) = denial {
@@ -227,11 +227,8 @@ async fn respond(
     record.source = caller.peer.labels();
     record.code = response.status.as_u16();
     if let Some(filters) = filters {
-        filters.change_response(&mut response, is_answered || record.flag.is_some(), record);
-        if filters.has_scripts() {
-            Box::pin(filters.run_scripts(&mut response, record, measurement.began)).await;
-        }
-        filters.compress(&mut response);
+        let is_local = is_answered || record.flag.is_some();
+        Box::pin(filters.on_response(&mut response, is_local, record, measurement.began)).await;
     }
     Responded { response, translation, on_end }
 }

@@ -1,6 +1,6 @@
 //! Requests at an ingress. Each one is decided by the servers that are in force when it arrives.
 
-mod scripted;
+mod filtering;
 
 use std::{
     cell::Cell,
@@ -15,7 +15,6 @@ use futures_util::future::OptionFuture;
 use isthmus_core::{
     model::{Actions, DirectResponse, HttpRoute, Redirect, RedirectPort, filter::Direction},
     request::{
-        filter::{Chain, RouteId},
         ingress::{Address, Misdirected, Protocol, VirtualHostRoutes},
         route::{RouteTable, split_authority},
     },
@@ -24,6 +23,7 @@ use isthmus_http::{Refusal, Request, Response, Service, StatusCode, Transport};
 use isthmus_runtime::slots::Slot;
 use tokio::time::sleep;
 
+use self::filtering::Filtering;
 use super::{
     drain,
     headers::{self, Peer},
@@ -31,7 +31,7 @@ use super::{
     settings,
 };
 use crate::{
-    filters::chain::{Authorization, Earlier, Position},
+    filters::chain::{Admission, Earlier},
     outbound,
     protocol::{
         headers::add_missing_host,
@@ -40,10 +40,10 @@ use crate::{
     },
     routing::{
         forward::Outcome,
-        route::{RequestInfo, Routing, SelectedRoute},
+        route::{RequestInfo, Routing},
     },
-    security::{self, Arrival, Denial, Permit, refusal_reason::RefusalReason},
-    telemetry::{Record, details::Downstream},
+    security::{self, Arrival, Permit, refusal_reason::RefusalReason},
+    telemetry::details::Downstream,
     tls::servers::{ClientCertificate, Table},
     worker::Worker,
 };
@@ -79,12 +79,6 @@ fn tables_of<'a>(hosts: Option<&'a [Arc<VirtualHostRoutes>]>, scheme: &str) -> V
         Some([first, ..]) if first.https_redirect && scheme != "https" => vec![&*HTTPS_REDIRECT],
         Some(hosts) => hosts.iter().map(|host| &host.table).collect(),
     }
-}
-
-/// Filters that ask authorizers or run scripts, and the virtual host of a request, by which they may exempt it.
-struct EarlyFilters {
-    chain: Arc<Chain>,
-    virtual_host: Option<String>,
 }
 
 /// A connection that carries HTTP.
@@ -190,8 +184,7 @@ impl Connection {
         let client = original_client.unwrap_or(self.peer.address);
         let (host, _) = split_authority(head.headers.text_of("host"));
         let found = self.routes(&table, host);
-        let early = chain.filter(|chain| chain.has_authorizers || chain.has_scripts());
-        let early = early.map(|chain| Box::new(EarlyFilters { chain, virtual_host: self.virtual_host(&table, host) }));
+        let filtering = chain.map(|chain| self.filtering(chain, &table, host));
         // A slow request must keep only its own routes in memory.
         drop(table);
         let hosts = hosts_in(&found);
@@ -204,12 +197,7 @@ impl Connection {
         let mut response = if found.is_some() {
             let arrival =
                 Arrival { original_client, hides_client: original_client.is_none(), scheme, ..self.arrival.clone() };
-            match early {
-                Some(early) if early.chain.has_scripts() => {
-                    self.with_scripts(arrival, routing, *early, info, request).await
-                }
-                authorizers => self.admit_and_route(arrival, routing, authorizers, info, request).await,
-            }
+            self.admit_and_route(arrival, routing, filtering, info, request).await
         } else {
             // The servers in force would not accept this connection, so the client gets 421 and has to connect again.
             Response {
@@ -226,73 +214,39 @@ impl Connection {
         &self,
         arrival: Arrival,
         routing: Routing<'_>,
-        authorizers: Option<Box<EarlyFilters>>,
+        filtering: Option<Box<Filtering>>,
         mut info: RequestInfo,
         mut request: Request,
     ) -> Response {
         let worker = &self.worker;
-        let mut authorization =
-            authorizers.as_ref().map(|own| Authorization::new(arrival.clone(), own.virtual_host.clone()));
-        let admitted = {
+        let Admission { verdict, earlier, has_other_host } = {
             let record = info.record_of_checks(worker);
             let pending = Pending::new(worker, &record, Instant::now());
-            let admitted = if let Some((own, authorization)) = authorizers.zip(authorization.as_mut())
-                && let Err(denial) =
-                    Box::pin(self.before_policies(&own.chain, authorization, routing, &mut request, &record)).await
-            {
-                Err(denial)
-            } else {
-                security::admit_request(worker, arrival, &mut request, &record, None).await
+            let admission = match filtering {
+                Some(filtering) => Box::pin(self.admit(*filtering, arrival, routing, &mut request, &record)).await,
+                None => Admission::without_filters(
+                    security::admit_request(worker, arrival, &mut request, &record, None).await,
+                ),
             };
             pending.answered();
-            admitted
+            admission
         };
-        self.route(admitted, routing, Earlier { authorization, scripts: None }, info, request).await
-    }
-
-    /// Routes a request that was admitted. One that was denied is only recorded under its route.
-    async fn route(
-        &self,
-        admitted: Result<Permit, Box<Denial>>,
-        routing: Routing<'_>,
-        earlier: Earlier,
-        mut info: RequestInfo,
-        request: Request,
-    ) -> Response {
-        let worker = &self.worker;
-        match admitted {
-            Ok(permit) => {
-                let claims = permit.claims();
-                let routing = Routing { claims: claims.as_deref(), ..routing };
-                permit.respond(pin!(outbound::serve_by_routes(worker, routing, earlier, info, request))).await
-            }
-            Err(denial) => {
-                info.denial = Some(Box::new(Outcome::local(denial.response, denial.flag)));
-                outbound::serve_by_routes(worker, routing, earlier, info, request).await
-            }
+        // A denied request is routed too, but only to be recorded under its route.
+        let permit = verdict.unwrap_or_else(|denial| {
+            info.denial = Some(Box::new(Outcome::local(denial.response, denial.flag)));
+            None
+        });
+        // A host of a server with other TLS settings is misdirected, also if a script has named it.
+        let found = has_other_host.then(|| self.current_routes(&request.head));
+        let tables = found.as_ref().map(|found| tables_of(hosts_in(found), routing.scheme));
+        let claims = permit.as_ref().and_then(Permit::claims);
+        let routing =
+            Routing { tables: tables.as_deref().unwrap_or(routing.tables), claims: claims.as_deref(), ..routing };
+        let responding = pin!(outbound::serve_by_routes(worker, routing, earlier, info, request));
+        match &permit {
+            Some(permit) => permit.respond(responding).await,
+            None => responding.await,
         }
-    }
-
-    /// Asks the authorizers that precede the policies, by the route that the request has so far.
-    async fn before_policies(
-        &self,
-        chain: &Chain,
-        authorization: &mut Authorization,
-        routing: Routing<'_>,
-        request: &mut Request,
-        record: &Record,
-    ) -> Result<(), Box<Denial>> {
-        let name = SelectedRoute::new(&self.worker, routing, None, &request.head).name();
-        let route = RouteId { name: &name, ..RouteId::default() };
-        let position = Position { chain, arrival: routing.arrival(None), route };
-        authorization.before_policies(&self.worker, position, request, record).await
-    }
-
-    /// Returns the name of the virtual host that has the routes for a host.
-    fn virtual_host(&self, table: &Table, host: &str) -> Option<String> {
-        let listener = &table.ports.get(&self.address)?.listener;
-        let (_, server) = listener.server(if self.session.is_some() { &self.downstream.server_name } else { host })?;
-        server.virtual_host(host)
     }
 
     fn routes(&self, table: &Table, host: &str) -> Found {

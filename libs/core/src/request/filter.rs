@@ -36,12 +36,13 @@ pub struct Chain {
     pub formats: Formats,
     /// True if one of them asks an authorizer.
     pub has_authorizers: bool,
-    /// The scripts in their order, with the authorizers among them.
+    /// The scripts and authorizers that run before routing, in their order.
     pub steps: Vec<Step>,
     /// True if a step depends on the route. Otherwise the route need not be chosen before each of them.
     pub steps_need_route: bool,
     /// The filters for whole connections, in their order.
     of_connections: Vec<Filter>,
+    has_scripts: bool,
 }
 
 impl Chain {
@@ -53,15 +54,16 @@ impl Chain {
         filters.sort_by_key(|filter| Reverse(filter.level));
         let formats = Formats::new(filters.iter().filter_map(header_operations));
         let has_authorizers = filters.iter().any(|filter| matches!(filter.action, Action::Authorize(_)));
+        let has_scripts = filters.iter().any(|filter| matches!(filter.action, Action::Script(_)));
         let steps = order::steps(&filters);
         let steps_need_route = filters.iter().any(|filter| depends_on_route(&filter.action));
-        Self { filters, formats, has_authorizers, steps, steps_need_route, of_connections }
+        Self { filters, formats, has_authorizers, steps, steps_need_route, of_connections, has_scripts }
     }
 
     /// Returns true if one of the filters is a script.
     #[must_use]
     pub fn has_scripts(&self) -> bool {
-        !self.steps.is_empty()
+        self.has_scripts
     }
 
     /// Returns the host and port of a cluster that a patch has added. A namespace's own patch comes last, and counts.

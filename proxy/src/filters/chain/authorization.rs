@@ -12,7 +12,7 @@ use isthmus_core::{
 use isthmus_http::{Body, Headers, Request, body::Length};
 
 use crate::{
-    protocol::{headers::HeadText, mesh_headers},
+    protocol::headers::HeadText,
     security::{self, Client, Denial, ResponseHeaders},
     telemetry::Record,
     worker::Worker,
@@ -20,14 +20,22 @@ use crate::{
 
 /// The filters of a proxy, with what they know of a request beside its head.
 #[derive(Clone, Copy)]
-pub(crate) struct Position<'a> {
-    pub(crate) chain: &'a Chain,
-    pub(crate) arrival: Arrival<'a>,
-    pub(crate) route: RouteId<'a>,
+pub(super) struct Position<'a> {
+    pub(super) chain: &'a Chain,
+    pub(super) arrival: Arrival<'a>,
+    pub(super) route: RouteId<'a>,
+}
+
+/// Which authorizers are asked.
+#[derive(Clone, Copy)]
+pub(super) enum Due<'a> {
+    /// The authorizer of a step.
+    Only(&'a ExternalAuthorization),
+    All,
 }
 
 /// The authorizers that one request has passed.
-pub(crate) struct Authorization {
+pub(super) struct Authorization {
     connection: security::Arrival,
     /// The host whose routes an ingress has chosen.
     virtual_host: Option<String>,
@@ -37,12 +45,12 @@ pub(crate) struct Authorization {
 }
 
 impl Authorization {
-    pub(crate) fn new(connection: security::Arrival, virtual_host: Option<String>) -> Box<Self> {
+    pub(super) fn new(connection: security::Arrival, virtual_host: Option<String>) -> Box<Self> {
         Box::new(Self { connection, virtual_host, passed: vec![], response_headers: vec![] })
     }
 
     /// Begins for a client that has proven nothing, such as the sidecar's own application.
-    pub(crate) fn anonymous(record: &Record) -> Box<Self> {
+    pub(super) fn anonymous(record: &Record) -> Box<Self> {
         let downstream = record.details.downstream.as_ref();
         let address = downstream.and_then(|downstream| downstream.remote.parse().ok());
         let local = downstream.and_then(|downstream| downstream.local.parse().ok());
@@ -57,36 +65,6 @@ impl Authorization {
         Self::new(connection, None)
     }
 
-    /// Asks the authorizers that precede the security policies. A denial goes into the record.
-    pub(crate) async fn before_policies(
-        &mut self,
-        worker: &Rc<Worker>,
-        position: Position<'_>,
-        request: &mut Request,
-        record: &Record,
-    ) -> Result<(), Box<Denial>> {
-        let position = Position { arrival: super::with_addresses(position.arrival, record), ..position };
-        let checked = self.check(worker, position, request, record, |own| own.precedes_policies).await;
-        if let Err(denial) = &checked
-            && let Some(decisions) = &record.details.decisions
-        {
-            decisions.denial.get_or_init(|| denial.details.as_str().into());
-        }
-        checked
-    }
-
-    /// Asks one authorizer in its place among scripts, if the route that the request has so far needs it.
-    pub(super) async fn among_scripts(
-        &mut self,
-        worker: &Rc<Worker>,
-        position: Position<'_>,
-        authorizer: &ExternalAuthorization,
-        request: &mut Request,
-        record: &Record,
-    ) -> Result<(), Box<Denial>> {
-        self.check(worker, position, request, record, |own| std::ptr::eq(own, authorizer)).await
-    }
-
     /// Notes that a script has changed what the request asks for. All authorizers are asked again after routing.
     pub(super) fn retarget(&mut self, virtual_host: Option<String>) {
         self.virtual_host = virtual_host;
@@ -94,53 +72,54 @@ impl Authorization {
         self.response_headers.clear();
     }
 
-    /// Asks the remaining authorizers of the final route.
-    pub(super) async fn after_routing(
-        &mut self,
-        worker: &Rc<Worker>,
-        position: Position<'_>,
-        request: &mut Request,
-        record: &Record,
-    ) -> Result<(), Box<Denial>> {
-        let mut checked = self.check(worker, position, request, record, |_| true).await;
-        if let Err(denial) = &mut checked {
-            // The client's sidecar would take these headers for the word of this proxy.
-            let is_of_mesh = |name: &[u8]| name.to_ascii_lowercase().starts_with(mesh_headers::PREFIX.as_bytes());
-            denial.response.headers.retain(|name, _| !is_of_mesh(name));
-        }
-        checked
-    }
-
     /// Adds the headers that the authorizers have for the response.
     pub(super) fn change_response(&self, headers: &mut Headers) {
         self.response_headers.iter().for_each(|changes| changes.apply(headers));
     }
 
-    async fn check(
-        &mut self,
-        worker: &Rc<Worker>,
+    /// Brings a request into the form in which authorizers see it. Returns false if its port has no authorizer.
+    pub(super) fn prepare(
+        &self,
+        worker: &Worker,
         position: Position<'_>,
         request: &mut Request,
-        record: &Record,
-        is_due: impl Fn(&ExternalAuthorization) -> bool,
-    ) -> Result<(), Box<Denial>> {
+    ) -> Result<bool, Box<Denial>> {
         let has_authorizer = position.describe(worker, request, |call| {
             let mut filters = position.chain.filters.iter();
             filters.any(|filter| matches!(filter.action, Action::Authorize(_)) && call.meets(&filter.conditions))
         });
         if !has_authorizer {
-            return Ok(());
+            return Ok(false);
         }
         // An ingress has done this for its routes.
         if position.arrival.direction == Direction::Inbound {
             security::normalize(worker, &self.connection, request)?;
         }
         decline_tunnel(request);
-        let due = position.describe(worker, request, |call| {
+        Ok(true)
+    }
+
+    /// Asks the authorizers that are due, unless the route exempts the request or they have allowed it already.
+    pub(super) async fn ask(
+        &mut self,
+        worker: &Rc<Worker>,
+        position: Position<'_>,
+        due: Due<'_>,
+        request: &mut Request,
+        record: &Record,
+    ) -> Result<(), Box<Denial>> {
+        if !self.prepare(worker, position, request)? {
+            return Ok(());
+        }
+        let enabled = position.describe(worker, request, |call| {
             authorizers(&position.chain.applicable(call), call, self.virtual_host.as_deref())
         });
-        for (origin, own) in due {
-            if is_due(own) && !self.passed.iter().any(|passed| passed == origin) {
+        for (origin, own) in enabled {
+            let is_due = match due {
+                Due::Only(authorizer) => std::ptr::eq(own, authorizer),
+                Due::All => true,
+            };
+            if is_due && !self.passed.iter().any(|passed| passed == origin) {
                 let headers = security::ask(worker, &own.authorizer, &self.connection, request, record).await?;
                 self.response_headers.push(headers);
                 self.passed.push(origin.to_owned());

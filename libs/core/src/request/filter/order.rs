@@ -36,7 +36,7 @@ pub enum Phase {
     Last,
 }
 
-/// A script, or an authorizer that must be asked in its place among scripts.
+/// A script, or an authorizer that is asked before routing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Step {
     /// When it is due.
@@ -51,7 +51,7 @@ enum Entry<'a> {
     Inserted(&'a str, usize),
 }
 
-/// Returns the steps in their order. A chain without scripts has none.
+/// Returns the steps in their order.
 pub(super) fn steps(filters: &[Filter]) -> Vec<Step> {
     let mut steps = vec![];
     let mut phase = Phase::Last;
@@ -64,7 +64,7 @@ pub(super) fn steps(filters: &[Filter]) -> Vec<Step> {
     let action = |step: &Step| filters.get(step.filter).map(|filter| &filter.action);
     let is_script = |step: &Step| matches!(action(step), Some(Action::Script(_)));
     if !steps.iter().any(is_script) {
-        return vec![];
+        return early_authorizers(filters);
     }
     // Authorizers behind the last script are asked after routing, as they are without scripts.
     let late = steps.iter().take_while(|step| step.phase == Phase::Last && !is_script(step)).count();
@@ -77,6 +77,13 @@ pub(super) fn steps(filters: &[Filter]) -> Vec<Step> {
     }
     steps.sort_by_key(|step| step.phase);
     steps
+}
+
+/// Without scripts, an authorizer has one of two places: before all policies, or after routing.
+fn early_authorizers(filters: &[Filter]) -> Vec<Step> {
+    let is_early = |filter: &Filter| matches!(&filter.action, Action::Authorize(own) if own.precedes_policies);
+    let early = filters.iter().enumerate().filter(|(_, filter)| is_early(filter));
+    early.map(|(filter, _)| Step { phase: Phase::First, filter }).collect()
 }
 
 fn chain_of_istio(filters: &[Filter]) -> Vec<Entry<'_>> {

@@ -1,5 +1,4 @@
-//! Runs the Lua scripts of a request in their order, with the security checks and the authorizers in their places among
-//! them. On the response they run in the opposite order.
+//! Takes a request through [`Chain::steps`], with the security policies in their places among the steps.
 
 use std::{rc::Rc, sync::Arc};
 
@@ -12,18 +11,18 @@ use isthmus_core::{
     },
     telemetry::trace_context::request_id,
 };
-use isthmus_http::{Request, RequestHead, Response};
+use isthmus_http::{Request, RequestHead};
 
 use super::{
     Earlier, REQUEST_ID,
-    authorization::{Authorization, Position, decline_tunnel},
+    authorization::{Authorization, Due, Position, decline_tunnel},
+    response::ResponseScripts,
     with_addresses,
 };
 use crate::{
     filters::scripts::{self, Context, Selected},
-    protocol::mesh_headers::RESPONSE_FLAGS,
     security::{self, Denial, Extensions, Permit},
-    telemetry::Record,
+    telemetry::{Record, head::authority},
     worker::Worker,
 };
 
@@ -36,21 +35,49 @@ pub(crate) struct Location {
     pub(crate) virtual_host: Option<String>,
 }
 
-/// How a request has reached the scripts.
+/// How a request has reached the filters.
 pub(crate) struct Entry<'a> {
     pub(crate) chain: &'a Arc<Chain>,
     pub(crate) arrival: Arrival<'a>,
     /// `None`: it is from the sidecar's own application, and no policy applies.
     pub(crate) connection: Option<&'a security::Arrival>,
+    /// The host whose routes an ingress has chosen.
+    pub(crate) virtual_host: Option<String>,
     pub(crate) locate: &'a dyn Fn(&RequestHead) -> Location,
     pub(crate) record: &'a Record,
 }
 
-/// A request on its way through the scripts.
-pub(crate) struct RequestScripts<'a> {
+/// What the steps and the policies have made of a request.
+pub(crate) struct Admission {
+    /// A request to which no policy applies passes without a permit.
+    pub(crate) verdict: Result<Option<Permit>, Box<Denial>>,
+    pub(crate) earlier: Earlier,
+    /// True if the scripts have left it with another host, by which it is to be routed.
+    pub(crate) has_other_host: bool,
+}
+
+impl Admission {
+    /// Returns the admission of a request that has met only the policies.
+    pub(crate) fn without_filters(verdict: Result<Permit, Box<Denial>>) -> Self {
+        Self { verdict: verdict.map(Some), earlier: Earlier::default(), has_other_host: false }
+    }
+}
+
+/// Takes a request through the steps and the security policies. A denial goes into the record.
+pub(crate) async fn admit(worker: &Rc<Worker>, entry: Entry<'_>, request: &mut Request) -> Admission {
+    let mut progress = Progress::new(worker, entry, request);
+    let verdict = progress.run(request).await.inspect_err(|denial| note_denial(progress.entry.record, denial));
+    let has_other_host =
+        progress.context.as_ref().is_some_and(|context| authority(&context.request) != authority(&request.head));
+    Admission { verdict, earlier: progress.finish(request), has_other_host }
+}
+
+/// A request on its way through the steps.
+struct Progress<'a> {
     worker: &'a Rc<Worker>,
     entry: Entry<'a>,
-    context: Rc<Context>,
+    /// `None`: the chain has no scripts.
+    context: Option<Rc<Context>>,
     authorization: Option<Box<Authorization>>,
     /// The steps that have not been taken.
     steps: &'a [Step],
@@ -59,54 +86,50 @@ pub(crate) struct RequestScripts<'a> {
     has_other_target: bool,
 }
 
-impl<'a> RequestScripts<'a> {
-    pub(crate) fn new(
-        worker: &'a Rc<Worker>,
-        entry: Entry<'a>,
-        authorization: Option<Box<Authorization>>,
-        request: &Request,
-    ) -> Self {
+impl<'a> Progress<'a> {
+    fn new(worker: &'a Rc<Worker>, mut entry: Entry<'a>, request: &Request) -> Self {
+        let chain = entry.chain;
         let scheme = entry.connection.map_or("http", |connection| connection.scheme);
-        Self {
-            worker,
-            context: Context::new(worker, entry.chain, &request.head, scheme, entry.record),
-            authorization,
-            steps: &entry.chain.steps,
-            selected: vec![],
-            has_other_target: false,
-            entry: Entry { arrival: with_addresses(entry.arrival, entry.record), ..entry },
+        let context = chain.has_scripts().then(|| Context::new(worker, chain, &request.head, scheme, entry.record));
+        let connection = entry.connection.filter(|_| chain.has_authorizers);
+        let authorization =
+            connection.map(|connection| Authorization::new(connection.clone(), entry.virtual_host.take()));
+        if chain.has_authorizers || chain.has_scripts() {
+            entry.arrival = with_addresses(entry.arrival, entry.record);
+        }
+        Self { worker, entry, context, authorization, steps: &chain.steps, selected: vec![], has_other_target: false }
+    }
+
+    async fn run(&mut self, request: &mut Request) -> Result<Option<Permit>, Box<Denial>> {
+        let worker = self.worker;
+        let record = self.entry.record;
+        let Some(connection) = self.entry.connection else {
+            return self.take_steps(Phase::Last, request).await.map(|()| None);
+        };
+        // The policies must see the request in the same form as the authorizers, even if all of those come later.
+        if let Some(authorization) = &self.authorization {
+            authorization.prepare(worker, self.position(&Location::default()), request)?;
+        }
+        self.take_steps(Phase::First, request).await?;
+        self.has_other_target = false;
+        let extensions: Option<&mut dyn Extensions> = if self.steps.is_empty() { None } else { Some(&mut *self) };
+        let mut permit = security::admit_request(worker, connection.clone(), request, record, extensions).await?;
+        self.set_claims(permit.claims());
+        self.take_steps(Phase::Last, request).await?;
+        if self.has_other_target {
+            Box::pin(permit.authorize_again(worker, request, record)).await?;
+        }
+        Ok(Some(permit))
+    }
+
+    fn set_claims(&self, claims: Option<Arc<Claims>>) {
+        if let Some(context) = &self.context {
+            context.claims.replace(claims);
         }
     }
 
-    /// Takes a request through the scripts and the security policies. A denial goes into the record.
-    pub(crate) async fn admit(
-        &mut self,
-        connection: security::Arrival,
-        request: &mut Request,
-    ) -> Result<Permit, Box<Denial>> {
-        let record = self.entry.record;
-        let admitting = async {
-            self.take_steps(Phase::First, request).await?;
-            self.has_other_target = false;
-            let mut permit = security::admit_request(self.worker, connection, request, record, Some(self)).await?;
-            self.context.claims.replace(permit.claims());
-            self.take_steps(Phase::Last, request).await?;
-            if self.has_other_target {
-                Box::pin(permit.authorize_again(self.worker, request, record)).await?;
-            }
-            Ok(permit)
-        };
-        let admitted: Result<Permit, Box<Denial>> = admitting.await;
-        admitted.inspect_err(|denial| note_denial(record, denial))
-    }
-
-    /// Takes a request of the sidecar's own application through the scripts. A denial goes into the record.
-    pub(crate) async fn run(&mut self, request: &mut Request) -> Result<(), Box<Denial>> {
-        self.take_steps(Phase::Last, request).await.inspect_err(|denial| note_denial(self.entry.record, denial))
-    }
-
     /// Returns what the later filters need. As in Envoy, the scripts that a denied request did not reach see its response.
-    pub(crate) fn finish(mut self, request: &Request) -> Earlier {
+    fn finish(mut self, request: &Request) -> Earlier {
         for step in self.steps {
             if let Some(Action::Script(script)) = self.entry.chain.filters.get(step.filter).map(|it| &it.action) {
                 let selected = self.select(step.filter, script, request);
@@ -114,8 +137,8 @@ impl<'a> RequestScripts<'a> {
             }
         }
         let is_at_ingress = self.entry.arrival.direction == Direction::Ingress;
-        let scripts = ResponseScripts { context: self.context, selected: self.selected, is_at_ingress };
-        Earlier { authorization: self.authorization, scripts: Some(Box::new(scripts)) }
+        let scripts = self.context.map(|context| ResponseScripts { context, selected: self.selected, is_at_ingress });
+        Earlier { authorization: self.authorization, scripts: scripts.map(Box::new) }
     }
 
     async fn take_steps(&mut self, until: Phase, request: &mut Request) -> Result<(), Box<Denial>> {
@@ -129,7 +152,7 @@ impl<'a> RequestScripts<'a> {
                     let position = self.position(&location);
                     let record = self.entry.record;
                     let authorization = self.authorization.get_or_insert_with(|| Authorization::anonymous(record));
-                    Box::pin(authorization.among_scripts(self.worker, position, authorizer, request, record)).await?;
+                    Box::pin(authorization.ask(self.worker, position, Due::Only(authorizer), request, record)).await?;
                 }
                 _ => {}
             }
@@ -144,9 +167,11 @@ impl<'a> RequestScripts<'a> {
             }
             self.prepare(request)?;
         }
-        let Some(selected) = self.select(filter, script, request) else { return Ok(()) };
+        let Some((selected, context)) = self.select(filter, script, request).zip(self.context.as_ref()) else {
+            return Ok(());
+        };
         self.selected.push(selected.clone());
-        let changes = scripts::on_request(&self.context, &selected, request).await.map_err(|reply| {
+        let changes = scripts::on_request(context, &selected, request).await.map_err(|reply| {
             // Its state is gone. Loading it again for the response would only repeat the failure, or the work.
             if reply.is_failure() {
                 self.selected.pop();
@@ -208,7 +233,7 @@ impl<'a> RequestScripts<'a> {
             let filter_context = code.context.filter(|context| !context.is_empty()).cloned().map(Rc::new);
             Some(Selected { program: programs.program(code.source), filter, filter_context })
         });
-        self.context.route.replace(location.route);
+        self.context.as_ref()?.route.replace(location.route);
         selected
     }
 
@@ -225,14 +250,14 @@ impl<'a> RequestScripts<'a> {
     }
 }
 
-impl Extensions for RequestScripts<'_> {
+impl Extensions for Progress<'_> {
     fn run_until<'a>(
         &'a mut self,
         phase: Phase,
         claims: Option<Arc<Claims>>,
         request: &'a mut Request,
     ) -> LocalBoxFuture<'a, Result<(), Box<Denial>>> {
-        self.context.claims.replace(claims);
+        self.set_claims(claims);
         Box::pin(self.take_steps(phase, request))
     }
 }
@@ -240,32 +265,5 @@ impl Extensions for RequestScripts<'_> {
 fn note_denial(record: &Record, denial: &Denial) {
     if let Some(decisions) = &record.details.decisions {
         decisions.denial.get_or_init(|| denial.details.as_str().into());
-    }
-}
-
-/// The scripts that see the response.
-pub(crate) struct ResponseScripts {
-    context: Rc<Context>,
-    selected: Vec<Selected>,
-    is_at_ingress: bool,
-}
-
-impl ResponseScripts {
-    /// Lets logs and metrics read the metadata of the scripts.
-    pub(super) fn describe(&self, record: &mut Record) {
-        record.details.script_metadata = Some(Rc::clone(&self.context.metadata));
-    }
-
-    pub(super) async fn run(&self, response: &mut Response) {
-        for script in self.selected.iter().rev() {
-            let has_other_body = scripts::on_response(&self.context, script, response).await;
-            // By this header the ingress would replace the script's page with its own text for the error.
-            if has_other_body && self.is_at_ingress {
-                response.headers.remove(RESPONSE_FLAGS);
-            }
-        }
-        if !self.selected.is_empty() {
-            scripts::fit_framing(response, &self.context.request.method);
-        }
     }
 }

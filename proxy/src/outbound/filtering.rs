@@ -1,4 +1,4 @@
-//! Requests of the application at a sidecar with Lua scripts, which run before routing and may name another service.
+//! Tells the filters of the proxy how a request of the application arrived, and follows a host that they have set.
 //!
 //! The futures are boxed here, so that they take no room in the requests of a sidecar without scripts.
 
@@ -10,7 +10,7 @@ use isthmus_http::{Request, RequestHead, Response};
 
 use super::serve_routed;
 use crate::{
-    filters::chain::{Earlier, Entry, Location, RequestScripts},
+    filters::chain::{self, Earlier, Entry, Location},
     protocol::response::Pending,
     routing::{
         forward::Outcome,
@@ -20,38 +20,37 @@ use crate::{
     worker::Worker,
 };
 
-/// What the scripts have left of a request.
-pub(super) struct Scripted {
-    pub(super) earlier: Earlier,
-    pub(super) has_other_host: bool,
-}
-
-/// Takes a request through the scripts. If one of them answers it, that answer becomes the denial in `info`.
+/// Takes a request through the steps of the filters, whose answer becomes the denial in `info`. Returns what the later
+/// filters need, and whether the request has another host now.
 #[inline(never)]
-pub(super) fn run<'a>(
+pub(super) fn admit<'a>(
     worker: &'a Rc<Worker>,
     chain: &'a Arc<Chain>,
     routing: Routing<'a>,
     called: Called<'a>,
     info: &'a mut RequestInfo,
     request: &'a mut Request,
-) -> LocalBoxFuture<'a, Scripted> {
+) -> LocalBoxFuture<'a, (Earlier, bool)> {
     Box::pin(async move {
-        let original = Rc::clone(&request.head);
         let record = info.record_of_checks(worker);
         let locate = |head: &RequestHead| Location {
             route: SelectedRoute::new(worker, routing, Some(called), head).name(),
             virtual_host: None,
         };
-        let entry =
-            Entry { chain, arrival: routing.arrival(Some(called)), connection: None, locate: &locate, record: &record };
-        let mut scripts = RequestScripts::new(worker, entry, None, request);
+        let entry = Entry {
+            chain,
+            arrival: routing.arrival(Some(called)),
+            connection: None,
+            virtual_host: None,
+            locate: &locate,
+            record: &record,
+        };
         let pending = Pending::new(worker, &record, Instant::now());
-        let result = scripts.run(request).await;
+        let admission = chain::admit(worker, entry, request).await;
         pending.answered();
-        info.denial = result.err().map(|denial| Box::new(Outcome::local(denial.response, denial.flag)));
+        info.denial = admission.verdict.err().map(|denial| Box::new(Outcome::local(denial.response, denial.flag)));
         info.head = Head::new(&request.head);
-        Scripted { earlier: scripts.finish(request), has_other_host: authority(&request.head) != authority(&original) }
+        (admission.earlier, admission.has_other_host)
     })
 }
 

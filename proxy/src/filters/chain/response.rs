@@ -1,0 +1,128 @@
+//! Takes a response through the filters that its request has met.
+
+use std::{
+    rc::Rc,
+    task::{Context, Poll, Waker},
+    time::Instant,
+};
+
+use isthmus_core::{
+    model::filter::{Action, ReplyMapper},
+    request::{
+        filter::{format_reply, reply_mapper},
+        rate_limit::quota_headers,
+    },
+};
+use isthmus_http::{Body, Response, body::Frame};
+
+use super::{ActiveFilters, REQUEST_ID, applies};
+use crate::{
+    filters::scripts::{self, Selected},
+    protocol::{headers::change_response, local_reply::final_status, mesh_headers::RESPONSE_FLAGS, response::Pending},
+    telemetry::Record,
+};
+
+impl ActiveFilters<'_> {
+    /// Runs all filters of the response. `is_local` is true if this proxy made the response itself.
+    pub(crate) async fn on_response(
+        &self,
+        response: &mut Response,
+        is_local: bool,
+        record: &mut Record,
+        began: Instant,
+    ) {
+        self.change_response(response, is_local, record);
+        if let Some(scripts) = &self.scripts {
+            let pending = Pending::new(self.worker, record, began);
+            scripts.run(response).await;
+            pending.answered();
+            record.code = response.status.as_u16();
+        }
+        if let Some(compression) = &self.compression {
+            compression.apply(response);
+        }
+    }
+
+    fn change_response(&self, response: &mut Response, is_local: bool, record: &mut Record) {
+        let formats = &self.chain.formats;
+        for (name, value) in self.quota.iter().flat_map(|(style, bucket, grant)| quota_headers(style, *bucket, *grant))
+        {
+            // If a stricter limit behind this proxy has refused the request, the client needs the headers of that
+            // limit.
+            if is_local || response.status != 429 && !response.headers.contains(RESPONSE_FLAGS) {
+                response.headers.set(name, value.as_bytes());
+            }
+        }
+        for (name, value) in &self.additional {
+            response.headers.append(name, value.as_bytes());
+        }
+        if let Some(authorization) = &self.authorization {
+            authorization.change_response(&mut response.headers);
+        }
+        if let Some(id) = &self.request_id {
+            response.headers.set(REQUEST_ID, id);
+        }
+        if let Some(rejection) = self.rejection {
+            change_response(response, &rejection.headers, formats, record);
+        }
+        if is_local && let Some(mapper) = reply_mapper(&self.applicable, record.code, record.flag) {
+            map_reply(mapper, response, record);
+            change_response(response, &mapper.headers, formats, record);
+        }
+        for filter in &self.applicable {
+            if let Action::ResponseHeaders(change) = &filter.action
+                && applies(change, &response.headers)
+            {
+                change_response(response, &change.operations, formats, record);
+            }
+        }
+    }
+}
+
+/// The scripts that see the response.
+pub(super) struct ResponseScripts {
+    pub(super) context: Rc<scripts::Context>,
+    pub(super) selected: Vec<Selected>,
+    pub(super) is_at_ingress: bool,
+}
+
+impl ResponseScripts {
+    /// Lets logs and metrics read the metadata of the scripts.
+    pub(super) fn describe(&self, record: &mut Record) {
+        record.details.script_metadata = Some(Rc::clone(&self.context.metadata));
+    }
+
+    async fn run(&self, response: &mut Response) {
+        for script in self.selected.iter().rev() {
+            let has_other_body = scripts::on_response(&self.context, script, response).await;
+            // By this header the ingress would replace the script's page with its own text for the error.
+            if has_other_body && self.is_at_ingress {
+                response.headers.remove(RESPONSE_FLAGS);
+            }
+        }
+        if !self.selected.is_empty() {
+            scripts::fit_framing(response, &self.context.request.method);
+        }
+    }
+}
+
+/// Changes the status and body of a response of the proxy. One for gRPC has neither.
+fn map_reply(mapper: &ReplyMapper, response: &mut Response, record: &mut Record) {
+    if record.protocol == "grpc" {
+        return;
+    }
+    record.code = mapper.status.unwrap_or(record.code);
+    response.status = final_status(record.code);
+    if let Some(body) = &mapper.body {
+        response.body = Body::from_bytes(body.clone().into());
+    }
+    if let Some((format, content_type)) = &mapper.format {
+        let text = match response.body.poll_frame(&mut Context::from_waker(Waker::noop())) {
+            Poll::Ready(Some(Ok(Frame::Data(text)))) => text,
+            _ => Default::default(),
+        };
+        response.body =
+            Body::from_bytes(format_reply(format, String::from_utf8_lossy(&text).trim_end(), record).into());
+        response.headers.set("content-type", content_type.as_bytes());
+    }
+}
