@@ -18,7 +18,7 @@ mod rate_limit_service;
 mod response;
 mod steps;
 
-use std::rc::Rc;
+use std::{rc::Rc, time::Instant};
 
 use isthmus_core::{
     model::filter::{Action, Bucket, Direction, Filter, HeaderChange, Level, QuotaHeaders, Rejection},
@@ -78,6 +78,8 @@ pub(crate) struct ActiveFilters<'a> {
     compression: Option<Compression<'a>>,
     /// The ID of the request, if the response gets it.
     request_id: Option<Vec<u8>>,
+    /// When the request left the filters, if scripts will see its response.
+    forwarded_at: Option<Instant>,
 }
 
 impl<'a> ActiveFilters<'a> {
@@ -105,6 +107,7 @@ impl<'a> ActiveFilters<'a> {
             scripts,
             compression: None,
             request_id: None,
+            forwarded_at: None,
         });
         let text = HeadText::new(&request.head);
         let call = Call { head: text.at(worker, arrival.scheme, arrival.port), arrival, route: RouteId::default() };
@@ -160,6 +163,7 @@ impl<'a> ActiveFilters<'a> {
         }
         self.compression = Compression::begin(compressors(&self.applicable), request);
         self.change_request(request, record, |level| level > Level::Listener);
+        self.forwarded_at = self.scripts.is_some().then(Instant::now);
         // A later patch replaces an earlier one, or is inserted before it.
         self.applicable.iter().rev().find_map(|filter| match &filter.action {
             Action::Respond(direct) => {

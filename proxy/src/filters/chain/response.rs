@@ -3,7 +3,7 @@
 use std::{
     rc::Rc,
     task::{Context, Poll, Waker},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use isthmus_core::{
@@ -14,6 +14,7 @@ use isthmus_core::{
     },
 };
 use isthmus_http::{Body, Response, body::Frame};
+use isthmus_lua::Callback;
 
 use super::{ActiveFilters, REQUEST_ID, applies};
 use crate::{
@@ -21,6 +22,9 @@ use crate::{
     protocol::{headers::change_response, local_reply::final_status, mesh_headers::RESPONSE_FLAGS, response::Pending},
     telemetry::Record,
 };
+
+/// The header in which scripts find the milliseconds that the next hop took to respond.
+const SERVICE_TIME: &str = "x-envoy-upstream-service-time";
 
 impl ActiveFilters<'_> {
     /// Runs all filters of the response. `is_local` is true if this proxy made the response itself.
@@ -34,7 +38,8 @@ impl ActiveFilters<'_> {
         self.change_response(response, is_local, record);
         if let Some(scripts) = &self.scripts {
             let pending = Pending::new(self.worker, record, began);
-            scripts.run(response).await;
+            let service_time = self.forwarded_at.filter(|_| !is_local).map(|at| at.elapsed());
+            scripts.run(response, service_time).await;
             pending.answered();
             record.code = response.status.as_u16();
         }
@@ -92,13 +97,23 @@ impl ResponseScripts {
         record.details.script_metadata = Some(Rc::clone(&self.context.metadata));
     }
 
-    async fn run(&self, response: &mut Response) {
+    async fn run(&self, response: &mut Response, service_time: Option<Duration>) {
+        let is_read = self.selected.iter().any(|script| script.program.may_define(Callback::Response));
+        let service_time = service_time.filter(|_| is_read && !response.headers.contains(SERVICE_TIME));
+        let millis = service_time.map(|time| time.as_millis().to_string());
+        if let Some(millis) = &millis {
+            response.headers.append(SERVICE_TIME, millis.as_bytes());
+        }
         for script in self.selected.iter().rev() {
             let has_other_body = scripts::on_response(&self.context, script, response).await;
             // By this header the ingress would replace the script's page with its own text for the error.
             if has_other_body && self.is_at_ingress {
                 response.headers.remove(RESPONSE_FLAGS);
             }
+        }
+        // A client gets the same headers with and without scripts, unless a script has changed them.
+        if millis.is_some_and(|millis| response.headers.text_of(SERVICE_TIME) == millis) {
+            response.headers.remove(SERVICE_TIME);
         }
         if !self.selected.is_empty() {
             scripts::fit_framing(response, &self.context.request.method);

@@ -108,3 +108,16 @@ async fn a_changed_script_applies_to_the_next_request() {
         assert_eq!(client.get("/", &[]).await.received().header("x-version"), expected);
     }
 }
+
+#[tokio::test]
+async fn only_scripts_see_the_time_of_the_upstream() {
+    let script = "function envoy_on_response(handle)
+        handle:headers():add('x-time', handle:headers():get('x-envoy-upstream-service-time'))
+    end";
+    for app in ["curl", "ratings"] {
+        let mesh = YamlMesh::start(&extension("a", app, json!({}), script)).await;
+        let reply = mesh.clients("ratings")[0].get("/", &[]).await;
+        assert!(reply.header("x-time").parse::<u64>().is_ok(), "{app}");
+        assert_eq!(reply.header("x-envoy-upstream-service-time"), "");
+    }
+}
