@@ -45,6 +45,7 @@ struct State {
     waiting_since: Cell<Option<Instant>>,
     has_given_up: Cell<bool>,
     has_receipt: Cell<bool>,
+    request_id: Cell<Option<Box<[u8]>>>,
     /// The task that serves the client.
     server: Cell<Option<Waker>>,
     /// The task that waits for the next hop.
@@ -65,6 +66,17 @@ impl Exchange {
         if let Some(next_hop) = self.0.next_hop.take() {
             next_hop.wake();
         }
+    }
+
+    /// Notes the ID that the response must name, even if the request is cancelled and answered from outside its service.
+    pub fn set_request_id(&self, id: &[u8]) {
+        self.0.request_id.set(Some(id.into()));
+    }
+
+    /// Takes the ID that [`Self::set_request_id`] has noted.
+    #[must_use]
+    pub fn take_request_id(&self) -> Option<Box<[u8]>> {
+        self.0.request_id.take()
     }
 
     /// Sends a receipt to a client that is a proxy of this mesh.

@@ -38,7 +38,7 @@ use self::{
 };
 use crate::{
     protocol::{
-        headers::{HeadText, change_request},
+        headers::{HeadText, REQUEST_ID, change_request},
         local_reply::local_reply,
         mesh_headers,
     },
@@ -46,8 +46,6 @@ use crate::{
     telemetry::Record,
     worker::Worker,
 };
-
-const REQUEST_ID: &str = "x-request-id";
 
 /// The filters that a request has passed together with the security policies, before all others.
 #[derive(Default)]
@@ -127,6 +125,7 @@ impl<'a> ActiveFilters<'a> {
             }
             if is_in_response {
                 self.request_id = request.head.headers.value_of(REQUEST_ID).map(<[u8]>::to_vec);
+                self.request_id.iter().for_each(|id| request.exchange.set_request_id(id));
             }
         }
     }

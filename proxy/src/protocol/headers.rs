@@ -17,6 +17,7 @@ use crate::{
     worker::Worker,
 };
 
+pub(crate) const REQUEST_ID: &str = "x-request-id";
 /// The header in which an ingress names its client.
 pub(crate) const EXTERNAL_ADDRESS: &str = "x-envoy-external-address";
 

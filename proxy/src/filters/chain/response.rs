@@ -16,10 +16,15 @@ use isthmus_core::{
 use isthmus_http::{Body, Response, body::Frame};
 use isthmus_lua::Callback;
 
-use super::{ActiveFilters, REQUEST_ID, applies};
+use super::{ActiveFilters, applies};
 use crate::{
     filters::scripts::{self, Selected},
-    protocol::{headers::change_response, local_reply::final_status, mesh_headers::RESPONSE_FLAGS, response::Pending},
+    protocol::{
+        headers::{REQUEST_ID, change_response},
+        local_reply::final_status,
+        mesh_headers::RESPONSE_FLAGS,
+        response::Pending,
+    },
     telemetry::Record,
 };
 

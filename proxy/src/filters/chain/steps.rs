@@ -14,13 +14,14 @@ use isthmus_core::{
 use isthmus_http::{Request, RequestHead};
 
 use super::{
-    Earlier, REQUEST_ID,
+    Earlier,
     authorization::{Authorization, Due, Position, decline_tunnel},
     response::ResponseScripts,
     with_addresses,
 };
 use crate::{
     filters::scripts::{self, Context, Selected},
+    protocol::headers::REQUEST_ID,
     security::{self, Denial, Extensions, Permit},
     telemetry::{Record, head::authority},
     worker::Worker,

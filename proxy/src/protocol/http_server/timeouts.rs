@@ -16,7 +16,7 @@ use isthmus_http::{
     body::{Polled, Stream},
 };
 
-use crate::protocol::{idle::IdleTimer, local_reply::local_reply};
+use crate::protocol::{headers::REQUEST_ID, idle::IdleTimer, local_reply::local_reply};
 
 /// It stands for no limit, and cannot overflow the clock.
 const TEN_YEARS: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
@@ -149,6 +149,7 @@ impl Service for Timed {
 
 async fn respond(open: Rc<OpenRequest>, mut request: Request) -> Response {
     let head = Rc::clone(&request.head);
+    let exchange = request.exchange.clone();
     request.body = request.body.map_stream(|stream| Box::new(Upload { stream, open: Rc::clone(&open) }));
     let mut calling = open.connection.service.call_boxed(request);
     let answer = poll_fn(|context| match calling.as_mut().poll(context) {
@@ -159,7 +160,11 @@ async fn respond(open: Rc<OpenRequest>, mut request: Request) -> Response {
     let Some(mut response) = answer.await else {
         // As in Envoy, the status says who was silent.
         let status = if open.is_received.get() { 504 } else { 408 };
-        return local_reply(&head, status, None, STREAM_TIMEOUT.as_bytes());
+        let mut response = local_reply(&head, status, None, STREAM_TIMEOUT.as_bytes());
+        if let Some(id) = exchange.take_request_id() {
+            response.headers.append(REQUEST_ID, &id);
+        }
+        return response;
     };
     open.touch();
     response.body = response.body.map_stream(|stream| Box::new(Download { stream, open }));

@@ -195,6 +195,16 @@ async fn idle_connections_and_requests_end() {
     go_away.unwrap();
 }
 
+#[tokio::test]
+async fn the_answer_to_an_idle_request_has_its_id() {
+    let settings =
+        network_filter("v3.HttpConnectionManager, stream_idle_timeout: 0.2s, always_set_request_id_in_response: true");
+    let mesh = YamlMesh::start(&envoy_filter("curl", &settings)).await;
+    let reply = mesh.clients("ratings")[0].get("/", &[("x-hang", "yes"), ("x-request-id", "call-1")]).await;
+    assert_eq!(reply.status, 504);
+    assert_eq!(reply.header("x-request-id"), "call-1");
+}
+
 const COMPRESSOR: &str = "
   - applyTo: HTTP_FILTER
     patch:
