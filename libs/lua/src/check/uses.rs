@@ -88,6 +88,18 @@ pub fn warnings(source: &str) -> Vec<Fault> {
         _ => None,
     });
     faults.extend(hidden.take(1));
+    // The LuaJIT of this proxy accepts these operators, so scripts that are in use may have them.
+    let unportable = script.find(|_, tokens| {
+        let (written, usual) = match tokens {
+            [Symbol("!"), Symbol("="), ..] => ("!=", "~="),
+            [Symbol("!"), ..] => ("!", "not"),
+            [Symbol("&"), Symbol("&"), ..] => ("&&", "and"),
+            [Symbol("|"), Symbol("|"), ..] => ("||", "or"),
+            _ => return None,
+        };
+        Some(format!("`{written}` is not Lua 5.1, so Envoy may refuse the script; write `{usual}`"))
+    });
+    faults.extend(unportable.take(1));
     if !script.tokens.iter().any(|token| matches!(token, Word(name) | Text(name) if names.contains(name))) {
         let reason = format!("the script has no effect; define the function {}", names.join(" or "));
         faults.push(Fault { line: None, reason });

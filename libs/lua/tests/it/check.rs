@@ -67,3 +67,13 @@ fn only_whole_names_count_as_called_clusters() {
     let source = "handle:httpCall(\n'auth', {}); handle:httpCall('outbound|80||' .. host, {})";
     assert_eq!(called_clusters(source), [("auth".into(), 1)]);
 }
+
+#[test]
+fn an_operator_that_lua_lacks_gets_a_warning() {
+    let of = |condition: &str| warnings(&format!("function envoy_on_request()\nif {condition} then end end"));
+    for (condition, remedy) in [("a != 1", "`~=`"), ("!a", "`not`"), ("a && b", "`and`"), ("a || b", "`or`")] {
+        let fault = of(condition).remove(0);
+        assert!(fault.line == Some(2) && fault.reason.ends_with(remedy), "{fault}");
+    }
+    assert_eq!(of("a ~= '!=' --[[ || ]]"), []);
+}
