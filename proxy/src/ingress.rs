@@ -17,7 +17,7 @@ use isthmus_core::{
         ingress::ServerTls,
     },
     request::ingress::{
-        Address, Protocol,
+        Address, ForwardedClient, Protocol,
         proxy_protocol::{self, Header},
     },
 };
@@ -81,10 +81,9 @@ async fn serve_client(
     let proof = session.as_ref().map(|session| session.proof(worker, address, &server_name)).unwrap_or_default();
     let client =
         Rc::new(Client { identity, proof, address: Some(source), proxied_address, server_name, ..Client::default() });
-    let original_client = Some(peer.ip());
+    let original_client = ForwardedClient::Named(peer.ip());
     let scheme = if session.is_some() { "https" } else { "http" };
-    let arrival =
-        Arrival { client, original_client, hides_client: false, destination, is_tcp_port: streams.is_some(), scheme };
+    let arrival = Arrival { client, original_client, destination, is_tcp_port: streams.is_some(), scheme };
     let Some((port, routes)) = streams else {
         return Connection::new(worker, address, peer.ip(), arrival, downstream, session, slot).serve(stream).await;
     };

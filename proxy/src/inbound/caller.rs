@@ -7,7 +7,10 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::{request::admission::CallerId, statement::Protocol};
+use isthmus_core::{
+    request::{admission::CallerId, ingress::ForwardedClient},
+    statement::Protocol,
+};
 use isthmus_http::Transport;
 use isthmus_wire::tunnel::Metadata;
 
@@ -75,8 +78,7 @@ impl Caller {
         let scheme = if self.client.port_tls.get().is_some() { "https" } else { "http" };
         Arrival {
             client: Rc::clone(&self.client),
-            original_client: None,
-            hides_client: false,
+            original_client: ForwardedClient::Peer,
             destination,
             is_tcp_port,
             scheme,

@@ -3,7 +3,6 @@
 
 use std::{
     future::poll_fn,
-    net::IpAddr,
     pin::pin,
     rc::Rc,
     sync::Arc,
@@ -12,7 +11,7 @@ use std::{
 
 use isthmus_core::{
     model::filter::Direction,
-    request::{response_flag::ResponseFlag, route::split_authority},
+    request::{ingress::ForwardedClient, response_flag::ResponseFlag, route::split_authority},
 };
 use isthmus_http::{Method, Refusal, Request, Response, Service, Transport, Version, headers::CLIENT_CERTIFICATE};
 
@@ -123,7 +122,7 @@ async fn handle_request(worker: Rc<Worker>, caller: Rc<Caller>, mut request: Req
     let mut request = Request { body, ..request };
     let arrival =
         Arrival { original_client: client_of_ingress(&worker, &caller, &request), ..caller.arrival(&application) };
-    record.details.forwarded_client = arrival.original_client;
+    record.details.forwarded_client = arrival.named_client();
     let mut filtering = Filtering::new(&worker, &caller, &application);
     let pending = Pending::new(&worker, &record, began);
     let admitted = match &mut filtering {
@@ -324,8 +323,11 @@ fn is_own_ingress(worker: &Worker, caller: &Caller) -> bool {
     caller.client.import.is_none() && caller.client.is_ingress(worker)
 }
 
-fn client_of_ingress(worker: &Worker, caller: &Caller, request: &Request) -> Option<IpAddr> {
-    is_own_ingress(worker, caller).then(|| request.head.headers.text_of(EXTERNAL_ADDRESS).parse().ok())?
+fn client_of_ingress(worker: &Worker, caller: &Caller, request: &Request) -> ForwardedClient {
+    if !is_own_ingress(worker, caller) {
+        return ForwardedClient::Peer;
+    }
+    request.head.headers.text_of(EXTERNAL_ADDRESS).parse().map_or(ForwardedClient::Peer, ForwardedClient::Named)
 }
 
 /// Answers a request for a service that this workload does not offer any more. The client's sidecar sends it elsewhere,

@@ -15,7 +15,7 @@ use futures_util::future::OptionFuture;
 use isthmus_core::{
     model::{Actions, DirectResponse, HttpRoute, Redirect, RedirectPort, filter::Direction},
     request::{
-        ingress::{Address, Misdirected, Protocol, VirtualHostRoutes},
+        ingress::{Address, ForwardedClient, Misdirected, Protocol, VirtualHostRoutes},
         route::{RouteTable, split_authority},
     },
 };
@@ -195,8 +195,8 @@ impl Connection {
         info.translates_grpc_web = hosts.and_then(<[_]>::first).is_some_and(|host| host.grpc_web);
         info.forwarded_client = (client != self.peer.address).then_some(client);
         let mut response = if found.is_some() {
-            let arrival =
-                Arrival { original_client, hides_client: original_client.is_none(), scheme, ..self.arrival.clone() };
+            let original_client = original_client.map_or(ForwardedClient::Unknown, ForwardedClient::Named);
+            let arrival = Arrival { original_client, scheme, ..self.arrival.clone() };
             self.admit_and_route(arrival, routing, filtering, info, request).await
         } else {
             // The servers in force would not accept this connection, so the client gets 421 and has to connect again.

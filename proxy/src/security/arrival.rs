@@ -8,7 +8,10 @@ use std::{
 
 use isthmus_core::{
     model::security::MtlsMode,
-    request::authorization::{self, AddressDoubts, CallingProxy, Doubt},
+    request::{
+        authorization::{self, AddressDoubts, CallingProxy, Doubt},
+        ingress::ForwardedClient,
+    },
 };
 
 use super::{
@@ -24,10 +27,8 @@ use crate::{
 #[derive(Clone)]
 pub(crate) struct Arrival {
     pub(crate) client: Rc<Client>,
-    /// The client that a trusted proxy in front has named.
-    pub(crate) original_client: Option<IpAddr>,
-    /// True if a trusted proxy in front has forwarded the request without the address of its client.
-    pub(crate) hides_client: bool,
+    /// What a trusted proxy in front says of the client. An ingress always names its client, unless that is unknown.
+    pub(crate) original_client: ForwardedClient,
     /// The application's address and port, or those of the ingress.
     pub(crate) destination: SocketAddr,
     /// True if that port is declared as TCP or TLS.
@@ -37,6 +38,14 @@ pub(crate) struct Arrival {
 }
 
 impl Arrival {
+    /// Returns the address that a trusted proxy has named.
+    pub(crate) fn named_client(&self) -> Option<IpAddr> {
+        match self.original_client {
+            ForwardedClient::Named(address) => Some(address),
+            ForwardedClient::Peer | ForwardedClient::Unknown => None,
+        }
+    }
+
     /// Returns the policies of the port, if it accepts the connection.
     pub(crate) fn check_peer(&self, worker: &Worker) -> Result<Arc<PortPolicies>, Reason> {
         let policies = worker.shared.policies.of_port(self.destination.port()).ok_or(Reason::NotReady)?;
@@ -73,7 +82,7 @@ impl Arrival {
             is_from_istio: self.client.is_from_istio(),
             source_ip,
             // The address of an ingress must not admit a client that the ingress has not named.
-            remote_ip: self.original_client.or(source_ip).filter(|_| doubts.remote != Doubt::Any),
+            remote_ip: self.named_client().or(source_ip).filter(|_| doubts.remote != Doubt::Any),
             doubts,
             destination_ip: Some(self.destination.ip()),
             port: self.destination.port(),
@@ -85,10 +94,14 @@ impl Arrival {
     /// Returns what else the client's addresses may be. `named` is the original client according to a request.
     pub(super) fn doubts(&self, worker: &Worker, named: Option<IpAddr>) -> AddressDoubts {
         let is_remote = self.client.address.is_none();
-        let named_client = self.original_client.or(named);
+        let named_client = self.named_client().or(named);
         let doubts =
             AddressDoubts::from(CallingProxy { is_remote, is_ingress: self.client.is_ingress(worker), named_client });
-        if self.hides_client { AddressDoubts { remote: Doubt::Any, ..doubts } } else { doubts }
+        if self.original_client == ForwardedClient::Unknown {
+            AddressDoubts { remote: Doubt::Any, ..doubts }
+        } else {
+            doubts
+        }
     }
 
     /// Returns true if only requests with a token may pass. At an undeclared port, a lenient server may take the bytes of

@@ -3,6 +3,7 @@
 
 use std::task::{Context, Poll};
 
+use isthmus_core::request::ingress::ForwardedClient;
 use isthmus_http::{
     Body, Headers,
     body::{Frame, Polled, Stream},
@@ -18,7 +19,7 @@ const PROXY_PREFIXES: [&str; 3] = ["x-forwarded-", "x-envoy-", mesh_headers::PRE
 /// Removes those fields. A sidecar without policies leaves the trailers of the mesh's own workloads as they are.
 pub(super) fn remove_unchecked(trailers: &mut Headers, arrival: &Arrival, passed: &Passed) {
     let policies = &passed.policies;
-    if policies.passes_all() && arrival.original_client.is_none() && !arrival.hides_client {
+    if policies.passes_all() && arrival.original_client == ForwardedClient::Peer {
         return;
     }
     trailers.retain(|bytes, _| {

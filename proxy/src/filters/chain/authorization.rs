@@ -7,7 +7,10 @@ use std::{net::SocketAddr, rc::Rc};
 
 use isthmus_core::{
     model::filter::{Action, Direction, ExternalAuthorization},
-    request::filter::{Arrival, Call, Chain, RouteId, authorizers},
+    request::{
+        filter::{Arrival, Call, Chain, RouteId, authorizers},
+        ingress::ForwardedClient,
+    },
 };
 use isthmus_http::{Body, Headers, Request, body::Length};
 
@@ -56,8 +59,7 @@ impl Authorization {
         let local = downstream.and_then(|downstream| downstream.local.parse().ok());
         let connection = security::Arrival {
             client: Rc::new(Client { address, ..Client::default() }),
-            original_client: None,
-            hides_client: false,
+            original_client: ForwardedClient::Peer,
             destination: local.unwrap_or(SocketAddr::from(([0; 4], 0))),
             is_tcp_port: false,
             scheme: "http",
