@@ -6,6 +6,7 @@ pub(crate) mod filters;
 pub(crate) mod in_flight;
 pub(crate) mod istio;
 pub(crate) mod policies;
+mod readiness;
 pub(crate) mod script_programs;
 
 use std::{
@@ -37,6 +38,7 @@ use self::{
     in_flight::InFlight,
     istio::{Coexistence, certificate::Renewal},
     policies::Policies,
+    readiness::EndpointReadiness,
     script_programs::Programs,
 };
 use crate::{
@@ -105,10 +107,7 @@ pub(crate) struct Shared {
     pub(crate) listening: watch::Sender<u64>,
     /// The generation of the snapshot in force.
     generation: watch::Sender<u64>,
-    /// Counts how often this workload became unready.
-    unready: watch::Sender<u64>,
-    /// True while this workload is an endpoint of services, and none of them uses it.
-    is_unused: watch::Sender<bool>,
+    pub(crate) readiness: EndpointReadiness,
     next_gateway: AtomicU64,
 }
 
@@ -156,8 +155,7 @@ impl Shared {
             reporter: OnceLock::new(),
             listening: watch::Sender::new(0),
             generation: watch::Sender::new(0),
-            unready: watch::Sender::new(0),
-            is_unused: watch::Sender::new(false),
+            readiness: EndpointReadiness::default(),
             next_gateway: AtomicU64::new(0),
         })
     }
@@ -202,26 +200,6 @@ impl Shared {
     /// Changes with the generation of the snapshot: when more changed than where requests go.
     pub(crate) fn changes(&self) -> watch::Receiver<u64> {
         self.generation.subscribe()
-    }
-
-    /// Notifies inbound connections that this workload became unready.
-    pub(crate) fn set_unready(&self) {
-        self.unready.send_modify(|count| *count += 1);
-    }
-
-    pub(crate) fn set_unused(&self, is_unused: bool) {
-        self.is_unused.send_if_modified(|known| std::mem::replace(known, is_unused) != is_unused);
-    }
-
-    /// Completes once no service uses this workload, and at once if none does now.
-    pub(crate) async fn until_unused(&self) {
-        // The sender lives as long as `self`.
-        let _ = self.is_unused.subscribe().wait_for(|is_unused| *is_unused).await;
-    }
-
-    /// Changes when this workload becomes unready.
-    pub(crate) fn unready(&self) -> watch::Receiver<u64> {
-        self.unready.subscribe()
     }
 
     /// Returns one of the local gateways with the best path to the cluster, round robin, without the excluded one. Its

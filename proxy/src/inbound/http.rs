@@ -56,16 +56,16 @@ where
     let has_sidecar = caller.has_sidecar();
     let is_from_istio = caller.client.is_from_istio();
     let shared = Arc::clone(&worker.shared);
-    let mut unready = worker.shared.unready();
-    let shutdown = async move {
+    let unready = shared.readiness.next_unready();
+    let shutdown = async {
         tokio::select! {
             () = drain_announced(&shared) => {}
             // A client's sidecar can use other endpoints. A client without one keeps its connection, as it would
             // without a mesh.
-            Ok(()) = unready.changed(), if has_sidecar => tokio::time::sleep(DRAIN_PROPAGATION).await,
+            () = unready, if has_sidecar => tokio::time::sleep(DRAIN_PROPAGATION).await,
             // Behind Istio's east-west gateway, a client never learns that this pod is leaving. That gateway may also
             // learn of it after this proxy, so connections that come later end too.
-            () = shared.until_unused(), if is_from_istio => tokio::time::sleep(DRAIN_PROPAGATION).await,
+            () = shared.readiness.until_unused(), if is_from_istio => tokio::time::sleep(DRAIN_PROPAGATION).await,
         }
     };
     let service = InboundService { worker, caller: Rc::new(caller) };

@@ -184,7 +184,7 @@ async fn a_pod_that_leaves_ends_the_connections_of_istio_also_those_that_come_la
         let mut idle = TcpStream::connect(entrances[0]).await.unwrap();
         assert!(!ask(&mut idle).await.contains("connection: close"));
 
-        sidecar.worker.shared.set_unused(true);
+        sidecar.worker.shared.readiness.update(false, true);
         let mut busy = TcpStream::connect(entrances[0]).await.unwrap();
         while !ask(&mut busy).await.contains("connection: close") {}
         assert_eq!(idle.read(&mut [0]).await.unwrap(), 0);

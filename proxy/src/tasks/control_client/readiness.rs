@@ -20,10 +20,8 @@ pub(crate) struct LocalReadiness {
 impl LocalReadiness {
     /// Applies changed resources, and tells the inbound connections if the workload has become unready.
     pub(crate) fn follow<'a>(&mut self, shared: &Shared, changed: impl Iterator<Item = &'a Resource>) {
-        if self.became_unready(changed, |endpoint| shared.config.is_this_workload(endpoint)) {
-            shared.set_unready();
-        }
-        shared.set_unused(self.is_unused());
+        let has_become_unready = self.became_unready(changed, |endpoint| shared.config.is_this_workload(endpoint));
+        shared.readiness.update(has_become_unready, self.is_unused());
     }
 
     /// Applies changed resources. Returns true if a service used this workload before and none does now, or if
