@@ -1,5 +1,6 @@
 //! The configuration of a sidecar.
 
+pub(crate) mod labels;
 pub mod pod;
 pub mod probe;
 

@@ -14,7 +14,11 @@ use isthmus_runtime::{
 use tokio::runtime::Builder;
 
 use crate::{
-    config::Config,
+    config::{
+        Config,
+        labels::Labels,
+        pod::{LABELS_PATH, parse_pairs},
+    },
     error::Error,
     inbound::{application_metrics::Scraper, probes},
     ingress,
@@ -26,7 +30,7 @@ use crate::{
         control_client::{self, ConfigDump},
         description, gateway_client, trace, workload_api,
     },
-    telemetry::{Metrics, PeerLabels, metadata, outputs::Outputs, pod_labels},
+    telemetry::{Metrics, PeerLabels, metadata, outputs::Outputs},
     upstream::connect::Connector,
     worker::Shared,
 };
@@ -58,7 +62,8 @@ pub async fn serve(config: Config, drain: Drain) -> Result<(), Error> {
     let admin = Admin::bind(&config.common, "proxy")?;
     let registry = metrics::registry("proxy")?;
     let metrics = Metrics::new(&registry, config.stats_eviction_seconds)?;
-    let (outputs, exports) = Outputs::new(&config, &registry)?;
+    let labels = Labels::of(&config);
+    let (outputs, exports) = Outputs::new(&config, &labels, &registry)?;
     tokio::spawn(Arc::clone(&outputs).follow_rotation());
     let readiness = Readiness::new();
     let has_feed = readiness.require("feed");
@@ -73,7 +78,7 @@ pub async fn serve(config: Config, drain: Drain) -> Result<(), Error> {
         let dump = Arc::clone(&dump);
         move || control_client::dump_as_json(&dump)
     });
-    let admin = admin.router(description::routes(&config, description::fixed_listeners(&config), Arc::clone(&outputs)));
+    let admin = admin.router(description::routes(&config, description::fixed_listeners(&config), labels.clone()));
     let admin = admin.health(probes::routes(&config.probes, config.application, config.capture));
     let mut admin = admin.metrics(metrics.clone());
     if config.ingress.is_some() {
@@ -93,11 +98,11 @@ pub async fn serve(config: Config, drain: Drain) -> Result<(), Error> {
     certificates.add_leaf(&identity);
     workload_api::start(&config, &identity, &drain)?;
     let metadata = metadata::workload_metadata(&config);
-    let labels = PeerLabels::new(metadata.clone(), Some(&identity.spiffe()));
+    let peer_labels = PeerLabels::new(metadata.clone(), Some(&identity.spiffe()));
     // The connections of a pod come from its address anyway.
     let own_address = (!is_in_pod).then_some(config.common.address);
     let connector = Connector::new(identity.clone(), &metadata).with_own_address(own_address);
-    let shared = Shared::new(config.clone(), connector, labels, outputs, Arc::default(), drain.clone());
+    let shared = Shared::new(config.clone(), labels, connector, peer_labels, outputs, Arc::default(), drain.clone());
     let (name, node) = (config.common.name.clone(), config.node.clone());
     let hello = feed::Hello { role: config.feed_role(), name, node };
     let cache = config.common.state_dir.join("feed");
@@ -149,10 +154,18 @@ async fn follow_certificate_files(shared: Arc<Shared>) {
     }
 }
 
+/// Follows `kubectl label`, for as long as the process runs.
 async fn follow_pod_labels(shared: Arc<Shared>) {
-    if shared.config.is_in_pod() {
-        let select_policies = |labels| shared.policies.set_labels(labels, &shared.config, &shared.jwt_keys);
-        pod_labels::follow(Arc::clone(&shared.outputs), select_policies).await;
+    /// Time between two reads. The file is in memory, and the kubelet replaces it as a whole.
+    const INTERVAL: Duration = Duration::from_secs(5);
+    if !shared.config.is_in_pod() {
+        return;
+    }
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        if let Ok(text) = std::fs::read_to_string(LABELS_PATH) {
+            shared.set_labels(parse_pairs(&text));
+        }
     }
 }
 

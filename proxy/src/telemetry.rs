@@ -14,7 +14,6 @@ mod labels;
 pub(crate) mod metadata;
 mod metrics;
 pub(crate) mod outputs;
-pub(crate) mod pod_labels;
 pub(crate) mod queue;
 mod record;
 pub(crate) mod sampling;

@@ -43,7 +43,7 @@ use self::{
 };
 use crate::{
     clock::now,
-    config::Config,
+    config::{Config, labels::Labels},
     jwt::KeyStore,
     snapshot::{Replaced, Snapshot},
     telemetry::{
@@ -71,6 +71,7 @@ pub(crate) struct Shared {
     /// Tells the workloads of a process apart.
     pub(crate) id: u64,
     pub(crate) config: Config,
+    pub(crate) labels: Labels,
     pub(crate) snapshot: ArcSwap<Snapshot>,
     /// Those of the configuration, until the annotations of an ambient pod change.
     pub(crate) captured_ports: ArcSwap<Option<CapturedPorts>>,
@@ -120,6 +121,7 @@ impl Shared {
 
     pub(crate) fn new(
         config: Config,
+        labels: Labels,
         connector: Connector,
         workload_labels: PeerLabels,
         outputs: Arc<Outputs>,
@@ -133,12 +135,13 @@ impl Shared {
             captured_ports: ArcSwap::from_pointee(config.captured_ports.clone()),
             replaced: Replaced::default(),
             admissions: Admissions::default(),
-            filters: Filters::default(),
-            policies: Policies::default(),
+            filters: Filters::new(labels.clone()),
+            policies: Policies::new(labels.clone()),
             tokens: Tokens::new(connector.identity().clone(), config.control.clone()),
             credentials: Credentials::new(connector.network.is_of_pod()),
             istio: Coexistence::new(&config),
             config,
+            labels,
             connector,
             servers: Servers::default(),
             outputs,
@@ -183,6 +186,15 @@ impl Shared {
     /// Returns true if this node proxy takes no new connections for the pod, while the pod itself goes on.
     pub(crate) fn is_retired(&self) -> bool {
         self.network().is_of_pod() && self.drain.is_draining()
+    }
+
+    /// Takes the current labels of the pod. The next request follows them, also on an open connection.
+    pub(crate) fn set_labels(&self, labels: BTreeMap<String, String>) {
+        if self.labels.replace(labels) {
+            self.filters.follow_labels();
+            self.policies.follow_labels(&self.config, &self.jwt_keys);
+            self.outputs.follow_labels();
+        }
     }
 
     /// Puts a new snapshot in force.

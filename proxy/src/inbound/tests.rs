@@ -1,10 +1,11 @@
 //! Plaintext connections while the mode of their port changes. The test stands in for traffic capture and for the feed.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use isthmus_ca::Ca;
 use isthmus_core::model::{
-    Resource,
+    DirectResponse, Resource,
+    filter::{Action, Direction, Filter, Filters, Level},
     security::{MtlsMode, PeerPolicy, Security},
 };
 use isthmus_runtime::{drain::Drain, identity::Identity};
@@ -17,7 +18,7 @@ use tokio::{
 
 use super::*;
 use crate::{
-    config::Config,
+    config::{Config, labels::Labels},
     security,
     snapshot::tests::{common, upsert},
     telemetry::{Metrics, PeerLabels, outputs::Outputs},
@@ -33,9 +34,11 @@ fn worker() -> Rc<Worker> {
         .unwrap();
     let leaf = ca.issue_local(&SpiffeId::new(ca.trust_domain().clone(), "shop", "cart").unwrap()).unwrap();
     let connector = Connector::new(Identity::new(leaf, ca.trust_roots()), &Metadata::default());
-    let (outputs, _) = Outputs::new(&config, &Default::default()).unwrap();
+    let labels = Labels::of(&config);
+    let (outputs, _) = Outputs::new(&config, &labels, &Default::default()).unwrap();
     let shared = Shared::new(
         config,
+        labels,
         connector,
         PeerLabels::new(Metadata::default(), None),
         outputs,
@@ -99,11 +102,47 @@ async fn open_connections_end_when_a_new_label_makes_the_port_strict() {
             client.read_u8().await.unwrap();
             open.push((client, server));
         }
-        shared.policies.set_labels(labels.into(), &shared.config, &shared.jwt_keys);
+        shared.set_labels(labels.into());
         for (mut client, _server) in open {
             let _ = client.read_to_end(&mut vec![]).await;
         }
         assert_eq!(worker.telemetry.borrow().metrics.terminated.with_label_values(&["plaintext"]).get(), 2);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn filters_follow_the_labels_on_an_open_connection() {
+    run(async |worker| {
+        const REQUEST: &str = "HEAD / HTTP/1.1\r\nHost: a\r\n\r\n";
+        let shared = &worker.shared;
+        let labels = |stage: &str| BTreeMap::from([("stage".to_owned(), stage.to_owned())]);
+        let answering = |stage: &str, status| Filter {
+            origin: stage.into(),
+            labels: labels(stage),
+            directions: vec![Direction::Inbound],
+            level: Level::Listener,
+            conditions: vec![],
+            action: Action::Respond(DirectResponse { status, body: vec![] }),
+            is_fallback: false,
+        };
+        let filters = Filters::new(None, vec![answering("open", 200), answering("closed", 403)]);
+        shared.filters.update(&shared.config, false, &[upsert(Resource::Filters(filters))], &[]);
+        require_mtls(shared, &[("mtls".into(), "strict".into())]);
+        let (mut client, _application) = call(&worker, "").await;
+        for (stage, expected) in [("open", "HTTP/1.1 200"), ("closed", "HTTP/1.1 403"), ("open", "HTTP/1.1 200")] {
+            shared.set_labels(labels(stage));
+            client.write_all(REQUEST.as_bytes()).await.unwrap();
+            let mut head = String::new();
+            while !head.ends_with("\r\n\r\n") {
+                head.push(client.read_u8().await.unwrap().into());
+            }
+            assert!(head.starts_with(expected), "{stage}: {head}");
+        }
+
+        let changes = shared.filters.changes();
+        shared.set_labels(labels("open").into_iter().chain([("other".into(), "label".into())]).collect());
+        assert!(!changes.has_changed().unwrap(), "scripts keep their state while the same filters are selected");
     })
     .await;
 }

@@ -19,7 +19,7 @@ use tokio::{
 
 use super::*;
 use crate::{
-    config::Config,
+    config::{Config, labels::Labels},
     routing::forward::connect_by_address,
     snapshot::{
         Builder,
@@ -50,9 +50,11 @@ fn sidecar(account: &str, authorities: &[&Ca]) -> Rc<Worker> {
     let mut roots = own.trust_roots();
     authorities.iter().for_each(|ca| roots.replace(ca.trust_domain(), ca.roots()));
     let connector = Connector::new(Identity::new(leaf, roots), &Metadata::default());
-    let (outputs, _) = Outputs::new(&config, &Default::default()).unwrap();
+    let labels = Labels::of(&config);
+    let (outputs, _) = Outputs::new(&config, &labels, &Default::default()).unwrap();
     let shared = Shared::new(
         config,
+        labels,
         connector,
         PeerLabels::new(Metadata::default(), None),
         outputs,

@@ -27,6 +27,7 @@ use super::{
     status::Statuses,
 };
 use crate::{
+    config::labels::Labels,
     error::Error,
     tasks::{
         control_client::{self, ConfigDump, Follower},
@@ -104,11 +105,12 @@ fn follow_mesh(
     // It has no traffic, so nobody reads these metrics.
     let registry = Registry::new();
     let metrics = Metrics::new(&registry, None)?;
-    let (outputs, _) = Outputs::new(&workload, &registry)?;
+    let labels = Labels::of(&workload);
+    let (outputs, _) = Outputs::new(&workload, &labels, &registry)?;
     let metadata = metadata::workload_metadata(&workload);
-    let labels = PeerLabels::new(metadata.clone(), Some(&identity.spiffe()));
+    let peer_labels = PeerLabels::new(metadata.clone(), Some(&identity.spiffe()));
     let connector = Connector::new(identity, &metadata);
-    let shared = Shared::new(workload, connector, labels, outputs, Arc::default(), running.clone());
+    let shared = Shared::new(workload, labels, connector, peer_labels, outputs, Arc::default(), running.clone());
 
     let mut distribution = Distribution::new();
     let (sender, mut deliveries) = mpsc::unbounded_channel();

@@ -13,9 +13,9 @@ use isthmus_core::{
 };
 use isthmus_runtime::listen;
 
-use crate::{config::Config, telemetry::outputs::Outputs};
+use crate::config::{Config, labels::Labels};
 
-pub(crate) fn routes(config: &Config, listeners: Vec<FixedListener>, outputs: Arc<Outputs>) -> Router {
+pub(crate) fn routes(config: &Config, listeners: Vec<FixedListener>, labels: Labels) -> Router {
     let proxy = Proxy {
         namespace: config.namespace.clone(),
         labels: config.labels.clone(),
@@ -29,7 +29,7 @@ pub(crate) fn routes(config: &Config, listeners: Vec<FixedListener>, outputs: Ar
     };
     let describe = move || {
         let current_labels =
-            Some(outputs.labels()).filter(|labels| *labels != proxy.labels && proxy.ingress_ports.is_none());
+            Some(Arc::unwrap_or_clone(labels.for_enforcement())).filter(|labels| *labels != proxy.labels);
         std::future::ready(Json(Proxy { current_labels, ..proxy.clone() }))
     };
     Router::new().route("/workload", get(describe))

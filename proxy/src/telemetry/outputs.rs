@@ -39,7 +39,7 @@ use super::{
     tap::Taps,
 };
 use crate::{
-    config::{Config, Format},
+    config::{Config, Format, labels::Labels},
     error::Error,
 };
 
@@ -82,8 +82,8 @@ pub(crate) struct Outputs {
     namespace: String,
     own_log: Option<(String, LineFormat)>,
     /// The labels that selectors see. Those in what is reported stay as they were at the start.
-    labels: ArcSwap<BTreeMap<String, String>>,
-    pub(super) resources: Mutex<BTreeMap<String, Telemetry>>,
+    labels: Labels,
+    resources: Mutex<BTreeMap<String, Telemetry>>,
     queues: Mutex<Queues>,
     counters: Counters,
     exports: mpsc::UnboundedSender<(Collector, Receiver)>,
@@ -93,7 +93,7 @@ pub(crate) struct Outputs {
 
 impl Outputs {
     /// Starts with the log of the sidecar's own configuration.
-    pub(crate) fn new(config: &Config, registry: &Registry) -> Result<(Arc<Self>, Exports), Error> {
+    pub(crate) fn new(config: &Config, labels: &Labels, registry: &Registry) -> Result<(Arc<Self>, Exports), Error> {
         let (exports, receiver) = mpsc::unbounded_channel();
         let name = &config.common.name;
         let workload = Workload {
@@ -106,7 +106,7 @@ impl Outputs {
         let (workload, namespace) = (Arc::new(workload), config.namespace.clone());
         let (own_log, counters) = (own_log(config)?, Counters::new(registry)?);
         let (taps, settings, resources, queues, rotations) = Default::default();
-        let labels = ArcSwap::from_pointee(config.labels.clone());
+        let labels = labels.clone();
         let outputs = Self {
             workload,
             taps,
@@ -139,23 +139,15 @@ impl Outputs {
         }
     }
 
-    /// Returns the current labels of the workload.
-    pub(crate) fn labels(&self) -> BTreeMap<String, String> {
-        BTreeMap::clone(&self.labels.load())
-    }
-
-    /// Takes the current labels of the workload.
-    pub(crate) fn set_labels(&self, labels: BTreeMap<String, String>) {
-        if **self.labels.load() != labels {
-            self.labels.store(Arc::new(labels));
-            self.rebuild(&self.resources.lock());
-        }
+    /// Selects the Telemetry objects again, after the labels have changed.
+    pub(crate) fn follow_labels(&self) {
+        self.rebuild(&self.resources.lock());
     }
 
     fn rebuild(&self, resources: &BTreeMap<String, Telemetry>) {
         let [mesh, namespace] = [None, Some(&*self.namespace)].map(|scope| resources.get(&Telemetry::key(scope)));
         let config = mesh.and_then(|mesh| mesh.config.clone()).unwrap_or_default();
-        let labels = self.labels.load();
+        let labels = self.labels.current();
         let specs = mesh.into_iter().chain(namespace).flat_map(|level| level.specs_for(&labels));
         let levels = Levels { config: &config, specs: specs.collect(), own_log: self.own_log.clone() };
         let mut used = Queues::new();
@@ -248,4 +240,30 @@ fn own_log(config: &Config) -> Result<Option<(String, LineFormat)>, Error> {
         access_log::open(&path).map_err(Error::io(format!("cannot open the access log {path}")))?;
     }
     Ok(Some((path, format)))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+    use crate::config::pod::parse_pairs;
+
+    #[test]
+    fn an_object_applies_while_the_pod_has_its_label() {
+        let common = json!({"mesh": "mesh.test", "cluster": "east", "locality": {"region": "r", "zone": "z"},
+            "name": "cart", "address": "127.0.0.1", "state_dir": "/s"});
+        let config = json!({"common": common, "control": "c:1", "namespace": "shop", "service_account": "cart",
+            "application": "127.0.0.1", "access_log": {"format": "off"}});
+        let config = from_value(config).unwrap();
+        let labels = Labels::of(&config);
+        let (outputs, _) = Outputs::new(&config, &labels, &Default::default()).unwrap();
+        let spec = json!({"selector": {"matchLabels": {"a": "b"}}, "tracing": [{"disableContextPropagation": true}]});
+        outputs.resources.lock().insert("telemetry/shop".into(), from_value(json!({"selective": [spec]})).unwrap());
+        for (text, applies) in [("a=\"b\"\napp=\"cart\"", true), ("app=\"cart\"", false)] {
+            assert!(labels.replace(parse_pairs(text)));
+            outputs.follow_labels();
+            assert_eq!(outputs.settings.load()[0].removes_trace_headers, applies);
+        }
+    }
 }

@@ -26,49 +26,74 @@ use isthmus_runtime::{
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::{clock::now, config::Config};
+use crate::{
+    clock::now,
+    config::{Config, labels::Labels},
+};
 
 const DIRECTIONS: [Direction; 3] = [Direction::Inbound, Direction::Outbound, Direction::Ingress];
 /// While control does not answer, one request in this time waits for it, unless the limit fails closed.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The filters that select this workload.
-#[derive(Default)]
 pub(crate) struct Filters {
-    /// By their key in the feed, in which those for all namespaces come first.
-    resources: Mutex<BTreeMap<Arc<str>, Vec<Filter>>>,
+    labels: Labels,
+    inputs: Mutex<Inputs>,
     /// In the order of [`DIRECTIONS`].
     chains: [ArcSwapOption<Chain>; 3],
     changes: watch::Sender<()>,
 }
 
+#[derive(Default)]
+struct Inputs {
+    /// The filters of all labels, by their key in the feed, in which those for all namespaces come first.
+    resources: BTreeMap<Arc<str>, Vec<Filter>>,
+    /// The filters of the chains.
+    selected: Vec<Filter>,
+}
+
 impl Filters {
+    pub(crate) fn new(labels: Labels) -> Self {
+        Self { labels, inputs: Mutex::default(), chains: Default::default(), changes: watch::Sender::default() }
+    }
+
     /// Applies an update of the feed. `is_shared` is true if the process serves other workloads too.
     pub(crate) fn update(&self, config: &Config, is_shared: bool, upserts: &[Upsert], removals: &[String]) {
-        let selects =
-            |filter: &&Filter| filter.labels.iter().all(|(name, value)| config.labels.get(name) == Some(value));
-        let (mut resources, mut is_changed) = (self.resources.lock(), false);
+        let inputs = &mut *self.inputs.lock();
+        let mut is_changed = false;
         for Upsert { key, resource, .. } in upserts {
             if let Resource::Filters(new) = resource
                 && new.namespace.as_ref().is_none_or(|namespace| *namespace == config.namespace)
             {
                 let usable = if is_shared { new.for_shared_process() } else { new.current().collect() };
-                let selected: Vec<_> = usable.into_iter().filter(selects).cloned().collect();
-                // Scripts lose their global variables with each change, so one for other workloads must not count.
-                if resources.get(key) != Some(&selected) {
-                    resources.insert(Arc::clone(key), selected);
-                    is_changed = true;
-                }
+                inputs.resources.insert(Arc::clone(key), usable.into_iter().cloned().collect());
+                is_changed = true;
             }
         }
         for key in removals {
-            is_changed |= resources.remove(key.as_str()).is_some();
+            is_changed |= inputs.resources.remove(key.as_str()).is_some();
         }
-        if !is_changed {
+        if is_changed {
+            self.select(inputs);
+        }
+    }
+
+    /// Selects the filters again, after the labels have changed.
+    pub(crate) fn follow_labels(&self) {
+        self.select(&mut self.inputs.lock());
+    }
+
+    fn select(&self, inputs: &mut Inputs) {
+        let labels = self.labels.for_enforcement();
+        let selects = |filter: &&Filter| filter.labels.iter().all(|(name, value)| labels.get(name) == Some(value));
+        let selected = inputs.resources.values().flatten().filter(selects);
+        // Scripts lose their global variables with each change, so one for other workloads must not count.
+        if selected.clone().eq(&inputs.selected) {
             return;
         }
+        inputs.selected = selected.cloned().collect();
         for (direction, chain) in DIRECTIONS.iter().zip(&self.chains) {
-            let filters = resources.values().flatten().filter(|filter| filter.directions.contains(direction));
+            let filters = inputs.selected.iter().filter(|filter| filter.directions.contains(direction));
             let filters: Vec<_> = filters.cloned().collect();
             chain.store((!filters.is_empty()).then(|| Arc::new(Chain::new(filters))));
         }

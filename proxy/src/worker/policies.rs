@@ -28,7 +28,7 @@ use tokio::sync::watch;
 
 use self::engines::Engines;
 use crate::{
-    config::Config,
+    config::{Config, labels::Labels},
     jwt::{Authenticator, KeyStore},
 };
 
@@ -124,8 +124,8 @@ impl PortPolicies {
 }
 
 /// The policies in force, and the resources that they are made of.
-#[derive(Default)]
 pub(crate) struct Policies {
+    labels: Labels,
     inputs: Mutex<Inputs>,
     /// The key `None` stands for all other ports.
     ports: ArcSwapOption<BTreeMap<Option<u16>, Arc<PortPolicies>>>,
@@ -142,7 +142,7 @@ struct Inputs {
 /// The resources of a complete feed, and the labels by which they select the workload.
 struct Selection {
     resources: Vec<Arc<Security>>,
-    labels: BTreeMap<String, String>,
+    labels: Arc<BTreeMap<String, String>>,
 }
 
 impl Selection {
@@ -152,6 +152,10 @@ impl Selection {
 }
 
 impl Policies {
+    pub(crate) fn new(labels: Labels) -> Self {
+        Self { labels, inputs: Mutex::default(), ports: ArcSwapOption::empty(), changes: watch::Sender::default() }
+    }
+
     /// Takes note of an update of the feed.
     pub(crate) fn stage(&self, upserts: &[Upsert], removals: &[String]) {
         let inputs = &mut *self.inputs.lock();
@@ -180,18 +184,16 @@ impl Policies {
         if std::mem::replace(&mut inputs.is_current, true) {
             return;
         }
-        let labels = inputs.published.as_ref().map_or(&config.labels, |published| &published.labels).clone();
+        let labels = self.labels.for_enforcement();
         let selection = Selection { resources: inputs.staged.values().cloned().collect(), labels };
         self.replace(inputs, selection, config, keys);
     }
 
-    /// Selects the policies by the current labels of the pod. An ingress keeps the labels by which its Gateways select it.
-    pub(crate) fn set_labels(&self, labels: BTreeMap<String, String>, config: &Config, keys: &KeyStore) {
+    /// Selects the policies again, after the labels have changed.
+    pub(crate) fn follow_labels(&self, config: &Config, keys: &KeyStore) {
         let inputs = &mut *self.inputs.lock();
-        if let Some(published) = &inputs.published
-            && published.labels != labels
-            && config.ingress.is_none()
-        {
+        if let Some(published) = &inputs.published {
+            let labels = self.labels.for_enforcement();
             let selection = Selection { resources: published.resources.clone(), labels };
             self.replace(inputs, selection, config, keys);
         }

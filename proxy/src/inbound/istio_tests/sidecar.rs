@@ -36,7 +36,7 @@ use tokio::{
 
 use super::authority::{Authority, TOKEN};
 use crate::{
-    config::Config,
+    config::{Config, labels::Labels},
     inbound::serve_application_port,
     protocol::http_server::serve_http,
     security::review_on_changes,
@@ -78,8 +78,10 @@ impl Sidecar {
         let leaf = ca.issue_local(&SpiffeId::new(ca.trust_domain().clone(), "shop", "db").unwrap()).unwrap();
         let connector = Connector::new(Identity::new(leaf, ca.trust_roots()), &Metadata::default());
         let registry = Registry::new();
-        let (outputs, _) = Outputs::new(&config, &registry).unwrap();
-        let shared = Shared::new(config, connector, PeerLabels::default(), outputs, Arc::default(), Drain::new());
+        let labels = Labels::of(&config);
+        let (outputs, _) = Outputs::new(&config, &labels, &registry).unwrap();
+        let shared =
+            Shared::new(config, labels, connector, PeerLabels::default(), outputs, Arc::default(), Drain::new());
         let worker = Worker::new(0, Arc::clone(&shared), Metrics::new(&registry, None).unwrap());
         let sidecar = Self { worker, certificates: Certificates::default(), registry, directory };
         resources.push(Resource::IstioSettings(Box::new(istio.settings())));

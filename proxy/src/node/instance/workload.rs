@@ -29,6 +29,7 @@ use tokio::sync::{mpsc, watch};
 
 use super::{Node, Subscription};
 use crate::{
+    config::labels::Labels,
     error::Error,
     node::{
         distribution::Delivery,
@@ -87,7 +88,8 @@ impl Workload {
         let label = HashMap::from([(POD_LABEL.to_owned(), config.common.name.clone())]);
         let registry = Registry::new_custom(None, Some(label)).map_err(describe)?;
         let metrics = Metrics::new(&registry, None).map_err(describe)?;
-        let (outputs, exports) = Outputs::new(&config, &registry).map_err(describe)?;
+        let labels = Labels::of(&config);
+        let (outputs, exports) = Outputs::new(&config, &labels, &registry).map_err(describe)?;
         let keys = jwks::Fetcher::new(&registry).map_err(describe)?;
         let certificates = Certificates::default();
         registry.register(Box::new(certificates.clone())).map_err(describe)?;
@@ -102,9 +104,10 @@ impl Workload {
             feed::subscribe_served_by(proxy, &identity, &config.control, hello, cache, drain.clone());
 
         let metadata = metadata::workload_metadata(&config);
-        let labels = PeerLabels::new(metadata.clone(), Some(&identity.spiffe()));
+        let peer_labels = PeerLabels::new(metadata.clone(), Some(&identity.spiffe()));
         let connector = Connector::new(identity, &metadata).in_network(network);
-        let shared = Shared::new(config, connector, labels, outputs, Arc::clone(&node.path_updates), drain.clone());
+        let shared =
+            Shared::new(config, labels, connector, peer_labels, outputs, Arc::clone(&node.path_updates), drain.clone());
         shared.reporter.get_or_init(|| reporter.clone());
         let (trace_sender, traces) = trace::channel();
         tokio::spawn(trace::serve_control(reporter.trace_calls(), trace_sender.clone()));
@@ -160,7 +163,9 @@ impl Workload {
                         return;
                     }
                     let version = pod.borrow_and_update().clone();
-                    version.iter().for_each(|version| self.set_labels(version));
+                    if let Some(ambient) = version.as_ref().and_then(|version| version.ambient()) {
+                        self.shared().set_labels(ambient.labels.clone());
+                    }
                 }
             }
         }
@@ -189,14 +194,6 @@ impl Workload {
         update.ack.refuse(refusals);
     }
 
-    /// As with a sidecar, new labels change which policies and which Telemetry object select the pod.
-    fn set_labels(&self, pod: &NodePod) {
-        let Some(ambient) = pod.ambient() else { return };
-        let shared = self.shared();
-        shared.outputs.set_labels(ambient.labels.clone());
-        shared.policies.set_labels(ambient.labels.clone(), &shared.config, &shared.jwt_keys);
-    }
-
     fn routes(&self, certificates: Certificates) -> Router {
         let shared = self.shared();
         let dump = Arc::clone(&self.follower.dump);
@@ -208,7 +205,7 @@ impl Workload {
         };
         let address = (shared.config.application, ports::INBOUND).into();
         let listeners = vec![FixedListener { address, purpose: "inbound".into() }];
-        description::routes(&shared.config, listeners, Arc::clone(&shared.outputs))
+        description::routes(&shared.config, listeners, shared.labels.clone())
             .merge(shared.outputs.taps.routes())
             .route("/config_dump", get(dump))
             .route("/certificates", get(move || std::future::ready(Json(certificates.rows()))))
