@@ -8,6 +8,7 @@ pub(crate) mod istio;
 pub(crate) mod policies;
 mod readiness;
 pub(crate) mod script_programs;
+mod script_versions;
 
 use std::{
     cell::{OnceCell, RefCell},
@@ -290,7 +291,7 @@ impl Worker {
     }
 
     pub(crate) fn programs(&self) -> &Rc<Programs> {
-        self.programs.get_or_init(|| Programs::start(self.shared.filters.changes()))
+        self.programs.get_or_init(|| Programs::start(&self.shared.filters))
     }
 
     /// Returns the labels of a host outside the mesh.

@@ -22,16 +22,17 @@ mod log;
 use std::{future::poll_fn, rc::Rc, task::Poll};
 
 use isthmus_http::{Body, Request, Response, StatusCode};
-use isthmus_lua::{Callback, Failure, Host, Program};
+use isthmus_lua::{Callback, Failure, Host};
 use serde_json::{Map, Value};
 
 pub(crate) use self::{context::Context, ending::Reply, head::fit_framing};
 use self::{ending::Ending, head::Head, host::ScriptHost};
+use crate::worker::script_programs::Compiled;
 
 /// A script as it was chosen for a request.
 #[derive(Clone)]
 pub(crate) struct Selected {
-    pub(crate) program: Rc<Program>,
+    pub(crate) program: Rc<Compiled>,
     /// The position of its filter in the chain.
     pub(crate) filter: usize,
     pub(crate) filter_context: Option<Rc<Map<String, Value>>>,
@@ -89,7 +90,7 @@ pub(crate) async fn on_response(context: &Rc<Context>, script: &Selected, respon
 
 /// Runs a script until it ends or lets the head go on. In that case the returned body runs the rest of it.
 async fn run(host: &Rc<ScriptHost>, script: &Selected, callback: Callback) -> Result<Body, Ending> {
-    let mut running = Box::pin(Rc::clone(&script.program).run(callback, Rc::<ScriptHost>::clone(host)));
+    let mut running = Box::pin(Rc::clone(host).run(Rc::clone(&script.program), callback));
     let result: Option<Result<(), Failure>> = poll_fn(|task| match running.as_mut().poll(task) {
         Poll::Pending if host.is_streaming() => Poll::Ready(None),
         polled => polled.map(Some),

@@ -26,6 +26,7 @@ use isthmus_runtime::{
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use super::script_versions::ScriptVersions;
 use crate::{
     clock::now,
     config::{Config, labels::Labels},
@@ -39,6 +40,7 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct Filters {
     labels: Labels,
     inputs: Mutex<Inputs>,
+    pub(super) script_versions: Arc<ScriptVersions>,
     /// In the order of [`DIRECTIONS`].
     chains: [ArcSwapOption<Chain>; 3],
     changes: watch::Sender<()>,
@@ -54,7 +56,13 @@ struct Inputs {
 
 impl Filters {
     pub(crate) fn new(labels: Labels) -> Self {
-        Self { labels, inputs: Mutex::default(), chains: Default::default(), changes: watch::Sender::default() }
+        Self {
+            labels,
+            inputs: Mutex::default(),
+            script_versions: Arc::default(),
+            chains: Default::default(),
+            changes: watch::Sender::default(),
+        }
     }
 
     /// Applies an update of the feed. `is_shared` is true if the process serves other workloads too.
@@ -92,6 +100,7 @@ impl Filters {
             return;
         }
         inputs.selected = selected.cloned().collect();
+        self.script_versions.replace(&inputs.selected);
         for (direction, chain) in DIRECTIONS.iter().zip(&self.chains) {
             let filters = inputs.selected.iter().filter(|filter| filter.directions.contains(direction));
             let filters: Vec<_> = filters.cloned().collect();

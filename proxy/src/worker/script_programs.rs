@@ -1,15 +1,16 @@
 //! The compiled scripts of one worker, and what their runs share.
 
 use std::{
-    cell::{Cell, RefCell},
+    cell::{Cell, OnceCell, RefCell},
     collections::HashMap,
     rc::Rc,
     sync::Arc,
 };
 
-use isthmus_lua::{Engine, Program};
-use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, watch};
+use isthmus_lua::{Callback, Engine, Failure, Host, Program};
+use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 
+use super::{filters::Filters, script_versions::ScriptVersions};
 use crate::clock::now;
 
 /// Asynchronous calls that are open at once.
@@ -17,10 +18,31 @@ const MAX_DETACHED_CALLS: usize = 256;
 /// Lines that the scripts of a worker may log in a second.
 const MAX_LINES: u32 = 100;
 
+/// A script on one worker.
+pub(crate) struct Compiled {
+    source: Arc<str>,
+    current: Rc<Program>,
+    has_loaded: Cell<bool>,
+    /// The earlier version that runs since the current one has failed to load.
+    fallback: OnceCell<Rc<Program>>,
+}
+
+impl Compiled {
+    /// Returns false if the script is known not to define a callback.
+    pub(crate) fn may_define(&self, callback: Callback) -> bool {
+        self.in_force().may_define(callback)
+    }
+
+    fn in_force(&self) -> &Rc<Program> {
+        self.fallback.get().unwrap_or(&self.current)
+    }
+}
+
 pub(crate) struct Programs {
     engine: Rc<Engine>,
+    versions: Arc<ScriptVersions>,
     /// By the address of their source. A program keeps its source, so no other source can get that address.
-    compiled: RefCell<HashMap<usize, Rc<Program>>>,
+    compiled: RefCell<HashMap<usize, Rc<Compiled>>>,
     turn: Mutex<()>,
     detached_calls: Arc<Semaphore>,
     /// The second in which the last line was logged, and the lines of that second.
@@ -29,9 +51,11 @@ pub(crate) struct Programs {
 
 impl Programs {
     /// Starts a task that drops all programs whenever the filters change.
-    pub(crate) fn start(mut changes: watch::Receiver<()>) -> Rc<Self> {
+    pub(crate) fn start(filters: &Filters) -> Rc<Self> {
+        let mut changes = filters.changes();
         let programs = Rc::new(Self {
             engine: Rc::default(),
+            versions: Arc::clone(&filters.script_versions),
             compiled: RefCell::default(),
             turn: Mutex::new(()),
             detached_calls: Arc::new(Semaphore::new(MAX_DETACHED_CALLS)),
@@ -48,10 +72,41 @@ impl Programs {
         programs
     }
 
-    pub(crate) fn program(&self, source: &Arc<str>) -> Rc<Program> {
+    pub(crate) fn program(&self, source: &Arc<str>) -> Rc<Compiled> {
         let mut compiled = self.compiled.borrow_mut();
         let program = compiled.entry(source.as_ptr().addr());
-        Rc::clone(program.or_insert_with(|| Program::new(&self.engine, Arc::clone(source))))
+        Rc::clone(program.or_insert_with(|| {
+            let current = Program::new(&self.engine, Arc::clone(source));
+            Rc::new(Compiled {
+                source: Arc::clone(source),
+                current,
+                has_loaded: Cell::new(false),
+                fallback: OnceCell::new(),
+            })
+        }))
+    }
+
+    /// Runs a script, or its last version that has loaded if this one does not. `on_fallback` learns why it does not.
+    pub(crate) async fn run(
+        &self,
+        script: &Compiled,
+        callback: Callback,
+        host: Rc<dyn Host>,
+        on_fallback: impl FnOnce(&Failure),
+    ) -> Result<(), Failure> {
+        if script.fallback.get().is_none() {
+            let result = Rc::clone(&script.current).run(callback, Rc::clone(&host)).await;
+            if matches!(result, Ok(()) | Err(Failure::Error(_))) && !script.has_loaded.replace(true) {
+                self.versions.note_loaded(&script.source);
+            }
+            // An exceeded limit does not count, because clients could bring an earlier version back by their load.
+            let Err(failure @ Failure::Load(_)) = &result else { return result };
+            let Some(earlier) = self.versions.fallback(&script.source) else { return result };
+            on_fallback(failure);
+            script.fallback.get_or_init(|| Program::new(&self.engine, earlier));
+        }
+        // The code outside the functions has no handle, so a failed load has left the message as it was.
+        Rc::clone(script.in_force()).run(callback, host).await
     }
 
     /// Waits until a script that has used up its time slice may go on. Such scripts queue, and the worker does all its other

@@ -7,7 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use isthmus_http::{Body, Headers, RequestHead, Response, StatusCode, body::Length};
-use isthmus_lua::{Call, Change, Ended, Failure, Host, LogLevel, Message, Property, Section, Wait};
+use isthmus_lua::{Call, Callback, Change, Ended, Failure, Host, LogLevel, Message, Property, Section, Wait};
 use serde_json::{Map, Value};
 use tokio::time::timeout;
 
@@ -21,7 +21,7 @@ use super::{
     head::{Head, parse_status},
     log::Log,
 };
-use crate::{protocol::body::buffered::READ_TIMEOUT, telemetry::head::authority};
+use crate::{protocol::body::buffered::READ_TIMEOUT, telemetry::head::authority, worker::script_programs::Compiled};
 
 /// Bytes of the fields that a script may write into one message, with 32 for each as in HTTP/2.
 const MAX_WRITTEN: usize = 256 << 10;
@@ -58,6 +58,14 @@ impl ScriptHost {
 
     pub(super) fn head(&self) -> Ref<'_, Head> {
         self.head.borrow()
+    }
+
+    pub(super) async fn run(self: Rc<Self>, script: Rc<Compiled>, callback: Callback) -> Result<(), Failure> {
+        let on_fallback = |failure: &Failure| {
+            let reason = format!("{failure}; the last version that has loaded stays in force");
+            self.log.failure(failure.label(), &reason, true);
+        };
+        self.context.worker.programs().run(&script, callback, Rc::<Self>::clone(&self), on_fallback).await
     }
 
     /// Records how the run has ended. An error of the script lets the message go on, as in Envoy. An exceeded limit does not,

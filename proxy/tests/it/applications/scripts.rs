@@ -121,3 +121,16 @@ async fn only_scripts_see_the_time_of_the_upstream() {
         assert_eq!(reply.header("x-envoy-upstream-service-time"), "");
     }
 }
+
+#[tokio::test]
+async fn a_script_that_does_not_load_leaves_the_last_working_one_in_force() {
+    let mut mesh = YamlMesh::start("").await;
+    for (version, top_level, expected) in [(1, "", "1"), (2, "error('a')", "1"), (3, "", "3")] {
+        let script = on_request(&format!("headers:add('x-version', {version})")) + top_level;
+        assert_eq!(mesh.apply(&extension("a", "ratings", json!({}), &script)).await, []);
+        for client in mesh.clients("ratings") {
+            assert_eq!(client.get("/", &[]).await.received().header("x-version"), expected);
+        }
+    }
+    assert!(failures(&mesh, "load").await > 0);
+}

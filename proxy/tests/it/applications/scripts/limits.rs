@@ -38,10 +38,11 @@ async fn only_an_error_of_the_script_lets_the_request_pass() {
     let mut mesh = YamlMesh::start("").await;
     let client = mesh.clients("ratings").remove(0);
     for (script, reason, status) in [
+        // It comes first, so that no earlier version stands in for it.
+        (on_request("") + "error('a')", "load", 500),
         (on_request("error('a')"), "error", 200),
         (on_request("local text = ('a'):rep(2^30)"), "memory", 500),
         (on_request("for index = 1, 1e6 do headers:add('a', 'b') end"), "invalid", 500),
-        (on_request("") + "error('a')", "load", 500),
         ("function envoy_on_response() local text = string.rep(1, 2^30) end".into(), "memory", 500),
     ] {
         let before = failures(&mesh, reason).await;
