@@ -12,7 +12,7 @@ use crate::{
     fiber::{Fiber, Progress, Stack},
     host::Host,
     instance::Instance,
-    limits::{MAX_MEMORY, MAX_RETAINED, MAX_RUNS, MAX_SPARES, MEMORY_BUDGET, MEMORY_FLOOR},
+    limits::{MAX_MEMORY, MAX_RETAINED, MAX_RUNS, MAX_SPARES, MEMORY_BUDGET, MEMORY_FLOOR, STACK_COST},
 };
 
 /// The functions that a script may define.
@@ -43,6 +43,17 @@ pub struct Engine {
     spares: Cell<usize>,
     /// The bytes of all instances beyond their floors.
     memory: Cell<usize>,
+    /// All bytes of all instances.
+    footprint: Cell<usize>,
+    meter: Option<Box<dyn Fn(usize)>>,
+}
+
+impl Engine {
+    /// Returns an engine that tells `meter` the bytes of all its instances, running or idle, after each time slice.
+    #[must_use]
+    pub fn metered(meter: impl Fn(usize) + 'static) -> Self {
+        Self { meter: Some(Box::new(meter)), ..Self::default() }
+    }
 }
 
 /// A script with its idle instances.
@@ -128,7 +139,10 @@ impl Program {
         }
         let stack = Stack::new().ok_or(Failure::Overflow)?;
         let own = Instance::new().map_err(|error| Failure::Load(error.to_string()))?;
-        Ok((Rc::new(Accounted { own, engine: Rc::clone(engine), counted: Cell::new(0) }), stack))
+        Ok((
+            Rc::new(Accounted { own, engine: Rc::clone(engine), counted: Cell::new(0), footprint: Cell::new(0) }),
+            stack,
+        ))
     }
 
     /// Keeps an instance for the next run, unless it takes memory that others may need.
@@ -158,6 +172,8 @@ struct Accounted {
     engine: Rc<Engine>,
     /// Its part of the engine's memory.
     counted: Cell<usize>,
+    /// Its part of the engine's footprint.
+    footprint: Cell<usize>,
 }
 
 impl Accounted {
@@ -170,12 +186,17 @@ impl Accounted {
     }
 
     fn count_memory(&self) {
-        self.count(self.own.execution.memory(&self.own.lua).saturating_sub(MEMORY_FLOOR));
+        let heap = self.own.execution.memory(&self.own.lua);
+        self.count(heap.saturating_sub(MEMORY_FLOOR), heap + STACK_COST);
     }
 
-    fn count(&self, bytes: usize) {
+    fn count(&self, bytes: usize, footprint: usize) {
         let engine = &self.engine;
         engine.memory.set(engine.memory.get() - self.counted.replace(bytes) + bytes);
+        engine.footprint.set(engine.footprint.get() - self.footprint.replace(footprint) + footprint);
+        if let Some(meter) = &engine.meter {
+            meter(engine.footprint.get());
+        }
     }
 
     /// Returns true if the instance is small enough to be kept, perhaps after a collection.
@@ -192,7 +213,7 @@ impl Accounted {
 
 impl Drop for Accounted {
     fn drop(&mut self) {
-        self.count(0);
+        self.count(0, 0);
     }
 }
 

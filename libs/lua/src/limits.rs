@@ -29,6 +29,8 @@ pub(crate) const MAX_RETAINED: usize = 8 << 20;
 pub(crate) const MAX_SPARES: usize = 32;
 /// Bytes of address space for the stack of a run. Only the pages that it touches take memory.
 pub(crate) const STACK_SIZE: usize = 1 << 20;
+/// Bytes of that stack that count as memory. It is an estimate of the pages that a run touches.
+pub(crate) const STACK_COST: usize = 32 << 10;
 /// Bytes of that stack at which a run is stopped. The rest is for what can happen between two checks.
 pub(crate) const MAX_STACK_DEPTH: usize = STACK_SIZE / 2;
 /// Stacks in a process. Each takes two of the 65,530 mappings that Linux allows by default.

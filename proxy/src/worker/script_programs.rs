@@ -7,6 +7,7 @@ use std::{
     sync::Arc,
 };
 
+use isthmus_http::memory::Charge;
 use isthmus_lua::{Callback, Engine, Failure, Host, Program};
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 
@@ -53,8 +54,10 @@ impl Programs {
     /// Starts a task that drops all programs whenever the filters change.
     pub(crate) fn start(filters: &Filters) -> Rc<Self> {
         let mut changes = filters.changes();
+        // In the node proxy, the Lua states count against the budget of their pod.
+        let charge = RefCell::new(Charge::new(0));
         let programs = Rc::new(Self {
-            engine: Rc::default(),
+            engine: Rc::new(Engine::metered(move |bytes| charge.borrow_mut().set(bytes))),
             versions: Arc::clone(&filters.script_versions),
             compiled: RefCell::default(),
             turn: Mutex::new(()),

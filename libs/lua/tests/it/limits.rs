@@ -1,8 +1,8 @@
 //! A script harms only its own run.
 
-use std::{rc::Rc, task::Poll};
+use std::{cell::Cell, rc::Rc, task::Poll};
 
-use isthmus_lua::{Failure, limits::MAX_RUNS};
+use isthmus_lua::{Engine, Failure, Program, limits::MAX_RUNS};
 
 use crate::host::{ENDLESS_CALL, Run, program, run};
 
@@ -130,4 +130,23 @@ fn open_runs_are_limited_and_do_not_share_global_variables() {
     assert_eq!(Run::new(&program, "").finish(), Err(Failure::Overflow));
     waiting.pop();
     assert!(Run::new(&program, "").finish().is_ok());
+}
+
+#[test]
+fn the_meter_counts_waiting_and_idle_instances_until_they_are_dropped() {
+    let bytes = Rc::new(Cell::new(0));
+    let metered = Rc::clone(&bytes);
+    let engine = Rc::new(Engine::metered(move |total| metered.set(total)));
+    let waits = format!("if handle:headers():get('input') == 'wait' then {ENDLESS_CALL} end");
+    let source = format!("kept = ('a'):rep(2^20); function envoy_on_request(handle) {waits} end");
+    let program = Program::new(&engine, source.into());
+    let mut waiting = Run::new(&program, "wait");
+    assert!(waiting.settle().is_pending());
+    let of_waiting = bytes.get();
+    assert!(of_waiting > 1 << 20);
+    Run::new(&program, "").finish().unwrap();
+    assert!(bytes.get() > of_waiting + (1 << 20));
+    drop(waiting);
+    drop(program);
+    assert_eq!(bytes.get(), 0);
 }
