@@ -17,14 +17,17 @@
 //! | `distribution` | gives each pod its part of the feed |
 //! | `instance` | one pod, from its certificate to its last connection |
 //! | `scheduler` | divides a thread among pods |
+//! | `memory`, `cgroup` | divides the container's memory among pods |
 //! | `status`, `admin`, `metrics` | what is shown of the pods |
 
 mod admin;
+mod cgroup;
 mod config;
 mod distribution;
 mod instance;
 mod link;
 mod listeners;
+mod memory;
 mod metrics;
 mod run;
 mod scheduler;

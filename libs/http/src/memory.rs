@@ -40,7 +40,7 @@ thread_local! {
 #[derive(Debug)]
 pub struct Budget {
     id: BudgetId,
-    limit: usize,
+    limit: AtomicUsize,
     used: AtomicUsize,
     throttled: AtomicU64,
     overdraft: Arc<Semaphore>,
@@ -57,7 +57,7 @@ impl Budget {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         Arc::new(Self {
             id: BudgetId(NEXT_ID.fetch_add(1, Relaxed)),
-            limit: limit_bytes,
+            limit: AtomicUsize::new(limit_bytes),
             used: AtomicUsize::new(0),
             throttled: AtomicU64::new(0),
             overdraft: Arc::new(Semaphore::new(1)),
@@ -76,8 +76,15 @@ impl Budget {
         self.throttled.load(Relaxed)
     }
 
-    pub(crate) fn limit(&self) -> usize {
-        self.limit
+    /// Returns the bytes from which it is spent.
+    #[must_use]
+    pub fn limit(&self) -> usize {
+        self.limit.load(Relaxed)
+    }
+
+    /// Changes the limit. What is held beyond a lower one stays, and connections follow it from their next read.
+    pub fn set_limit(&self, bytes: usize) {
+        self.limit.store(bytes, Relaxed);
     }
 
     pub(crate) fn count_throttled(&self) {
@@ -130,14 +137,15 @@ pub fn current_id() -> Option<BudgetId> {
 #[inline]
 #[must_use]
 pub fn is_tight() -> bool {
-    with_current(|budget| budget.throttles_from(budget.limit - budget.limit / 4)) == Some(true)
+    let three_quarters = |limit: usize| limit - limit / 4;
+    with_current(|budget| budget.throttles_from(three_quarters(budget.limit()))) == Some(true)
 }
 
 /// Returns true if the caller must hold no more than its floor. That counts as throttling.
 #[inline]
 #[must_use]
 pub fn is_spent() -> bool {
-    with_current(|budget| budget.throttles_from(budget.limit)) == Some(true)
+    with_current(|budget| budget.throttles_from(budget.limit())) == Some(true)
 }
 
 /// Waits until the caller may collect data that is of use only as a whole. While the budget is spent, one caller at a time
@@ -148,7 +156,7 @@ pub async fn wait_for_room() -> Option<OwnedSemaphorePermit> {
     }
     let budget = current()?;
     let mut turn = pin!(Arc::clone(&budget.overdraft).acquire_owned());
-    while budget.used() >= budget.limit {
+    while budget.used() >= budget.limit() {
         if let Ok(permit) = tokio::time::timeout(RECHECK_INTERVAL, &mut turn).await {
             return permit.ok();
         }

@@ -23,7 +23,7 @@ use super::{
     distribution::Delivery,
     link::{Notice, Notices, Order},
     listeners::Listeners,
-    scheduler::{MEMORY_CEILING, Scheduler},
+    scheduler::Scheduler,
     status::{Phase, PodName, Status},
 };
 use crate::{tasks::control_client::registration, upstream::path::PathUpdates, worker::Shared};
@@ -135,11 +135,8 @@ impl Instance {
         }
         // A receiver must not be awaited again after its end.
         threads.retain(|thread| !thread.is_terminated());
-        if self.status.account.has_hit_ceiling() {
-            let mebibytes = MEMORY_CEILING >> 20;
-            return Err(format!(
-                "its connections held more than {mebibytes} MiB and were closed; look for slow readers"
-            ));
+        if let Some(eviction) = self.status.account.memory.eviction() {
+            return Err(eviction.to_string());
         }
         Err("a worker of the pod has failed; see the log of the node proxy".into())
     }

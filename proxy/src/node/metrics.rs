@@ -58,7 +58,7 @@ fn usage(pods: &BTreeMap<String, Arc<Status>>) -> prometheus::Result<Vec<MetricF
         time.with_label_values(&[pod]).inc_by(account.time().as_secs_f64());
         throttled.with_label_values(&[pod.as_str(), "cpu"]).inc_by(account.passed_over());
         throttled.with_label_values(&[pod.as_str(), "connections"]).inc_by(connections.refused());
-        throttled.with_label_values(&[pod.as_str(), "memory"]).inc_by(account.memory.throttled());
+        throttled.with_label_values(&[pod.as_str(), "memory"]).inc_by(account.memory.budget.throttled());
     }
     Ok([time.collect(), throttled.collect()].concat())
 }

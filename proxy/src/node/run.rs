@@ -16,7 +16,7 @@ use prometheus::Registry;
 use tokio::sync::mpsc;
 
 use super::{
-    admin,
+    admin, cgroup,
     config::Config,
     distribution::Distribution,
     instance::Node,
@@ -79,11 +79,13 @@ async fn run(config: Config, drain: &Drain, running: &Drain) -> Result<(), Error
     if drain.unless_draining(feed.until_complete()).await.is_none() {
         return Ok(());
     }
-    let scheduler = Scheduler::start(config.threads()).map_err(Error::io("cannot start a worker thread"))?;
+    let memory_limit = cgroup::memory_limit();
+    let scheduler =
+        Scheduler::start(config.threads(), memory_limit).map_err(Error::io("cannot start a worker thread"))?;
     let (agent, commands) = link::start(config.agent_socket.clone(), running.clone())
         .map_err(Error::io("cannot start the thread that talks to the agent"))?;
     has_feed.set_ready();
-    tracing::info!(node = config.node, threads = config.threads(), "the node proxy runs");
+    tracing::info!(node = config.node, threads = config.threads(), memory_limit, "the node proxy runs");
     let (subscriptions, subscribed) = mpsc::unbounded_channel();
     let node = Node { config, scheduler, path_updates: Arc::clone(&own.path_updates), agent, subscriptions };
     Service::new(node, feed, statuses).run(commands, subscribed, drain).await;

@@ -18,7 +18,7 @@ use std::{
 };
 
 use futures_util::{future::LocalBoxFuture, task::AtomicWaker};
-use isthmus_http::memory::{self, Budget};
+use isthmus_http::memory;
 use parking_lot::Mutex;
 use tokio::{
     sync::{mpsc, oneshot},
@@ -26,43 +26,23 @@ use tokio::{
 };
 
 use self::queue::FairQueue;
+use super::memory::{NodeMemory, PodMemory};
 
-/// The bytes that the connections of a pod may buffer before they are held back.
-const MEMORY_LIMIT: usize = 64 << 20;
-/// The floors of its connections can take a pod beyond that limit. Beyond this one it loses all its connections, as it would
-/// with a sidecar at its memory limit. Otherwise the kernel would end the process, with the connections of all pods.
-pub(super) const MEMORY_CEILING: usize = 8 * MEMORY_LIMIT;
 /// After turns of this length the thread looks for I/O, because a pod that has just got a request may be next.
 const IO_INTERVAL: Duration = Duration::from_micros(100);
 
 /// What one pod takes of all its threads.
+#[derive(Default)]
 pub(super) struct Account {
     nanoseconds: AtomicU64,
     passed_over: AtomicU64,
-    has_hit_ceiling: AtomicBool,
-    pub(super) memory: Arc<Budget>,
-}
-
-impl Default for Account {
-    fn default() -> Self {
-        Self {
-            nanoseconds: AtomicU64::new(0),
-            passed_over: AtomicU64::new(0),
-            has_hit_ceiling: AtomicBool::new(false),
-            memory: Budget::new(MEMORY_LIMIT),
-        }
-    }
+    pub(super) memory: Arc<PodMemory>,
 }
 
 impl Account {
     /// Returns the time of its turns.
     pub(super) fn time(&self) -> Duration {
         Duration::from_nanos(self.nanoseconds.load(Ordering::Relaxed))
-    }
-
-    /// Returns true if a thread has ended the pod at [`MEMORY_CEILING`].
-    pub(super) fn has_hit_ceiling(&self) -> bool {
-        self.has_hit_ceiling.load(Ordering::Relaxed)
     }
 
     /// Returns how often it still had work after a turn, and another pod came first.
@@ -83,7 +63,10 @@ struct Job {
 }
 
 /// The threads. They end when this is dropped.
-pub(super) struct Scheduler(Vec<Thread>);
+pub(super) struct Scheduler {
+    threads: Vec<Thread>,
+    memory: Arc<NodeMemory>,
+}
 
 struct Thread {
     jobs: mpsc::UnboundedSender<Job>,
@@ -91,22 +74,26 @@ struct Thread {
 }
 
 impl Scheduler {
-    pub(super) fn start(threads: usize) -> io::Result<Self> {
+    pub(super) fn start(threads: usize, memory_limit: Option<usize>) -> io::Result<Self> {
+        let memory = Arc::new(NodeMemory::new(memory_limit));
         let start = |number| {
             let (jobs, received) = mpsc::unbounded_channel();
             let pods = Arc::<AtomicUsize>::default();
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             let count = Arc::clone(&pods);
+            let memory = Arc::clone(&memory);
             let thread = std::thread::Builder::new().name(format!("worker-{number}"));
-            thread.spawn(move || runtime.block_on(Turns::new(count).run(received)))?;
+            thread.spawn(move || runtime.block_on(Turns::new(count, memory).run(received)))?;
             Ok(Thread { jobs, pods })
         };
-        (0..threads).map(start).collect::<io::Result<_>>().map(Self)
+        let threads = (0..threads).map(start).collect::<io::Result<_>>()?;
+        Ok(Self { threads, memory })
     }
 
     /// Gives each piece of work to another of the threads with the fewest pods. Each receiver ends with its piece.
     pub(super) fn run(&self, pieces: Vec<Work>, account: &Arc<Account>) -> Vec<oneshot::Receiver<()>> {
-        let mut threads: Vec<_> = self.0.iter().collect();
+        self.memory.add(&account.memory);
+        let mut threads: Vec<_> = self.threads.iter().collect();
         threads.sort_by_cached_key(|thread| thread.pods.load(Ordering::Relaxed));
         let run = |(work, thread): (Work, &Thread)| {
             let (ended, end) = oneshot::channel();
@@ -158,6 +145,7 @@ struct Running {
 struct Turns {
     pods: HashMap<u64, Running>,
     count: Arc<AtomicUsize>,
+    memory: Arc<NodeMemory>,
     next_pod: u64,
     /// The pod of the last turn.
     last: u64,
@@ -166,8 +154,16 @@ struct Turns {
 }
 
 impl Turns {
-    fn new(count: Arc<AtomicUsize>) -> Self {
-        Self { pods: HashMap::new(), count, next_pod: 0, last: 0, queue: FairQueue::default(), woken: Arc::default() }
+    fn new(count: Arc<AtomicUsize>, memory: Arc<NodeMemory>) -> Self {
+        Self {
+            pods: HashMap::new(),
+            count,
+            memory,
+            next_pod: 0,
+            last: 0,
+            queue: FairQueue::default(),
+            woken: Arc::default(),
+        }
     }
 
     async fn run(mut self, mut jobs: mpsc::UnboundedReceiver<Job>) {
@@ -203,8 +199,11 @@ impl Turns {
     fn add(&mut self, Job { work, account, ended }: Job) {
         let pod = self.next_pod;
         self.next_pod += 1;
+        let memory = Arc::clone(&account.memory);
         let tasks = Box::pin(async move {
             let tasks = LocalSet::new();
+            // This gives a turn to a pod that is evicted while all its connections are stalled.
+            tasks.spawn_local(async move { memory.until_evicted().await });
             // As a task, it cannot end the thread by a panic.
             let main = tasks.spawn_local(async move { work().await });
             let _ = tasks.run_until(main).await;
@@ -225,16 +224,14 @@ impl Turns {
         running.waker.is_woken.swap(false, Ordering::AcqRel);
         let waker = Waker::from(Arc::clone(&running.waker));
         let began = Instant::now();
-        let polled =
-            memory::within(&running.account.memory, || running.tasks.as_mut().poll(&mut Context::from_waker(&waker)));
+        let polled = memory::within(&running.account.memory.budget, || {
+            running.tasks.as_mut().poll(&mut Context::from_waker(&waker))
+        });
         let turn = began.elapsed();
         running.account.nanoseconds.fetch_add(turn.as_nanos().try_into().unwrap_or(u64::MAX), Ordering::Relaxed);
         self.queue.charge(pod, turn);
-        let is_too_large = running.account.memory.used() > MEMORY_CEILING;
-        if is_too_large {
-            running.account.has_hit_ceiling.store(true, Ordering::Relaxed);
-        }
-        if polled.is_ready() || is_too_large {
+        self.memory.follow(&running.account.memory);
+        if polled.is_ready() || running.account.memory.eviction().is_some() {
             self.remove(pod);
         }
         self.collect_woken();
@@ -245,7 +242,8 @@ impl Turns {
         self.queue.remove(pod);
         self.count.fetch_sub(1, Ordering::Relaxed);
         if let Some(running) = self.pods.remove(&pod) {
-            memory::within(&running.account.memory, || drop(running.tasks));
+            memory::within(&running.account.memory.budget, || drop(running.tasks));
+            self.memory.follow(&running.account.memory);
         }
     }
 }
@@ -255,6 +253,7 @@ mod tests {
     use futures_util::FutureExt;
 
     use super::*;
+    use crate::node::memory::{Eviction, POD_CEILING};
 
     fn work<F: Future<Output = ()> + 'static>(make: impl FnOnce() -> F + Send + 'static) -> Vec<Work> {
         vec![Box::new(|| make().boxed_local())]
@@ -262,7 +261,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_pod_that_never_rests_does_not_stop_its_neighbour_and_its_tasks_end_with_it() {
-        let scheduler = Scheduler::start(1).unwrap();
+        let scheduler = Scheduler::start(1, None).unwrap();
         let busy = Arc::<Account>::default();
         let (stop, stopped) = oneshot::channel::<()>();
         let (task_guard, task_end) = oneshot::channel::<()>();
@@ -296,23 +295,46 @@ mod tests {
 
     #[tokio::test]
     async fn a_pod_beyond_the_ceiling_loses_its_tasks() {
-        let scheduler = Scheduler::start(1).unwrap();
+        let scheduler = Scheduler::start(1, None).unwrap();
         let account = Arc::<Account>::default();
         let hoard = || async {
-            let _charge = memory::Charge::new(MEMORY_CEILING + 1);
+            let _charge = memory::Charge::new(POD_CEILING + 1);
             std::future::pending::<()>().await;
         };
         assert!(scheduler.run(work(hoard), &account).remove(0).await.is_err());
-        assert!(account.has_hit_ceiling() && account.memory.used() == 0);
+        assert_eq!(account.memory.eviction(), Some(Eviction::PodCeiling));
+        assert_eq!(account.memory.budget.used(), 0);
     }
 
     #[tokio::test]
     async fn a_panic_ends_only_its_pod() {
-        let scheduler = Scheduler::start(1).unwrap();
+        let scheduler = Scheduler::start(1, None).unwrap();
         let end = scheduler.run(work(|| async { panic!("as the test wants") }), &Arc::default()).remove(0);
         assert!(end.await.is_err());
         let (answer, answered) = oneshot::channel();
         scheduler.run(work(|| async move { answer.send(()).unwrap() }), &Arc::default());
         answered.await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_stalled_pod_makes_room_for_a_smaller_one_on_another_thread() {
+        let scheduler = Scheduler::start(2, Some(200 << 20)).unwrap();
+        let hold = async |account: &Arc<Account>, bytes: usize| {
+            let (holds, is_held) = oneshot::channel();
+            let hoard = move || async move {
+                let _charge = memory::Charge::new(bytes);
+                holds.send(()).unwrap();
+                std::future::pending::<()>().await;
+            };
+            let ends = scheduler.run(work(hoard), account);
+            is_held.await.unwrap();
+            ends
+        };
+        let large = Arc::default();
+        let small = Arc::default();
+        let large_end = hold(&large, 90 << 20).await.remove(0);
+        hold(&small, 20 << 20).await;
+        assert!(large_end.await.is_err());
+        assert_eq!([large, small].map(|account| account.memory.budget.used()), [0, 20 << 20]);
     }
 }
