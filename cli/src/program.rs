@@ -6,8 +6,7 @@ use std::{io::Write, path::Path, process::ExitCode};
 use anyhow::Context;
 use isthmus_core::name::ClusterDomain;
 use isthmus_output::stderr::format_error;
-use isthmus_runtime::{config::load_yaml, version};
-use serde::de::DeserializeOwned;
+use isthmus_runtime::{config::ConfigError, version};
 
 /// The release and, if the build knew it, the commit: `1.2.3 (0a1b2c3d4)`.
 pub const VERSION: &str = env!("ISTHMUS_BUILD_VERSION");
@@ -54,10 +53,10 @@ pub fn use_cluster_domain_of_pod() {
     }
 }
 
-/// Reads the configuration file of a component.
+/// Reads the configuration file of a component with `load`.
 ///
 /// # Errors
 /// Fails if the file cannot be read, or is invalid.
-pub fn load_config<T: DeserializeOwned>(file: &Path) -> anyhow::Result<T> {
-    load_yaml(file).with_context(|| format!("cannot use the configuration {}", file.display()))
+pub fn load_config<'a, T>(file: &'a Path, load: fn(&'a Path) -> Result<T, ConfigError>) -> anyhow::Result<T> {
+    load(file).with_context(|| format!("cannot use the configuration {}", file.display()))
 }

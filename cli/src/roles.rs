@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use isthmus_args::RoleCommand;
 use isthmus_runtime::{
+    config::load_yaml,
     drain::{Drain, GRACE_PERIOD},
     process,
 };
@@ -27,7 +28,7 @@ const GATEWAY_CONTROL_THREADS: usize = 2;
 pub fn run(role: RoleCommand) -> Result<()> {
     match role {
         RoleCommand::Control(file) => {
-            let config = load_config::<isthmus_control::Config>(&file.config)?;
+            let config = load_config::<isthmus_control::Config>(&file.config, load_yaml)?;
             if config.kubernetes.is_some() {
                 use_cluster_domain_of_pod();
             }
@@ -36,28 +37,28 @@ pub fn run(role: RoleCommand) -> Result<()> {
         }
         RoleCommand::Federation(args) => {
             let file = args.config.context("the option --config is missing")?;
-            let config = load_config::<isthmus_federation::Config>(&file)?;
+            let config = load_config::<isthmus_federation::Config>(&file, load_yaml)?;
             process::prepare("federation", config.common.log.as_deref())?;
             run_until_drained(single_threaded_runtime()?, async |drain| {
                 Ok(isthmus_federation::run(config, drain).await?)
             })
         }
         RoleCommand::Gateway(file) => {
-            let config = load_config::<isthmus_gateway::Config>(&file.config)?;
+            let config = load_config::<isthmus_gateway::Config>(&file.config, load_yaml)?;
             process::prepare("gateway", config.common.log.as_deref())?;
             let runtime = Builder::new_multi_thread().worker_threads(GATEWAY_CONTROL_THREADS).enable_all().build()?;
             let deadline = config.drain_deadline();
             run_with_drain_deadline(runtime, deadline, async |drain| Ok(isthmus_gateway::run(config, drain).await?))
         }
         RoleCommand::NodeAgent(file) => {
-            let config = load_config::<isthmus_node::Config>(&file.config)?;
+            let config = load_config::<isthmus_node::Config>(&file.config, load_yaml)?;
             process::prepare("node", config.common.log.as_deref())?;
             let runtime = single_threaded_runtime()?;
             let deadline = config.drain_deadline();
             run_with_drain_deadline(runtime, deadline, async |drain| Ok(isthmus_node::run(config, drain).await?))
         }
         RoleCommand::NodeProxy(file) => {
-            let config = load_config::<isthmus_proxy::node::Config>(&file.config)?;
+            let config = load_config::<isthmus_proxy::node::Config>(&file.config, load_yaml)?;
             use_cluster_domain_of_pod();
             process::prepare("node-proxy", config.common.log.as_deref())?;
             // The kubelet ends it when the grace period of its pod is over.
@@ -71,7 +72,7 @@ pub fn run(role: RoleCommand) -> Result<()> {
         }
         RoleCommand::App(args) => {
             let config = match &args.config {
-                Some(file) => load_config::<isthmus_demo::AppConfig>(file)?,
+                Some(file) => load_config::<isthmus_demo::AppConfig>(file, load_yaml)?,
                 None => app_config_from_pod()?,
             };
             process::prepare("app", None)?;

@@ -14,7 +14,7 @@ use crate::program::{load_config, use_cluster_domain_of_pod};
 /// Fails if the configuration is invalid, an address is in use, or the sidecar fails.
 pub fn run(args: &ProxyArgs) -> Result<()> {
     let config: isthmus_proxy::Config = match &args.config {
-        Some(file) => load_config(file)?,
+        Some(file) => load_config(file, isthmus_proxy::Config::load)?,
         None => config_from_pod()?,
     };
     process::prepare("proxy", config.common.log.as_deref())?;

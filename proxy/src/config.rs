@@ -8,7 +8,7 @@ use std::{
     collections::BTreeMap,
     net::{IpAddr, SocketAddr},
     num::NonZeroU32,
-    path::PathBuf,
+    path::{Path, PathBuf},
     time::Duration,
 };
 
@@ -18,7 +18,7 @@ use isthmus_core::{
     name, ports,
 };
 use isthmus_runtime::{
-    config::Common,
+    config::{Common, ConfigError, load_yaml},
     enrolment::EnrolmentSource,
     feed::Role,
     users::{current_user_id, user_id},
@@ -148,6 +148,14 @@ fn resolv_conf() -> PathBuf {
 }
 
 impl Config {
+    /// Reads a configuration file. Both programs call this function, so its large deserializer is compiled once.
+    ///
+    /// # Errors
+    /// [`ConfigError`], with file, line, field and reason.
+    pub fn load(file: &Path) -> Result<Self, ConfigError> {
+        load_yaml(file)
+    }
+
     /// Returns the name of the workload in metrics: its configured name, else the pod's name without the namespace,
     /// else the name of the process on a host.
     #[must_use]

@@ -1,6 +1,6 @@
 //! Gets what one proxy knows: from its admin port, or by compiling files.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use anyhow::{Context, Result, bail};
 use isthmus_access::{
@@ -85,7 +85,7 @@ pub async fn of_running(port: &AdminPort, proxy: Proxy) -> Result<ProxyView> {
         domain.set_for_process();
     }
     let dump: BTreeMap<String, Value> = serde_json::from_value(port.get_json("/config_dump").await?)?;
-    Ok(ProxyView::new(proxy, dump.into_values().filter_map(|body| serde_json::from_value(body).ok())))
+    Ok(ProxyView::new(proxy, dump.values().filter_map(read_resource)))
 }
 
 /// Returns all resources of a cluster, from its control plane.
@@ -95,8 +95,13 @@ pub async fn of_running(port: &AdminPort, proxy: Proxy) -> Result<ProxyView> {
 pub async fn of_cluster(target: &MeshTarget, cluster: &str) -> Result<ProxyView> {
     let selector = ControlSelector { at: Some(cluster.parse()?), control: None };
     let dump = admin::get_json(target.control_plane_address(&selector).await?, "/config_dump").await?;
-    let resource = |one: &Value| serde_json::from_value(one.get("resource")?.clone()).ok();
+    let resource = |one: &Value| read_resource(one.get("resource")?);
     Ok(ProxyView::new(Proxy::default(), list_at(&dump, "/resources").iter().filter_map(resource)))
+}
+
+/// Reads a resource of a dump. `serde_json::from_value` would compile the model's deserializer a second time.
+fn read_resource(json: &Value) -> Option<Arc<Resource>> {
+    Resource::from_json(json.to_string().as_bytes()).ok().map(Arc::new)
 }
 
 fn of_files(workload: Option<&str>, source: &ProxySource) -> Result<ProxyView> {
