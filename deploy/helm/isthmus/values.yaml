@@ -1,6 +1,7 @@
 # Values of the chart isthmus. Only cluster.name is required. values.schema.json rejects unknown values.
 # The namespace is always isthmus-system (helm install -n isthmus-system --create-namespace), because it is part of the
 # identities of the mesh's own components.
+# The comments below become docs/reference/values.md: ISTHMUS_GOLDEN=write cargo test -p isthmus-chart reference
 
 cluster:
   # The name of this cluster, unique in the mesh: at most 63 characters of a-z, 0-9 and '-'. It cannot be changed later,
@@ -11,7 +12,7 @@ cluster:
   region: ""
 
 mesh:
-  # The domain of the mesh, the same in all clusters. Trust domains are <cluster.name>.<mesh.domain>.
+  # The domain of the mesh, the same in all clusters. Trust domains are `<cluster.name>.<mesh.domain>`.
   domain: mesh.local
 
 image:
@@ -42,7 +43,7 @@ podSecurity:
 control:
   # All replicas serve clients, and one is active: it publishes for the cluster. Traffic continues if all are down.
   replicas: 2
-  # The lifetime of workload certificates in seconds. They are renewed after half of it.
+  # The lifetime of workload certificates in seconds, from 600 to 2592000. They are renewed after half of it.
   leafTtlSeconds: 86400
   # The time in seconds from the announcement of a new certificate authority (Secret cacerts) until it signs. Pods may learn of
   # it up to two minutes late.
@@ -59,11 +60,15 @@ control:
   podDisruptionBudget: {enabled: true}
   # Such as system-cluster-critical, to keep the pods if nodes are full.
   priorityClassName: ""
+  # The labels of the nodes on which the pods may run.
   nodeSelector: {}
+  # The taints that the pods tolerate.
   tolerations: []
+  # The affinity of the pods, as in Kubernetes.
   affinity: {}
-  # Added to the pods.
+  # Further annotations of the pods.
   podAnnotations: {}
+  # Further labels of the pods.
   podLabels: {}
 
 federation:
@@ -92,7 +97,7 @@ federation:
 gateway:
   # With two, no request is lost if one fails or is upgraded. They are spread over zones and nodes.
   replicas: 2
-  # How other clusters reach the gateways at 15443:
+  # How other clusters reach the gateways at port 15443:
   #   LoadBalancer             one Service for UDP and TCP
   #   LoadBalancerPerProtocol  two Services, for clouds that do not support both protocols on one
   #   LoadBalancerTcp          one Service for TCP, for load balancers without UDP
@@ -118,10 +123,11 @@ gateway:
     externalTrafficPolicy: Cluster
     # For NodePort, from 30000 to 32767. By default Kubernetes chooses.
     nodePort: null
-    # For LoadBalancerPerProtocol: settings of one of the two Services.
+    # For LoadBalancerPerProtocol: settings of the Service for UDP.
     udp: {annotations: {}, loadBalancerIP: ""}
+    # The same for TCP.
     tcp: {annotations: {}, loadBalancerIP: ""}
-  # For HostPort.
+  # For HostPort: the port on the nodes.
   hostPort: 15443
   # Passes packets to the kernel in batches (GSO). Turn it off if the network damages such packets.
   segmentationOffload: true
@@ -204,7 +210,7 @@ clusterProxy:
   enabled: false
   replicas: 2
   # The most Services that control creates for it in isthmus-system: one for each import, and one for each pod with a hostname
-  # of a headless import in another cluster. Each takes an address from the cluster's range for Services.
+  # of a headless import in another cluster. Each takes an address from the cluster's range for Services. At most 16768.
   maxServices: 1000
   resources:
     requests: {cpu: 100m, memory: 64Mi}
@@ -257,8 +263,9 @@ cni:
   # The node agent adds its plugin to the CNI configuration of each node, so that a pod is captured while its sandbox is created.
   # Without the plugin, the pod's first init container waits until the agent has found the pod. It needs the node agent.
   enabled: false
-  # The directories of the nodes in which the container runtime looks for plugins and for their configuration. They must exist.
+  # The directory of the nodes in which the container runtime looks for plugins. It must exist.
   binDir: /opt/cni/bin
+  # The directory with their configuration. It must exist too.
   confDir: /etc/cni/net.d
 
 dns:
@@ -269,9 +276,11 @@ dns:
     # Control keeps a server block for clusterset.local in the ConfigMap of CoreDNS, so that pods without a sidecar resolve
     # these names. Turning it off and uninstalling remove the block. Without it, `isthmus check` prints the lines to add.
     enabled: false
+    # The namespace of that ConfigMap.
     namespace: kube-system
     # AKS and k3s revert changes to their Corefile. There, set configMap: coredns-custom and key: isthmus.server.
     configMap: coredns
+    # The entry of the ConfigMap that gets the block.
     key: Corefile
 
 injection:
@@ -305,9 +314,9 @@ injection:
     holdApplicationUntilProxyStarts: true
     # The number of worker threads. The default is 2.
     concurrency: null
-    # The annotations prometheus.io/* of pods name the sidecar, which also serves the application's metrics; null: true.
+    # The annotations prometheus.io/* of pods name the sidecar, which also serves the application's metrics. It is on unless set.
     enablePrometheusMerge: null
-    # Proxies have Istio's container name and status annotation, by which PodMonitors and Kiali find them; null: false.
+    # Proxies have Istio's container name and status annotation, by which PodMonitors and Kiali find them. It is off unless set.
     istioNames: null
     # The kubelet's probes and HTTP lifecycle hooks go through the sidecar.
     rewriteAppHTTPProbers: true
@@ -323,11 +332,12 @@ validation:
   failurePolicy: Ignore
 
 crds:
-  # Installs and upgrades FailoverPolicy and MeshCluster.
+  # Installs and upgrades FailoverPolicy, MeshCluster and RateLimit.
   enabled: true
-  # Installs ServiceExport and ServiceImport. If another implementation of MCS has installed them, theirs stay.
+  # Installs ServiceExport and ServiceImport. If another implementation of MCS has installed them, theirs stay. Turn it off
+  # if a GitOps controller renders the chart and something else installs these CRDs.
   mcs: true
-  # Keeps the CRDs when the chart is uninstalled. Deleting a CRD deletes all its objects.
+  # Keeps the CRDs at `helm uninstall`; `isthmus uninstall` has --keep-crds instead. Deleting a CRD deletes all its objects.
   keep: true
 
 # The fields of Istio's meshConfig that the mesh reads, such as extensionProviders and rootNamespace (docs/reference/resources.md).
@@ -352,7 +362,8 @@ istio:
   ambient: false
 
 istioCRDs:
-  # Installs the CRDs of Istio's networking, security and telemetry kinds, for clusters without Istio.
+  # For clusters without Istio: installs the CRDs of VirtualService, DestinationRule, Gateway, ServiceEntry, WorkloadEntry, Sidecar,
+  # EnvoyFilter, TrafficExtension, Telemetry and the three security policies.
   enabled: false
 
 rbac:

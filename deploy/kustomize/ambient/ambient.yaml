@@ -147,7 +147,7 @@ spec:
         # The proxy reads the token as a member of this group.
         fsGroup: 1337
         seccompProfile: {type: RuntimeDefault}
-      priorityClassName: system-node-critical
+      priorityClassName: "system-node-critical"
       nodeSelector:
         kubernetes.io/os: linux
       tolerations:

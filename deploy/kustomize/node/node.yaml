@@ -145,7 +145,7 @@ spec:
       enableServiceLinks: false
       securityContext:
         seccompProfile: {type: RuntimeDefault}
-      priorityClassName: system-node-critical
+      priorityClassName: "system-node-critical"
       nodeSelector:
         kubernetes.io/os: linux
       tolerations:

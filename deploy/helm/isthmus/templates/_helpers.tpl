@@ -1,4 +1,9 @@
-{{/* Names and fields that several templates share. */}}
+{{/*
+Names and fields that several templates share.
+
+`isthmus install` renders the templates too, with the functions of cli/chart. Its maps do not change in place, so assign the
+result of `set` and `merge`.
+*/}}
 
 {{/* The namespace. It is fixed, because it is part of the identities of the mesh's own components. */}}
 {{- define "isthmus.namespace" -}}isthmus-system{{- end }}
@@ -126,11 +131,11 @@ securityContext:
 {{- with .root.Values.image.pullSecrets }}
 imagePullSecrets:
   {{- range . }}
-  - name: {{ . }}
+  - name: {{ quote . }}
   {{- end }}
 {{- end }}
 {{- with .values.priorityClassName }}
-priorityClassName: {{ . }}
+priorityClassName: {{ quote . }}
 {{- end }}
 {{- with .values.nodeSelector }}
 nodeSelector:

@@ -11,8 +11,8 @@ earlier release lack the defaults of values.yaml.
   "priorityClassName" "system-node-critical"
   "tolerations" (list (dict "operator" "Exists")) }}
 {{- /* Sprig's merge would put a default in the place of an empty value, such as an empty list of tolerations. */}}
-{{- range $key, $value := .Values.node }}{{ $_ := set $node $key $value }}{{ end }}
-{{- $_ := set $node "nodeSelector" (merge (dict) ($node.nodeSelector | default dict) (dict "kubernetes.io/os" "linux")) }}
+{{- range $key, $value := .Values.node }}{{ $node = set $node $key $value }}{{ end }}
+{{- $node = set $node "nodeSelector" (merge (dict) ($node.nodeSelector | default dict) (dict "kubernetes.io/os" "linux")) }}
 {{- $cni := merge (dict) (.Values.cni | default dict) (dict "binDir" "/opt/cni/bin" "confDir" "/etc/cni/net.d") }}
 {{- $ambient := dict
   "enabled" false
@@ -21,9 +21,9 @@ earlier release lack the defaults of values.yaml.
   "excludedRuntimeClasses" (list "gvisor" "kata")
   "resources" (dict "requests" (dict "cpu" "100m" "memory" "128Mi") "limits" (dict "memory" "2Gi"))
   "drainSeconds" 86400 }}
-{{- range $key, $value := .Values.ambient }}{{ $_ := set $ambient $key $value }}{{ end }}
-{{- if (include "isthmus.istio" . | default "{}" | fromJson).ambient }}{{ $_ := set $ambient "istioLabels" false }}{{ end }}
-{{- $_ := set $node "enabled" (or $node.enabled $ambient.enabled) }}
+{{- range $key, $value := .Values.ambient }}{{ $ambient = set $ambient $key $value }}{{ end }}
+{{- if (include "isthmus.istio" . | default "{}" | fromJson).ambient }}{{ $ambient = set $ambient "istioLabels" false }}{{ end }}
+{{- $node = set $node "enabled" (or $node.enabled $ambient.enabled) }}
 {{- toYaml (dict "node" $node "cni" $cni "ambient" $ambient) }}
 {{- end }}
 

@@ -6,8 +6,9 @@ all its objects; crds.keep=false deletes them too. Helm applies CRDs first, and 
 A CRD that exists and is not of this release belongs to others, and is left out. One of this release that serves more versions
 than this chart keeps its definition. Without access to the cluster, as in `helm template`, all CRDs are rendered.
 */ -}}
-{{- range $path, $_ := .Files.Glob "files/crds/**.yaml" }}
-{{- $crd := $.Files.Get $path | fromYaml }}
+{{- range $path, $content := .Files }}
+{{- if not (and (hasPrefix "files/crds/" $path) (hasSuffix ".yaml" $path)) }}{{ continue }}{{ end }}
+{{- $crd := toString $content | fromYaml }}
 {{- $group := $crd.spec.group }}
 {{- $wanted := $.Values.crds.enabled }}
 {{- if eq $group "multicluster.x-k8s.io" }}{{ $wanted = and $.Values.crds.enabled $.Values.crds.mcs }}{{ end }}
@@ -20,7 +21,7 @@ than this chart keeps its definition. Without access to the cluster, as in `helm
 {{- $versions := list }}
 {{- range $crd.spec.versions }}{{ if .served }}{{ $versions = append $versions .name }}{{ end }}{{ end }}
 {{- range $existing.spec.versions }}
-{{- if and .served (not (has .name $versions)) }}{{ $_ := set $crd "spec" $existing.spec }}{{ end }}
+{{- if and .served (not (has .name $versions)) }}{{ $crd = set $crd "spec" $existing.spec }}{{ end }}
 {{- end }}
 {{- else }}
 {{- $wanted = false }}
@@ -28,7 +29,7 @@ than this chart keeps its definition. Without access to the cluster, as in `helm
 {{- end }}
 {{- if $wanted }}
 {{- if $.Values.crds.keep }}
-{{- $_ := set $crd.metadata "annotations" (dict "helm.sh/resource-policy" "keep") }}
+{{- $crd = set $crd "metadata" (set $crd.metadata "annotations" (dict "helm.sh/resource-policy" "keep")) }}
 {{- end }}
 ---
 # Source: {{ base $path }}

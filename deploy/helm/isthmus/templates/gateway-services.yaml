@@ -30,7 +30,7 @@ spec:
   externalTrafficPolicy: {{ $service.externalTrafficPolicy }}
   {{- if eq .type "LoadBalancer" }}
   {{- with $service.loadBalancerClass }}
-  loadBalancerClass: {{ . }}
+  loadBalancerClass: {{ quote . }}
   {{- end }}
   {{- with .own.loadBalancerIP | default $service.loadBalancerIP }}
   loadBalancerIP: {{ . | quote }}
