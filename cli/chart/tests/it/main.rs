@@ -1,0 +1,8 @@
+//! Tests of the chart as a whole.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
+
+mod cases;
+mod helm_parity;
+mod reference;
+
+const CHART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/helm/isthmus");
