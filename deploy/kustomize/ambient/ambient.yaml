@@ -132,7 +132,7 @@ spec:
         # These pods get no sidecar, neither of Isthmus nor of Istio.
         sidecar.istio.io/inject: "false"
       annotations:
-        isthmus.dev/configuration: "c6dc6edcb205d63e"
+        isthmus.dev/configuration: "7959a094be50ff3c"
         prometheus.io/scrape: "true"
         # Without prometheus.io/port, Prometheus scrapes each declared port: that of the agent and that of the proxy.
         prometheus.io/path: /metrics

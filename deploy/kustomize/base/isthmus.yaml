@@ -734,7 +734,7 @@ spec:
         # These pods get no sidecar, neither of Isthmus nor of Istio.
         sidecar.istio.io/inject: "false"
       annotations:
-        isthmus.dev/configuration: "d6034aae0d5f0035"
+        isthmus.dev/configuration: "ebdbb196157cd1f0"
         prometheus.io/scrape: "true"
         prometheus.io/port: "15020"
         prometheus.io/path: /metrics

@@ -132,7 +132,7 @@ spec:
         # These pods get no sidecar, neither of Isthmus nor of Istio.
         sidecar.istio.io/inject: "false"
       annotations:
-        isthmus.dev/configuration: "2607c38dc562993d"
+        isthmus.dev/configuration: "f6eeb8a2f39289a5"
         prometheus.io/scrape: "true"
         prometheus.io/port: "15020"
         prometheus.io/path: /metrics

@@ -132,7 +132,7 @@ spec:
         # These pods get no sidecar, neither of Isthmus nor of Istio.
         sidecar.istio.io/inject: "false"
       annotations:
-        isthmus.dev/configuration: "2533ac9f8ac52878"
+        isthmus.dev/configuration: "8552548ef441c6e7"
         prometheus.io/scrape: "true"
         prometheus.io/port: "15020"
         prometheus.io/path: /metrics

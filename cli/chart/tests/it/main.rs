@@ -4,5 +4,6 @@
 mod cases;
 mod helm_parity;
 mod reference;
+mod templates;
 
 const CHART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/helm/isthmus");

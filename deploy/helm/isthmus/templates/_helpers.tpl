@@ -69,7 +69,8 @@ app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 
 {{/* The part of the configuration that a component reads. Its pods are replaced only if this part changes. (root, component, isAmbient) */}}
 {{- define "isthmus.configurationOf" -}}
-{{- $all := include "isthmus.configuration" .root | fromYaml }}
+{{- /* Without the line break, the text of the last file would change when another file follows it. */}}
+{{- $all := print (include "isthmus.configuration" .root) "\n" | fromYaml }}
 {{- $keys := list "cluster" "mesh" (printf "%s.yaml" .component) }}
 {{- if eq .component "control" }}{{ $keys = concat $keys (list "mesh.yaml" "image") }}{{ end }}
 {{- if and (eq .component "node") .isAmbient }}{{ $keys = append $keys "node-proxy.yaml" }}{{ end }}
