@@ -14,33 +14,40 @@
 //!                   service: draft, endpoints, failover ─► references: routes ─► resources, statements, findings
 //! ```
 //!
+//! Each module imports only from its own row and the rows above it:
+//!
 //! | module | content |
 //! | --- | --- |
-//! | `inputs` | the objects, workloads and remote clusters, indexed by what depends on them |
-//! | `service` | one service, with its ports and endpoints |
-//! | `service_import`, `cluster_proxy` | what the exports of all clusters make of it, and the proxy for pods without a sidecar |
-//! | [`routing`] | its routes, subsets and traffic policy for each caller, and Sidecar objects |
-//! | `failover` | its failover policy and tiers |
-//! | [`ingress`] | Istio's Gateways, Ingresses and the Gateway API |
-//! | `filters`, [`security`], `telemetry` | the policies that select workloads |
+//! | [`finding`], `inputs` | the faults of objects; the objects, workloads and remote clusters, with their indexes |
+//! | [`authorization`], `gateway_api` | the translation of single policies and routes |
+//! | [`routing`] | the routes, subsets and traffic policy of a service for each caller |
+//! | `draft` | a service as the local objects define it |
+//! | `statements`, `failover` | what the local cluster publishes about itself; failover policies and tiers |
+//! | `cluster_proxy`, `context` | the proxy for pods without a sidecar; what all services depend on |
 //! | `waypoints` | what is bound to Istio's waypoints, and the calls that must be denied without them |
-//! | `shared`, `shared_objects`, `shared_sources` | what belongs to no service, and when it is compiled again |
-//! | `workload_resources` | the pods that clients may call by their address |
-//! | `istio_resources` | the pods and waypoints of an Istio that runs beside the mesh |
-//! | `splits` | the weights of a rollout, for callers in other clusters |
-//! | `statements` | what the local cluster publishes |
-//! | `check`, `misplaced`, `ambient_namespaces`, [`finding`] | the faults of objects |
+//! | `service_import`, `service`, `service_index` | one service, with its endpoints, its export and its import |
+//! | `compiled`, `splits` | the output; the weights of a rollout, for callers in other clusters |
+//! | `shared`, `shared_sources` | what belongs to no service, and what its compilers have read |
+//! | [`ingress`], `sidecar`, `client_secrets` | Gateways and Ingresses; Sidecar objects; the Secrets of DestinationRules |
+//! | `filters`, [`security`], `telemetry` | the policies that select workloads |
+//! | `workload_resources`, `istio_resources` | the pods that are called by address; an Istio beside the mesh |
+//! | `misplaced`, `ambient_namespaces`, `unused_delegates`, `check` | the objects that have less effect than they seem to |
 //! | [`root_changes`] | the objects whose reach differs from that in earlier releases |
-//! | `compilation`, `compiled` | the steps of one run, and its output |
+//! | `shared_objects`, `compilation` | the steps of one run |
 
 mod ambient_namespaces;
+pub mod authorization;
 mod check;
+mod client_secrets;
 mod cluster_proxy;
 mod compilation;
 mod compiled;
+mod context;
+mod draft;
 mod failover;
 mod filters;
 pub mod finding;
+mod gateway_api;
 pub mod ingress;
 mod inputs;
 mod istio_resources;
@@ -50,12 +57,15 @@ pub mod routing;
 pub mod security;
 mod service;
 mod service_import;
+mod service_index;
 mod shared;
 mod shared_objects;
 mod shared_sources;
+mod sidecar;
 mod splits;
 mod statements;
 mod telemetry;
+mod unused_delegates;
 mod waypoints;
 mod workload_resources;
 
@@ -69,9 +79,11 @@ pub use self::{
         address_indexes::{AddressIndexes, REUSE_AFTER},
         workload_set::{WorkloadKey, WorkloadSet},
     },
-    service::rollout::{Rollouts, ServiceRollout},
+    service::{
+        rollout::{Rollouts, ServiceRollout},
+        summaries::MAX_GROUPS,
+    },
     service_import::{ExportingCluster, Imports, ServiceImport},
-    statements::MAX_GROUPS,
 };
 pub use crate::resource::Files;
 

@@ -7,6 +7,7 @@ pub mod config_map;
 pub mod consumer;
 pub mod cost;
 pub mod duplicates;
+mod error;
 pub mod gateway_api;
 pub mod ingress;
 pub mod istio;
@@ -28,10 +29,11 @@ use isthmus_core::{
 use serde::{Deserialize, Serialize};
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
+pub use error::ObjectError;
 pub(crate) use parse::copies;
 pub use parse::{
-    Document, IgnoredField, ObjectError, PodTemplate, Source, Undecodable, decode, parse_changed_documents,
-    parse_documents, parse_documents_unvalidated, policy_documents, read_documents, recover_policies, supported_kinds,
+    Document, IgnoredField, PodTemplate, Source, Undecodable, decode, parse_changed_documents, parse_documents,
+    parse_documents_unvalidated, policy_documents, read_documents, recover_policies, supported_kinds,
 };
 pub use parsed_file::{Files, ParsedFile};
 

@@ -1,17 +1,23 @@
 //! Collects the findings of all objects.
 
+mod ineffective_limits;
+mod overridden;
+
 use std::collections::BTreeMap;
 
 use isthmus_core::{name::ServiceName, service_address};
 
 use super::{
     FailoverByService, Finding,
-    failover::{ineffective_limits, overridden},
+    context::Context,
     finding::Kind,
-    inputs::{context::Context, local_objects::LocalObjects, service_index::ServiceIndex, workloads::Workloads},
+    inputs::{local_objects::LocalObjects, workloads::Workloads},
     misplaced,
-    routing::references,
-    service::compiled_service::{CompiledService, Services},
+    service::{
+        compiled_service::{CompiledService, Services},
+        references,
+    },
+    service_index::ServiceIndex,
 };
 
 /// The most services that are reported for having no address. Thousands of equal findings would hide all others.

@@ -16,13 +16,14 @@ use isthmus_core::{
 
 use super::{
     Compiled, Finding, Inputs, LocalCluster, check, cluster_proxy, compiled,
-    ingress::gateway_api,
+    context::Context,
+    draft::{Draft, workload_entries::WorkloadEntries},
+    gateway_api::backend_tls,
     inputs::{
-        context::Context,
         local_objects::{Changes, LocalObjects},
+        mesh_config::mesh_config,
         namespace_limits::NamespaceLimits,
         remote::Remotes,
-        service_index::ServiceIndex,
         workload_changes::{WorkloadChange, WorkloadChanges},
         workloads::Workloads,
     },
@@ -32,9 +33,8 @@ use super::{
         Addresses, Outputs, Sources,
         clusterset::{self, ClusterSet},
         compiled_service::{CompiledService, Services},
-        draft::Draft,
-        workload_entries::WorkloadEntries,
     },
+    service_index::ServiceIndex,
     shared,
     shared_objects::SharedObjects,
     shared_sources::Outdated,
@@ -102,7 +102,7 @@ impl Compilation {
             outdated.extend(self.index.delegating.iter().cloned());
         }
         if shared_version != self.objects.shared_version() {
-            outdated.extend(gateway_api::services_with_tls(&self.objects));
+            outdated.extend(backend_tls::services_with_tls(&self.objects));
         }
         outdated.extend(self.update_remotes(inputs));
         let changes = self.workloads.update(inputs.workloads);
@@ -176,7 +176,7 @@ impl Compilation {
         removed.iter().for_each(|key| self.remove_resource(key));
         resources.into_iter().for_each(|resource| self.put_resource(resource));
         let Self { objects, workloads, waypoints, compiled, .. } = self;
-        let config = telemetry::mesh_config(objects, &mut vec![]).unwrap_or(&inputs.local_cluster.mesh_config);
+        let config = mesh_config(objects, &mut vec![]).unwrap_or(&inputs.local_cluster.mesh_config);
         let lookup = security::Lookup { objects, workloads, waypoints, gateways: &compiled.gateway_statuses };
         for (key, resource) in self.security.update(config, &lookup, outdated) {
             match resource {
@@ -189,7 +189,7 @@ impl Compilation {
     fn compile_istio(&mut self, local_cluster: &LocalCluster, changes: &[WorkloadChange]) {
         let Self { objects, workloads, waypoints, compiled, istio, .. } = self;
         let Some(installation) = &local_cluster.istio else { return istio.clear(&mut compiled.resources) };
-        let mesh_config = telemetry::mesh_config(objects, &mut vec![]).unwrap_or(&local_cluster.mesh_config);
+        let mesh_config = mesh_config(objects, &mut vec![]).unwrap_or(&local_cluster.mesh_config);
         let mesh = &local_cluster.mesh;
         let sources = istio_resources::Sources { installation, mesh, mesh_config, workloads, changes, waypoints };
         istio.update(&sources, &mut compiled.resources);

@@ -9,7 +9,7 @@ use isthmus_core::{
     statement::Content,
 };
 
-use super::{AddressIndexes, FailoverByService, Finding, Imports, Rollouts, ingress::gateway_api};
+use super::{AddressIndexes, FailoverByService, Finding, Imports, Rollouts, gateway_api};
 
 /// Resources for the feed, by key.
 pub type Resources = PersistentMap<Arc<str>, Arc<Resource>>;

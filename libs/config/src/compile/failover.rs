@@ -1,8 +1,5 @@
 //! Finds the failover policy of each service, its tiers of clusters, and the clusters that must not give it transit.
 
-pub(super) mod ineffective_limits;
-pub(super) mod overridden;
-
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -25,12 +22,9 @@ use isthmus_core::{
 
 use super::{
     Inputs,
-    inputs::{
-        local_objects::{LocalObjects, Located},
-        remote::Exported,
-    },
+    draft::Draft,
+    inputs::{local_objects::LocalObjects, located::Located, remote::Exported},
     routing::locality::ServiceLocality,
-    service::draft::Draft,
     statements,
 };
 use crate::resource::{Body, Object};

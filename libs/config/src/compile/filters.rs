@@ -16,10 +16,9 @@ use isthmus_core::{
 
 use super::{
     finding::Kind,
-    inputs::{local_objects::Located, root_namespaces::RootNamespaces},
+    inputs::{located::Located, mesh_config::mesh_config, root_namespaces::RootNamespaces},
     routing::precedence::precedence,
     shared_sources::{SharedOutput, SharedSources},
-    telemetry::mesh_config,
 };
 use crate::resource::Body;
 

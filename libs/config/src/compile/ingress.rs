@@ -4,7 +4,6 @@ mod binding;
 mod conflicts;
 pub(super) mod credentials;
 pub mod gateway_api;
-pub(super) mod gateway_names;
 pub(super) mod kubernetes_ingress;
 mod proxies;
 pub(super) mod server_tls;
@@ -17,12 +16,11 @@ use isthmus_core::model::{
     is_default,
 };
 
-use self::binding::Binding;
 pub(super) use self::proxies::ServicesByNamespace;
-use self::{credentials::Secrets, server_tls::TlsCompiler};
+use self::{binding::Binding, credentials::Secrets, server_tls::TlsCompiler};
 use super::{
     finding::Kind,
-    inputs::local_objects::Located,
+    inputs::located::Located,
     shared_sources::{SharedOutput, SharedSources},
 };
 use crate::resource::{Body, istio::gateway::GatewaySpec};

@@ -19,7 +19,7 @@ use isthmus_core::{
 use super::{
     Resources, SidecarState, Workload,
     compiled::put,
-    ingress::gateway_api::status::GATEWAY_LABEL,
+    gateway_api::status::GATEWAY_LABEL,
     inputs::{workload_changes::WorkloadChange, workloads::Workloads},
     waypoints::{Binding, Waypoints},
 };

@@ -3,6 +3,8 @@
 //! Users of Istio keep mesh-wide objects in a root namespace, and the objects for a gateway in the namespace of that
 //! gateway. The mesh's own gateways may run in another namespace, and not every kind has a mesh-wide form.
 
+pub(super) mod gateway_selectors;
+
 use std::collections::BTreeMap;
 
 use isthmus_core::{
@@ -13,9 +15,10 @@ use isthmus_core::{
 
 use super::{
     finding::{Finding, Kind},
-    ingress::gateway_names::selects_gateway,
     inputs::{
-        local_objects::{LocalObjects, Located},
+        gateway_names::selects_gateway,
+        local_objects::LocalObjects,
+        located::Located,
         root_namespaces::{DEFAULT_ROOTS, RootNamespaces},
         workloads::selects,
     },

@@ -12,11 +12,7 @@ use isthmus_core::{
 
 use super::{
     filters::{envoy_filter, scripts},
-    inputs::{
-        hosts,
-        local_objects::{LocalObjects, Located},
-        root_namespaces::RootNamespaces,
-    },
+    inputs::{hosts, local_objects::LocalObjects, located::Located, root_namespaces::RootNamespaces},
     misplaced::has_mesh_wide_form,
 };
 use crate::resource::{Body, Object, duplicates::identity, gateway_api::Spec};

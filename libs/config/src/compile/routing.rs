@@ -7,17 +7,15 @@
 //! the root namespaces. Of two objects in one namespace the one with the more specific host counts, then the older one, then
 //! the first by name. `exportTo` narrows the callers of an object further.
 
+pub(super) mod added_ports;
+pub(super) mod attached_routes;
 pub(super) mod destination_rules;
-pub(super) mod destinations;
 pub mod locality;
-pub(super) mod managed;
 pub(super) mod precedence;
-pub(super) mod references;
 pub(super) mod route_list;
 pub(super) mod rules;
 pub(super) mod service_traffic;
 pub(super) mod shadow_suffix;
-pub(super) mod sidecar;
 pub(super) mod traffic_distribution;
 pub(super) mod virtual_service;
 
@@ -32,13 +30,8 @@ use self::{
 };
 use super::{
     finding::{Finding, Kind},
-    ingress::gateway_api,
-    inputs::{
-        hosts,
-        local_objects::{LocalObjects, Located},
-        root_namespaces::RootNamespaces,
-    },
-    service::added_ports,
+    gateway_api::backend_tls,
+    inputs::{hosts, local_objects::LocalObjects, located::Located, root_namespaces::RootNamespaces},
 };
 use crate::resource::{Body, gateway_api::Spec, istio::MESH};
 
@@ -96,7 +89,7 @@ impl Routing {
         let visible: Vec<_> = visible().map(|(_, located)| located.clone()).collect();
         let (mut subsets, mut policy) =
             destination_rules::resolve(service, home, roots, &visible, caller, &mut self.findings);
-        gateway_api::add_tls_subset(service, candidates.all, &mut subsets, &mut policy);
+        backend_tls::add_tls_subset(service, candidates.all, &mut subsets, &mut policy);
         Rules { routes, added_ports, subsets, policy }
     }
 
@@ -104,7 +97,7 @@ impl Routing {
     fn routes(&mut self, candidates: &Candidates<'_>, objects: &[(usize, &Located)]) -> Option<Routes> {
         let Candidates { service, all, .. } = candidates;
         let located: Vec<_> = objects.iter().map(|(_, located)| *located).collect();
-        let attached = gateway_api::mesh_routes(service, &located, all.of_service(service));
+        let attached = attached_routes::mesh_routes(service, &located, all.of_service(service));
         let virtual_services = objects.iter().filter(|(_, one)| matches!(one.object.body, Body::VirtualService(_)));
         let Some((best, first)) = virtual_services.clone().next() else { return attached };
         let mut owners = Owners::new();

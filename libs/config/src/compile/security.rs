@@ -3,7 +3,6 @@
 //! A scope is the mesh (`None`) or a namespace. Its resource is built again only if its policies, their targets or the
 //! settings changed.
 
-pub mod authorization;
 mod coverage;
 mod mesh_resource;
 mod peers;
@@ -30,6 +29,7 @@ use self::{
     targets::Resolved,
     waypoint_plan::{Accounts, Bound},
 };
+pub use super::authorization;
 use super::{
     Finding,
     inputs::{local_objects::NamespacePolicies, root_namespaces::RootNamespaces},

@@ -1,22 +1,19 @@
 //! Compiles one service.
 
-pub(super) mod added_ports;
 mod alias;
 pub(super) mod clusterset;
 pub(super) mod compiled_service;
-pub(super) mod draft;
+pub(super) mod destinations;
 mod drained_zones;
 pub(super) mod endpoints;
 pub(super) mod export;
 mod export_limits;
 mod import;
-pub(super) mod objectives;
-pub(super) mod protocol;
+pub(super) mod managed;
+pub(super) mod references;
 pub(super) mod rollout;
-pub(super) mod routed_host;
-pub(super) mod service_entry;
 pub(super) mod slices;
-pub(super) mod workload_entries;
+pub(super) mod summaries;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -34,28 +31,29 @@ use isthmus_core::{
 use self::{
     clusterset::ClusterSet,
     compiled_service::{CompiledService, Services},
-    draft::Draft,
     import::Exports,
     rollout::ServiceRollout,
-    routed_host::RoutedHost,
-    service_entry::Host,
-    workload_entries::{Candidates, WorkloadEntries},
 };
 use super::{
     Inputs, ServiceFailover,
+    context::Context,
+    draft::{
+        self, Draft,
+        routed_host::RoutedHost,
+        service_entry::Host,
+        workload_entries::{Candidates, WorkloadEntries},
+    },
     finding::Finding,
     inputs::{
-        context::Context,
-        local_objects::{LocalObjects, Located},
+        local_objects::LocalObjects,
+        located::Located,
         remote::{Exported, Remotes},
         rollouts::Rollouts,
         visibility::Visibility,
         workloads::Workloads,
     },
     routing::{
-        destinations,
         locality::ServiceLocality,
-        references,
         rules::{LostHost, Routing, Rules},
         service_traffic, traffic_distribution,
     },

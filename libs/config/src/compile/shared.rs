@@ -9,11 +9,7 @@ use isthmus_core::{
     statement::{ClusterInfo, Content, TrustBundle},
 };
 
-use super::{
-    Inputs, LocalCluster, RemoteInput,
-    inputs::{context::Context, local_objects::LocalObjects},
-    statements,
-};
+use super::{Inputs, LocalCluster, RemoteInput, context::Context, inputs::local_objects::LocalObjects, statements};
 
 pub(super) fn resources(inputs: &Inputs<'_>) -> Vec<Resource> {
     let mut resources =

@@ -6,30 +6,27 @@ use std::{collections::BTreeSet, sync::Arc};
 use isthmus_core::model::Resource;
 
 use super::{
-    Finding, Inputs, LocalCluster, ambient_namespaces, filters,
-    ingress::{
-        self,
-        gateway_api::{self, status::Statuses},
-        kubernetes_ingress,
-    },
+    Finding, Inputs, LocalCluster, ambient_namespaces, client_secrets, filters,
+    gateway_api::status::Statuses,
+    ingress::{self, gateway_api, kubernetes_ingress},
     inputs::{local_objects::LocalObjects, workloads::Workloads},
     misplaced,
-    routing::{destination_rules, sidecar, virtual_service::delegate},
     service::compiled_service::Services,
     shared_sources::{Outdated, Read, SharedOutput, SharedSources},
+    sidecar, unused_delegates,
 };
 
 const COMPILERS: [fn(&SharedSources<'_>, &mut SharedOutput); 10] = [
     ingress::compile,
-    ingress::gateway_names::report_selectors,
+    misplaced::gateway_selectors::report_selectors,
     kubernetes_ingress::compile,
     gateway_api::compile,
     sidecar::compile,
-    destination_rules::secrets::compile,
+    client_secrets::compile,
     filters::compile,
     misplaced::report,
     ambient_namespaces::report,
-    delegate::report_unused,
+    unused_delegates::report_unused,
 ];
 
 /// The last run of a compiler.

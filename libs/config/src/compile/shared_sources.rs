@@ -15,16 +15,20 @@ use isthmus_core::{
 use super::{
     Finding, Inputs, LocalCluster, Workload,
     finding::Kind,
-    ingress::gateway_api::status::Statuses,
+    gateway_api::status::Statuses,
     inputs::{
-        local_objects::{LocalObjects, Located},
+        local_objects::LocalObjects,
+        located::Located,
+        mesh_config::mesh_config,
         visibility::Visibility,
         workload_changes::WorkloadChanges,
         workloads::{Workloads, is_contested, selects},
     },
-    routing::{destinations, managed, route_list::Routes, shadow_suffix::ShadowSuffix},
-    service::compiled_service::{CompiledService, Services},
-    telemetry,
+    routing::{route_list::Routes, shadow_suffix::ShadowSuffix},
+    service::{
+        compiled_service::{CompiledService, Services},
+        destinations, managed,
+    },
 };
 
 type Labels = BTreeMap<String, String>;
@@ -85,7 +89,7 @@ impl<'a> SharedSources<'a> {
     }
 
     pub(super) fn mesh_config(&self) -> &'a MeshConfig {
-        telemetry::mesh_config(self.objects, &mut vec![]).unwrap_or(&self.local_cluster.mesh_config)
+        mesh_config(self.objects, &mut vec![]).unwrap_or(&self.local_cluster.mesh_config)
     }
 
     pub(super) fn gateway_names(&self) -> GatewayNames {

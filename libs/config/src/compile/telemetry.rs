@@ -20,7 +20,9 @@ use super::{
     Inputs,
     finding::{Finding, Kind},
     inputs::{
-        local_objects::{LocalObjects, Located},
+        local_objects::LocalObjects,
+        located::Located,
+        mesh_config::mesh_config,
         root_namespaces::{RootNamespaces, why_not_default},
         workload_changes::WorkloadChanges,
         workloads::Workloads,
@@ -83,18 +85,6 @@ pub(super) fn compile(
 
 fn is_general(spec: &TelemetrySpec) -> bool {
     spec.selector.match_labels.is_empty()
-}
-
-/// Returns the first mesh configuration in the files.
-pub(super) fn mesh_config<'a>(objects: &'a LocalObjects, findings: &mut Vec<Finding>) -> Option<&'a MeshConfig> {
-    let mut all = objects.shared().filter_map(|located| match &located.object.body {
-        Body::MeshConfig(config) => Some((located, &**config)),
-        _ => None,
-    });
-    let (first, config) = all.next()?;
-    let reason = format!("{} has the mesh configuration already; merge the two", first.file);
-    findings.extend(all.map(|(other, _)| other.finding(Kind::Conflicted, "spec.meshConfig", reason.clone())));
-    Some(config)
 }
 
 /// Returns the objects that can have an effect, by namespace and oldest first.

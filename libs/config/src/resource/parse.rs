@@ -30,7 +30,7 @@ use std::{collections::HashMap, ops::Range, sync::Arc};
 
 pub(crate) use self::measure::copies;
 pub use self::{
-    document::{Document, ObjectError},
+    document::Document,
     pods::PodTemplate,
     recovery::{policy_documents, recover_policies},
     source::{IgnoredField, Source},
@@ -42,7 +42,7 @@ use self::{
     text::DocumentText,
     yaml::SyntaxError,
 };
-use super::{Object, ParsedFile};
+use super::{Object, ObjectError, ParsedFile};
 
 /// The most faults of one sort that are reported for a document.
 const MAX_FAULTS: usize = 50;

@@ -16,13 +16,12 @@
 
 use std::time::Duration;
 
+pub use super::ramp::TICK;
 use crate::{
     failover_policy::{RAMP, STABLE_TIME},
     model::ClusterHealth,
 };
 
-/// The interval of decisions.
-pub const TICK: Duration = Duration::from_millis(500);
 /// A cluster gets no traffic after its path has been down for this time.
 pub const PATH_TIMEOUT: Duration = Duration::from_secs(2);
 /// Heartbeats count as lost after this time without any, neither through a tunnel nor through the federation. One is

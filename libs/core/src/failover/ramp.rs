@@ -4,8 +4,8 @@
 
 use std::{collections::VecDeque, time::Duration};
 
-use super::TICK;
-
+/// The interval of decisions.
+pub const TICK: Duration = Duration::from_millis(500);
 /// The first quarter of a ramp gives a fifth of the traffic.
 const FIRST_PHASE: (f64, f64) = (0.25, 0.2);
 /// The share at the start of a ramp, so that there are requests to observe.

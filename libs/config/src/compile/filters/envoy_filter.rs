@@ -51,7 +51,7 @@ use super::MAX_BYTES;
 use crate::{
     compile::{
         finding::{Finding, Kind},
-        inputs::local_objects::Located,
+        inputs::located::Located,
     },
     resource::istio::envoy_filter::EnvoyFilterSpec,
 };

@@ -13,7 +13,7 @@ use isthmus_core::{
 };
 
 use crate::{
-    compile::{inputs::local_objects::Located, routing::virtual_service::matching::text},
+    compile::{inputs::located::Located, routing::virtual_service::matching::text},
     resource::rate_limit::{self as spec, Key, RateLimitSpec, RequestMatch, Rule, Scope},
 };
 

@@ -8,8 +8,7 @@ use super::scripts::sources_of;
 use crate::{
     compile::{
         finding::{Finding, Kind},
-        ingress::gateway_names,
-        inputs::local_objects::Located,
+        inputs::{gateway_names, located::Located},
         shared_sources::SharedSources,
     },
     resource::{Body, gateway_api::Spec},

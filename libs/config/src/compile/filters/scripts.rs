@@ -10,7 +10,7 @@ use super::envoy_filter::header_scripts;
 use crate::{
     compile::{
         finding::{Finding, Kind},
-        inputs::local_objects::Located,
+        inputs::located::Located,
     },
     resource::Body,
 };

@@ -8,8 +8,8 @@ use isthmus_lua::check;
 use crate::{
     compile::{
         finding::{Finding, Kind},
-        ingress::gateway_api::status::GATEWAY_LABEL,
-        inputs::local_objects::{LocalObjects, Located},
+        gateway_api::status::GATEWAY_LABEL,
+        inputs::{local_objects::LocalObjects, located::Located},
     },
     resource::istio::{
         policy_target::{TargetKind, TargetRef},

@@ -11,18 +11,17 @@ use isthmus_core::{
     name::cluster_domain,
 };
 
-use super::super::{
-    finding::{Finding, Kind},
-    inputs::{
-        hosts::is_exported,
-        local_objects::{LocalObjects, Located},
+use crate::{
+    compile::{
+        finding::{Finding, Kind},
+        inputs::{hosts::is_exported, local_objects::LocalObjects, located::Located},
+        routing::{precedence::precedence, virtual_service},
+        shared_sources::SharedSources,
     },
-    routing::{precedence::precedence, virtual_service},
-    shared_sources::SharedSources,
-};
-use crate::resource::{
-    Body,
-    istio::{MESH, gateway, gateway_name},
+    resource::{
+        Body,
+        istio::{MESH, gateway, gateway_name},
+    },
 };
 
 /// The most bytes of routes in all servers of a Gateway. A proxy reads messages of up to 16 MiB.

@@ -4,15 +4,14 @@ use std::collections::BTreeMap;
 
 use isthmus_core::model::ingress::TARGET_PORTS;
 
-use super::{
-    super::{
+use super::{binding::split_host, proxies};
+use crate::{
+    compile::{
         finding::{Finding, Kind},
-        inputs::local_objects::Located,
+        inputs::located::Located,
     },
-    binding::split_host,
-    proxies,
+    resource::istio::gateway::{GatewaySpec, Protocol, Server, TlsMode},
 };
-use crate::resource::istio::gateway::{GatewaySpec, Protocol, Server, TlsMode};
 
 #[derive(Clone, Copy)]
 struct Claim<'a> {

@@ -9,31 +9,24 @@
 //! ```
 
 mod attachment;
-mod backend;
-mod backend_tls;
-mod catalog;
-mod filters;
+pub(super) mod backend_tls_status;
 mod gateway;
 mod listener;
-mod matches;
-mod mesh;
+pub(super) mod mesh;
 mod parameters;
-mod problem;
 mod proxies;
-mod route;
 mod server;
-pub mod status;
 mod waypoint;
 
 use std::sync::Arc;
 
-use self::{attachment::Attachments, catalog::Catalog, gateway::Gateway, problem::Report};
-pub(crate) use self::{
-    backend_tls::{add_tls_subset, services_with_tls},
-    mesh::mesh_routes,
-};
+use self::{attachment::Attachments, gateway::Gateway};
+pub use crate::compile::gateway_api::status;
 use crate::{
-    compile::shared_sources::{SharedOutput, SharedSources},
+    compile::{
+        gateway_api::{catalog::Catalog, problem::Report, route},
+        shared_sources::{SharedOutput, SharedSources},
+    },
     resource::{gateway_api::Spec, istio::waypoint::CLASS as WAYPOINT_CLASS},
 };
 
@@ -58,7 +51,7 @@ pub(in crate::compile) fn compile(sources: &SharedSources<'_>, output: &mut Shar
     }
     for (located, spec) in &catalog.objects {
         if let Spec::BackendTls(policy) = spec {
-            backend_tls::report(located, policy, sources, &attachments.callers, &mut report);
+            backend_tls_status::report(located, policy, sources, &attachments.callers, &mut report);
         }
     }
     for gateway in attachments.into_gateways() {

@@ -18,7 +18,7 @@ use super::{ServicesByNamespace, credentials::Secrets, server_tls::TlsCompiler};
 use crate::{
     compile::{
         finding::{Finding, Kind},
-        inputs::local_objects::Located,
+        inputs::located::Located,
         routing::precedence::precedence,
         shared_sources::{SharedOutput, SharedSources},
     },

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_core::{name::ClusterName, statement::Consumers};
 
-use super::local_objects::Located;
+use super::located::Located;
 use crate::{
     compile::{
         Inputs,

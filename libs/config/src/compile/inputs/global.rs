@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::local_objects::Located;
+use super::located::Located;
 use crate::{
     compile::finding::{Finding, Kind},
     resource::{Body, Object, kubernetes::GLOBAL_ANNOTATION},

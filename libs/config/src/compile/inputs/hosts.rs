@@ -7,7 +7,7 @@ use isthmus_core::{
     name::ServiceName,
 };
 
-use super::{attached, root_namespaces::RootNamespaces};
+use super::{attached, gateway_names, root_namespaces::RootNamespaces};
 use crate::resource::{
     Body, Object,
     istio::{MESH, service_entry::service_of_host},
@@ -156,4 +156,12 @@ pub(crate) fn resolve_host(host: &str, namespace: &str) -> Result<ServiceName, S
         _ => ServiceName::of_host(&host),
     };
     service.map_err(|error| error.to_string())
+}
+
+pub(crate) fn unknown_service(name: &ServiceName) -> String {
+    if !name.is_kubernetes() {
+        return format!("no ServiceEntry has the host {}.{}; add one", name.name(), name.namespace());
+    }
+    let hint = gateway_names::missing_service_hint(name);
+    format!("there is no Service {name} here, and no other cluster offers it to this one{hint}")
 }

@@ -6,14 +6,16 @@ use std::{
 };
 
 use isthmus_core::{
-    changed_keys::{changed_keys, changed_positions, is_same},
+    changed_keys::{changed_keys, changed_positions},
     model::HostDefinition,
     name::ServiceName,
 };
 
 use super::{
     delegations::{self, Delegation},
-    global, hosts, rollouts, unsupported,
+    global, hosts,
+    located::Located,
+    rollouts, unsupported,
 };
 use crate::{
     compile::{
@@ -22,61 +24,6 @@ use crate::{
     },
     resource::{Body, Object, gateway_api::Spec, istio::waypoint::USE_LABEL},
 };
-
-/// An object with the name of its file.
-#[derive(Clone, Debug)]
-pub(crate) struct Located {
-    pub(crate) file: Arc<str>,
-    /// Its position in the file.
-    pub(crate) index: usize,
-    pub(crate) object: Arc<Object>,
-}
-
-impl PartialEq for Located {
-    fn eq(&self, other: &Self) -> bool {
-        (&self.file, self.index) == (&other.file, other.index) && is_same(&self.object, &other.object)
-    }
-}
-
-impl Located {
-    /// Returns true if both differ at most in where they are in their file.
-    fn has_same_content(&self, other: &Self) -> bool {
-        let Object { line: _, metadata, body, source } = &*self.object;
-        let Object { metadata: other_metadata, body: other_body, source: other_source, .. } = &*other.object;
-        let is_equal = || (metadata, body, source) == (other_metadata, other_body, other_source);
-        self.file == other.file && (Arc::ptr_eq(&self.object, &other.object) || is_equal())
-    }
-
-    pub(crate) fn finding(&self, kind: Kind, field: impl Into<String>, reason: String) -> Finding {
-        Finding { file: self.file.to_string(), position: Some(self.index), line: 0, field: field.into(), kind, reason }
-    }
-
-    fn ignored_fields(&self) -> impl Iterator<Item = Finding> {
-        self.object.source.ignored.iter().map(|ignored| {
-            let kind = if ignored.is_published { Kind::Unsupported } else { Kind::Invalid };
-            self.finding(kind, &ignored.field, ignored.reason.clone())
-        })
-    }
-
-    /// Returns kind, namespace and name for messages.
-    pub(crate) fn describe(&self) -> String {
-        format!("{} {}/{}", self.object.body.kind(), self.namespace(), self.object.metadata.name)
-    }
-
-    /// Returns `namespace/name`.
-    pub(crate) fn qualified_name(&self) -> String {
-        format!("{}/{}", self.namespace(), self.object.metadata.name)
-    }
-
-    /// Objects from an API server have no line.
-    pub(crate) fn is_from_api_server(&self) -> bool {
-        self.object.line == 0
-    }
-
-    pub(crate) fn namespace(&self) -> &str {
-        &self.object.metadata.namespace
-    }
-}
 
 /// The security policies of a namespace, by file and position.
 pub(crate) type NamespacePolicies = ByPosition<Located>;

@@ -1,6 +1,6 @@
 //! Where a field was written, for a finding that is known only later.
 
-use super::local_objects::Located;
+use super::located::Located;
 use crate::compile::finding::{Finding, Kind};
 
 /// The location of a field.

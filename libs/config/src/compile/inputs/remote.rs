@@ -15,8 +15,7 @@ use isthmus_core::{
     },
 };
 
-use super::context::Context;
-use crate::compile::Inputs;
+use crate::compile::{Inputs, context::Context};
 
 /// A remote cluster.
 #[derive(Clone, Debug)]

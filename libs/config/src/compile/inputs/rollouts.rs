@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use isthmus_core::name::ServiceName;
 
-use super::local_objects::Located;
+use super::located::Located;
 use crate::resource::{
     Body, Object,
     rollout::{MANAGED_BY_ANNOTATION, POD_HASH_LABEL, Rollout},

@@ -1,6 +1,6 @@
 //! Reports what an object asks for without effect, as far as the object alone shows that.
 
-use super::local_objects::Located;
+use super::located::Located;
 use crate::{
     compile::finding::{Finding, Kind},
     resource::{Body, config_map::is_mesh_config_of_istio, istio::metadata_keys},

@@ -8,7 +8,7 @@ use isthmus_core::{
     name::{SYSTEM_NAMESPACE, ServiceName},
 };
 
-use super::local_objects::Located;
+use super::located::Located;
 use crate::{
     compile::finding::{Finding, Kind},
     resource::{Body, kubernetes::EXPORT_TO_ANNOTATION},

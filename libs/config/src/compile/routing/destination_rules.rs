@@ -5,7 +5,6 @@
 //! older rule comes first. The policy is the first one of the first group. Subsets are taken from all groups.
 
 mod levels;
-pub(crate) mod secrets;
 mod settings;
 mod unsupported;
 
@@ -21,7 +20,7 @@ use super::precedence::{Owners, claim};
 use crate::{
     compile::{
         finding::{Finding, Kind},
-        inputs::{hosts, local_objects::Located, root_namespaces::RootNamespaces},
+        inputs::{hosts, located::Located, root_namespaces::RootNamespaces},
     },
     resource::{Body, istio::destination_rule::DestinationRuleSpec},
 };

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::compile::{
     finding::{Finding, Kind},
-    inputs::local_objects::Located,
+    inputs::located::Located,
 };
 
 /// The object that decided on each setting so far, with its field, by the setting's description.

@@ -8,7 +8,7 @@ use isthmus_core::{
 
 use super::rules::Routing;
 use crate::{
-    compile::{finding::Kind, inputs::local_objects::Located},
+    compile::{finding::Kind, inputs::located::Located},
     resource::{Body, kubernetes::DEFAULT_AFFINITY_SECONDS},
 };
 

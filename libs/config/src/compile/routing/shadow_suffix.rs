@@ -2,7 +2,10 @@
 
 use isthmus_core::model::HttpRoute;
 
-use crate::compile::{Inputs, inputs::local_objects::LocalObjects, telemetry::mesh_config};
+use crate::compile::{
+    Inputs,
+    inputs::{local_objects::LocalObjects, mesh_config::mesh_config},
+};
 
 /// The setting `meshConfig.disableShadowHostSuffix`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

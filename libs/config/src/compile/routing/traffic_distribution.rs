@@ -13,7 +13,7 @@ use super::rules::Routing;
 use crate::{
     compile::{
         finding::{Finding, Kind},
-        inputs::local_objects::Located,
+        inputs::located::Located,
     },
     resource::Body,
 };

@@ -17,7 +17,8 @@ use crate::{
         inputs::{
             delegations::MAX_DELEGATED_BYTES,
             hosts::{self, resolve_host},
-            local_objects::{LocalObjects, Located},
+            local_objects::LocalObjects,
+            located::Located,
             location::Location,
         },
     },

@@ -13,8 +13,8 @@ use crate::{
     compile::{
         SidecarState, Workload,
         finding::{Finding, Kind, join_names},
-        ingress::gateway_names,
         inputs::{
+            gateway_names,
             workload_changes::WorkloadChanges,
             workloads::{NamespaceWorkloads, Workloads, is_contested, selects},
         },

@@ -7,7 +7,7 @@ use isthmus_core::model::security::{MtlsMode, PeerPolicy};
 use crate::{
     compile::{
         finding::{Finding, Kind},
-        inputs::local_objects::Located,
+        inputs::located::Located,
     },
     resource::istio::peer_authentication::{Mode, PeerAuthenticationSpec},
 };

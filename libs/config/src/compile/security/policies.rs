@@ -9,9 +9,9 @@ use serde::Serialize;
 use super::{peers, targets::Resolved};
 use crate::{
     compile::{
+        authorization::{self, DRY_RUN, is_dry_run},
         finding::{Finding, Kind},
-        inputs::local_objects::Located,
-        security::authorization::{self, DRY_RUN, is_dry_run},
+        inputs::located::Located,
     },
     resource::{
         Body,

@@ -15,14 +15,8 @@ use crate::{
     compile::{
         Workload,
         finding::{Finding, Kind},
-        ingress::{
-            gateway_api::status::{GATEWAY_LABEL, Status, Statuses},
-            gateway_names,
-        },
-        inputs::{
-            local_objects::{LocalObjects, Located},
-            workloads::Workloads,
-        },
+        gateway_api::status::{GATEWAY_LABEL, Status, Statuses},
+        inputs::{gateway_names, local_objects::LocalObjects, located::Located, workloads::Workloads},
         waypoints::{Subject, Waypoints, selector_of},
     },
     resource::{

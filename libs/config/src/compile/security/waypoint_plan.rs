@@ -20,8 +20,8 @@ use crate::{
     compile::{
         SidecarState, Workload,
         finding::{Finding, Kind, join_names},
-        ingress::gateway_api::status::{GATEWAY_LABEL, Status, Statuses},
-        inputs::local_objects::Located,
+        gateway_api::status::{GATEWAY_LABEL, Status, Statuses},
+        inputs::located::Located,
         waypoints::{Binding, Waypoint, selector_of},
     },
     resource::{

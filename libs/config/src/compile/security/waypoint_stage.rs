@@ -19,14 +19,14 @@ use isthmus_core::{
 
 use self::service_ports::{AddressTests, Outcome};
 use super::{
-    authorization,
     policies::MAX_BYTES,
     waypoint_plan::{Accounts, Bound},
 };
 use crate::{
     compile::{
+        authorization,
         finding::{Finding, Kind},
-        inputs::local_objects::Located,
+        inputs::located::Located,
     },
     resource::{Body, istio::security::SecuritySpec},
 };

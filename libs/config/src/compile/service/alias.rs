@@ -3,11 +3,11 @@
 
 use isthmus_core::name::ServiceName;
 
-use super::compiled_service::{CompiledService, Services};
-use crate::compile::{
-    finding::{Finding, Kind},
-    routing::destinations::exists,
+use super::{
+    compiled_service::{CompiledService, Services},
+    destinations::exists,
 };
+use crate::compile::finding::{Finding, Kind};
 
 impl CompiledService {
     fn external_name(&self) -> Option<&str> {

@@ -8,15 +8,15 @@ use isthmus_core::{
 
 use super::{
     Addresses, Sources,
-    draft::Draft,
     export::{Exporter, LocalExport},
     import::{self, Exports},
+    summaries,
 };
 use crate::compile::{
     ServiceImport,
+    draft::Draft,
     finding::{Finding, Kind},
     inputs::remote::Exported,
-    statements,
 };
 
 /// The kinds in the keys of the resources that [`ClusterSet`] may have.
@@ -72,7 +72,7 @@ impl ClusterSet {
             let kind = Kind::ExportConflict(conflict.kind);
             self.findings.extend(draft.export_locations.iter().map(|at| at.finding(kind, conflict.message.clone())));
         }
-        self.contents = statements::export_contents(name, draft, &export);
+        self.contents = summaries::export_contents(name, draft, &export);
         self.resources.extend(export.udp_targets.take().map(Resource::UdpTargets));
         let served = std::mem::take(&mut export.served);
         if !served.is_empty() {

@@ -8,8 +8,8 @@ use isthmus_core::{
     split::Split,
 };
 
-use super::{draft::Draft, routed_host::RoutedHost};
 use crate::compile::{
+    draft::{Draft, routed_host::RoutedHost},
     finding::Finding,
     inputs::visibility::Visibility,
     routing::{rules::Routing, shadow_suffix::ShadowSuffix},

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_core::model::{Endpoint, EndpointState, Endpoints};
 
-use super::draft::Draft;
+use crate::compile::draft::Draft;
 
 type Labels = BTreeMap<String, String>;
 

@@ -10,14 +10,14 @@ use isthmus_core::{
     statement::Summary,
 };
 
-use super::{
-    draft::Draft,
-    slices,
-    workload_entries::{Candidates, sorted},
-};
+use super::slices;
 use crate::{
     compile::{
         Workload,
+        draft::{
+            Draft,
+            workload_entries::{Candidates, sorted},
+        },
         finding::{Finding, Kind},
         inputs::remote::Exported,
     },

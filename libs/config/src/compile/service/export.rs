@@ -11,17 +11,16 @@ use isthmus_core::{
 };
 
 use super::{
-    draft::{self, Draft},
     export_limits::{self, LeftOut, MAX_OTHER_PORTS},
     slices::{self, Listed},
-    workload_entries::Candidates,
 };
 use crate::{
     compile::{
         Inputs, SidecarState, Workload,
         cluster_proxy::ClusterProxy,
+        draft::{self, Draft, workload_entries::Candidates},
         finding::{Finding, Kind},
-        inputs::local_objects::Located,
+        inputs::located::Located,
     },
     resource::{
         Body,

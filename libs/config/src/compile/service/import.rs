@@ -20,7 +20,7 @@ use super::{export::LocalExport, export_limits};
 use crate::{
     compile::{
         ExportingCluster, ServiceImport,
-        inputs::{local_objects::Located, remote::Exported},
+        inputs::{located::Located, remote::Exported},
     },
     resource::{Body, proxy_service::ProxyService},
 };

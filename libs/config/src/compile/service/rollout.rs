@@ -9,11 +9,13 @@ use isthmus_core::{
     rollout::{InvalidPlan, Observation, Plan, Status, VERSION_LABEL, WAVES_ANNOTATION},
 };
 
-use super::{Sources, draft::Draft};
+use super::Sources;
 use crate::{
     compile::{
+        context::Context,
+        draft::Draft,
         finding::{Finding, Kind},
-        inputs::{context::Context, local_objects::Located, rollouts},
+        inputs::{located::Located, rollouts},
     },
     resource::{Body, Object},
 };

@@ -15,10 +15,12 @@ use isthmus_core::{
     statement::Port,
 };
 
-use super::workload_entries::Candidates;
-use crate::resource::{
-    istio::workload_entry::WorkloadEntrySpec,
-    slice::{self, Conditions, EndpointSlice},
+use crate::{
+    compile::draft::workload_entries::Candidates,
+    resource::{
+        istio::workload_entry::WorkloadEntrySpec,
+        slice::{self, Conditions, EndpointSlice},
+    },
 };
 
 /// The entries of EndpointSlices by address. The ports of an address may be spread over several slices.

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use crate::compile::{
     finding::{Finding, Kind},
     inputs::{
-        local_objects::Located,
+        located::Located,
         workload_changes::WorkloadChanges,
         workloads::{NamespaceWorkloads, Workloads, is_contested, selects},
     },

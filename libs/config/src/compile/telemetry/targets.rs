@@ -7,7 +7,7 @@ use isthmus_core::telemetry::spec::{TelemetrySpec, WorkloadSelector};
 use crate::{
     compile::{
         finding::{Finding, Kind},
-        inputs::local_objects::{LocalObjects, Located},
+        inputs::{local_objects::LocalObjects, located::Located},
     },
     resource::{Body, istio::waypoint},
 };

@@ -9,8 +9,8 @@ use super::waypoint::{Attached, Subject, Waypoint};
 use crate::{
     compile::{
         finding::{Finding, Kind},
-        ingress::gateway_api::status::GATEWAY_LABEL,
-        inputs::local_objects::{LocalObjects, Located},
+        gateway_api::status::GATEWAY_LABEL,
+        inputs::{local_objects::LocalObjects, located::Located},
     },
     resource::{
         Body,

@@ -20,14 +20,10 @@ use super::{
 };
 use crate::{
     compile::{
+        draft::Draft,
         finding::{Finding, Kind},
-        inputs::{
-            hosts,
-            local_objects::{LocalObjects, Located},
-            location::Location,
-        },
+        inputs::{hosts, local_objects::LocalObjects, located::Located, location::Location},
         routing::route_list::Routes,
-        service::draft::Draft,
     },
     resource::{Body, istio::service_entry::Resolution, kubernetes::ServiceSpec},
 };

@@ -7,10 +7,7 @@ use isthmus_core::name::ServiceName;
 use crate::{
     compile::{
         finding::{Finding, Kind},
-        inputs::{
-            local_objects::{LocalObjects, Located},
-            root_namespaces::RootNamespaces,
-        },
+        inputs::{local_objects::LocalObjects, located::Located, root_namespaces::RootNamespaces},
         routing::precedence::precedence,
     },
     resource::{

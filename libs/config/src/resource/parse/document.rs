@@ -11,24 +11,10 @@ use super::{
     reader::Reader,
     source::{IgnoredField, Source},
 };
-use crate::resource::{Metadata, Object, cost::Cost};
+use crate::resource::{Metadata, Object, ObjectError, cost::Cost};
 
 /// Istio's annotation with the codes that are not reported for an object, or `*`.
 const SUPPRESS_ANNOTATION: &str = "galley.istio.io/analyze-suppress";
-
-/// The error for an invalid document.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{file}:{line}: {}{reason}", if field.is_empty() { String::new() } else { format!("{field}: ") })]
-pub struct ObjectError {
-    /// The file.
-    pub file: String,
-    /// The line of the field in the file, from 1.
-    pub line: u64,
-    /// The path of the field; empty for the whole document.
-    pub field: String,
-    /// What is wrong, and what would be valid.
-    pub reason: String,
-}
 
 /// A YAML document, or an item of a `List`.
 #[derive(Clone, Debug, Default)]

@@ -16,8 +16,8 @@ use super::{
 };
 use crate::{
     compile::{
-        ingress::gateway_api::status::GATEWAY_LABEL,
-        inputs::local_objects::{LocalObjects, Located},
+        gateway_api::status::GATEWAY_LABEL,
+        inputs::{local_objects::LocalObjects, located::Located},
     },
     resource::{
         Body,

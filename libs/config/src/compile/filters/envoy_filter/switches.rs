@@ -11,7 +11,7 @@ use super::{
 use crate::{
     compile::{
         finding::{Finding, Kind},
-        inputs::local_objects::Located,
+        inputs::located::Located,
     },
     resource::Body,
 };

@@ -6,19 +6,21 @@ use std::{
     rc::Rc,
 };
 
-use super::{
-    backend::Backends,
-    backend_tls::Callers,
-    catalog::Catalog,
-    gateway::Gateway,
-    mesh,
-    problem::{Problem, Report, accepted, describe, resolved_refs},
-    route::{Route, Source},
-    status::{Condition, Parents, Status},
-    waypoint,
-};
+use super::{gateway::Gateway, mesh, waypoint};
 use crate::{
-    compile::{finding::Kind, inputs::local_objects::Located, shared_sources::SharedSources},
+    compile::{
+        finding::Kind,
+        gateway_api::{
+            backend::Backends,
+            backend_tls::Callers,
+            catalog::Catalog,
+            problem::{Problem, Report, accepted, describe, resolved_refs},
+            route::{Route, Source},
+            status::{Condition, Parents, Status},
+        },
+        inputs::located::Located,
+        shared_sources::SharedSources,
+    },
     resource::gateway_api::{GROUP, reference::ParentRef},
 };
 

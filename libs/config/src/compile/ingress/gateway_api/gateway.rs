@@ -8,15 +8,23 @@ use isthmus_core::{
 };
 
 use super::{
-    catalog::Catalog,
     listener::{Listener, programmed},
     parameters,
-    problem::{Problem, Report, accepted},
     proxies::Proxies,
-    status::{ACCEPTED, CLASS, CONTROLLER, Condition, Deployment, GatewayStatus, INSECURE_FRONTEND, Patches, Status},
 };
 use crate::{
-    compile::{finding::Kind, inputs::local_objects::Located, shared_sources::SharedSources},
+    compile::{
+        finding::Kind,
+        gateway_api::{
+            catalog::Catalog,
+            problem::{Problem, Report, accepted},
+            status::{
+                ACCEPTED, CLASS, CONTROLLER, Condition, Deployment, GatewayStatus, INSECURE_FRONTEND, Patches, Status,
+            },
+        },
+        inputs::located::Located,
+        shared_sources::SharedSources,
+    },
     resource::{
         config_map::CLASS_LABEL,
         gateway_api::gateway::{ClassSpec, FromNamespaces, GatewaySpec, Infrastructure, ValidationMode},

@@ -4,14 +4,16 @@ use std::{collections::BTreeSet, rc::Rc};
 
 use isthmus_core::model::credential::Pem;
 
-use super::{
-    catalog::{self, Catalog},
-    problem::{Problem, accepted, describe, resolved_refs},
-    route::{Route, Source},
-    status::{Condition, ListenerStatus, PROGRAMMED},
-};
 use crate::{
-    compile::inputs::local_objects::Located,
+    compile::{
+        gateway_api::{
+            catalog::{self, Catalog},
+            problem::{Problem, accepted, describe, resolved_refs},
+            route::{Route, Source},
+            status::{Condition, ListenerStatus, PROGRAMMED},
+        },
+        inputs::located::Located,
+    },
     resource::gateway_api::{
         GROUP, Hostname,
         gateway::{self, ClientValidation, FromNamespaces, GatewaySpec, TlsMode},

@@ -3,9 +3,11 @@
 
 use serde_json::Value;
 
-use super::{catalog::Catalog, problem::Problem, status::Patches};
 use crate::{
-    compile::inputs::local_objects::Located,
+    compile::{
+        gateway_api::{catalog::Catalog, problem::Problem, status::Patches},
+        inputs::located::Located,
+    },
     resource::{
         Body,
         config_map::{ConfigMap, PATCHES, ROOTS},

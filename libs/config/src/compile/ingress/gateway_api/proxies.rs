@@ -8,15 +8,14 @@ use isthmus_core::{
     name::{SYSTEM_NAMESPACE, ServiceName},
 };
 
-use super::{
-    problem::Problem,
-    status::{Deployment, GATEWAY_LABEL},
-};
 use crate::{
     compile::{
         finding::Kind,
-        ingress::gateway_names,
-        inputs::{hosts::resolve_host, local_objects::Located},
+        gateway_api::{
+            problem::Problem,
+            status::{Deployment, GATEWAY_LABEL},
+        },
+        inputs::{gateway_names, hosts::resolve_host, located::Located},
         shared_sources::SharedSources,
     },
     resource::{gateway_api::gateway::GatewaySpec, kubernetes::TargetPort},

@@ -10,8 +10,11 @@ use isthmus_core::model::{
     },
 };
 
-use super::{gateway::Gateway, listener::Listener, proxies::Proxies, route::by_rank};
-use crate::resource::gateway_api::{Hostname, gateway::ValidationMode};
+use super::{gateway::Gateway, listener::Listener, proxies::Proxies};
+use crate::{
+    compile::gateway_api::route::by_rank,
+    resource::gateway_api::{Hostname, gateway::ValidationMode},
+};
 
 pub(super) fn resources(gateway: &Gateway<'_>) -> Vec<Resource> {
     let (metadata, Proxies { pods, accounts }) = (&gateway.located.object.metadata, gateway.proxies());

@@ -1,12 +1,15 @@
 //! The status of a Gateway of the class `istio-waypoint`. It gets no proxies and no address.
 
-use super::{
-    catalog::Catalog,
-    problem::{Problem, Report, accepted, resolved_refs},
-    status::{CONTROLLER, Condition, GatewayStatus, ListenerStatus, PROGRAMMED, Status},
-};
 use crate::{
-    compile::{finding::Kind, inputs::local_objects::Located},
+    compile::{
+        finding::Kind,
+        gateway_api::{
+            catalog::Catalog,
+            problem::{Problem, Report, accepted, resolved_refs},
+            status::{CONTROLLER, Condition, GatewayStatus, ListenerStatus, PROGRAMMED, Status},
+        },
+        inputs::located::Located,
+    },
     resource::{
         gateway_api::gateway::{GatewaySpec, Infrastructure},
         istio::waypoint::{CLASS, PROTOCOL},

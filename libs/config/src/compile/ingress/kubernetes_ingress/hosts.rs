@@ -14,7 +14,7 @@ use isthmus_core::{
 use crate::{
     compile::{
         finding::{Finding, Kind},
-        inputs::local_objects::Located,
+        inputs::located::Located,
         shared_sources::SharedSources,
     },
     resource::{

@@ -6,7 +6,7 @@ use super::settings;
 use crate::{
     compile::{
         finding::{Finding, Kind},
-        inputs::local_objects::Located,
+        inputs::located::Located,
     },
     resource::istio::destination_rule::{DestinationRuleSpec, LoadBalancer},
 };

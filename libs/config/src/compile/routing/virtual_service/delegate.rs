@@ -1,29 +1,8 @@
 //! Merges a rule that delegates with a rule of the delegate. The result never matches a request that the first does not.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use crate::{
-    compile::{
-        finding::Kind,
-        shared_sources::{SharedOutput, SharedSources},
-    },
-    resource::{
-        Body,
-        istio::{HttpMatch, HttpRoute, StringMatch, gateway_name},
-    },
-};
-
-/// Reports the VirtualServices without hosts that no other one delegates to.
-pub(crate) fn report_unused(sources: &SharedSources<'_>, output: &mut SharedOutput) {
-    let mut used = BTreeSet::new();
-    for located in sources.objects.shared() {
-        let Body::VirtualService(spec) = &located.object.body else { continue };
-        used.extend(spec.delegates().map(|to| to.full_name(located.namespace())));
-    }
-    let reason = "it names no host, and no VirtualService delegates to it; name the service whose requests it routes";
-    let unused = sources.objects.delegates().iter().filter(|(name, _)| !used.contains(*name));
-    output.findings.extend(unused.map(|(_, located)| located.finding(Kind::FullyInvalid, "spec.hosts", reason.into())));
-}
+use crate::resource::istio::{HttpMatch, HttpRoute, StringMatch, gateway_name};
 
 /// Returns a rule whose gateways and mirrors mean the same in any namespace.
 pub(super) fn with_full_names(rule: &HttpRoute, namespace: &str) -> HttpRoute {

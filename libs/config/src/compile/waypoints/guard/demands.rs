@@ -11,7 +11,7 @@ use isthmus_core::{
 };
 
 use crate::{
-    compile::{inputs::local_objects::Located, security::authorization},
+    compile::{authorization, inputs::located::Located},
     resource::{Body, istio::security::SecuritySpec},
 };
 

@@ -1,0 +1,156 @@
+//! Looks up what objects refer to: classes, the labels of namespaces, grants and certificates.
+
+use std::collections::BTreeMap;
+
+use isthmus_core::{model::credential::Pem, name::SYSTEM_NAMESPACE};
+
+use super::problem::Problem;
+use crate::{
+    compile::{
+        finding::Kind,
+        inputs::{local_objects::LocalObjects, located::Located},
+    },
+    resource::{
+        Body, Object,
+        config_map::{CLASS_LABEL, ConfigMap},
+        gateway_api::{
+            GROUP, Spec,
+            gateway::ClassSpec,
+            reference::{GrantSpec, Reference},
+        },
+        kubernetes::ServicePort,
+        secret::check_roots,
+    },
+};
+
+/// The label that Kubernetes gives every namespace.
+const NAME_LABEL: &str = "kubernetes.io/metadata.name";
+
+pub(crate) fn spec_of(object: &Object) -> Option<&Spec> {
+    match &object.body {
+        Body::GatewayApi(spec) => Some(spec),
+        _ => None,
+    }
+}
+
+/// Returns the sort key by which the API decides conflicts: the older object wins, then the first by `namespace/name`.
+pub(crate) fn precedence(located: &Located) -> (Option<u64>, String) {
+    let metadata = &located.object.metadata;
+    (metadata.created_ms, format!("{}/{}", metadata.namespace, metadata.name))
+}
+
+#[derive(Default)]
+pub(crate) struct Catalog<'a> {
+    /// The objects of the API, in the order of precedence.
+    pub(crate) objects: Vec<(&'a Located, &'a Spec)>,
+    pub(crate) classes: BTreeMap<&'a str, &'a ClassSpec>,
+    namespaces: BTreeMap<&'a str, &'a BTreeMap<String, String>>,
+    grants: BTreeMap<&'a str, Vec<&'a GrantSpec>>,
+    /// Secrets and ConfigMaps by kind, namespace and name.
+    certificates: BTreeMap<[&'a str; 3], &'a Body>,
+    /// ConfigMaps with patches for all Gateways of a class, by class, and then by namespace and name.
+    class_defaults: BTreeMap<&'a str, BTreeMap<[&'a str; 2], &'a ConfigMap>>,
+}
+
+impl<'a> Catalog<'a> {
+    pub(crate) fn new(all: &'a LocalObjects) -> Self {
+        let mut catalog = Self::default();
+        for located in all.shared() {
+            let (Object { metadata, body, .. }, spec) = (&*located.object, spec_of(&located.object));
+            let (namespace, name) = (located.namespace(), metadata.name.as_str());
+            catalog.objects.extend(spec.map(|spec| (located, spec)));
+            if let (Body::ConfigMap(map), Some(class)) = (body, metadata.labels.get(CLASS_LABEL))
+                && [SYSTEM_NAMESPACE, "istio-system"].contains(&namespace)
+            {
+                catalog.class_defaults.entry(class).or_default().insert([namespace, name], map);
+            }
+            match (body, spec) {
+                (Body::Namespace, _) => _ = catalog.namespaces.insert(name, &metadata.labels),
+                (Body::Secret(_) | Body::ConfigMap(_), _) => {
+                    catalog.certificates.insert([body.kind(), namespace, name], body);
+                }
+                (_, Some(Spec::Class(class))) => _ = catalog.classes.insert(name, class),
+                (_, Some(Spec::Grant(grant))) => catalog.grants.entry(namespace).or_default().push(grant),
+                _ => {}
+            }
+        }
+        catalog.objects.sort_by_cached_key(|(located, _)| precedence(located));
+        catalog
+    }
+
+    pub(crate) fn namespace_labels(&self, namespace: &str) -> BTreeMap<String, String> {
+        let mut labels = self.namespaces.get(namespace).copied().cloned().unwrap_or_default();
+        labels.insert(NAME_LABEL.into(), namespace.into());
+        labels
+    }
+
+    /// Returns the ConfigMaps for all Gateways of a class, each with `namespace/name`.
+    pub(crate) fn class_defaults(&self, class: &str) -> impl Iterator<Item = (String, &'a ConfigMap)> {
+        self.class_defaults.get(class).into_iter().flatten().map(|(key, map)| (key.join("/"), *map))
+    }
+
+    /// Checks that an object may refer to one of `kind`. The answer does not tell whether that one exists.
+    pub(crate) fn permit(&self, from: &Located, to: &Reference, kind: &str, field: &str) -> Result<(), Problem> {
+        let (own_kind, own) = (from.object.body.kind(), from.namespace());
+        let Some(namespace) = to.namespace.as_deref().filter(|namespace| *namespace != own) else { return Ok(()) };
+        let permits = |grant: &&GrantSpec| {
+            let mut targets = grant.to.iter().filter(|one| one.group == to.group && one.kind == kind);
+            grant.from.iter().any(|one| one.group == GROUP && one.kind == own_kind && one.namespace == own)
+                && targets.any(|one| one.name.as_ref().is_none_or(|name| *name == to.name))
+        };
+        if self.grants.get(namespace).is_some_and(|grants| grants.iter().any(permits)) {
+            return Ok(());
+        }
+        let message =
+            format!("{own_kind}s of {own} may not refer to {kind} {}; create a ReferenceGrant in {namespace}", to.name);
+        Err(Problem::invalid("RefNotPermitted", field, message))
+    }
+
+    /// Returns the Secret or ConfigMap that a reference leads to, if it exists.
+    pub(crate) fn find(&self, from: &Located, to: &Reference, field: &str) -> Result<Option<&'a Body>, Problem> {
+        let kind = to.kind.as_deref().unwrap_or("Secret");
+        self.permit(from, to, kind, field)?;
+        let key = [kind, to.namespace.as_deref().unwrap_or(from.namespace()), &to.name];
+        Ok(self.certificates.get(&key).copied().filter(|_| to.group.is_empty()))
+    }
+
+    /// Returns a certificate with its key.
+    pub(crate) fn key_pair(&self, from: &Located, to: &Reference, field: &str) -> Result<Pem, Problem> {
+        let pair = match self.find(from, to, field)? {
+            Some(Body::Secret(secret)) => secret.key_pair().map_err(|reason| format!("Secret {}: {reason}", to.name)),
+            _ => Err(format!("{} is not an existing Secret; create one with tls.crt and tls.key", to.name)),
+        };
+        pair.map_err(|message| Problem::new(Kind::NoSecret, "InvalidCertificateRef", field, message))
+    }
+}
+
+/// Returns the root certificates in what a reference has found. `wrong_kind` is the reason for a kind that has none.
+pub(crate) fn roots(
+    to: &Reference,
+    found: Option<&Body>,
+    wrong_kind: &'static str,
+    field: &str,
+) -> Result<String, Problem> {
+    let kind = to.kind.as_deref().unwrap_or("Secret");
+    if !to.group.is_empty() || !matches!(kind, "ConfigMap" | "Secret") {
+        return Err(Problem::invalid(wrong_kind, field, format!("a {kind} has no roots; name a ConfigMap or Secret")));
+    }
+    let pem = match found {
+        Some(Body::Secret(secret)) => secret.pem.roots.as_str(),
+        Some(Body::ConfigMap(map)) => map.roots(),
+        _ => "",
+    };
+    if check_roots(&Pem { roots: pem.into(), ..Pem::default() }).is_err() {
+        let message = format!("there is no {kind} {} with PEM certificates in ca.crt; create it", to.name);
+        return Err(Problem::new(Kind::NoSecret, "InvalidCACertificateRef", field, message));
+    }
+    Ok(format!("{}\n", pem.trim_end()))
+}
+
+/// Returns the ports of the Service among the objects for a service.
+pub(crate) fn service_ports(objects: &[Located]) -> impl Iterator<Item = &ServicePort> {
+    objects.iter().flat_map(|located| match &located.object.body {
+        Body::Service(spec) => spec.ports.as_slice(),
+        _ => &[],
+    })
+}

@@ -1,0 +1,65 @@
+//! An object together with its place in the files, from which its findings are made.
+
+use std::sync::Arc;
+
+use isthmus_core::changed_keys::is_same;
+
+use crate::{
+    compile::finding::{Finding, Kind},
+    resource::Object,
+};
+
+/// An object with the name of its file.
+#[derive(Clone, Debug)]
+pub(crate) struct Located {
+    pub(crate) file: Arc<str>,
+    /// Its position in the file.
+    pub(crate) index: usize,
+    pub(crate) object: Arc<Object>,
+}
+
+impl PartialEq for Located {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.file, self.index) == (&other.file, other.index) && is_same(&self.object, &other.object)
+    }
+}
+
+impl Located {
+    /// Returns true if both differ at most in where they are in their file.
+    pub(super) fn has_same_content(&self, other: &Self) -> bool {
+        let Object { line: _, metadata, body, source } = &*self.object;
+        let Object { metadata: other_metadata, body: other_body, source: other_source, .. } = &*other.object;
+        let is_equal = || (metadata, body, source) == (other_metadata, other_body, other_source);
+        self.file == other.file && (Arc::ptr_eq(&self.object, &other.object) || is_equal())
+    }
+
+    pub(crate) fn finding(&self, kind: Kind, field: impl Into<String>, reason: String) -> Finding {
+        Finding { file: self.file.to_string(), position: Some(self.index), line: 0, field: field.into(), kind, reason }
+    }
+
+    pub(super) fn ignored_fields(&self) -> impl Iterator<Item = Finding> {
+        self.object.source.ignored.iter().map(|ignored| {
+            let kind = if ignored.is_published { Kind::Unsupported } else { Kind::Invalid };
+            self.finding(kind, &ignored.field, ignored.reason.clone())
+        })
+    }
+
+    /// Returns kind, namespace and name for messages.
+    pub(crate) fn describe(&self) -> String {
+        format!("{} {}/{}", self.object.body.kind(), self.namespace(), self.object.metadata.name)
+    }
+
+    /// Returns `namespace/name`.
+    pub(crate) fn qualified_name(&self) -> String {
+        format!("{}/{}", self.namespace(), self.object.metadata.name)
+    }
+
+    /// Objects from an API server have no line.
+    pub(crate) fn is_from_api_server(&self) -> bool {
+        self.object.line == 0
+    }
+
+    pub(crate) fn namespace(&self) -> &str {
+        &self.object.metadata.namespace
+    }
+}

@@ -1,0 +1,47 @@
+//! Reports selectors that look for one of the mesh's own gateways in the namespace of its other names.
+
+use crate::{
+    compile::{
+        finding::Kind,
+        inputs::{
+            gateway_names::{Labels, remedy, selects_gateway},
+            located::Located,
+            root_namespaces::RootNamespaces,
+        },
+        shared_sources::{SharedOutput, SharedSources},
+    },
+    resource::Body,
+};
+
+/// Reports the objects that select a gateway in the namespace where it does not run. Security policies have a check of
+/// their own.
+pub(crate) fn report_selectors(sources: &SharedSources<'_>, output: &mut SharedOutput) {
+    let names = sources.gateway_names();
+    let namespace = names.other().namespace();
+    let is_root = RootNamespaces::new(sources.mesh_config()).contains(namespace);
+    let of_services = sources.services_in(namespace).flat_map(|one| sources.objects_of(&one.service.name));
+    let services = of_services.filter(|located| matches!(located.object.body, Body::Service(_)));
+    for located in sources.objects.shared().filter(|located| located.namespace() == namespace).chain(services) {
+        let Some((field, selector)) = selector_of(located, is_root).filter(|(_, one)| selects_gateway(one)) else {
+            continue;
+        };
+        // A gateway of the user's own may run there.
+        if sources.workloads_with(namespace, selector).next().is_none() {
+            let reason = format!("{namespace} has no such gateway; {}", remedy(names));
+            output.findings.push(located.finding(Kind::NoEndpoints, field, reason));
+        }
+    }
+}
+
+/// Returns the selector by which an object chooses among the workloads of its own namespace, with its field.
+fn selector_of(located: &Located, is_root: bool) -> Option<(&'static str, &Labels)> {
+    match &located.object.body {
+        Body::Service(spec) => Some(("spec.selector", &spec.selector)),
+        Body::RateLimit(spec) => Some(("spec.selector", &spec.selector.match_labels)),
+        Body::Telemetry(spec) => Some(("spec.selector", &spec.selector.match_labels)),
+        Body::DestinationRule(spec) => Some(("spec.workloadSelector", &spec.workload_selector.as_ref()?.match_labels)),
+        Body::EnvoyFilter(spec) if !is_root => Some(("spec.workloadSelector", &spec.workload_selector.labels)),
+        Body::TrafficExtension(spec) if !is_root => Some(("spec.selector", &spec.selector.match_labels)),
+        _ => None,
+    }
+}
