@@ -13,7 +13,7 @@ use super::{
     failover::Policies,
     inputs::{
         consumers::Regions, global, local_objects::LocalObjects, located::Located, mesh_config::mesh_config,
-        root_namespaces::RootNamespaces, workloads::Workloads,
+        remote::Importer, root_namespaces::RootNamespaces, workloads::Workloads,
     },
     routing::{shadow_suffix::ShadowSuffix, traffic_distribution},
     statements,
@@ -73,6 +73,10 @@ impl Context {
             remote_regions,
             drained_zones,
         }
+    }
+
+    pub(crate) fn importer(&self) -> Importer<'_> {
+        Importer { cluster: &self.local_cluster, rules: &self.import_rules }
     }
 
     pub(crate) fn is_same(&self, other: &Self) -> bool {

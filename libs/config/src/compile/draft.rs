@@ -9,14 +9,15 @@ use std::{collections::BTreeMap, net::IpAddr};
 
 use isthmus_core::{
     mcs::PortProtocol,
+    model::ingress::GatewayNames,
     statement::{Consumers, Port},
 };
 
 use self::{objectives::labels_with_objectives, routed_host::RoutedHost, service_entry::Host};
 use super::{
-    context::Context,
     finding::{Finding, Kind},
     inputs::{
+        consumers::Regions,
         global,
         located::Located,
         location::Location,
@@ -71,7 +72,12 @@ pub(crate) struct Draft {
 
 impl Draft {
     /// Reads the objects for a service. Returns `None` if none of them makes the service known.
-    pub(crate) fn new(objects: &[Located], in_global_namespace: bool, context: &Context) -> Option<Self> {
+    pub(crate) fn new(
+        objects: &[Located],
+        in_global_namespace: bool,
+        regions: &Regions,
+        gateways: GatewayNames,
+    ) -> Option<Self> {
         if objects.iter().all(|located| matches!(located.object.body, Body::EndpointSlice(_) | Body::ProxyService(_))) {
             return None;
         }
@@ -81,7 +87,7 @@ impl Draft {
                 Body::Service(spec) if spec.is_external() => draft.external = true,
                 Body::Service(spec) => draft.apply_service(located, spec),
                 Body::ServiceExport(spec) => {
-                    let consumers = context.regions.resolve(located, spec.consumers.as_deref(), &mut draft.findings);
+                    let consumers = regions.resolve(located, spec.consumers.as_deref(), &mut draft.findings);
                     draft.exported = Some(consumers);
                 }
                 _ => {}
@@ -90,7 +96,7 @@ impl Draft {
         if !draft.selector.is_empty() {
             draft.findings.extend(objects.iter().filter_map(unused_slice));
         }
-        draft.visibility = Visibility::of_service(objects, context.gateway_names, &mut draft.findings);
+        draft.visibility = Visibility::of_service(objects, gateways, &mut draft.findings);
         draft.locate(objects);
         Some(draft)
     }

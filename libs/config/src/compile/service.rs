@@ -76,7 +76,7 @@ pub(super) struct Sources<'a> {
 impl<'a> Sources<'a> {
     pub(super) fn draft(&self, name: &ServiceName) -> Option<Draft> {
         let in_global_namespace = self.context.global_namespaces.contains(name.namespace());
-        let is_imported = || !self.remotes.accepted_exports(name, self.context).is_empty();
+        let is_imported = || !self.remotes.accepted_exports(name, self.context.importer()).is_empty();
         let imported = self.imported_properties(name).unwrap_or_default();
         let for_import = || {
             let has_wildcards = self.objects.wildcards_for(name, &[]).next().is_some();
@@ -84,7 +84,8 @@ impl<'a> Sources<'a> {
             (has_settings || has_wildcards && is_imported()).then(Draft::default)
         };
         let objects = self.objects.of_service(name);
-        let draft = Draft::new(objects, in_global_namespace, self.context).or_else(for_import)?;
+        let draft = Draft::new(objects, in_global_namespace, &self.context.regions, self.context.gateway_names)
+            .or_else(for_import)?;
         let has_service = draft.defined || is_imported();
         let host = Host::new(name, objects, (has_service, &draft.ports), |namespace| self.candidates(namespace));
         let is_known = has_service || !host.definitions.is_empty();
@@ -106,7 +107,7 @@ impl<'a> Sources<'a> {
 
     /// Returns what the exports of the other clusters say. It counts for a service that has no Service here.
     fn imported_properties(&self, name: &ServiceName) -> Option<ServiceProperties> {
-        let remote = self.remotes.accepted_exports(name, self.context);
+        let remote = self.remotes.accepted_exports(name, self.context.importer());
         let exports = Exports { local_cluster: &self.context.local_cluster, local: None, remote: &remote };
         exports.merge().map(|merged| merged.properties)
     }
@@ -144,7 +145,7 @@ impl CompiledService {
     ) -> (Self, Outputs) {
         let Sources { inputs, context, objects, remotes, .. } = sources;
         let objects = objects.of_service(name);
-        let exports = remotes.accepted_exports(name, context);
+        let exports = remotes.accepted_exports(name, context.importer());
         let candidates = sources.candidates(name.namespace());
         let mut endpoints = endpoints::build(name, draft.as_ref(), &draft::slices(objects), &candidates, &exports);
         if let Some(draft) = &draft {

@@ -5,49 +5,29 @@ use isthmus_core::{
     name::{HostScope, ServiceName},
 };
 
-use super::{backend_tls, catalog::Catalog, problem::Problem};
-use crate::{
-    compile::{finding::Kind, inputs::located::Located, shared_sources::SharedSources},
-    resource::gateway_api::reference::Reference,
-};
+use super::problem::Problem;
+use crate::{compile::inputs::located::Located, resource::gateway_api::reference::Reference};
 
-/// What is checked besides the form of a reference.
-#[derive(Clone, Copy)]
-pub(crate) enum Backends<'a> {
-    /// Nothing. The routes of a service are checked after all services are compiled.
-    Unchecked,
-    /// That it exists. A client in the mesh may call any namespace itself, so it needs no grant.
-    OfMesh(&'a SharedSources<'a>),
-    /// That it is granted and exists.
-    OfGateway(&'a SharedSources<'a>, &'a Catalog<'a>),
+/// Turns the references of a route into destinations.
+pub(crate) trait Backends {
+    fn resolve(&self, route: &Located, to: &Reference, field: &str) -> Result<WeightedDestination, Problem>;
+
+    /// Adapts the destinations of a rule if a rollout manages them. The routes of a Service are adapted later, together
+    /// with those of VirtualServices.
+    fn adapt_managed(&self, _destinations: &mut [WeightedDestination]) {}
 }
 
-impl Backends<'_> {
-    pub(crate) fn resolve(self, route: &Located, to: &Reference, field: &str) -> Result<WeightedDestination, Problem> {
-        let kind = to.kind.as_deref().unwrap_or("Service");
-        let mut destination = destination(route, to, kind, field)?;
-        match self {
-            Self::Unchecked => {}
-            Self::OfMesh(sources) => check_exists(sources, &destination, field)?,
-            Self::OfGateway(sources, catalog) => {
-                catalog.permit(route, to, kind, field)?;
-                check_exists(sources, &destination, field)?;
-                let objects = sources.objects_of(&destination.service);
-                // A host must not be a way to a Service without a grant.
-                if kind == "Hostname"
-                    && sources
-                        .service(&destination.service)
-                        .is_some_and(|to| to.draft.as_ref().is_none_or(|draft| draft.host.definitions.is_empty()))
-                {
-                    let message =
-                        format!("no ServiceEntry has the host {}; create one, or use the kind Service", to.name);
-                    return Err(Problem::new(Kind::NoService, "BackendNotFound", field, message));
-                }
-                destination.subset = backend_tls::subset(objects);
-            }
-        }
-        Ok(destination)
+/// Checks only the form of a reference. The routes of a service are checked after all services are compiled.
+pub(crate) struct Unchecked;
+
+impl Backends for Unchecked {
+    fn resolve(&self, route: &Located, to: &Reference, field: &str) -> Result<WeightedDestination, Problem> {
+        destination(route, to, kind_of(to), field)
     }
+}
+
+pub(crate) fn kind_of(to: &Reference) -> &str {
+    to.kind.as_deref().unwrap_or("Service")
 }
 
 fn destination(route: &Located, to: &Reference, kind: &str, field: &str) -> Result<WeightedDestination, Problem> {
@@ -65,9 +45,4 @@ fn destination(route: &Located, to: &Reference, kind: &str, field: &str) -> Resu
     let service = service.map_err(|error| not_found(error.to_string()))?;
     let port = to.port.ok_or_else(|| not_found(format!("it has no port; add one of {service}")))?;
     Ok(WeightedDestination { port: Some(port), scope, ..WeightedDestination::new(service) })
-}
-
-fn check_exists(sources: &SharedSources<'_>, to: &WeightedDestination, field: &str) -> Result<(), Problem> {
-    let problem = |(kind, message): (Kind, String)| Problem::new(kind, "BackendNotFound", field, message);
-    sources.check_destination(to).map_err(problem)
 }

@@ -75,7 +75,7 @@ impl<'a> Source<'a> {
         Some(Self { located, kind: *kind, spec })
     }
 
-    pub(crate) fn translate(self, backends: Backends<'_>) -> Route {
+    pub(crate) fn translate(self, backends: &dyn Backends) -> Route {
         let mut translator = Translator { source: self, backends, route: Route::default() };
         for (index, rule) in self.spec.rules.iter().enumerate() {
             let add = if self.kind.is_stream() { Translator::add_stream_rule } else { Translator::add_rule };
@@ -90,7 +90,7 @@ impl<'a> Source<'a> {
 
 struct Translator<'a> {
     source: Source<'a>,
-    backends: Backends<'a>,
+    backends: &'a dyn Backends,
     route: Route,
 }
 
@@ -174,10 +174,7 @@ impl Translator<'_> {
     fn destinations(&mut self, rule: &Rule, path: &str) -> Vec<WeightedDestination> {
         let translate = |(index, backend)| self.destination(backend, &format!("{path}.backendRefs[{index}]"));
         let mut destinations: Vec<_> = rule.backend_refs.iter().enumerate().filter_map(translate).collect();
-        // The routes of a Service are adapted later, together with those of VirtualServices.
-        if let Backends::OfGateway(sources, _) = self.backends {
-            sources.adapt_managed(&mut destinations);
-        }
+        self.backends.adapt_managed(&mut destinations);
         destinations.retain(|to| to.weight > 0);
         destinations
     }

@@ -1,18 +1,16 @@
-//! Compiles the Gateway API: each Gateway to an ingress, routes that are attached to a Service to the routes of that
-//! service, and every object to its status.
+//! Compiles each Gateway of the Gateway API to an ingress, and every object of that API to its status.
 //!
 //! ```text
-//! catalog: classes, grants, certificates ─► gateway, listener ─┐
-//! route: matches, filters, backend ─────────► attachment ──────┴─► server: Ingress, Credentials
-//!                          └────────────────► mesh: routes of a Service
-//! backend_tls: a subset of the Service, which the routes of Gateways lead to
+//! classes, grants, certificates ─► gateway, listener ──────────┐
+//! translated routes ─────────────► backends, mesh, attachment ─┴─► server: Ingress, Credentials
 //! ```
 
 mod attachment;
-pub(super) mod backend_tls_status;
+mod backend_tls_status;
+mod backends;
 mod gateway;
 mod listener;
-pub(super) mod mesh;
+mod mesh;
 mod parameters;
 mod proxies;
 mod server;

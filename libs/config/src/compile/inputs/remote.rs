@@ -10,12 +10,12 @@ use isthmus_core::{
     failover::tiers,
     name::{ClusterName, ServiceName, TrustDomain},
     statement::{
-        Content, Export, Summary,
+        Content, Export, ImportRules, Summary,
         content_index::{ContentIndex, ServiceContents},
     },
 };
 
-use crate::compile::{Inputs, context::Context};
+use crate::compile::Inputs;
 
 /// A remote cluster.
 #[derive(Clone, Debug)]
@@ -47,14 +47,21 @@ pub(crate) struct Exported<'a> {
     contents: &'a ServiceContents,
 }
 
+/// The local cluster, with its rules for the exports of other clusters.
+#[derive(Clone, Copy)]
+pub(crate) struct Importer<'a> {
+    pub(crate) cluster: &'a ClusterName,
+    pub(crate) rules: &'a ImportRules,
+}
+
 impl<'a> Exported<'a> {
     /// Returns true if it is exported to this cluster, and this cluster accepts it.
-    pub(crate) fn is_accepted(&self, context: &Context) -> bool {
+    pub(crate) fn is_accepted(&self, importer: Importer<'_>) -> bool {
         let name = &self.export.service;
         // Another cluster must not take the name of a host outside Kubernetes.
         name.is_kubernetes()
-            && self.export.consumers.include(&context.local_cluster)
-            && context.import_rules.accept(name.namespace(), self.cluster)
+            && self.export.consumers.include(importer.cluster)
+            && importer.rules.accept(name.namespace(), self.cluster)
     }
 
     pub(crate) fn summaries(&self) -> impl Iterator<Item = &'a Summary> + use<'a> {
@@ -108,9 +115,9 @@ impl Remotes {
     }
 
     /// Returns the exports of a service that this cluster may use.
-    pub(crate) fn accepted_exports<'a>(&'a self, name: &ServiceName, context: &Context) -> Vec<Exported<'a>> {
+    pub(crate) fn accepted_exports<'a>(&'a self, name: &ServiceName, importer: Importer<'_>) -> Vec<Exported<'a>> {
         let mut exports = self.exports(name);
-        exports.retain(|exported| exported.is_accepted(context));
+        exports.retain(|exported| exported.is_accepted(importer));
         exports
     }
 

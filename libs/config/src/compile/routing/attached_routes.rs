@@ -13,7 +13,7 @@ use super::route_list::Routes;
 use crate::{
     compile::{
         gateway_api::{
-            backend::Backends,
+            backend::Unchecked,
             catalog::{precedence, service_ports},
             route::{RankedRule, Source, by_rank},
         },
@@ -37,7 +37,7 @@ pub(crate) fn mesh_routes(service: &ServiceName, objects: &[&Located], of_servic
             parent_service(parent, namespace).as_ref() == Some(service)
                 || parent.service_entry(namespace).is_some_and(has_entry)
         });
-        let route = source.translate(Backends::Unchecked);
+        let route = source.translate(&Unchecked);
         for port in parents.filter_map(|parent| selected_port(parent, of_service)).collect::<Ports>() {
             rules.extend(route.http.iter().cloned().map(|rule| on_port(rule, port)));
             let sni_hosts = source.spec.hostnames.iter().map(|host| host.as_str().into()).collect();

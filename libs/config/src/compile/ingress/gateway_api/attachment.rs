@@ -6,12 +6,15 @@ use std::{
     rc::Rc,
 };
 
-use super::{gateway::Gateway, mesh, waypoint};
+use super::{
+    backends::{OfGateway, OfMesh},
+    gateway::Gateway,
+    mesh, waypoint,
+};
 use crate::{
     compile::{
         finding::Kind,
         gateway_api::{
-            backend::Backends,
             backend_tls::Callers,
             catalog::Catalog,
             problem::{Problem, Report, accepted, describe, resolved_refs},
@@ -54,8 +57,8 @@ impl<'a> Attachments<'a> {
     /// Routes must be added in the order of precedence, after all Gateways.
     pub(super) fn add_route(&mut self, source: Source<'a>, report: &mut Report) {
         let (sources, catalog, located) = (self.sources, self.catalog, source.located);
-        let for_gateways = LazyCell::new(|| Rc::new(source.translate(Backends::OfGateway(sources, catalog))));
-        let for_mesh = LazyCell::new(|| source.translate(Backends::OfMesh(sources)));
+        let for_gateways = LazyCell::new(|| Rc::new(source.translate(&OfGateway { sources, catalog })));
+        let for_mesh = LazyCell::new(|| source.translate(&OfMesh(sources)));
         let mut parents = Parents::new();
         for (index, parent) in source.spec.parent_refs.iter().enumerate() {
             let field = format!("spec.parentRefs[{index}]");
