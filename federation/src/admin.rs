@@ -7,8 +7,7 @@ use axum::{
     Json, Router,
     body::Bytes,
     extract::{DefaultBodyLimit, State},
-    http::StatusCode,
-    response::{IntoResponse, Response},
+    response::IntoResponse,
     routing::{get, post},
 };
 use isthmus_base::wall_clock::unix_ms;
@@ -27,12 +26,6 @@ use crate::{
 
 /// A receiver of the member. It is `None` until the member has a certificate.
 pub type PendingMember = watch::Receiver<Option<Arc<Member>>>;
-
-impl IntoResponse for Refusal {
-    fn into_response(self) -> Response {
-        (StatusCode::CONFLICT, Json(self)).into_response()
-    }
-}
 
 async fn ready_member(member: &PendingMember) -> Result<Arc<Member>, Refusal> {
     member.borrow().clone().ok_or_else(|| {

@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+pub use isthmus_base::membership::Refusal;
+
 /// An error that keeps a member from starting or running.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -85,26 +87,5 @@ impl Error {
     /// Checks the format of a file.
     pub(crate) fn check_version(path: &Path, found: u32, expected: u32) -> Result<(), Self> {
         if found == expected { Ok(()) } else { Err(Self::OtherRelease { path: path.to_owned(), found, expected }) }
-    }
-}
-
-/// A refused write, join or token, with a remedy for the operator.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, serde::Serialize)]
-#[error("{error}; {remedy}")]
-pub struct Refusal {
-    /// What was refused, and why.
-    pub error: String,
-    /// How to correct it.
-    pub remedy: String,
-}
-
-impl Refusal {
-    pub(crate) fn new(error: impl Into<String>, remedy: impl Into<String>) -> Self {
-        Self { error: error.into(), remedy: remedy.into() }
-    }
-
-    /// Refuses a request because this member belongs to no mesh.
-    pub(crate) fn not_joined() -> Self {
-        Self::new("this member has not joined a mesh yet", "bootstrap it, or join it with a token")
     }
 }

@@ -3,6 +3,7 @@
 use std::{num::NonZeroUsize, time::Duration};
 
 use isthmus_runtime::config::Common;
+pub use isthmus_wire::OUTAGE_TIMEOUT_SECONDS;
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
@@ -41,8 +42,6 @@ pub struct Config {
 /// A pod without a limit sees all cores of its node, and each worker has tunnels to every other cluster.
 const MAX_DEFAULT_WORKERS: usize = 8;
 
-/// Longer than a reconvergence of routes or the failover of a VPN usually takes.
-pub const OUTAGE_TIMEOUT_SECONDS: u32 = 60;
 /// A quarter of the memory limit that the chart gives a gateway.
 pub const STREAM_MEMORY_MIB: u32 = 256;
 

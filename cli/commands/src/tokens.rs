@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 
 use anyhow::{Context, Result};
+use isthmus_base::membership::Token;
 use isthmus_client::{admin, federation};
-use isthmus_federation::token::Token;
 use isthmus_output::{
     OutputArgs, stdout,
     table::{self, Column, field},

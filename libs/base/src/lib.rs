@@ -18,6 +18,7 @@
 //! | [`trust_report`] | the roots and the issuer that a process reports for rotations |
 //! | [`gateway_credential`] | the credential with which sidecars open streams at gateways |
 //! | [`federation_key`] | the key with which a cluster signs its statements |
+//! | [`membership`] | join tokens, and the refusals of federation members |
 //! | [`grpc`], [`http1`] | servers and clients with limits |
 //! | [`users`], [`socket_owner`] | users of the machine; who owns the other end of a connection |
 //! | [`listen`], [`slots`], [`backoff`], [`wall_clock`] | sockets; limits on unauthenticated connections; delays between attempts; waiting for a time of day |
@@ -40,6 +41,7 @@ pub mod http1;
 pub mod identity;
 pub mod listen;
 pub mod logs;
+pub mod membership;
 pub mod metrics;
 pub mod open_files;
 pub mod parent_death;

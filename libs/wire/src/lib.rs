@@ -22,6 +22,10 @@ pub const MEMBER_ALPN: &[u8] = b"isthmus-member/1";
 /// never notices a path that drops larger packets without an ICMP message.
 pub const MAX_SEGMENT_SIZE: u32 = 1024;
 
+/// How long a tunnel outlasts an outage by default.
+/// This is longer than a reconvergence of routes or the failover of a VPN usually takes.
+pub const OUTAGE_TIMEOUT_SECONDS: u32 = 60;
+
 /// The largest content of a cluster's summary, in bytes.
 pub const MAX_SUMMARY_SIZE: usize = 256 << 10;
 

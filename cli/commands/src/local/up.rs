@@ -37,7 +37,7 @@ pub async fn run(state: &StateDir, up: &UpArgs) -> Result<()> {
     let mut plan = plan.with_transit(&up.transit)?;
     plan.tuning.wan_seed = up.seed;
     plan.tuning.outage_timeout_seconds =
-        up.outage_timeout.filter(|seconds| *seconds != isthmus_gateway::config::OUTAGE_TIMEOUT_SECONDS);
+        up.outage_timeout.filter(|seconds| *seconds != isthmus_wire::OUTAGE_TIMEOUT_SECONDS);
     if up.detach && !up.background {
         return detach(state, up).await;
     }
