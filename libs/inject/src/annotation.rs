@@ -70,6 +70,12 @@ impl Key {
         Self { istio: None, name }
     }
 
+    /// Returns the full name under which Istio reads the annotation, if it does.
+    #[must_use]
+    pub fn istio_name(self) -> Option<String> {
+        self.istio.map(|prefix| format!("{prefix}{}", self.name))
+    }
+
     /// Returns the full names, that of Isthmus first.
     fn names(self) -> impl Iterator<Item = String> {
         [Some(ISTHMUS_PREFIX), self.istio].into_iter().flatten().map(move |prefix| format!("{prefix}{}", self.name))

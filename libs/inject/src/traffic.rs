@@ -44,8 +44,10 @@ pub struct CaptureRules {
 }
 
 const MODE: Key = Key::sidecar("interceptionMode");
-const INCLUDE_INBOUND: Key = Key::traffic("includeInboundPorts");
-const EXCLUDE_INBOUND: Key = Key::traffic("excludeInboundPorts");
+/// The annotation for [`CaptureRules::include_inbound_ports`].
+pub const INCLUDE_INBOUND: Key = Key::traffic("includeInboundPorts");
+/// The annotation for [`CaptureRules::exclude_inbound_ports`].
+pub const EXCLUDE_INBOUND: Key = Key::traffic("excludeInboundPorts");
 const INCLUDE_OUTBOUND: Key = Key::traffic("includeOutboundPorts");
 const EXCLUDE_OUTBOUND: Key = Key::traffic("excludeOutboundPorts");
 const INCLUDE_RANGES: Key = Key::traffic("includeOutboundIPRanges");

@@ -5,8 +5,11 @@ use std::{collections::BTreeMap, sync::LazyLock};
 use isthmus_access::json::{list_at, text_at};
 use isthmus_config::{analysis::Level, resource::istio::metadata_keys::consequence_for_pod};
 use isthmus_inject::{
-    Decision, decide, inject,
+    Decision,
+    annotation::Key,
+    decide, inject,
     names::{INJECT, ISTIO_DATAPLANE_MODE, ISTIO_STATUS},
+    traffic::{EXCLUDE_INBOUND, INCLUDE_INBOUND},
 };
 use isthmus_output::list::join_some;
 use regex::Regex;
@@ -18,9 +21,6 @@ use crate::{
     objects::{annotation, kind_of, label, namespace_of, strings},
     workload::{Mode, Workload, is_labelled, own_containers},
 };
-
-const EXCLUDE_INBOUND_PORTS: &str = "traffic.sidecar.istio.io/excludeInboundPorts";
-const INCLUDE_INBOUND_PORTS: &str = "traffic.sidecar.istio.io/includeInboundPorts";
 
 /// A request to Envoy's admin port or to Istio's agent, with the first segment of its path.
 #[expect(clippy::expect_used, reason = "the expression is a constant, which the tests use")]
@@ -101,8 +101,9 @@ fn admin_requests(workload: &Workload<'_>) -> Vec<Finding> {
 }
 
 fn excluded_ports(workload: &Workload<'_>, mesh: &Mesh<'_>) -> Option<Finding> {
-    let excluded = annotation(workload.template, EXCLUDE_INBOUND_PORTS).filter(|ports| !ports.trim().is_empty());
-    let included = annotation(workload.template, INCLUDE_INBOUND_PORTS).filter(|ports| ports.trim() != "*");
+    let ports_of = |key: Key| annotation(workload.template, &key.istio_name()?);
+    let excluded = ports_of(EXCLUDE_INBOUND).filter(|ports| !ports.trim().is_empty());
+    let included = ports_of(INCLUDE_INBOUND).filter(|ports| ports.trim() != "*");
     let has_policies = !mesh.objects.of_kind("AuthorizationPolicy").is_empty();
     (has_policies && excluded.or(included).is_some()).then(|| {
         let reason = "it keeps ports from its sidecar, but moved callers of its Services pass that sidecar and its \
