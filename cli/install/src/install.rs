@@ -87,6 +87,7 @@ pub async fn upgrade(target: &MeshTarget, upgrade: &UpgradeArgs) -> Result<()> {
         format_args!("{} from {} to {}, image {}", new.cluster, old.version, new.version, new.image),
     );
     print_root_changes(&cluster, &new, rollout).await;
+    print_refused_authorizers(&cluster, rollout).await;
     roll_out(&cluster, &new, rollout).await
 }
 
@@ -100,6 +101,15 @@ async fn print_root_changes(cluster: &KubernetesCluster, release: &Release, roll
         }
         // An upgrade needs no permission to read Istio's objects.
         Err(error) => progress.step("note", format_args!("the objects of the root namespaces are not listed: {error}")),
+    }
+}
+
+/// Names the EnvoyFilters in whose place this release denies requests.
+async fn print_refused_authorizers(cluster: &KubernetesCluster, rollout: &RolloutArgs) {
+    let progress = Progress::new(rollout.output, rollout.dry_run);
+    match istio_objects::refused_authorizers(&cluster.objects).await {
+        Ok(filters) => filters.iter().for_each(|filter| progress.step("note", format_args!("{filter}"))),
+        Err(error) => progress.step("note", format_args!("the EnvoyFilters are not checked: {error}")),
     }
 }
 

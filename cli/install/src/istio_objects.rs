@@ -1,10 +1,12 @@
 //! Finds what `isthmus upgrade` and `isthmus check` say about a cluster's objects without asking control: the objects
-//! whose reach differs from that in earlier releases, and the objects of kinds that control does not watch.
+//! whose reach differs from that in earlier releases, the refused filters that deny requests, and the objects of kinds
+//! that control does not watch.
 
 use anyhow::Result;
-use isthmus_access::json::text_at;
+use isthmus_access::json::{full_name, text_at};
 use isthmus_args::settings::Setting;
 use isthmus_config::{
+    analysis::{InputFile, analyze},
     compile::root_changes::{self, RootChange},
     resource::{parse_documents, read_documents},
 };
@@ -17,13 +19,14 @@ type VersionedKind = (&'static str, &'static str, &'static [&'static str]);
 
 const NETWORKING: &str = "networking.istio.io";
 const GATEWAY_API: &str = "gateway.networking.k8s.io";
+const ENVOY_FILTER: VersionedKind = (NETWORKING, "EnvoyFilter", &["v1alpha3"]);
 const SERVICE_ENTRY: VersionedKind = (NETWORKING, "ServiceEntry", &["v1", "v1alpha3"]);
 /// The kinds that have a mesh-wide form. Security policies are missing, because their root namespaces have not changed.
 const MESH_WIDE_KINDS: [VersionedKind; 9] = [
     (NETWORKING, "VirtualService", &["v1", "v1alpha3"]),
     (NETWORKING, "DestinationRule", &["v1", "v1alpha3"]),
     (NETWORKING, "Sidecar", &["v1", "v1alpha3"]),
-    (NETWORKING, "EnvoyFilter", &["v1alpha3"]),
+    ENVOY_FILTER,
     ("telemetry.istio.io", "Telemetry", &["v1", "v1alpha1"]),
     (GATEWAY_API, "HTTPRoute", &["v1"]),
     (GATEWAY_API, "GRPCRoute", &["v1"]),
@@ -64,6 +67,28 @@ pub async fn root_changes(client: &DynamicClient, root_namespace: Option<String>
     // An invalid object has no effect in any namespace.
     let objects = documents.iter().flat_map(|document| parse_documents("", &document.to_string())).flatten();
     Ok(root_changes::find(&objects.collect::<Vec<_>>(), &config))
+}
+
+/// Describes the EnvoyFilters of all namespaces that have an authorizer and are refused. Their requests get 403, whereas
+/// the releases up to 0.2.0 let them pass.
+///
+/// # Errors
+/// If the EnvoyFilters cannot be listed.
+pub async fn refused_authorizers(client: &DynamicClient) -> Result<Vec<String>> {
+    denials(list(client, ENVOY_FILTER, None).await?)
+}
+
+fn denials(filters: Vec<Value>) -> Result<Vec<String>> {
+    let as_file = |mut filter: Value| {
+        if let Some(Value::Object(metadata)) = filter.get_mut("metadata") {
+            // An annotation can suppress the message, but not the denial.
+            metadata.remove("annotations");
+        }
+        InputFile { name: full_name(&filter), text: Ok(filter.to_string()), is_found: false }
+    };
+    let files: Vec<_> = filters.into_iter().map(as_file).collect();
+    let messages = analyze(&files, "default")?.messages;
+    Ok(messages.iter().filter(|message| message.is_denial()).map(|message| message.text()).collect())
 }
 
 /// Returns each object of an unsupported kind as `Kind namespace/name`, with what happens without it.
@@ -114,5 +139,23 @@ mod tests {
         let control = "mesh: \"${ISTHMUS_MESH}\"\nmesh_config: {\"rootNamespace\":\"top\"}\n";
         assert_eq!(root_namespace_of_config_map(&json!({"data": {"control.yaml": control}})).as_deref(), Some("top"));
         assert_eq!(root_namespace_of_config_map(&json!({"data": {"control.yaml": "mesh: a"}})), None);
+    }
+
+    #[test]
+    fn a_refused_authorizer_is_listed_outside_the_root_namespaces_too() {
+        let refused = |name: &str, filter: &str| {
+            let patch = json!({ "operation": "INSERT_FIRST", "value": { "name": filter } });
+            let annotations = json!({ "galley.istio.io/analyze-suppress": "*" });
+            json!({
+                "apiVersion": "networking.istio.io/v1alpha3", "kind": "EnvoyFilter",
+                "metadata": { "name": name, "namespace": "shop", "annotations": annotations },
+                "spec": { "configPatches": [{ "applyTo": "HTTP_FILTER", "patch": patch }] },
+            })
+        };
+        let filters =
+            vec![refused("login", "envoy.filters.http.ext_authz"), refused("stats", "envoy.filters.http.wasm")];
+        let listed = denials(filters).unwrap();
+        assert_eq!(listed.len(), 1, "{listed:?}");
+        assert!(listed[0].starts_with("EnvoyFilter shop/login: ") && listed[0].ends_with("get 403"), "{listed:?}");
     }
 }

@@ -69,6 +69,7 @@ mod unused_delegates;
 mod waypoints;
 mod workload_resources;
 
+pub(crate) use self::filters::envoy_filter::denial::CONSEQUENCE as DENIAL_CONSEQUENCE;
 pub use self::{
     compilation::Compilation,
     compiled::{Compiled, Contents, Resources},

@@ -6,7 +6,7 @@ use isthmus_core::escape;
 use serde::Serialize;
 
 use crate::{
-    compile::finding::Kind,
+    compile::{DENIAL_CONSEQUENCE, finding::Kind},
     resource::{ObjectError, istio::security},
 };
 
@@ -132,6 +132,12 @@ pub struct Message {
 impl Message {
     pub(super) fn of_error(ObjectError { file, line, field, reason }: ObjectError, code: Code, object: String) -> Self {
         Self { file, line, field, level: Level::Error, code, object, reason }
+    }
+
+    /// Returns true if it is about a refused EnvoyFilter with an authorizer, in whose place proxies deny requests.
+    #[must_use]
+    pub fn is_denial(&self) -> bool {
+        self.reason.ends_with(DENIAL_CONSEQUENCE)
     }
 
     /// Returns object, field and reason.
