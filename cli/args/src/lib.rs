@@ -2,14 +2,14 @@
 //!
 //! | module | content |
 //! | --- | --- |
-//! | [`top_level`] | the commands directly below `isthmus` |
-//! | [`help`] | the top-level help, with commands grouped by purpose |
-//! | [`cluster`], [`dashboard`], [`diagnostics`], [`failover`], [`federation`], [`inspect`], [`install`], [`link`], [`local`], [`migrate`], [`node`], [`rollout`], [`roles`], [`trust`] | groups of commands |
-//! | [`capture`], [`inject`], [`tap`] | options of one command each |
-//! | [`global`], [`context`] | `--context` and `--kubeconfig`; the commands that accept them |
-//! | [`effect`], [`confirm`] | which commands only read, and which ask before they act; `--yes` |
-//! | [`completion`] | names that the shell completes |
-//! | [`duration`], [`service_name`], [`workload_name`] | parsers of values |
+//! | `top_level` | the commands directly below `isthmus` |
+//! | `help` | the top-level help, with commands grouped by purpose |
+//! | `cluster`, `dashboard`, `diagnostics`, `failover`, `federation`, `inspect`, `install`, `link`, `local`, `migrate`, `node`, `rollout`, `roles`, `trust` | groups of commands |
+//! | `capture`, `inject`, `tap` | options of one command each |
+//! | `global`, `context` | `--context` and `--kubeconfig`; the commands that accept them |
+//! | `effect`, `confirm` | which commands only read, and which ask before they act; `--yes` |
+//! | `completion` | names that the shell completes |
+//! | `duration`, `service_name`, `workload_name` | parsers of values |
 
 #![expect(missing_docs, reason = "clap turns doc comments into help texts, so only commands and options have them")]
 

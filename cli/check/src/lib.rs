@@ -7,28 +7,28 @@
 //!
 //! | module | content |
 //! | --- | --- |
-//! | [`finding`] | a finding: subject, severity, message and remedy |
-//! | [`collect`] | queries the API server, and the mesh through it |
-//! | [`prerequisites`] | the Kubernetes cluster: version, permissions, nodes, storage |
+//! | `finding` | a finding: subject, severity, message and remedy |
+//! | `collect` | queries the API server, and the mesh through it |
+//! | `prerequisites` | the Kubernetes cluster: version, permissions, nodes, storage |
 //! | [`clock`] | clocks that differ |
-//! | [`scope`], [`selector`] | which namespaces and pods are in the mesh |
-//! | [`environment`] | what surrounds these pods; it joins the next three |
-//! | [`admission`], [`test_pod`] | Pod Security, quotas, LimitRanges and whatever else refuses sidecars |
+//! | [`scope`], `selector` | which namespaces and pods are in the mesh |
+//! | `environment` | what surrounds these pods; it joins the next three |
+//! | [`admission`], `test_pod` | Pod Security, quotas, LimitRanges and whatever else refuses sidecars |
 //! | [`network_policies`] | NetworkPolicies that block the mesh's ports |
-//! | [`platform`] | Cilium, OpenShift, and policies of network plugins |
-//! | [`components`] | the mesh's own workloads and their release |
-//! | [`clusterset`] | `clusterset.local` in the cluster's DNS, and UDP ports that need the cluster proxy |
-//! | [`exposure`] | the gateways' load balancers and advertised addresses |
-//! | [`trust`] | root certificates, and whether all namespaces and webhooks have them |
-//! | [`coexistence`] | the roots of a running Istio, while the mesh trusts them |
-//! | [`certificates`] | certificates that were not renewed, and the authority that signs |
-//! | [`injection`] | the injection webhook, and sidecars that are missing or outdated |
-//! | [`istio_objects`] | objects of root namespaces, unsupported kinds, and labels of nodes |
-//! | [`sidecar_startup`] | sidecars that do not start |
-//! | [`node_agent`] | pods that wait for the node agent, nodes without one, and its CNI plugin |
-//! | [`ambient`] | ambient pods that are not enrolled, and the proxies of their nodes |
-//! | [`ports`] | ports that other pods occupy |
-//! | [`mesh_status`] | federation, remote clusters, proxies and configuration |
+//! | `platform` | Cilium, OpenShift, and policies of network plugins |
+//! | `components` | the mesh's own workloads and their release |
+//! | `clusterset` | `clusterset.local` in the cluster's DNS, and UDP ports that need the cluster proxy |
+//! | `exposure` | the gateways' load balancers and advertised addresses |
+//! | `trust` | root certificates, and whether all namespaces and webhooks have them |
+//! | `coexistence` | the roots of a running Istio, while the mesh trusts them |
+//! | `certificates` | certificates that were not renewed, and the authority that signs |
+//! | `injection` | the injection webhook, and sidecars that are missing or outdated |
+//! | `istio_objects` | objects of root namespaces, unsupported kinds, and labels of nodes |
+//! | `sidecar_startup` | sidecars that do not start |
+//! | `node_agent` | pods that wait for the node agent, nodes without one, and its CNI plugin |
+//! | `ambient` | ambient pods that are not enrolled, and the proxies of their nodes |
+//! | `ports` | ports that other pods occupy |
+//! | `mesh_status` | federation, remote clusters, proxies and configuration |
 
 pub mod admission;
 mod ambient;

@@ -6,9 +6,9 @@
 //!
 //! | module | content |
 //! | --- | --- |
-//! | [`workload`] | the pods between which connections are judged |
-//! | [`rule`] | what one rule of a policy admits |
-//! | [`gaps`] | what a policy lacks, as a finding and as a further policy |
+//! | `workload` | the pods between which connections are judged |
+//! | `rule` | what one rule of a policy admits |
+//! | `gaps` | what a policy lacks, as a finding and as a further policy |
 
 mod gaps;
 mod rule;

@@ -2,20 +2,20 @@
 //!
 //! | module | content |
 //! | --- | --- |
-//! | [`dispatch`] | calls the function of each command |
-//! | [`local`] | a mesh on this machine |
-//! | [`inspect`] | reads the state of a mesh |
-//! | [`dashboard`] | `dashboard`, `top` and `edges` |
-//! | [`failover`] | `failover`, `service`, `cluster drain` and `undrain` |
-//! | [`federation`], [`tokens`] | `bootstrap`, `token`, `join`, and the other commands of `cluster` |
-//! | [`address`] | `cluster address` |
-//! | [`members`] | `federation status`, `backup` and `restore` |
-//! | [`rollout`] | `rollout status` and `skip` |
-//! | [`trust`] | `trust show` and `rotate` |
-//! | [`diagnostics`] | `log-level`, `bug-report` and `link test` |
-//! | [`status`], [`node`], [`inject`] | `status` on Kubernetes, `node` and `inject` |
-//! | [`version`] | the versions of this program and of a mesh |
-//! | [`shutdown`] | the signals that end a command |
+//! | `dispatch` | calls the function of each command |
+//! | `local` | a mesh on this machine |
+//! | `inspect` | reads the state of a mesh |
+//! | `dashboard` | `dashboard`, `top` and `edges` |
+//! | `failover` | `failover`, `service`, `cluster drain` and `undrain` |
+//! | `federation`, `tokens` | `bootstrap`, `token`, `join`, and the other commands of `cluster` |
+//! | `address` | `cluster address` |
+//! | `members` | `federation status`, `backup` and `restore` |
+//! | `rollout` | `rollout status` and `skip` |
+//! | `trust` | `trust show` and `rotate` |
+//! | `diagnostics` | `log-level`, `bug-report` and `link test` |
+//! | `status`, `node`, `inject` | `status` on Kubernetes, `node` and `inject` |
+//! | `version` | the versions of this program and of a mesh |
+//! | `shutdown` | the signals that end a command |
 
 mod address;
 mod dashboard;

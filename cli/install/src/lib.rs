@@ -6,12 +6,12 @@
 //! | [`manifests`] | the objects that the Helm chart renders by default, as part of the binary |
 //! | [`release`] | the installed release, and what may replace it |
 //! | [`render`] | pure: the objects for given names and settings |
-//! | [`crds`] | pure: which CRDs are left alone |
-//! | [`obstacles`] | changes that the API server refuses, and how they are applied anyway |
-//! | [`member`] | the volume and the pod of the federation member, which its StatefulSet does not change |
+//! | `crds` | pure: which CRDs are left alone |
+//! | `obstacles` | changes that the API server refuses, and how they are applied anyway |
+//! | `member` | the volume and the pod of the federation member, which its StatefulSet does not change |
 //! | [`cluster`] | reads and applies objects |
 //! | [`istio_namespace`] | the gateways' objects in `istio-system` |
-//! | [`gated_pods`] | the pods that depend on the node agent when it is removed |
+//! | `gated_pods` | the pods that depend on the node agent when it is removed |
 //! | [`ambient_removal`] | takes all pods out of ambient mode, and ends the node proxies |
 //! | [`dns_zone`] | removes the mesh's block from the configuration of CoreDNS |
 //! | [`cloud`] | pure: the cloud of a cluster, and the exposure that its load balancers support |

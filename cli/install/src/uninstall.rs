@@ -3,8 +3,8 @@
 //!
 //! | module | content |
 //! | --- | --- |
-//! | [`plan`] | pure: which objects are deleted, and in which order |
-//! | [`leftovers`] | pure: which objects are left, and why |
+//! | `plan` | pure: which objects are deleted, and in which order |
+//! | `leftovers` | pure: which objects are left, and why |
 
 mod leftovers;
 mod plan;

@@ -5,21 +5,21 @@
 //! ```text
 //! collect ──► objects ──► mesh: Istio, its workloads, their calls ──► checks ──► findings ──► report
 //! ```
-//! For it, only [`collect`] talks to a cluster. It lists objects, never Secrets, and needs no installation of this mesh. Everything
+//! For it, only `collect` talks to a cluster. It lists objects, never Secrets, and needs no installation of this mesh. Everything
 //! else is a pure function of those objects. The checks use the mesh's own compiler and injector, so they refuse exactly
 //! what an installation would refuse.
 //!
 //! | module | content |
 //! | --- | --- |
-//! | [`collect`], [`objects`] | the objects of a cluster |
-//! | [`istio`] | Istio's control plane, with its `meshConfig` |
-//! | [`workload`] | the workloads in Istio's mesh |
-//! | [`calls`] | the calls between namespaces that the objects show |
-//! | [`values`] | the values of the chart that continue Istio's settings |
-//! | [`mesh`] | all of these for one cluster |
-//! | [`finding`], [`checks`] | what blocks a move, and what would differ |
-//! | [`order`] | the order of the namespaces |
-//! | [`report`], [`text`], [`sarif`] | the result, and its forms |
+//! | `collect`, `objects` | the objects of a cluster |
+//! | `istio` | Istio's control plane, with its `meshConfig` |
+//! | `workload` | the workloads in Istio's mesh |
+//! | `calls` | the calls between namespaces that the objects show |
+//! | `values` | the values of the chart that continue Istio's settings |
+//! | `mesh` | all of these for one cluster |
+//! | `finding`, `checks` | what blocks a move, and what would differ |
+//! | `order` | the order of the namespaces |
+//! | `report`, `text`, `sarif` | the result, and its forms |
 //!
 //! `move` and `back` change the labels of a namespace and restart its workloads. Their whole state is in the cluster: two
 //! annotations of the namespace, and the pods themselves.
@@ -30,15 +30,15 @@
 //!
 //! | module | content |
 //! | --- | --- |
-//! | [`commands`] | `move`, `back`, `status` and `finish`, from their arguments to their output |
-//! | [`api`] | their requests to a cluster |
-//! | [`side`], [`record`] | pure: the mesh of a pod; the labels and annotations of a namespace |
-//! | [`plan`] | pure: whether and how a namespace moves |
-//! | [`restart`] | pure: which workloads a restart moves, and how far it is |
-//! | [`mover`], [`watch`] | carry out a plan, and collect the errors of the new pods |
-//! | [`metrics`], [`tally`], [`access`] | pure: the errors in a proxy's metrics, without the callers that Istio denies too |
-//! | [`status`] | the pods of each mesh, and the connections between the two |
-//! | [`finish`] | pure: what keeps a migration from its end, and how Istio is removed |
+//! | `commands` | `move`, `back`, `status` and `finish`, from their arguments to their output |
+//! | `api` | their requests to a cluster |
+//! | `side`, `record` | pure: the mesh of a pod; the labels and annotations of a namespace |
+//! | `plan` | pure: whether and how a namespace moves |
+//! | `restart` | pure: which workloads a restart moves, and how far it is |
+//! | `mover`, `watch` | carry out a plan, and collect the errors of the new pods |
+//! | `metrics`, `tally`, `access` | pure: the errors in a proxy's metrics, without the callers that Istio denies too |
+//! | `status` | the pods of each mesh, and the connections between the two |
+//! | `finish` | pure: what keeps a migration from its end, and how Istio is removed |
 
 mod access;
 mod api;
