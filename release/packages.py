@@ -28,7 +28,7 @@ CHANGELOG = """\
 isthmus ({version}) unstable; urgency=medium
 
   * Built from commit {commit}.
-  * docs/administration/upgrade.md in the source lists the changes.
+  * CHANGELOG.md in the source lists the changes.
 
  -- The Isthmus authors <>  {date}
 """

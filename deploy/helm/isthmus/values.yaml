@@ -227,7 +227,7 @@ node:
   # The node agent, a DaemonSet that sets up traffic capture in pods, so that they need no privileges (injection.capture). It runs
   # as root with capabilities, so the Pod Security level of isthmus-system has to be privileged.
   # Pods with the init container isthmus-wait need the agent after each reboot of their node. Restart them without that container
-  # before you turn this off or uninstall (docs/start/install-kubernetes.md). With ambient.enabled the agent runs in any case.
+  # before you turn this off or uninstall (docs/administration/uninstall.md). With ambient.enabled the agent runs in any case.
   enabled: false
   resources:
     requests: {cpu: 20m, memory: 32Mi}
