@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use isthmus_core::model::filter::{Action, Filter, RouteSource};
 use parking_lot::Mutex;
 
-/// The scripts of a workload, by the origin of their filters. All workers share them, so all fall back alike.
+/// The scripts of a workload, by their object. All workers share them, so all fall back alike.
 #[derive(Default)]
 pub(crate) struct ScriptVersions(Mutex<BTreeMap<String, Object>>);
 
@@ -29,15 +29,15 @@ impl ScriptVersions {
     pub(super) fn replace(&self, filters: &[Filter]) {
         let mut objects = BTreeMap::<String, Object>::new();
         for mut filter in filters.iter().cloned() {
-            let object = objects.entry(filter.origin.clone()).or_default();
+            let object = objects.entry(object_of(&filter.origin).to_owned()).or_default();
             let sources = sources_of(&mut filter.action).into_iter().map(std::mem::take);
             object.scripts.extend(sources.map(|current| Versions { current, last_loaded: None }));
             object.outline.push(filter);
         }
         objects.retain(|_, object| !object.scripts.is_empty());
         let mut known = self.0.lock();
-        for (origin, object) in &mut objects {
-            if let Some(previous) = known.get(origin) {
+        for (name, object) in &mut objects {
+            if let Some(previous) = known.get(name) {
                 object.inherit(previous);
             }
         }
@@ -74,6 +74,11 @@ impl Object {
     }
 }
 
+/// Returns the `KIND NAMESPACE/NAME` with which an origin begins. The patch or rule follows it.
+fn object_of(origin: &str) -> &str {
+    origin.match_indices(' ').nth(1).and_then(|(end, _)| origin.get(..end)).unwrap_or(origin)
+}
+
 fn sources_of(action: &mut Action) -> Vec<&mut Arc<str>> {
     match action {
         Action::Script(script) => script.source.iter_mut().chain(script.named_sources.values_mut()).collect(),
@@ -94,8 +99,8 @@ mod tests {
     /// Puts one object in force, whose scripts load unless they begin with `bad`. Returns the fallback of its first script.
     fn apply(versions: &ScriptVersions, placement: &Placement, sources: &[&str]) -> Option<Arc<str>> {
         let sources: Vec<Arc<str>> = sources.iter().copied().map(Arc::from).collect();
-        let filter = |source: &Arc<str>| Filter {
-            origin: "a".into(),
+        let filter = |(patch, source): (usize, &Arc<str>)| Filter {
+            origin: format!("EnvoyFilter shop/a spec.configPatches[{patch}]"),
             labels: BTreeMap::new(),
             directions: vec![],
             level: Level::Listener,
@@ -108,7 +113,7 @@ mod tests {
             })),
             is_fallback: false,
         };
-        versions.replace(&sources.iter().map(filter).collect::<Vec<_>>());
+        versions.replace(&sources.iter().enumerate().map(filter).collect::<Vec<_>>());
         sources.iter().filter(|source| !source.starts_with("bad")).for_each(|source| versions.note_loaded(source));
         versions.fallback(sources.first()?)
     }
