@@ -14,6 +14,7 @@ mod waypoint_stage;
 use std::{collections::BTreeMap, sync::Arc};
 
 use isthmus_core::{
+    json_size::json_size,
     model::{
         Resource,
         ingress::GatewayNames,
@@ -62,6 +63,8 @@ struct Scope {
     unprotected: Vec<Finding>,
     /// Its part of the resource of the mesh. A namespace has one if its policies are for the shared ingress.
     for_mesh: Security,
+    /// The size of that part in JSON. The part of the root namespaces has a limit of its own, and is not measured.
+    for_mesh_bytes: usize,
     findings: Vec<Finding>,
     coverage: Coverage,
 }
@@ -102,6 +105,7 @@ impl Scopes {
             if is_changed || has_new_settings || are_plans_outdated && !scope.plan.is_empty() {
                 let mut output = policies::compile(name.as_deref(), &scope.policies, &self.settings);
                 if let Some(namespace) = &name {
+                    scope.for_mesh_bytes = json_size(&output.mesh);
                     let own = &mut output.own;
                     output.findings.extend(waypoint_stage::add(namespace, &scope.plan, &self.ingresses, own));
                     changes.push(change(name.clone(), output.own));
@@ -137,6 +141,7 @@ impl Scopes {
         scopes.map(|(name, scope)| Part {
             is_root: name.is_none(),
             content: &scope.for_mesh,
+            bytes: scope.for_mesh_bytes,
             policies: &scope.policies,
         })
     }

@@ -93,6 +93,11 @@ pub(crate) fn misnamed_callers(
     found.into_iter().collect()
 }
 
+/// Returns true if the result of [`misnamed_callers`] may depend on the workloads in the namespaces of gateways.
+pub(crate) fn names_other_identity(spec: &AuthorizationPolicySpec, namespace: &str) -> bool {
+    OTHER_IDENTITIES.iter().any(|(_, caller)| !fields_naming(spec, namespace, *caller).is_empty())
+}
+
 /// The identity of a gateway, without its trust domain.
 #[derive(Clone, Copy)]
 struct Caller {

@@ -30,6 +30,8 @@ pub(super) struct Coverage {
     /// In the order of the policies.
     by_policy: Vec<Vec<Finding>>,
     overlaps: Vec<Finding>,
+    /// The positions of the policies that name a gateway which users may run themselves.
+    naming_gateways: BTreeSet<usize>,
     /// The names of the mesh's own gateways that the findings assume.
     gateway_names: GatewayNames,
     has_workloads: bool,
@@ -46,9 +48,14 @@ impl Coverage {
         gateway_names: GatewayNames,
     ) {
         let has_workloads = namespaces(scope, workloads).next().is_some();
-        // A policy of any namespace may name a gateway as its caller.
-        let has_new_gateways = SHARED_NAMESPACES.iter().any(|namespace| changes.is_any_in(namespace));
         let is_new = self.by_policy.len() != policies.len();
+        if is_new {
+            let naming = policies.iter().enumerate().filter(|(_, policy)| names_gateway(policy));
+            self.naming_gateways = naming.map(|(position, _)| position).collect();
+        }
+        // A policy of any namespace may name a gateway as its caller.
+        let has_new_gateways =
+            !self.naming_gateways.is_empty() && SHARED_NAMESPACES.iter().any(|namespace| changes.is_any_in(namespace));
         let are_all_outdated = is_new || self.gateway_names != gateway_names || self.has_workloads != has_workloads;
         if !are_all_outdated && !has_new_gateways && !changes.any(scope, |_| true) {
             return;
@@ -57,8 +64,9 @@ impl Coverage {
         self.has_workloads = has_workloads;
         self.by_policy.resize(policies.len(), vec![]);
         let namespaces: Vec<_> = namespaces(scope, workloads).collect();
-        for (policy, findings) in policies.iter().zip(&mut self.by_policy) {
-            if are_all_outdated || has_new_gateways || changes.any(scope, |workload| policy.selects(workload)) {
+        for (position, (policy, findings)) in policies.iter().zip(&mut self.by_policy).enumerate() {
+            let has_new_callers = has_new_gateways && self.naming_gateways.contains(&position);
+            if are_all_outdated || has_new_callers || changes.any(scope, |workload| policy.selects(workload)) {
                 *findings = misnamed_gateways(policy, gateway_names, workloads);
                 findings.extend(older_sidecars(policy, &namespaces));
                 let problem =
@@ -106,6 +114,11 @@ fn overlaps(policies: &[Resolved], namespaces: &[&NamespaceWorkloads]) -> Vec<Fi
         findings.extend(firsts.filter_map(|(workload, first)| overlap(policy, first, workload)).min());
     }
     findings
+}
+
+fn names_gateway(Resolved { located, .. }: &Resolved) -> bool {
+    let Body::Security(SecuritySpec::Authorization(spec)) = &located.object.body else { return false };
+    gateway_names::names_other_identity(spec, located.namespace())
 }
 
 fn misnamed_gateways(Resolved { located, .. }: &Resolved, names: GatewayNames, workloads: &Workloads) -> Vec<Finding> {

@@ -1,9 +1,6 @@
 //! Joins the policies of the root namespaces with those that other namespaces have for the shared ingress.
 
-use isthmus_core::{
-    json_size::json_size,
-    model::security::{Security, Settings, Targeted, authorization::AuthorizationPolicy},
-};
+use isthmus_core::model::security::{Security, Settings, Targeted, authorization::AuthorizationPolicy};
 
 use super::targets::{Resolved, shared_ingress};
 use crate::compile::finding::{Finding, Kind};
@@ -16,6 +13,8 @@ const MAX_SHARED_BYTES: usize = 3 << 20;
 pub(super) struct Part<'a> {
     pub(super) is_root: bool,
     pub(super) content: &'a Security,
+    /// The size of `content` in JSON.
+    pub(super) bytes: usize,
     pub(super) policies: &'a [Resolved],
 }
 
@@ -26,7 +25,7 @@ pub(super) fn join<'a>(settings: &Settings, parts: impl Iterator<Item = Part<'a>
     let mut shared_bytes = 0;
     for part in parts.filter(|part| *part.content != Security::default()) {
         if !part.is_root {
-            shared_bytes += json_size(part.content);
+            shared_bytes += part.bytes;
         }
         if shared_bytes > MAX_SHARED_BYTES {
             let finding = deny_at_ingress(&mut mesh, part.policies);
