@@ -117,7 +117,8 @@ impl Compilation {
             self.drained_zones.clone(),
             self.context.as_ref(),
         );
-        if !self.context.as_ref().is_some_and(|previous| previous.is_same(&context)) {
+        let has_new_context = !self.context.as_ref().is_some_and(|previous| previous.is_same(&context));
+        if has_new_context {
             let all = self.services.keys().chain(self.objects.services()).chain(self.remotes.services());
             outdated.extend(all.cloned().collect::<Vec<_>>());
         }
@@ -133,7 +134,8 @@ impl Compilation {
         self.compile_istio(inputs.local_cluster, &changes);
         self.compile_nodes(inputs.local_cluster);
         self.compile_shared(inputs, &context, telemetry);
-        let policies_outdated = shared || failover != self.compiled.failover || contents != self.compiled.contents;
+        let policies_outdated =
+            shared || has_new_context || failover != self.compiled.failover || contents != self.compiled.contents;
         self.collect_findings(inputs, &context, policies_outdated, telemetry_findings);
         self.context = Some(context);
         self

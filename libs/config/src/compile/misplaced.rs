@@ -8,7 +8,6 @@ pub(super) mod gateway_selectors;
 use std::collections::BTreeMap;
 
 use isthmus_core::{
-    failover_policy::FailoverPolicy,
     model::ingress::{GatewayNames, OWN_GATEWAYS, SHARED_NAMESPACES, own_labels},
     name::SYSTEM_NAMESPACE,
 };
@@ -34,7 +33,7 @@ pub(super) fn report(sources: &SharedSources<'_>, output: &mut SharedOutput) {
     for located in sources.objects.shared() {
         let finding = outside_configured_root(located, &roots)
             .or_else(|| without_proxies(located, &roots, names, sources))
-            .or_else(|| outside_system_namespace(located, &roots));
+            .or_else(|| class_defaults(located));
         output.findings.extend(finding);
     }
 }
@@ -119,25 +118,14 @@ fn without_proxies(
     Some(located.finding(Kind::NoEndpoints, field, reason))
 }
 
-/// Returns true for a policy that is meant for all services, but is in another root namespace than the system namespace.
-/// Other clusters read a policy too, and they may have other root namespaces.
-pub(super) fn is_misplaced_default(policy: &FailoverPolicy, namespace: &str, roots: &RootNamespaces) -> bool {
-    policy.services == Default::default() && namespace != SYSTEM_NAMESPACE && roots.contains(namespace)
-}
-
-/// Reports the objects that are for the whole cluster only in fixed namespaces, whatever the root namespaces are.
-fn outside_system_namespace(located: &Located, roots: &RootNamespaces) -> Option<Finding> {
+/// Reports defaults for a GatewayClass outside the fixed namespaces in which they count, whatever the root namespaces are.
+fn class_defaults(located: &Located) -> Option<Finding> {
     let namespace = located.namespace();
-    let reason = match &located.object.body {
-        Body::FailoverPolicy(policy) if is_misplaced_default(policy, namespace, roots) => {
-            format!("it is only for the services of {namespace}; for all services, move it to {SYSTEM_NAMESPACE}")
-        }
-        Body::ConfigMap(_)
-            if located.object.metadata.labels.contains_key(CLASS_LABEL) && !DEFAULT_ROOTS.contains(&namespace) =>
-        {
-            format!("the label {CLASS_LABEL} has no effect in {namespace}; move the ConfigMap to {SYSTEM_NAMESPACE}")
-        }
-        _ => return None,
-    };
-    Some(located.finding(Kind::Unsupported, "metadata.namespace", reason))
+    let has_defaults =
+        matches!(located.object.body, Body::ConfigMap(_)) && located.object.metadata.labels.contains_key(CLASS_LABEL);
+    (has_defaults && !DEFAULT_ROOTS.contains(&namespace)).then(|| {
+        let reason =
+            format!("the label {CLASS_LABEL} has no effect in {namespace}; move the ConfigMap to {SYSTEM_NAMESPACE}");
+        located.finding(Kind::Unsupported, "metadata.namespace", reason)
+    })
 }

@@ -1,4 +1,4 @@
-//! Reports policies that have no effect, because they select no service, or others take precedence for each of them.
+//! Reports failover policies that select fewer services than they seem to, or for whose services others take precedence.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,6 @@ use crate::{
         failover::{FailoverByService, describe_policy},
         finding::{Finding, Kind, join_names},
         inputs::{local_objects::LocalObjects, located::Located},
-        misplaced,
     },
     resource::Body,
 };
@@ -35,12 +34,15 @@ pub(crate) fn check(
         }
     }
     for located in objects.shared().filter(|located| matches!(located.object.body, Body::FailoverPolicy(_))) {
+        let misplaced = misplaced_default(located, context);
+        let is_misplaced = misplaced.is_some();
+        findings.extend(misplaced);
         let policy_name = describe_policy(&located.object, &context.local_cluster);
         if binding.contains(&policy_name) {
             continue;
         }
         let Some(winners) = preceded.get(&policy_name) else {
-            findings.extend(without_services(located, context));
+            findings.extend(without_services(located).filter(|_| !is_misplaced));
             continue;
         };
         let reason = format!(
@@ -52,15 +54,25 @@ pub(crate) fn check(
     }
 }
 
-fn without_services(located: &Located, context: &Context) -> Option<Finding> {
+/// Reports a policy that is meant for all services, but is in another root namespace than the system namespace. Other
+/// clusters read a policy too, and they may have other root namespaces.
+fn misplaced_default(located: &Located, context: &Context) -> Option<Finding> {
     let Body::FailoverPolicy(policy) = &located.object.body else { return None };
     let namespace = located.namespace();
+    let is_other_root = namespace != SYSTEM_NAMESPACE && context.roots.contains(namespace);
+    (policy.services == Default::default() && is_other_root).then(|| {
+        let reason =
+            format!("it is only for the services of {namespace}; for all services, move it to {SYSTEM_NAMESPACE}");
+        located.finding(Kind::Unsupported, "metadata.namespace", reason)
+    })
+}
+
+fn without_services(located: &Located) -> Option<Finding> {
+    let Body::FailoverPolicy(policy) = &located.object.body else { return None };
     // A default of the mesh may come before all services.
-    let is_for_mesh = policy.services == Default::default() && namespace == SYSTEM_NAMESPACE;
-    // A misplaced default has a finding of its own, and so has each missing service that a policy names.
-    let is_reported =
-        misplaced::is_misplaced_default(policy, namespace, &context.roots) || !policy.services.names.is_empty();
-    if is_for_mesh || is_reported {
+    let is_for_mesh = policy.services == Default::default() && located.namespace() == SYSTEM_NAMESPACE;
+    // Each missing service that a policy names has a finding of its own.
+    if is_for_mesh || !policy.services.names.is_empty() {
         return None;
     }
     let reason = "it selects no service that this cluster knows; a policy belongs in the namespace of its services, not in \
