@@ -88,6 +88,8 @@ const NO_ACCOUNTS: &str = "clients accept the identities of the Service's endpoi
 const NO_LOCALITY: &str = "a pod has the region and zone of its node; label the node with topology.kubernetes.io/zone";
 const NO_INTERFACES: &str = "traffic from virtual interfaces is not captured as outbound; give the machine in the pod a \
     sidecar of its own";
+const NO_HINTS: &str = "clients in the mesh prefer their own zone whatever it says; spec.trafficDistribution sets a \
+    preference for them and for kube-proxy alike";
 const NO_NAMES: &str = "the generated objects are named after the Gateway and its class; change what refers to them";
 
 /// What happens without a key that changes traffic in Istio, and the nearest alternative.
@@ -103,6 +105,8 @@ const CONSEQUENCES: &[(&str, &str)] = &[
     ("proxy.istio.io/health-checks-enabled", "nobody probes the machine; set outlierDetection in a DestinationRule"),
     ("gateway.istio.io/name-override", NO_NAMES),
     ("gateway.istio.io/service-account", NO_NAMES),
+    ("service.kubernetes.io/topology-mode", NO_HINTS),
+    ("service.kubernetes.io/topology-aware-hints", NO_HINTS),
     ("istio-locality", NO_LOCALITY),
     ("topology.istio.io/locality", NO_LOCALITY),
     ("traffic.sidecar.istio.io/kubevirtInterfaces", NO_INTERFACES),

@@ -120,3 +120,14 @@ spec:
         deployment.replace("name: a", "name: a, annotations: {galley.istio.io/analyze-suppress: Unsupported}");
     assert_eq!(analyzed(&[&suppressed]).messages, []);
 }
+
+#[test]
+fn the_annotations_for_topology_aware_routing_are_reported() {
+    for key in ["service.kubernetes.io/topology-mode", "service.kubernetes.io/topology-aware-hints"] {
+        let service =
+            yaml("Service shop/cart", &format!("annotations: {{{key}: Auto}}"), "spec: {ports: [{port: 80}]}");
+        let findings = with_details(&[service]).findings;
+        let [finding] = &findings[..] else { panic!("{findings:?}") };
+        assert!(finding.field.contains(key) && finding.reason.contains("spec.trafficDistribution"), "{finding}");
+    }
+}
