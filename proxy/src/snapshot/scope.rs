@@ -18,11 +18,11 @@ const MAX_ALIASES: usize = 4;
 
 impl Snapshot {
     /// Returns true if the workload may call a port of a service.
-    pub(super) fn imports(&self, entry: &Entry, port: u16) -> bool {
+    pub(super) fn imports(&self, entry: &Arc<Entry>, port: u16) -> bool {
         let name = &entry.name;
         match &entry.summary.external {
-            _ if self.is_hidden(entry) => false,
-            Some(external) => external.host.ports.contains_key(&port),
+            Some(external) => external.host.ports.contains_key(&port) && self.first_hidden(entry).is_none(),
+            None if self.is_hidden(entry) => false,
             None if self.scope.egress.is_empty() => true,
             None => self.scope.imports_service(name, Some(port)),
         }
@@ -35,7 +35,7 @@ impl Snapshot {
 
     /// Returns a service if the workload's routes may lead to it.
     pub(crate) fn routable(&self, name: &ServiceName) -> Option<Arc<ServiceState>> {
-        self.state_of(self.entry(name).filter(|entry| !self.is_hidden(entry))?)
+        self.state_of(self.entry(name).filter(|entry| self.first_hidden(entry).is_none())?)
     }
 
     /// Returns the service with this host name and the name's scope, if the workload may call this port.
@@ -65,11 +65,21 @@ impl Snapshot {
 
     /// Says why a name of the mesh cannot be called.
     pub(crate) fn why_unknown(&self, host: &str) -> String {
-        if let Some((entry, _)) = self.entry_by_host(host, None).filter(|(entry, _)| self.is_hidden(entry)) {
+        let known = self.entry_by_host(host, None).map(|(entry, _)| entry);
+        if let Some(entry) = known.and_then(|entry| self.first_hidden(entry)) {
             let namespace = &self.context.namespace;
             return format!("Service {} is hidden; add {namespace} to its networking.istio.io/exportTo", entry.name);
         }
-        if !self.scope.egress.is_empty() && self.entry_by_host(host, None).is_some() {
+        if let Some(entry) = known
+            && let Some(target) = self.external_name(&entry.name)
+        {
+            let name = &entry.name;
+            let of_sidecar = if self.scope.egress.is_empty() { "" } else { ", and to the egress of the Sidecar" };
+            return format!(
+                "Service {name} is an ExternalName for {target}; add this port to its spec.ports{of_sidecar}"
+            );
+        }
+        if !self.scope.egress.is_empty() && known.is_some() {
             return format!("{} does not name this service and port; add it to egress.hosts", self.scope.origin);
         }
         format!("no service with this name is known in cluster {}", self.context.common.cluster)
@@ -87,6 +97,11 @@ impl Snapshot {
     /// Returns true if the workload's namespace is not among those that may call a service. The workload may still serve it.
     fn is_hidden(&self, entry: &Entry) -> bool {
         entry.export_to.as_ref().is_some_and(|namespaces| !namespaces.contains(&*self.context.namespace))
+    }
+
+    /// Returns the first hidden service among a service and those that it leads to as an ExternalName.
+    fn first_hidden<'a>(&'a self, entry: &'a Arc<Entry>) -> Option<&'a Arc<Entry>> {
+        self.aliases_from(entry).find(|entry| self.is_hidden(entry))
     }
 
     pub(super) fn entry_by_host(&self, host: &str, port: Option<u16>) -> Option<(&Arc<Entry>, HostScope)> {

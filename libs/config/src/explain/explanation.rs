@@ -217,7 +217,7 @@ impl<'a> Explainer<'a> {
 
     fn destination(&mut self, to: &WeightedDestination, percent: f64, called_port: u16) -> Result<(), String> {
         to.error.as_ref().map_or(Ok(()), |error| Err(error.reason.clone()))?;
-        let known = self.view.service(&to.service).filter(|_| !self.view.is_hidden(&to.service));
+        let known = self.view.service(&to.service).filter(|known| self.view.first_hidden(known).is_none());
         let known = known.ok_or_else(|| format!("this proxy does not know {}", to.service))?;
         let known = self.view.behind_aliases(known);
         let (port, subset) = (destination_port(to, &known.service, called_port)?, to.subset.as_deref());

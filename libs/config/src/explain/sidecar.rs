@@ -25,9 +25,9 @@ pub(super) fn explain(explainer: &mut Explainer<'_>) {
     };
     let mut scope = scope.unwrap_or_else(|| known.nearest_scope(&view.proxy));
     let host = format!("{}:{}", known.host(scope), call.port);
-    if view.is_hidden(&known.service.name) {
+    if let Some(hidden) = view.first_hidden(&known) {
         let reason = format!("its annotation {EXPORT_TO_ANNOTATION} hides {host} from {}", view.proxy.namespace);
-        return outside(explainer, &origin(&known), reason);
+        return outside(explainer, &format!("Service {hidden}"), reason);
     }
     if !view.imports(&known, Some(call.port)) {
         return outside(explainer, &view.scope.origin, format!("{host} is not among its egress hosts"));

@@ -230,9 +230,19 @@ impl ProxyView {
     }
 
     /// Returns true if the annotation `networking.istio.io/exportTo` of a Service leaves out the proxy's namespace.
-    pub(super) fn is_hidden(&self, name: &ServiceName) -> bool {
+    fn is_hidden(&self, name: &ServiceName) -> bool {
         let general = self.resource(&caller_routing_key(ALL_CALLERS, name));
         matches!(general, Some(Resource::CallerRouting(routing)) if routing.hides_from(&self.proxy.namespace))
+    }
+
+    /// Returns the first hidden service among a service and those that it leads to as an ExternalName.
+    pub(super) fn first_hidden(&self, known: &KnownService) -> Option<ServiceName> {
+        let is_alias = known.definition.as_ref().is_some_and(|definition| definition.alias_of.is_some());
+        let name = match is_alias {
+            true => self.follow_aliases(known.clone(), |alias| self.is_hidden(&alias.service.name)).service.name,
+            false => known.service.name.clone(),
+        };
+        self.is_hidden(&name).then_some(name)
     }
 
     /// Returns true unless the service is hidden, or its Sidecar leaves out the service, at this port or at all.

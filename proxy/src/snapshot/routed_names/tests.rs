@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use isthmus_core::{
-    model::{ExternalService, HostDefinition, HttpRoute, Resource, Service, TrafficPolicy, WeightedDestination},
+    model::{
+        ALL_CALLERS, CallerRouting, ExternalService, HostDefinition, HttpRoute, Resource, Service, TrafficPolicy,
+        WeightedDestination,
+    },
     statement::Port,
 };
 
@@ -111,4 +114,28 @@ fn the_host_chooses_among_these_names_at_an_unknown_address() {
         let found = snapshot.requested_at_address(OUTSIDE_ADDRESS.parse().unwrap(), host);
         assert_eq!(found.map(|(state, _)| state.service.name.to_string()).as_deref(), expected, "{host}");
     }
+}
+
+#[test]
+fn an_alias_of_a_hidden_service_is_hidden() {
+    let gateway = service("gateway.edge").name;
+    let name = service("plain.shop").name;
+    let exported_to = |namespace: &str| {
+        let mut routing = CallerRouting::new(ALL_CALLERS, gateway.clone(), Default::default());
+        routing.export_to = Some([namespace.to_owned()].into());
+        snapshot(vec![alias(service("plain.shop"), &gateway.cluster_host()), Resource::CallerRouting(routing)])
+    };
+    let visible = exported_to("shop");
+    assert!(visible.callable_host(&name.cluster_host(), 80).is_some() && visible.routable(&name).is_some());
+    let hidden = exported_to("edge");
+    assert!(hidden.callable_host(&name.cluster_host(), 80).is_none() && hidden.routable(&name).is_none());
+    assert!(hidden.why_unknown(&name.cluster_host()).starts_with("Service edge/gateway is hidden"));
+}
+
+#[test]
+fn the_refusal_of_an_alias_without_ports_says_what_is_missing() {
+    let plain = Service { ports: vec![], ..service("plain.shop") };
+    let host = plain.name.cluster_host();
+    let reason = snapshot(vec![alias(plain, "a.test")]).why_unknown(&host);
+    assert_eq!(reason, "Service shop/plain is an ExternalName for a.test; add this port to its spec.ports");
 }

@@ -20,12 +20,20 @@ impl CompiledService {
         ServiceName::from_host(host).map(|(name, _)| name).or_else(|| ServiceName::of_host(host).ok())
     }
 
-    /// Reports the DestinationRules that have no effect on an alias.
+    /// Reports an alias of a hidden Service, and the DestinationRules that have no effect on an alias.
     pub(super) fn check_alias(&self, services: &Services, findings: &mut Vec<Finding>) {
         let Some((host, target)) = self.external_name().zip(self.alias_target()) else { return };
         // DNS does not complete an `externalName`, so `name.namespace` can only be the host of a ServiceEntry.
         let is_entry = || services.get(&target).is_some_and(|service| !service.definitions().is_empty());
         let is_known = exists(services, &target) && (ServiceName::from_host(host).is_some() || is_entry());
+        if let Some(named) = services.get(&target).filter(|_| is_known)
+            && let Some(reason) = named.visibility().why_hidden(&target, self.visibility())
+            && let Some(draft) = &self.draft
+        {
+            let (file, position) = draft.defined_at.clone();
+            let field = "spec.externalName".into();
+            findings.push(Finding { file, position, line: 0, field, kind: Kind::Unsupported, reason });
+        }
         let name = &self.service.name;
         let reason = if is_known {
             format!(

@@ -93,3 +93,10 @@ fn a_route_that_leads_callers_to_a_service_hidden_from_them_is_reported() {
     }
     assert_eq!(with_details(&[service("."), route("VirtualService bank/a", "hosts: [ledger]")]).findings, []);
 }
+
+#[test]
+fn an_alias_of_a_hidden_service_is_reported() {
+    let alias = yaml("Service shop/a", "", "spec: {type: ExternalName, externalName: ledger.bank.svc.cluster.local}");
+    assert_eq!(with_details(&[service("*"), alias.clone()]).findings, []);
+    assert_eq!(finding_fields(&with_details(&[service("."), alias])), [(Kind::Unsupported, "spec.externalName")]);
+}
