@@ -27,6 +27,7 @@
 //! | `waypoints` | what is bound to Istio's waypoints, and the calls that must be denied without them |
 //! | `service_import`, `service`, `service_index` | one service, with its endpoints, its export and its import |
 //! | `compiled`, `splits` | the output; the weights of a rollout, for callers in other clusters |
+//! | `script_references` | the ports, routes and hosts that scripts name |
 //! | `shared`, `shared_sources` | what belongs to no service, and what its compilers have read |
 //! | [`ingress`], `sidecar`, `client_secrets` | Gateways and Ingresses; Sidecar objects; the Secrets of DestinationRules |
 //! | `filters`, [`security`], `telemetry` | the policies that select workloads |
@@ -54,6 +55,7 @@ mod istio_resources;
 mod misplaced;
 pub mod root_changes;
 pub mod routing;
+mod script_references;
 pub mod security;
 mod service;
 mod service_import;

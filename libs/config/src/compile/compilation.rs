@@ -28,7 +28,7 @@ use super::{
         workloads::Workloads,
     },
     istio_resources::{self, IstioResources},
-    security,
+    script_references, security,
     service::{
         Addresses, Outputs, Sources,
         clusterset::{self, ClusterSet},
@@ -155,6 +155,8 @@ impl Compilation {
         findings.extend(check::findings(context, objects, services, index));
         findings.extend(check::missing_addresses(&self.workloads, services, index));
         findings.extend(self.policy_findings.iter().chain(self.shared_objects.findings()).cloned());
+        let references = self.shared_objects.script_references();
+        findings.extend(script_references::check(&references, services, &self.workloads, &compiled.resources));
         findings.extend(self.entries.findings(&self.workloads));
         findings.extend(self.security.findings().chain(self.waypoints.findings()).cloned());
         self.limits.complete(&mut findings);

@@ -65,6 +65,7 @@ pub(super) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
                     output.findings.extend(ambient);
                     let unused = script_coverage::report_selector(located, namespace, &new, &with_gateways, sources);
                     output.findings.extend(unused);
+                    output.script_references.extend(scripts::references(located, &new));
                     with_scripts.push((located, namespace, new.clone()));
                 }
                 filters.extend(new);

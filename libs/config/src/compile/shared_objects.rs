@@ -11,6 +11,7 @@ use super::{
     ingress::{self, gateway_api, kubernetes_ingress},
     inputs::{local_objects::LocalObjects, workloads::Workloads},
     misplaced,
+    script_references::Reference,
     service::compiled_service::Services,
     shared_sources::{Outdated, Read, SharedOutput, SharedSources},
     sidecar, unused_delegates,
@@ -81,6 +82,10 @@ impl SharedObjects {
 
     pub(super) fn gateway_statuses(&self) -> Arc<Statuses> {
         self.runs.iter().find_map(|run| run.output.gateway_statuses.clone()).unwrap_or_default()
+    }
+
+    pub(super) fn script_references(&self) -> Vec<&Reference> {
+        self.runs.iter().flat_map(|run| &run.output.script_references).collect()
     }
 
     pub(super) fn findings(&self) -> impl Iterator<Item = &Finding> {

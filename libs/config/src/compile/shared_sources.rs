@@ -25,6 +25,7 @@ use super::{
         workloads::{Workloads, is_contested, selects},
     },
     routing::{route_list::Routes, shadow_suffix::ShadowSuffix},
+    script_references::Reference,
     service::{
         compiled_service::{CompiledService, Services},
         destinations, managed,
@@ -48,6 +49,7 @@ pub(super) struct SharedSources<'a> {
 pub(super) struct SharedOutput {
     pub(super) resources: Vec<Resource>,
     pub(super) findings: Vec<Finding>,
+    pub(super) script_references: Vec<Reference>,
     pub(super) gateway_statuses: Option<Arc<Statuses>>,
 }
 

@@ -11,6 +11,7 @@ use crate::{
     compile::{
         finding::{Finding, Kind},
         inputs::located::Located,
+        script_references::Reference,
     },
     resource::Body,
 };
@@ -58,6 +59,15 @@ fn switched_name(action: &Action) -> Option<&str> {
     if let Action::Switch(switch) = action { Some(&switch.name) } else { None }
 }
 
+/// Returns the ports, routes and hosts that the scripts of an object name.
+pub(super) fn references(located: &Located, filters: &[Filter]) -> Vec<Reference> {
+    let matching =
+        filters.iter().filter(|it| matches!(it.action, Action::Script(_) | Action::RouteScript(_) | Action::Switch(_)));
+    let calls = filters.iter().flat_map(|it| sources_of(&it.action)).flat_map(check::called_clusters);
+    let hosts = calls.filter_map(|(cluster, line)| Reference::of_call(located, &cluster, line));
+    matching.flat_map(|filter| Reference::of_match(located, filter)).chain(hosts).collect()
+}
+
 /// Reports the first call of each object to a cluster that its proxies cannot have, and routes that name unknown code.
 /// Each object comes with the namespace of its filters, which is `None` for a root namespace, and with these filters.
 pub(super) fn report_unknown_names(objects: &[(&Located, Option<&str>, Vec<Filter>)], findings: &mut Vec<Finding>) {
@@ -76,7 +86,7 @@ pub(super) fn report_unknown_names(objects: &[(&Located, Option<&str>, Vec<Filte
         let is_known = |name: &str| {
             let is_visible =
                 |added: &BTreeSet<_>| namespace.is_none() || added.contains(&None) || added.contains(namespace);
-            name.starts_with("outbound|") || clusters.get(name).is_some_and(is_visible)
+            Reference::of_call(located, name, 0).is_some() || clusters.get(name).is_some_and(is_visible)
         };
         let mut calls = filters.iter().flat_map(|it| sources_of(&it.action)).flat_map(check::called_clusters);
         if let Some((name, line)) = calls.find(|(name, _)| !is_known(name)) {

@@ -1,7 +1,7 @@
 //! Lua scripts of EnvoyFilters and TrafficExtensions: their faults, and which proxies get what.
 
 use isthmus_config::{
-    compile::{Compiled, PodDetails, finding::Kind},
+    compile::{Compilation, Compiled, PodDetails, finding::Kind},
     resource::parse_documents,
 };
 use isthmus_core::model::{
@@ -12,7 +12,7 @@ use isthmus_core::model::{
 
 use super::{
     analysis::analyzed,
-    support::{Cluster, finding_fields, with_details, yaml},
+    support::{Cluster, DETAILS, finding_fields, with_details, yaml},
 };
 
 const SIMPLE: &str = "function envoy_on_request(r) r:headers():add('a', 'b') end";
@@ -194,4 +194,46 @@ fn the_routes_of_a_port_may_have_istios_name() {
         assert_eq!(filters(&by_name, Some("bookinfo")), filters(&by_port, Some("bookinfo")));
     }
     assert!(patched("routeConfiguration: {name: https.443.a}").findings[0].reason.contains("write portNumber"));
+}
+
+#[test]
+fn a_port_route_or_host_that_does_not_exist_is_reported_until_it_is_created() {
+    let on_port = |mode: &str, port: u16| {
+        extension("bookinfo/a", &format!("match: [{{mode: {mode}, ports: [{{number: {port}}}]}}]"), LOGGING)
+    };
+    let on_route = |name: &str| {
+        let matching = format!("match: {{routeConfiguration: {{vhost: {{route: {{name: {name}}}}}}}}}, patch:");
+        let patches =
+            [lua(&format!("inlineCode: {LOGGING:?}")), of_route("disabled: true").replace("patch:", &matching)];
+        envoy_filter("bookinfo/a", &patches.join(", "))
+    };
+    let calling = |cluster: &str| {
+        extension("bookinfo/a", "", &format!("function envoy_on_request(r) r:httpCall('{cluster}', {{}}) end"))
+    };
+    let service = yaml("Service bookinfo/web", "", "spec: {ports: [{name: http, port: 80, targetPort: 8000}]}");
+    let rule = "{name: api, match: [{name: v1, uri: {prefix: /}}], route: [{destination: {host: details}}]}";
+    let routes = yaml("VirtualService bookinfo/b", "", &format!("spec: {{hosts: [details], http: [{rule}]}}"));
+    let entry = yaml(
+        "ServiceEntry bookinfo/b",
+        "",
+        "spec: {hosts: ['*.a.test'], ports: [{number: 80, name: http, protocol: HTTP}]}",
+    );
+    for (script, reason, created, is_resolved) in [
+        (on_port("CLIENT", 80), "names port 80", &service, true),
+        (on_port("SERVER", 8000), "names port 8000", &service, true),
+        (on_port("SERVER", 80), "names port 80", &service, false),
+        (on_route("api.v1"), "names the route api.v1", &routes, true),
+        (on_route("api"), "names the route api", &routes, false),
+        (calling("outbound|80||web.bookinfo.svc.cluster.local"), "calls web.bookinfo", &service, true),
+        (calling("outbound|81||web.bookinfo.svc.cluster.local"), "at port 81", &service, false),
+        (calling("outbound|80||www.a.test"), "calls www.a.test", &entry, true),
+        (calling("outbound|80|www.a.test"), "write outbound|PORT||HOST", &entry, false),
+    ] {
+        let is_reported = |compiled: &Compiled| compiled.findings.iter().any(|finding| finding.reason.contains(reason));
+        let mut cluster = Cluster::new("east", &[DETAILS, &script], &["a"]);
+        let before = cluster.compile_next(Compilation::default());
+        assert!(is_reported(&before.compiled), "{script}");
+        cluster.add_file(created);
+        assert_eq!(is_reported(&cluster.compile_next(before).compiled), !is_resolved, "{script}");
+    }
 }
