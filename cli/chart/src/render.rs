@@ -82,7 +82,9 @@ fn context(given: &Value) -> gotmpl::Value {
 fn parse_templates() -> gotmpl::Result<Template> {
     let mut all = functions::add_to(Template::new("")).func("include", include);
     for (path, text) in embedded::files("templates/") {
-        let file = Template::new(path).parse(text)?;
+        // Unlike Go, gotmpl 0.6 also trims the white space after a comment that only asks to trim the space before it.
+        let text = text.replace("{{- /*", r#"{{- "" }}{{/*"#);
+        let file = Template::new(path).parse(&text)?;
         for (name, tree) in file.templates().into_iter().filter_map(|name| Some((name, file.lookup(name)?))) {
             all = all.add_parse_tree(name, tree.clone());
         }
