@@ -1,13 +1,13 @@
 //! `isthmus install`, `upgrade` and `uninstall`.
 
-use std::time::Duration;
+use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand};
+use isthmus_chart::settings::Setting;
 use isthmus_core::name::{ClusterName, MeshDomain};
 use isthmus_output::{OutputArgs, OutputFormat};
 
 use super::duration::parse_simple_duration;
-use crate::settings::Setting;
 
 /// How long a join waits for the installation; images may be pulled over a slow connection.
 const JOIN_INSTALL_TIMEOUT: Duration = Duration::from_secs(300);
@@ -31,11 +31,11 @@ pub enum InstallCommand {
 #[derive(Debug, Args)]
 pub struct InstallArgs {
     /// Name this cluster; the name is unique in the mesh and cannot change later.
-    #[arg(long, value_name = "NAME")]
-    pub cluster: ClusterName,
-    /// Choose the domain of the mesh, the same for all its clusters.
-    #[arg(long, value_name = "DOMAIN", default_value = "mesh.local")]
-    pub mesh: MeshDomain,
+    #[arg(long, value_name = "NAME", required_unless_present = "values")]
+    pub cluster: Option<ClusterName>,
+    /// Choose the domain of the mesh, the same for all its clusters [default: mesh.local].
+    #[arg(long, value_name = "DOMAIN")]
+    pub mesh: Option<MeshDomain>,
     #[command(flatten)]
     pub rollout: RolloutArgs,
 }
@@ -54,7 +54,11 @@ pub struct RolloutArgs {
     /// Run this image in all components and sidecars [default: localhost/isthmus:VERSION].
     #[arg(long, value_name = "IMAGE")]
     pub image: Option<String>,
-    /// Set a value of the Helm chart, such as gateway.replicas=3; can be repeated. An unknown key lists all keys.
+    /// A YAML file of at most 1 MiB with values of the Helm chart, or - for standard input; can be repeated. Later files
+    /// override earlier ones, and the other options override all files.
+    #[arg(short = 'f', long, value_name = "FILE")]
+    pub values: Vec<PathBuf>,
+    /// Set a value of the Helm chart, such as gateway.replicas=3; can be repeated.
     #[arg(long, value_name = "KEY=VALUE")]
     pub set: Vec<Setting>,
     /// Wait up to this time until everything runs, such as 30s or 5m.
@@ -95,6 +99,7 @@ impl JoinInstallArgs {
         let output = OutputArgs { output: OutputFormat::Table };
         RolloutArgs {
             image: self.image,
+            values: vec![],
             set: self.set,
             wait: JOIN_INSTALL_TIMEOUT,
             no_wait: false,

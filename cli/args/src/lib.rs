@@ -36,7 +36,6 @@ mod node;
 mod roles;
 mod rollout;
 mod service_name;
-pub mod settings;
 mod tap;
 mod top_level;
 mod trust;

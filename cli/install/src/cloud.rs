@@ -2,7 +2,7 @@
 //! of the gateways that works there. It follows the clouds' documentation (docs/start/install-kubernetes.md).
 
 use isthmus_access::json::text_at;
-use isthmus_args::settings::Setting;
+use isthmus_chart::settings::Setting;
 use serde_json::Value;
 
 /// The setting that says how other clusters reach the gateways.

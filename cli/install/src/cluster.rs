@@ -310,7 +310,7 @@ mod tests {
 
     #[test]
     fn every_installed_kind_is_managed() {
-        for object in [manifests::all().unwrap(), manifests::node_agent().unwrap()].concat() {
+        for object in [manifests::all().unwrap(), manifests::added_by("node").unwrap()].concat() {
             let Reference { kind, namespace, .. } = &object.reference;
             let entry = (kind.api_version.as_str(), kind.kind.as_str(), namespace.is_some());
             let is_managed = MANAGED_KINDS.contains(&entry)

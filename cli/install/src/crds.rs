@@ -66,7 +66,7 @@ mod tests {
     use crate::manifests::{self, CRD_KIND};
 
     fn installed(name: &str, managed_by: &str, change: impl FnOnce(&mut Value)) -> (Value, Value) {
-        let all = manifests::all().unwrap().into_iter().chain(manifests::istio_crds().unwrap());
+        let all = manifests::all().unwrap().into_iter().chain(manifests::added_by("istioCRDs").unwrap());
         let new = all.into_iter().find(|object| object.matches(CRD_KIND, name)).unwrap().document;
         let mut existing = new.clone();
         existing["metadata"]["labels"]["app.kubernetes.io/managed-by"] = json!(managed_by);

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use isthmus_access::target::MeshTarget;
-use isthmus_args::{
-    InstallArgs, JoinInstallArgs, MemberSelector, RolloutArgs, UpgradeArgs,
-    settings::{self, Setting, merge},
+use isthmus_args::{InstallArgs, JoinInstallArgs, MemberSelector, RolloutArgs, UpgradeArgs};
+use isthmus_chart::{
+    ValuesFile,
+    settings::{Setting, merge},
 };
 use isthmus_core::name::SYSTEM_NAMESPACE;
 use isthmus_kubernetes::{
@@ -20,12 +21,12 @@ use crate::{
     ambient_removal,
     cloud::{Cloud, EXPOSURE},
     cluster::{self, KubernetesCluster},
-    dns_zone, gated_pods, istio_namespace, istio_objects,
+    coexistence, dns_zone, gated_pods, istio_namespace, istio_objects,
     manifests::Manifest,
     member, obstacles,
     progress::Progress,
-    release::{self, Installation, Release, VERSION},
-    render,
+    release::{self, Installation, Release},
+    render, requested,
     rollout::node_agent,
 };
 
@@ -34,9 +35,9 @@ const ADDRESS_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Runs `isthmus install`.
 pub async fn install(target: &MeshTarget, install: InstallArgs) -> Result<()> {
+    let mut release = requested::installation(&install, &read_values(&install.rollout)?)?;
+    let rollout = install.rollout;
     let cluster = KubernetesCluster::connect(target).await?;
-    let InstallArgs { cluster: name, mesh, rollout } = install;
-    let mut release = Release::new(name.as_str(), mesh.as_str(), rollout.image.clone(), &rollout.set);
     let installed = cluster.installed().await?;
     release.check_replaces(&installed)?;
     // An installation with the default exposure keeps it, because another one would change the gateways' addresses.
@@ -46,7 +47,7 @@ pub async fn install(target: &MeshTarget, install: InstallArgs) -> Result<()> {
     roll_out(&cluster, &release, &rollout).await?;
     if !rollout.dry_run && rollout.output.is_table() {
         let name = &release.cluster;
-        let adding = if render::istio::coexists(&release.settings) {
+        let adding = if release.is_on("istio.coexist") {
             "isthmus migrate move NAMESPACE                                  move a namespace from Istio"
         } else {
             "kubectl label namespace NAMESPACE istio-injection=enabled       add sidecars to new pods of a namespace"
@@ -63,9 +64,10 @@ pub async fn install(target: &MeshTarget, install: InstallArgs) -> Result<()> {
 
 /// Runs `isthmus upgrade`: upgrades an installation to the release of this binary.
 pub async fn upgrade(target: &MeshTarget, upgrade: &UpgradeArgs) -> Result<()> {
-    let UpgradeArgs { rollout, unset } = upgrade;
+    let rollout = &upgrade.rollout;
+    let file = read_values(rollout)?;
     let cluster = KubernetesCluster::connect(target).await?;
-    let mut old = match cluster.installed().await? {
+    let old = match cluster.installed().await? {
         Installation::Managed(release) => release,
         Installation::NotInstalled => {
             bail!("the mesh is not installed in this cluster; run `isthmus install --cluster NAME`")
@@ -78,10 +80,7 @@ pub async fn upgrade(target: &MeshTarget, upgrade: &UpgradeArgs) -> Result<()> {
             )
         }
     };
-    for key in unset {
-        old.settings = settings::remove(&old.settings, key)?;
-    }
-    let new = old.upgraded(VERSION, rollout.image.clone(), &rollout.set)?;
+    let new = requested::upgrade(&old, upgrade, &file)?;
     Progress::new(rollout.output, rollout.dry_run).step(
         "upgrading",
         format_args!("{} from {} to {}, image {}", new.cluster, old.version, new.version, new.image),
@@ -89,6 +88,15 @@ pub async fn upgrade(target: &MeshTarget, upgrade: &UpgradeArgs) -> Result<()> {
     print_root_changes(&cluster, &new, rollout).await;
     print_refused_authorizers(&cluster, rollout).await;
     roll_out(&cluster, &new, rollout).await
+}
+
+fn read_values(rollout: &RolloutArgs) -> Result<ValuesFile> {
+    let file = ValuesFile::read(&rollout.values)?;
+    if file.get("crds.keep") == Some(&Value::Bool(true)) {
+        let note = "crds.keep is only for Helm; `isthmus uninstall` keeps the CRDs with --keep-crds";
+        Progress::new(rollout.output, rollout.dry_run).step("note", note);
+    }
+    Ok(file)
 }
 
 /// Names the objects that reach other proxies than in earlier releases.
@@ -213,27 +221,13 @@ async fn removes_node_agent(cluster: &KubernetesCluster, objects: &[Manifest]) -
     Ok(!is_kept && cluster.objects.find(&daemon_set).await?.is_some())
 }
 
-/// Refuses Istio's names for the sidecar while istio-cni runs.
-async fn check_istio_cni(cluster: &KubernetesCluster, release: &Release) -> Result<()> {
-    if !render::istio::shares_names(&release.settings) {
-        return Ok(());
-    }
-    let kind = ObjectKind::new("apps/v1", "DaemonSet");
-    match cluster.objects.list(&kind, None, "k8s-app=istio-cni-node").await {
-        Ok(found) if !found.is_empty() => bail!(render::istio::NAMES_BESIDE_CNI),
-        // An installation needs no permission to list the DaemonSets of other namespaces.
-        Err(error) if error.code != Some(403) => Err(error.into()),
-        _ => Ok(()),
-    }
-}
-
 /// Applies all objects of a release, deletes those that only the previous one had, and waits until all workloads are
 /// ready.
 async fn roll_out(cluster: &KubernetesCluster, release: &Release, rollout: &RolloutArgs) -> Result<()> {
     let mut progress = Progress::new(rollout.output, rollout.dry_run);
     let objects = render::manifests(release, cluster.owns_namespace().await?)?;
     istio_namespace::check_names_are_free(&cluster.objects, &objects).await?;
-    check_istio_cni(cluster, release).await?;
+    coexistence::check_istio_cni(cluster, release).await?;
     let installed = cluster.objects.find(&release::config_map()).await?;
     let obstacles = match installed {
         Some(_) => obstacles::find(&cluster.objects, &objects).await?,

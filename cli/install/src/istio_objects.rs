@@ -4,7 +4,7 @@
 
 use anyhow::Result;
 use isthmus_access::json::{full_name, text_at};
-use isthmus_args::settings::Setting;
+use isthmus_chart::settings::Setting;
 use isthmus_config::{
     analysis::{InputFile, analyze},
     compile::root_changes::{self, RootChange},
@@ -43,7 +43,7 @@ const UNWATCHED_KINDS: [VersionedKind; 3] = [
 /// Returns `meshConfig.rootNamespace` of an installation's settings. The last setting counts.
 pub fn root_namespace_of_settings(settings: &[Setting]) -> Option<String> {
     let mut of_config = settings.iter().rev().filter(|setting| setting.name() == "meshConfig");
-    of_config.find_map(|setting| Some(setting.to_json().ok()?.get("rootNamespace")?.as_str()?.to_owned()))
+    of_config.find_map(|setting| Some(setting.to_json().get("rootNamespace")?.as_str()?.to_owned()))
 }
 
 /// Returns `meshConfig.rootNamespace` of the ConfigMap `isthmus`.

@@ -3,14 +3,17 @@
 //! | module | content |
 //! | --- | --- |
 //! | [`install`], [`uninstall`] | `isthmus install` and `isthmus upgrade`; `isthmus uninstall` |
-//! | [`manifests`] | the objects that the Helm chart renders by default, as part of the binary |
+//! | [`manifests`] | the objects of the Helm chart, in the order in which they are applied |
 //! | [`release`] | the installed release, and what may replace it |
+//! | `requested` | pure: the release that options and files of values ask for |
+//! | `image` | pure: the reference of an image as values of the chart |
 //! | [`render`] | pure: the objects for given names and settings |
 //! | `crds` | pure: which CRDs are left alone |
 //! | `obstacles` | changes that the API server refuses, and how they are applied anyway |
 //! | `member` | the volume and the pod of the federation member, which its StatefulSet does not change |
 //! | [`cluster`] | reads and applies objects |
 //! | [`istio_namespace`] | the gateways' objects in `istio-system` |
+//! | `coexistence` | refuses Istio's names while istio-cni runs |
 //! | `gated_pods` | the pods that depend on the node agent when it is removed |
 //! | [`ambient_removal`] | takes all pods out of ambient mode, and ends the node proxies |
 //! | [`dns_zone`] | removes the mesh's block from the configuration of CoreDNS |
@@ -23,9 +26,11 @@
 pub mod ambient_removal;
 pub mod cloud;
 pub mod cluster;
+mod coexistence;
 mod crds;
 pub mod dns_zone;
 mod gated_pods;
+mod image;
 pub mod install;
 pub mod istio_namespace;
 pub mod istio_objects;
@@ -36,5 +41,6 @@ pub mod ownership;
 pub mod progress;
 pub mod release;
 pub mod render;
+mod requested;
 pub mod rollout;
 pub mod uninstall;

@@ -2,7 +2,7 @@
 //! an upgrade reads it.
 
 use anyhow::{Context, Result, bail};
-use isthmus_args::settings::{Setting, merge};
+use isthmus_chart::settings::{Setting, merge};
 use isthmus_core::name::SYSTEM_NAMESPACE;
 use isthmus_kubernetes::kubectl::reference::Reference;
 use serde::{Deserialize, Serialize};
@@ -15,7 +15,7 @@ pub const RELEASE_ANNOTATION: &str = "isthmus.dev/release";
 /// The release of this binary.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The default image repository.
-const DEFAULT_REPOSITORY: &str = "localhost/isthmus";
+pub(crate) const DEFAULT_REPOSITORY: &str = "localhost/isthmus";
 
 /// An installation by `isthmus install`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -82,6 +82,11 @@ impl Release {
             image: image.unwrap_or_else(|| format!("{DEFAULT_REPOSITORY}:{VERSION}")),
             settings: merge(&[], settings),
         }
+    }
+
+    /// Returns true if a switch that is off by default was turned on.
+    pub(crate) fn is_on(&self, key: &str) -> bool {
+        self.settings.iter().any(|setting| setting.key == key && setting.to_json() == true)
     }
 
     /// Checks that this release may replace an existing installation.

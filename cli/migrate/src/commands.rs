@@ -180,6 +180,7 @@ async fn end_coexistence(api: &ApiServer, target: KubernetesTarget, is_on: bool,
     }
     let rollout = RolloutArgs {
         image: None,
+        values: vec![],
         set: vec![COEXISTENCE_OFF.parse()?],
         wait: timeout,
         no_wait: false,

@@ -149,7 +149,7 @@ fn the_components_have_to_admit_sidecars_as_the_policies_of_the_chart_do() {
     policies[0]["metadata"]["namespace"] = SYSTEM_NAMESPACE.into();
     let denied = Cluster::new().check(&policies);
     assert!(denied.contains("15012") && denied.contains("15444"), "{denied}");
-    policies.extend(manifests::network_policies().unwrap().into_iter().map(|object| object.document));
+    policies.extend(manifests::added_by("networkPolicy").unwrap().into_iter().map(|object| object.document));
     assert_eq!(Cluster::new().check(&policies), "");
 }
 
@@ -172,7 +172,8 @@ fn node_agents_have_to_reach_control_if_there_are_any() {
     let egress = cluster.check(&no_egress);
     assert!(egress.contains("DNS, which node agents") && egress.contains("node agents to port 15012"), "{egress}");
     assert!(cluster.check(&only_sidecars).contains("node agents to port 15012"));
-    let of_chart: Vec<_> = manifests::network_policies().unwrap().into_iter().map(|object| object.document).collect();
+    let of_chart: Vec<_> =
+        manifests::added_by("networkPolicy").unwrap().into_iter().map(|object| object.document).collect();
     assert_eq!(cluster.check(&of_chart), "");
 }
 

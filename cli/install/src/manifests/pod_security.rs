@@ -4,7 +4,7 @@
 
 use serde_json::{Value, json};
 
-use super::{all, ambient, enabled_proxy, node_agent};
+use super::{added_by, with_values};
 
 const ROLES: [(&str, &str); 4] = [
     ("Deployment", "cluster-proxy"),
@@ -14,7 +14,7 @@ const ROLES: [(&str, &str); 4] = [
 ];
 
 fn document(kind: &str, name: &str) -> Value {
-    let objects = [all().unwrap(), enabled_proxy("clusterProxy.enabled").unwrap()].concat();
+    let objects = with_values(&json!({ "clusterProxy": { "enabled": true } })).unwrap();
     let found = objects.iter().find(|object| object.matches(kind, name));
     found.unwrap_or_else(|| panic!("the base manifests have no {kind} {name}")).document.clone()
 }
@@ -56,7 +56,7 @@ fn pods_meet_the_restricted_standard_with_read_only_root_filesystems() {
 
 #[test]
 fn the_node_agent_has_only_the_rights_that_it_needs() {
-    let objects = node_agent().unwrap();
+    let objects = added_by("node").unwrap();
     let subjects = objects.iter().filter_map(|object| object.document.get("subjects")?.as_array()).flatten();
     assert_eq!(Vec::from_iter(subjects.map(|subject| &subject["name"])), ["control"]);
     let daemon_set = objects.iter().find(|object| object.matches("DaemonSet", "isthmus-node")).unwrap();
@@ -81,7 +81,7 @@ fn the_node_agent_has_only_the_rights_that_it_needs() {
 
 #[test]
 fn the_node_proxy_has_no_privileges_and_writes_no_directory_of_the_agent() {
-    let objects = ambient().unwrap();
+    let objects = added_by("ambient").unwrap();
     let daemon_set = objects.iter().find(|object| object.matches("DaemonSet", "isthmus-node")).unwrap();
     let pod = &daemon_set.document["spec"]["template"]["spec"];
     let proxy = &pod["containers"][1];

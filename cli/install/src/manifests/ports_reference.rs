@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 use isthmus_core::ports;
 use serde_json::Value;
 
-use super::{all, ambient, enabled_proxy, network_policies, node_agent};
-use crate::render::is_workload;
+use super::{added_by, all, is_workload};
 
 const REFERENCE: &str = include_str!("../../../../docs/reference/ports.md");
 
@@ -27,7 +26,7 @@ fn port_set(ports: &Value, number: &str) -> BTreeSet<String> {
 }
 
 fn workloads() -> Vec<(String, Value)> {
-    let objects = [all(), enabled_proxy("clusterProxy.enabled"), node_agent()].into_iter().flat_map(Result::unwrap);
+    let objects = [all(), added_by("clusterProxy"), added_by("node")].into_iter().flat_map(Result::unwrap);
     let workloads = objects.filter(is_workload);
     workloads.map(|object| (object.reference.name.replace("isthmus-", ""), object.document)).collect()
 }
@@ -52,7 +51,7 @@ fn containers_have_the_documented_ports() {
 
 #[test]
 fn network_policies_allow_the_documented_ports() {
-    let policies = network_policies().unwrap();
+    let policies = added_by("networkPolicy").unwrap();
     assert_eq!(policies.len(), 5);
     for policy in policies {
         let component = policy.reference.name.replace("isthmus-", "");
@@ -68,7 +67,7 @@ fn network_policies_allow_the_documented_ports() {
 
 #[test]
 fn the_pod_of_a_node_proxy_declares_only_the_ports_that_prometheus_scrapes() {
-    let daemon_set = ambient().unwrap().into_iter().find(is_workload).unwrap().document;
+    let daemon_set = added_by("ambient").unwrap().into_iter().find(is_workload).unwrap().document;
     let template = &daemon_set["spec"]["template"];
     assert_eq!(template["metadata"]["annotations"].get("prometheus.io/port"), None);
     let containers = &template["spec"]["containers"];

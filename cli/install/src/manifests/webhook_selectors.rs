@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_args::settings::Setting;
+use isthmus_chart::settings::Setting;
 use isthmus_inject::{Decision, Namespace, Values, decide, decide::Skip, values::Policy};
 use serde_json::{Value, json};
 

@@ -1,19 +1,40 @@
 //! Tests that names and settings are set in all objects that use them.
 
+mod ambient;
+mod cluster_proxy;
+mod dns;
+mod gateway_names;
+mod istio;
+mod node;
+mod permissions;
+mod platform;
+
+use isthmus_access::json::text_at;
+use isthmus_chart::settings::Setting;
+
 use super::*;
+use crate::{manifests::is_workload, rollout::node_agent::DAEMON_SET};
 
 fn release(settings: &[&str]) -> Release {
     let settings: Vec<Setting> = settings.iter().map(|text| text.parse().unwrap()).collect();
     Release::new("us-east", "mesh.example", Some("reg.example/isthmus:1".into()), &settings)
 }
 
+fn try_render(settings: &[&str]) -> Result<Vec<Manifest>> {
+    manifests(&release(settings), true)
+}
+
 fn render(settings: &[&str]) -> Vec<Manifest> {
-    manifests(&release(settings), true).unwrap()
+    try_render(settings).unwrap()
+}
+
+fn find<'a>(objects: &'a [Manifest], kind: &str, name: &str) -> &'a Manifest {
+    let found = objects.iter().find(|object| object.matches(kind, name));
+    found.unwrap_or_else(|| panic!("no {kind} {name}"))
 }
 
 fn document(objects: &[Manifest], kind: &str, name: &str) -> Value {
-    let found = objects.iter().find(|object| object.matches(kind, name));
-    found.unwrap_or_else(|| panic!("no {kind} {name}")).document.clone()
+    find(objects, kind, name).document.clone()
 }
 
 fn workloads(objects: &[Manifest]) -> Vec<Value> {
@@ -94,6 +115,14 @@ fn values_that_control_rejects_are_rejected_before_apply() {
     let release = Release::new("us-east", "mesh.example", Some("no image".into()), &[]);
     let error = super::manifests(&release, true).unwrap_err().to_string();
     assert!(error.contains("injection.image"), "{error}");
+    let error = try_render(&[r#"meshConfig={"extensionProviders": [1]}"#]).unwrap_err().to_string();
+    assert!(error.contains("meshConfig"), "{error}");
+}
+
+#[test]
+fn values_that_do_not_fit_into_the_record_are_refused() {
+    let setting = format!("gateway.podAnnotations.a={}", "a".repeat(MAX_ANNOTATIONS_KIB << 10));
+    assert!(try_render(&[&setting]).unwrap_err().to_string().contains("256 KiB"));
 }
 
 #[test]
