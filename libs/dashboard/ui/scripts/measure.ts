@@ -12,7 +12,7 @@ const LIMIT_MS = 1000;
 
 const directory = process.argv[2];
 if (!directory)
-  throw new Error("Name the directory with the answers. docs/observability/dashboard.md says how to write them.");
+  throw new Error("Name the directory with the answers. docs/reference/performance.md says how to write them.");
 const file = (route: string) => readFileSync(`${directory}/${route}.json`, "utf8");
 const answer = <Route extends keyof Api>(route: Route) => JSON.parse(file(route)) as Api[Route];
 
