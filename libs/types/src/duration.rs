@@ -80,9 +80,9 @@ pub fn format_duration(duration: Duration) -> String {
     let seconds = duration.as_secs();
     let millis = duration.as_millis();
     match () {
-        () if millis % 1000 != 0 => format!("{millis}ms"),
-        () if seconds > 0 && seconds % 3600 == 0 => format!("{}h", seconds / 3600),
-        () if seconds > 0 && seconds % 60 == 0 => format!("{}m", seconds / 60),
+        () if !millis.is_multiple_of(1000) => format!("{millis}ms"),
+        () if seconds > 0 && seconds.is_multiple_of(3600) => format!("{}h", seconds / 3600),
+        () if seconds > 0 && seconds.is_multiple_of(60) => format!("{}m", seconds / 60),
         () => format!("{seconds}s"),
     }
 }
