@@ -184,6 +184,8 @@ impl Connection {
         let client = original_client.unwrap_or(self.peer.address);
         let (host, _) = split_authority(head.headers.text_of("host"));
         let found = self.routes(&table, host);
+        // Other filters have nothing to do before the policies, so their requests save the allocations.
+        let chain = chain.filter(|chain| chain.has_authorizers || chain.has_scripts());
         let filtering = chain.map(|chain| self.filtering(chain, &table, host));
         // A slow request must keep only its own routes in memory.
         drop(table);
