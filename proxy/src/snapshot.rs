@@ -106,6 +106,8 @@ pub(crate) struct FailoverDecision {
 pub(crate) struct ServiceState {
     pub(crate) service: Service,
     pub(crate) routes: Arc<RouteTable>,
+    /// The labels of this workload, which the routes compare with their `sourceLabels`.
+    pub(crate) source_labels: Arc<BTreeMap<String, String>>,
     /// True for an ExternalName Service. Its endpoints count only if the mesh does not know the service that it names.
     pub(crate) is_alias: bool,
     pub(crate) endpoints: Endpoints,

@@ -189,7 +189,8 @@ impl Shared {
         self.network().is_of_pod() && self.drain.is_draining()
     }
 
-    /// Takes the current labels of the pod. The next request follows them, also on an open connection.
+    /// Takes the current labels of the pod. Policies and filters follow them from the next request, also on an open
+    /// connection. Routing follows with the snapshot that the change causes.
     pub(crate) fn set_labels(&self, labels: BTreeMap<String, String>) {
         if self.labels.replace(labels) {
             self.filters.follow_labels();

@@ -101,7 +101,7 @@ impl<'a> Filtering<'a> {
 
     /// Returns the name and the origin of the route. The client's sidecar is not trusted to name it, so it is found again.
     fn route(&self, head: &RequestHead) -> (Cow<'_, str>, &str) {
-        let text = HeadText::new(head);
+        let text = HeadText::new(head).with_service(self.service.as_deref());
         let head = text.at(self.worker, "http", self.arrival.port);
         let matched = self.service.as_ref().and_then(|service| service.routes.find(&head));
         matched.map_or(("default".into(), ""), |matched| (matched.name(), &matched.route.origin))

@@ -60,13 +60,21 @@ impl Distribution {
 
     /// Sends a workload the last version, and then every later one.
     pub(super) fn subscribe(&mut self, shared: Arc<Shared>, deliveries: mpsc::UnboundedSender<Delivery>) {
-        let mut view = View::of(&shared.config);
+        let mut view = View::of(&shared.config, &shared.labels);
         let snapshot = view.follow(&self.catalog, &Changes::default());
         let mut readiness = LocalReadiness::default();
         readiness.follow(&shared, snapshot.endpoints_of_services_at(shared.config.application).iter());
         let upserts = select(self.selectable.values(), &shared.config.namespace);
         let _ = deliveries.send(Delivery { upserts, removals: vec![], snapshot, is_complete: self.is_complete });
         self.subscribers.insert(shared.id, Subscriber { shared, view, readiness, deliveries });
+    }
+
+    /// Sends a workload the last version again, as it looks with the workload's current labels.
+    pub(super) fn follow_labels(&mut self, workload: u64) {
+        let Some(Subscriber { view, deliveries, .. }) = self.subscribers.get_mut(&workload) else { return };
+        let snapshot = view.follow(&self.catalog, &Changes::default());
+        let _ =
+            deliveries.send(Delivery { upserts: vec![], removals: vec![], snapshot, is_complete: self.is_complete });
     }
 
     /// Call it when the workload has no task left.

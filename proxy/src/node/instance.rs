@@ -45,6 +45,8 @@ pub(super) struct Node {
 /// What an instance wants of the node's feed.
 pub(super) enum Subscription {
     Begin(Arc<Shared>, mpsc::UnboundedSender<Delivery>),
+    /// The workload with this [`Shared::id`] has other labels.
+    Relabel(u64),
     /// With the [`Shared::id`].
     End(u64),
 }

@@ -141,6 +141,7 @@ impl Service {
                 },
                 Some(subscription) = subscriptions.recv() => match subscription {
                     Subscription::Begin(shared, deliveries) => self.feed.distribution.subscribe(shared, deliveries),
+                    Subscription::Relabel(workload) => self.feed.distribution.follow_labels(workload),
                     Subscription::End(workload) => self.feed.distribution.unsubscribe(workload),
                 },
                 Some(ended) = self.tasks.join_next_with_id() => self.forget(ended.map_or_else(|error| error.id(), |(id, ())| id)),

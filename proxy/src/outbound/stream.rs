@@ -66,7 +66,7 @@ impl ServiceConnection {
     ) -> Self {
         let began = Instant::now();
         let mut record = new_record(worker, called, port, Rc::clone(&client));
-        let route = find_stream(routes, &describe(worker, port, &client));
+        let route = find_stream(routes, &describe(worker, called.map(|called| &**called.state), port, &client));
         let destination = match (route.map(|route| pick_destination(&route.destinations, fastrand::u64(..))), called) {
             (Some(Some(to)), _) => Destination::resolve(worker, to, called, port),
             (None, Some(called)) => Destination::of_default_route(worker, called, port),
@@ -192,14 +192,19 @@ pub(crate) async fn proxy_to_service<S>(
 /// may speak first, so none is awaited there.
 pub(crate) fn awaits_server_name(worker: &Worker, state: &ServiceState, port: u16, client: &Downstream) -> bool {
     port_protocol(&state.service, port) != Some(Protocol::Tcp)
-        && needs_server_name(&state.service.stream_routes, &describe(worker, port, client))
+        && needs_server_name(&state.service.stream_routes, &describe(worker, Some(state), port, client))
 }
 
 /// Returns what routes see of a connection.
-fn describe<'a>(worker: &'a Worker, port: u16, client: &'a Downstream) -> Connection<'a> {
+fn describe<'a>(
+    worker: &'a Worker,
+    service: Option<&'a ServiceState>,
+    port: u16,
+    client: &'a Downstream,
+) -> Connection<'a> {
     let address = client.local.parse().ok().map(|address: SocketAddr| address.ip());
     let server_name = Some(client.server_name.as_str()).filter(|name| !name.is_empty());
-    Connection { port, address, server_name, source: source(worker) }
+    Connection { port, address, server_name, source: source(worker, service) }
 }
 
 /// One local endpoint that a client addressed itself.

@@ -13,6 +13,7 @@ use isthmus_core::{
 use isthmus_http::{Headers, RequestHead, Response, Target, Version};
 
 use crate::{
+    snapshot::ServiceState,
     telemetry::{Record, head::authority},
     worker::Worker,
 };
@@ -26,15 +27,21 @@ pub(crate) struct HeadText<'a> {
     head: &'a RequestHead,
     target: Cow<'a, str>,
     claims: Option<&'a Claims>,
+    service: Option<&'a ServiceState>,
 }
 
 impl<'a> HeadText<'a> {
     pub(crate) fn new(head: &'a RequestHead) -> Self {
-        Self { head, target: String::from_utf8_lossy(head.target.path_and_query()), claims: None }
+        Self { head, target: String::from_utf8_lossy(head.target.path_and_query()), claims: None, service: None }
     }
 
     pub(crate) fn with_claims(self, claims: Option<&'a Claims>) -> Self {
         Self { claims, ..self }
+    }
+
+    /// Names the service whose routes will see the request.
+    pub(crate) fn with_service(self, service: Option<&'a ServiceState>) -> Self {
+        Self { service, ..self }
     }
 
     /// Returns the request of a client that connected to this port.
@@ -47,7 +54,7 @@ impl<'a> HeadText<'a> {
             target: &self.target,
             port,
             headers: self,
-            source: source(worker),
+            source: source(worker, self.service),
         }
     }
 }
@@ -69,9 +76,11 @@ impl Fields for HeadText<'_> {
     }
 }
 
-/// Returns the workload of this proxy.
-pub(crate) fn source(worker: &Worker) -> Source<'_> {
-    Source { namespace: &worker.shared.config.namespace, labels: &worker.shared.config.labels }
+/// Returns the workload of this proxy, as the routes of a service see it. Routes without a service are those of an
+/// ingress, which keeps the labels of its start.
+pub(crate) fn source<'a>(worker: &'a Worker, service: Option<&'a ServiceState>) -> Source<'a> {
+    let config = &worker.shared.config;
+    Source { namespace: &config.namespace, labels: service.map_or(&config.labels, |service| &service.source_labels) }
 }
 
 /// Replaces the authority of a request, also if its target is a whole URL.

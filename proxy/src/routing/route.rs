@@ -91,7 +91,8 @@ impl<'a> SelectedRoute<'a> {
             if table.routes().is_empty() {
                 continue;
             }
-            let text = HeadText::new(head).with_claims(routing.claims);
+            let text =
+                HeadText::new(head).with_claims(routing.claims).with_service(called.map(|called| &**called.state));
             let request = text.at(worker, scheme, port);
             let Some(found) = table.find(&request) else { continue };
             if let Some(policy) = found.route.actions.as_ref().and_then(|actions| actions.cors.as_ref()) {
@@ -107,7 +108,7 @@ impl<'a> SelectedRoute<'a> {
             (_, Some((matched, _)), _) => not_found(format!("route {} has no known destination", matched.name())),
             // Routes that apply to this port and workload replace the default route, so a request that matches none of
             // them has no destination.
-            (.., Some(Called { state, .. })) if state.routes.applies_to(port, source(worker)) => {
+            (.., Some(Called { state, .. })) if state.routes.applies_to(port, source(worker, Some(state))) => {
                 not_found(format!("no route of {} matches", state.service.name))
             }
             (.., Some(called)) => Destination::of_default_route(worker, called, port),

@@ -67,6 +67,7 @@ impl Context {
         retained.policy_state.remove_unused();
         ServiceState {
             routes: retained.routes_of(&service),
+            source_labels: Arc::clone(&self.pod_labels),
             is_alias: false,
             endpoint_stats,
             remote_endpoints: Arc::clone(&retained.remote_endpoints),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use isthmus_runtime::feed::Upsert;
 
 use super::{CatalogBuilder, Snapshot, View};
-use crate::config::Config;
+use crate::config::{Config, labels::Labels};
 
 /// Builds snapshots from the updates of the feed.
 pub(crate) struct Builder {
@@ -14,8 +14,8 @@ pub(crate) struct Builder {
 }
 
 impl Builder {
-    pub(crate) fn of(config: &Config) -> Self {
-        Self::with_view(View::of(config))
+    pub(crate) fn of(config: &Config, labels: &Labels) -> Self {
+        Self::with_view(View::of(config, labels))
     }
 
     fn with_view(view: View) -> Self {

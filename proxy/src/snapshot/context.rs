@@ -38,7 +38,9 @@ pub(super) struct Context {
     pub(super) locality: Locality,
     /// The namespace of the workload.
     pub(super) namespace: Arc<str>,
-    /// The labels of the workload.
+    /// The labels of the pod.
+    pub(super) pod_labels: Arc<BTreeMap<String, String>>,
+    /// The same labels with the name of the node, which `failoverPriority` may compare.
     pub(super) labels: Arc<BTreeMap<String, String>>,
     pub(super) workers: usize,
     pub(super) addressing: Addressing,
@@ -55,6 +57,7 @@ impl Context {
         Self {
             workload: NEXT_WORKLOAD.fetch_add(1, Ordering::Relaxed),
             version,
+            pod_labels: Arc::default(),
             labels,
             locality,
             namespace,

@@ -136,6 +136,7 @@ impl Snapshot {
                 ..own.service.clone()
             },
             routes: Arc::default(),
+            source_labels: Arc::clone(&own.source_labels),
             is_alias: false,
             endpoints,
             endpoint_stats,

@@ -133,6 +133,7 @@ impl ServiceState {
             udp: udp.map(Box::new),
             service: without_routing(&self.service),
             routes: Arc::default(),
+            source_labels: Arc::clone(&self.source_labels),
             is_alias: false,
             endpoints,
             endpoint_stats,

@@ -24,13 +24,17 @@ use super::{
     pod_addresses::Range,
     viewpoint::Viewpoint,
 };
-use crate::config::Config;
+use crate::config::{Config, labels::Labels};
 
 /// The configuration of one workload.
 pub(crate) struct View {
     /// The last snapshot.
     pub(super) snapshot: Snapshot,
     pub(super) viewpoint: Viewpoint,
+    labels: Labels,
+    node: String,
+    /// How often the labels have changed. Each change begins a generation, as a changed Sidecar object does.
+    label_changes: u64,
     /// `None` before the first version.
     seen: Option<Arc<Mutex<Seen>>>,
     /// The addresses that the workload has as an endpoint.
@@ -48,6 +52,9 @@ impl View {
         Self {
             snapshot: Snapshot::empty(common, workers),
             viewpoint: Viewpoint { has_automatic_addresses: true, ..Viewpoint::default() },
+            labels: Labels::default(),
+            node: String::new(),
+            label_changes: 0,
             seen: None,
             own_addresses: vec![],
             is_own: Box::new(|_| false),
@@ -57,15 +64,14 @@ impl View {
     }
 
     /// Creates the view of the workload with this configuration.
-    pub(crate) fn of(config: &Config) -> Self {
+    pub(crate) fn of(config: &Config, labels: &Labels) -> Self {
         let mut view = Self::new(config.common.clone(), config.workers);
-        let mut labels = config.labels.clone();
-        labels.entry(NODE_LABEL.into()).or_insert_with(|| config.node.clone());
+        view.labels = labels.clone();
+        view.node.clone_from(&config.node);
+        view.set_labels(labels.for_enforcement());
         view.set_namespace(&config.namespace);
         view.viewpoint.has_automatic_addresses = config.automatic_addresses != Some(false);
-        let context = Arc::make_mut(&mut view.snapshot.context);
-        context.labels = Arc::new(labels);
-        context.addressing = Addressing::of(config);
+        Arc::make_mut(&mut view.snapshot.context).addressing = Addressing::of(config);
         view.own_addresses = vec![config.common.address, config.application];
         let config = config.clone();
         view.is_own = Box::new(move |endpoint| config.is_this_workload(endpoint));
@@ -77,16 +83,25 @@ impl View {
         Arc::make_mut(&mut self.snapshot.context).namespace = namespace.into();
     }
 
+    fn set_labels(&mut self, pod_labels: Arc<BTreeMap<String, String>>) {
+        let mut labels = BTreeMap::clone(&pod_labels);
+        labels.entry(NODE_LABEL.into()).or_insert_with(|| self.node.clone());
+        let context = Arc::make_mut(&mut self.snapshot.context);
+        context.labels = Arc::new(labels);
+        context.pod_labels = pod_labels;
+    }
+
     /// Returns the snapshot for the next version of the catalog. A view with traffic capture may begin with any version,
-    /// and needs no changes then.
+    /// and needs no changes then. After a change of labels, it may follow the same version again without changes.
     pub(crate) fn follow(&mut self, catalog: &Catalog, changes: &Changes) -> Snapshot {
         let old = self.snapshot.clone();
+        let has_new_labels = self.follow_labels();
         self.adopt(catalog);
-        let has_new_viewpoint = self.follow_viewpoint(catalog, changes);
+        let has_new_viewpoint = self.follow_viewpoint(catalog, changes.sidecars || has_new_labels);
         self.follow_externals(catalog, changes);
         let has_new_dns = !Arc::ptr_eq(&old.externals.dns_addresses, &self.snapshot.externals.dns_addresses);
         self.snapshot.names_version += u64::from(changes.names || has_new_dns);
-        self.follow_context(catalog, changes);
+        self.follow_context(catalog, changes, has_new_labels);
         for name in &changes.services {
             self.follow_service(name, &old);
         }
@@ -108,6 +123,17 @@ impl View {
         context.called.lock().retain(|name, _| is_kept(name));
     }
 
+    /// Returns true if the workload has other labels than in the last snapshot.
+    fn follow_labels(&mut self) -> bool {
+        let labels = self.labels.for_enforcement();
+        if labels == self.snapshot.context.pod_labels {
+            return false;
+        }
+        self.set_labels(labels);
+        self.label_changes += 1;
+        true
+    }
+
     /// Takes over what is the same for all workloads.
     fn adopt(&mut self, catalog: &Catalog) {
         let snapshot = &mut self.snapshot;
@@ -119,15 +145,15 @@ impl View {
         snapshot.istio = catalog.istio.clone();
         snapshot.others = Arc::clone(&catalog.others);
         snapshot.synced = catalog.synced;
-        snapshot.generation = catalog.generation;
+        snapshot.generation = catalog.generation + self.label_changes;
         if snapshot.context.addressing == Addressing::Captured {
             snapshot.pod_addresses = catalog.pod_addresses.clone();
         }
     }
 
     /// Finds the scope of the workload, which decides which ServiceEntry of a host counts. Returns true if it is new.
-    fn follow_viewpoint(&mut self, catalog: &Catalog, changes: &Changes) -> bool {
-        if self.seen.is_some() && !changes.sidecars {
+    fn follow_viewpoint(&mut self, catalog: &Catalog, may_differ: bool) -> bool {
+        if self.seen.is_some() && !may_differ {
             return false;
         }
         let scope = self.scope_in(catalog);
@@ -173,23 +199,23 @@ impl View {
         }
     }
 
-    /// Follows the clusters and the workload's locality. Builds the affected states anew, and takes over the others.
-    fn follow_context(&mut self, catalog: &Catalog, changes: &Changes) {
+    /// Follows the clusters, the locality and the labels. Builds the affected states anew, and takes over the others.
+    fn follow_context(&mut self, catalog: &Catalog, changes: &Changes, has_new_labels: bool) {
         let old = &self.snapshot.context;
         let locality = catalog.locality.as_ref().unwrap_or(&old.common.locality).clone();
-        let has_moved = locality != old.locality;
-        if !has_moved && Arc::ptr_eq(&old.clusters, &catalog.clusters) {
+        let affects_all = has_new_labels || locality != old.locality;
+        if !affects_all && Arc::ptr_eq(&old.clusters, &catalog.clusters) {
             return;
         }
         let context = Arc::make_mut(&mut self.snapshot.context);
         context.clusters = Arc::clone(&catalog.clusters);
         context.locality = locality;
-        if !has_moved && changes.clusters.is_empty() {
+        if !affects_all && changes.clusters.is_empty() {
             return;
         }
         context.version += 1;
         let is_affected = |state: &ServiceState| {
-            has_moved || state.endpoints.remote.keys().any(|name| changes.clusters.contains(name))
+            affects_all || state.endpoints.remote.keys().any(|name| changes.clusters.contains(name))
         };
         let context = &self.snapshot.context;
         for entry in context.called_names().iter().filter_map(|name| self.snapshot.entry(name)) {
@@ -282,5 +308,7 @@ impl View {
     }
 }
 
+#[cfg(test)]
+mod label_tests;
 #[cfg(test)]
 mod tests;

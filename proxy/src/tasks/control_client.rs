@@ -64,7 +64,8 @@ pub(crate) fn resources_as_json(resources: BTreeMap<String, Body>) -> serde_json
 
 /// Applies every update of the feed until the process closes, and lets go of what no request has used for long.
 pub(crate) async fn follow_feed(shared: Arc<Shared>, mut updates: Updates, dump: ConfigDump, has_feed: Condition) {
-    let mut builder = Builder::of(&shared.config);
+    let mut builder = Builder::of(&shared.config, &shared.labels);
+    let mut label_changes = shared.labels.changes();
     let follower = Follower { shared: Arc::clone(&shared), dump };
     let mut readiness = LocalReadiness::default();
     let mut releases = tokio::time::interval(RELEASE_INTERVAL);
@@ -74,6 +75,11 @@ pub(crate) async fn follow_feed(shared: Arc<Shared>, mut updates: Updates, dump:
             () = tokio::time::sleep_until(staged_until.unwrap_or_else(Instant::now)), if staged_until.is_some() => {
                 staged_until = None;
                 follower.publish(builder.apply(vec![], &[], false));
+                continue;
+            }
+            Ok(()) = label_changes.changed() => {
+                // Every snapshot has the current labels, so one that is due anyway is enough.
+                staged_until.get_or_insert_with(Instant::now);
                 continue;
             }
             update = updates.next() => update,

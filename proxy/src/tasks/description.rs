@@ -18,7 +18,6 @@ use crate::config::{Config, labels::Labels};
 pub(crate) fn routes(config: &Config, listeners: Vec<FixedListener>, labels: Labels) -> Router {
     let proxy = Proxy {
         namespace: config.namespace.clone(),
-        labels: config.labels.clone(),
         ingress_ports: config.ingress.as_ref().map(|ingress| ingress.target_ports.iter().copied().collect()),
         listeners,
         host_address: config.capture.is_none().then_some(config.common.address),
@@ -28,9 +27,8 @@ pub(crate) fn routes(config: &Config, listeners: Vec<FixedListener>, labels: Lab
         ..Proxy::default()
     };
     let describe = move || {
-        let current_labels =
-            Some(Arc::unwrap_or_clone(labels.for_enforcement())).filter(|labels| *labels != proxy.labels);
-        std::future::ready(Json(Proxy { current_labels, ..proxy.clone() }))
+        let labels = Arc::unwrap_or_clone(labels.for_enforcement());
+        std::future::ready(Json(Proxy { labels, ..proxy.clone() }))
     };
     Router::new().route("/workload", get(describe))
 }

@@ -1,6 +1,7 @@
 //! One proxy serves several pods, each as its own sidecar would, and hands them over without cutting a connection.
 
 mod agent;
+mod labels;
 
 use std::{net::SocketAddr, sync::atomic::Ordering};
 

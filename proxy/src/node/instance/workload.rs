@@ -61,6 +61,7 @@ pub(super) struct Workload {
     pub(super) nameservers: Vec<IpAddr>,
     /// The first worker takes them.
     pub(super) duties: Option<Duties>,
+    subscriptions: mpsc::UnboundedSender<Subscription>,
     /// Its part of the node's feed.
     deliveries: mpsc::UnboundedReceiver<Delivery>,
     /// Its own stream, which has the roots and the credentials that only its identity gets.
@@ -121,6 +122,7 @@ impl Workload {
             metrics: metrics.clone(),
             nameservers,
             duties: Some(Duties { traces, exports, keys }),
+            subscriptions: node.subscriptions.clone(),
             deliveries,
             updates,
             own_resources: OwnResources::default(),
@@ -155,9 +157,13 @@ impl Workload {
     /// Follows both feeds and the labels of the pod, until the node proxy ends.
     pub(super) async fn follow(&mut self, mut pod: watch::Receiver<Option<Arc<NodePod>>>) {
         pod.mark_changed();
+        let mut label_changes = self.shared().labels.changes();
         loop {
             tokio::select! {
                 event = self.next_event() => self.apply(event).await,
+                Ok(()) = label_changes.changed() => {
+                    let _ = self.subscriptions.send(Subscription::Relabel(self.shared().id));
+                }
                 changed = pod.changed() => {
                     if changed.is_err() {
                         return;
