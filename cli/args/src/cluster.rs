@@ -38,7 +38,7 @@ pub enum ClusterCommand {
     },
     /// Remove a cluster from the mesh; it can only return with a new key and a new token.
     ///
-    /// Only operator clusters can do this; `isthmus cluster operators` lists them.
+    /// Only administering clusters can do this; `isthmus cluster operators` lists them.
     Eject {
         /// Choose the cluster.
         #[arg(add = complete_cluster())]
@@ -63,7 +63,7 @@ pub enum ClusterCommand {
         #[command(flatten)]
         selector: MemberSelector,
     },
-    /// List or replace the operator clusters, whose policies apply to the others.
+    /// List or replace the administering clusters, whose policies apply to the others.
     Operators {
         /// Replace the list with these clusters [default: only print it].
         #[arg(add = complete_cluster())]

@@ -183,7 +183,7 @@ pub struct ControlSelector {
     /// The cluster that receives the command.
     ///
     /// By default, `isthmus failover` asks all clusters, and lists come from the first one that responds. Changes go to an
-    /// operator cluster, or else to the affected one.
+    /// administering cluster, or else to the affected one.
     #[arg(long, value_name = "CLUSTER", add = complete_cluster())]
     pub at: Option<ClusterName>,
     /// Ask the control plane with this admin address, such as 127.1.1.1:15000.

@@ -80,7 +80,7 @@ pub enum MembersCommand {
     },
     /// Start the federation anew from a backup, after most of its voters were lost for good.
     ///
-    /// The federation server must have no state, and belong to an operator cluster. The other clusters join again with a
+    /// The federation server must have no state, and belong to an administering cluster. The other clusters join again with a
     /// token.
     Restore {
         /// Read this file, which `isthmus federation backup` has written.

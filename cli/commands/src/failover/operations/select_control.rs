@@ -1,4 +1,4 @@
-//! Selects the control plane that starts an operation: that of an operator cluster, because its operations apply to the
+//! Selects the control plane that starts an operation: that of an administering cluster, because its operations apply to the
 //! others; else that of the affected cluster, because its operations always apply to itself.
 //!
 //! If a control plane does not answer in time, no other one is tried, because the operation may have been started.
@@ -117,7 +117,7 @@ pub fn check_applies_everywhere(origin_cluster: &str, started: &Started, selecto
     let (applies_to, not_applied_to) = (join_names(&started.applies_to), join_names(&started.not_applied_to));
     bail!(
         "it applies only to {applies_to}: {origin_cluster} is not an operator of {not_applied_to}; start it there too, \
-         with --at, or in an operator cluster (`isthmus cluster operators` lists them)"
+         with --at, or in an administering cluster (`isthmus cluster operators` lists them)"
     )
 }
 
