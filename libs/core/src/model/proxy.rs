@@ -27,7 +27,7 @@ pub struct Proxy {
     pub service_account: String,
     /// Its address.
     pub address: Option<IpAddr>,
-    /// The labels by which policies select it, if they have changed since its start.
+    /// The labels by which policies select it, if they differ from `labels`. Only proxies before 0.4.0 report that.
     pub current_labels: Option<BTreeMap<String, String>>,
     /// The DNS domain of its cluster, if that is not `cluster.local`.
     #[serde(skip_serializing_if = "Option::is_none")]
