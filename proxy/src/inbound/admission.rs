@@ -127,8 +127,9 @@ impl<'a> Admitted<'a> {
             response.headers.append(RETRIED, b"1");
         }
         let answered_at = now();
+        let wait = Upload::wait_until_answer(self.upload.as_ref(), answered_at.saturating_sub(ticket.began()));
         let mut admission = shared.lock();
-        admission.answered(&ticket, ending, self.wait(&ticket, answered_at), answered_at);
+        admission.answered(&ticket, ending, wait, answered_at);
         if ending != Ending::Success || !may_fail_later(response) {
             admission.ended(&ticket, ending, answered_at, fastrand::f64());
             return OnEnd::default();

@@ -83,8 +83,8 @@ struct Route {
     samples: u8,
     usual: f32,
     recent: f32,
-    /// True if the last answer came only after the end of its request.
-    awaits_whole_request: bool,
+    /// One bit for each of the last answers, which is set if it came only after the end of its request.
+    late_answers: u8,
     /// The wait of a request that was abandoned since the last answer. It is learnt with the next answer: callers of a
     /// long poll give up between its answers, while a hanging application has no next answer.
     abandoned_after: Option<f32>,
@@ -128,7 +128,7 @@ impl RouteLatencies {
             return;
         }
         route.next_sample_at = route.next_sample_at.max(now + SAMPLE_INTERVAL);
-        route.awaits_whole_request = matches!(wait, Wait::AfterRequest(_));
+        route.late_answers = (route.late_answers << 1) | u8::from(matches!(wait, Wait::AfterRequest(_)));
         route.learn(wait.duration().as_secs_f32());
         if let Some(waited) = route.abandoned_after.take() {
             route.learn(waited);
@@ -140,7 +140,7 @@ impl RouteLatencies {
     pub fn abandoned(&mut self, class: RouteClass, wait: Wait, was_silent: bool, now: Duration) -> bool {
         let Some(route) = self.route_mut(class) else { return false };
         let is_sending = matches!(wait, Wait::WhileSending(_));
-        if is_sending && route.awaits_whole_request {
+        if is_sending && route.awaits_whole_request() {
             return false;
         }
         let waited = wait.duration();
@@ -177,6 +177,11 @@ impl RouteLatencies {
 }
 
 impl Route {
+    /// The majority decides. No answer corrects the decision during a hang, so it must not depend on the last caller.
+    fn awaits_whole_request(&self) -> bool {
+        2 * self.late_answers.count_ones() > u32::from(self.samples).min(u8::BITS)
+    }
+
     fn learn(&mut self, sample: f32) {
         if self.samples < YOUNG {
             self.samples += 1;

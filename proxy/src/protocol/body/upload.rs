@@ -98,6 +98,15 @@ impl Upload {
         }
     }
 
+    /// Returns the same for a request that is answered now. An application that answers before the end of the body has not
+    /// held it up, even if the proxy has yet to ask for its next part.
+    pub(crate) fn wait_until_answer(upload: Option<&Rc<Self>>, age: Duration) -> Wait {
+        match upload {
+            Some(upload) if !upload.is_complete() && !upload.awaits_continue.get() => Wait::WhileSending(age),
+            _ => Self::wait(upload, age),
+        }
+    }
+
     /// Tells that the attempt which waited for the client has failed, so the upload waits for the next upstream.
     pub(crate) fn await_retry(&self) {
         if self.awaits_client() {
@@ -168,6 +177,17 @@ impl Drop for Followed {
 mod tests {
     use super::*;
     use crate::protocol::body::scripted::{arrived, fed};
+
+    #[tokio::test(start_paused = true)]
+    async fn an_answer_that_overtakes_the_body_comes_while_the_caller_is_sending() {
+        let age = Duration::from_secs(9);
+        let (feed, mut body) = fed();
+        let upload = Upload::follow(&mut body).unwrap();
+        assert_eq!(Upload::wait_until_answer(Some(&upload), age), Wait::WhileSending(age));
+        drop(feed);
+        arrived(&mut body).unwrap();
+        assert_eq!(Upload::wait_until_answer(Some(&upload), age), Wait::AfterRequest(Duration::ZERO));
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_caller_waits_for_the_server_before_continue_and_after_its_last_byte() {

@@ -204,7 +204,8 @@ impl<'a> Tally<'a> {
         if !self.target.is_mirror {
             let mut experience = self.target.state.experience.lock();
             if outcome.response.is_ok() {
-                experience.answered(self.route, ending, self.wait(now), now);
+                let wait = Upload::wait_until_answer(self.target.upload, now.saturating_sub(self.began));
+                experience.answered(self.route, ending, wait, now);
             }
             if let Some(spill) = &*self.spill.borrow() {
                 experience.spilled(!spill.has_returned && ending == Ending::Success, now);

@@ -85,3 +85,14 @@ fn a_caller_that_leaves_while_it_sends_has_met_a_failure_only_if_the_route_answe
     }
     assert!(!RouteLatencies::default().abandoned(orders(), WhileSending(5 * SECOND), true, 6 * SECOND));
 }
+
+#[test]
+fn one_caller_that_ends_its_stream_early_does_not_hide_a_hang_from_the_others() {
+    let chat = RouteClass::of(b"/chat");
+    let quick = Duration::from_millis(5);
+    let mut routes = RouteLatencies::default();
+    for wait in [Wait::WhileSending(quick), Wait::WhileSending(quick), Wait::AfterRequest(quick)] {
+        routes.answered(chat, wait, false, Duration::ZERO);
+    }
+    assert!(routes.abandoned(chat, Wait::WhileSending(Duration::from_secs(1)), false, Duration::from_secs(1)));
+}
