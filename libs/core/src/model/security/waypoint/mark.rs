@@ -12,7 +12,7 @@ const WITHOUT: &str = "*waypoint-without:";
 /// What a marked target says. Marks exist only in JSON; [`crate::model::legacy`] turns them into [`super::Waypoints`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mark<'a> {
-    /// The policy belongs to [`Stage::Waypoint`] on the selected ports.
+    /// The policy belongs to [`super::Stage::Waypoint`] on the selected ports.
     Policy,
     /// The selected ports are bound to a waypoint. The policy does not apply.
     Binding(Binding<'a>),
