@@ -52,20 +52,18 @@ pub(super) struct Context {
 impl Context {
     pub(super) fn new(common: Common, workers: usize) -> Self {
         static NEXT_WORKLOAD: AtomicU64 = AtomicU64::new(0);
-        let (version, labels, clusters, called) = Default::default();
-        let (locality, namespace) = (common.locality.clone(), "".into());
         Self {
             workload: NEXT_WORKLOAD.fetch_add(1, Ordering::Relaxed),
-            version,
+            version: Default::default(),
             pod_labels: Arc::default(),
-            labels,
-            locality,
-            namespace,
+            labels: Arc::default(),
+            locality: common.locality.clone(),
+            namespace: "".into(),
             common: Arc::new(common),
             workers,
             addressing: Addressing::default(),
-            clusters,
-            called,
+            clusters: Default::default(),
+            called: Default::default(),
         }
     }
 

@@ -247,7 +247,8 @@ impl DynamicClient {
     ) -> BoxFuture<'a, Result<String, ObjectError>> {
         Box::pin(async move {
             let pods = Api::<Pod>::namespaced(self.client.clone(), pod.namespace.as_deref().unwrap_or_default());
-            let (container, tail_lines) = (Some(container.to_owned()), Some(lines.into()));
+            let container = Some(container.to_owned());
+            let tail_lines = Some(lines.into());
             let log =
                 pods.logs(&pod.name, &LogParams { container, tail_lines, previous, ..LogParams::default() }).await;
             log.map_err(|error| request_error(format!("the log of {pod}"), "read", error))

@@ -28,7 +28,8 @@ pub(crate) fn report(
     report: &mut Report,
 ) {
     let (_, unresolved) = client_tls((located, spec), sources.objects);
-    let (invalid, warnings) = (check_roots(&spec.validation, unresolved.len()), warnings(located, spec));
+    let invalid = check_roots(&spec.validation, unresolved.len());
+    let warnings = warnings(located, spec);
     report.add(located, unresolved.iter().chain(&invalid).chain(&warnings));
     let mut by_gateway = BTreeMap::<_, Vec<_>>::new();
     for (service, port) in targets(spec, located.namespace()) {
@@ -62,7 +63,8 @@ fn check_target(
     port: Option<&str>,
     sources: &SharedSources<'_>,
 ) -> Option<Problem> {
-    let (objects, field) = (sources.objects_of(service), "spec.targetRefs");
+    let objects = sources.objects_of(service);
+    let field = "spec.targetRefs";
     if let Some(name) = port.filter(|name| service_ports(objects).all(|port| port.name != *name)) {
         let message = format!("Service {service} has no port named {name}; correct sectionName");
         return Some(Problem::new(Kind::NoPort, "TargetNotFound", field, message));
