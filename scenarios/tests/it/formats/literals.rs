@@ -21,7 +21,7 @@ fn read_source(folder: &Path, text: &mut String) {
 fn names_in_the_golden_file_are_in_the_source() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace");
     let mut text = String::new();
-    for folder in [".", "libs", "cli", "federation"] {
+    for folder in [".", "libs", "cli"] {
         for entry in std::fs::read_dir(root.join(folder)).expect("a folder of crates").flatten() {
             read_source(&entry.path().join("src"), &mut text);
         }
