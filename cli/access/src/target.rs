@@ -3,6 +3,7 @@
 
 mod admin_port;
 mod kubernetes;
+mod local;
 
 use std::{fmt, net::SocketAddr};
 
@@ -115,7 +116,7 @@ impl MeshTarget {
             }
             Self::Local(state) => state,
         };
-        let plan = state.plan()?;
+        let plan = local::running_plan(state)?;
         let clusters = match &selector.at {
             Some(name) => vec![plan.find_cluster(name.as_str())?],
             None => plan.clusters.iter().collect(),
@@ -159,8 +160,8 @@ impl MeshTarget {
             )
         };
         let plan = match joining_cluster {
-            Some(cluster) => state.plan().with_context(|| not_found(cluster))?,
-            None => state.plan()?,
+            Some(cluster) => local::running_plan(state).with_context(|| not_found(cluster))?,
+            None => local::running_plan(state)?,
         };
         let cluster = match (&selector.at, joining_cluster) {
             (Some(name), _) => plan.find_cluster(name.as_str())?,
@@ -168,6 +169,18 @@ impl MeshTarget {
             (None, None) => plan.clusters.first().context("the mesh has no clusters")?,
         };
         Ok(mesh::federation_admin_address(cluster))
+    }
+
+    /// Like [`MeshTarget::member_address`], for a command that is not about one member. If the default member on this
+    /// machine is down, another one takes its place.
+    ///
+    /// # Errors
+    /// Also fails if no member responds.
+    pub async fn live_member_address(&self, selector: &MemberSelector) -> Result<SocketAddr> {
+        match self {
+            Self::Local(state) if selector.at.is_none() && selector.member.is_none() => local::live_member(state).await,
+            _ => self.member_address(selector, None).await,
+        }
     }
 
     /// Returns an address that leads to the admin port of a pod, which is a component of the mesh or has a sidecar.
@@ -202,7 +215,7 @@ impl MeshTarget {
             Self::Kubernetes(kubernetes) => return kubernetes.component_address("gateway", cluster.as_str()).await,
             Self::Local(state) => state,
         };
-        let processes = state.plan()?.find_cluster(cluster.as_str())?.processes();
+        let processes = local::running_plan(state)?.find_cluster(cluster.as_str())?.processes();
         for gateway in processes.iter().filter(|process| process.role == Role::Gateway) {
             let address = SocketAddr::new(gateway.address, ports::ADMIN);
             if admin::get_json(address, "/version").await.is_ok() {
@@ -221,7 +234,7 @@ impl MeshTarget {
             Self::Kubernetes(kubernetes) => return kubernetes.trace_source(wanted).await,
             Self::Local(state) => state,
         };
-        let plan = state.plan()?;
+        let plan = local::running_plan(state)?;
         let cluster = match wanted.cluster {
             Some(name) => plan.find_cluster(name)?,
             None => {

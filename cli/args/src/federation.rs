@@ -100,7 +100,7 @@ pub struct MemberSelector {
     /// The cluster that receives the command.
     ///
     /// The default is the cluster of the context. On this machine it is the first cluster, or for `join` the one in the
-    /// token.
+    /// token. While the first is down, commands about the whole mesh go to another cluster.
     #[arg(long, value_name = "CLUSTER", add = complete_cluster())]
     pub at: Option<ClusterName>,
     /// Send the command to the federation server with this admin address, such as 127.1.2.1:15000.

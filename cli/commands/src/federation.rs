@@ -23,15 +23,15 @@ pub async fn run(target: &MeshTarget, command: FederationCommand) -> Result<()> 
             stdout::write_line("mesh started; `isthmus token create --cluster NAME` lets another cluster join");
         }
         FederationCommand::Token(TokenCommand::Create { cluster, ttl, selector }) => {
-            let member = target.member_address(&selector, None).await?;
+            let member = target.live_member_address(&selector).await?;
             bootstrap_if_needed(target, member).await?;
             stdout::write_line(federation::create_token(member, cluster.as_str(), ttl).await?);
         }
         FederationCommand::Token(TokenCommand::List { selector, output }) => {
-            tokens::list(target.member_address(&selector, None).await?, output).await?;
+            tokens::list(target.live_member_address(&selector).await?, output).await?;
         }
         FederationCommand::Token(TokenCommand::Revoke { token, selector }) => {
-            tokens::revoke(target.member_address(&selector, None).await?, token).await?;
+            tokens::revoke(target.live_member_address(&selector).await?, token).await?;
         }
         FederationCommand::Join { token, install, selector } => {
             let token = if token == "-" { std::io::read_to_string(std::io::stdin())? } else { token };
@@ -69,7 +69,7 @@ async fn bootstrap_if_needed(target: &MeshTarget, address: SocketAddr) -> Result
 
 /// Runs `isthmus cluster eject`: removes a cluster from the mesh.
 pub async fn eject(target: &MeshTarget, cluster: &ClusterName, selector: &MemberSelector) -> Result<()> {
-    let response = federation::eject(target.member_address(selector, None).await?, cluster.as_str()).await?;
+    let response = federation::eject(target.live_member_address(selector).await?, cluster.as_str()).await?;
     if response.get("local") == Some(&Value::Bool(true)) {
         stdout::write_line(format_args!(
             "{cluster} is ejected by this cluster only; the others follow when the federation has a quorum ({})",
@@ -92,7 +92,7 @@ pub async fn move_vote(target: &MeshTarget, cluster: &ClusterName, selector: &Me
 
 /// Runs `isthmus cluster operators`: replaces the operators of the mesh if any are given, then prints them.
 pub async fn operators(target: &MeshTarget, clusters: &[ClusterName], selector: &MemberSelector) -> Result<()> {
-    let member = target.member_address(selector, None).await?;
+    let member = target.live_member_address(selector).await?;
     if !clusters.is_empty() {
         let names: Vec<_> = clusters.iter().map(ClusterName::as_str).collect();
         federation::set_operators(member, &names).await?;

@@ -31,11 +31,11 @@ const COLUMNS: [Column; 7] = [
 pub async fn run(target: &MeshTarget, command: MembersCommand) -> Result<()> {
     match command {
         MembersCommand::Status { selector, output } => {
-            let status = federation::status(target.member_address(&selector, None).await?).await?;
+            let status = federation::status(target.live_member_address(&selector).await?).await?;
             table::print(&rows(&status), output, &COLUMNS)
         }
         MembersCommand::Backup { file, selector, output } => {
-            let backup = federation::backup(target.member_address(&selector, None).await?).await?;
+            let backup = federation::backup(target.live_member_address(&selector).await?).await?;
             disk::write_atomic(&file, &backup)?;
             print(&summary(&file, &backup), output, |row| {
                 format!(

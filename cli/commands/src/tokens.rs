@@ -28,13 +28,8 @@ const COLUMNS: [Column; 6] = [
 /// Runs `isthmus token list`.
 pub async fn list(member: SocketAddr, output: OutputArgs) -> Result<()> {
     let tokens = admin::get_json(member, "/tokens").await;
-    table::print(
-        &tokens.with_context(|| {
-            format!("the member at {member} did not list the tokens, which earlier releases cannot")
-        })?,
-        output,
-        &COLUMNS,
-    )
+    let tokens = tokens.with_context(|| format!("the member at {member} did not list the tokens"))?;
+    table::print(&tokens, output, &COLUMNS)
 }
 
 /// Runs `isthmus token revoke`. Of a whole token only the id is sent.
