@@ -17,6 +17,9 @@ pub struct Setting {
     pub key: String,
     /// The value as it was given.
     pub value: String,
+    /// A user has given `null` for an entry that takes any text. In a record that word is a text, as earlier releases
+    /// meant it, so [`merge`] carries the deletion out and does not keep this setting.
+    is_deletion: bool,
 }
 
 impl Setting {
@@ -32,8 +35,8 @@ impl Setting {
     }
 
     /// Writes a value in the form of earlier releases where that loses nothing, so that they can read the record.
-    pub(crate) fn from_value(key: &str, value: &Value) -> Self {
-        let setting = |value| Self { key: key.to_owned(), value };
+    pub fn from_value(key: &str, value: &Value) -> Self {
+        let setting = |value| Self { key: key.to_owned(), value, is_deletion: false };
         let plain = text::plain(value).map(setting).filter(|plain| plain.typed_value() == *value);
         plain.unwrap_or_else(|| setting(value.to_string()))
     }
@@ -41,7 +44,9 @@ impl Setting {
     fn typed_value(&self) -> Value {
         // Earlier releases have recorded entries without asking the schema.
         let schema = Schema::at(&split(&self.key)).unwrap_or(Schema::ANY);
-        if self.key == self.name() {
+        if self.is_deletion {
+            Value::Null
+        } else if self.key == self.name() {
             text::parse_value(&self.key, schema, &self.value)
         } else {
             text::parse_entry(schema, &self.value)
@@ -54,13 +59,35 @@ impl FromStr for Setting {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self, Error> {
-        let setting = Self::try_from(text.to_owned())?;
+        let mut setting = Self::try_from(text.to_owned())?;
         let schema = Schema::at(&split(&setting.key)).map_err(Error::Invalid)?;
+        setting.is_deletion = setting.value == "null" && setting.typed_value().is_string();
+        // In JSON, commas and backslashes have their own meaning.
+        if serde_json::from_str::<Value>(&setting.value).is_err() {
+            check_is_single(&setting)?;
+            if schema.allows("string") {
+                setting.value = setting.value.replace(r"\,", ",");
+            }
+        }
         let value = setting.typed_value();
         if !value.is_null() {
             schema.check(&setting.key, &value).map_err(Error::Invalid)?;
         }
         Ok(setting)
+    }
+}
+
+/// Refuses a value in which Helm would see a second setting. A key without a dot is no sign of one, because log filters
+/// and lists of tags have such words.
+fn check_is_single(setting: &Setting) -> Result<(), Error> {
+    let text = setting.value.replace(r"\,", "\0");
+    let mut keys = text.split(',').skip(1).filter_map(|part| Some(part.split_once('=')?.0));
+    match keys.find(|key| key.contains('.') && values::names().any(|name| is_within(key, name))) {
+        Some(key) => Err(Error::Invalid(format!(
+            r"a comma does not separate settings, so {key} would be part of the value of {}; give each setting its own --set, or write \, to keep the comma in the value",
+            setting.key
+        ))),
+        None => Ok(()),
     }
 }
 
@@ -72,7 +99,7 @@ impl TryFrom<String> for Setting {
         let no_value = || Error::Invalid(format!("{text:?} has no value; write KEY=VALUE, such as gateway.replicas=3"));
         let (key, value) = text.split_once('=').ok_or_else(no_value)?;
         name_of(key)?;
-        Ok(Self { key: key.to_owned(), value: value.to_owned() })
+        Ok(Self { key: key.to_owned(), value: value.to_owned(), is_deletion: false })
     }
 }
 
@@ -100,6 +127,10 @@ pub fn to_values(settings: &[Setting]) -> Value {
 pub fn merge(earlier: &[Setting], later: &[Setting]) -> Vec<Setting> {
     let mut merged = earlier.to_vec();
     for setting in later {
+        if setting.is_deletion {
+            merged = delete_entry(&merged, setting);
+            continue;
+        }
         merged.retain(|other| other.key != setting.key);
         merged.push(setting.clone());
     }
@@ -113,11 +144,29 @@ pub fn merge(earlier: &[Setting], later: &[Setting]) -> Vec<Setting> {
 /// If there is no such setting.
 pub fn remove(settings: &[Setting], key: &str) -> Result<Vec<Setting>, Error> {
     name_of(key)?;
+    let kept = without(settings, key);
+    if kept.len() == settings.len() {
+        Schema::at(&split(key)).map_err(Error::Invalid)?;
+    }
+    Ok(kept)
+}
+
+/// Deletes an entry of a map. If the entry has a default, the map is recorded as JSON, where `null` is no text.
+fn delete_entry(settings: &[Setting], deletion: &Setting) -> Vec<Setting> {
+    if split(&deletion.key).iter().try_fold(values::defaults(), |value, key| value.get(key)).is_none() {
+        return without(settings, &deletion.key);
+    }
+    let name = deletion.name();
+    let mut whole = values::get(&to_values(settings), name).cloned().unwrap_or_default();
+    values::merge(&mut whole, &deletion.to_json());
+    let mut kept = without(settings, name);
+    kept.push(Setting::from_value(name, &whole));
+    kept
+}
+
+fn without(settings: &[Setting], key: &str) -> Vec<Setting> {
     let path = split(key);
     let mut kept: Vec<_> = settings.iter().filter(|setting| !is_within(&setting.key, key)).cloned().collect();
-    if kept.len() == settings.len() {
-        Schema::at(&path).map_err(Error::Invalid)?;
-    }
     // The key may be an entry of a map that was set as a whole.
     for setting in &mut kept {
         let Some([parents @ .., last]) = path.strip_prefix(split(&setting.key).as_slice()) else { continue };
@@ -127,7 +176,7 @@ pub fn remove(settings: &[Setting], key: &str) -> Result<Vec<Setting>, Error> {
             setting.value = whole.to_string();
         }
     }
-    Ok(kept)
+    kept
 }
 
 /// Returns the option to use for a value of the chart that is not a setting.

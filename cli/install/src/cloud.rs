@@ -66,7 +66,7 @@ impl Cloud {
     pub fn default_setting(self, given: &[Setting]) -> Option<Setting> {
         let decides =
             |setting: &Setting| setting.name() == EXPOSURE || LOAD_BALANCER_SETTINGS.contains(&setting.name());
-        (!given.iter().any(decides)).then(|| Setting { key: EXPOSURE.into(), value: self.exposure().into() })
+        (!given.iter().any(decides)).then(|| Setting::from_value(EXPOSURE, &self.exposure().into()))
     }
 }
 

@@ -86,6 +86,7 @@ fn map_entries_are_set_alone_or_together() {
 fn addresses_are_hosts_and_ports() {
     let both = parse("gateway.addresses=[2001:db8::1]:15443,gw.example.com:32000").to_json();
     assert_eq!(both, json!([{ "host": "2001:db8::1", "port": 15443 }, { "host": "gw.example.com", "port": 32000 }]));
+    assert_eq!(parse("gateway.addresses={[2001:db8::1]:15443,gw.example.com:32000}").to_json(), both);
     let by_transport = json!([{ "host": "gw.example.com", "transports": ["tcp"] }]);
     assert_eq!(parse(&format!("gateway.addresses={by_transport}")).to_json(), by_transport);
     for invalid in ["gw", "gw:0", "gw:1,", "g w:1", ":1", "gw:70000", r#"[{"host": "a", "transports": ["quic"]}]"#] {
@@ -100,7 +101,7 @@ fn the_schema_decides_the_type_of_a_text() {
         ("gateway.replicas=null", Value::Null),
         ("cluster.region=1", json!("1")),
         ("gateway.podLabels.a=true", json!({ "a": "true" })),
-        ("gateway.podLabels.a=null", json!({ "a": "null" })),
+        ("gateway.podLabels.a=null", json!({ "a": null })),
         ("gateway.resources.limits.memory=null", json!({ "limits": { "memory": null } })),
         ("gateway.resources.limits.cpu=.5", json!({ "limits": { "cpu": ".5" } })),
         ("rbac.secretNamespaces=", json!([])),
@@ -139,4 +140,34 @@ fn a_removed_setting_takes_its_entries_with_it() {
     assert_eq!(remove(&settings, "log").unwrap(), settings, "it has its default already");
     assert_eq!(remove(&settings, "gateway.podLabels.a").unwrap()[2], parse("gateway.podLabels={}"));
     assert!(remove(&settings, "gateway").unwrap_err().to_string().contains("there is no setting"));
+}
+
+#[test]
+fn null_deletes_an_entry_but_stays_a_text_in_a_record() {
+    let text = "gateway.podAnnotations.old=null";
+    assert_eq!(merge(&[parse("gateway.podAnnotations.old=1")], &[parse(text)]), []);
+    let whole = parse(r#"gateway.podAnnotations={"old":"1","new":"2"}"#);
+    assert_eq!(merge(&[whole], &[parse(text)]), [parse(r#"gateway.podAnnotations={"new":"2"}"#)]);
+    let recorded = Setting::try_from(text.to_owned()).unwrap();
+    assert_eq!(merge(&[], &[recorded])[0].to_json(), json!({ "old": "null" }));
+}
+
+#[test]
+fn a_deleted_default_is_recorded_as_json() {
+    let kept = delete_entry(&[parse("gateway.resources.limits.cpu=1")], &parse("gateway.resources.limits.memory=null"));
+    assert_eq!(kept[0].to_json(), json!({ "limits": { "cpu": "1", "memory": null } }));
+}
+
+#[test]
+fn a_comma_before_another_setting_has_to_be_escaped() {
+    for text in ["gateway.podAnnotations.f=x,gateway.replicas=2", "gateway.replicas=2,image.tag=1"] {
+        assert!(error_of(text).contains("its own --set"), "{text}");
+    }
+    let annotation = |text: &str| parse(&format!("gateway.podAnnotations.f={text}")).to_json()["f"].clone();
+    assert_eq!(annotation(r"x\,gateway.replicas=2"), "x,gateway.replicas=2");
+    for unchanged in ["a=1,log=2,s3.enabled=true", r#"["x\\,y,gateway.replicas=2"]"#] {
+        assert_eq!(annotation(unchanged), unchanged);
+    }
+    let recorded = Setting::try_from(r"gateway.podAnnotations.f=x\,y,gateway.replicas=2".to_owned()).unwrap();
+    assert_eq!(recorded.to_json()["f"], r"x\,y,gateway.replicas=2");
 }

@@ -10,13 +10,14 @@ pub fn parse_value(name: &str, schema: Schema, text: &str) -> Value {
     match serde_json::from_str(text) {
         Ok(value @ (Value::Null | Value::String(_))) => value,
         Err(_) if name == "gateway.addresses" && !text.is_empty() => {
-            text.split(',').map(parse_address).collect::<Option<Value>>().unwrap_or_else(|| text.into())
+            let items = text.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')).unwrap_or(text);
+            items.split(',').map(parse_address).collect::<Option<Value>>().unwrap_or_else(|| text.into())
         }
         _ => parse_entry(schema, text),
     }
 }
 
-/// Parses the text of a map's entry. Any text is a valid annotation, so `null` deletes only where it is no valid string.
+/// Parses the text of a map's entry. In a record, `null` deletes only where it is no valid string.
 pub fn parse_entry(schema: Schema, text: &str) -> Value {
     match serde_json::from_str(text) {
         Ok(Value::Null) if !schema.accepts(&text.into()) => Value::Null,
