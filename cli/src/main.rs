@@ -45,6 +45,7 @@ fn dispatch(cli: Cli) -> anyhow::Result<()> {
         .contexts
         .or_current(isthmus_kubernetes::kubectl::kubeconfig::current_context, &command, || state.has_mesh());
     contexts.check_supported(&command)?;
+    contexts.check_state_dir(&command, &state)?;
     match command {
         Command::Role(RoleCommand::Federation(FederationArgs { command: Some(_), .. })) => {
             isthmus_commands::run(command, contexts, state, program::VERSION)
@@ -62,8 +63,11 @@ fn dispatch(cli: Cli) -> anyhow::Result<()> {
 fn print_completion(shell: clap_complete::Shell) -> anyhow::Result<()> {
     let (shell, shells) = (shell.to_string(), Shells::builtins());
     let shell = shells.completer(&shell).with_context(|| format!("completion for {shell} is not supported"))?;
-    shell.write_registration(COMPLETION_VARIABLE, "isthmus", "isthmus", "isthmus", &mut std::io::stdout())?;
-    Ok(())
+    match shell.write_registration(COMPLETION_VARIABLE, "isthmus", "isthmus", "isthmus", &mut std::io::stdout()) {
+        // A reader such as `head` has seen enough.
+        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
+        written => Ok(written?),
+    }
 }
 
 fn block_on(command: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {

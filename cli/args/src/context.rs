@@ -2,7 +2,7 @@
 
 use anyhow::{Result, bail};
 
-use super::{Command, ContextArgs, Effect, FederationArgs, LinkCommand, RoleCommand};
+use super::{Command, ContextArgs, Effect, FederationArgs, InstallCommand, LinkCommand, RoleCommand, StateDirArg};
 
 impl ContextArgs {
     /// Returns true if the user selected a Kubernetes cluster.
@@ -23,6 +23,22 @@ impl ContextArgs {
             self.context.extend(current());
         }
         self
+    }
+
+    /// Keeps `uninstall` away from the current context if the user has named only a mesh on this machine. The
+    /// variable `ISTHMUS_STATE_DIR` does not count, because it is not set for one command.
+    ///
+    /// # Errors
+    /// Fails in that case; the error names both alternatives.
+    pub fn check_state_dir(&self, command: &Command, state: &StateDirArg) -> Result<()> {
+        let is_uninstall = matches!(command, Command::Installation(InstallCommand::Uninstall(_)));
+        if is_uninstall && state.state_dir.is_some() && !self.is_given() {
+            bail!(
+                "--state-dir names a mesh on this machine, but `isthmus uninstall` removes one from Kubernetes; stop \
+                 the local mesh with `isthmus down`, or name the Kubernetes cluster with --context"
+            );
+        }
+        Ok(())
     }
 
     /// Checks that the command works with Kubernetes, if a Kubernetes cluster is given. Otherwise the command would
@@ -65,6 +81,7 @@ mod tests {
 
     fn check(typed: &str) -> Result<(), String> {
         let cli = Cli::parse_from(typed.split(' '));
+        cli.contexts.check_state_dir(&cli.command, &cli.state_dir).map_err(|error| error.to_string())?;
         cli.contexts.check_supported(&cli.command).map_err(|error| error.to_string())
     }
 
@@ -97,6 +114,14 @@ mod tests {
                 .chain(["federation status", "federation backup x", "link test a b"])
         {
             assert!(check(&format!("isthmus {command} --context east")).is_ok(), "{command}");
+        }
+    }
+
+    #[test]
+    fn uninstall_rejects_a_state_directory_without_a_cluster() {
+        assert!(check("isthmus uninstall --dry-run --state-dir x").unwrap_err().contains("isthmus down"));
+        for typed in ["uninstall", "uninstall --state-dir x --context east", "down --state-dir x"] {
+            assert!(check(&format!("isthmus {typed}")).is_ok(), "{typed}");
         }
     }
 }

@@ -18,6 +18,10 @@ pub fn confirm(question: &str) -> io::Result<bool> {
     write!(io::stderr(), "{} [y/N] ", escape::line(question))?;
     let mut answer = String::new();
     io::stdin().read_line(&mut answer)?;
+    // The terminal echoes no line break for Ctrl-D.
+    if !answer.ends_with('\n') {
+        writeln!(io::stderr())?;
+    }
     Ok(["y", "yes"].contains(&answer.trim().to_lowercase().as_str()))
 }
 

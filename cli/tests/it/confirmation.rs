@@ -36,3 +36,9 @@ fn a_script_is_not_asked_even_if_it_was_started_in_a_terminal() {
         assert!(screen.contains("no mesh in") && !screen.contains("[y/N]"), "{rest}: {screen}");
     }
 }
+
+#[test]
+fn the_end_of_input_ends_the_line_of_the_question() {
+    let screen = eject_in_terminal("", "\x04");
+    assert!(screen.contains("[y/N] \r\n") && screen.contains("nothing was changed"), "{screen}");
+}

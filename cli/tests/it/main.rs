@@ -10,6 +10,7 @@
 
 mod capture;
 mod cluster_domain;
+mod completion;
 mod confirmation;
 mod failover;
 mod inject;
