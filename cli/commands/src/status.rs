@@ -16,7 +16,7 @@ use isthmus_install::{
 };
 use isthmus_kubernetes::kubectl::reference::ObjectKind;
 use isthmus_output::{
-    OutputArgs, stdout,
+    OutputArgs,
     table::{self, Column, field},
 };
 use serde_json::{Value, json};
@@ -45,8 +45,9 @@ pub async fn run(target: &MeshTarget, output: OutputArgs) -> Result<()> {
     if output.is_table()
         && let Some(mesh) = headline::find(target).await
     {
-        stdout::write_text(&headline::render(Some(&mesh.summary)));
-        stdout::write_text(&links::render(&mesh));
+        let tables = links::render(&mesh) + &table::render(&Value::Array(rows), &COLUMNS)? + "\n";
+        headline::print_with(Some(&mesh.summary), &tables);
+        return Ok(());
     }
     table::print(&Value::Array(rows), output, &COLUMNS)
 }

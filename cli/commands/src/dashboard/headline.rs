@@ -1,12 +1,13 @@
 //! The sentences at the top of the dashboard and the problems below them, which control writes.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{io::IsTerminal, net::SocketAddr, time::Duration};
 
 use futures_util::future::join_all;
 use isthmus_access::target::{ControlPlane, MeshTarget};
 use isthmus_args::ControlSelector;
 use isthmus_client::admin;
 use isthmus_dashboard::api::{Level, Mesh, Problem, ProblemKind, Situation};
+use isthmus_output::{stdout, terminal::TerminalSize};
 
 /// A control plane that hangs delays the status by this time.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -76,6 +77,24 @@ pub fn render(situation: Option<&Situation>) -> String {
     printable_lines(&[headline.clone(), detail.clone()]) + &render_problems(problems) + "\n"
 }
 
+/// Prints the situation with the tables of `isthmus status`.
+pub fn print_with(situation: Option<&Situation>, tables: &str) {
+    stdout::write_text(&arrange(situation, tables, std::io::stdout().is_terminal().then(TerminalSize::current)));
+}
+
+/// Puts the situation where it is seen: first in a pipe or a file, and last in a terminal, where the top scrolls off.
+fn arrange(situation: Option<&Situation>, tables: &str, terminal: Option<TerminalSize>) -> String {
+    let diagnosis = render(situation);
+    let Some((situation, size)) = situation.zip(terminal) else { return diagnosis + tables };
+    let rows: usize = diagnosis.lines().map(|line| line.chars().count().div_ceil(size.columns).max(1)).sum();
+    if rows < size.rows {
+        format!("{tables}\n{}\n", diagnosis.trim_end())
+    } else {
+        // The problems alone push the headline off the screen, so it is repeated.
+        format!("{tables}\n{diagnosis}{}\n", printable(&situation.headline))
+    }
+}
+
 /// Returns a line for each problem, and one for its remedy.
 pub fn render_problems(problems: &[Problem]) -> String {
     let mut lines = vec![];
@@ -134,5 +153,15 @@ mod tests {
         other.problems[0].remedy = "join\x1b[2J".into();
         merge(&mut first, other);
         assert_eq!(render(Some(&first)), "east is down.\n! Reinstalled east (seen from west)\n    join [2J\n\n");
+    }
+
+    #[test]
+    fn the_diagnosis_comes_first_in_a_pipe_and_stays_on_the_screen_of_a_terminal() {
+        let down = situation(Level::Warning, "west is down.", &[(ProblemKind::NoPath, "west")]);
+        let text =
+            |rows: Option<usize>| arrange(Some(&down), "table\n", rows.map(|rows| TerminalSize { rows, columns: 80 }));
+        assert_eq!(text(None), "west is down.\n! NoPath west\n\ntable\n");
+        assert_eq!(text(Some(24)), "table\n\nwest is down.\n! NoPath west\n");
+        assert!(text(Some(2)).ends_with("\n\nwest is down.\n"));
     }
 }

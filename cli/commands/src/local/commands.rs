@@ -47,8 +47,6 @@ pub async fn status(state: &StateDir, output: OutputArgs) -> Result<()> {
         return Ok(());
     }
     let status = serde_json::from_value::<Status>(response)?;
-    stdout::write_text(&headline::render(situation.as_ref()));
-    stdout::write_text(&live_view::render(&status));
     let processes = status.clusters.iter().flat_map(|cluster| &cluster.processes);
     let rows = Value::Array(processes.map(serde_json::to_value).collect::<Result<_, _>>()?);
     let columns: [table::Column; 8] = [
@@ -61,7 +59,8 @@ pub async fn status(state: &StateDir, output: OutputArgs) -> Result<()> {
         ("PID", |row| table::field(row, "pid")),
         ("RESTARTS", |row| table::field(row, "restarts")),
     ];
-    table::print(&rows, output, &columns)
+    headline::print_with(situation.as_ref(), &(live_view::render(&status) + &table::render(&rows, &columns)? + "\n"));
+    Ok(())
 }
 
 /// Runs `isthmus cluster kill`.
