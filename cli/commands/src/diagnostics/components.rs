@@ -102,15 +102,32 @@ impl Component {
         matches!(self.place, Place::Ambient { .. })
     }
 
+    fn namespace_and_pod(&self) -> (&str, &str) {
+        match &self.place {
+            Place::Host { namespace: Some(namespace), .. } => (namespace.as_str(), self.name.as_str()),
+            _ => self.name.split_once('/').unwrap_or(("", &self.name)),
+        }
+    }
+
+    /// Returns true for a workload whose name begins with the pattern, even if that ends within a word.
+    fn begins_with(&self, pattern: &str) -> bool {
+        let workload = WorkloadName::parse(pattern);
+        let (namespace, pod) = self.namespace_and_pod();
+        // A role without a process must not select a workload in its place.
+        let is_name = |name| !["", "control", "federation", "gateway", NODE, NODE_PROXY].contains(&name);
+        self.role == PROXY
+            && workload.allows_cluster(&self.cluster)
+            && workload
+                .readings()
+                .any(|one| is_name(one.name) && one.allows_namespace(namespace) && pod.starts_with(one.name))
+    }
+
     fn matches(&self, pattern: &str) -> bool {
         let workload = WorkloadName::parse(pattern);
         if !workload.allows_cluster(&self.cluster) {
             return false;
         }
-        let (namespace, pod) = match &self.place {
-            Place::Host { namespace: Some(namespace), .. } => (namespace.as_str(), self.name.as_str()),
-            _ => self.name.split_once('/').unwrap_or(("", &self.name)),
-        };
+        let (namespace, pod) = self.namespace_and_pod();
         // With a namespace, a word such as `gateway` is no role.
         if workload.namespace.is_some() {
             return workload.matches(namespace, pod);
@@ -166,10 +183,19 @@ impl Inventory {
     }
 
     fn select(&mut self, patterns: &[String]) -> Result<()> {
-        if let Some(unknown) = patterns.iter().find(|pattern| !self.components.iter().any(|one| one.matches(pattern))) {
+        // Whole words take precedence, so `cart` does not select `cartography` beside `cart-v1`.
+        let partial: Vec<_> =
+            patterns.iter().filter(|pattern| !self.components.iter().any(|one| one.matches(pattern))).collect();
+        if let Some(unknown) =
+            partial.iter().find(|pattern| !self.components.iter().any(|one| one.begins_with(pattern)))
+        {
             bail!("no component matches {unknown:?}; `isthmus log-level` lists all, with their clusters");
         }
-        self.components.retain(|one| patterns.is_empty() || patterns.iter().any(|pattern| one.matches(pattern)));
+        self.components.retain(|one| {
+            patterns.is_empty()
+                || patterns.iter().any(|pattern| one.matches(pattern))
+                || partial.iter().any(|pattern| one.begins_with(pattern))
+        });
         Ok(())
     }
 
@@ -309,5 +335,20 @@ mod tests {
         }
         assert!(proxy.matches("node") && !proxy.matches("proxy"));
         assert_eq!(role_of(&isthmus_access::ambient::generation::fixtures::retiring("old", "n1")), NODE);
+    }
+
+    #[test]
+    fn any_beginning_selects_a_workload_unless_whole_words_match() {
+        let component = |name: &str| {
+            let place = Place::Host { admin: "127.0.0.1:0".parse().unwrap(), files: None, namespace: None };
+            Component { cluster: "east".into(), name: name.into(), role: PROXY.into(), place }
+        };
+        let count = |pattern: &str| {
+            let components = ["shop/cart-v1", "shop/cartography", "shop/nodejs"].map(component).into();
+            let mut found = Inventory { components, ..Inventory::default() };
+            found.select(&[pattern.to_owned()]).ok().map(|()| found.components.len())
+        };
+        assert_eq!(["car", "cart", "carto.shop@east"].map(count), [Some(2), Some(1), Some(1)]);
+        assert_eq!(["", "node", "car@west", "bank/car"].map(count), [None; 4]);
     }
 }
