@@ -27,16 +27,3 @@ spec:
     after: 30s                      # without problems
     ramp: 60s
   whenNothingHealthy: Fail
----
-# Requests for ratings never leave their region, even if they fail.
-apiVersion: isthmus.dev/v1alpha1
-kind: FailoverPolicy
-metadata:
-  name: ratings-stay
-  namespace: bookinfo
-spec:
-  services:
-    selector:
-      matchLabels: {residency: regional}
-  constraints:
-    regions: ["@SameAsImporter@"]

@@ -56,7 +56,7 @@ async fn formats_are_those_of_the_golden_files() {
 /// Adds the example policies, and a file that is rejected.
 fn configure(mesh: &RunningMesh) {
     let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/examples/failover");
-    for file in ["all.yaml", "payments.yaml", "reviews.yaml"] {
+    for file in ["all.yaml", "payments.yaml", "residency.yaml", "reviews.yaml"] {
         std::fs::copy(examples.join(file), mesh.config_dir("us-east").join(format!("failover-{file}"))).unwrap();
     }
     let broken = "apiVersion: v1\nkind: Service\nmetadata: {name: broken, namespace: bookinfo}\nspec: {ports: none}\n";
