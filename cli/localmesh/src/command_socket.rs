@@ -16,6 +16,7 @@ use tokio::{
 use crate::{
     config_files,
     mesh::Mesh,
+    plan::workload_spec::{WorkloadKind, WorkloadSpec},
     state::StateDir,
     wan::{
         links::{LinkSelector, Links},
@@ -57,6 +58,18 @@ pub enum MeshCommand {
         /// Their names; empty for all.
         #[serde(rename = "only")]
         processes: Vec<String>,
+    },
+    /// Add a stored workload, and return it when its sidecar is ready.
+    Add {
+        /// The workload.
+        spec: Box<WorkloadSpec>,
+    },
+    /// Remove an added workload.
+    Remove {
+        /// Its cluster.
+        cluster: ClusterName,
+        /// Its unique name.
+        name: String,
     },
     /// List the links of the emulated network.
     Links,
@@ -125,13 +138,21 @@ async fn run_command(command: &MeshCommand, mesh: &Mesh, down: &Notify) -> Resul
             json!({ "killed": mesh.supervisor.kill(cluster, processes).await? })
         }
         MeshCommand::Start { cluster, processes } => {
-            if let Some(cluster) = mesh.plan.cluster(cluster.as_str()) {
-                config_files::renew_enrolments(&mesh.plan, cluster, &mesh.state)?;
+            let plan = mesh.plan.clone().with_added(&mesh.workloads().list());
+            if let Some(cluster) = plan.cluster(cluster.as_str()) {
+                config_files::renew_enrolments(&plan, cluster, &mesh.state)?;
             }
             json!({ "started": mesh.supervisor.start_killed(cluster, processes)? })
         }
         MeshCommand::Restart { cluster, processes } => {
             json!({ "restarted": mesh.restart(cluster, processes).await? })
+        }
+        MeshCommand::Add { spec } => {
+            serde_json::to_value(mesh.workloads().add(WorkloadSpec::clone(spec), WorkloadKind::Stored).await?)?
+        }
+        MeshCommand::Remove { cluster, name } => {
+            mesh.workloads().remove(cluster, name).await?;
+            json!({ "removed": name })
         }
         MeshCommand::Links => serde_json::to_value(links(mesh)?.rows())?,
         MeshCommand::Link { scope, change } => json!({ "changed": links(mesh)?.change(scope, change)? }),

@@ -63,7 +63,7 @@ pub(crate) fn renew_enrolments(plan: &Plan, cluster: &ClusterPlan, state: &State
     enrolled.try_for_each(|process| write_enrolment(plan, cluster, state, &process))
 }
 
-fn write_enrolment(plan: &Plan, cluster: &ClusterPlan, state: &StateDir, process: &Process) -> Result<()> {
+pub(crate) fn write_enrolment(plan: &Plan, cluster: &ClusterPlan, state: &StateDir, process: &Process) -> Result<()> {
     let path = state.enrolment(&cluster.name, &process.name);
     let workload = process.name.strip_suffix(".sidecar").and_then(|name| cluster.workload(name));
     let (namespace, account, name) = match workload {
@@ -85,7 +85,7 @@ fn write_enrolment(plan: &Plan, cluster: &ClusterPlan, state: &StateDir, process
     isthmus_runtime::disk::write_atomic(&path, &bytes).with_context(|| format!("cannot write {}", path.display()))
 }
 
-fn write_yaml(path: &Path, value: &impl Serialize) -> Result<()> {
+pub(crate) fn write_yaml(path: &Path, value: &impl Serialize) -> Result<()> {
     let text = serde_saphyr::to_string(value)?;
     fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
 }

@@ -11,6 +11,7 @@
 //! | [`config_files`] | writes the files of every process: keys, enrolments, configuration |
 //! | [`supervisor`] | starts processes, restarts them with backoff, and kills them on request |
 //! | [`mesh`] | a running mesh: starts it, joins its clusters, restarts processes |
+//! | [`workloads`] | adds workloads to a running mesh, and removes them |
 //! | [`command_socket`] | the socket through which commands control a running mesh |
 //! | [`status`] | the data that `isthmus status` shows |
 //! | [`collector`] | collects that data from the processes |
@@ -26,3 +27,4 @@ pub mod state;
 pub mod status;
 pub mod supervisor;
 pub mod wan;
+pub mod workloads;

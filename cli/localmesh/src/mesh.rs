@@ -26,6 +26,7 @@ use crate::{
     status::{ProcessState, Status},
     supervisor::Supervisor,
     wan::network::EmulatedNetwork,
+    workloads::{WorkloadState, Workloads},
 };
 
 /// This request shows that clusters are connected: us-east has no details service, so another cluster answers it.
@@ -53,6 +54,7 @@ pub struct Mesh {
     pub supervisor: Supervisor,
     /// The emulated network, if there is one; dropped after the processes.
     pub network: Option<EmulatedNetwork>,
+    added: WorkloadState,
     started_at: Instant,
     progress: Mutex<Progress>,
     observer: tokio::sync::Mutex<StatusCollector>,
@@ -80,8 +82,16 @@ impl Mesh {
         config_files::write(&plan, &state)?;
         let supervisor = Supervisor::start(binary, state.clone(), plan.processes());
         let (progress, observer) = Default::default();
-        let mesh = Self { plan, state, supervisor, network, started_at, progress, observer, _lock: lock };
+        let added = WorkloadState::default();
+        let mesh = Self { plan, state, supervisor, network, added, started_at, progress, observer, _lock: lock };
+        mesh.workloads().restore()?;
         Ok((Arc::new(mesh), mode))
+    }
+
+    /// Returns the workloads that are added to the plan while the mesh runs.
+    #[must_use]
+    pub fn workloads(&self) -> Workloads<'_> {
+        Workloads { plan: &self.plan, state: &self.state, supervisor: &self.supervisor, added: &self.added }
     }
 
     /// Bootstraps the mesh, joins all clusters, and waits until a request crosses clusters. `on_step` receives a line
@@ -208,13 +218,9 @@ impl Mesh {
     /// Returns true if a process runs and is ready. Applications have no readiness endpoint; they count as ready while
     /// they run.
     pub async fn is_ready(&self, cluster: &ClusterName, name: &str) -> bool {
-        let processes = self.supervisor.processes();
-        let Some(process) = processes.iter().find(|candidate| candidate.cluster == *cluster && candidate.name == name)
-        else {
-            return false;
-        };
+        let Some(process) = self.supervisor.process(cluster, name) else { return false };
         process.state == ProcessState::Running
-            && collector::readiness(process).await.unwrap_or(process.role == Role::App)
+            && collector::readiness(&process).await.unwrap_or(process.role == Role::App)
     }
 
     /// Returns the current state of the mesh.

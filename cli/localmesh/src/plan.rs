@@ -3,6 +3,7 @@
 
 pub mod bookinfo;
 pub mod process;
+pub mod workload_spec;
 
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
@@ -12,7 +13,10 @@ use isthmus_core::{
 };
 use serde::{Deserialize, Serialize};
 
-use self::process::{Process, Role};
+use self::{
+    process::{Process, Role},
+    workload_spec::{APP_LABEL, AddedWorkload},
+};
 use crate::address_plan::{ClusterAddresses, NetworkMode};
 
 /// Domain of local meshes.
@@ -223,6 +227,26 @@ pub fn sidecar_name(workload: &str) -> String {
 }
 
 impl Plan {
+    /// Returns the plan with the sidecars of added workloads.
+    #[must_use]
+    pub fn with_added(mut self, workloads: &[AddedWorkload]) -> Self {
+        for AddedWorkload { spec, name, index, .. } in workloads {
+            let Some(cluster) = self.clusters.iter_mut().find(|cluster| cluster.name == spec.cluster) else { continue };
+            let mut labels = spec.labels.clone();
+            labels.insert(APP_LABEL.into(), spec.name.clone());
+            cluster.workloads.push(WorkloadPlan {
+                name: name.clone(),
+                index: *index,
+                namespace: spec.namespace.clone(),
+                service_account: spec.service_account.as_ref().unwrap_or(&spec.name).clone(),
+                zone: spec.zone.as_deref().unwrap_or(cluster.first_zone()).into(),
+                labels,
+                app: None,
+            });
+        }
+        self
+    }
+
     /// Returns the plan with or without an ingress in each cluster that has workloads.
     #[must_use]
     pub fn with_ingress(mut self, is_wanted: bool) -> Self {

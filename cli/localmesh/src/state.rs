@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! lock, up.sock, mesh.json          process id of the owner, command socket, plan of the mesh
+//! workloads.json                    the workloads that were added to the plan
 //! prometheus.yaml, alerts.yaml      configuration for a Prometheus that scrapes the mesh
 //! logs/<cluster>/<process>.log      output of each process
 //! clusters/<cluster>/config/        the cluster's configuration; edit it while the mesh runs
@@ -17,15 +18,24 @@ use std::{
 
 use anyhow::{Context, Result, anyhow, bail};
 use isthmus_core::name::ClusterName;
-use isthmus_runtime::disk::write_atomic;
+use isthmus_runtime::disk::{load_versioned, store_versioned, write_atomic};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::plan::Plan;
+use crate::plan::{Plan, workload_spec::AddedWorkload};
 
 /// Version of the format of the directory; incremented when an earlier one can no longer be used.
 const FORMAT_VERSION: u64 = 1;
 /// Maximum length of a Unix socket path, in bytes (`sockaddr_un`).
 const MAX_SOCKET_PATH_BYTES: usize = 107;
+
+const WORKLOADS_FILE: &str = "workloads.json";
+const WORKLOADS_VERSION: u32 = 1;
+
+#[derive(Serialize, Deserialize)]
+struct WorkloadsFile {
+    workloads: Vec<AddedWorkload>,
+}
 
 /// The path of a state directory.
 #[derive(Clone, Debug)]
@@ -211,11 +221,36 @@ impl StateDir {
         Ok(Some(plan.with_ingress(content.get("ingress") == Some(&Value::Bool(true)))))
     }
 
-    /// Returns the plan of the mesh in this directory.
+    /// Returns the workloads that were added to the mesh.
+    ///
+    /// # Errors
+    /// Fails if their file is damaged.
+    pub fn added_workloads(&self) -> Result<Vec<AddedWorkload>> {
+        let file = load_versioned::<WorkloadsFile>(self.0.join(WORKLOADS_FILE), WORKLOADS_VERSION)?;
+        Ok(file.map(|file| file.workloads).unwrap_or_default())
+    }
+
+    pub(crate) fn record_added_workloads(&self, workloads: &[AddedWorkload]) -> Result<()> {
+        let path = self.0.join(WORKLOADS_FILE);
+        if workloads.is_empty() && !path.exists() {
+            return Ok(());
+        }
+        Ok(store_versioned(path, WORKLOADS_VERSION, &WorkloadsFile { workloads: workloads.to_vec() })?)
+    }
+
+    /// Returns the plan of the mesh in this directory, with the workloads that were added.
+    ///
+    /// # Errors
+    /// As [`Self::initial_plan`] and [`Self::added_workloads`].
+    pub fn plan(&self) -> Result<Plan> {
+        Ok(self.initial_plan()?.with_added(&self.added_workloads()?))
+    }
+
+    /// Returns the plan with which the mesh in this directory was started.
     ///
     /// # Errors
     /// Fails if no mesh was started here, or if another release has written the plan.
-    pub fn plan(&self) -> Result<Plan> {
+    pub fn initial_plan(&self) -> Result<Plan> {
         self.read_plan()?.with_context(|| {
             let dir = self.0.display();
             format!(

@@ -9,12 +9,16 @@ mod managed_process;
 
 use std::{
     path::PathBuf,
-    sync::{Arc, atomic::Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use isthmus_core::name::ClusterName;
+use parking_lot::Mutex;
 use tokio::{sync::broadcast, task::JoinSet};
 
 use self::managed_process::{DesiredState, ManagedProcess};
@@ -39,8 +43,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The processes of a mesh.
 pub struct Supervisor {
-    processes: Vec<Arc<ManagedProcess>>,
-    tasks: tokio::sync::Mutex<JoinSet<()>>,
+    spawner: Arc<child::Spawner>,
+    processes: Mutex<Vec<Arc<ManagedProcess>>>,
+    /// Dropping the tasks kills their processes.
+    tasks: Mutex<JoinSet<()>>,
+    is_stopping: AtomicBool,
     events: broadcast::Sender<Event>,
 }
 
@@ -48,16 +55,48 @@ impl Supervisor {
     /// Starts all processes in this order, without waiting.
     #[must_use]
     pub fn start(binary: PathBuf, state: StateDir, processes: Vec<Process>) -> Self {
-        let (events, _) = broadcast::channel(256);
-        let mut tasks = JoinSet::new();
-        let spawner = Arc::new(child::Spawner { binary, state });
-        let processes = processes.into_iter().map(|process| {
-            let managed = Arc::new(ManagedProcess::new(process));
-            tasks.spawn(child::supervise(Arc::clone(&spawner), Arc::clone(&managed), events.clone()));
-            managed
-        });
-        let processes = processes.collect();
-        Self { processes, tasks: tokio::sync::Mutex::new(tasks), events }
+        let supervisor = Self {
+            spawner: Arc::new(child::Spawner { binary, state }),
+            processes: Mutex::default(),
+            tasks: Mutex::default(),
+            is_stopping: AtomicBool::new(false),
+            events: broadcast::Sender::new(256),
+        };
+        processes.into_iter().for_each(|process| supervisor.supervise(ManagedProcess::new(process)));
+        supervisor
+    }
+
+    /// Starts a further process, without waiting.
+    pub(crate) fn add(&self, process: Process) -> Result<()> {
+        ensure!(!self.is_stopping.load(Ordering::Acquire), "the mesh is stopping");
+        self.supervise(ManagedProcess::new(process));
+        Ok(())
+    }
+
+    fn supervise(&self, managed: ManagedProcess) {
+        let managed = Arc::new(managed);
+        self.processes.lock().push(Arc::clone(&managed));
+        let mut tasks = self.tasks.lock();
+        // The set keeps the tasks of removed processes until they are joined.
+        while tasks.try_join_next().is_some() {}
+        tasks.spawn(child::supervise(Arc::clone(&self.spawner), managed, self.events.clone()));
+    }
+
+    /// Stops the processes of a workload, and forgets them.
+    pub(crate) async fn remove(&self, cluster: &ClusterName, workload: &str) {
+        let is_selected =
+            |managed: &mut Arc<ManagedProcess>| managed.process.cluster == *cluster && managed.matches_name(workload);
+        let removed: Vec<_> = self.processes.lock().extract_if(.., is_selected).collect();
+        for managed in removed {
+            managed.desired.send_replace(DesiredState::Stopped);
+            // The task of the process has the only receiver.
+            managed.desired.closed().await;
+        }
+    }
+
+    /// State of one process.
+    pub(crate) fn process(&self, cluster: &ClusterName, name: &str) -> Option<ProcessStatus> {
+        self.processes().into_iter().find(|process| process.cluster == *cluster && process.name == name)
     }
 
     /// Subscribes to all future events.
@@ -69,7 +108,7 @@ impl Supervisor {
     /// State of every process.
     #[must_use]
     pub fn processes(&self) -> Vec<ProcessStatus> {
-        self.processes.iter().map(|managed| managed.status()).collect()
+        self.processes.lock().iter().map(|managed| managed.status()).collect()
     }
 
     /// Kills (SIGKILL) all processes of a cluster, or only the named ones; they stay down. Returns their number once
@@ -141,16 +180,17 @@ impl Supervisor {
 
     /// Stops all processes: SIGTERM first, SIGKILL after a timeout.
     pub async fn stop(&self) {
-        for managed in &self.processes {
+        self.is_stopping.store(true, Ordering::Release);
+        for managed in self.processes.lock().iter() {
             managed.desired.send_replace(DesiredState::Stopped);
         }
-        let mut tasks = self.tasks.lock().await;
+        let mut tasks = std::mem::take(&mut *self.tasks.lock());
         while tasks.join_next().await.is_some() {}
     }
 
     fn select(&self, cluster: &ClusterName, names: &[String]) -> Result<Vec<Arc<ManagedProcess>>> {
-        let of_cluster =
-            self.processes.iter().filter(|managed| managed.process.cluster == *cluster).collect::<Vec<_>>();
+        let processes = self.processes.lock();
+        let of_cluster = processes.iter().filter(|managed| managed.process.cluster == *cluster).collect::<Vec<_>>();
         if of_cluster.is_empty() {
             bail!("no cluster {cluster} in this mesh; `isthmus status` lists them");
         }

@@ -1,0 +1,209 @@
+//! Workloads that users add to a mesh: what they ask for, and what they get.
+
+use std::{collections::BTreeMap, fmt, net::IpAddr, num::NonZeroU16, str::FromStr};
+
+use anyhow::{Context, Result, ensure};
+use isthmus_core::name::{ClusterName, SYSTEM_NAMESPACE, ServiceName};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+/// The namespace of a workload that names none.
+pub const DEFAULT_NAMESPACE: &str = "default";
+/// The label by which a Service selects its workloads.
+pub const APP_LABEL: &str = "app";
+/// A name leaves room in a DNS label for the number of a copy.
+pub const MAX_NAME_LENGTH: usize = 59;
+const MAX_PORTS: usize = 32;
+const MAX_LABELS: usize = 64;
+const PROTOCOLS: [&str; 5] = ["http", "http2", "grpc", "tcp", "tls"];
+
+/// A workload as a user describes it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WorkloadSpec {
+    /// Its cluster.
+    pub cluster: ClusterName,
+    /// The name of its Service, and its label `app`. Copies share it.
+    pub name: String,
+    /// Its namespace.
+    pub namespace: String,
+    /// Its service account. `None`: its name.
+    pub service_account: Option<String>,
+    /// Its zone. `None`: the first zone of the cluster.
+    pub zone: Option<String>,
+    /// Its labels beside `app`.
+    pub labels: BTreeMap<String, String>,
+    /// The ports of its Service. The workload is ready while the first is open. A client has none.
+    pub ports: Vec<PortSpec>,
+    /// Whether other clusters can call its Service.
+    pub export: bool,
+    /// Top-level keys that replace those in the configuration of its sidecar.
+    pub sidecar: Map<String, Value>,
+}
+
+impl WorkloadSpec {
+    /// Describes a client in the default namespace.
+    #[must_use]
+    pub fn new(cluster: ClusterName, name: &str) -> Self {
+        Self {
+            cluster,
+            name: name.into(),
+            namespace: DEFAULT_NAMESPACE.into(),
+            service_account: None,
+            zone: None,
+            labels: BTreeMap::new(),
+            ports: vec![],
+            export: false,
+            sidecar: Map::new(),
+        }
+    }
+
+    /// Checks everything that does not depend on a mesh.
+    ///
+    /// # Errors
+    /// Fails with the first fault.
+    pub fn check(&self) -> Result<()> {
+        let name = &self.name;
+        ServiceName::new(&self.namespace, name)?;
+        ensure!(name.len() <= MAX_NAME_LENGTH, "the name {name} has more than {MAX_NAME_LENGTH} characters");
+        ensure!(
+            self.namespace != SYSTEM_NAMESPACE,
+            "the identities of {SYSTEM_NAMESPACE} belong to the mesh itself; choose another namespace"
+        );
+        if let Some(account) = &self.service_account {
+            let checked = ServiceName::new(&self.namespace, account);
+            checked.map_err(|error| isthmus_core::name::InvalidName { what: "a service account", ..error })?;
+        }
+        ensure!(!self.export || !self.ports.is_empty(), "{name} has no port, so it has no Service to export");
+        ensure!(self.ports.len() <= MAX_PORTS, "{name} has more than {MAX_PORTS} ports");
+        for PortSpec { port, .. } in &self.ports {
+            let count = self.ports.iter().filter(|other| other.port == *port).count();
+            ensure!(count == 1, "{name} has the port {port} more than once");
+        }
+        ensure!(self.labels.len() <= MAX_LABELS, "{name} has more than {MAX_LABELS} labels");
+        ensure!(!self.labels.contains_key(APP_LABEL), "the label {APP_LABEL} is always the name; set the name instead");
+        self.labels.iter().try_for_each(|(key, value)| check_label(key, value))
+    }
+
+    /// Returns true if both are copies of one workload in one cluster.
+    #[must_use]
+    pub fn is_copy_of(&self, other: &Self) -> bool {
+        self.cluster == other.cluster && self.namespace == other.namespace && self.name == other.name
+    }
+}
+
+fn check_label(key: &str, value: &str) -> Result<()> {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+    let is_key = (1..=253).contains(&key.len()) && key.chars().all(|c| is_plain(c) || c == '/');
+    ensure!(is_key, "{key:?} is not the key of a label: it has 1 to 253 letters, digits, '-', '_', '.' and '/'");
+    let is_value = value.len() <= 63 && value.chars().all(is_plain);
+    ensure!(is_value, "{value:?} is not the value of a label: it has up to 63 letters, digits, '-', '_' and '.'");
+    Ok(())
+}
+
+/// A port of a Service, written `PORT[:TARGET][/PROTOCOL]`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "Value", into = "String")]
+pub struct PortSpec {
+    /// The port that clients call.
+    pub port: u16,
+    /// The port on which the application listens.
+    pub target: u16,
+    /// Its `appProtocol`. `None`: the proxies detect the protocol.
+    pub protocol: Option<String>,
+}
+
+impl FromStr for PortSpec {
+    type Err = anyhow::Error;
+
+    fn from_str(text: &str) -> Result<Self> {
+        let (numbers, protocol) = text.split_once('/').map_or((text, None), |(numbers, name)| (numbers, Some(name)));
+        let (port, target) = numbers.split_once(':').unwrap_or((numbers, numbers));
+        let number = |number: &str| {
+            let number = number.parse().ok().map(NonZeroU16::get);
+            number.with_context(|| format!("{text:?} is not PORT[:TARGET][/PROTOCOL] with ports from 1 to 65535"))
+        };
+        if let Some(protocol) = protocol {
+            ensure!(PROTOCOLS.contains(&protocol), "the protocol {protocol:?} is none of {}", PROTOCOLS.join(", "));
+        }
+        Ok(Self { port: number(port)?, target: number(target)?, protocol: protocol.map(Into::into) })
+    }
+}
+
+/// YAML has a plain port as a number, and all other forms as strings.
+impl TryFrom<Value> for PortSpec {
+    type Error = anyhow::Error;
+
+    fn try_from(value: Value) -> Result<Self> {
+        value.as_str().map_or_else(|| value.to_string().parse(), str::parse)
+    }
+}
+
+impl fmt::Display for PortSpec {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}", self.port)?;
+        if self.target != self.port {
+            write!(formatter, ":{}", self.target)?;
+        }
+        self.protocol.iter().try_for_each(|protocol| write!(formatter, "/{protocol}"))
+    }
+}
+
+impl From<PortSpec> for String {
+    fn from(port: PortSpec) -> Self {
+        port.to_string()
+    }
+}
+
+/// What runs behind the sidecar of an added workload. That decides how long the workload stays.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum WorkloadKind {
+    /// A program of `isthmus run` or `isthmus up -f`. The workload ends with its lease, or with the mesh.
+    Program,
+    /// An application that runs by itself. The workload returns with each start of the mesh, until it is removed.
+    Stored,
+}
+
+/// A workload that was added to a mesh.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AddedWorkload {
+    /// What was asked for.
+    pub spec: WorkloadSpec,
+    /// How long it stays.
+    pub kind: WorkloadKind,
+    /// Its unique name in the cluster: `shop`, and `shop-2` for a second copy.
+    pub name: String,
+    /// Its position in the address plan.
+    pub index: u8,
+    /// The address of its sidecar.
+    pub address: IpAddr,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ports_are_read_as_they_are_written() {
+        for text in ["80", "80:8000", "5432/tcp", "80:8000/grpc"] {
+            assert_eq!(text.parse::<PortSpec>().unwrap().to_string(), text);
+        }
+        for text in ["", "0", "65536", "80:", "80/udp", "http"] {
+            assert!(text.parse::<PortSpec>().is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn names_that_would_be_paths_variables_or_system_identities_are_refused() {
+        let error = |change: fn(&mut WorkloadSpec)| {
+            let mut spec = WorkloadSpec::new("east".parse().unwrap(), "shop");
+            change(&mut spec);
+            spec.check().unwrap_err().to_string()
+        };
+        assert!(error(|spec| spec.name = "../x".into()).contains("only a-z"));
+        assert!(error(|spec| spec.service_account = Some("a/b".into())).contains("service account"));
+        assert!(error(|spec| spec.namespace = SYSTEM_NAMESPACE.into()).contains("the mesh itself"));
+        assert!(error(|spec| spec.labels = [("a".into(), "${HOME}".into())].into()).contains("value of a label"));
+        assert!(error(|spec| spec.export = true).contains("no port"));
+    }
+}

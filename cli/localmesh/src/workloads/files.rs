@@ -1,0 +1,112 @@
+//! Writes and deletes the files of added workloads.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context, Result};
+use isthmus_runtime::disk::{make_dir, write_atomic};
+use serde_json::{Value, json};
+
+use crate::{
+    config_files::{self, process_config, prometheus},
+    plan::{
+        Plan,
+        process::{Process, Role},
+        sidecar_name,
+        workload_spec::{APP_LABEL, AddedWorkload, PortSpec, WorkloadKind, WorkloadSpec},
+    },
+    state::StateDir,
+};
+
+/// Lists the workloads for other commands, for the next start, and for Prometheus.
+pub(super) fn record(plan: &Plan, state: &StateDir, workloads: &[AddedWorkload]) -> Result<()> {
+    state.record_added_workloads(workloads)?;
+    let config = prometheus::build(&plan.clone().with_added(workloads));
+    config_files::write_yaml(&state.path().join(prometheus::CONFIG_FILE), &config)
+}
+
+/// Writes the configuration and the enrolment of a workload's sidecar, and returns its process.
+pub(super) fn write_sidecar(plan: &Plan, state: &StateDir, workload: &AddedWorkload) -> Result<Process> {
+    let spec = &workload.spec;
+    let plan = plan.clone().with_added(std::slice::from_ref(workload));
+    let cluster = plan.find_cluster(spec.cluster.as_str())?;
+    let name = sidecar_name(&workload.name);
+    let process = Process { cluster: cluster.name.clone(), name, role: Role::Proxy, address: workload.address };
+    let mut config = process_config::build(&plan, state, &process);
+    let config = config.as_mut().and_then(Value::as_object_mut).context("the sidecar is not in the plan")?;
+    config.insert("workload".into(), json!(spec.name));
+    config.insert("probe".into(), json!(spec.ports.first().map(|port| port.target)));
+    config.extend(spec.sidecar.clone());
+    // A killed mesh may have left the certificate of another workload with this name.
+    let dir = state.process_dir(&cluster.name, &process.name);
+    if workload.kind == WorkloadKind::Program {
+        remove(&dir)?;
+    }
+    make_dir(&dir)?;
+    config_files::write_yaml(&state.process_config(&cluster.name, &process.name), config)?;
+    config_files::write_enrolment(&plan, cluster, state, &process)?;
+    Ok(process)
+}
+
+pub(super) fn remove_sidecar(state: &StateDir, workload: &AddedWorkload) -> Result<()> {
+    let cluster = &workload.spec.cluster;
+    let sidecar = sidecar_name(&workload.name);
+    let paths = [
+        state.enrolment(cluster, &sidecar),
+        state.process_dir(cluster, &sidecar),
+        state.process_config(cluster, &sidecar),
+        state.log_file(cluster, &sidecar),
+        state.access_log(cluster, &workload.name),
+    ];
+    paths.iter().try_for_each(|path| remove(path))
+}
+
+/// Writes the Service and the ServiceExport of a workload that has ports.
+pub(super) fn write_service(state: &StateDir, spec: &WorkloadSpec) -> Result<()> {
+    if spec.ports.is_empty() {
+        return Ok(());
+    }
+    let mut text = String::from("# The mesh deletes this file with the last copy of the workload.\n");
+    for object in service_objects(spec) {
+        text.push_str("---\n");
+        text.push_str(&serde_saphyr::to_string(&object)?);
+    }
+    Ok(write_atomic(service_file(state, spec), text.as_bytes())?)
+}
+
+pub(super) fn remove_service(state: &StateDir, spec: &WorkloadSpec) -> Result<()> {
+    remove(&service_file(state, spec))
+}
+
+fn service_file(state: &StateDir, spec: &WorkloadSpec) -> PathBuf {
+    state.config_dir(&spec.cluster).join(format!("workload.{}.{}.yaml", spec.name, spec.namespace))
+}
+
+fn service_objects(spec: &WorkloadSpec) -> impl Iterator<Item = Value> {
+    let port = |port: &PortSpec| {
+        // The first word of a port's name declares its protocol.
+        let name = format!("{}-{}", port.protocol.as_deref().unwrap_or("port"), port.port);
+        json!({ "name": name, "port": port.port, "targetPort": port.target })
+    };
+    let metadata = json!({ "name": spec.name, "namespace": spec.namespace });
+    let service = json!({
+        "apiVersion": "v1",
+        "kind": "Service",
+        "metadata": metadata,
+        "spec": { "selector": { APP_LABEL: spec.name }, "ports": spec.ports.iter().map(port).collect::<Vec<_>>() },
+    });
+    let export =
+        json!({ "apiVersion": "multicluster.x-k8s.io/v1alpha1", "kind": "ServiceExport", "metadata": metadata });
+    std::iter::once(service).chain(spec.export.then_some(export))
+}
+
+/// Deletes a file or a directory, if it exists.
+fn remove(path: &Path) -> Result<()> {
+    let removed = if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
+    match removed {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed.with_context(|| format!("cannot delete {}", path.display())),
+    }
+}
