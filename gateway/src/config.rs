@@ -1,6 +1,6 @@
 //! The configuration of a gateway.
 
-use std::{num::NonZeroUsize, time::Duration};
+use std::{net::SocketAddr, num::NonZeroUsize, time::Duration};
 
 use isthmus_runtime::config::Common;
 pub use isthmus_wire::OUTAGE_TIMEOUT_SECONDS;
@@ -19,6 +19,9 @@ pub struct Config {
     /// The address of the local federation member, `host:15050`. Connections from other clusters' members are passed to
     /// it unread.
     pub member: String,
+    /// Where other clusters connect, by UDP and TCP. By default it is port 15443 of `common.address`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub listen: Option<SocketAddr>,
     /// If true, the kernel gets packets in batches (GSO). Turn it off where the network below damages such packets.
     #[serde(default = "offload")]
     pub segmentation_offload: bool,

@@ -99,11 +99,11 @@ impl Gateway {
         let at = |port| SocketAddr::new(common.address, port);
         let quic = Quic::new(identity.clone(), config.segmentation_offload, config.outage_timeout());
         let workers = threads.workers.clone();
-        let listener = quic.listen(at(ports.tunnel), &common.state_dir, &workers)?;
+        let listener = quic.listen(config.listen.unwrap_or(at(ports.tunnel)), &common.state_dir, &workers)?;
         report_buffers(listener.buffers, &metrics);
         // A socket belongs to the runtime in which it is opened.
         let entered = workers.first().enter();
-        let edge_listener = listen::tcp(at(ports.edge))?;
+        let edge_listener = listen::tcp(config.listen.unwrap_or(at(ports.edge)))?;
         tcp::prepare_listener(&edge_listener)?;
         let local_listener = listen::tcp(at(ports.local))?;
         drop(entered);

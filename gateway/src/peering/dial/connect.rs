@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeSet,
-    net::SocketAddr,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -85,11 +85,23 @@ async fn connect_and_greet(context: &Context, target: &Target, attempt: usize) -
     Ok(Established { info, peer: hello.peer, connection, control, handshake_time })
 }
 
+/// Returns the address from which to dial. Where the gateway's own address cannot reach the peer, the kernel chooses
+/// one, and so follows a machine whose address changes.
+fn source_address(own: IpAddr, peer: IpAddr) -> IpAddr {
+    let can_reach = own.is_ipv4() == peer.is_ipv4() && (peer.is_loopback() || !own.is_loopback());
+    match peer {
+        _ if can_reach => own,
+        IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+        IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+    }
+}
+
 async fn over_quic(context: &Context, peer: SpiffeId, address: SocketAddr) -> Result<Connected, DialError> {
     let began = Instant::now();
     let signals = Arc::<Signals>::default();
     let config = context.quic.client_config(peer, Arc::clone(&signals)).map_err(DialError::setup)?;
-    let endpoint = context.quic.client_endpoint(context.listener.address.ip()).map_err(DialError::setup)?;
+    let source = source_address(context.listener.address.ip(), address.ip());
+    let endpoint = context.quic.client_endpoint(source).map_err(DialError::setup)?;
     let connecting = endpoint.connect_with(config, address, SERVER_NAME).map_err(DialError::setup)?;
     // The handshake of QUIC takes one round trip.
     let connection = timeout(FIRST_ANSWER_TIMEOUT, connecting).await??;
@@ -98,7 +110,7 @@ async fn over_quic(context: &Context, peer: SpiffeId, address: SocketAddr) -> Re
 }
 
 async fn over_tcp(context: &Context, peer: SpiffeId, address: SocketAddr) -> Result<Connected, DialError> {
-    let connecting = tcp::connect(context.listener.address.ip(), address);
+    let connecting = tcp::connect(source_address(context.listener.address.ip(), address.ip()), address);
     let socket = timeout(FIRST_ANSWER_TIMEOUT, connecting).await?.map_err(DialError::Tcp)?;
     over_tls(context, peer, socket, address).await
 }
@@ -141,4 +153,18 @@ async fn resolve(gateway: &str, attempt: usize) -> Result<SocketAddr, DialError>
     let all: BTreeSet<_> = addresses.collect();
     let index = attempt.checked_rem(all.len()).unwrap_or_default();
     all.into_iter().nth(index).ok_or_else(|| address_error("the name does not resolve".into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_gateway_dials_from_its_own_address_if_that_reaches_the_peer() {
+        let source = |own: &str, peer: &str| source_address(own.parse().unwrap(), peer.parse().unwrap()).to_string();
+        assert_eq!(source("10.0.0.1", "192.0.2.1"), "10.0.0.1");
+        assert_eq!(source("127.1.3.1", "127.2.3.1"), "127.1.3.1");
+        assert_eq!(source("127.1.3.1", "192.0.2.1"), "0.0.0.0");
+        assert_eq!(source("0.0.0.0", "2001:db8::1"), "::");
+    }
 }

@@ -157,6 +157,7 @@ impl Cluster {
             common,
             control,
             member,
+            listen: None,
             segmentation_offload: true,
             drain_deadline_seconds,
             outage_timeout_seconds: OUTAGE_TIMEOUT_SECONDS,
