@@ -98,6 +98,7 @@ pub fn routes(member: PendingMember) -> Router {
         .route("/tokens", post(create_token).get(list_tokens))
         .route("/tokens/revoke", post(revoke_token))
         .route("/eject", post(eject))
+        .route("/leave", post(leave))
         .route("/address", post(set_address))
         .route("/operators", post(set_operators))
         .route("/vote", post(transfer_vote))
@@ -162,6 +163,10 @@ async fn eject(
         EjectionStatus::Uncommitted(reason) => (true, reason),
     };
     Ok(Json(json!({ "ejected": request.cluster, "local": is_local, "why": reason })))
+}
+
+async fn leave(State(member): State<PendingMember>) -> Result<Json<Value>, Refusal> {
+    Ok(Json(json!({ "confirmed": ready_member(&member).await?.leave().await? })))
 }
 
 async fn set_address(

@@ -20,6 +20,10 @@ pub struct Config {
     /// The timing of Raft.
     #[serde(default)]
     pub timing: Timing,
+    /// True if the cluster declines a vote with the property `voter.isthmus.dev`. The member then also keeps leaders
+    /// that do not know this property from promoting it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub learner: bool,
 }
 
 /// The timing of Raft among members that are close to each other (docs/architecture/decisions.md, 14). Timeouts grow with the round

@@ -4,6 +4,7 @@ mod addresses;
 mod background;
 mod bootstrap;
 mod compaction;
+mod departure;
 mod details;
 mod dial;
 mod exclusion;
@@ -49,6 +50,7 @@ use crate::{
     session::Sessions,
     state::{Blob, Command, MembershipChange, State},
     store::StatementStore,
+    voters::lag::Lag,
 };
 
 /// The identity of a member, fixed when it bootstraps or joins a mesh, and stored in `member.json`.
@@ -103,6 +105,7 @@ pub struct Member {
     /// Set before `raft`.
     log_check: OnceLock<Arc<LogCheck>>,
     incoming_snapshot: IncomingSnapshot,
+    lag: Mutex<Lag>,
     started: tokio::sync::Notify,
     drain: Drain,
 }
@@ -139,6 +142,7 @@ impl Member {
             raft: tokio::sync::OnceCell::new(),
             log_check: OnceLock::new(),
             incoming_snapshot: IncomingSnapshot::default(),
+            lag: Mutex::default(),
             started: tokio::sync::Notify::new(),
             drain,
         });

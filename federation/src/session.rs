@@ -145,6 +145,11 @@ impl Sessions {
         self.peers.lock().get(cluster).is_some_and(|peer| peer.has_exchange)
     }
 
+    /// Returns true if the member of a cluster is connected, and its release lets others decline a vote or leave.
+    pub(crate) fn knows_declining(&self, cluster: &str) -> bool {
+        self.peers.lock().get(cluster).is_some_and(|peer| peer.sessions.iter().any(|session| session.wire_max >= 3))
+    }
+
     /// Returns true if the member of `cluster` receives nothing directly from that of `origin`.
     pub(crate) fn needs_relay(&self, cluster: &str, origin: &str) -> bool {
         cluster != origin && self.peers.lock().get(cluster).is_some_and(|peer| !peer.reaches(origin))

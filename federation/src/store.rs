@@ -27,6 +27,8 @@ use tokio::sync::broadcast;
 
 use crate::state::{State, verified_write, verify_ahead, version_of};
 
+/// The property with which a cluster declines a vote.
+const VOTER_PROPERTY: &str = "voter.isthmus.dev";
 /// The bytes of events that a watcher may have missed and still continue. An event that is larger by itself empties the
 /// history, and a watcher that has missed it gets a snapshot.
 const MAX_HISTORY_BYTES: usize = 512 << 10;
@@ -333,6 +335,16 @@ impl StatementStore {
                 PublishedAddresses { version: version_of(statement), gateways: info.gateways }
             }
             _ => PublishedAddresses::default(),
+        }
+    }
+
+    /// Returns true if a cluster has published that it wants no vote.
+    pub(crate) fn declines_vote(&self, cluster: &str) -> bool {
+        let inner = self.inner.lock();
+        let statement = inner.statements.get(cluster).and_then(|latest| latest.get(CLUSTER_INFO_KEY));
+        match statement.map(|statement| serde_json::from_slice(&statement.content)) {
+            Some(Ok(Content::ClusterInfo(info))) => info.properties.get(VOTER_PROPERTY).is_some_and(|is| is == "false"),
+            _ => false,
         }
     }
 

@@ -7,11 +7,14 @@
 //! A member that cannot be dialled has a session only with members that it dials itself. Two such members never reach
 //! each other, and a leader must reach every voter. So if there are several, they stay learners.
 //!
+//! A member that declines a vote does not count, unless all members decline.
+//!
 //! A new voter has to have the log first ([`catch_up`]), because writes would wait for it.
 //!
 //! The decision is pure: the leader asks for the next step until there is none.
 
 pub mod catch_up;
+pub(crate) mod lag;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -47,6 +50,8 @@ pub struct Connectivity {
     pub dialable: bool,
     /// True if the member has the leader's log.
     pub caught_up: bool,
+    /// True if the member wants no vote.
+    pub declines: bool,
 }
 
 impl Connectivity {
@@ -103,8 +108,10 @@ fn choose_voters(voters: &BTreeSet<u64>, members: &[(u64, Connectivity)]) -> BTr
     if next.len() < count { voters.clone() } else { next }
 }
 
-/// Returns the members that can all reach each other.
+/// Returns the members that accept a vote and can all reach each other.
 fn eligible_voters(members: &[(u64, Connectivity)]) -> Vec<(u64, Connectivity)> {
+    let willing: Vec<_> = members.iter().copied().filter(|(_, at)| !at.declines).collect();
+    let members = if willing.is_empty() { members } else { &willing };
     let dialable: Vec<_> = members.iter().copied().filter(|(_, at)| at.dialable).collect();
     let not_dialable = members.len() - dialable.len();
     if not_dialable < 2 || dialable.is_empty() { members.to_vec() } else { dialable }
@@ -124,6 +131,7 @@ mod tests {
                 silent_for: Duration::from_secs(silent_seconds),
                 dialable: true,
                 caught_up: true,
+                declines: false,
             },
         )
     }
@@ -179,6 +187,15 @@ mod tests {
         let next = |third| choose_voters(&BTreeSet::from([1]), &[reachable_member(1), reachable_member(2), third]);
         assert_eq!(next(without_log), BTreeSet::from([1]));
         assert_eq!(next(reachable_member(3)), BTreeSet::from([1, 2, 3]));
+    }
+
+    #[test]
+    fn a_member_that_declines_votes_only_if_all_decline() {
+        let declining = |id| (id, Connectivity { declines: true, ..reachable_member(id).1 });
+        let members = [reachable_member(1), reachable_member(2), declining(3)];
+        assert_eq!(choose_voters(&BTreeSet::from([1]), &members), BTreeSet::from([1]));
+        assert_eq!(choose_voters(&BTreeSet::from([1, 2, 3]), &members), BTreeSet::from([1]));
+        assert_eq!(choose_voters(&BTreeSet::from([3]), &[declining(3), declining(4)]), BTreeSet::from([3]));
     }
 
     #[test]

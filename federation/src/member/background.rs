@@ -8,6 +8,7 @@ use tokio::{sync::mpsc, time::Instant};
 use super::{
     Member,
     compaction::compact_log,
+    departure::eject_leaving_members,
     details::refresh_details,
     dial::dial_members,
     exclusion::share_log_state,
@@ -36,6 +37,7 @@ pub(super) fn spawn(member: &Arc<Member>, events: mpsc::UnboundedReceiver<StateE
     tokio::spawn(send_status(Arc::clone(member)));
     tokio::spawn(send_reachability(Arc::clone(member)));
     tokio::spawn(propose_local_ejections(Arc::clone(member)));
+    tokio::spawn(eject_leaving_members(Arc::clone(member)));
     tokio::spawn(share_log_state(Arc::clone(member)));
     tokio::spawn(share_summaries(Arc::clone(member)));
     tokio::spawn(refresh_details(Arc::clone(member)));

@@ -69,11 +69,15 @@ async fn apply_next_step(
         let in_record = |record: &MemberRecord| record.cluster == cluster && !record.addresses.is_empty();
         !member.store.gateway_addresses(cluster).gateways.is_empty() || records.iter().any(in_record)
     };
+    let any_accepts =
+        desired.values().any(|node| !member.store.declines_vote(&node.cluster) && !member.is_leaving(&node.cluster));
     let connectivity = |id, node: &Node| Connectivity {
         reachable: node.cluster == member.cluster() || member.replicates_with(&node.cluster),
         silent_for: last_connected.get(&node.cluster).map_or(Duration::ZERO, Instant::elapsed),
         dialable: has_address(&node.cluster),
         caught_up: caught_up.contains(&id),
+        // If no member accepts a vote, those that stay have to take it.
+        declines: member.is_leaving(&node.cluster) || any_accepts && member.store.declines_vote(&node.cluster),
     };
     let changed = match voters::next_step(metrics.membership_config.membership(), metrics.id, desired, connectivity) {
         Some(Step::AddLearner(id, node)) => {

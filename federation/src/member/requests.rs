@@ -1,6 +1,6 @@
 //! Serves a session: receives statements, and answers the Raft calls and proposals of another member.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Instant};
 
 use futures_util::{Stream, StreamExt, stream};
 use isthmus_wire::{
@@ -118,7 +118,7 @@ impl Member {
             Body::Raft(call) => {
                 let result = match self.exclusion(from) {
                     Some(reason) => Err(reason),
-                    None => self.handle_raft_call(&call.method, &call.body).await,
+                    None => self.handle_raft_call(from, &call.method, &call.body).await,
                 };
                 let (body, error) = result.map_or_else(|error| (vec![], error), |body| (body, String::new()));
                 Some(Body::RaftResponse(RaftResponse { body, error }))
@@ -158,8 +158,17 @@ impl Member {
         }
     }
 
-    async fn handle_raft_call(&self, method: &str, body: &[u8]) -> Result<Vec<u8>, String> {
+    async fn handle_raft_call(&self, from: &str, method: &str, body: &[u8]) -> Result<Vec<u8>, String> {
         let raft = self.raft().ok_or("Raft has not started on this member yet")?;
+        if method == network::method::APPEND && self.risks_promotion_by(from) {
+            return network::append_with_limit(raft, body, |index| self.lag.lock().limit(Instant::now(), index)).await;
+        }
         network::handle_call(raft, &self.incoming_snapshot, method, body).await
+    }
+
+    /// Returns true if this member is to stay a learner, and the leader cannot know that.
+    fn risks_promotion_by(&self, leader: &str) -> bool {
+        let is_known = || self.sessions.knows_declining(leader) && self.store.declines_vote(self.cluster());
+        self.config.learner && !is_known() && !self.is_voter(self.cluster())
     }
 }

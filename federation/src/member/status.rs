@@ -20,6 +20,10 @@ impl Member {
         membership.voter_ids().map(|id| (id, cluster_of(membership, id))).collect()
     }
 
+    pub(super) fn is_voter(&self, cluster: &str) -> bool {
+        self.voters().iter().any(|(_, voter)| voter == cluster)
+    }
+
     /// Returns true if this member replicates with the one that has this Raft id. A reinstalled cluster has another id.
     pub(super) fn is_reachable(&self, id: u64, cluster: &str) -> bool {
         let is_current = self.store.members().iter().any(|record| record.cluster == cluster && record.raft_id == id);

@@ -31,6 +31,10 @@ impl Member {
                 format!("send the command to it: --at {holder}, or on Kubernetes the --context of {holder}"),
             ));
         }
+        if self.store.declines_vote(cluster) {
+            let remedy = "run `isthmus host start --vote` there, or remove its property voter.isthmus.dev";
+            return Err(Refusal::new(format!("{cluster} declines a vote"), remedy));
+        }
         let metrics = raft_metrics(raft);
         let mut nodes = metrics.membership_config.membership().nodes();
         let target = nodes.find(|(id, node)| node.cluster == cluster && self.is_reachable(**id, cluster));

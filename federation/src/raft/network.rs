@@ -239,6 +239,26 @@ where
     }
 }
 
+/// Appends entries as [`handle_call`] does, but acknowledges only those below the index that `limit` returns. Its
+/// argument is the last index that the call shows of the leader's log.
+pub(crate) async fn append_with_limit(
+    raft: &super::Raft,
+    body: &[u8],
+    limit: impl FnOnce(u64) -> u64,
+) -> Result<Vec<u8>, String> {
+    let request: AppendEntriesRequest<TypeConfig> = decode(body, *raft.node_id())?;
+    let entries: Vec<_> = request.entries.iter().map(|entry| entry.log_id).collect();
+    let last = entries.last().copied().or(request.prev_log_id);
+    let limit = limit(last.max(request.leader_commit).map_or(0, |id| id.index));
+    let mut response = raft.append_entries(request).await;
+    if matches!(response, Ok(AppendEntriesResponse::Success)) && last.is_some_and(|id| id.index >= limit) {
+        // After an error the leader waits before it sends the entries again. After a success it would not.
+        let acknowledged = entries.into_iter().rfind(|id| id.index < limit).ok_or("this member declines a vote")?;
+        response = Ok(AppendEntriesResponse::PartialSuccess(Some(acknowledged)));
+    }
+    encode(response)
+}
+
 fn decode<T: DeserializeOwned>(body: &[u8], local_id: u64) -> Result<T, String> {
     let AddressedCall { to, rpc } = serde_json::from_slice(body).map_err(|error| error.to_string())?;
     if to == local_id { Ok(rpc) } else { Err(format!("this is raft member {local_id}, not {to}")) }

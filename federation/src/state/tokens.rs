@@ -2,7 +2,7 @@
 //!
 //! Members of all releases have to apply the same log, so a revocation is not a command of its own. It is a token with
 //! the id `revoked/<id>/<author>` and an empty hash, which no secret has. Only its issuer redeems a token, and the issuer
-//! looks for such an entry first.
+//! looks for such an entry first. A member's request to leave is such a token too, with the id `leave/<Raft id>`.
 
 use std::cmp::Reverse;
 
@@ -12,7 +12,16 @@ use super::{Blob, MembershipChange, State, TokenRecord};
 
 const REVOKED: &str = "revoked/";
 
+fn departure_id(raft_id: u64) -> String {
+    format!("leave/{raft_id}")
+}
+
 impl MembershipChange {
+    /// Returns the change with which a member asks the operators to eject it.
+    pub(crate) fn leave(cluster: &str, raft_id: u64) -> Self {
+        Self::IssueToken { id: departure_id(raft_id), cluster: cluster.into(), hash: Blob(vec![]), expires: 0 }
+    }
+
     /// Returns the change that revokes the token `id` for `cluster`.
     #[must_use]
     pub fn revoke_token(id: &str, cluster: &str, author: &str) -> Self {
@@ -31,6 +40,13 @@ pub(super) fn parse_revocation(id: &str) -> Option<(&str, &str)> {
 }
 
 impl State {
+    /// Returns true if a member has asked to be ejected. Nobody else can ask in its name.
+    pub(crate) fn is_leaving(&self, cluster: &str) -> bool {
+        let member = self.member(cluster).filter(|member| !member.ejected);
+        let request = member.and_then(|member| self.token(&departure_id(member.raft_id)));
+        request.is_some_and(|request| request.issuer == cluster)
+    }
+
     /// Returns who revoked a token, and in which cluster.
     #[must_use]
     pub fn revoked_by(&self, id: &str) -> Option<String> {

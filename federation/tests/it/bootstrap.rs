@@ -35,6 +35,7 @@ async fn open(state_dir: &Path, key: &[u8]) -> Result<Arc<Member>, Error> {
         common: serde_json::from_value(common).unwrap(),
         federation_key: state_dir.join("federation.key"),
         advertise: vec![],
+        learner: false,
         timing: Timing { heartbeat_ms: 50, election_min_ms: 150, election_max_ms: 300 },
     };
     Member::open(config, identity(), FederationKey::from_pkcs8(key).unwrap(), Drain::new()).await

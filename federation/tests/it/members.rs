@@ -2,6 +2,7 @@
 //! older copies or lost.
 
 mod carriers;
+mod departures;
 mod moves;
 
 use std::{
@@ -48,6 +49,7 @@ struct Cluster {
     gateway_identity: Identity,
     /// What it advertises in place of its own address.
     advertise: Vec<SocketAddr>,
+    is_learner: bool,
     state_dir: tempfile::TempDir,
     running: Option<(Runtime, Arc<Member>)>,
 }
@@ -83,6 +85,7 @@ impl Cluster {
             identity,
             gateway_identity,
             advertise: vec![],
+            is_learner: false,
             state_dir: tempfile::tempdir().unwrap(),
             running: None,
         };
@@ -100,6 +103,7 @@ impl Cluster {
             common: serde_json::from_value(common).unwrap(),
             federation_key: self.state_dir.path().join("federation.key"),
             advertise: advertise.iter().map(ToString::to_string).collect(),
+            learner: self.is_learner,
             timing: Timing { heartbeat_ms: 100, election_min_ms: 400, election_max_ms: 800 },
         }
     }

@@ -63,6 +63,7 @@ async fn apply_next_step(member: &Member, desired: &BTreeMap<u64, Node>, caught_
     let raft = member.raft();
     let metrics = member.metrics();
     let connectivity = |id, node: &Node| Connectivity {
+        declines: false,
         reachable: node.cluster == member.cluster()
             || member.context.network.is_connected(member.cluster(), &node.cluster)
                 && member.sessions.exclusion(&node.cluster).is_none(),

@@ -171,8 +171,13 @@ async fn eject(mesh: &SimulatedMesh) {
     }
 }
 
-const CONNECTED: voters::Connectivity =
-    voters::Connectivity { reachable: true, silent_for: std::time::Duration::ZERO, dialable: true, caught_up: true };
+const CONNECTED: voters::Connectivity = voters::Connectivity {
+    reachable: true,
+    silent_for: std::time::Duration::ZERO,
+    dialable: true,
+    caught_up: true,
+    declines: false,
+};
 
 /// Returns true if every member is up and the Raft membership needs no change.
 pub fn is_stable(mesh: &SimulatedMesh) -> bool {
