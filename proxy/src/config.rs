@@ -64,6 +64,12 @@ pub struct Config {
     #[serde(default)]
     #[serde(rename = "probe")]
     pub readiness_port: Option<u16>,
+    /// If present, the probe is a GET request for this path, and not only a connection.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub probe_path: Option<String>,
+    /// Local ports that lead to services, for the users of the application.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub forwards: Vec<Forward>,
     /// The access log.
     #[serde(default)]
     pub access_log: AccessLog,
@@ -256,6 +262,18 @@ pub struct Listener {
     pub address: SocketAddr,
     /// The address to send to.
     pub upstream: SocketAddr,
+}
+
+/// A local port that leads to a service.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Forward {
+    /// The address to listen on.
+    pub address: SocketAddr,
+    /// The host name of the service.
+    pub host: String,
+    /// The port of the service.
+    pub port: u16,
 }
 
 /// Where the application serves Prometheus metrics.

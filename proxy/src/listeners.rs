@@ -5,6 +5,7 @@
 mod application_users;
 mod connect;
 mod external;
+mod forwards;
 mod frontends;
 mod ingress;
 pub(crate) mod pod;
@@ -120,6 +121,7 @@ async fn run_sidecar(worker: Rc<Worker>, drain: Drain) -> Result<(), Error> {
             });
         }
     }
+    forwards::listen(&worker, &users)?;
     for listener in &worker.shared.config.listeners {
         let entry = Rc::new(ClientEntry::Static(StaticUpstream::new(listener.upstream)));
         accept(&worker, bind(listener.address)?, move |worker, stream| {

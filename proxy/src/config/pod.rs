@@ -138,6 +138,8 @@ pub fn parse_config(
                 workers: workers.unwrap_or(DEFAULT_WORKERS),
                 application,
                 readiness_port: None,
+                probe_path: None,
+                forwards: vec![],
                 access_log: AccessLog { format: Format::Text, path: None },
                 capture: is_sidecar.then_some(mode),
                 captured_ports: captured_ports.filter(|_| is_sidecar).map(|ports| ports.0),

@@ -4,14 +4,17 @@
 
 mod prober;
 
-use std::{collections::BTreeMap, net::IpAddr};
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, SocketAddr},
+};
 
 use axum::{Router, routing::get};
 use http::{HeaderMap, StatusCode, header::USER_AGENT};
 
 use isthmus_core::interception::InterceptionMode;
 
-use crate::config::probe::{Hook, Probe};
+use crate::config::probe::{Hook, HttpGet, Port, Probe};
 
 /// The application to probe.
 #[derive(Clone, Copy)]
@@ -20,6 +23,14 @@ struct Application {
     capture: Option<InterceptionMode>,
     /// `None`: it gets a probe.
     hook: Option<Hook>,
+}
+
+/// Returns true if an application outside Kubernetes answers a GET request as the kubelet would demand.
+pub(crate) async fn answers(server: SocketAddr, path: &str) -> bool {
+    let get = HttpGet { path: path.to_owned(), port: Port::Number(server.port()), ..HttpGet::default() };
+    let probe = Probe { http_get: Some(get), ..Probe::default() };
+    let application = Application { address: server.ip(), capture: None, hook: None };
+    prober::probe_application(&probe, application, None).await.is_ok()
 }
 
 /// Returns a route for each probe, for the health port.

@@ -1,7 +1,10 @@
 //! Whose connections on a host count as the workload's own. What the application sends goes out with the identity of the
 //! workload, and every user of a machine can connect to its loopback addresses.
 
-use std::{cell::RefCell, rc::Rc};
+use std::{
+    cell::{Cell, RefCell},
+    rc::Rc,
+};
 
 use isthmus_http::{Body, Refusal, Request, Response, Service, StatusCode, Transport};
 use isthmus_runtime::socket_owner::SocketOwners;
@@ -20,6 +23,8 @@ pub(super) struct ApplicationUsers {
     /// None: all users, as in a pod, where the network namespace separates workloads.
     allowed: Option<Vec<u32>>,
     owners: RefCell<SocketOwners>,
+    /// The user whose refusal was logged last.
+    reported: Cell<Option<u32>>,
 }
 
 impl ApplicationUsers {
@@ -29,12 +34,12 @@ impl ApplicationUsers {
     /// If there is no user with a configured name.
     pub(super) fn new(config: &Config) -> Result<Self, Error> {
         let allowed = if config.capture.is_some() { None } else { config.application_user_ids()? };
-        Ok(Self { allowed, owners: RefCell::default() })
+        Ok(Self { allowed, owners: RefCell::default(), reported: Cell::default() })
     }
 
     /// Allows everybody.
     pub(super) fn all() -> Self {
-        Self { allowed: None, owners: RefCell::default() }
+        Self { allowed: None, owners: RefCell::default(), reported: Cell::default() }
     }
 
     /// Returns true if the connection comes from an allowed user. Asks the kernel once for each connection.
@@ -42,7 +47,13 @@ impl ApplicationUsers {
         let Some(allowed) = &self.allowed else { return true };
         let (Ok(from), Ok(to)) = (stream.peer_addr(), stream.local_addr()) else { return false };
         match self.owners.borrow_mut().find(from, to) {
-            Ok(owner) => is_allowed(allowed, owner, to.ip().is_loopback()),
+            Ok(owner) if is_allowed(allowed, owner, to.ip().is_loopback()) => true,
+            Ok(user) => {
+                if user.is_some() && self.reported.replace(user) != user {
+                    tracing::warn!(user, %to, "a user is refused; allow it with --allow-user, or in application_users");
+                }
+                false
+            }
             Err(error) => {
                 tracing::warn!(%error, "the user of a connection is unknown, so it is refused; `application_users: [\"*\"]` allows all");
                 false

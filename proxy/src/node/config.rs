@@ -64,6 +64,8 @@ impl Config {
             workers: 1,
             application: self.common.address,
             readiness_port: None,
+            probe_path: None,
+            forwards: vec![],
             access_log: AccessLog { format: Format::Off, path: None },
             capture: Some(InterceptionMode::Redirect),
             captured_ports: None,

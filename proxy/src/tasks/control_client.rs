@@ -121,12 +121,16 @@ pub(crate) async fn register(config: Config, readiness: Readiness, reporter: Rep
     let mut last = None;
     loop {
         let probe = tokio::time::timeout(PROBE_TIMEOUT, network.connect(application));
-        let is_ready = probe.await.is_ok_and(|connected| connected.is_ok());
+        let is_ready = match &config.probe_path {
+            Some(path) => crate::inbound::probes::answers(application, path).await,
+            None => probe.await.is_ok_and(|connected| connected.is_ok()),
+        };
         if last != Some(is_ready) {
             last = Some(is_ready);
             reporter.register(registration(&config, if is_ready { "ready" } else { "unready" }));
         }
-        let interval = if is_ready { PROBE_INTERVALS.1 } else { PROBE_INTERVALS.0 };
+        // A server that fails its health check may be overloaded, so it gets no more requests than a healthy one.
+        let interval = if is_ready || config.probe_path.is_some() { PROBE_INTERVALS.1 } else { PROBE_INTERVALS.0 };
         if drain.unless_draining(tokio::time::sleep(interval)).await.is_none() {
             reporter.register(registration(&config, "draining"));
             return;

@@ -166,6 +166,8 @@ impl Cluster {
             workers: 1,
             application: address,
             readiness_port: None,
+            probe_path: None,
+            forwards: vec![],
             access_log: AccessLog { format: Format::Off, path: None },
             application_users: vec![],
             workload_api_socket: None,
