@@ -40,7 +40,7 @@ impl Mesh {
             workloads: vec![client],
         };
         let tuning = Tuning { log: "warn".into(), ..Tuning::default() };
-        let plan = Plan { mesh: MESH_DOMAIN.parse()?, clusters: vec![cluster], tuning };
+        let plan = Plan { mesh: MESH_DOMAIN.parse()?, clusters: vec![cluster], tuning, host: None };
         let state = StateDir::new(&directory.join("state"))?;
         config_files::write(&plan, &state)?;
         let mut yaml = String::new();

@@ -52,6 +52,7 @@ impl ContextArgs {
             Command::Up(_) => "it starts a mesh on this machine; `isthmus install` installs one on Kubernetes",
             Command::Down => "it stops the mesh on this machine; `isthmus uninstall` removes one from Kubernetes",
             Command::Link(LinkCommand::Network(_)) => "it changes the emulated network of a mesh on this machine",
+            Command::Host(_) | Command::Expose(_) | Command::Forward(_) => "it changes a cluster on this machine",
             Command::Analyze(_) => {
                 "it reads files; `isthmus config` lists the errors in a cluster's configuration, and `isthmus check` \
                  other problems"

@@ -3,8 +3,9 @@
 use isthmus_core::name::ClusterName;
 
 use crate::{
-    ClusterCommand, Command, DiagnosticsCommand, FailoverCommand, FederationArgs, FederationCommand, MembersCommand,
-    NodeCommand, RoleCommand, RolloutCommand, ServiceCommand, TokenCommand, TrustCommand, confirm::ConfirmArgs,
+    ClusterCommand, Command, DiagnosticsCommand, FailoverCommand, FederationArgs, FederationCommand, HostCommand,
+    MembersCommand, NodeCommand, RoleCommand, RolloutCommand, ServiceCommand, TokenCommand, TrustCommand,
+    confirm::ConfirmArgs,
 };
 
 /// Decides whether a command may use the current context of kubectl, and whether it asks first.
@@ -76,6 +77,12 @@ impl Command {
             Self::Node(NodeCommand::Retire { node, confirm }) => {
                 ask(*confirm, format!("End the old generations on {node}, and reset their connections?"))
             }
+            Self::Host(HostCommand::Leave { confirm, .. }) => {
+                ask(*confirm, "Leave the mesh, and delete the keys and the configuration of this cluster?".into())
+            }
+            Self::Host(HostCommand::Start(_) | HostCommand::Stop | HostCommand::Serve)
+            | Self::Expose(_)
+            | Self::Forward(_) => Effect::Other,
             // `link test` changes nothing, but it fills a link that requests need.
             Self::Link(_) => Effect::Other,
             // These choose their mesh by themselves. `uninstall` asks once it knows what it would delete.

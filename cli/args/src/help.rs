@@ -7,10 +7,11 @@ use clap::CommandFactory;
 use crate::{Cli, global::GLOBAL_OPTIONS};
 
 /// Tasks, and the commands for each. A test compares them with the commands that exist.
-pub const GROUPS: [(&str, &[&str]); 10] = [
+pub const GROUPS: [(&str, &[&str]); 11] = [
     ("Try it locally", &["up", "down"]),
     ("Install", &["install", "upgrade", "uninstall", "migrate", "inject", "node"]),
     ("Join clusters", &["token", "join", "bootstrap", "federation", "trust"]),
+    ("Add a machine", &["host", "expose", "forward"]),
     ("Watch the mesh", &["status", "dashboard", "top", "edges"]),
     ("List its parts", &["clusters", "services", "endpoints", "proxy-status", "config"]),
     ("Move traffic", &["failover", "cluster", "service", "rollout"]),

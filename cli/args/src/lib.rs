@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | `top_level` | the commands directly below `isthmus` |
 //! | `help` | the top-level help, with commands grouped by purpose |
-//! | `cluster`, `dashboard`, `diagnostics`, `failover`, `federation`, `inspect`, `install`, `link`, `local`, `migrate`, `node`, `rollout`, `roles`, `trust` | groups of commands |
+//! | `cluster`, `dashboard`, `diagnostics`, `expose`, `failover`, `federation`, `host`, `inspect`, `install`, `link`, `local`, `migrate`, `node`, `rollout`, `roles`, `trust` | groups of commands |
 //! | `capture`, `inject`, `tap` | options of one command each |
 //! | `global`, `context` | `--context` and `--kubeconfig`; the commands that accept them |
 //! | `effect`, `confirm` | which commands only read, and which ask before they act; `--yes` |
@@ -22,10 +22,12 @@ mod dashboard;
 mod diagnostics;
 mod duration;
 mod effect;
+mod expose;
 mod failover;
 mod federation;
 mod global;
 mod help;
+mod host;
 mod inject;
 mod inspect;
 mod install;
@@ -46,6 +48,7 @@ pub use cluster::{AddressArgs, ClusterCommand, Fault, FaultArgs, ProcessArgs};
 pub use dashboard::{DashboardArgs, SortKey, TrafficArgs};
 pub use diagnostics::{BugReportArgs, ComponentSelector, DiagnosticsCommand, LogLevelArgs};
 pub use effect::Effect;
+pub use expose::{ExposeArgs, Forward, ForwardArgs, StoredWorkloadArgs};
 pub use failover::{
     ChangeArgs, ControlSelector, DrainArgs, FailoverCommand, OperationArgs, QueryArgs, ScenarioArgs, ServiceCommand,
     ServicesArgs,
@@ -53,6 +56,7 @@ pub use failover::{
 pub use federation::{FederationCommand, MemberSelector, MembersCommand, TokenCommand};
 pub use global::ContextArgs;
 pub use help::{COMPONENTS, GROUPS, command};
+pub use host::{HostCommand, HostStartArgs};
 pub use inject::{InjectArgs, ManifestFormat};
 pub use inspect::{AnalyzeArgs, AuthzCommand, ExplainArgs, ProxyConfigArgs, ProxySource, ProxyTable, ReportFormat};
 pub use install::{InstallArgs, InstallCommand, JoinInstallArgs, RolloutArgs, UninstallArgs, UpgradeArgs};

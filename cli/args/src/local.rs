@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use anyhow::{Context, Result};
 use clap::Args;
 use isthmus_core::name::ClusterName;
-use isthmus_localmesh::state::StateDir;
+use isthmus_localmesh::state::{SYSTEM_DIR, StateDir};
 
 use super::global::GLOBAL_OPTIONS;
 
@@ -32,18 +32,56 @@ impl StateDirArg {
         is_given || self.clone().resolve().is_ok_and(|state| state.is_running())
     }
 
-    /// Returns the directory that is given, or the default one.
+    /// Returns the directory that is given. The default is that of `isthmus up` while its mesh runs, and otherwise that
+    /// of this machine's cluster, if there is one.
     ///
     /// # Errors
     /// Fails if no directory is given and there is no home directory.
     pub fn resolve(self) -> Result<StateDir> {
-        let default = || {
-            let home = || Some(path_from_env("HOME")?.join(".local/state"));
-            Some(path_from_env("XDG_STATE_HOME").or_else(home)?.join("isthmus"))
-        };
-        let path = self.state_dir.or_else(|| path_from_env(STATE_DIR_VARIABLE)).or_else(default);
-        StateDir::new(&path.context("there is no home directory; choose a directory with --state-dir")?)
+        let of_up = self.clone().resolve_for_up();
+        if of_up.as_ref().is_ok_and(StateDir::is_running) {
+            return of_up;
+        }
+        self.resolve_for_host().ok().filter(may_have_mesh).map_or(of_up, Ok)
     }
+
+    /// Returns the directory that is given, or the default one of `isthmus up`.
+    ///
+    /// # Errors
+    /// As [`Self::resolve`].
+    pub fn resolve_for_up(self) -> Result<StateDir> {
+        self.given().map_or_else(|| in_home("isthmus"), |path| StateDir::new(&path))
+    }
+
+    /// Returns the directory that is given, or the default one of `isthmus host`.
+    ///
+    /// # Errors
+    /// As [`Self::resolve`].
+    pub fn resolve_for_host(self) -> Result<StateDir> {
+        if let Some(path) = self.given() {
+            return StateDir::new(&path);
+        }
+        let system = StateDir::new(SYSTEM_DIR.as_ref())?;
+        match in_home("isthmus-host") {
+            Ok(own) if own.has_mesh() => Ok(own),
+            _ if rustix::process::geteuid().is_root() || may_have_mesh(&system) => Ok(system),
+            own => own,
+        }
+    }
+
+    fn given(self) -> Option<PathBuf> {
+        self.state_dir.or_else(|| path_from_env(STATE_DIR_VARIABLE))
+    }
+}
+
+/// A directory that this user cannot enter counts too, so that the command names that as the reason.
+fn may_have_mesh(state: &StateDir) -> bool {
+    state.path().join("mesh.json").try_exists().unwrap_or(true)
+}
+
+fn in_home(name: &str) -> Result<StateDir> {
+    let states = path_from_env("XDG_STATE_HOME").or_else(|| Some(path_from_env("HOME")?.join(".local/state")));
+    StateDir::new(&states.context("there is no home directory; choose a directory with --state-dir")?.join(name))
 }
 
 fn path_from_env(variable: &str) -> Option<PathBuf> {

@@ -5,9 +5,9 @@ use isthmus_output::OutputArgs;
 
 use crate::{
     AnalyzeArgs, AuthzCommand, CaptureArgs, ClusterCommand, ContextArgs, DashboardArgs, DiagnosticsCommand,
-    ExplainArgs, FailoverCommand, FederationCommand, InjectArgs, InstallCommand, LinkCommand, MigrateCommand,
-    NodeCommand, ProxyConfigArgs, QueryArgs, RoleCommand, RolloutCommand, ServiceCommand, ServicesArgs, StateDirArg,
-    TrafficArgs, TrustCommand, UpArgs, WaitArgs,
+    ExplainArgs, ExposeArgs, FailoverCommand, FederationCommand, ForwardArgs, HostCommand, InjectArgs, InstallCommand,
+    LinkCommand, MigrateCommand, NodeCommand, ProxyConfigArgs, QueryArgs, RoleCommand, RolloutCommand, ServiceCommand,
+    ServicesArgs, StateDirArg, TrafficArgs, TrustCommand, UpArgs, WaitArgs,
     completion::{complete_service, complete_workload},
 };
 
@@ -46,6 +46,18 @@ pub enum Command {
         #[command(flatten)]
         output: OutputArgs,
     },
+    /// Make this machine a cluster of a mesh, or remove it again.
+    #[command(subcommand)]
+    Host(HostCommand),
+    /// Make a running server a service of the mesh.
+    ///
+    /// The hop from its sidecar to the server is plaintext. Repeat the command to change the settings. Without a name,
+    /// it lists the exposed servers.
+    Expose(ExposeArgs),
+    /// Open ports on 127.0.0.1 that lead to services of the mesh.
+    ///
+    /// The ports stay until --remove, also after a reboot. Without a name, it lists them.
+    Forward(ForwardArgs),
     /// Open the dashboard of the whole mesh in a browser.
     ///
     /// On Kubernetes it logs you in as the user of the context, and runs until Ctrl-C.
@@ -91,7 +103,8 @@ pub enum Command {
     Diagnostics(DiagnosticsCommand),
     /// Find problems in a Kubernetes cluster, before or after installing the mesh.
     ///
-    /// Suggests a solution for each. Exits with 1 if something does not work.
+    /// On a machine that is a cluster, it checks that cluster unless --context is given. Suggests a solution for each problem.
+    /// Exits with 1 if something does not work.
     Check(OutputArgs),
     /// Move from a running Istio, one namespace at a time.
     #[command(subcommand)]

@@ -124,7 +124,7 @@ fn integer(row: &Value, key: &str) -> i64 {
 }
 
 /// Returns a finding if a certificate should have been renewed by now.
-fn overdue_finding(pod: &str, row: &Value, now: i64) -> Option<Finding> {
+pub fn overdue_finding(pod: &str, row: &Value, now: i64) -> Option<Finding> {
     const SUBJECT: &str = "Certificates";
     let (not_before, not_after) = (integer(row, "not_before"), integer(row, "not_after"));
     let (remaining, name) = (not_after - now, text_at(row, "/certificate"));

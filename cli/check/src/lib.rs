@@ -28,6 +28,7 @@
 //! | `node_agent` | pods that wait for the node agent, nodes without one, and its CNI plugin |
 //! | `ambient` | ambient pods that are not enrolled, and the proxies of their nodes |
 //! | `ports` | ports that other pods occupy |
+//! | `host` | a machine that is a cluster: its processes, servers and ports |
 //! | `mesh_status` | federation, remote clusters, proxies and configuration |
 
 pub mod admission;
@@ -41,6 +42,7 @@ mod components;
 mod environment;
 mod exposure;
 mod finding;
+mod host;
 mod injection;
 mod istio_objects;
 mod mesh_status;
@@ -66,6 +68,19 @@ pub use finding::{Finding, Severity};
 /// # Errors
 /// If a finding is an error, or the API server cannot be reached.
 pub async fn run(target: &MeshTarget, output: OutputArgs) -> Result<()> {
+    let findings = match target {
+        MeshTarget::Local(state) => host::findings(state).await?,
+        MeshTarget::Kubernetes(_) => kubernetes_findings(target).await?,
+    };
+    stdout::write_line(if output.is_table() { finding::render(&findings) } else { output.document(&findings)? });
+    match findings.iter().filter(|finding| finding.severity == Severity::Error).count() {
+        0 => Ok(()),
+        1 => bail!("1 error found"),
+        count => bail!("{count} errors found"),
+    }
+}
+
+async fn kubernetes_findings(target: &MeshTarget) -> Result<Vec<Finding>> {
     let facts = collect::facts(target).await?;
     let mut findings = facts.failures.clone();
     findings.extend(prerequisites::findings(&facts.prerequisites));
@@ -105,10 +120,5 @@ pub async fn run(target: &MeshTarget, output: OutputArgs) -> Result<()> {
             findings.extend(mesh_status::findings(&installed.status, &injection::pod_names(&installed.pods)));
         }
     }
-    stdout::write_line(if output.is_table() { finding::render(&findings) } else { output.document(&findings)? });
-    match findings.iter().filter(|finding| finding.severity == Severity::Error).count() {
-        0 => Ok(()),
-        1 => bail!("1 error found"),
-        count => bail!("{count} errors found"),
-    }
+    Ok(findings)
 }

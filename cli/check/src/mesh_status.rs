@@ -71,10 +71,10 @@ fn federation_findings(status: &Value) -> Vec<Finding> {
     let members = list_at(status, "/members").iter().filter(|member| !is_true(member, "ejected"));
     let members: Vec<_> = members.map(|member| text_at(member, "/cluster")).collect();
     if !members.contains(&local) {
-        return vec![
-            Finding::error(SUBJECT, format!("{local} was ejected from mesh {mesh}"))
-                .remedy("run `isthmus uninstall`, install it again, and join with a new token"),
-        ];
+        return vec![Finding::error(SUBJECT, format!("{local} was ejected from mesh {mesh}")).remedy(
+            "run `isthmus uninstall`, install it again, and join with a new token; \
+                         on a machine, begin with `isthmus host leave`",
+        )];
     }
     let quorum = if is_true(status, "quorum") {
         let leader = field(status, "leader");
@@ -143,7 +143,7 @@ fn version_findings(rows: &Value) -> Vec<Finding> {
     let finding = |row: &Value| {
         let message = format!("{}, but {local} in this cluster", text_at(row, "/release"));
         Finding::note(format!("Release of {}", text_at(row, "/name")), message)
-            .remedy("run `isthmus upgrade` in the cluster with the older release")
+            .remedy("run `isthmus upgrade` in the cluster with the older release, or upgrade its package")
     };
     different.map(finding).collect()
 }
@@ -274,7 +274,7 @@ fn config_findings(rows: &Value) -> Vec<Finding> {
     findings
 }
 
-fn config_finding(row: &Value, object: &str, error: &Value) -> Finding {
+pub fn config_finding(row: &Value, object: &str, error: &Value) -> Finding {
     let (field, reason, kind) = (text_at(error, "/field"), text_at(error, "/reason"), text_at(error, "/kind"));
     let problem = if field.is_empty() { reason.to_owned() } else { format!("{field}: {reason}") };
     let is_active = is_true(row, "in_force") && !matches!(kind, "void" | "conflicted");

@@ -15,7 +15,7 @@ use crate::{
         traffic::{self, View},
     },
     diagnostics::{self, link_test},
-    failover, federation, inject,
+    expose, failover, federation, host, inject,
     inspect::{analyze, authz, explain, listing, proxy_config, trace},
     local::{self, commands, link, up},
     members, node, rollout, status, trust, version,
@@ -38,12 +38,15 @@ pub fn run(command: Command, contexts: ContextArgs, state: StateDirArg, build: &
 
 async fn dispatch(command: Command, contexts: ContextArgs, state: StateDirArg, build: &str) -> anyhow::Result<()> {
     match command {
-        Command::Up(up) => up::run(&state.resolve()?, &up).await,
-        Command::Down => commands::down(&state.resolve()?).await,
+        Command::Up(up) => up::run(&state.resolve_for_up()?, &up).await,
+        Command::Down => commands::down(&state.resolve_for_up()?).await,
         Command::Status { output } if contexts.is_given() => {
             status::run(&MeshTarget::kubernetes(contexts), output).await
         }
         Command::Status { output } => commands::status(&state.resolve()?, output).await,
+        Command::Host(command) => host::run(&state.resolve_for_host()?, command).await,
+        Command::Expose(args) => expose::expose(&state.resolve()?, args).await,
+        Command::Forward(args) => expose::forward(&state.resolve()?, args).await,
         Command::Dashboard(args) => dashboard::open::run(&MeshTarget::resolve(contexts, state)?, &args).await,
         Command::Top(args) => traffic::run(&MeshTarget::resolve(contexts, state)?, View::Services, &args).await,
         Command::Edges(args) => traffic::run(&MeshTarget::resolve(contexts, state)?, View::Edges, &args).await,
@@ -62,7 +65,12 @@ async fn dispatch(command: Command, contexts: ContextArgs, state: StateDirArg, b
         Command::Federation(command) => federation::run(&MeshTarget::resolve(contexts, state)?, command).await,
         Command::Installation(command) => run_installation(&MeshTarget::kubernetes(contexts), command).await,
         Command::Diagnostics(command) => diagnostics::run(&MeshTarget::resolve(contexts, state)?, command).await,
-        Command::Check(output) => isthmus_check::run(&MeshTarget::kubernetes(contexts), output).await,
+        Command::Check(output) => match state.resolve_for_host() {
+            Ok(state) if !contexts.is_given() && state.host_plan().is_ok() => {
+                isthmus_check::run(&MeshTarget::Local(state), output).await
+            }
+            _ => isthmus_check::run(&MeshTarget::kubernetes(contexts), output).await,
+        },
         Command::Migrate(command) => isthmus_migrate::run(contexts, command).await,
         Command::Node(command) => node::run(&MeshTarget::kubernetes(contexts), command).await,
         Command::Inject(command) => inject::run(contexts, &command).await,

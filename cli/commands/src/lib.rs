@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `dispatch` | calls the function of each command |
 //! | `local` | a mesh on this machine |
+//! | `host`, `expose` | this machine as a cluster; `expose` and `forward` |
 //! | `inspect` | reads the state of a mesh |
 //! | `dashboard` | `dashboard`, `top` and `edges` |
 //! | `failover` | `failover`, `service`, `cluster drain` and `undrain` |
@@ -21,8 +22,10 @@ mod address;
 mod dashboard;
 mod diagnostics;
 mod dispatch;
+mod expose;
 mod failover;
 mod federation;
+mod host;
 mod inject;
 mod inspect;
 mod local;

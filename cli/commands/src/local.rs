@@ -30,7 +30,7 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
 ///
 /// # Errors
 /// Fails if the operating system does not return the path of this program.
-fn isthmus_binary() -> Result<PathBuf> {
+pub fn isthmus_binary() -> Result<PathBuf> {
     match std::env::var_os("ISTHMUS_BIN") {
         Some(path) => Ok(path.into()),
         None => std::env::current_exe().context("cannot find the path of this program"),

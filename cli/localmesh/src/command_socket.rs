@@ -189,13 +189,8 @@ pub async fn send_command(state: &StateDir, command: &MeshCommand) -> Result<Val
 }
 
 async fn connect(path: &Path) -> Result<UnixStream> {
-    UnixStream::connect(path).await.map_err(|_| {
-        let dir = path.parent().unwrap_or(path);
-        anyhow!(
-            "no mesh is running in {}; start one with `isthmus up`, or name its directory with --state-dir",
-            dir.display()
-        )
-    })
+    let state = StateDir::new(path.parent().unwrap_or(path))?;
+    UnixStream::connect(path).await.map_err(|_| state.not_running())
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Writes the files that the processes of a plan need: keys, enrolments and configuration. Existing keys and edited
 //! files are kept.
 
+mod host;
 pub mod process_config;
 pub mod prometheus;
 
@@ -37,6 +38,9 @@ fn write_cluster(plan: &Plan, cluster: &ClusterPlan, state: &StateDir) -> Result
     let name = &cluster.name;
     for dir in [state.config_dir(name), state.cluster_dir(name).join("run"), state.cluster_dir(name).join("enrol")] {
         fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
+    }
+    if let Some(settings) = &plan.host {
+        write_yaml(&state.config_dir(name).join(host::CLUSTER_FILE), &host::mesh_cluster(settings, cluster))?;
     }
     isthmus_runtime::federation_key::load_or_create(state.federation_key(name))
         .with_context(|| format!("the cluster {name} has no federation key"))?;

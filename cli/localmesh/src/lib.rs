@@ -13,6 +13,7 @@
 //! | [`mesh`] | a running mesh: starts it, joins its clusters, restarts processes |
 //! | [`workloads`] | adds workloads to a running mesh, and removes them |
 //! | [`command_socket`] | the socket through which commands control a running mesh |
+//! | [`upkeep`] | rotates the logs and renews the enrolments of a machine's cluster |
 //! | [`status`] | the data that `isthmus status` shows |
 //! | [`collector`] | collects that data from the processes |
 //! | [`wan`] | the emulated network between clusters in namespaces |
@@ -26,5 +27,6 @@ pub mod plan;
 pub mod state;
 pub mod status;
 pub mod supervisor;
+pub mod upkeep;
 pub mod wan;
 pub mod workloads;

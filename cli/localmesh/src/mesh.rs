@@ -134,6 +134,18 @@ impl Mesh {
         Ok(elapsed)
     }
 
+    /// Waits until the processes of the plan are ready. That ends the start of a cluster that is a member already.
+    pub async fn wait_for_components(&self) {
+        for process in self.plan.processes() {
+            self.progress.lock().step = Some(format!("waiting for {}", process.name));
+            while !self.is_ready(&process.cluster, &process.name).await {
+                sleep(RETRY_INTERVAL).await;
+            }
+        }
+        let first_response_ms = u64::try_from(self.started_at.elapsed().as_millis()).ok();
+        *self.progress.lock() = Progress { step: None, first_response_ms };
+    }
+
     /// Waits for the federation member, then returns whether it has joined a mesh. Members keep this on disk.
     async fn is_joined(&self, cluster: &ClusterPlan) -> Result<bool> {
         let until = Instant::now() + START_TIMEOUT;
@@ -253,14 +265,18 @@ pub fn control_admin_address(cluster: &ClusterPlan) -> SocketAddr {
 }
 
 /// Checks all addresses before the start, since one clear error is better than forty in the logs.
-fn wait_for_free_addresses(plan: &Plan) -> Result<()> {
+///
+/// # Errors
+/// Fails with the first address that is in use.
+pub fn wait_for_free_addresses(plan: &Plan) -> Result<()> {
+    let options = if plan.host.is_some() { "--number or --advertise" } else { "--first-number" };
     let until = Instant::now() + PORT_RELEASE_TIMEOUT;
     while let Some((process, address, kind, reason)) = find_taken_address(plan) {
         if Instant::now() > until {
             bail!(
                 "{address} ({kind}), which {} of {} needs, is not free ({reason}); another program or another mesh \
                  uses it: stop that one (a mesh: `isthmus down --state-dir DIR`), or start this one at other \
-                 addresses with --first-number",
+                 addresses with {options}",
                 process.name,
                 process.cluster
             );
@@ -275,7 +291,10 @@ fn find_taken_address(plan: &Plan) -> Option<(Process, SocketAddr, &'static str,
     // Addresses in a new namespace are always free.
     plan.processes().into_iter().filter(|process| process.network_namespace().is_none()).find_map(|process| {
         let (tcp, udp) = process.role.ports();
-        let at = |port: &u16| SocketAddr::new(process.address, *port);
+        let at = |port: &u16| match plan.host.as_ref().and_then(|host| host.advertise.as_ref()) {
+            Some(public) if *port == ports::GATEWAY => public.listen_address(),
+            _ => SocketAddr::new(process.address, *port),
+        };
         let tcp = tcp.iter().map(|port| (at(port), "TCP", TcpListener::bind(at(port)).err()));
         let udp = udp.iter().map(|port| (at(port), "UDP", UdpSocket::bind(at(port)).err()));
         let (address, kind, reason) =

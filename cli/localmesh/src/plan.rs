@@ -2,6 +2,7 @@
 //! them.
 
 pub mod bookinfo;
+pub mod host;
 pub mod process;
 pub mod workload_spec;
 
@@ -36,6 +37,9 @@ pub struct Plan {
     /// Settings that tests change.
     #[serde(default)]
     pub tuning: Tuning,
+    /// Set if the only cluster is this machine's, in a mesh with other machines.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host: Option<host::HostPlan>,
 }
 
 /// Settings of a local mesh that production does not use.
@@ -286,6 +290,16 @@ impl Plan {
     #[must_use]
     pub fn uses_namespaces(&self) -> bool {
         self.clusters.iter().any(|cluster| cluster.network_mode == NetworkMode::Namespaces)
+    }
+
+    /// Returns the cluster of `isthmus host`, and its settings.
+    ///
+    /// # Errors
+    /// Fails for a mesh of `isthmus up`.
+    pub fn host_cluster(&self) -> anyhow::Result<(&ClusterPlan, &host::HostPlan)> {
+        self.clusters.first().zip(self.host.as_ref()).ok_or_else(|| {
+            anyhow::anyhow!("the state directory has a mesh of `isthmus up`; name another one with --state-dir")
+        })
     }
 
     /// Finds a cluster by name.

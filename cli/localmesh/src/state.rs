@@ -24,6 +24,8 @@ use serde_json::{Value, json};
 
 use crate::plan::{Plan, workload_spec::AddedWorkload};
 
+/// The directory of the cluster that root starts with `isthmus host start`.
+pub const SYSTEM_DIR: &str = "/var/lib/isthmus";
 /// Version of the format of the directory; incremented when an earlier one can no longer be used.
 const FORMAT_VERSION: u64 = 1;
 /// Maximum length of a Unix socket path, in bytes (`sockaddr_un`).
@@ -190,6 +192,32 @@ impl StateDir {
         self.0.join("mesh.json").exists()
     }
 
+    /// Returns the plan of the cluster that `isthmus host start` has created here.
+    ///
+    /// # Errors
+    /// Fails if there is none, or if it cannot be read.
+    pub fn host_plan(&self) -> Result<Plan> {
+        let plan = self.read_plan()?.with_context(|| {
+            format!("this machine has no cluster in {}; `isthmus host start` creates one", self.0.display())
+        })?;
+        plan.host_cluster()?;
+        Ok(plan)
+    }
+
+    /// Says why a command finds no running mesh here.
+    pub(crate) fn not_running(&self) -> anyhow::Error {
+        let dir = self.0.display();
+        match self.read_plan() {
+            Err(error) => error,
+            Ok(Some(Plan { host: Some(_), .. })) => {
+                anyhow!("the cluster in {dir} is stopped; start it with `isthmus host start`")
+            }
+            Ok(_) => anyhow!(
+                "no mesh is running in {dir}; start one with `isthmus up`, or name its directory with --state-dir"
+            ),
+        }
+    }
+
     /// Returns true if a mesh runs here now.
     #[must_use]
     pub fn is_running(&self) -> bool {
@@ -200,7 +228,13 @@ impl StateDir {
     /// Reads the plan of an earlier run; `None` if there was none.
     fn read_plan(&self) -> Result<Option<Plan>> {
         let path = self.0.join("mesh.json");
-        let Ok(bytes) = fs::read(&path) else { return Ok(None) };
+        let bytes = match fs::read(&path) {
+            Ok(bytes) => bytes,
+            Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {
+                bail!("{} belongs to another user; run this command with sudo", self.0.display())
+            }
+            Err(_) => return Ok(None),
+        };
         let damaged = || {
             anyhow!(
                 "{} is truncated or changed, so the mesh in its directory is unknown; remove the directory, or name \

@@ -13,6 +13,7 @@ mod cluster_domain;
 mod completion;
 mod confirmation;
 mod failover;
+mod host;
 mod inject;
 mod install;
 mod link;

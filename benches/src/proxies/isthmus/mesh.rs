@@ -69,7 +69,7 @@ impl<'a> Mesh<'a> {
         let names: Vec<_> = clusters.iter().map(|cluster| cluster.name.as_str()).collect();
         let directory = workspace.empty_directory(&format!("{}-{}", build.name, names.join("-")))?;
         let tuning = Tuning { log: "warn".to_owned(), ..Tuning::default() };
-        let plan = Plan { mesh: MESH_DOMAIN.parse()?, clusters, tuning };
+        let plan = Plan { mesh: MESH_DOMAIN.parse()?, clusters, tuning, host: None };
         let state = StateDir::new(&directory.join("state"))?;
         config_files::write(&plan, &state)?;
         for cluster in &plan.clusters {

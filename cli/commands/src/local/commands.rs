@@ -22,6 +22,13 @@ const DOWN_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Runs `isthmus down`.
 pub async fn down(state: &StateDir) -> Result<()> {
+    let pid = stop_mesh(state).await?;
+    stdout::write_line(format_args!("the mesh has stopped (process {pid})"));
+    Ok(())
+}
+
+/// Stops a running mesh, and returns the id that its process had.
+pub async fn stop_mesh(state: &StateDir) -> Result<String> {
     let response = command_socket::send_command(state, &MeshCommand::Down).await?;
     let deadline = tokio::time::Instant::now() + DOWN_TIMEOUT;
     // `isthmus up` holds the lock until its last process has ended.
@@ -31,8 +38,7 @@ pub async fn down(state: &StateDir) -> Result<()> {
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    stdout::write_line(format_args!("the mesh has stopped (process {})", table::field(&response, "pid")));
-    Ok(())
+    Ok(table::field(&response, "pid"))
 }
 
 /// Runs `isthmus status`.

@@ -148,7 +148,7 @@ async fn run_until_stopped(mesh: &Mesh, up: &UpArgs, stop: &mut ShutdownSignal, 
 }
 
 /// Prints a line for each process that exited and will be restarted, unless the live view shows it.
-async fn print_restarts(mut events: broadcast::Receiver<Event>, is_plain: bool) {
+pub async fn print_restarts(mut events: broadcast::Receiver<Event>, is_plain: bool) {
     loop {
         match events.recv().await {
             Ok(Event::Exited { process, reason, delay_ms }) if is_plain => {

@@ -18,13 +18,17 @@ use crate::{
 pub fn build(plan: &Plan, state: &StateDir, process: &Process) -> Option<Value> {
     let cluster = plan.cluster(process.cluster.as_str())?;
     let builder = ConfigBuilder { plan, cluster, state };
-    Some(match process.role {
+    let mut config = match process.role {
         Role::Control => builder.control(process),
         Role::Federation => builder.federation(process),
         Role::Gateway => builder.gateway(process),
         Role::Proxy => builder.proxy(process, cluster.workload(process.name.strip_suffix(".sidecar")?)?),
         Role::App => builder.app(process, cluster.workload(&process.name)?),
-    })
+    };
+    if let Some(host) = &plan.host {
+        super::host::adapt(host, process.role, config.as_object_mut()?);
+    }
+    Some(config)
 }
 
 struct ConfigBuilder<'a> {

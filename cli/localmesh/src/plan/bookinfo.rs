@@ -41,7 +41,7 @@ pub fn plan(clusters: u8, first_number: u8) -> Result<Plan, InvalidName> {
         .enumerate()
         .map(|(index, name)| cluster(name, index, first_number))
         .collect::<Result<_, _>>()?;
-    Ok(Plan { mesh: MESH_DOMAIN.parse()?, clusters, tuning: Tuning::default() })
+    Ok(Plan { mesh: MESH_DOMAIN.parse()?, clusters, tuning: Tuning::default(), host: None })
 }
 
 /// Creates clusters of only control, a federation member and a gateway. Those beyond the regions of the demo are named
@@ -55,7 +55,7 @@ pub fn without_workloads(clusters: u8, first_number: u8) -> Result<Plan, Invalid
         Ok(ClusterPlan { workloads: vec![], ..cluster(&name, index, first_number)? })
     };
     let clusters = (0..usize::from(clusters)).map(bare_cluster).collect::<Result<_, InvalidName>>()?;
-    Ok(Plan { mesh: MESH_DOMAIN.parse()?, clusters, tuning: Tuning::default() })
+    Ok(Plan { mesh: MESH_DOMAIN.parse()?, clusters, tuning: Tuning::default(), host: None })
 }
 
 /// Adds a witness: a cluster with only control and a federation member, whose purpose is its vote.

@@ -58,6 +58,7 @@ pub(super) fn remove_sidecar(state: &StateDir, workload: &AddedWorkload) -> Resu
         state.process_dir(cluster, &sidecar),
         state.process_config(cluster, &sidecar),
         state.log_file(cluster, &sidecar),
+        state.log_file(cluster, &sidecar).with_extension("log.1"),
         state.access_log(cluster, &workload.name),
     ];
     paths.iter().try_for_each(|path| remove(path))

@@ -1,0 +1,45 @@
+//! What the control plane knows of the workloads of `isthmus expose` and `forward`.
+
+use isthmus_client::admin;
+use isthmus_core::name::{HostScope, ServiceName};
+use isthmus_localmesh::{
+    mesh::control_admin_address,
+    plan::{Plan, workload_spec::AddedWorkload},
+};
+use serde_json::Value;
+
+use crate::json::{list_at, text_at};
+
+/// Returns whether a server passes its health check, or `None` if control does not know.
+pub async fn is_healthy(plan: &Plan, workload: &AddedWorkload) -> Option<bool> {
+    let spec = &workload.spec;
+    let rows = query(plan, workload, &format!("/api/endpoints?service={}/{}", spec.namespace, spec.name)).await?;
+    let is_own =
+        |row: &&Value| text_at(row, "/cluster") == spec.cluster.as_str() && text_at(row, "/endpoint") == workload.name;
+    list_at(&rows, "").iter().find(is_own).map(|row| text_at(row, "/state") == "ready")
+}
+
+/// Returns the destinations (`host:port`) of a workload's local ports that its cluster does not know.
+pub async fn unknown_destinations(plan: &Plan, workload: &AddedWorkload) -> Vec<String> {
+    let Some(forwards) = workload.spec.sidecar.get("forwards") else { return vec![] };
+    let Some(services) = query(plan, workload, "/api/services").await else { return vec![] };
+    let unknown = |forward: &Value| {
+        let host = text_at(forward, "/host");
+        let port = forward.get("port")?.to_string();
+        let (name, scope) = ServiceName::from_host(host)?;
+        let is_port =
+            |text: &Value| text_at(text, "").split(|c: char| !c.is_ascii_digit()).any(|number| number == port);
+        let is_destination = |row: &Value| {
+            text_at(row, "/service") == name.to_string()
+                && (scope == HostScope::Cluster || row.get("clusterset") == Some(&Value::Bool(true)))
+                && list_at(row, "/ports").iter().any(is_port)
+        };
+        (!list_at(&services, "").iter().any(is_destination)).then(|| format!("{host}:{port}"))
+    };
+    list_at(forwards, "").iter().filter_map(unknown).collect()
+}
+
+async fn query(plan: &Plan, workload: &AddedWorkload, path: &str) -> Option<Value> {
+    let control = control_admin_address(plan.cluster(workload.spec.cluster.as_str())?);
+    admin::get_json(control, path).await.ok().map(isthmus_output::table::unwrap_list)
+}

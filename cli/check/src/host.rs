@@ -1,0 +1,94 @@
+//! Checks a machine that is a cluster: its processes, its place in the mesh, its configuration, and the workloads of
+//! `isthmus expose` and `forward`.
+
+use std::net::SocketAddr;
+
+use anyhow::Result;
+use isthmus_access::{
+    json::{list_at, text_at},
+    stored_workloads::{is_healthy, unknown_destinations},
+};
+use isthmus_client::admin;
+use isthmus_core::ports;
+use isthmus_localmesh::{
+    command_socket::{MeshCommand, send_command},
+    mesh::{control_admin_address, federation_admin_address},
+    plan::{Plan, workload_spec::AddedWorkload},
+    state::StateDir,
+    status::{ProcessStatus, Status},
+};
+use isthmus_output::table::unwrap_list;
+use serde_json::Value;
+
+use crate::{
+    certificates, clock,
+    finding::{Finding, shorten},
+    mesh_status::{self, MeshStatus},
+};
+
+pub async fn findings(state: &StateDir) -> Result<Vec<Finding>> {
+    let plan = state.host_plan()?;
+    let (cluster, _) = plan.host_cluster()?;
+    if !state.is_running() {
+        return Ok(vec![Finding::error("Processes", "the cluster is stopped").remedy("run `isthmus host start`")]);
+    }
+    let status: Status = serde_json::from_value(send_command(state, &MeshCommand::Status).await?)?;
+    let mut findings = vec![];
+    for process in status.clusters.iter().flat_map(|cluster| &cluster.processes) {
+        let remedy = format!("see why in {}", state.log_file(&process.cluster, &process.name).display());
+        findings.extend(process_finding(process).await.map(|finding| finding.remedy(remedy)));
+    }
+    if findings.is_empty() {
+        findings.push(Finding::ok("Processes", "all are ready, and renew their certificates in time"));
+    }
+    let control = control_admin_address(cluster);
+    let mesh = MeshStatus {
+        member: query(federation_admin_address(cluster), "/status").await,
+        clusters: query(control, "/api/clusters").await,
+        ..MeshStatus::default()
+    };
+    findings.extend(mesh_status::findings(&mesh, &Default::default()));
+    for row in list_at(&query(control, "/api/config").await.unwrap_or_default(), "") {
+        let file = text_at(row, "/file");
+        let remedy = format!("correct {}", state.config_dir(&cluster.name).join(file).display());
+        let errors = list_at(row, "/errors").iter();
+        findings.extend(errors.map(|error| mesh_status::config_finding(row, file, error).remedy(&remedy)));
+    }
+    for workload in state.added_workloads()? {
+        findings.extend(workload_findings(&plan, &workload).await);
+    }
+    Ok(findings)
+}
+
+/// A process that does not answer has a finding of its own.
+async fn query(address: SocketAddr, path: &str) -> Option<Value> {
+    admin::get_json(address, path).await.ok().map(unwrap_list)
+}
+
+async fn process_finding(process: &ProcessStatus) -> Option<Finding> {
+    if process.ready != Some(true) {
+        let exit = process.last_exit.as_deref().map(|exit| format!("; it last ended with {}", shorten(exit)));
+        return Some(Finding::error("Processes", format!("{} is not ready{}", process.name, exit.unwrap_or_default())));
+    }
+    let rows = query(SocketAddr::new(process.address, ports::ADMIN), "/certificates").await?;
+    let mut leaves = list_at(&rows, "").iter().filter(|row| text_at(row, "/certificate") != "authority");
+    leaves.find_map(|row| certificates::overdue_finding(&process.name, row, clock::now()))
+}
+
+async fn workload_findings(plan: &Plan, workload: &AddedWorkload) -> Vec<Finding> {
+    let subject = format!("Workload {}", workload.name);
+    let unknown = |destination| {
+        Finding::warning(&subject, format!("a local port leads to {destination}, which is not a service"))
+            .remedy("export that service to this cluster; `isthmus services` lists the known ones")
+    };
+    let mut findings: Vec<_> = unknown_destinations(plan, workload).await.into_iter().map(unknown).collect();
+    findings.extend(match is_healthy(plan, workload).await {
+        Some(true) => Some(Finding::ok(&subject, "its server is healthy")),
+        Some(false) => Some(
+            Finding::error(&subject, "its server fails the health check")
+                .remedy("start the server at the address that `isthmus expose` lists"),
+        ),
+        None => None,
+    });
+    findings
+}

@@ -1,0 +1,33 @@
+//! This machine as a cluster of a mesh. It runs by the mechanism of `isthmus up`, with a plan of one cluster.
+//!
+//! | module | content |
+//! | --- | --- |
+//! | `settings` | pure: the plan, from the options and the token |
+//! | `membership` | starts or joins a mesh, before anything is installed |
+//! | `service` | runs the cluster under systemd, or in the background |
+//! | `start`, `serve`, `leave` | the commands of these names |
+
+mod leave;
+mod membership;
+mod serve;
+mod service;
+mod settings;
+mod start;
+
+use anyhow::Result;
+use isthmus_args::HostCommand;
+use isthmus_localmesh::state::StateDir;
+
+/// Runs a subcommand of `isthmus host`.
+pub async fn run(state: &StateDir, command: HostCommand) -> Result<()> {
+    isthmus_runtime::disk::create_private_files();
+    match command {
+        HostCommand::Start(args) => start::run(state, &args).await,
+        HostCommand::Stop => {
+            state.host_plan()?;
+            service::Service::detect(state).stop(state).await
+        }
+        HostCommand::Leave { force, .. } => leave::run(state, force).await,
+        HostCommand::Serve => serve::run(state).await,
+    }
+}

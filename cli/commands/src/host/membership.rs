@@ -1,0 +1,73 @@
+//! Makes a new cluster a member of a mesh. Only control and the federation member run meanwhile, as children of the
+//! command. So the token is never stored, and nothing is installed before the mesh has accepted it.
+
+use std::{fs, time::Duration};
+
+use anyhow::{Context, Result, anyhow};
+use isthmus_base::membership::Token;
+use isthmus_client::federation;
+use isthmus_localmesh::{
+    config_files::{self, prometheus},
+    mesh::{federation_admin_address, wait_for_free_addresses},
+    plan::{ClusterPlan, Plan, process::Role},
+    state::StateDir,
+    supervisor::{Event, Supervisor},
+};
+use tokio::time::{sleep, timeout};
+
+use crate::{local::isthmus_binary, shutdown::ShutdownSignal};
+
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
+
+/// Creates the cluster's state, and joins the token's mesh or starts a new one. A failure leaves no files.
+pub async fn create(state: &StateDir, plan: &Plan, token: Option<&Token>, stop: &mut ShutdownSignal) -> Result<()> {
+    let _lock = state.lock()?;
+    let result = create_locked(state, plan, token, stop).await;
+    if result.is_err() {
+        for directory in ["clusters", "logs"] {
+            let _ = fs::remove_dir_all(state.path().join(directory));
+        }
+        for file in [prometheus::CONFIG_FILE, prometheus::RULES_FILE, "lock"] {
+            let _ = fs::remove_file(state.path().join(file));
+        }
+        let _ = fs::remove_dir(state.path());
+    }
+    result
+}
+
+async fn create_locked(state: &StateDir, plan: &Plan, token: Option<&Token>, stop: &mut ShutdownSignal) -> Result<()> {
+    let (cluster, _) = plan.host_cluster()?;
+    wait_for_free_addresses(plan)?;
+    config_files::write(plan, state)?;
+    let mut processes = plan.processes();
+    processes.retain(|process| process.role != Role::Gateway);
+    let supervisor = Supervisor::start(isthmus_binary()?, state.clone(), processes);
+    let mut events = supervisor.events();
+    let result = tokio::select! {
+        result = enter(cluster, token) => result,
+        Ok(Event::Exited { process, reason, .. }) = events.recv() => Err(anyhow!("{} ended: {reason}", process.name)),
+        () = stop.received() => Err(anyhow!("interrupted")),
+    };
+    let result = result.and_then(|()| state.record_plan(plan));
+    supervisor.stop().await;
+    result.map(drop)
+}
+
+/// Joins the token's mesh, or starts a new one. A cluster that is a member already takes only the token's addresses.
+pub async fn enter(cluster: &ClusterPlan, token: Option<&Token>) -> Result<()> {
+    let member = federation_admin_address(cluster);
+    let started = async {
+        while federation::status(member).await.is_err() {
+            sleep(POLL_INTERVAL).await;
+        }
+    };
+    timeout(START_TIMEOUT, started).await.context("the federation member does not start")?;
+    match token {
+        Some(token) => federation::join(member, &token.encode(), &[])
+            .await
+            .map(drop)
+            .map_err(|error| anyhow!("{} has not joined mesh {}: {}", cluster.name, token.mesh, error.root_cause())),
+        None => federation::bootstrap(member, &[]).await.map(drop),
+    }
+}

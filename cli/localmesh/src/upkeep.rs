@@ -1,0 +1,70 @@
+//! What a cluster needs to run for years: logs of bounded size, and enrolments that have not expired.
+
+use std::{
+    fs::{self, File},
+    io,
+    path::Path,
+    time::{Duration, SystemTime},
+};
+
+use crate::{config_files, mesh::Mesh};
+
+const INTERVAL: Duration = Duration::from_secs(10);
+/// A larger log is moved to `NAME.log.1`, which replaces the one before.
+const MAX_LOG_BYTES: u64 = 8 << 20;
+/// A process whose certificate has expired needs its enrolment again.
+const RENEW_AFTER: Duration = Duration::from_secs(3600);
+
+/// Runs for ever. A step that fails is passed to `report`, and is tried again.
+pub async fn run(mesh: &Mesh, report: impl Fn(anyhow::Error)) {
+    // Only the wall clock counts the time for which the machine was suspended.
+    let mut renewed = SystemTime::now();
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        for process in mesh.supervisor.processes() {
+            let log = mesh.state.log_file(&process.cluster, &process.name);
+            if let Err(error) = rotate(&log, MAX_LOG_BYTES) {
+                report(anyhow::Error::new(error).context(format!("cannot rotate {}", log.display())));
+            }
+        }
+        if renewed.elapsed().is_ok_and(|age| age < RENEW_AFTER) {
+            continue;
+        }
+        let plan = &mesh.plan.clone().with_added(&mesh.workloads().list());
+        match plan.clusters.iter().try_for_each(|cluster| config_files::renew_enrolments(plan, cluster, &mesh.state)) {
+            Ok(()) => renewed = SystemTime::now(),
+            Err(error) => report(error),
+        }
+    }
+}
+
+/// Copies and truncates, because the process keeps its log open.
+fn rotate(log: &Path, max_bytes: u64) -> io::Result<()> {
+    if !fs::metadata(log).is_ok_and(|metadata| metadata.len() > max_bytes) {
+        return Ok(());
+    }
+    // On a full disk the copy fails, and the log has to shrink all the more.
+    let copied = fs::copy(log, log.with_extension("log.1"));
+    File::create(log)?;
+    copied.map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+
+    use super::*;
+
+    #[test]
+    fn a_large_log_starts_anew_while_its_process_keeps_writing() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("db.sidecar.log");
+        let mut log = File::options().create(true).append(true).open(&path).unwrap();
+        for line in ["first\n", "second\n", "new\n"] {
+            log.write_all(line.as_bytes()).unwrap();
+            rotate(&path, 4).unwrap();
+        }
+        assert_eq!(fs::read_to_string(&path).unwrap(), "new\n");
+        assert_eq!(fs::read_to_string(dir.path().join("db.sidecar.log.1")).unwrap(), "second\n");
+    }
+}
