@@ -45,7 +45,15 @@ Priority: optional
 Description: service mesh across clusters that share no private keys
  The command isthmus installs and operates the mesh on Kubernetes, and runs
  a mesh of several clusters on this machine. It also contains the mesh's
- components. The package starts no service.
+ components. The package starts no service; `isthmus host start` installs one.
+"""
+# The scripts act only on a machine where `isthmus host start` has installed the service.
+SCRIPT = """\
+#!/bin/sh
+set -e
+if [ "$1" = {action} ] && [ -z "${{DPKG_ROOT:-}}" ] && [ -d /run/systemd/system ] && [ -f /etc/systemd/system/isthmus.service ]; then
+    systemctl {verb} isthmus.service || true
+fi
 """
 
 
@@ -121,6 +129,8 @@ def write_debian_package(release: Release, binaries: Binaries, manual: Manual, d
     sums = [f"{hashlib.md5(content, usedforsecurity=False).hexdigest()}  {name}\n" for name, content in contents.items()]
     files["DEBIAN/control"] = File(control.encode())
     files["DEBIAN/md5sums"] = File("".join(sums).encode())
+    files["DEBIAN/postinst"] = File(SCRIPT.format(action="configure", verb="try-restart").encode(), 0o755)
+    files["DEBIAN/prerm"] = File(SCRIPT.format(action="remove", verb="stop").encode(), 0o755)
     root = binaries.folder / "package"
     tree.write(files, root)
     options = ["--root-owner-group", "-Zgzip", f"-z{release.gzip_level}"]
