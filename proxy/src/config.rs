@@ -97,6 +97,13 @@ pub struct Config {
     /// sidecar. `*` stands for all.
     #[serde(default)]
     pub application_users: Vec<String>,
+    /// A Unix socket that hands out connections to the application, which then needs no address in the sidecar's network.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub application_socket: Option<PathBuf>,
+    /// If false, the sidecar of a host takes no TCP port for each service, and serves their addresses only through CONNECT.
+    /// None: true.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service_listeners: Option<bool>,
     /// The socket of the SPIFFE Workload API. None: `workload.sock` in the state directory on a host, and none in a pod.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub workload_api_socket: Option<PathBuf>,

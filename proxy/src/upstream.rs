@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `connect`, `inner_protocol`, `preface` | inner connections over mTLS, and the frame that each side sends first |
 //! | `dial` | plaintext connections to the application and to destinations outside the mesh |
+//! | `application_socket` | connections to a program of `isthmus run` |
 //! | `istio` | how a pod of Istio's is reached |
 //! | `own_address` | the source address of connections to other workloads, on hosts |
 //! | `pool` | idle connections, and connections to remote clusters |
@@ -12,6 +13,7 @@
 //! | `endpoint_stats` | open requests and outlier state of endpoints |
 //! | `path` | the state of the paths to remote clusters |
 
+pub(crate) mod application_socket;
 pub(crate) mod circuit_breaker;
 pub(crate) mod cluster;
 pub(crate) mod connect;

@@ -148,6 +148,8 @@ pub fn parse_config(
                 probes: probes.unwrap_or_default().0,
                 drain_deadline_seconds: drain.unwrap_or(DRAIN_DEADLINE_SECONDS),
                 application_users: vec![],
+                application_socket: None,
+                service_listeners: None,
                 workload_api_socket: environment.get("ISTHMUS_WORKLOAD_API_SOCKET").map(PathBuf::from),
                 application_metrics,
                 stats_eviction_seconds,

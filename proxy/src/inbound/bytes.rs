@@ -21,6 +21,7 @@ use crate::{
     },
     security::{self, Permit, Reason},
     telemetry::{Record, details::Upstream},
+    upstream::application_socket,
     worker::Worker,
 };
 
@@ -139,7 +140,9 @@ struct Server {
 impl Server {
     async fn connect(worker: &Worker, application: &Application) -> Self {
         let began = Instant::now();
-        Self { began, stream: application.dial.connect(worker.shared.network()).await.map(Rewind::new) }
+        let stream =
+            application_socket::connect(&worker.shared.config, worker.shared.network(), application.dial).await;
+        Self { began, stream: stream.map(Rewind::new) }
     }
 }
 

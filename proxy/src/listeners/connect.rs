@@ -3,21 +3,24 @@
 
 use std::{
     io,
+    net::{SocketAddr, SocketAddrV4},
     rc::Rc,
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use isthmus_core::{
+    mcs::PortProtocol,
     model::port_protocol,
     name::HostScope,
     request::{response_flag::ResponseFlag, route::split_authority},
+    service_address,
     statement::Protocol,
 };
 use isthmus_http::{Body, Request, Response, Rewind};
 use tokio::net::TcpStream;
 
-use super::{serve_client, serve_outbound_http, silent};
+use super::{frontends, serve_client, serve_outbound_http, silent};
 use crate::{
     outbound::{
         ClientEntry, block_connect, is_mesh_host, pod, refuse_connect,
@@ -49,6 +52,19 @@ pub(super) async fn serve(worker: Rc<Worker>, downstream: Rc<Downstream>, reques
     let Some(port) = port else {
         return refuse(ResponseFlag::DownstreamProtocolError, "CONNECT needs host:port");
     };
+    if let Some(address) = address_of_service(&worker, &target) {
+        let address = (address, PortProtocol::Tcp);
+        // It is never dialled, because a server of this machine may listen on that port of all addresses.
+        if worker.shared.snapshot.load().frontends.get(&address).is_none() {
+            return refuse(ResponseFlag::NoRouteFound, "no service has this address and port");
+        }
+        let (tunnel, response) = Tunnel::open(request.body);
+        tokio::task::spawn_local(downstream.carry(async move {
+            let _in_flight = worker.shared.in_flight.enter();
+            frontends::serve(Rc::clone(&worker), address, tunnel).await;
+        }));
+        return response;
+    }
     match pod::by_host(&worker, host, port).await {
         Some(Ok(pod)) => return Box::pin(connect_to_pod(worker, pod, &target, downstream, request.body)).await,
         Some(Err((flag, detail))) => return refuse(flag, &detail),
@@ -79,6 +95,15 @@ pub(super) async fn serve(worker: Rc<Worker>, downstream: Rc<Downstream>, reques
     let (tunnel, response) = Tunnel::open(request.body);
     tokio::task::spawn_local(downstream.carry(serve_external(worker, target, tunnel, server)));
     response
+}
+
+/// Returns the target if it is among the addresses that the sidecar of a host gives to services and pods.
+fn address_of_service(worker: &Worker, target: &str) -> Option<SocketAddr> {
+    let address: SocketAddrV4 = target.parse().ok()?;
+    let [.., index] = address.ip().octets();
+    let config = &worker.shared.config;
+    let own = service_address::on_workload(config.common.address, index.into())?;
+    (config.capture.is_none() && own == *address.ip()).then_some(address.into())
 }
 
 /// Opens a connection to one pod, and returns the response: 200 with the tunnel, or the reason why there is none.

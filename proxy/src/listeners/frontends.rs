@@ -10,7 +10,7 @@ use std::{
 use isthmus_core::{mcs::PortProtocol, name::HostScope};
 use isthmus_http::Transport;
 use isthmus_runtime::{drain::Drain, listen};
-use tokio::{net::TcpStream, task::JoinHandle};
+use tokio::task::JoinHandle;
 
 use super::{
     accept,
@@ -105,6 +105,9 @@ impl Listeners {
             let serve = |socket| udp::serve(Rc::clone(&self.worker), socket, key, self.flow_limits.clone());
             return Ok(sockets.into_iter().map(serve).map(tokio::task::spawn_local).collect());
         }
+        if self.worker.shared.config.service_listeners == Some(false) {
+            return Ok(vec![]);
+        }
         let listeners = if is_in_pod {
             listen::tcp_all_interfaces(address.port(), false)?
         } else {
@@ -127,7 +130,8 @@ impl Listeners {
     }
 }
 
-async fn serve(worker: Rc<Worker>, address: ListenAddress, client: TcpStream) {
+/// Serves a connection to the address of a service or pod.
+pub(super) async fn serve(worker: Rc<Worker>, address: ListenAddress, client: impl Transport + 'static) {
     let frontend = worker.shared.snapshot.load().frontends.get(&address).cloned();
     let state = match frontend.as_deref() {
         Some(Frontend { service, port, pod: Some(name) }) => {

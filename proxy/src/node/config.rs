@@ -75,6 +75,8 @@ impl Config {
             // The agent says when a pod ends.
             drain_deadline_seconds: u32::MAX,
             application_users: vec![],
+            application_socket: None,
+            service_listeners: None,
             workload_api_socket: None,
             application_metrics: None,
             stats_eviction_seconds: None,

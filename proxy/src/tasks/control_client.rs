@@ -34,7 +34,7 @@ use crate::{
     config::Config,
     snapshot::{Builder, ServiceState},
     telemetry::Metrics,
-    upstream::cluster::RequestCounts,
+    upstream::{application_socket, cluster::RequestCounts, dial::Dial},
     worker::Shared,
 };
 
@@ -120,7 +120,8 @@ pub(crate) async fn register(config: Config, readiness: Readiness, reporter: Rep
     let network = Network::default();
     let mut last = None;
     loop {
-        let probe = tokio::time::timeout(PROBE_TIMEOUT, network.connect(application));
+        let connecting = application_socket::connect(&config, &network, Dial::application(application, None, None));
+        let probe = tokio::time::timeout(PROBE_TIMEOUT, connecting);
         let is_ready = match &config.probe_path {
             Some(path) => crate::inbound::probes::answers(application, path).await,
             None => probe.await.is_ok_and(|connected| connected.is_ok()),

@@ -170,6 +170,8 @@ impl Cluster {
             forwards: vec![],
             access_log: AccessLog { format: Format::Off, path: None },
             application_users: vec![],
+            application_socket: None,
+            service_listeners: None,
             workload_api_socket: None,
             application_metrics: None,
             stats_eviction_seconds: None,

@@ -11,6 +11,7 @@ use super::istio;
 use crate::{
     telemetry::metadata,
     upstream::{
+        application_socket,
         dial::{Dial, SourceAddress},
         inner_protocol::InnerProtocol,
         istio::IstioHop,
@@ -32,7 +33,7 @@ pub(crate) async fn connect_by_address(
         if let Some(hop) = is_outbound.then(|| istio_hop_to(shared, dial.to)).flatten() {
             return Box::pin(istio::connect(worker, dial.to, &hop, content)).await;
         }
-        let stream = dial.connect(shared.network()).await?;
+        let stream = application_socket::connect(&shared.config, shared.network(), dial).await?;
         let peer = Peer::new(None, None, Metadata::default()).reached_by(&stream, String::new());
         return Ok((Box::new(stream), peer));
     };
