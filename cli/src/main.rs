@@ -51,6 +51,8 @@ fn dispatch(cli: Cli) -> anyhow::Result<()> {
             isthmus_commands::run(command, contexts, state, program::VERSION)
         }
         Command::Role(role) => roles::run(role),
+        Command::Run(args) => isthmus_run::launch(&state.resolve()?, &args),
+        Command::RunRelay { request } => isthmus_run::relay(&request),
         Command::Capture(args) => capture::run(&args),
         Command::Wait(options) => block_on(wait::run(&options)),
         Command::CniPlugin => cni_plugin::run(),

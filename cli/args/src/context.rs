@@ -50,6 +50,7 @@ impl ContextArgs {
         let reason = match command {
             _ if !self.is_given() => return Ok(()),
             Command::Up(_) => "it starts a mesh on this machine; `isthmus install` installs one on Kubernetes",
+            Command::Run(_) => "it runs a program in the mesh on this machine",
             Command::Down => "it stops the mesh on this machine; `isthmus uninstall` removes one from Kubernetes",
             Command::Link(LinkCommand::Network(_)) => "it changes the emulated network of a mesh on this machine",
             Command::Host(_) | Command::Expose(_) | Command::Forward(_) => "it changes a cluster on this machine",

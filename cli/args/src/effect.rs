@@ -87,6 +87,8 @@ impl Command {
             Self::Link(_) => Effect::Other,
             // These choose their mesh by themselves. `uninstall` asks once it knows what it would delete.
             Self::Up(_)
+            | Self::Run(_)
+            | Self::RunRelay { .. }
             | Self::Down
             | Self::Installation(_)
             | Self::Check(_)

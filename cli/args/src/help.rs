@@ -8,7 +8,7 @@ use crate::{Cli, global::GLOBAL_OPTIONS};
 
 /// Tasks, and the commands for each. A test compares them with the commands that exist.
 pub const GROUPS: [(&str, &[&str]); 11] = [
-    ("Try it locally", &["up", "down"]),
+    ("Try it locally", &["up", "run", "down"]),
     ("Install", &["install", "upgrade", "uninstall", "migrate", "inject", "node"]),
     ("Join clusters", &["token", "join", "bootstrap", "federation", "trust"]),
     ("Add a machine", &["host", "expose", "forward"]),

@@ -5,7 +5,7 @@
 //! | `top_level` | the commands directly below `isthmus` |
 //! | `help` | the top-level help, with commands grouped by purpose |
 //! | `cluster`, `dashboard`, `diagnostics`, `expose`, `failover`, `federation`, `host`, `inspect`, `install`, `link`, `local`, `migrate`, `node`, `rollout`, `roles`, `trust` | groups of commands |
-//! | `capture`, `inject`, `tap` | options of one command each |
+//! | `capture`, `inject`, `run`, `tap` | options of one command each |
 //! | `global`, `context` | `--context` and `--kubeconfig`; the commands that accept them |
 //! | `effect`, `confirm` | which commands only read, and which ask before they act; `--yes` |
 //! | `completion` | names that the shell completes |
@@ -37,6 +37,7 @@ mod migrate;
 mod node;
 mod roles;
 mod rollout;
+mod run;
 mod service_name;
 mod tap;
 mod top_level;
@@ -66,6 +67,7 @@ pub use migrate::{MigrateBackArgs, MigrateCheckArgs, MigrateCommand, MigrateFini
 pub use node::NodeCommand;
 pub use roles::{FederationArgs, ProxyArgs, RoleCommand};
 pub use rollout::{RolloutCommand, SkipArgs};
+pub use run::RunArgs;
 pub use service_name::parse_service;
 pub use tap::TapArgs;
 pub use top_level::{Cli, Command, ListCommand, TraceArgs, VersionArgs};

@@ -90,6 +90,9 @@ fn path_from_env(variable: &str) -> Option<PathBuf> {
 
 #[derive(Debug, Args)]
 pub struct UpArgs {
+    /// A file with the clusters and programs to start in place of the demo.
+    #[arg(short, long, conflicts_with_all = ["clusters", "no_workloads", "no_ingress"])]
+    pub file: Option<PathBuf>,
     /// Start this many clusters: up to 9, or up to 50 with --no-workloads.
     #[arg(long, value_name = "NUMBER", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=50))]
     pub clusters: u8,

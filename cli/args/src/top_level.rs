@@ -6,8 +6,8 @@ use isthmus_output::OutputArgs;
 use crate::{
     AnalyzeArgs, AuthzCommand, CaptureArgs, ClusterCommand, ContextArgs, DashboardArgs, DiagnosticsCommand,
     ExplainArgs, ExposeArgs, FailoverCommand, FederationCommand, ForwardArgs, HostCommand, InjectArgs, InstallCommand,
-    LinkCommand, MigrateCommand, NodeCommand, ProxyConfigArgs, QueryArgs, RoleCommand, RolloutCommand, ServiceCommand,
-    ServicesArgs, StateDirArg, TrafficArgs, TrustCommand, UpArgs, WaitArgs,
+    LinkCommand, MigrateCommand, NodeCommand, ProxyConfigArgs, QueryArgs, RoleCommand, RolloutCommand, RunArgs,
+    ServiceCommand, ServicesArgs, StateDirArg, TrafficArgs, TrustCommand, UpArgs, WaitArgs,
     completion::{complete_service, complete_workload},
 };
 
@@ -34,11 +34,22 @@ pub struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Start a mesh of several clusters on this machine, with a demo application.
+    /// Start a mesh of several clusters on this machine, with a demo application or your own.
     ///
     /// Shows the state of the mesh until Ctrl-C stops it. With --detach, the mesh keeps running in the background.
     /// The default of --state-dir is ~/.local/state/isthmus.
     Up(UpArgs),
+    /// Run a program as a workload of the mesh on this machine.
+    ///
+    /// The program gets an identity, a sidecar, the names of the mesh and ports of its own, without root. With --port it
+    /// gets a Service. All of that ends with the program, whose exit status is that of this command.
+    Run(RunArgs),
+    /// Connect a program with its sidecar; `isthmus run` starts this.
+    #[command(hide = true)]
+    RunRelay {
+        /// What the program needs, as JSON.
+        request: String,
+    },
     /// Stop the mesh on this machine.
     Down,
     /// Show the health of a mesh, on this machine or on Kubernetes.

@@ -83,6 +83,8 @@ async fn dispatch(command: Command, contexts: ContextArgs, state: StateDirArg, b
         }
         // The program runs these itself.
         Command::Role(_)
+        | Command::Run(_)
+        | Command::RunRelay { .. }
         | Command::Capture(_)
         | Command::Wait(_)
         | Command::CniPlugin

@@ -10,7 +10,11 @@ use std::{
 use futures_util::future::join_all;
 use http_body_util::Full;
 use isthmus_client::admin;
-use isthmus_core::ports;
+use isthmus_core::{
+    name::{ClusterName, ServiceName},
+    ports,
+};
+use serde::Deserialize;
 use serde_json::Value;
 
 use crate::{
@@ -110,7 +114,22 @@ async fn fetch_rows(cluster: &ClusterPlan, path: &str) -> Vec<Value> {
     serde_json::from_slice(&response.body).unwrap_or_default()
 }
 
-async fn config_errors(cluster: &ClusterPlan) -> Vec<String> {
+/// An endpoint as a control plane lists it.
+#[derive(Deserialize)]
+pub struct EndpointRow {
+    pub(crate) cluster: ClusterName,
+    pub(crate) endpoint: String,
+    state: String,
+}
+
+/// Returns the endpoints of a service that the clients in a cluster can call now.
+pub async fn ready_endpoints(cluster: &ClusterPlan, service: &ServiceName) -> Vec<EndpointRow> {
+    let rows = fetch_rows(cluster, &format!("/api/endpoints?service={service}")).await;
+    let rows = rows.into_iter().filter_map(|row| serde_json::from_value::<EndpointRow>(row).ok());
+    rows.filter(|row| ["ready", "usable"].contains(&row.state.as_str())).collect()
+}
+
+pub(crate) async fn config_errors(cluster: &ClusterPlan) -> Vec<String> {
     let files = fetch_rows(cluster, "/api/config").await;
     let errors = files.iter().filter_map(|file| file.get("errors")?.as_array()).flatten();
     errors.map(format_config_error).collect()

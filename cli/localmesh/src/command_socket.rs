@@ -1,18 +1,21 @@
 //! Lets commands control a running mesh: a Unix socket in its state directory, with one line of JSON for the request
 //! and one for the response. Access is limited by the permissions of the directory.
 
-use std::{path::Path, sync::Arc};
+pub(crate) mod channel;
+pub(crate) mod lease;
 
-use anyhow::{Context, Result, anyhow, bail};
+use std::sync::Arc;
+
+use anyhow::{Context, Result, anyhow};
 use isthmus_core::name::ClusterName;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::{
-    io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
     net::{UnixListener, UnixStream},
     sync::Notify,
 };
 
+use self::{channel::Channel, lease::LeaseRequest};
 use crate::{
     config_files,
     mesh::Mesh,
@@ -23,9 +26,6 @@ use crate::{
         settings::LinkChange,
     },
 };
-
-/// Longer requests are cut.
-const MAX_COMMAND_BYTES: u64 = 64 * 1024;
 
 /// A request to a running mesh.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -63,6 +63,11 @@ pub enum MeshCommand {
     Add {
         /// The workload.
         spec: Box<WorkloadSpec>,
+    },
+    /// Keep a workload for a program until the connection closes.
+    Lease {
+        /// The workload.
+        request: LeaseRequest,
     },
     /// Remove an added workload.
     Remove {
@@ -111,23 +116,16 @@ pub async fn serve(listener: UnixListener, mesh: Arc<Mesh>, down: Arc<Notify>) {
 }
 
 async fn handle_connection(stream: UnixStream, mesh: &Mesh, down: &Notify) -> Result<()> {
-    let (read, mut write) = stream.into_split();
-    let mut line = String::new();
-    BufReader::new(read.take(MAX_COMMAND_BYTES)).read_line(&mut line).await?;
+    let mut client = Channel::new(stream);
+    let Some(line) = client.read_request().await? else { return Ok(()) };
     let result = match serde_json::from_str::<MeshCommand>(&line) {
-        Ok(command) => run_command(&command, mesh, down).await,
+        Ok(command) => run_command(&command, mesh, down, &mut client).await,
         Err(reason) => Err(anyhow!("invalid command: {reason}")),
     };
-    let result = match result {
-        Ok(result) => json!({ "ok": result }),
-        Err(reason) => json!({ "error": format!("{reason:#}") }),
-    };
-    write.write_all(format!("{result}\n").as_bytes()).await?;
-    write.shutdown().await?;
-    Ok(())
+    client.respond(result).await
 }
 
-async fn run_command(command: &MeshCommand, mesh: &Mesh, down: &Notify) -> Result<Value> {
+async fn run_command(command: &MeshCommand, mesh: &Mesh, down: &Notify, client: &mut Channel) -> Result<Value> {
     Ok(match command {
         MeshCommand::Status => serde_json::to_value(mesh.status().await)?,
         MeshCommand::Down => {
@@ -149,6 +147,10 @@ async fn run_command(command: &MeshCommand, mesh: &Mesh, down: &Notify) -> Resul
         }
         MeshCommand::Add { spec } => {
             serde_json::to_value(mesh.workloads().add(WorkloadSpec::clone(spec), WorkloadKind::Stored).await?)?
+        }
+        MeshCommand::Lease { request } => {
+            lease::grant(mesh.workloads(), request, client).await?;
+            Value::Null
         }
         MeshCommand::Remove { cluster, name } => {
             mesh.workloads().remove(cluster, name).await?;
@@ -173,24 +175,11 @@ fn links(mesh: &Mesh) -> Result<&Links> {
 /// # Errors
 /// Fails if no mesh runs there, or with the error of the command.
 pub async fn send_command(state: &StateDir, command: &MeshCommand) -> Result<Value> {
-    let path = state.socket();
-    let stream = connect(&path).await?;
-    let (read, mut write) = stream.into_split();
-    write.write_all(format!("{}\n", serde_json::to_string(command)?).as_bytes()).await?;
-    let mut line = String::new();
-    BufReader::new(read).read_line(&mut line).await?;
-    let response = serde_json::from_str::<Value>(&line)
-        .map_err(|_| anyhow!("the mesh in {} stopped before it responded", state.path().display()))?;
-    match (response.get("ok"), response.get("error").and_then(Value::as_str)) {
-        (Some(ok), _) => Ok(ok.clone()),
-        (None, Some(error)) => bail!("{error}"),
-        (None, None) => bail!("the mesh sent an invalid response; it may run another release"),
-    }
-}
-
-async fn connect(path: &Path) -> Result<UnixStream> {
-    let state = StateDir::new(path.parent().unwrap_or(path))?;
-    UnixStream::connect(path).await.map_err(|_| state.not_running())
+    let mut mesh = Channel::connect(state).await?;
+    mesh.send(command).await?;
+    mesh.read_response()
+        .await?
+        .with_context(|| format!("the mesh in {} stopped before it responded", state.path().display()))
 }
 
 #[cfg(test)]

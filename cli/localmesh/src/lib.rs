@@ -13,6 +13,8 @@
 //! | [`mesh`] | a running mesh: starts it, joins its clusters, restarts processes |
 //! | [`workloads`] | adds workloads to a running mesh, and removes them |
 //! | [`command_socket`] | the socket through which commands control a running mesh |
+//! | [`lease`] | holds a workload through that socket, for `isthmus run` |
+//! | [`mesh_file`] | the file of `isthmus up -f`, and the start of its programs |
 //! | [`upkeep`] | rotates the logs and renews the enrolments of a machine's cluster |
 //! | [`status`] | the data that `isthmus status` shows |
 //! | [`collector`] | collects that data from the processes |
@@ -22,7 +24,9 @@ pub mod address_plan;
 pub mod collector;
 pub mod command_socket;
 pub mod config_files;
+pub mod lease;
 pub mod mesh;
+pub mod mesh_file;
 pub mod plan;
 pub mod state;
 pub mod status;

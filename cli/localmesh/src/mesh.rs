@@ -18,6 +18,7 @@ use tokio::time::sleep;
 use crate::{
     collector::{self, StatusCollector},
     config_files,
+    mesh_file::MeshFile,
     plan::{
         ClusterPlan, Plan,
         process::{Process, Role},
@@ -54,6 +55,7 @@ pub struct Mesh {
     pub supervisor: Supervisor,
     /// The emulated network, if there is one; dropped after the processes.
     pub network: Option<EmulatedNetwork>,
+    file: MeshFile,
     added: WorkloadState,
     started_at: Instant,
     progress: Mutex<Progress>,
@@ -74,16 +76,25 @@ impl Mesh {
     /// Fails if the directory belongs to another mesh, an address is in use, a file cannot be written, or the emulated
     /// network cannot be created.
     pub fn spawn(plan: Plan, state: StateDir, binary: PathBuf) -> Result<(Arc<Self>, StartMode)> {
+        Self::spawn_with(plan, MeshFile::default(), state, binary)
+    }
+
+    /// As [`Self::spawn`], with the configuration of a mesh file. [`Self::bring_up`] starts the file's programs.
+    ///
+    /// # Errors
+    /// As [`Self::spawn`].
+    pub fn spawn_with(plan: Plan, file: MeshFile, state: StateDir, binary: PathBuf) -> Result<(Arc<Self>, StartMode)> {
         let started_at = Instant::now();
         let lock = state.lock()?;
         wait_for_free_addresses(&plan)?;
         let network = EmulatedNetwork::for_plan(&plan)?;
         let mode = state.record_plan(&plan)?;
         config_files::write(&plan, &state)?;
+        file.write_config(&state)?;
         let supervisor = Supervisor::start(binary, state.clone(), plan.processes());
         let (progress, observer) = Default::default();
         let added = WorkloadState::default();
-        let mesh = Self { plan, state, supervisor, network, added, started_at, progress, observer, _lock: lock };
+        let mesh = Self { plan, state, supervisor, network, file, added, started_at, progress, observer, _lock: lock };
         mesh.workloads().restore()?;
         Ok((Arc::new(mesh), mode))
     }
@@ -127,6 +138,7 @@ impl Mesh {
             step(format!("waiting for the first response from {url} in {}", first.name));
             self.wait_for_response(first, url).await?;
         }
+        self.file.start_programs(&self.workloads(), step).await?;
         let elapsed = self.started_at.elapsed();
         let mut progress = self.progress.lock();
         progress.step = None;

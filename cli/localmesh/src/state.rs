@@ -13,6 +13,7 @@
 use std::{
     fs::{self, File, OpenOptions},
     io::{Read, Write},
+    net::IpAddr,
     path::{Path, PathBuf},
 };
 
@@ -76,6 +77,12 @@ impl StateDir {
     #[must_use]
     pub fn socket(&self) -> PathBuf {
         self.0.join("up.sock")
+    }
+
+    /// The socket through which the sidecar at this address reaches its program.
+    #[must_use]
+    pub fn application_socket(&self, sidecar: IpAddr) -> PathBuf {
+        self.0.join(format!("{sidecar}.sock"))
     }
 
     /// Directory of a cluster.
@@ -205,7 +212,7 @@ impl StateDir {
     }
 
     /// Says why a command finds no running mesh here.
-    pub(crate) fn not_running(&self) -> anyhow::Error {
+    pub fn not_running(&self) -> anyhow::Error {
         let dir = self.0.display();
         match self.read_plan() {
             Err(error) => error,

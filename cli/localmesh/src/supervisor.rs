@@ -21,6 +21,7 @@ use isthmus_core::name::ClusterName;
 use parking_lot::Mutex;
 use tokio::{sync::broadcast, task::JoinSet};
 
+pub(crate) use self::managed_process::Invocation;
 use self::managed_process::{DesiredState, ManagedProcess};
 use crate::{plan::process::Process, state::StateDir, status::ProcessStatus};
 
@@ -62,14 +63,14 @@ impl Supervisor {
             is_stopping: AtomicBool::new(false),
             events: broadcast::Sender::new(256),
         };
-        processes.into_iter().for_each(|process| supervisor.supervise(ManagedProcess::new(process)));
+        processes.into_iter().for_each(|process| supervisor.supervise(ManagedProcess::new(process, None)));
         supervisor
     }
 
     /// Starts a further process, without waiting.
-    pub(crate) fn add(&self, process: Process) -> Result<()> {
+    pub(crate) fn add(&self, process: Process, invocation: Option<Invocation>) -> Result<()> {
         ensure!(!self.is_stopping.load(Ordering::Acquire), "the mesh is stopping");
-        self.supervise(ManagedProcess::new(process));
+        self.supervise(ManagedProcess::new(process, invocation));
         Ok(())
     }
 

@@ -1,7 +1,7 @@
 //! Adds workloads to a running mesh, and removes them. Each gets an address, an enrolment and a sidecar. Copies of a
 //! workload with ports share a Service, which ends with the last copy.
 
-mod files;
+pub(crate) mod files;
 mod registry;
 
 use std::{net::SocketAddr, time::Duration};
@@ -71,7 +71,7 @@ impl Workloads<'_> {
     /// is left of the workload.
     pub async fn add(&self, spec: WorkloadSpec, kind: WorkloadKind) -> Result<AddedWorkload> {
         let workload = self.add_unpublished(spec, kind).await?;
-        let published = self.publish(&workload).await;
+        let published = self.publish(&workload);
         self.keep_if(published, workload).await
     }
 
@@ -83,7 +83,7 @@ impl Workloads<'_> {
     }
 
     /// Writes the Service of a workload that has ports.
-    pub(crate) async fn publish(&self, workload: &AddedWorkload) -> Result<()> {
+    pub(crate) fn publish(&self, workload: &AddedWorkload) -> Result<()> {
         files::write_service(self.state, &workload.spec)
     }
 
@@ -112,7 +112,7 @@ impl Workloads<'_> {
 
     fn withdraw(&self, workload: &AddedWorkload) -> Result<()> {
         let registry = self.added.0.lock();
-        if registry.serving_copy(&workload.spec).is_none() {
+        if !registry.active().any(|other| other.spec.serves_name_of(&workload.spec)) {
             files::remove_service(self.state, &workload.spec)?;
         }
         self.record(&registry)
@@ -123,7 +123,7 @@ impl Workloads<'_> {
     }
 
     fn start_sidecar(&self, workload: &AddedWorkload) -> Result<()> {
-        self.supervisor.add(files::write_sidecar(self.plan, self.state, workload)?)
+        self.supervisor.add(files::write_sidecar(self.plan, self.state, workload)?, None)
     }
 
     async fn start(&self, workload: &AddedWorkload) -> Result<()> {

@@ -18,5 +18,6 @@ mod inject;
 mod install;
 mod link;
 mod reference;
+mod run;
 mod support;
 mod up;

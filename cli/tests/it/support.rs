@@ -73,15 +73,7 @@ impl TestMesh {
 
     /// Starts a command in the background.
     pub fn start(&self, args: &[&str]) -> RunningCommand {
-        let mut child = self.command(args).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it starts");
-        let (send, lines) = channel();
-        for stream in [child.stdout.take().map(boxed), child.stderr.take().map(boxed)].into_iter().flatten() {
-            let send = send.clone();
-            std::thread::spawn(move || {
-                BufReader::new(stream).lines().map_while(Result::ok).for_each(|line| drop(send.send(line)));
-            });
-        }
-        RunningCommand { child, lines, output: vec![] }
+        RunningCommand::start(self.command(args))
     }
 
     pub fn status(&self) -> Value {
@@ -130,6 +122,18 @@ pub struct RunningCommand {
 }
 
 impl RunningCommand {
+    pub fn start(mut command: Command) -> Self {
+        let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it starts");
+        let (send, lines) = channel();
+        for stream in [child.stdout.take().map(boxed), child.stderr.take().map(boxed)].into_iter().flatten() {
+            let send = send.clone();
+            std::thread::spawn(move || {
+                BufReader::new(stream).lines().map_while(Result::ok).for_each(|line| drop(send.send(line)));
+            });
+        }
+        Self { child, lines, output: vec![] }
+    }
+
     /// Waits for a line that contains this text.
     pub fn wait_for_line(&mut self, text: &str) {
         let deadline = Instant::now() + TIMEOUT;

@@ -1,6 +1,7 @@
 //! `isthmus up --detach`: starts `up` again in the background, prints its progress, and returns when the mesh responds.
 
 use std::{
+    ffi::OsString,
     fs::File,
     path::Path,
     process::{Child, Command, ExitStatus, Stdio},
@@ -59,11 +60,16 @@ pub async fn detach(state: &StateDir, up: &UpArgs) -> Result<()> {
 
 fn spawn(state: &StateDir, up: &UpArgs, log: &Path) -> Result<Child> {
     let log = File::create(log).with_context(|| format!("cannot write {}", log.display()))?;
+    let clusters: [OsString; 2] = match &up.file {
+        Some(file) => ["--file".into(), file.into()],
+        None => ["--clusters".into(), up.clusters.to_string().into()],
+    };
     Command::new(isthmus_binary()?)
         .arg("--state-dir")
         .arg(state.path())
         .args(["up", "--background", "--plain"])
-        .args(["--clusters", &up.clusters.to_string(), "--first-number", &up.first_number.to_string()])
+        .args(clusters)
+        .args(["--first-number", &up.first_number.to_string()])
         .args(["--gateways", &up.gateways.to_string()])
         .args(up.no_workloads.then_some("--no-workloads"))
         .args(up.no_ingress.then_some("--no-ingress"))
@@ -91,7 +97,7 @@ fn print_new_steps(log: &str, printed: usize) -> usize {
 fn print_ready(state: &StateDir, status: &Status) -> Result<()> {
     let elapsed_ms = status.first_response_ms.unwrap_or_default();
     stdout::write_line(format_args!("the mesh responds, {:.1} s after the start\n", elapsed_ms as f64 / 1000.0));
-    stdout::write_text(&(live_view::render(status) + &hints(&state.plan()?, state)));
+    stdout::write_text(&(live_view::render(status) + &hints(&state.initial_plan()?, state)));
     stdout::write_line(format_args!("it runs in the background (process {}); stop it with `isthmus down`", status.pid));
     Ok(())
 }

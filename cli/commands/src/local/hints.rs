@@ -13,9 +13,11 @@ pub fn hints(plan: &Plan, state: &StateDir) -> String {
     let control = first.addresses().control();
     if first.workloads.is_empty() {
         return format!(
-            "dashboard: http://{control}:{}/\ntry next:\n{}  isthmus clusters; isthmus federation status\n",
+            "dashboard: http://{control}:{}/\ntry next:\n{}  isthmus clusters; isthmus services; isthmus federation status\n\
+             state and logs: {}\n",
             ports::DASHBOARD,
-            alias_command(state)
+            alias_command(state),
+            state.path().display()
         );
     }
     let last = plan.clusters.iter().rfind(|cluster| !cluster.is_witness()).map_or("", |cluster| cluster.name.as_str());

@@ -8,6 +8,7 @@ use isthmus_args::UpArgs;
 use isthmus_localmesh::{
     command_socket,
     mesh::Mesh,
+    mesh_file::MeshFile,
     plan::{Plan, bookinfo},
     state::{StartMode, StateDir},
     status::Status,
@@ -30,7 +31,11 @@ const REDRAW_INTERVAL: Duration = Duration::from_secs(1);
 /// Fails if the mesh cannot start, for example because an address is in use.
 pub async fn run(state: &StateDir, up: &UpArgs) -> Result<()> {
     isthmus_runtime::disk::create_private_files();
-    let plan = initial_plan(up)?;
+    let file = up.file.as_deref().map(MeshFile::load).transpose()?;
+    let plan = match &file {
+        Some(file) => file.plan(up.first_number)?,
+        None => initial_plan(up)?,
+    };
     let plan = bookinfo::with_gateways(plan, up.gateways);
     let plan = if up.witness { bookinfo::with_witness(plan)? } else { plan };
     let plan = if up.emulate_wan { bookinfo::with_namespaces(plan) } else { plan };
@@ -46,7 +51,7 @@ pub async fn run(state: &StateDir, up: &UpArgs) -> Result<()> {
         let _ = rustix::process::setsid();
     }
     // The kernel kills a child when the thread that started it ends, so this runs on the main thread.
-    foreground(state, plan, up).await
+    foreground(state, plan, file.unwrap_or_default(), up).await
 }
 
 fn initial_plan(up: &UpArgs) -> Result<Plan> {
@@ -67,11 +72,11 @@ fn initial_plan(up: &UpArgs) -> Result<Plan> {
     Ok(bookinfo::plan(up.clusters, up.first_number)?.with_ingress(!up.no_ingress))
 }
 
-async fn foreground(state: &StateDir, plan: Plan, up: &UpArgs) -> Result<()> {
+async fn foreground(state: &StateDir, plan: Plan, file: MeshFile, up: &UpArgs) -> Result<()> {
     let mut stop = ShutdownSignal::listen()?;
     let open_files = isthmus_runtime::open_files::raise_limit();
     stdout::write_line(format_args!("  each process may open {open_files} files"));
-    let (mesh, start_mode) = Mesh::spawn(plan, state.clone(), isthmus_binary()?)?;
+    let (mesh, start_mode) = Mesh::spawn_with(plan, file, state.clone(), isthmus_binary()?)?;
     if start_mode == StartMode::Resumed {
         stdout::write_line(format_args!(
             "continuing the mesh of an earlier run in {}; delete that directory for a new one",

@@ -16,7 +16,7 @@ pub const MAX_CLUSTERS: u8 = 9;
 const NAMES: [&str; MAX_CLUSTERS as usize] =
     ["us-east", "us-west", "eu-west", "eu-north", "ap-south", "ap-east", "sa-east", "af-south", "me-central"];
 /// Name of the witness cluster.
-const WITNESS: &str = "witness";
+pub(crate) const WITNESS: &str = "witness";
 const ZONES: [&str; 2] = ["a", "b"];
 
 /// `(application, version, zone)` of the workloads in the first three clusters. Every cluster also has a client,

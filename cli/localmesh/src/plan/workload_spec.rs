@@ -84,6 +84,26 @@ impl WorkloadSpec {
         self.labels.iter().try_for_each(|(key, value)| check_label(key, value))
     }
 
+    /// Checks that this workload and its copies among `others` ask for the same Service.
+    pub(crate) fn check_beside<'a>(&self, mut others: impl Iterator<Item = &'a Self>) -> Result<()> {
+        let Some(copy) = others.find(|other| other.serves_name_of(self)) else { return Ok(()) };
+        ensure!(
+            self.ports.is_empty() || copy.ports == self.ports && copy.export == self.export,
+            "{} already runs in {} with port {} and is {}exported; copies share one Service, so give this copy the \
+             same settings or another name",
+            self.name,
+            self.cluster,
+            copy.ports.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "),
+            if copy.export { "" } else { "not " }
+        );
+        Ok(())
+    }
+
+    /// Returns true if this workload has a Service with the cluster, the namespace and the name of `other`.
+    pub(crate) fn serves_name_of(&self, other: &Self) -> bool {
+        !self.ports.is_empty() && self.is_copy_of(other)
+    }
+
     /// Returns true if both are copies of one workload in one cluster.
     #[must_use]
     pub fn is_copy_of(&self, other: &Self) -> bool {
@@ -102,7 +122,7 @@ fn check_label(key: &str, value: &str) -> Result<()> {
 
 /// A port of a Service, written `PORT[:TARGET][/PROTOCOL]`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "Value", into = "String")]
+#[serde(try_from = "String", into = "String")]
 pub struct PortSpec {
     /// The port that clients call.
     pub port: u16,
@@ -129,12 +149,11 @@ impl FromStr for PortSpec {
     }
 }
 
-/// YAML has a plain port as a number, and all other forms as strings.
-impl TryFrom<Value> for PortSpec {
+impl TryFrom<String> for PortSpec {
     type Error = anyhow::Error;
 
-    fn try_from(value: Value) -> Result<Self> {
-        value.as_str().map_or_else(|| value.to_string().parse(), str::parse)
+    fn try_from(text: String) -> Result<Self> {
+        text.parse()
     }
 }
 
@@ -151,6 +170,36 @@ impl fmt::Display for PortSpec {
 impl From<PortSpec> for String {
     fn from(port: PortSpec) -> Self {
         port.to_string()
+    }
+}
+
+/// A port of a program's 127.0.0.1 that leads to a service, written `LOCAL:HOST:PORT` as for `ssh -L`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PortForward {
+    /// The port to which the program connects.
+    pub local_port: u16,
+    /// The host and the port of the service.
+    pub authority: String,
+}
+
+impl FromStr for PortForward {
+    type Err = anyhow::Error;
+
+    fn from_str(text: &str) -> Result<Self> {
+        let parse = || {
+            let (local_port, authority) = text.split_once(':')?;
+            let (host, port) = authority.split_once(':')?;
+            ServiceName::from_host(host)?;
+            let authority = format!("{host}:{}", port.parse::<NonZeroU16>().ok()?);
+            Some(Self { local_port: local_port.parse::<NonZeroU16>().ok()?.get(), authority })
+        };
+        parse().with_context(|| format!("{text:?} is not of the form 5432:db.default.svc.clusterset.local:5432"))
+    }
+}
+
+impl fmt::Display for PortForward {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}:{}", self.local_port, self.authority)
     }
 }
 

@@ -17,7 +17,7 @@ use tokio::{
 
 use super::{
     Event,
-    managed_process::{DesiredState, ManagedProcess},
+    managed_process::{DesiredState, Invocation, ManagedProcess},
 };
 use crate::{plan::process::Process, state::StateDir, status::ProcessState, wan::namespace};
 
@@ -61,7 +61,7 @@ pub(super) async fn supervise(spawner: Arc<Spawner>, managed: Arc<ManagedProcess
             DesiredState::Running => {}
         }
         let started_at = Instant::now();
-        let reason = match spawner.spawn(&managed.process) {
+        let reason = match spawner.spawn(&managed) {
             Ok(child) => match wait_for_exit(child, &managed, &mut desired).await {
                 Some(_) if managed.is_restarting.swap(false, Ordering::AcqRel) => continue,
                 // The last log line of a killed process does not explain its exit.
@@ -127,8 +127,27 @@ impl Spawner {
         self.state.log_file(&process.cluster, &process.name)
     }
 
-    fn spawn(&self, process: &Process) -> std::io::Result<Child> {
-        let log = open_log(&self.log(process))?;
+    fn spawn(&self, managed: &ManagedProcess) -> std::io::Result<Child> {
+        let log = open_log(&self.log(&managed.process))?;
+        let mut command = match &managed.invocation {
+            Some(Invocation { arguments, environment, directory }) => {
+                let mut command = Command::new(&self.binary);
+                command.args(arguments).envs(environment).current_dir(directory);
+                command
+            }
+            None => self.role_command(&managed.process),
+        };
+        command
+            .stdin(Stdio::null())
+            .stdout(log.try_clone()?)
+            .stderr(log)
+            // Ctrl-C in the terminal must reach only the supervisor.
+            .process_group(0)
+            .kill_on_drop(true)
+            .spawn()
+    }
+
+    fn role_command(&self, process: &Process) -> Command {
         let mut command = match process.network_namespace().map(|name| namespace::enter_command(&name)) {
             Some((program, namespace)) => {
                 let mut command = Command::new(program);
@@ -143,14 +162,8 @@ impl Spawner {
             .arg(self.state.process_config(&process.cluster, &process.name))
             .env(PARENT_PID_VAR, std::process::id().to_string())
             // Keeps the unused receive buffers of tunnels out of memory (docs/architecture/gateways.md).
-            .env("MIMALLOC_ARENA_MAX_OBJECT_SIZE", "4MiB")
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log)
-            // Ctrl-C in the terminal must reach only the supervisor.
-            .process_group(0)
-            .kill_on_drop(true)
-            .spawn()
+            .env("MIMALLOC_ARENA_MAX_OBJECT_SIZE", "4MiB");
+        command
     }
 }
 

@@ -1,6 +1,6 @@
 //! A supervised process: the state that it should be in, and the one that it is in.
 
-use std::{sync::atomic::AtomicBool, time::Instant};
+use std::{collections::BTreeMap, ffi::OsString, path::PathBuf, sync::atomic::AtomicBool, time::Instant};
 
 use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process};
@@ -22,8 +22,17 @@ pub(super) enum DesiredState {
     Stopped,
 }
 
+/// How `isthmus` is started for a process that has no configuration file.
+pub(crate) struct Invocation {
+    pub(crate) arguments: Vec<OsString>,
+    pub(crate) environment: BTreeMap<String, String>,
+    pub(crate) directory: PathBuf,
+}
+
 pub(super) struct ManagedProcess {
     pub(super) process: Process,
+    /// `None`: it runs the subcommand of its role.
+    pub(super) invocation: Option<Invocation>,
     pub(super) desired: watch::Sender<DesiredState>,
     /// Set during a requested restart, whose exit is expected.
     pub(super) is_restarting: AtomicBool,
@@ -41,11 +50,11 @@ pub(super) struct ProcessInfo {
 
 impl ManagedProcess {
     /// A process that is about to start.
-    pub(super) fn new(process: Process) -> Self {
+    pub(super) fn new(process: Process, invocation: Option<Invocation>) -> Self {
         let (state, since) = (ProcessState::Starting, Instant::now());
         let current = Mutex::new(ProcessInfo { state, pid: None, restarts: 0, last_exit: None, since });
         let (desired, is_restarting) = (watch::Sender::new(DesiredState::Running), AtomicBool::new(false));
-        Self { process, desired, is_restarting, current }
+        Self { process, invocation, desired, is_restarting, current }
     }
 
     /// A name selects the process of that name, and for a workload its sidecar too; `NAME.app` selects only the

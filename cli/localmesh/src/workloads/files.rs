@@ -38,9 +38,13 @@ pub(super) fn write_sidecar(plan: &Plan, state: &StateDir, workload: &AddedWorkl
     let config = config.as_mut().and_then(Value::as_object_mut).context("the sidecar is not in the plan")?;
     config.insert("workload".into(), json!(spec.name));
     config.insert("probe".into(), json!(spec.ports.first().map(|port| port.target)));
+    if workload.kind == WorkloadKind::Program {
+        config.insert("application_socket".into(), serde_json::to_value(state.application_socket(workload.address))?);
+        config.insert("service_listeners".into(), false.into());
+    }
     config.extend(spec.sidecar.clone());
-    // A killed mesh may have left the certificate of another workload with this name.
     let dir = state.process_dir(&cluster.name, &process.name);
+    // A killed mesh may have left the certificate of another workload with this name.
     if workload.kind == WorkloadKind::Program {
         remove(&dir)?;
     }
@@ -57,6 +61,7 @@ pub(super) fn remove_sidecar(state: &StateDir, workload: &AddedWorkload) -> Resu
         state.enrolment(cluster, &sidecar),
         state.process_dir(cluster, &sidecar),
         state.process_config(cluster, &sidecar),
+        state.application_socket(workload.address),
         state.log_file(cluster, &sidecar),
         state.log_file(cluster, &sidecar).with_extension("log.1"),
         state.access_log(cluster, &workload.name),
@@ -104,7 +109,7 @@ fn service_objects(spec: &WorkloadSpec) -> impl Iterator<Item = Value> {
 }
 
 /// Deletes a file or a directory, if it exists.
-fn remove(path: &Path) -> Result<()> {
+pub(crate) fn remove(path: &Path) -> Result<()> {
     let removed = if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
     match removed {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

@@ -31,11 +31,6 @@ impl Registry {
         self.active.push(workload);
     }
 
-    /// Returns a copy of this workload that needs its Service.
-    pub(super) fn serving_copy(&self, spec: &WorkloadSpec) -> Option<&WorkloadSpec> {
-        self.active().map(|other| &other.spec).find(|other| other.is_copy_of(spec) && !other.ports.is_empty())
-    }
-
     /// Checks a new workload and inserts it.
     pub(super) fn allocate(&mut self, plan: &Plan, spec: WorkloadSpec, kind: WorkloadKind) -> Result<AddedWorkload> {
         spec.check()?;
@@ -45,17 +40,7 @@ impl Registry {
             let zones = cluster.zones.join(", ");
             ensure!(cluster.zones.contains(zone), "no zone {zone:?} in {}; its zones are {zones}", cluster.name);
         }
-        if let Some(copy) = self.serving_copy(&spec).filter(|_| !spec.ports.is_empty()) {
-            ensure!(
-                copy.ports == spec.ports && copy.export == spec.export,
-                "{} already runs in {} with port {} and is {}exported; copies share one Service, so give this copy the \
-                 same settings or another name",
-                spec.name,
-                cluster.name,
-                copy.ports.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "),
-                if copy.export { "" } else { "not " }
-            );
-        }
+        spec.check_beside(self.active().map(|other| &other.spec))?;
         let index = self.free_index(cluster)?;
         self.last_index = index;
         let name = self.free_name(cluster, &spec.name);

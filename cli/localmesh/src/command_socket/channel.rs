@@ -1,0 +1,57 @@
+//! A connection of the command socket. Each message is one line of JSON.
+
+use anyhow::{Result, bail};
+use serde::Serialize;
+use serde_json::{Value, json};
+use tokio::{
+    io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
+    net::UnixStream,
+};
+
+use crate::state::StateDir;
+
+/// Longer requests are cut.
+const MAX_REQUEST_BYTES: u64 = 64 * 1024;
+
+/// Either end of a connection.
+pub(crate) struct Channel(BufReader<UnixStream>);
+
+impl Channel {
+    pub(super) fn new(stream: UnixStream) -> Self {
+        Self(BufReader::new(stream))
+    }
+
+    pub(crate) async fn connect(state: &StateDir) -> Result<Self> {
+        UnixStream::connect(state.socket()).await.map(Self::new).map_err(|_| state.not_running())
+    }
+
+    pub(crate) async fn send(&mut self, message: &impl Serialize) -> Result<()> {
+        Ok(self.0.write_all((serde_json::to_string(message)? + "\n").as_bytes()).await?)
+    }
+
+    /// Returns `None` if the client has closed the connection.
+    pub(super) async fn read_request(&mut self) -> Result<Option<String>> {
+        let mut line = String::new();
+        let length = (&mut self.0).take(MAX_REQUEST_BYTES).read_line(&mut line).await?;
+        Ok((length > 0).then_some(line))
+    }
+
+    pub(super) async fn respond(&mut self, result: Result<Value>) -> Result<()> {
+        match result {
+            Ok(result) => self.send(&json!({ "ok": result })).await,
+            Err(reason) => self.send(&json!({ "error": format!("{reason:#}") })).await,
+        }
+    }
+
+    /// Returns `None` if the mesh has stopped.
+    pub(crate) async fn read_response(&mut self) -> Result<Option<Value>> {
+        let mut line = String::new();
+        self.0.read_line(&mut line).await?;
+        let Ok(response) = serde_json::from_str::<Value>(&line) else { return Ok(None) };
+        match (response.get("ok"), response.get("error").and_then(Value::as_str)) {
+            (Some(ok), _) => Ok(Some(ok.clone())),
+            (None, Some(error)) => bail!("{error}"),
+            (None, None) => bail!("the mesh sent an invalid response; it may run another release"),
+        }
+    }
+}

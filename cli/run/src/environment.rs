@@ -1,0 +1,93 @@
+//! The variables that the program gets beside those that it inherits.
+
+use std::net::IpAddr;
+
+use isthmus_core::ports;
+use isthmus_localmesh::plan::workload_spec::AddedWorkload;
+use isthmus_runtime::dns::zone;
+
+pub(crate) type Variable = (&'static str, String);
+
+/// Returns the variable by which the descendants of a program can be told from all other processes.
+pub(crate) fn marker(workload: &AddedWorkload, pid: i32) -> Variable {
+    ("ISTHMUS_RUN_ID", format!("{}-{pid}", workload.address))
+}
+
+/// Tells the program where it runs.
+pub(crate) fn of_workload(workload: &AddedWorkload, pid: i32) -> Vec<Variable> {
+    vec![
+        ("ISTHMUS_CLUSTER", workload.spec.cluster.to_string()),
+        ("ISTHMUS_WORKLOAD", workload.name.clone()),
+        ("ISTHMUS_ADDRESS", workload.address.to_string()),
+        marker(workload, pid),
+    ]
+}
+
+/// Keeps the names of the mesh away from a proxy that the user has set, because that proxy cannot resolve them.
+pub(crate) fn bypass_proxy(inherited: impl Fn(&str) -> Option<String>) -> Vec<Variable> {
+    let has_proxy =
+        ["http_proxy", "https_proxy", "all_proxy"].iter().any(|name| in_any_case(&inherited, name).is_some());
+    let exceptions = in_any_case(&inherited, "no_proxy");
+    // The asterisk stands for all hosts only if it is alone.
+    if !has_proxy || exceptions.as_deref() == Some("*") {
+        return vec![];
+    }
+    no_proxy(exceptions.into_iter().chain(zone::domains().iter().map(|domain| format!(".{domain}"))).collect())
+}
+
+/// Sends the plain HTTP of a program without namespaces to its sidecar. HTTPS keeps its way.
+pub(crate) fn use_sidecar_as_proxy(sidecar: IpAddr, inherited: impl Fn(&str) -> Option<String>) -> Vec<Variable> {
+    let covers_mesh = |entry: &str| {
+        let suffix = entry.trim().trim_start_matches(['*', '.']);
+        zone::domains().iter().any(|domain| domain.ends_with(suffix))
+    };
+    let exceptions = in_any_case(&inherited, "no_proxy").unwrap_or_default();
+    let exceptions = exceptions.split(',').filter(|entry| !covers_mesh(entry)).chain(["localhost", "127.0.0.1"]);
+    let port = ports::EXPLICIT_PROXY;
+    let url = format!("http://{sidecar}:{port}");
+    let java = inherited("JAVA_TOOL_OPTIONS").map(|options| options + " ").unwrap_or_default();
+    let mut variables = no_proxy(exceptions.map(Into::into).collect());
+    variables.extend([
+        ("http_proxy", url.clone()),
+        ("HTTP_PROXY", url),
+        ("NODE_USE_ENV_PROXY", "1".into()),
+        ("JAVA_TOOL_OPTIONS", format!("{java}-Dhttp.proxyHost={sidecar} -Dhttp.proxyPort={port}")),
+    ]);
+    variables
+}
+
+fn in_any_case(inherited: impl Fn(&str) -> Option<String>, name: &str) -> Option<String> {
+    inherited(name).or_else(|| inherited(&name.to_ascii_uppercase()))
+}
+
+fn no_proxy(entries: Vec<String>) -> Vec<Variable> {
+    vec![("no_proxy", entries.join(",")), ("NO_PROXY", entries.join(","))]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with_exceptions(exceptions: &str) -> impl Fn(&str) -> Option<String> {
+        move |name| match name {
+            "HTTP_PROXY" => Some("http://proxy.example:3128".into()),
+            "NO_PROXY" => Some(exceptions.into()),
+            _ => None,
+        }
+    }
+
+    #[test]
+    fn an_inherited_proxy_gets_no_names_of_the_mesh() {
+        assert_eq!(
+            bypass_proxy(with_exceptions("a.example"))[0].1,
+            "a.example,.svc.cluster.local,.svc.clusterset.local"
+        );
+        assert!(bypass_proxy(with_exceptions("*")).is_empty() && bypass_proxy(|_| None).is_empty());
+    }
+
+    #[test]
+    fn no_inherited_exception_keeps_names_of_the_mesh_from_the_sidecar() {
+        let variables = use_sidecar_as_proxy([127, 1, 101, 1].into(), with_exceptions("*.local,a.example,*"));
+        assert_eq!(variables[0].1, "a.example,localhost,127.0.0.1");
+    }
+}

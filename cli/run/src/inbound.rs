@@ -1,0 +1,70 @@
+//! Connects to the program for its sidecar. The sidecar sends a port, and gets the connected socket itself. So inbound
+//! bytes do not pass the relay, and the machine has no port at which a caller could avoid the sidecar's policies.
+
+use std::{
+    io,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    os::fd::AsFd,
+    path::Path,
+    sync::Arc,
+    time::Duration,
+};
+
+use anyhow::{Context, Result};
+use isthmus_runtime::packet_socket::{Connection, Listener};
+use rustix::{fs::Mode, process::umask};
+use tokio::{net::TcpStream, time::sleep};
+
+use crate::namespace::ProgramNetwork;
+
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Serves the sidecar's `application_socket` in the background.
+pub(crate) fn start(path: &Path, network: Arc<ProgramNetwork>, workload: IpAddr) -> Result<()> {
+    // Under `sudo` the sidecar may have another user than the relay. The private state directory protects the socket.
+    let mask = umask(Mode::empty());
+    let listener = Listener::bind(path);
+    umask(mask);
+    let listener = listener.with_context(|| format!("cannot listen on {}", path.display()))?;
+    tokio::spawn(async move {
+        loop {
+            match listener.accept().await {
+                Ok(sidecar) => drop(tokio::spawn(hand_over(sidecar, Arc::clone(&network), workload))),
+                Err(_) => sleep(RETRY_INTERVAL).await,
+            }
+        }
+    });
+    Ok(())
+}
+
+/// Returns when the program listens on a port.
+pub(crate) async fn wait_until_open(network: &ProgramNetwork, workload: IpAddr, port: u16) {
+    while connect(network, workload, port).await.is_err() {
+        sleep(RETRY_INTERVAL).await;
+    }
+}
+
+/// Answers one request. The sidecar takes a close without an answer for a refusal.
+async fn hand_over(sidecar: Connection, network: Arc<ProgramNetwork>, workload: IpAddr) -> io::Result<()> {
+    let Some((port, _)) = sidecar.receive::<u32>().await? else { return Ok(()) };
+    let stream = tokio::select! {
+        stream = connect(&network, workload, u16::try_from(port).map_err(io::Error::other)?) => stream?,
+        // The sidecar has given up, for example because the program's backlog is full.
+        _ = sidecar.receive::<u32>() => return Ok(()),
+    };
+    sidecar.send(&port, &[stream.as_fd()]).await
+}
+
+/// Tries each address that a server may have bound.
+async fn connect(network: &ProgramNetwork, workload: IpAddr, port: u16) -> io::Result<TcpStream> {
+    for address in [workload, Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()] {
+        let address = SocketAddr::new(address, port);
+        // The kernel may choose a closed port as the source too, and then connects the socket to itself.
+        if let Ok(stream) = network.tcp_socket(address).await?.connect(address).await
+            && stream.local_addr()? != address
+        {
+            return Ok(stream);
+        }
+    }
+    Err(io::ErrorKind::ConnectionRefused.into())
+}

@@ -1,0 +1,26 @@
+//! `isthmus run`: makes an unmodified program a workload of the mesh on this machine (docs/architecture/run.md).
+//!
+//! The command starts a second process, the relay, and then replaces itself with the program. The relay holds the
+//! workload's lease, and connects the program's network namespace with the sidecar and with the machine.
+//!
+//! | module | content |
+//! | --- | --- |
+//! | `launch` | the command, until it becomes the program |
+//! | `relay` | the relay, from its start to its end |
+//! | `handshake` | what the two tell each other |
+//! | `namespace` | creates and enters the namespaces |
+//! | `inbound` | connects the sidecar to the program |
+//! | `outbound` | the program's connections, datagrams and DNS queries |
+//! | `environment` | the program's variables |
+//! | `processes` | ends what the program has started |
+
+mod environment;
+mod handshake;
+mod inbound;
+mod launch;
+mod namespace;
+mod outbound;
+mod processes;
+mod relay;
+
+pub use self::{launch::launch, relay::relay};

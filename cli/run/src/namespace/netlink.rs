@@ -1,0 +1,97 @@
+//! Sets up the loopback device with rtnetlink(7), and reads the packets that nftables logs (`nfnetlink_log.h`).
+
+use std::{
+    io,
+    net::IpAddr,
+    os::fd::{AsFd, OwnedFd},
+};
+
+use rustix::net::{
+    AddressFamily, Protocol, RecvFlags, SendFlags, SocketFlags, SocketType, netlink, recv, send, socket_with, sockopt,
+};
+
+const HEADER_BYTES: usize = 16;
+/// `NLM_F_REQUEST` and `NLM_F_ACK`.
+const REQUEST: u16 = 0x5;
+const NLM_F_CREATE: u16 = 0x400;
+const RTM_SETLINK: u16 = 19;
+const RTM_NEWROUTE: u16 = 24;
+const IFF_UP: u32 = 1;
+const IFLA_GSO_MAX_SEGS: u16 = 40;
+const RTA_OIF: u16 = 4;
+const RTA_PREFSRC: u16 = 7;
+const NFULNL_MSG_CONFIG: u16 = 0x401;
+const NFULA_CFG_CMD: u16 = 1;
+const NFULNL_CFG_CMD_BIND: u8 = 1;
+const NFULA_PAYLOAD: u16 = 9;
+const LOOPBACK_INDEX: u32 = 1;
+/// Room for bursts of datagrams. The kernel caps it at `net.core.rmem_max`.
+const LOG_BUFFER_BYTES: usize = 8 << 20;
+
+/// Brings the loopback device up. With segmentation offload, a batch of datagrams would be logged as one datagram.
+pub(super) fn enable_loopback() -> io::Result<()> {
+    let link = [0, LOOPBACK_INDEX, IFF_UP, IFF_UP].map(u32::to_ne_bytes).concat();
+    request(open(None)?, RTM_SETLINK, REQUEST, &[link, attribute(IFLA_GSO_MAX_SEGS, &1u32.to_ne_bytes())?])
+}
+
+/// Does what `ip route add local default dev lo src LOOPBACK` does.
+pub(super) fn make_all_addresses_local(loopback: IpAddr) -> io::Result<()> {
+    let (family, source) = match loopback {
+        IpAddr::V4(address) => (2, address.octets().to_vec()),
+        IpAddr::V6(address) => (10, address.octets().to_vec()),
+    };
+    // An `rtmsg` with `RT_TABLE_LOCAL`, `RTPROT_STATIC`, `RT_SCOPE_HOST` and `RTN_LOCAL`.
+    let route = vec![family, 0, 0, 0, 255, 4, 254, 2, 0, 0, 0, 0];
+    let body = [route, attribute(RTA_OIF, &LOOPBACK_INDEX.to_ne_bytes())?, attribute(RTA_PREFSRC, &source)?];
+    request(open(None)?, RTM_NEWROUTE, REQUEST | NLM_F_CREATE, &body)
+}
+
+/// Returns a socket that receives the packets of a log group.
+pub(super) fn subscribe_to_log(group: u16) -> io::Result<OwnedFd> {
+    let socket = open(Some(netlink::NETFILTER))?;
+    sockopt::set_socket_recv_buffer_size(&socket, LOG_BUFFER_BYTES)?;
+    let body = [[[0, 0], group.to_be_bytes()].concat(), attribute(NFULA_CFG_CMD, &[NFULNL_CFG_CMD_BIND])?];
+    request(&socket, NFULNL_MSG_CONFIG, REQUEST, &body)?;
+    Ok(socket)
+}
+
+/// Returns the IP packet in a message of the log.
+pub(crate) fn logged_packet(message: &[u8]) -> Option<&[u8]> {
+    // An `nfgenmsg` of four bytes comes before the attributes.
+    let mut attributes = message.get(HEADER_BYTES + 4..)?;
+    loop {
+        let (length, rest) = attributes.split_first_chunk()?;
+        let length = usize::from(u16::from_ne_bytes(*length));
+        let value = attributes.get(4..length)?;
+        if u16::from_ne_bytes(*rest.first_chunk()?) == NFULA_PAYLOAD {
+            return Some(value);
+        }
+        attributes = attributes.get(length.next_multiple_of(4)..)?;
+    }
+}
+
+fn open(protocol: Option<Protocol>) -> io::Result<OwnedFd> {
+    Ok(socket_with(AddressFamily::NETLINK, SocketType::RAW, SocketFlags::CLOEXEC, protocol)?)
+}
+
+fn attribute(kind: u16, value: &[u8]) -> io::Result<Vec<u8>> {
+    let length = u16::try_from(value.len() + 4).map_err(io::Error::other)?;
+    let mut bytes = [&length.to_ne_bytes(), &kind.to_ne_bytes(), value].concat();
+    bytes.resize(bytes.len().next_multiple_of(4), 0);
+    Ok(bytes)
+}
+
+fn request(socket: impl AsFd, kind: u16, flags: u16, body: &[Vec<u8>]) -> io::Result<()> {
+    let body = body.concat();
+    let length = u32::try_from(HEADER_BYTES + body.len()).map_err(io::Error::other)?;
+    let message = [length.to_ne_bytes().as_slice(), &kind.to_ne_bytes(), &flags.to_ne_bytes(), &[0; 8], &body].concat();
+    send(&socket, &message, SendFlags::empty())?;
+    // The header of the acknowledgement is followed by 0 or a negative errno.
+    let mut response = [0; HEADER_BYTES + 4];
+    recv(&socket, &mut response, RecvFlags::empty())?;
+    let [.., a, b, c, d] = response;
+    match i32::from_ne_bytes([a, b, c, d]) {
+        0 => Ok(()),
+        code => Err(io::Error::from_raw_os_error(code.saturating_neg())),
+    }
+}

@@ -1,0 +1,176 @@
+//! `isthmus run` and `isthmus up -f`, with real programs.
+
+use std::{
+    io::Write,
+    net::TcpListener,
+    os::unix::process::ExitStatusExt,
+    path::Path,
+    process::{Command, Stdio},
+};
+
+use rustix::process::Signal;
+
+use crate::support::{RunningCommand, TestMesh, config, eventually};
+
+const ISTHMUS: &str = env!("CARGO_BIN_EXE_isthmus");
+/// Runs a command without capabilities, as a user who owns the files of the test.
+const AS_ORDINARY_USER: &str = "unshare --map-user=1000 --map-group=1000";
+
+fn start_mesh(number: u8, clusters: &str) -> TestMesh {
+    let mesh = TestMesh::new(number);
+    mesh.run_ok(&["up", "--detach", "--no-workloads", "--clusters", clusters]);
+    mesh
+}
+
+/// Returns a line of the shell, which finds `isthmus` and the files beside this test.
+fn shell(mesh: &TestMesh, line: &str) -> Command {
+    let path = format!("{}:{}", Path::new(ISTHMUS).parent().unwrap().display(), std::env::var("PATH").unwrap());
+    let mut command = Command::new("sh");
+    command.args(["-c", &format!("exec {line}")]).env("PATH", path).env("ISTHMUS_STATE_DIR", mesh.state());
+    command.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/run"));
+    command
+}
+
+fn run(mesh: &TestMesh, arguments: &str) -> Command {
+    shell(mesh, &format!("{AS_ORDINARY_USER} isthmus run {arguments}"))
+}
+
+fn succeed(command: Command) -> String {
+    let (is_success, output) = RunningCommand::start(command).wait();
+    assert!(is_success, "{output}");
+    output
+}
+
+fn start(command: Command, first_line: &str) -> RunningCommand {
+    let mut running = RunningCommand::start(command);
+    running.wait_for_line(first_line);
+    running
+}
+
+fn last_word(running: &RunningCommand) -> String {
+    running.last_line().rsplit(' ').next().unwrap().into()
+}
+
+fn wait_until_nothing_is_left(mesh: &TestMesh) {
+    eventually("the files of all workloads are gone", || {
+        let find = "find $ISTHMUS_STATE_DIR -name '*.sidecar*' -o -name 'workload.*' -o -name '127.*.sock'";
+        let left = shell(mesh, find).output().unwrap().stdout;
+        if left.is_empty() { Ok(()) } else { Err(String::from_utf8_lossy(&left).into()) }
+    });
+}
+
+#[test]
+fn a_call_survives_the_loss_of_either_serving_cluster() {
+    let mesh = start_mesh(10, "3");
+    let servers = ["us-west", "eu-west"].map(|cluster| {
+        let arguments = format!("--cluster {cluster} --name shop --port 80 --export -- python3 -u -m http.server 80");
+        start(run(&mesh, &arguments), "Serving HTTP")
+    });
+    for cluster in ["us-west", "eu-west"] {
+        eventually("both clusters serve", || {
+            let endpoints = String::from_utf8(mesh.run(&["endpoints", "shop.default", "-o", "json"]).stdout).unwrap();
+            if endpoints.matches("\"usable\"").count() == 2 { Ok(()) } else { Err(endpoints) }
+        });
+        mesh.run_ok(&["trace", &format!("shop@{cluster}"), "shop.default"]);
+        mesh.run_ok(&["cluster", "kill", cluster]);
+        assert!(mesh.run_err(&["run", "--cluster", cluster, "true"]).contains("isthmus cluster start"));
+        let call = run(&mesh, "-- curl -fsS --retry 5 http://shop.default.svc.clusterset.local/");
+        assert!(succeed(call).contains("network.py"));
+        mesh.run_ok(&["cluster", "start", cluster]);
+    }
+    mesh.run_ok(&["down"]);
+    for server in servers {
+        assert!(server.wait().1.contains("ending shop, because the mesh has stopped"));
+    }
+    mesh.wait_until_stopped();
+}
+
+#[test]
+fn connections_behave_as_without_the_mesh() {
+    let mesh = start_mesh(13, "1");
+    let mut machine =
+        start(shell(&mesh, "setpriv --pdeathsig KILL python3 network.py serve machine 0.0.0.0 0"), "listening");
+    let port = last_word(&machine);
+    let closed = tokio::net::TcpSocket::new_v4().unwrap();
+    closed.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let closed_port = closed.local_addr().unwrap().port();
+    succeed(run(&mesh, &format!("python3 network.py check-machine machine localhost {port} {closed_port}")));
+    machine.wait_for_line("got 5000000");
+    // Each service has the port that the server of the machine holds on all addresses.
+    for (name, host) in [("any", "0.0.0.0"), ("loopback", "127.0.0.1"), ("six", "::")] {
+        let serve = format!("--name {name} --port {port}/tcp python3 network.py serve {name} {host} {port}");
+        let _server = start(run(&mesh, &serve), "listening");
+        succeed(run(&mesh, &format!("python3 network.py check {name} {name}.default.svc.cluster.local {port}")));
+    }
+}
+
+#[test]
+fn the_command_is_the_program_and_leaves_nothing_behind() {
+    let mesh = start_mesh(14, "1");
+    let mut command = run(&mesh, "sh -c 'cat; id -u; grep CapEff /proc/self/status; exit 7'");
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    child.stdin.take().unwrap().write_all(b"input\n").unwrap();
+    let output = child.wait_with_output().unwrap();
+    assert_eq!(String::from_utf8_lossy(&output.stdout), "input\n1000\nCapEff:\t0000000000000000\n");
+    assert_eq!(output.status.code(), Some(7));
+    assert_eq!(run(&mesh, "sh -c 'kill -USR1 $$'").status().unwrap().signal(), Some(Signal::USR1.as_raw()));
+    assert_eq!(run(&mesh, "./missing").status().unwrap().code(), Some(127));
+
+    let daemon = "--name shop --port 80 sh -c 'setsid sleep 600 & echo started; wait'";
+    let [first, second] = ["", "--no-namespaces"].map(|mode| start(run(&mesh, &format!("{mode} {daemon}")), "started"));
+    for copy in [first, second] {
+        assert!(config(&mesh.state(), "us-east").join("workload.shop.default.yaml").exists());
+        copy.signal(Signal::KILL);
+        // The output stays open until the daemon and the relay have ended.
+        copy.wait();
+    }
+    wait_until_nothing_is_left(&mesh);
+}
+
+#[test]
+fn without_nftables_a_program_gets_proxy_variables_and_forwarded_ports() {
+    let mesh = start_mesh(15, "1");
+    let tools = tempfile::tempdir().unwrap();
+    std::os::unix::fs::symlink("/bin/false", tools.path().join("nft")).unwrap();
+    let run =
+        |arguments: &str| shell(&mesh, &format!("env PATH={}:$PATH isthmus run {arguments}", tools.path().display()));
+    let server = run("--name shop -p 80:18000 sh -c 'python3 -u -m http.server -b $ISTHMUS_ADDRESS 18000'");
+    let _server = start(server, "only through the variable http_proxy");
+    let host = "shop.default.svc.cluster.local";
+    assert!(succeed(run(&format!("curl -fsS --retry 6 --retry-all-errors http://{host}/"))).contains("network.py"));
+
+    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let client =
+        start(run(&format!("--forward {port}:{host}:80 sh -c 'echo proxy is $http_proxy; sleep 600'")), "proxy is");
+    for call in [format!("curl -fsS http://127.0.0.1:{port}/"), format!("curl -fsS -x {} {host}", last_word(&client))] {
+        assert!(succeed(shell(&mesh, &call)).contains("network.py"));
+        let of_other_user = shell(&mesh, &format!("setpriv --reuid 65534 {call}")).output().unwrap();
+        assert!(!of_other_user.status.success() && of_other_user.stderr.starts_with(b"curl:"), "{of_other_user:?}");
+    }
+}
+
+#[test]
+fn the_drill_of_the_example_passes_on_the_emulated_network() {
+    let mesh = TestMesh::new(16);
+    let output = succeed(shell(&mesh, "../../../../deploy/examples/own-mesh/drill --first-number 16 --emulate-wan"));
+    assert!(output.contains("the shop has survived"), "{output}");
+    mesh.wait_until_stopped();
+}
+
+#[test]
+fn a_mesh_file_does_not_start_with_a_failing_server_or_an_invalid_policy() {
+    let mesh = TestMesh::new(19);
+    assert!(mesh.run_err(&["run", "true"]).contains("isthmus up"));
+    let file = mesh.state().with_file_name("mesh.yaml");
+    let error_with = |text: &str| {
+        std::fs::write(&file, format!("clusters: [{{name: east}}]\n{text}")).unwrap();
+        mesh.run_err(&["up", "--detach", "-f", file.to_str().unwrap()])
+    };
+    let error = error_with("programs: [{name: shop, ports: [80], command: [sh, -c, 'echo no database; exit 3']}]");
+    assert!(error.contains("shop of east ended before it served port 80 (exit status: 3: no database)"), "{error}");
+    let policy = "apiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\nmetadata: {name: a}\nspec: {action: NO}";
+    std::fs::write(file.with_file_name("policy.yaml"), policy).unwrap();
+    let error = error_with("config: [policy.yaml]");
+    assert!(error.contains("policy.yaml:4"), "{error}");
+    wait_until_nothing_is_left(&mesh);
+}

@@ -1,0 +1,14 @@
+# Only the customers of us-east may call the shop.
+apiVersion: security.istio.io/v1
+kind: AuthorizationPolicy
+metadata:
+  name: shop
+  namespace: default
+spec:
+  selector:
+    matchLabels:
+      app: shop
+  rules:
+    - from:
+        - source:
+            principals: [us-east.mesh.local/ns/default/sa/customer]
