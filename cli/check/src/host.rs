@@ -1,7 +1,10 @@
 //! Checks a machine that is a cluster: its processes, its place in the mesh, its configuration, and the workloads of
 //! `isthmus expose` and `forward`.
 
-use std::net::SocketAddr;
+use std::{
+    net::SocketAddr,
+    time::{Duration, Instant},
+};
 
 use anyhow::Result;
 use isthmus_access::{
@@ -13,7 +16,7 @@ use isthmus_core::ports;
 use isthmus_localmesh::{
     command_socket::{MeshCommand, send_command},
     mesh::{control_admin_address, federation_admin_address},
-    plan::{Plan, workload_spec::AddedWorkload},
+    plan::{ClusterPlan, Plan, workload_spec::AddedWorkload},
     state::StateDir,
     status::{ProcessStatus, Status},
 };
@@ -25,6 +28,10 @@ use crate::{
     finding::{Finding, shorten},
     mesh_status::{self, MeshStatus},
 };
+
+/// A cluster that has just started has met the others within this time.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 pub async fn findings(state: &StateDir) -> Result<Vec<Finding>> {
     let plan = state.host_plan()?;
@@ -42,11 +49,7 @@ pub async fn findings(state: &StateDir) -> Result<Vec<Finding>> {
         findings.push(Finding::ok("Processes", "all are ready, and renew their certificates in time"));
     }
     let control = control_admin_address(cluster);
-    let mesh = MeshStatus {
-        member: query(federation_admin_address(cluster), "/status").await,
-        clusters: query(control, "/api/clusters").await,
-        ..MeshStatus::default()
-    };
+    let mesh = settled_status(cluster).await;
     findings.extend(mesh_status::findings(&mesh, &Default::default()));
     for row in list_at(&query(control, "/api/config").await.unwrap_or_default(), "") {
         let file = text_at(row, "/file");
@@ -58,6 +61,21 @@ pub async fn findings(state: &StateDir) -> Result<Vec<Finding>> {
         findings.extend(workload_findings(&plan, &workload).await);
     }
     Ok(findings)
+}
+
+async fn settled_status(cluster: &ClusterPlan) -> MeshStatus {
+    let deadline = Instant::now() + CONNECT_TIMEOUT;
+    loop {
+        let status = MeshStatus {
+            member: query(federation_admin_address(cluster), "/status").await,
+            clusters: query(control_admin_address(cluster), "/api/clusters").await,
+            ..MeshStatus::default()
+        };
+        if mesh_status::connecting_clusters(&status).is_empty() || Instant::now() > deadline {
+            return status;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
 }
 
 /// A process that does not answer has a finding of its own.

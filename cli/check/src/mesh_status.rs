@@ -59,6 +59,10 @@ fn is_true(value: &Value, key: &str) -> bool {
     value.get(key).and_then(Value::as_bool) == Some(true)
 }
 
+fn is_empty_list(value: &Value, key: &str) -> bool {
+    value.get(key).and_then(Value::as_array).is_some_and(Vec::is_empty)
+}
+
 fn federation_findings(status: &Value) -> Vec<Finding> {
     const SUBJECT: &str = "Federation";
     if !is_true(status, "joined") {
@@ -89,7 +93,13 @@ fn federation_findings(status: &Value) -> Vec<Finding> {
     };
     let sessions: Vec<_> = list_at(status, "/sessions").iter().map(format_value).collect();
     let is_connected = |name: &&str| sessions.iter().any(|session| session == name);
-    let disconnected = members.iter().filter(|name| **name != local && !is_connected(name));
+    // Two members without an address never have a session. Other members relay their statements.
+    let lacks_address = |name: &str| {
+        let member = list_at(status, "/members").iter().find(|member| text_at(member, "/cluster") == name);
+        member.is_some_and(|member| is_empty_list(member, "addresses"))
+    };
+    let is_expected = |name: &str| name != local && !(lacks_address(local) && lacks_address(name));
+    let disconnected = members.iter().filter(|name| is_expected(name) && !is_connected(name));
     let disconnected = disconnected.map(|name| {
         Finding::warning(format!("Member of {name}"), "no connection to this federation member").remedy(format!(
             "check that {name} is up, and that port 15443 TCP of its gateways can be reached from here"
@@ -125,6 +135,11 @@ fn remote_cluster_finding(row: &Value) -> Option<Finding> {
             .remedy("allow UDP on port 15443 between the clusters, so that tunnels use QUIC"),
         "alive" => Finding::ok(subject, path),
         "returning" => Finding::note(subject, format!("{path}: {reason}")),
+        "unknown" if is_empty_list(row, "gateways") => Finding::warning(subject, reason).remedy(
+            "if the two clusters are to call each other, advertise an address in one, or offer transit in a third cluster",
+        ),
+        "dead" | "cutOff" if is_empty_list(row, "gateways") => Finding::error(subject, format!("{path}: {reason}"))
+            .remedy("it has no address, so check that it is up and can dial this cluster"),
         "dead" | "cutOff" | "unknown" => Finding::error(subject, format!("{path}: {reason}")).remedy(format!(
             "check that it is up, and that its gateways ({}) can be reached from here, by UDP or TCP",
             field(row, "gateways")
@@ -320,6 +335,15 @@ mod tests {
 
     fn severities(findings: &[Finding]) -> Vec<Severity> {
         findings.iter().map(|finding| finding.severity).collect()
+    }
+
+    #[test]
+    fn two_clusters_without_an_address_need_no_session_and_are_told_of_transit() {
+        let members = ["lab", "office"].map(|name| json!({ "cluster": name, "addresses": [] }));
+        let status = json!({ "joined": true, "quorum": true, "cluster": "lab", "members": members });
+        assert_eq!(federation_findings(&status).len(), 1);
+        let finding = remote_cluster_finding(&json!({ "name": "office", "standing": "unknown", "gateways": [] }));
+        assert!(finding.unwrap().remedy.unwrap().contains("transit"));
     }
 
     #[test]

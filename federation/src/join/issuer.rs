@@ -38,7 +38,8 @@ pub async fn issue_token(member: &Member, cluster: &str, ttl: Duration) -> Resul
     let record = member.local_record(&issuer, 0);
     if record.addresses.is_empty() {
         let error = format!("{issuer} has no address for other clusters, so its token could not be redeemed");
-        let remedy = "expose the gateways of this cluster, or create the token in a cluster whose gateways are exposed";
+        let remedy = "expose the gateways of this cluster (on a machine: `isthmus host start --advertise HOST`), or \
+                      create the token in a cluster whose gateways are exposed";
         return Err(Refusal::new(error, remedy));
     }
     let id = token::to_hex(&token::random_bytes(8)?);
