@@ -42,7 +42,7 @@ impl StateDirArg {
         if of_up.as_ref().is_ok_and(StateDir::is_running) {
             return of_up;
         }
-        self.resolve_for_host().ok().filter(may_have_mesh).map_or(of_up, Ok)
+        self.resolve_for_host().ok().filter(StateDir::has_mesh).map_or(of_up, Ok)
     }
 
     /// Returns the directory that is given, or the default one of `isthmus up`.
@@ -63,8 +63,8 @@ impl StateDirArg {
         }
         let system = StateDir::new(SYSTEM_DIR.as_ref())?;
         match in_home("isthmus-host") {
-            Ok(own) if own.has_mesh() => Ok(own),
-            _ if rustix::process::geteuid().is_root() || may_have_mesh(&system) => Ok(system),
+            Ok(own) if own.host_plan().is_ok() => Ok(own),
+            _ if rustix::process::geteuid().is_root() || system.has_mesh() => Ok(system),
             own => own,
         }
     }
@@ -72,11 +72,6 @@ impl StateDirArg {
     fn given(self) -> Option<PathBuf> {
         self.state_dir.or_else(|| path_from_env(STATE_DIR_VARIABLE))
     }
-}
-
-/// A directory that this user cannot enter counts too, so that the command names that as the reason.
-fn may_have_mesh(state: &StateDir) -> bool {
-    state.path().join("mesh.json").try_exists().unwrap_or(true)
 }
 
 fn in_home(name: &str) -> Result<StateDir> {

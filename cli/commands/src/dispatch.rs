@@ -66,7 +66,7 @@ async fn dispatch(command: Command, contexts: ContextArgs, state: StateDirArg, b
         Command::Installation(command) => run_installation(&MeshTarget::kubernetes(contexts), command).await,
         Command::Diagnostics(command) => diagnostics::run(&MeshTarget::resolve(contexts, state)?, command).await,
         Command::Check(output) => match state.resolve_for_host() {
-            Ok(state) if !contexts.is_given() && state.host_plan().is_ok() => {
+            Ok(state) if !contexts.is_given() && state.has_host() => {
                 isthmus_check::run(&MeshTarget::Local(state), output).await
             }
             _ => isthmus_check::run(&MeshTarget::kubernetes(contexts), output).await,

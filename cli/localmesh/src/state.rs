@@ -14,6 +14,7 @@ use std::{
     fs::{self, File, OpenOptions},
     io::{Read, Write},
     net::IpAddr,
+    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
 };
 
@@ -150,7 +151,10 @@ impl StateDir {
                 self.0.display()
             );
         }
-        let mut file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&path);
+        // Root also locks the directory of a service, whose user could have put a link here.
+        let no_links = rustix::fs::OFlags::NOFOLLOW.bits().cast_signed();
+        let mut file =
+            OpenOptions::new().custom_flags(no_links).read(true).write(true).create(true).truncate(false).open(&path);
         let file = file.as_mut().map_err(|e| anyhow::anyhow!("cannot write {}: {e}", path.display()))?;
         if rustix::fs::flock(&*file, rustix::fs::FlockOperation::NonBlockingLockExclusive).is_err() {
             let mut owner = String::new();
@@ -193,10 +197,11 @@ impl StateDir {
         Ok(mode)
     }
 
-    /// Returns true if a mesh was started here before.
+    /// Returns true if a mesh was started here before. A directory that this user cannot enter counts too, so that a
+    /// command names that as its obstacle.
     #[must_use]
     pub fn has_mesh(&self) -> bool {
-        self.0.join("mesh.json").exists()
+        self.0.join("mesh.json").try_exists().unwrap_or(true)
     }
 
     /// Returns the plan of the cluster that `isthmus host start` has created here.
@@ -209,6 +214,12 @@ impl StateDir {
         })?;
         plan.host_cluster()?;
         Ok(plan)
+    }
+
+    /// Returns true if the directory has a cluster of `isthmus host`, or a plan that cannot be read.
+    #[must_use]
+    pub fn has_host(&self) -> bool {
+        !matches!(self.read_plan(), Ok(None | Some(Plan { host: None, .. })))
     }
 
     /// Says why a command finds no running mesh here.

@@ -3,7 +3,7 @@
 
 use std::{fs, time::Duration};
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, ensure};
 use isthmus_base::membership::Token;
 use isthmus_client::federation;
 use isthmus_localmesh::{
@@ -23,6 +23,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(25);
 /// Creates the cluster's state, and joins the token's mesh or starts a new one. A failure leaves no files.
 pub async fn create(state: &StateDir, plan: &Plan, token: Option<&Token>, stop: &mut ShutdownSignal) -> Result<()> {
     let _lock = state.lock()?;
+    // The cleanup below must not take keys or configuration that were here before.
+    ensure!(
+        !state.path().join("clusters").exists(),
+        "{} has the files of an earlier cluster, or of a start that was killed; move that directory away",
+        state.path().display()
+    );
     let result = create_locked(state, plan, token, stop).await;
     if result.is_err() {
         for directory in ["clusters", "logs"] {
