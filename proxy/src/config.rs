@@ -101,7 +101,7 @@ pub struct Config {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub application_socket: Option<PathBuf>,
     /// If false, the sidecar of a host takes no TCP port for each service, and serves their addresses only through CONNECT.
-    /// None: true.
+    /// Without `application_socket`, it takes no UDP port either. None: true.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service_listeners: Option<bool>,
     /// The socket of the SPIFFE Workload API. None: `workload.sock` in the state directory on a host, and none in a pod.

@@ -94,6 +94,12 @@ impl Listeners {
 
     fn listen(&self, key: ListenAddress) -> io::Result<Vec<JoinHandle<()>>> {
         let (address, protocol) = key;
+        let config = &self.worker.shared.config;
+        // Every user can send to a UDP port, so only a relay gets one, which has no other way for datagrams.
+        let is_for_relay = protocol == PortProtocol::Udp && config.application_socket.is_some();
+        if config.service_listeners == Some(false) && !is_for_relay {
+            return Ok(vec![]);
+        }
         // A dual-stack Service leads to both addresses of a pod.
         let is_in_pod = self.worker.shared.config.is_in_pod();
         if protocol == PortProtocol::Udp {
@@ -104,9 +110,6 @@ impl Listeners {
             };
             let serve = |socket| udp::serve(Rc::clone(&self.worker), socket, key, self.flow_limits.clone());
             return Ok(sockets.into_iter().map(serve).map(tokio::task::spawn_local).collect());
-        }
-        if self.worker.shared.config.service_listeners == Some(false) {
-            return Ok(vec![]);
         }
         let listeners = if is_in_pod {
             listen::tcp_all_interfaces(address.port(), false)?
