@@ -56,7 +56,11 @@ impl Application {
         is_grpc_web_service: bool,
     ) -> Self {
         let table = worker.shared.servers.table.load();
-        let to = table.inbound.get(&address.port()).map_or(address, |port| port.listener.application(address));
+        let mut to = table.inbound.get(&address.port()).map_or(address, |port| port.listener.application(address));
+        // The loopback address in a Sidecar object is that of the application's network, and not that of the machine.
+        if worker.shared.config.application_socket.is_some() {
+            to.set_ip(worker.shared.config.application);
+        }
         // Replies from a loopback address cannot be routed to the client's.
         let dial =
             Dial::application(to, worker.shared.application_source(), Some(client).filter(|_| !to.ip().is_loopback()));

@@ -93,6 +93,9 @@ impl Listeners {
     }
 
     fn listen(&self, key: ListenAddress) -> io::Result<Vec<JoinHandle<()>>> {
+        if self.worker.shared.config.service_listeners == Some(false) {
+            return Ok(vec![]);
+        }
         let (address, protocol) = key;
         let config = &self.worker.shared.config;
         // Every user can send to a UDP port, so only a relay gets one, which has no other way for datagrams.
