@@ -105,6 +105,16 @@ fn connections_behave_as_without_the_mesh() {
 }
 
 #[test]
+fn names_resolve_where_nsswitch_stops_before_dns() {
+    let mesh = start_mesh(20, "1");
+    let _server = start(run(&mesh, "--name shop --port 80 python3 -u -m http.server 80"), "Serving HTTP");
+    std::fs::write(mesh.state().join("nsswitch"), "hosts: files [NOTFOUND=return] dns\n").unwrap();
+    let mount = "mount --bind $ISTHMUS_STATE_DIR/nsswitch /etc/nsswitch.conf";
+    let lookup = format!("{AS_ORDINARY_USER} isthmus run getent ahostsv4 shop.default.svc.cluster.local");
+    assert!(succeed(shell(&mesh, &format!("unshare --mount sh -c '{mount} && {lookup}'"))).starts_with("127.20."));
+}
+
+#[test]
 fn the_command_is_the_program_and_leaves_nothing_behind() {
     let mesh = start_mesh(14, "1");
     let mut command = run(&mesh, "sh -c 'cat; id -u; grep CapEff /proc/self/status; exit 7'");
