@@ -100,8 +100,8 @@ pub struct Config {
     /// A Unix socket that hands out connections to the application, which then needs no address in the sidecar's network.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub application_socket: Option<PathBuf>,
-    /// If false, the sidecar of a host takes no TCP port for each service, and serves their addresses only through CONNECT.
-    /// Without `application_socket`, it takes no UDP port either. None: true.
+    /// If false, the sidecar of a host takes no port for each service, and serves their addresses only through CONNECT.
+    /// That rules UDP out, whose senders cannot be told apart by user. None: true.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service_listeners: Option<bool>,
     /// The socket of the SPIFFE Workload API. None: `workload.sock` in the state directory on a host, and none in a pod.

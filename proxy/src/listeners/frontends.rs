@@ -97,12 +97,6 @@ impl Listeners {
             return Ok(vec![]);
         }
         let (address, protocol) = key;
-        let config = &self.worker.shared.config;
-        // Every user can send to a UDP port, so only a relay gets one, which has no other way for datagrams.
-        let is_for_relay = protocol == PortProtocol::Udp && config.application_socket.is_some();
-        if config.service_listeners == Some(false) && !is_for_relay {
-            return Ok(vec![]);
-        }
         // A dual-stack Service leads to both addresses of a pod.
         let is_in_pod = self.worker.shared.config.is_in_pod();
         if protocol == PortProtocol::Udp {
