@@ -77,6 +77,12 @@ pub(super) fn uncaptured_socket(domain: Domain) -> io::Result<Socket> {
 /// Adds the route of an address family, and returns its listener and its raw socket.
 fn open_family(loopback: IpAddr) -> io::Result<(TcpListener, Socket)> {
     netlink::make_all_addresses_local(loopback)?;
+    // With `AI_ADDRCONFIG`, glibc resolves no names in a family that has only its loopback address.
+    netlink::add_address(if loopback.is_ipv4() {
+        [127, 0, 0, 2].into()
+    } else {
+        [0xFE80, 0, 0, 0, 0, 0, 0, 1].into()
+    })?;
     let address = SocketAddr::new(loopback, 0);
     let domain = Domain::for_address(address);
     let listener = uncaptured_socket(domain)?;

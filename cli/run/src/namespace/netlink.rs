@@ -15,9 +15,11 @@ const HEADER_BYTES: usize = 16;
 const REQUEST: u16 = 0x5;
 const NLM_F_CREATE: u16 = 0x400;
 const RTM_SETLINK: u16 = 19;
+const RTM_NEWADDR: u16 = 20;
 const RTM_NEWROUTE: u16 = 24;
 const IFF_UP: u32 = 1;
 const IFLA_GSO_MAX_SEGS: u16 = 40;
+const IFA_LOCAL: u16 = 2;
 const RTA_OIF: u16 = 4;
 const RTA_PREFSRC: u16 = 7;
 const NFULNL_MSG_CONFIG: u16 = 0x401;
@@ -34,12 +36,18 @@ pub(super) fn enable_loopback() -> io::Result<()> {
     request(open(None)?, RTM_SETLINK, REQUEST, &[link, attribute(IFLA_GSO_MAX_SEGS, &1u32.to_ne_bytes())?])
 }
 
+/// Adds an address to the loopback device.
+pub(super) fn add_address(address: IpAddr) -> io::Result<()> {
+    let prefix_length = if address.is_ipv4() { 32 } else { 128 };
+    let (family, octets) = encode(address);
+    // An `ifaddrmsg` with `RT_SCOPE_HOST`.
+    let head = [[family, prefix_length, 0, 254], LOOPBACK_INDEX.to_ne_bytes()].concat();
+    request(open(None)?, RTM_NEWADDR, REQUEST | NLM_F_CREATE, &[head, attribute(IFA_LOCAL, &octets)?])
+}
+
 /// Does what `ip route add local default dev lo src LOOPBACK` does.
 pub(super) fn make_all_addresses_local(loopback: IpAddr) -> io::Result<()> {
-    let (family, source) = match loopback {
-        IpAddr::V4(address) => (2, address.octets().to_vec()),
-        IpAddr::V6(address) => (10, address.octets().to_vec()),
-    };
+    let (family, source) = encode(loopback);
     // An `rtmsg` with `RT_TABLE_LOCAL`, `RTPROT_STATIC`, `RT_SCOPE_HOST` and `RTN_LOCAL`.
     let route = vec![family, 0, 0, 0, 255, 4, 254, 2, 0, 0, 0, 0];
     let body = [route, attribute(RTA_OIF, &LOOPBACK_INDEX.to_ne_bytes())?, attribute(RTA_PREFSRC, &source)?];
@@ -67,6 +75,14 @@ pub(crate) fn logged_packet(message: &[u8]) -> Option<&[u8]> {
             return Some(value);
         }
         attributes = attributes.get(length.next_multiple_of(4)..)?;
+    }
+}
+
+/// Returns the family and the bytes of an address.
+fn encode(address: IpAddr) -> (u8, Vec<u8>) {
+    match address {
+        IpAddr::V4(address) => (2, address.octets().into()),
+        IpAddr::V6(address) => (10, address.octets().into()),
     }
 }
 
