@@ -23,6 +23,8 @@ use crate::{
 
 /// The time to reach the issuer, which may be starting.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(8);
+/// The words with which TLS refuses a certificate of another certificate authority.
+const UNKNOWN_ROOT: &str = "is signed by no root";
 
 /// What a token has achieved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,7 +74,7 @@ async fn reconnect(member: &Member, token: &Token) -> Result<Redeemed, Refusal> 
         return Ok(Redeemed::Reconnected);
     }
     let remedy = "if another cluster has moved, give its address with `isthmus cluster address NAME HOST:PORT`; to join \
-                  another mesh, move this member's state directory away";
+                  another mesh, move this member's state directory away, or on a machine run `isthmus host leave`";
     Err(Refusal::new(format!("this member already belongs to mesh {}", member.mesh()), remedy))
 }
 
@@ -138,8 +140,17 @@ async fn send_join_request(member: &Member, token: &Token) -> Result<JoinRespons
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
+    let addresses = token.addresses.join(", ");
+    let errors = errors.describe();
+    if errors.contains(UNKNOWN_ROOT) {
+        let error = format!(
+            "the cluster at {addresses} has another root than the token names, so the token is of another mesh, or \
+             older than that root ({errors})"
+        );
+        return Err(Refusal::new(error, NEW_TOKEN_REMEDY));
+    }
     Err(Refusal::new(
-        format!("{} does not respond at {}: {}", token.issuer, token.addresses.join(", "), errors.describe()),
+        format!("{} does not respond at {addresses}: {errors}", token.issuer),
         "check that its gateway is running and can be reached from here, then join again",
     ))
 }

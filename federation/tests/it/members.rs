@@ -236,6 +236,18 @@ fn a_member_with_an_older_copy_of_its_files_writes_nothing_and_all_say_why() {
 }
 
 #[test]
+fn a_token_of_an_earlier_mesh_at_the_same_address_is_refused_as_foreign() {
+    let mut earlier = Cluster::start_new("us-east", [127, 25, 73, 1]);
+    earlier.post("/bootstrap", &json!({})).unwrap();
+    let token = earlier.post("/tokens", &json!({ "cluster": "office" })).unwrap();
+    earlier.kill();
+    let _east = Cluster::start_new("us-east", [127, 25, 73, 1]);
+    let office = Cluster::start_new("office", [127, 25, 73, 2]);
+    let refusal = office.post("/join", &json!({ "token": token["token"] })).unwrap_err();
+    assert!(refusal.contains("the token is of another mesh"), "{refusal}");
+}
+
+#[test]
 fn a_federation_whose_last_voter_lost_its_disk_is_restored_from_a_backup() {
     let mut east = Cluster::start_new("us-east", [127, 0, 72, 1]);
     let mut west = Cluster::start_new("us-west", [127, 0, 72, 2]);
