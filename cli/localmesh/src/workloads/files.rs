@@ -15,7 +15,7 @@ use crate::{
         Plan,
         process::{Process, Role},
         sidecar_name,
-        workload_spec::{APP_LABEL, AddedWorkload, PortSpec, WorkloadKind, WorkloadSpec},
+        workload_spec::{APP_LABEL, AddedWorkload, DEFAULT_NAMESPACE, PortSpec, WorkloadKind, WorkloadSpec},
     },
     state::StateDir,
 };
@@ -69,17 +69,20 @@ pub(super) fn remove_sidecar(state: &StateDir, workload: &AddedWorkload) -> Resu
     paths.iter().try_for_each(|path| remove(path))
 }
 
-/// Writes the Service and the ServiceExport of a workload that has ports.
+/// Writes the Service and the ServiceExport of a workload that has ports, except those that the user has written.
 pub(super) fn write_service(state: &StateDir, spec: &WorkloadSpec) -> Result<()> {
     if spec.ports.is_empty() {
         return Ok(());
     }
     let mut text = String::from("# The mesh deletes this file with the last copy of the workload.\n");
-    for object in service_objects(spec) {
+    let file = service_file(state, spec);
+    let existing = kinds_with_name(&state.config_dir(&spec.cluster), &file, spec);
+    for object in service_objects(spec).filter(|object| object.get("kind").is_none_or(|kind| !existing.contains(kind)))
+    {
         text.push_str("---\n");
         text.push_str(&serde_saphyr::to_string(&object)?);
     }
-    Ok(write_atomic(service_file(state, spec), text.as_bytes())?)
+    Ok(write_atomic(file, text.as_bytes())?)
 }
 
 pub(super) fn remove_service(state: &StateDir, spec: &WorkloadSpec) -> Result<()> {
@@ -88,6 +91,33 @@ pub(super) fn remove_service(state: &StateDir, spec: &WorkloadSpec) -> Result<()
 
 fn service_file(state: &StateDir, spec: &WorkloadSpec) -> PathBuf {
     state.config_dir(&spec.cluster).join(format!("workload.{}.{}.yaml", spec.name, spec.namespace))
+}
+
+/// Returns the kinds of the objects below a directory that are named as the workload. Invalid files are left to control,
+/// which reports them.
+fn kinds_with_name(directory: &Path, own_file: &Path, spec: &WorkloadSpec) -> Vec<Value> {
+    let has_name = |object: &&Value| {
+        let text = |pointer| object.pointer(pointer).and_then(Value::as_str);
+        text("/metadata/name") == Some(&spec.name)
+            && text("/metadata/namespace").unwrap_or(DEFAULT_NAMESPACE) == spec.namespace
+    };
+    let mut kinds = vec![];
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    for entry in entries.filter(|entry| !entry.file_name().to_string_lossy().starts_with('.')) {
+        let path = entry.path();
+        let is_yaml = path.is_file() && path.extension().is_some_and(|ending| ending == "yaml" || ending == "yml");
+        if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+            kinds.extend(kinds_with_name(&path, own_file, spec));
+        } else if is_yaml
+            && path != own_file
+            && let Ok(text) = fs::read_to_string(&path)
+            && text.contains(&spec.name)
+            && let Ok(objects) = serde_saphyr::from_multiple::<Value>(&text)
+        {
+            kinds.extend(objects.iter().filter(has_name).filter_map(|object| object.get("kind").cloned()));
+        }
+    }
+    kinds
 }
 
 fn service_objects(spec: &WorkloadSpec) -> impl Iterator<Item = Value> {
@@ -114,5 +144,27 @@ pub(crate) fn remove(path: &Path) -> Result<()> {
     match removed {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         removed => removed.with_context(|| format!("cannot delete {}", path.display())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_service_that_the_user_has_written_is_not_defined_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let state = StateDir::new(dir.path()).unwrap();
+        let client = WorkloadSpec::new("east".parse().unwrap(), "shop");
+        let spec = WorkloadSpec { ports: vec!["80".parse().unwrap()], export: true, ..client };
+        let folder = state.config_dir(&spec.cluster).join("mine");
+        fs::create_dir_all(&folder).unwrap();
+        for (metadata, is_written) in [("{name: shop, namespace: other}", true), ("{name: shop}", false)] {
+            fs::write(folder.join("shop.yaml"), format!("kind: Service\nmetadata: {metadata}\n")).unwrap();
+            write_service(&state, &spec).unwrap();
+            let text = fs::read_to_string(service_file(&state, &spec)).unwrap();
+            assert_eq!(text.contains("kind: Service\n"), is_written, "{text}");
+            assert!(text.contains("kind: ServiceExport\n"), "{text}");
+        }
     }
 }
