@@ -32,18 +32,26 @@ pub struct Filters {
     pub namespace: Option<String>,
     /// The filters in their order.
     pub filters: Vec<Filter>,
+    /// Filters that follow `filters`. The compiler and the feed leave this list empty; it remains for code that was
+    /// written for release 0.3.0.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub newer_filters: Vec<Filter>,
 }
 
 impl Filters {
     /// Returns the resource with these filters.
     #[must_use]
     pub fn new(namespace: Option<String>, filters: Vec<Filter>) -> Self {
-        Self { namespace, filters }
+        Self { namespace, filters, newer_filters: vec![] }
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Filter> {
+        self.filters.iter().chain(&self.newer_filters)
     }
 
     /// Returns the filters for a proxy that runs all scripts.
     pub fn current(&self) -> impl Iterator<Item = &Filter> {
-        self.filters.iter().filter(|filter| !filter.is_fallback)
+        self.iter().filter(|filter| !filter.is_fallback)
     }
 
     /// Returns the filters for a process that holds the keys of several namespaces. It runs only the scripts of the root
@@ -53,7 +61,7 @@ impl Filters {
         if self.namespace.is_none() {
             return self.current().collect();
         }
-        self.filters.iter().filter(|filter| !filter.action.is_of_scripts()).collect()
+        self.iter().filter(|filter| !filter.action.is_of_scripts()).collect()
     }
 
     /// Returns the key in the feed.

@@ -29,7 +29,7 @@ pub struct SplitFilters {
 impl From<&Filters> for SplitFilters {
     fn from(all: &Filters) -> Self {
         let (mut filters, newer_filters): (Vec<_>, Vec<_>) =
-            all.filters.iter().cloned().partition(|filter| is_in_version_1(&filter.action));
+            all.iter().cloned().partition(|filter| is_in_version_1(&filter.action));
         // Release 0.2.0 cannot ask an authorizer. It denies the requests, unless they may pass when the authorizer fails.
         for filter in &newer_filters {
             if let Action::Authorize(own) = &filter.action
@@ -61,7 +61,7 @@ impl<'de> Deserialize<'de> for Filters {
         let SplitFilters { namespace, mut filters, newer_filters } = SplitFilters::deserialize(deserializer)?;
         filters.retain(|filter| !(filter.is_fallback && filter.action == Action::deny()));
         filters.extend(newer_filters);
-        Ok(Self { namespace, filters })
+        Ok(Self::new(namespace, filters))
     }
 }
 
