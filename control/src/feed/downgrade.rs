@@ -104,7 +104,12 @@ impl OldForms {
             resource: Arc::clone(&source.resource),
             json: json.into(),
         });
-        forms.retain(|_, form| form.source.strong_count() > 0);
+        // A search for the forms of deleted resources at every insertion would take quadratic time.
+        if forms.len() == forms.capacity() {
+            forms.retain(|_, form| form.source.strong_count() > 0);
+            let remaining = forms.len();
+            forms.reserve(remaining);
+        }
         forms.insert(Arc::clone(&source.key), OldForm { source: weak, mesh_version, encoded: Arc::clone(&encoded) });
         encoded
     }
