@@ -127,6 +127,7 @@ impl Admin {
         }
         // An error is one of the role, which writes there later.
         let _ = disk::make_private(&common.state_dir);
+        disk::remove_temporary_files(&common.state_dir);
         let settings = common.admin.clone().unwrap_or_default();
         let commands = if settings.accepts_commands_on_tcp(std::env::var_os(KUBERNETES_VARIABLE).is_some()) {
             Commands::Tcp

@@ -1,23 +1,30 @@
 //! State files. A file is replaced as a whole, so that a crash leaves the old content or the new one, and it contains
-//! the version of its layout.
+//! the version of its layout and a checksum.
 //!
 //! All files and directories created here are accessible to the user of this process only.
 
+pub mod checksum;
 mod private;
 mod state_file;
+mod temporary;
 
 use std::{
-    fs::{File, OpenOptions},
+    fs::File,
     io::{self, Write},
-    os::unix::fs::{DirBuilderExt, OpenOptionsExt},
+    os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
-    sync::atomic::{AtomicU64, Ordering},
 };
 
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde::{
+    Deserialize, Serialize,
+    de::{DeserializeOwned, IgnoredAny},
+};
 
+pub use checksum::checksum;
 pub use private::{create_private_files, make_private, make_tree_private};
 pub use state_file::StateFile;
+use temporary::Temporary;
+pub use temporary::remove_temporary_files;
 
 /// An error of a state file.
 #[derive(Debug, thiserror::Error)]
@@ -35,13 +42,23 @@ pub enum DiskError {
         #[source]
         source: io::Error,
     },
-    /// The content is truncated or not from this program.
+    /// The content is truncated, has changed since it was written, or is not from this program.
     #[error("{path} is damaged or not from this program: {reason}; remove it to start without it", path = .path.display())]
     Malformed {
         /// The path of the file.
         path: PathBuf,
         /// The message of the parser.
         reason: String,
+    },
+    /// The same, for a file that must not simply be removed.
+    #[error("{path} is damaged: {reason}; {remedy}", path = .path.display())]
+    Damaged {
+        /// The path of the file.
+        path: PathBuf,
+        /// The message of the parser.
+        reason: String,
+        /// What to do.
+        remedy: &'static str,
     },
     /// The file has a layout that this build does not read.
     #[error("{path} has layout version {found}, this build reads {expected}", path = .path.display())]
@@ -56,6 +73,15 @@ pub enum DiskError {
 }
 
 impl DiskError {
+    /// Replaces the advice to remove a damaged file. Other errors stay as they are.
+    #[must_use]
+    pub fn with_remedy(self, remedy: &'static str) -> Self {
+        match self {
+            Self::Malformed { path, reason } => Self::Damaged { path, reason, remedy },
+            other => other,
+        }
+    }
+
     fn io(doing: &'static str, path: &Path, source: io::Error) -> Self {
         let hint = match source.kind() {
             io::ErrorKind::StorageFull => " (the disk is full)",
@@ -99,13 +125,20 @@ pub fn write_atomic_with(
 ) -> Result<u64, DiskError> {
     let path = path.as_ref();
     let (temporary, size) = write_temporary(path, write)?;
-    let renamed = std::fs::rename(&temporary, path).map_err(|error| DiskError::io("replace", path, error));
-    if renamed.is_err() {
-        let _ = std::fs::remove_file(&temporary);
-    }
-    renamed?;
+    std::fs::rename(&temporary.path, path).map_err(|error| DiskError::io("replace", path, error))?;
     sync_dir(path)?;
     Ok(size)
+}
+
+/// As [`write_atomic_with`], for a JSON object that gets a checksum. `write` writes all of it except the closing brace.
+///
+/// # Errors
+/// [`DiskError::Io`]. The old file is unchanged then.
+pub fn write_checked_with(
+    path: impl AsRef<Path>,
+    write: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+) -> Result<u64, DiskError> {
+    write_atomic_with(path, |file| checksum::write_object(file, write))
 }
 
 /// Creates a file unless it exists. Returns true if this call created it. If two processes race, both find the bytes of
@@ -119,8 +152,8 @@ pub fn create_atomic(path: impl AsRef<Path>, bytes: &[u8]) -> Result<bool, DiskE
         return Ok(false);
     }
     let (temporary, _) = write_temporary(path, |file| file.write_all(bytes))?;
-    let linked = std::fs::hard_link(&temporary, path);
-    let _ = std::fs::remove_file(&temporary);
+    let linked = std::fs::hard_link(&temporary.path, path);
+    drop(temporary);
     match linked {
         Ok(()) => sync_dir(path).map(|()| true),
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
@@ -128,24 +161,14 @@ pub fn create_atomic(path: impl AsRef<Path>, bytes: &[u8]) -> Result<bool, DiskE
     }
 }
 
-/// Returns the path of the new file, and its size in bytes.
+/// Returns the new file, and its size in bytes.
 fn write_temporary(
     path: &Path,
     write: impl FnOnce(&mut dyn Write) -> io::Result<()>,
-) -> Result<(PathBuf, u64), DiskError> {
-    static COUNTER: AtomicU64 = AtomicU64::new(0);
-    let number = COUNTER.fetch_add(1, Ordering::Relaxed);
-    let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
-    let temporary = path.with_file_name(format!(".{name}.{}.{number}.tmp", std::process::id()));
-    let written = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary).and_then(|mut file| {
-        write(&mut file)?;
-        file.sync_all()?;
-        Ok(file.metadata()?.len())
-    });
-    let size = written.map_err(|error| {
-        let _ = std::fs::remove_file(&temporary);
-        DiskError::io("write", path, error)
-    })?;
+) -> Result<(Temporary, u64), DiskError> {
+    let failed = |error| DiskError::io("write", path, error);
+    let mut temporary = Temporary::beside(path).map_err(failed)?;
+    let size = temporary.fill(write).map_err(failed)?;
     Ok((temporary, size))
 }
 
@@ -173,6 +196,15 @@ struct VersionHeader {
     version: u32,
 }
 
+/// A file of a release before 0.4.0. Any further field is what damage has left of a checksum.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct WithoutChecksum {
+    version: u32,
+    #[serde(default, rename = "body")]
+    _body: IgnoredAny,
+}
+
 #[derive(Deserialize)]
 struct Versioned<T> {
     body: T,
@@ -193,6 +225,48 @@ pub fn load_versioned<T: DeserializeOwned>(path: impl AsRef<Path>, version: u32)
     read(path)?.map(|bytes| parse_versioned(path, version, &bytes)).transpose()
 }
 
+/// As [`load_versioned`], for a file that is seldom written, and only by the caller. A file of a release before 0.4.0
+/// gets its checksum now.
+///
+/// # Errors
+/// As [`load_versioned`].
+pub fn load_and_migrate<T: DeserializeOwned>(path: impl AsRef<Path>, version: u32) -> Result<Option<T>, DiskError> {
+    let path = path.as_ref();
+    let Some(bytes) = read(path)? else { return Ok(None) };
+    let body = parse_versioned(path, version, &bytes)?;
+    if checksum::verify(&bytes) == Ok(None)
+        && let Err(error) = write_atomic(path, &checksum::append(bytes))
+    {
+        tracing::warn!(%error, "the file stays without a checksum until the next start");
+    }
+    Ok(Some(body))
+}
+
+/// As [`load_versioned`], for a file whose content can be learnt again. A damaged file is [set aside](or_set_aside).
+///
+/// # Errors
+/// [`DiskError`] if the file is unreadable or of another version.
+pub fn load_cache<T: DeserializeOwned>(path: impl AsRef<Path>, version: u32) -> Result<Option<T>, DiskError> {
+    let path = path.as_ref();
+    or_set_aside(path, load_versioned(path, version))
+}
+
+/// Returns what was loaded from a cache. If the file is damaged, renames it to `NAME.damaged` and returns `None`. The
+/// caller must allow no more without the file than with it.
+///
+/// # Errors
+/// Those of `loaded`, except [`DiskError::Malformed`].
+pub fn or_set_aside<T>(path: impl AsRef<Path>, loaded: Result<Option<T>, DiskError>) -> Result<Option<T>, DiskError> {
+    let Err(DiskError::Malformed { reason, .. }) = &loaded else { return loaded };
+    let path = path.as_ref();
+    let mut aside = path.as_os_str().to_owned();
+    aside.push(".damaged");
+    // If the file cannot be renamed, the next write replaces it.
+    let _ = std::fs::rename(path, &aside);
+    tracing::warn!(file = %path.display(), %reason, "a damaged file is set aside, and its content is learnt again");
+    Ok(None)
+}
+
 /// Decodes what [`encode_versioned`] returned. `path` is used in errors.
 ///
 /// # Errors
@@ -205,9 +279,13 @@ pub fn parse_versioned<T: DeserializeOwned>(
     let path = path.as_ref();
     let malformed =
         |error: serde_json::Error| DiskError::Malformed { path: path.to_owned(), reason: error.to_string() };
-    let layout: VersionHeader = serde_json::from_slice(bytes).map_err(malformed)?;
-    if layout.version != version {
-        return Err(DiskError::Version { path: path.to_owned(), found: layout.version, expected: version });
+    let found = match checksum::verify(bytes) {
+        Ok(Some(_)) => serde_json::from_slice::<VersionHeader>(bytes).map_err(malformed)?.version,
+        Ok(None) => serde_json::from_slice::<WithoutChecksum>(bytes).map_err(malformed)?.version,
+        Err(mismatch) => return Err(DiskError::Malformed { path: path.to_owned(), reason: mismatch.to_string() }),
+    };
+    if found != version {
+        return Err(DiskError::Version { path: path.to_owned(), found, expected: version });
     }
     serde_json::from_slice(bytes).map(|stored: Versioned<T>| stored.body).map_err(malformed)
 }
@@ -230,12 +308,13 @@ pub fn create_versioned<T: Serialize>(path: impl AsRef<Path>, version: u32, body
     create_atomic(path, &encode_versioned(path, version, body)?)
 }
 
-/// Encodes a value as JSON with the version of its layout. `path` is used in errors.
+/// Encodes a value as JSON with the version of its layout and a checksum. `path` is used in errors.
 ///
 /// # Errors
 /// [`DiskError::Malformed`] if the value cannot be written as JSON.
 pub fn encode_versioned<T: Serialize>(path: impl AsRef<Path>, version: u32, body: &T) -> Result<Vec<u8>, DiskError> {
     serde_json::to_vec(&VersionedRef { version, body })
+        .map(checksum::append)
         .map_err(|error| DiskError::Malformed { path: path.as_ref().to_owned(), reason: error.to_string() })
 }
 
@@ -281,5 +360,39 @@ mod tests {
         assert!(create_atomic(&path, b"first").unwrap());
         assert!(!create_atomic(&path, b"second").unwrap());
         assert_eq!(std::fs::read(&path).unwrap(), b"first");
+    }
+
+    #[test]
+    fn every_flipped_bit_is_noticed() {
+        let original = encode_versioned("x.json", 1, &["eu-west"]).unwrap();
+        for bit in 0..original.len() * 8 {
+            let mut bytes = original.clone();
+            bytes[bit / 8] ^= 1 << (bit % 8);
+            let parsed = parse_versioned::<Vec<String>>("x.json", 1, &bytes);
+            assert!(matches!(parsed, Err(DiskError::Malformed { .. })), "bit {bit}: {parsed:?}");
+        }
+    }
+
+    #[test]
+    fn a_file_of_an_earlier_release_gets_its_checksum_once() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("x.json");
+        std::fs::write(&path, r#"{"version":1,"body":7}"#).unwrap();
+        for _ in 0..2 {
+            assert_eq!(load_and_migrate::<u8>(&path, 1).unwrap(), Some(7));
+            assert_eq!(std::fs::read(&path).unwrap(), encode_versioned(&path, 1, &7).unwrap());
+        }
+    }
+
+    #[test]
+    fn a_damaged_cache_is_set_aside_and_one_of_another_release_is_not() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("x.json");
+        store_versioned(&path, 2, &7).unwrap();
+        assert!(matches!(load_cache::<u8>(&path, 1), Err(DiskError::Version { .. })));
+        std::fs::write(&path, "{").unwrap();
+        assert_eq!(load_cache::<u8>(&path, 1).unwrap(), None);
+        assert!(!path.exists());
+        assert_eq!(std::fs::read(dir.path().join("x.json.damaged")).unwrap(), b"{");
     }
 }

@@ -1,0 +1,94 @@
+//! The temporary file that replaces a state file. Its writer locks it, so a file without a lock is one that a killed
+//! process has left. The process id would not tell, because each container has the same ids.
+
+use std::{
+    fs::{File, OpenOptions, TryLockError},
+    io::{self, Write},
+    os::unix::fs::{MetadataExt, OpenOptionsExt},
+    path::{Path, PathBuf},
+};
+
+/// The levels of directories below a state directory that have state files.
+const MAX_DEPTH: u8 = 2;
+
+/// A temporary file. Dropping it removes it, unless it was renamed.
+pub(super) struct Temporary {
+    pub(super) path: PathBuf,
+    file: File,
+}
+
+impl Temporary {
+    /// Creates an empty file in the directory of `target`.
+    pub(super) fn beside(target: &Path) -> io::Result<Self> {
+        let name = target.file_name().unwrap_or_default().to_string_lossy();
+        loop {
+            let path = target.with_file_name(format!(".{name}.{}.{}.tmp", std::process::id(), fastrand::u64(..)));
+            let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
+            // Some network file systems have no locks.
+            let _ = file.lock();
+            // A process that starts may have removed the file before it was locked.
+            if file.metadata()?.nlink() > 0 || path.exists() {
+                return Ok(Self { path, file });
+            }
+        }
+    }
+
+    /// Writes and syncs the content. Returns its size in bytes.
+    pub(super) fn fill(&mut self, write: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> io::Result<u64> {
+        write(&mut self.file)?;
+        self.file.sync_all()?;
+        Ok(self.file.metadata()?.len())
+    }
+}
+
+impl Drop for Temporary {
+    fn drop(&mut self) {
+        let _ = std::fs::remove_file(&self.path);
+    }
+}
+
+/// Removes the temporary files that killed processes have left in a state directory. Links are not followed.
+pub fn remove_temporary_files(dir: &Path) {
+    remove_below(dir, MAX_DEPTH);
+}
+
+fn remove_below(dir: &Path, depth: u8) {
+    for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
+        let Ok(kind) = entry.file_type() else { continue };
+        if kind.is_dir() && depth > 0 {
+            remove_below(&entry.path(), depth - 1);
+        } else if kind.is_file()
+            && is_temporary(&entry.file_name().to_string_lossy())
+            && let Ok(file) = OpenOptions::new().write(true).open(entry.path())
+            && !matches!(file.try_lock(), Err(TryLockError::WouldBlock))
+        {
+            let _ = std::fs::remove_file(entry.path());
+        }
+    }
+}
+
+fn is_temporary(name: &str) -> bool {
+    let Some(name) = name.strip_prefix('.').and_then(|name| name.strip_suffix(".tmp")) else { return false };
+    name.rsplit('.').take_while(|part| part.parse::<u64>().is_ok()).count() >= 2
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_temporary_files_without_a_writer_are_removed() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::create_dir(dir.path().join("ca")).unwrap();
+        let left = [".heard.json.1.0.tmp", "ca/.anchors.json.4711.52.tmp"];
+        let others = ["heard.json", ".notes.tmp", "notes.1.2.tmp"];
+        for name in left.iter().chain(&others) {
+            std::fs::write(dir.path().join(name), "{").unwrap();
+        }
+        let in_use = Temporary::beside(&dir.path().join("heard.json")).unwrap();
+        remove_temporary_files(dir.path());
+        assert!(in_use.path.exists());
+        assert!(left.iter().all(|name| !dir.path().join(name).exists()));
+        assert!(others.iter().all(|name| dir.path().join(name).exists()));
+    }
+}
