@@ -227,10 +227,14 @@ async fn status(State(member): State<PendingMember>) -> Result<Json<Value>, Refu
             })
         })
         .collect();
+    let problems = member.current_problems().into_iter().map(|problem| {
+        json!({ "kind": problem.kind, "cluster": problem.cluster, "text": problem.text, "remedy": problem.remedy })
+    });
+    let problems: Vec<_> = problems.collect();
     Ok(Json(json!({
         "joined": member.is_joined(), "mesh": member.mesh(), "cluster": member.cluster(),
         "leader": status.leader, "term": status.term, "quorum": status.quorum,
-        "changing": status.joint_consensus,
+        "changing": status.joint_consensus, "problems": problems,
         "voters": status.voters, "learners": status.learners, "applied": status.applied,
         "sessions": status.sessions, "revision": member.store.revision(), "members": members,
     })))

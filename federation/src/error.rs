@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use isthmus_base::disk::DiskError;
 pub use isthmus_base::membership::Refusal;
 
 /// An error that keeps a member from starting or running.
@@ -48,7 +49,7 @@ pub enum Error {
     },
     /// Another file cannot be read or written.
     #[error(transparent)]
-    Disk(#[from] isthmus_base::disk::DiskError),
+    Disk(#[from] DiskError),
     /// The federation key cannot be read or created.
     #[error(transparent)]
     Key(#[from] isthmus_base::federation_key::KeyError),
@@ -73,6 +74,15 @@ pub enum Error {
 }
 
 impl Error {
+    /// Converts the error of a file that the member must not start without.
+    pub(crate) fn from_state_file(error: DiskError) -> Self {
+        match error {
+            DiskError::Malformed { path, reason } => Self::Damaged { path, reason },
+            DiskError::Version { path, found, expected } => Self::OtherRelease { path, found, expected },
+            error => Self::Disk(error),
+        }
+    }
+
     /// Converts an error of redb. Only an error that blames the content of the file says that it is damaged, because the
     /// remedy gives the file up.
     pub(crate) fn from_redb(path: &Path, error: impl Into<redb::Error>) -> Self {

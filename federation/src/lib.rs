@@ -23,6 +23,7 @@
 //! | [`token`], [`join`] | Join tokens, and how a cluster joins |
 //! | [`member`] | The running member and its background tasks |
 //! | [`exchange`] | Carries summaries and calls between control planes, outside the log |
+//! | [`problems`] | What the member reports to `isthmus status` and `isthmus check` |
 //! | [`backup`] | The file of a backup |
 //! | [`grpc`], [`admin`] | The gRPC service, and the HTTP routes for operators |
 
@@ -40,6 +41,7 @@ pub mod join;
 pub mod log_check;
 pub mod member;
 pub mod metrics;
+pub mod problems;
 pub mod raft;
 mod run;
 pub mod session;

@@ -46,6 +46,7 @@ use crate::{
     error::{Error, Refusal},
     exchange::{calls::Controls, summaries::Summaries},
     log_check::LogCheck,
+    problems::Problems,
     raft::{Raft, TypeConfig, snapshot_transfer::IncomingSnapshot, state_machine::StateMachine},
     session::Sessions,
     state::{Blob, Command, MembershipChange, State},
@@ -85,6 +86,8 @@ pub struct Member {
     pub controls: Controls,
     /// The federation as the dashboard shows it, once a second.
     pub details: tokio::sync::watch::Sender<MemberDetails>,
+    /// What this member finds wrong.
+    pub problems: Problems,
     /// The addresses to advertise if the configuration has none.
     default_advertise: Mutex<Vec<String>>,
     address_hints: AddressHints,
@@ -131,6 +134,7 @@ impl Member {
             summaries: Summaries::default(),
             controls: Controls::default(),
             details: Default::default(),
+            problems: Problems::default(),
             default_advertise: Mutex::default(),
             dial_errors: Mutex::default(),
             last_heartbeat: Mutex::default(),
@@ -148,6 +152,7 @@ impl Member {
         });
         member.load_local_ejections()?;
         member.resume().await?;
+        tokio::spawn(details::report_until_joined(Arc::clone(&member)));
         Ok(member)
     }
 

@@ -6,7 +6,7 @@ use isthmus_base::{
     disk,
     wall_clock::{millis, unix_ms},
 };
-use isthmus_wire::federation::{ChangeDetails, MemberDetails, MemberRecord, PeerDetails};
+use isthmus_wire::federation::{ChangeDetails, MemberDetails, MemberProblem, MemberRecord, PeerDetails};
 
 use super::{Member, intervals::STATUS_INTERVAL};
 use crate::{dialer::carrier_name, state::Command};
@@ -24,9 +24,19 @@ const SILENCE_LIMIT_MS: u64 = 3000;
 /// When this member applied each change of the membership, by its position.
 type ChangeTimes = BTreeMap<usize, u64>;
 
+/// Reports the problems of a member that belongs to no mesh, and so has no other details.
+pub(super) async fn report_until_joined(member: Arc<Member>) {
+    while member.drain.unless_draining(tokio::time::sleep(STATUS_INTERVAL)).await.is_some() && !member.is_joined() {
+        let problems = member.current_problems();
+        if !problems.is_empty() || !member.details.borrow().problems.is_empty() {
+            member.details.send_replace(MemberDetails { problems, ..MemberDetails::default() });
+        }
+    }
+}
+
 /// Updates [`Member::details`] every second.
 pub(super) async fn refresh_details(member: Arc<Member>) {
-    let stored = disk::load_versioned(member.file(TIMES_FILE.0), TIMES_FILE.1);
+    let stored = disk::load_cache(member.file(TIMES_FILE.0), TIMES_FILE.1);
     let mut times: ChangeTimes = stored.ok().flatten().unwrap_or_default();
     // The changes before this member's own join, and those of earlier runs, did not happen now.
     let before_join =
@@ -47,7 +57,9 @@ pub(super) async fn refresh_details(member: Arc<Member>) {
             member.with_state(|state| (state.list_tokens(now_ms / 1000), changes(state.membership_history(), &times)));
         let (mut tokens, changes) = lists.unwrap_or_default();
         tokens.truncate(MAX_TOKENS);
-        let details = MemberDetails { status: Some(member.status()), peers: member.peers(now_ms), tokens, changes };
+        let problems = member.current_problems();
+        let details =
+            MemberDetails { status: Some(member.status()), peers: member.peers(now_ms), tokens, changes, problems };
         member.details.send_replace(details);
     }
 }
@@ -69,6 +81,15 @@ fn changes(history: &[Command], times: &ChangeTimes) -> Vec<ChangeDetails> {
 }
 
 impl Member {
+    /// Returns the problems, without those of other clusters that are ejected.
+    pub(crate) fn current_problems(&self) -> Vec<MemberProblem> {
+        let mut problems = self.problems.list();
+        for record in self.store.members().iter().filter(|record| record.ejected && record.cluster != self.cluster()) {
+            problems.retain(|problem| problem.cluster != record.cluster);
+        }
+        problems
+    }
+
     fn history_length(&self) -> usize {
         self.with_state(|state| state.membership_history().len()).unwrap_or_default()
     }

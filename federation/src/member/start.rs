@@ -44,8 +44,8 @@ impl Storage {
 impl Member {
     /// Continues with the identity on disk, if there is one.
     pub(super) async fn resume(self: &Arc<Self>) -> Result<(), Error> {
-        let identity = disk::load_versioned::<MemberIdentity>(&self.file("member.json"), FORMAT_VERSION)?;
-        let Some(identity) = identity else { return Ok(()) };
+        let identity = disk::load_and_migrate::<MemberIdentity>(self.file("member.json"), FORMAT_VERSION);
+        let Some(identity) = identity.map_err(Error::from_state_file)? else { return Ok(()) };
         let storage = self.open_storage(&identity, false)?;
         self.start(identity, storage).await?;
         self.finish_bootstrap()
