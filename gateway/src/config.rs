@@ -42,7 +42,7 @@ pub struct Config {
     pub workers: Option<u32>,
 }
 
-/// A pod without a limit sees all cores of its node, and each worker has tunnels to every other cluster.
+/// A pod without a limit sees all cores of its node, and each worker has tunnels to every busy cluster.
 const MAX_DEFAULT_WORKERS: usize = 8;
 
 /// A quarter of the memory limit that the chart gives a gateway.

@@ -1,4 +1,4 @@
-//! Keeps the last reason for which each remote gateway could not be reached, for reports. It influences no decision.
+//! Keeps the last reason for which each remote gateway could not be reached.
 
 use std::collections::BTreeMap;
 
@@ -56,6 +56,11 @@ impl DialFailures {
             Some(failure) => drop(self.0.insert(way, failure)),
             None => drop(self.0.remove(&way)),
         }
+    }
+
+    /// Returns true if the last attempt on a way has failed.
+    pub(crate) fn contains(&self, transport: Transport, gateway: &str) -> bool {
+        self.0.contains_key(&(transport, gateway.to_owned()))
     }
 
     /// Returns one reason for a transport: a refusal if there is one.

@@ -8,7 +8,10 @@ mod tcp_endpoint;
 mod udp;
 mod udp_endpoint;
 
-use std::sync::Arc;
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use bytes::BytesMut;
 use isthmus_core::name::{ClusterName, ServiceName, SpiffeId};
@@ -28,10 +31,26 @@ use crate::{
 
 /// The most endpoints that are tried for one stream.
 const MAX_ENDPOINTS_TRIED: usize = 4;
+/// A tunnel is busy once so many of the peer's streams are open, or begin within [`BUSY_WINDOW`]. This is far below the
+/// initial limit, so that the peer learns of the full limit before it has to wait.
+const BUSY_STREAMS: usize = 64;
+const BUSY_WINDOW: Duration = Duration::from_secs(1);
 
 /// Serves every stream that the peer opens on a tunnel, until the tunnel is closed.
 pub async fn serve_all(context: &Context, tunnel: &Arc<Tunnel>) {
+    let mut is_busy = false;
+    let mut window_start = Instant::now();
+    let mut begun = 0;
     while let Some(halves) = tunnel.connection.accept().await {
+        if window_start.elapsed() >= BUSY_WINDOW {
+            window_start = Instant::now();
+            begun = 0;
+        }
+        begun += 1;
+        if !is_busy && tunnel.accepted_streams().max(begun) >= BUSY_STREAMS {
+            is_busy = true;
+            tunnel.connection.permit_all_streams();
+        }
         tokio::spawn(serve(context.clone(), tunnel.clone(), halves));
     }
 }

@@ -23,7 +23,7 @@
 //! | `udp_flow` | the payloads of a UDP flow, in QUIC datagrams and on its stream |
 //! | [`measurement`], [`comparison`], [`link_test`] | measuring a tunnel, for the choice of a transport and for operators |
 //! | [`reporting`] | probes, heartbeats, and reports to control |
-//! | [`path`], [`probes`], [`selection`], [`throttling`], [`black_hole`], [`balance`], [`alpn`], [`congestion`] | decisions without I/O |
+//! | [`path`], [`probes`], `demand`, [`selection`], [`throttling`], [`black_hole`], [`balance`], [`alpn`], [`congestion`] | decisions without I/O |
 //! | [`findings`], [`dial_failure`] | what is wrong with a path, for people |
 //! | [`frame_reader`], [`refusal`] | frames and refusals on streams |
 
@@ -36,6 +36,7 @@ pub mod config;
 pub mod congestion;
 pub mod connection_counts;
 pub mod context;
+mod demand;
 pub mod dial_failure;
 pub mod drain_gate;
 pub mod edge;

@@ -1,7 +1,7 @@
 //! Sends path updates to local sidecars: all of them on subscription, and then each change. The sidecar decides what to
 //! do, because it knows which requests are safe.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::BytesMut;
 use isthmus_core::name::ClusterName;
@@ -81,6 +81,10 @@ fn changes(before: &ConnectivityMap, after: &ConnectivityMap, local_draining: Op
     if let Some(draining) = local_draining {
         let state = if draining { path_update::State::Draining } else { path_update::State::Up };
         updates.push(PathUpdate { state: state.into(), wire_max: *WIRE_VERSIONS.end(), ..PathUpdate::default() });
+    }
+    // This runs four times a second for each sidecar, and mostly nothing has changed.
+    if Arc::ptr_eq(before, after) {
+        return updates;
     }
     for (name, after) in after.iter() {
         let before = before.get(name);

@@ -28,6 +28,8 @@ const IDLE_UPDATE_INTERVAL: Duration = Duration::from_millis(250);
 const STALL_THRESHOLD: Duration = Duration::from_millis(175);
 /// How often the paths are reported, besides each change.
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
+/// The shortest time between two reports of heartbeats, so that a large mesh does not wake control for each one.
+const HEARTBEAT_BATCH_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Updates the paths, and sends probes and heartbeats, until it is dropped.
 pub async fn update_paths(context: Context) {
@@ -45,12 +47,13 @@ pub async fn update_paths(context: Context) {
         if now.saturating_duration_since(due) > STALL_THRESHOLD {
             context.tunnels.discount_stall(due - UPDATE_INTERVAL, now);
         }
-        pace = context.tunnels.update_paths(now);
+        pace = context.tunnels.update_due_paths(now);
     }
 }
 
 /// Reports until it is dropped. `send` passes a report to control.
 pub async fn report(context: Context, mut heartbeats: mpsc::Receiver<Bytes>, send: impl Fn(Report)) {
+    let mut next_batch = Instant::now();
     let mut interval = tokio::time::interval(REPORT_INTERVAL);
     interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut connectivity = context.tunnels.connectivity();
@@ -66,7 +69,8 @@ pub async fn report(context: Context, mut heartbeats: mpsc::Receiver<Bytes>, sen
                 context.budget.next_period();
             }
             Ok(()) = connectivity.changed() => drop(connectivity.borrow_and_update()),
-            Some(heartbeat) = heartbeats.recv() => {
+            Some(heartbeat) = receive_after(next_batch, &mut heartbeats) => {
+                next_batch = Instant::now() + HEARTBEAT_BATCH_INTERVAL;
                 let mut batch = vec![heartbeat.to_vec()];
                 while let Ok(heartbeat) = heartbeats.try_recv() {
                     batch.push(heartbeat.to_vec());
@@ -82,6 +86,11 @@ pub async fn report(context: Context, mut heartbeats: mpsc::Receiver<Bytes>, sen
             ..Report::default()
         });
     }
+}
+
+async fn receive_after(start: Instant, heartbeats: &mut mpsc::Receiver<Bytes>) -> Option<Bytes> {
+    tokio::time::sleep_until(start.into()).await;
+    heartbeats.recv().await
 }
 
 fn path_reports(context: &Context, reported_bytes: &mut BTreeMap<ClusterName, u64>, now: Instant) -> Vec<PathReport> {

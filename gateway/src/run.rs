@@ -41,8 +41,8 @@ use crate::{
     workers::Threads,
 };
 
-/// The most heartbeats that wait to be reported.
-const HEARTBEAT_QUEUE: usize = 64;
+/// The most heartbeats that wait to be reported: those of two gateways in each cluster of the largest mesh.
+const HEARTBEAT_QUEUE: usize = 512;
 /// The most tunnels in transit that wait to be accepted.
 const RELAYED_QUEUE: usize = 256;
 /// How often a new gateway checks for its tunnels.

@@ -35,7 +35,7 @@ pub struct Snapshot {
     pub clusters: BTreeMap<ClusterName, Arc<RemoteCluster>>,
     /// The services. `exported` names the clusters that may use a service.
     pub services: PersistentMap<ServiceName, Arc<Service>>,
-    /// The endpoints of each service.
+    /// The endpoints of each service in this cluster.
     pub endpoints: PersistentMap<ServiceName, Arc<Endpoints>>,
     /// The endpoints without a sidecar of each exported service, if the cluster has a cluster proxy.
     pub served_endpoints: PersistentMap<ServiceName, Arc<ServedEndpoints>>,
@@ -89,6 +89,12 @@ impl Snapshot {
             && is_same(self.udp_targets.get(service), other.udp_targets.get(service))
     }
 
+    fn has_same_gateways(&self, other: &Self) -> bool {
+        let mut pairs = self.clusters.values().zip(other.clusters.values());
+        self.clusters.keys().eq(other.clusters.keys())
+            && pairs.all(|(one, other)| one.trust_domain == other.trust_domain && one.gateways == other.gateways)
+    }
+
     fn consumers(&self, service: &ServiceName) -> Option<&Consumers> {
         self.services.get(service)?.exported.as_ref()
     }
@@ -102,6 +108,7 @@ pub struct SnapshotStore(Arc<Inner>);
 struct Inner {
     current: ArcSwap<Snapshot>,
     changes: watch::Sender<u64>,
+    cluster_changes: watch::Sender<()>,
     /// Exports or exclusions from transit changed. Open streams wait for this, so it is left alone when only endpoints do.
     permission_changes: watch::Sender<()>,
     heartbeat: watch::Sender<Bytes>,
@@ -113,8 +120,14 @@ impl Default for SnapshotStore {
     fn default() -> Self {
         let current = ArcSwap::from_pointee(Snapshot::default());
         let changes = watch::Sender::new(0);
-        let (permission_changes, heartbeat) = Default::default();
-        Self(Arc::new(Inner { current, changes, permission_changes, heartbeat, udp_watchers: Mutex::default() }))
+        Self(Arc::new(Inner {
+            current,
+            changes,
+            cluster_changes: watch::Sender::default(),
+            permission_changes: watch::Sender::default(),
+            heartbeat: watch::Sender::default(),
+            udp_watchers: Mutex::default(),
+        }))
     }
 }
 
@@ -129,6 +142,11 @@ impl SnapshotStore {
     #[must_use]
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.0.changes.subscribe()
+    }
+
+    /// Returns a receiver that wakes when a cluster comes or goes, or changes its addresses or its trust domain.
+    pub(crate) fn cluster_changes(&self) -> watch::Receiver<()> {
+        self.0.cluster_changes.subscribe()
     }
 
     /// Ends when a service is not exported to a cluster.
@@ -180,7 +198,14 @@ impl SnapshotStore {
                 Resource::Service(service) => {
                     drop(next.to_mut().services.insert(service.name.clone(), Arc::new(service)))
                 }
-                Resource::Endpoints(all) => drop(next.to_mut().endpoints.insert(all.service.clone(), Arc::new(all))),
+                Resource::Endpoints(mut all) => {
+                    // Those of other clusters are most of a large mesh, and a gateway connects to none of them.
+                    all.remote.clear();
+                    if next.endpoints.get(&all.service).map_or(all.local.is_empty(), |known| **known == all) {
+                        continue;
+                    }
+                    next.to_mut().endpoints.insert(all.service.clone(), Arc::new(all));
+                }
                 Resource::ClusterProxyEndpoints(served) => {
                     drop(next.to_mut().served_endpoints.insert(served.service.clone(), Arc::new(served)))
                 }
@@ -222,6 +247,9 @@ impl SnapshotStore {
         }
         drop(watchers);
         self.0.changes.send_modify(|count| *count += 1);
+        if !new.has_same_gateways(old) {
+            self.0.cluster_changes.send_replace(());
+        }
         let mut changed = new.services.changes_since(&old.services, Arc::ptr_eq);
         let mut exclusions = new.transit_exclusions.changes_since(&old.transit_exclusions, Arc::ptr_eq);
         if changed.any(|(name, _)| old.consumers(name) != new.consumers(name)) || exclusions.next().is_some() {

@@ -21,6 +21,8 @@ pub mod udp;
 
 /// The most streams that a peer may have open on one tunnel.
 const MAX_STREAMS: u32 = 8192;
+/// The same for a QUIC tunnel that has never been busy. quinn takes about 70 bytes for each stream that it permits.
+const INITIAL_STREAMS: u32 = 800;
 /// The most bytes that a stream may have in flight: 200 ms at 320 Mbit/s.
 const STREAM_WINDOW: u32 = 8 * 1024 * 1024;
 /// The most bytes that all streams of a tunnel may have in flight together. Streams with credits are read as their bytes

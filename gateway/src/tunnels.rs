@@ -6,6 +6,7 @@
 mod cluster;
 mod monitor;
 mod pick;
+mod plan;
 mod row;
 mod transit;
 mod update;
@@ -21,7 +22,7 @@ use bytes::Bytes;
 use isthmus_core::{model::RemoteCluster, name::ClusterName};
 use isthmus_wire::tunnel::TransitOffer;
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use self::cluster::ClusterTunnels;
 pub use self::{
@@ -31,6 +32,7 @@ pub use self::{
     views::{Connectivity, ConnectivityMap, PathDetails, PathStatus},
 };
 use crate::{
+    demand::SMALL_MESH,
     dial_failure::DialFailure,
     throttling::{Load, Rates},
     transport::Transport,
@@ -48,6 +50,7 @@ struct Inner {
     /// The number of tunnels that each cluster ever had.
     established: watch::Sender<BTreeMap<ClusterName, u64>>,
     transit_routes: watch::Sender<BTreeSet<TransitRoute>>,
+    plans_changed: Notify,
     /// The last offer. `None` if this gateway gives no transit.
     transit_offer: Option<Mutex<TransitOffer>>,
     outage_timeout: Duration,
@@ -63,6 +66,7 @@ impl Tunnels {
             connectivity: watch::Sender::default(),
             established: watch::Sender::default(),
             transit_routes: watch::Sender::default(),
+            plans_changed: Notify::new(),
             transit_offer: offers_transit.then(Mutex::default),
             outage_timeout,
             alarm: Arc::default(),
@@ -80,6 +84,8 @@ impl Tunnels {
             peer.configure(&cluster.gateways, now);
             peers.insert(cluster.name.clone(), peer);
         }
+        let is_mesh_large = peers.len() > SMALL_MESH;
+        peers.values_mut().for_each(|peer| peer.follows_demand = is_mesh_large);
         for (name, removed) in before.into_iter().filter(|(_, peer)| !peer.tunnels.is_empty()) {
             peers.entry(name).or_insert_with(|| ClusterTunnels::new(now)).tunnels = removed.tunnels;
         }
@@ -98,7 +104,7 @@ impl Tunnels {
         }
         drop(peers);
         self.0.established.send_modify(|established| *established.entry(cluster).or_default() += 1);
-        self.update_paths(now);
+        self.update_where(now, |name, _| *name == tunnel.info.cluster);
         tunnel
     }
 
@@ -111,7 +117,7 @@ impl Tunnels {
         }
         peers.retain(|_, peer| peer.configured || !peer.tunnels.is_empty());
         drop(peers);
-        self.update_paths(now);
+        self.update_where(now, |name, _| *name == tunnel.info.cluster);
         // Probes may have to be sent sooner now.
         self.request_update();
     }
@@ -144,9 +150,14 @@ impl Tunnels {
         .unwrap_or(false)
     }
 
-    /// Records why a way to a cluster has no tunnel, or that it has one. This is for reports only and changes no path.
+    /// Records why a way to a cluster has no tunnel, or that it has one. This changes no path.
     pub fn set_failure(&self, cluster: &ClusterName, transport: Transport, way: &str, failure: Option<DialFailure>) {
-        self.with(cluster, |peer| peer.failures.set(transport, way, failure));
+        self.with(cluster, |peer| {
+            if peer.failures.contains(transport, way) != failure.is_some() {
+                self.0.plans_changed.notify_one();
+            }
+            peer.failures.set(transport, way, failure);
+        });
     }
 
     /// Records that all tunnels of the process at the other end of `tunnel` drain. Their own announcements follow, but

@@ -1,4 +1,4 @@
-//! Keeps tunnels to all gateways of all remote clusters, with every transport that they publish an address for, and in
+//! Keeps tunnels to all remote clusters, with every transport that they publish an address for, and in
 //! transit to clusters that have no direct tunnel.
 //!
 //! Tunnels over TCP are dialled together with those over QUIC and stand by, so that streams can move to them at once.
@@ -20,13 +20,8 @@ use tokio::{
 };
 
 use self::{error::DialError, target::Target};
-use super::session::{Established, Session};
-use crate::{
-    context::Context,
-    dial_failure::DialFailure,
-    transport::{Transport, connection::CloseCode},
-    tunnel::{Tunnel, TunnelInfo},
-};
+use super::session::{Established, Session, close_if_ejected};
+use crate::{context::Context, dial_failure::DialFailure, transport::Transport, tunnel::Tunnel};
 
 /// The shortest and the longest delay before a tunnel is dialled again.
 const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
@@ -34,28 +29,29 @@ const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(50), Duration:
 /// Dials every target until the drain begins. If a target is removed, its tunnels drain first, so that removing a load
 /// balancer or a node fails no request.
 pub async fn maintain_all(context: Context) {
-    let mut changes = context.snapshots.changes();
     let mut routes = context.tunnels.transit_routes();
     let mut tasks = JoinSet::new();
     let mut senders: BTreeMap<Target, watch::Sender<bool>> = BTreeMap::new();
+    let mut clusters = context.snapshots.cluster_changes();
+    set_clusters(&context);
     loop {
-        let snapshot = context.snapshots.current();
-        context.tunnels.set_clusters(snapshot.clusters.values().map(AsRef::as_ref), Instant::now());
-        let wanted = target::wanted(&snapshot, &routes.borrow_and_update(), &context.workers);
+        // The plans take the lock under which the routes are written, so the routes must not stay borrowed.
+        let wanted_routes = routes.borrow_and_update().clone();
+        let wanted = target::wanted(&context, &context.snapshots.current(), &wanted_routes);
         for (target, is_wanted) in &senders {
             is_wanted.send_if_modified(|is_wanted| std::mem::replace(is_wanted, wanted.contains(target)) != *is_wanted);
         }
         for target in wanted {
             senders.entry(target.clone()).or_insert_with(|| {
                 let (is_wanted, receiver) = watch::channel(true);
-                let worker = context.workers.nth(target.index);
+                let worker = target.worker(&context.workers);
                 tasks.spawn_on(maintain(context.clone(), target, receiver), worker);
                 is_wanted
             });
         }
-        close_ejected(&context);
         tokio::select! {
-            Ok(()) = changes.changed() => {}
+            Ok(()) = clusters.changed() => set_clusters(&context),
+            () = context.tunnels.plans_changed() => {}
             Ok(()) = routes.changed() => {}
             // If the target was added again in the meantime, it is dialled again.
             Some(Ok(ended)) = tasks.join_next() => drop(senders.remove(&ended)),
@@ -65,15 +61,12 @@ pub async fn maintain_all(context: Context) {
     }
 }
 
-/// Closes the tunnels of clusters that left the mesh. An ejection ends open connections too.
-fn close_ejected(context: &Context) {
+/// Takes the clusters from the snapshot, and closes the tunnels of those that left. An ejection ends open connections too.
+fn set_clusters(context: &Context) {
     let snapshot = context.snapshots.current();
+    context.tunnels.set_clusters(snapshot.clusters.values().map(AsRef::as_ref), Instant::now());
     for tunnel in context.tunnels.all() {
-        let TunnelInfo { cluster, trust_domain, .. } = &tunnel.info;
-        let known = snapshot.clusters.get(cluster).is_some_and(|known| known.trust_domain == *trust_domain);
-        if !known {
-            tunnel.connection.close(CloseCode::UnknownCluster, "this cluster is not in the mesh any more");
-        }
+        close_if_ejected(&tunnel, &snapshot);
     }
 }
 

@@ -9,6 +9,7 @@ use super::control_stream::ControlStream;
 use crate::{
     context::Context,
     inbound,
+    snapshot::Snapshot,
     transport::connection::{CloseCode, Connection},
     tunnel::{Peer, Tunnel, TunnelInfo},
     udp_flow,
@@ -43,7 +44,10 @@ impl Session {
         let alarm = Arc::clone(context.tunnels.alarm());
         let tunnel = Tunnel::new(info, peer, connection, Arc::clone(&context.budget), alarm, Instant::now());
         tunnel.set_rtt(rtt);
-        Self { context: context.clone(), tunnel: context.tunnels.add(tunnel, ids), control }
+        let tunnel = context.tunnels.add(tunnel, ids);
+        // The cluster may have left the mesh during the hellos.
+        close_if_ejected(&tunnel, &context.snapshots.current());
+        Self { context: context.clone(), tunnel, control }
     }
 
     /// Returns the tunnel.
@@ -62,6 +66,14 @@ impl Session {
         };
         // If the connection was closed, its reason is more precise.
         self.tunnel.connection.close_reason().unwrap_or(reason)
+    }
+}
+
+/// Closes a tunnel whose cluster is not in the mesh.
+pub(super) fn close_if_ejected(tunnel: &Tunnel, snapshot: &Snapshot) {
+    let TunnelInfo { cluster, trust_domain, .. } = &tunnel.info;
+    if snapshot.clusters.get(cluster).is_none_or(|known| known.trust_domain != *trust_domain) {
+        tunnel.connection.close(CloseCode::UnknownCluster, "this cluster is not in the mesh any more");
     }
 }
 

@@ -14,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsStream;
 
 use super::{
-    MAX_STREAMS, TUNNEL_WINDOW,
+    INITIAL_STREAMS, MAX_STREAMS, TUNNEL_WINDOW,
     counted::{Counted, Counters},
     http2::{End, Multiplexer},
     stream::Halves,
@@ -137,8 +137,15 @@ impl Connection {
     /// Lifts the limits that QUIC puts on a client which may be anyone. The caller has checked that it is a gateway.
     pub fn lift_limits(&self) {
         if let Kind::Quic { connection, .. } = &self.kind {
-            connection.set_max_concurrent_bi_streams(MAX_STREAMS.into());
+            connection.set_max_concurrent_bi_streams(INITIAL_STREAMS.into());
             connection.set_receive_window(TUNNEL_WINDOW.into());
+        }
+    }
+
+    /// Lets the peer open as many streams as a tunnel can carry.
+    pub(crate) fn permit_all_streams(&self) {
+        if let Kind::Quic { connection, .. } = &self.kind {
+            connection.set_max_concurrent_bi_streams(MAX_STREAMS.into());
         }
     }
 

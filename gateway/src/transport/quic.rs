@@ -17,7 +17,7 @@ use quinn::{
 };
 
 use super::{
-    DATAGRAM_RECEIVE_BUFFER, DATAGRAM_SEND_BUFFER, MAX_STREAMS, STREAM_WINDOW, TUNNEL_WINDOW,
+    DATAGRAM_RECEIVE_BUFFER, DATAGRAM_SEND_BUFFER, INITIAL_STREAMS, STREAM_WINDOW, TUNNEL_WINDOW,
     tls::{self, QUIC_ALPN},
     udp::{Socket, steering::Steering},
 };
@@ -165,7 +165,7 @@ impl Quic {
         transport
             .ack_frequency_config(Some(acknowledgements))
             .max_idle_timeout(IdleTimeout::try_from(self.idle_timeout).ok())
-            .max_concurrent_bidi_streams(MAX_STREAMS.into())
+            .max_concurrent_bidi_streams(INITIAL_STREAMS.into())
             .max_concurrent_uni_streams(0u32.into())
             .stream_receive_window(STREAM_WINDOW.into())
             .receive_window(TUNNEL_WINDOW.into())

@@ -10,6 +10,7 @@ use isthmus_core::statement::GatewayAddresses;
 
 use super::monitor::Monitor;
 use crate::{
+    demand::{Demand, MAX_TUNNELS},
     dial_failure::DialFailures,
     findings::History,
     path::{Path, State, TunnelHealth},
@@ -26,6 +27,10 @@ const TRANSIT_AFTER: Duration = Duration::from_millis(500);
 const TRANSIT_KEPT_FOR: Duration = Duration::from_secs(10);
 /// Answers that were on their way when a process ended are seen up to this time later.
 const LAST_ANSWERS: Duration = Duration::from_millis(500);
+/// How often an unused cluster is updated while nothing happens on its tunnels.
+const QUIET_UPDATE_INTERVAL: Duration = Duration::from_secs(1);
+/// An unused cluster gets every second heartbeat. Its member gets all of them, and it misses them only after 4 s.
+const UNUSED_HEARTBEAT_GAP: Duration = Duration::from_millis(1_500);
 
 #[derive(Debug)]
 pub(super) struct ClusterTunnels {
@@ -50,6 +55,12 @@ pub(super) struct ClusterTunnels {
     pub(super) throttled: Option<Rates>,
     /// The heartbeat of the local cluster, until a tunnel has taken it.
     pub(super) heartbeat: Option<Bytes>,
+    /// True if the mesh is so large that the cluster gets only the tunnels that its streams can use.
+    pub(super) follows_demand: bool,
+    demand: Demand,
+    heartbeat_sent_at: Option<Instant>,
+    /// Until this time the cluster needs no update, unless something happens on its tunnels.
+    quiet_until: Option<Instant>,
     no_direct_since: Option<Instant>,
 }
 
@@ -68,6 +79,10 @@ impl ClusterTunnels {
             history: History::default(),
             throttled: None,
             heartbeat: None,
+            follows_demand: false,
+            demand: Demand::default(),
+            heartbeat_sent_at: None,
+            quiet_until: None,
             no_direct_since: None,
         }
     }
@@ -175,9 +190,27 @@ impl ClusterTunnels {
         self.usable(Transport::Quic).chain(self.usable(Transport::Tcp))
     }
 
+    /// Returns the most tunnels to each address that are of use.
+    pub(super) fn useful_tunnels(&self) -> usize {
+        if self.follows_demand { self.demand.tunnels() } else { MAX_TUNNELS }
+    }
+
+    /// Returns true if the tunnels to the cluster only stand by.
+    pub(super) fn is_unused(&self) -> bool {
+        self.useful_tunnels() == 1
+    }
+
+    /// Returns false if an update would find nothing new. This costs far less than the update.
+    pub(super) fn needs_update(&self, now: Instant) -> bool {
+        self.heartbeat.is_some()
+            || self.quiet_until.is_none_or(|until| now >= until)
+            || self.tunnels.iter().any(Monitor::has_news)
+    }
+
     /// Observes all tunnels and decides anew. Returns the fastest pace at which one is probed.
     pub(super) fn update(&mut self, outage_timeout: Duration, now: Instant) -> Pace {
         self.tunnels.iter_mut().for_each(|monitor| monitor.observe(now));
+        self.demand.observe(self.tunnels.iter().map(Monitor::demand).sum(), now);
         self.clear_hang_ups();
         self.retire_black_holed(now);
         self.select(now);
@@ -193,7 +226,10 @@ impl ClusterTunnels {
         self.decide_on_transit(now);
         self.tunnels.iter().for_each(|monitor| monitor.expire(outage_timeout, now));
         self.send_heartbeat(now);
-        self.probe(now)
+        let pace = self.probe(now);
+        let is_quiet = self.is_unused() && pace == Pace::Idle && self.state() == Some(State::Up);
+        self.quiet_until = is_quiet.then(|| now + QUIET_UPDATE_INTERVAL);
+        pace
     }
 
     fn select(&mut self, now: Instant) {
@@ -239,10 +275,16 @@ impl ClusterTunnels {
     fn send_heartbeat(&mut self, now: Instant) {
         let Some(heartbeat) = &self.heartbeat else { return };
         let answering = self.carriers().filter(|monitor| monitor.health != TunnelHealth::Suspect);
-        if let Some(monitor) = answering.min_by_key(|monitor| monitor.health) {
+        let Some(monitor) = answering.min_by_key(|monitor| monitor.health) else { return };
+        let is_early = self.heartbeat_sent_at.is_some_and(|at| now < at + UNUSED_HEARTBEAT_GAP);
+        let is_left_out = is_early && self.is_unused();
+        if !is_left_out {
             monitor.tunnel.outbox.send_heartbeat(heartbeat.clone());
-            monitor.probe(now);
-            self.heartbeat = None;
+        }
+        monitor.probe(now);
+        self.heartbeat = None;
+        if !is_left_out {
+            self.heartbeat_sent_at = Some(now);
         }
     }
 

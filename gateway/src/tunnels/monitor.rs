@@ -142,6 +142,23 @@ impl Monitor {
         self.observed_at = now;
     }
 
+    /// Returns true if the tunnel has carried bytes since it was observed, drains, or waits for an answer.
+    pub(super) fn has_news(&self) -> bool {
+        self.tunnel.traffic.total() != self.bytes
+            || self.tunnel.is_draining()
+            || self.tunnel.probes.lock().waiting_since().is_some()
+    }
+
+    /// Returns its streams that would gain from more tunnels of this gateway. The peer opens streams on a tunnel that
+    /// this gateway has dialled only if it cannot dial any itself.
+    pub(super) fn demand(&self) -> usize {
+        if !self.tunnel.info.dialled {
+            return self.tunnel.opened();
+        }
+        // A short stream may begin and end between two observations.
+        self.tunnel.streams().max(usize::from(self.active_at == Some(self.observed_at)))
+    }
+
     /// Retires a tunnel in transit if the tunnel below it gets no new streams any more.
     fn follow_carrier(&self, now: Instant) {
         let Some(carrier) = &self.tunnel.info.carrier else { return };

@@ -12,7 +12,7 @@ use super::cluster::ClusterTunnels;
 use crate::{transport::Transport, tunnel::Tunnel};
 
 /// The most clusters in an offer. So many names of the greatest length fit into a frame.
-pub const MAX_OFFERED: usize = 240;
+pub const MAX_OFFERED: usize = 250;
 /// The most clusters through which one cluster is dialled. There are several, because a service may rule out some.
 const MAX_ROUTES: usize = 8;
 

@@ -11,6 +11,7 @@
 mod byzantine_gateway;
 mod cluster_proxy;
 mod drains;
+mod large_mesh;
 mod links;
 mod migration;
 mod outbound_only;

@@ -1,19 +1,22 @@
 //! The tunnels that a gateway dials.
 
-use std::{collections::BTreeSet, fmt};
+use std::{
+    collections::BTreeSet,
+    fmt,
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
+};
 
 use isthmus_core::{
     model::RemoteCluster,
     name::{ClusterName, TrustDomain},
 };
+use tokio::runtime::Handle;
 
-use crate::{snapshot::Snapshot, transport::Transport, tunnels::TransitRoute, workers::Workers};
+use crate::{context::Context, snapshot::Snapshot, transport::Transport, tunnels::TransitRoute, workers::Workers};
 
-/// The fewest tunnels that are dialled to each address with each transport. With a single one, everything would depend on
-/// one flow through the network, and a load balancer could not spread them.
+/// The fewest tunnels to each address of a cluster in use, with each transport. With a single one, everything would depend
+/// on one flow through the network, and a load balancer could not spread them.
 const MIN_TUNNELS_PER_ADDRESS: usize = 2;
-/// The most addresses of one cluster that are dialled with each transport.
-const MAX_ADDRESSES: usize = 16;
 
 /// A way to a gateway.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,6 +58,12 @@ pub(super) struct Target {
 }
 
 impl Target {
+    /// Returns the worker of its tunnels. Clusters begin at different workers, because many have only their first tunnel.
+    pub(super) fn worker<'a>(&self, workers: &'a Workers) -> &'a Handle {
+        let first = BuildHasherDefault::<DefaultHasher>::default().hash_one(&self.cluster) as usize % workers.count();
+        workers.nth(first + self.index)
+    }
+
     /// Returns the ids that its tunnels can have. A later one is for a tunnel that replaces one that is still open.
     pub(super) fn ids(&self, workers: &Workers) -> impl Iterator<Item = String> + use<'_> {
         let way = match &self.way {
@@ -66,13 +75,13 @@ impl Target {
     }
 }
 
-/// Each worker has a tunnel of its own to each address, so that one link can use all cores.
+/// Each worker has a tunnel of its own to each address of a busy cluster, so that one link can use all cores.
 fn tunnels_per_address(workers: &Workers) -> usize {
     workers.count().max(MIN_TUNNELS_PER_ADDRESS)
 }
 
 /// Returns all targets: the addresses of the snapshot, and the routes in transit.
-pub(super) fn wanted(snapshot: &Snapshot, routes: &BTreeSet<TransitRoute>, workers: &Workers) -> BTreeSet<Target> {
+pub(super) fn wanted(context: &Context, snapshot: &Snapshot, routes: &BTreeSet<TransitRoute>) -> BTreeSet<Target> {
     let target = |cluster: &RemoteCluster, way, index| Target {
         cluster: cluster.name.clone(),
         trust_domain: cluster.trust_domain.clone(),
@@ -81,10 +90,12 @@ pub(super) fn wanted(snapshot: &Snapshot, routes: &BTreeSet<TransitRoute>, worke
     };
     let mut targets = BTreeSet::new();
     for cluster in snapshot.clusters.values() {
-        let over_quic = cluster.gateways.udp.iter().take(MAX_ADDRESSES).cloned().map(Way::Quic);
-        let over_tcp = cluster.gateways.tcp.iter().take(MAX_ADDRESSES).cloned().map(Way::Tcp);
+        let Some(plan) = context.tunnels.dial_plan(&cluster.name, context.process) else { continue };
+        let count = plan.tunnels.min(tunnels_per_address(&context.workers));
+        let over_quic = plan.addresses.udp.into_iter().map(Way::Quic);
+        let over_tcp = plan.addresses.tcp.into_iter().map(Way::Tcp);
         for way in over_quic.chain(over_tcp) {
-            targets.extend((0..tunnels_per_address(workers)).map(|index| target(cluster, way.clone(), index)));
+            targets.extend((0..count).map(|index| target(cluster, way.clone(), index)));
         }
     }
     for route in routes {
