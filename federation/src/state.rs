@@ -10,8 +10,10 @@ mod command;
 mod describe;
 mod generation;
 mod membership;
+mod plan;
 mod snapshot;
 mod statements;
+mod takeover;
 mod tokens;
 mod verified;
 
@@ -28,6 +30,7 @@ pub use self::{
     command::{Blob, Command, CommandResponse},
     generation::Generation,
     membership::MembershipChange,
+    plan::{Agreement, Plan},
     statements::{verified_write, version_of},
     verified::verify_ahead,
 };
@@ -93,6 +96,12 @@ impl State {
         self.members.get(cluster)
     }
 
+    /// Returns true if this federation key was ejected.
+    #[must_use]
+    pub fn is_ejected(&self, key: &Blob) -> bool {
+        self.ejected_keys.contains(key)
+    }
+
     /// Returns a token by its id.
     #[must_use]
     pub fn token(&self, id: &str) -> Option<&TokenRecord> {
@@ -102,7 +111,7 @@ impl State {
     /// Returns the Raft id for the next member. Ids are never reused.
     #[must_use]
     pub fn next_raft_id(&self) -> u64 {
-        self.last_raft_id + 1
+        self.last_raft_id.saturating_add(1)
     }
 
     /// Returns the generation for the next list of operators.

@@ -168,6 +168,7 @@ fn join_request(member: &Member, token: &Token) -> JoinRequest {
         trust_domain: record.trust_domain,
         proof: vec![],
         knows_generations: true,
+        knows_takeovers: true,
     };
     member.key.sign_join_request(&mut request);
     request

@@ -257,6 +257,7 @@ impl<C: MeshTypeConfig> RaftStateMachine<C> for StateMachine {
             return Err(foreign_history("its snapshot ends at another log entry than it says".into()));
         }
         stored.applied.state.check_common_history(&self.known_history).map_err(foreign_history)?;
+        stored.applied.state.check_takeovers(&self.known_history).map_err(foreign_history)?;
         stored.applied.state.check_follows(&self.applied.read().state).map_err(foreign_history)?;
         self.store(snapshot).await?;
         *self.applied.write() = stored.applied;

@@ -17,7 +17,7 @@ impl State {
         Ok(self.insert_member(record))
     }
 
-    fn insert_member(&mut self, record: MemberRecord) -> Vec<Change> {
+    pub(super) fn insert_member(&mut self, record: MemberRecord) -> Vec<Change> {
         self.last_raft_id = self.last_raft_id.max(record.raft_id);
         if self.member(&record.cluster).is_some_and(|old| old.federation_key != record.federation_key) {
             // A reinstalled cluster starts over with version 1. Its old statements have higher versions and would win.
@@ -51,13 +51,17 @@ impl State {
             token.redeemed_by = Some(key);
         }
         if record.issuer == record.cluster {
-            // A generation begins. Tokens that are unused in the backup may have been used since.
-            self.tokens.retain(|_, token| token.redeemed_by.is_some());
+            self.void_open_tokens();
         }
         // An operator that joins again with the same key stays an operator.
         let operator =
             self.member(&record.cluster).is_some_and(|old| old.operator && old.federation_key == record.federation_key);
         Ok(self.insert_member(MemberRecord { operator, ..record }))
+    }
+
+    /// Removes the unused tokens when a generation begins. The lost part of the log may have used or revoked them.
+    pub(super) fn void_open_tokens(&mut self) {
+        self.tokens.retain(|_, token| token.redeemed_by.is_some());
     }
 
     /// Checks that a cluster with a valid token may join under its name, key and Raft id.
@@ -89,6 +93,8 @@ impl State {
             MembershipChange::IssueToken { id, cluster, hash, expires } => {
                 self.add_token(id, TokenRecord { cluster, hash, expires, issuer: author, redeemed_by: None })
             }
+            // Earlier releases refuse it too, as a change that they cannot read.
+            MembershipChange::TakeOver { .. } => Err("a takeover needs the agreement of this cluster".into()),
             MembershipChange::Eject { cluster, key } => self.eject(&cluster, key, &author),
             MembershipChange::SetOperators { clusters, generation } => {
                 self.set_operators(&clusters, generation, &author)
@@ -148,7 +154,7 @@ impl State {
         Ok(records.into_iter().flat_map(|record| self.insert_member(updated(record))).collect())
     }
 
-    fn active_member(&self, cluster: &str) -> Result<&MemberRecord, String> {
+    pub(super) fn active_member(&self, cluster: &str) -> Result<&MemberRecord, String> {
         let member = self.member(cluster).filter(|member| !member.ejected);
         member.ok_or_else(|| format!("{cluster} is not a member of this mesh, or was ejected"))
     }

@@ -39,6 +39,10 @@ fn describe_change(change: &MembershipChange, signer: &str) -> Option<ChangeDeta
             details("token", cluster, signer, format!("Join token {id} for {cluster} was issued"))
         }
         MembershipChange::Eject { cluster, .. } => details("eject", cluster, signer, format!("{cluster} was ejected")),
+        MembershipChange::TakeOver { plan, .. } => {
+            let absent: Vec<_> = plan.lost.keys().chain(plan.lost_state.keys()).map(String::as_str).collect();
+            details("operators", signer, signer, format!("{signer} took over the mesh from {}", absent.join(", ")))
+        }
         MembershipChange::SetOperators { clusters, .. } => {
             details("operators", signer, signer, format!("The operators of the mesh are {}", clusters.join(", ")))
         }

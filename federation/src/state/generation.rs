@@ -1,27 +1,37 @@
-//! Generations of a federation. Each restore from a backup begins one.
+//! Generations of a federation. Each restore from a backup begins one, and so does each takeover.
 //!
 //! A restored log continues the membership history of the backup, and the survivors may have a longer one. So nobody
-//! follows it by itself: a member belongs to a generation once it has joined it. A generation begins when its first
+//! follows it by itself: a member belongs to a generation once it has joined it. In a restore, the first
 //! member joins with a token that it issued to itself, which happens nowhere else.
 
 use isthmus_wire::{federation::MemberRecord, signing::FederationKey};
 use prost::Message;
 
-use super::{Blob, Change, Command, CommandResponse, MembershipChange, State};
+use super::{
+    Blob, Change, Command, CommandResponse, MembershipChange, State,
+    plan::{Agreement, digest},
+};
 
 /// The number of Raft ids that a new generation leaves out, because survivors may have them.
-const SKIPPED_RAFT_IDS: u64 = 1000;
+pub(super) const SKIPPED_RAFT_IDS: u64 = 1000;
+/// The beginning of the id of a generation that a takeover has begun.
+const TAKEOVER: &str = "takeover-";
 
 /// A generation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Generation {
-    /// The id of the token with which it began. It is empty for the first one.
+    /// The id of the token or the takeover with which it began. It is empty for the first one.
     pub id: String,
     /// The Raft id of its first member. Members with a lower one have not joined it.
     pub first_raft_id: u64,
 }
 
 impl Generation {
+    /// Returns true if a takeover has begun the generation with this id.
+    pub(crate) fn is_takeover(id: &str) -> bool {
+        id.starts_with(TAKEOVER)
+    }
+
     /// Returns the last generation in a membership history.
     #[must_use]
     pub fn of(history: &[Command]) -> Self {
@@ -29,13 +39,19 @@ impl Generation {
     }
 }
 
-/// Returns the last generation after the first one, and the position of its first join.
+/// Returns the last generation after the first one, and the length of the history before it.
 fn find_last(history: &[Command]) -> Option<(usize, Generation)> {
     history.iter().enumerate().rev().find_map(|(at, command)| {
+        if let Some((_, agreements)) = command.takeover() {
+            let first_raft_id = agreements.iter().filter_map(Agreement::record).map(|record| record.raft_id).min()?;
+            let number = u64::from_be_bytes(*digest(command).0.first_chunk()?);
+            return Some((at, Generation { id: format!("{TAKEOVER}{number:016x}"), first_raft_id }));
+        }
         let Command::Join { token, record } = command else { return None };
         let record = MemberRecord::decode(record.0.as_slice()).ok()?;
         let generation = Generation { id: token.clone(), first_raft_id: record.raft_id };
-        (record.issuer == record.cluster).then_some((at, generation))
+        // The token comes right before the join.
+        (record.issuer == record.cluster).then_some((at.saturating_sub(1), generation))
     })
 }
 
@@ -68,14 +84,14 @@ impl State {
     /// verified.
     #[must_use]
     pub fn missing_ejections(&self, history: &[Command]) -> Vec<(String, Blob)> {
-        // The token comes right before the first join.
-        let restored =
-            find_last(&self.membership_history).and_then(|(at, _)| self.membership_history.get(..at.saturating_sub(1)));
-        if restored.is_none_or(|restored| !history.starts_with(restored)) {
-            return vec![];
+        let Some((at, _)) = find_last(&self.membership_history) else { return vec![] };
+        let restored = self.membership_history.get(..at).filter(|restored| history.starts_with(restored));
+        let Some(Ok(mut other)) = restored.map(Self::from_history) else { return vec![] };
+        // The key of a lost operator may be in other hands, and must not eject anybody afterwards.
+        for member in other.members.values_mut() {
+            member.ejected |= self.is_ejected(&Blob(member.federation_key.clone()));
         }
-        let mut other = Self::default();
-        let changes = history.iter().flat_map(|command| other.apply(command.clone()).1);
+        let changes = history.iter().skip(at).flat_map(|command| other.apply(command.clone()).1);
         let mut ejected: Vec<_> = changes
             .filter_map(|change| match change {
                 Change::Member(record) if record.ejected => Some((record.cluster, Blob(record.federation_key))),

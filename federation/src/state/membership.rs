@@ -8,7 +8,10 @@ use isthmus_wire::{
 use prost::Message;
 use serde::{Deserialize, Serialize};
 
-use super::{Blob, Command};
+use super::{
+    Blob, Command,
+    plan::{Agreement, Plan},
+};
 
 /// A change of members, tokens or operators.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,6 +45,26 @@ pub enum MembershipChange {
         /// The current generation plus one.
         generation: u64,
     },
+    /// Begins a generation without lost clusters. It is part of a history, but never a valid log entry. Since release
+    /// 0.4.0.
+    TakeOver {
+        /// What it does.
+        plan: Plan,
+        /// The agreements of all survivors.
+        agreements: Vec<Agreement>,
+    },
+}
+
+impl Command {
+    /// Returns the content of a takeover, without verifying it.
+    pub(super) fn takeover(&self) -> Option<(Plan, Vec<Agreement>)> {
+        let Self::ChangeMembership { change } = self else { return None };
+        let signed = SignedMembershipChange::decode(change.0.as_slice()).ok()?;
+        match serde_json::from_slice(&signed.content).ok()? {
+            MembershipChange::TakeOver { plan, agreements } => Some((plan, agreements)),
+            _ => None,
+        }
+    }
 }
 
 impl MembershipChange {

@@ -4,7 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Blob, Command, CommandResponse, State, statements};
+use super::{Blob, Command, State, statements};
 
 /// The messages that produce a state.
 #[derive(Serialize, Deserialize)]
@@ -28,19 +28,7 @@ impl TryFrom<StateSnapshot> for State {
     type Error = String;
 
     fn try_from(snapshot: StateSnapshot) -> Result<Self, String> {
-        let mut state = Self::default();
-        for command in snapshot.membership_history {
-            let description = command.to_string();
-            match state.apply(command) {
-                (CommandResponse::Refused(reason), _) => {
-                    return Err(format!("{description} is not valid at its place in the history: {reason}"));
-                }
-                (CommandResponse::Applied, changes) if changes.is_empty() => {
-                    return Err(format!("{description} changes nothing"));
-                }
-                (CommandResponse::Applied, _) => {}
-            }
-        }
+        let mut state = Self::from_history(&snapshot.membership_history)?;
         for encoded in &snapshot.statements {
             if state.apply_statements(std::slice::from_ref(encoded)).is_empty() {
                 let name = statements::decode(encoded).map_or_else(

@@ -3,8 +3,29 @@
 use std::path::{Path, PathBuf};
 
 use isthmus_wire::signing::FederationKey;
+use serde::{Deserialize, Serialize};
 
-use crate::disk::{self, DiskError};
+use crate::{
+    disk::{self, DiskError},
+    membership::Blob,
+};
+
+/// The other clusters of the mesh in which a federation key was used. The file lies beside the key, and so outlives the
+/// state of the member and of control.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KnownMembers {
+    /// The public key. The file says nothing about a later key.
+    pub key: Blob,
+    /// The names of the clusters.
+    pub clusters: Vec<String>,
+}
+
+impl KnownMembers {
+    /// The name of the file, and of its entry in the key's Secret.
+    pub const FILE: &str = "members.json";
+    /// The format of the file.
+    pub const VERSION: u32 = 1;
+}
 
 /// The reason for which there is no federation key.
 #[derive(Debug, thiserror::Error)]

@@ -28,6 +28,25 @@ pub struct InvalidSignature {
     pub cluster: String,
 }
 
+/// What a signature of a list of fields means. A signature of one kind is not valid as another kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Claim {
+    /// The cluster agrees to a takeover.
+    Agreement,
+    /// The cluster's member is running, and another process with its key is a copy.
+    Original,
+}
+
+impl Claim {
+    fn bytes(self, fields: &[&[u8]]) -> Vec<u8> {
+        let domain = match self {
+            Self::Agreement => "isthmus-agreement-v1",
+            Self::Original => "isthmus-original-v1",
+        };
+        length_prefixed(domain, fields.iter().copied())
+    }
+}
+
 /// The private key with which a cluster signs.
 pub struct FederationKey(Ed25519KeyPair);
 
@@ -62,6 +81,12 @@ impl FederationKey {
         if !statement.extension.is_empty() {
             statement.extension_signature = self.0.sign(&extension_bytes(statement)).as_ref().to_vec();
         }
+    }
+
+    /// Returns the signature of a claim.
+    #[must_use]
+    pub fn sign_claim(&self, claim: Claim, fields: &[&[u8]]) -> Vec<u8> {
+        self.0.sign(&claim.bytes(fields)).as_ref().to_vec()
     }
 
     /// Signs a summary.
@@ -137,6 +162,12 @@ fn batch_item(statement: &SignedStatement, key: &[u8]) -> Option<batch::Item> {
 pub fn statement_fingerprint(statement: &SignedStatement, key: &[u8]) -> Vec<u8> {
     let bytes = length_prefixed("", [key, &statement_bytes(statement), &statement.signature]);
     digest(&SHA256, &bytes).as_ref().to_vec()
+}
+
+/// Returns true if a claim is signed with the federation key `key`.
+#[must_use]
+pub fn is_claim_signed(claim: Claim, fields: &[&[u8]], signature: &[u8], key: &[u8]) -> bool {
+    UnparsedPublicKey::new(&ED25519, key).verify(&claim.bytes(fields), signature).is_ok()
 }
 
 /// Verifies a summary with the federation key of its cluster.
