@@ -297,11 +297,16 @@ impl Failover {
         own.map(|operation| Content::Operation(operation.clone()))
     }
 
-    /// Returns the info of this cluster as it is published, with the drains of zones that were started here.
+    /// Returns the info of this cluster as it is published, with the drains of zones that were started here and the
+    /// ends of operations.
     #[must_use]
     pub fn with_zone_drains(&self, info: &ClusterInfo) -> Content {
         let drains = self.operations.local().filter(|operation| operation.action.zone().is_some());
-        Content::ClusterInfo(ClusterInfo { zone_drains: Some(drains.cloned().collect()), ..info.clone() })
+        Content::ClusterInfo(ClusterInfo {
+            zone_drains: Some(drains.cloned().collect()),
+            operation_ends: Some(Box::new(self.operations.ends())),
+            ..info.clone()
+        })
     }
 
     /// Returns the name of the local cluster.

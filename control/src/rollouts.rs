@@ -90,6 +90,19 @@ impl Rollouts {
         }
     }
 
+    /// Adds what the trackers lack of the statuses that this cluster has published.
+    pub fn restore(&mut self, published: &[Content]) {
+        let mut trackers = SavedRollouts::clone(&self.trackers);
+        for content in published {
+            if let Content::Export(export) = content
+                && let Some(status) = export.details.as_ref().and_then(|details| details.rollout.as_deref())
+            {
+                trackers.entry(export.service.clone()).or_default().restore(status);
+            }
+        }
+        self.adopt(Arc::new(trackers));
+    }
+
     /// Decides on the services whose inputs have changed, and on those that soak. Returns true if a status has changed.
     pub fn advance(&mut self, compiled: &compile::Rollouts, clusters: Clusters, unix_ms: u64) -> bool {
         let are_all_outdated = self.clusters.as_ref() != Some(&clusters);

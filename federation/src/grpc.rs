@@ -111,7 +111,11 @@ impl MemberService for Service {
 
     async fn watch(&self, request: Request<WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
         self.check_is_control(&request)?;
-        let WatchRequest { revision, history } = request.into_inner();
+        if request.get_ref().own_statements {
+            let member = Arc::clone(&self.0);
+            return Ok(Response::new(Box::pin(stream::once(async move { Ok(member.own_statements().await) }))));
+        }
+        let WatchRequest { revision, history, .. } = request.into_inner();
         let (sender, events) = mpsc::channel(WATCH_QUEUE);
         let member = Arc::clone(&self.0);
         tokio::spawn(async move { watcher::stream_events(&member.store, revision, history, sender).await });

@@ -10,6 +10,7 @@ mod dial;
 mod exclusion;
 mod intervals;
 mod local_ejection;
+mod own_statements;
 mod propose;
 mod raft_membership;
 mod relocate;
@@ -97,6 +98,8 @@ pub struct Member {
     last_heartbeat: Mutex<Option<Instant>>,
     /// True once control has sent the roots of the local trust domain. It is locked while the trusted roots change.
     has_roots_from_control: Mutex<bool>,
+    /// True once the store has what the other members hold under this cluster's name.
+    has_own_statements: std::sync::atomic::AtomicBool,
     /// Published statements that are not in the log yet, by cluster and key.
     pending_statements: Mutex<BTreeMap<(String, String), SignedStatement>>,
     local_ejections: Mutex<local_ejection::LocalEjections>,
@@ -139,6 +142,7 @@ impl Member {
             dial_errors: Mutex::default(),
             last_heartbeat: Mutex::default(),
             has_roots_from_control: Mutex::default(),
+            has_own_statements: false.into(),
             pending_statements: Mutex::default(),
             local_ejections: Mutex::default(),
             adoption_lock: tokio::sync::Mutex::default(),

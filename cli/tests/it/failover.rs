@@ -221,12 +221,23 @@ fn operator_cluster_is_preferred(mesh: &TestMesh) {
 fn drain_is_cancelled_in_its_origin_cluster(mesh: &TestMesh) {
     let output = mesh.run_ok(&["cluster", "drain", "eu-west", "--at", "eu-west"]);
     assert_contains(&output, &["started in eu-west by ", "in 24h, at "]);
-    eventually("us-east knows where it was started", || {
-        let ran = mesh.run(&["cluster", "undrain", "eu-west", "--at", "us-east"]);
+    eventually("us-west knows where it can be cancelled", || {
+        let ran = mesh.run(&["cluster", "undrain", "eu-west", "--at", "us-west"]);
         let error = String::from_utf8_lossy(&ran.stderr).into_owned();
-        if error.contains("was started in eu-west; cancel it there with --at eu-west") { Ok(()) } else { Err(error) }
+        if error.contains("us-west is not an operator of eu-west; cancel it with --at eu-west or --at us-east") {
+            Ok(())
+        } else {
+            Err(error)
+        }
     });
     assert_cancelled(&mesh.run_ok(&["cluster", "undrain", "eu-west"]), "drain of eu-west", "eu-west");
+    wait_for_no_operations(mesh);
+    mesh.run_ok(&["cluster", "drain", "eu-west", "--at", "eu-west"]);
+    eventually("an operator cancels it too", || {
+        let ran = mesh.run(&["cluster", "undrain", "eu-west", "--at", "us-east"]);
+        if ran.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&ran.stderr).into_owned()) }
+    });
+    wait_for_no_operations(mesh);
 }
 
 fn service_is_evacuated_pinned_and_restored(mesh: &TestMesh) {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::statement::{Version, operation::Operation};
+use isthmus_core::statement::{Version, operation::Operation, operation_ends::Cancellation};
 use serde::Serialize;
 
 /// The status of the publisher, which sends this cluster's statements to the federation member (`/api/speaker`).
@@ -25,6 +25,9 @@ pub struct PublisherStatus {
     /// The operations of this cluster that the member has accepted, with their versions.
     #[serde(skip)]
     pub published_operations: Vec<(Operation, Version)>,
+    /// The same for its cancellations of other clusters' operations.
+    #[serde(skip)]
+    pub published_cancellations: Vec<(Cancellation, Version)>,
 }
 
 /// The status of a plugged-in certificate authority (`/api/authority`).

@@ -98,7 +98,10 @@ async fn start(actions: Shared, head: Parts, body: Body) -> Answer<OperationStar
 async fn cancel(actions: Shared, Path(name): Path<String>, head: Parts, body: Body) -> Answer<OperationCancelled> {
     let Cancellation { reason } = parse(body).await?;
     let by = actions.author(&head, "cancel").await?;
-    let call = Call::Cancel { name, request: CancelRequest { author: by.clone(), reason: reason.unwrap_or_default() } };
+    let call = Call::Cancel {
+        name,
+        request: CancelRequest { author: by.clone(), reason: reason.unwrap_or_default(), origin: None },
+    };
     let Cancelled { name: id, uncommitted: local, still_active_in, .. } = actions.calls.call(&call).await?;
     actions.observer.refresh().await;
     Ok(Json(OperationCancelled { id, by, local, still_active_in: names(&still_active_in) }))

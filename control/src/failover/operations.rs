@@ -1,13 +1,15 @@
-//! The operations in force: those that were started here, which are kept on disk and published, and those of other
-//! clusters.
+//! The operations in force: those that were started here, which the federation holds under this cluster's name,
+//! and those of other clusters.
 //!
 //! The time of an operation counts from when this cluster first received it, or from the elapsed time that its origin
 //! publishes if that is longer. No wall clock but the local one matters, and that only across restarts.
 //!
 //! An operation that ended is published for another hour, so that every cluster records who cancelled it and why. If
-//! the origin cannot be reached, the operation expires by the local count.
+//! the origin cannot be reached, an operator can cancel the operation, or it expires by the local count.
 
 mod active;
+mod adoption;
+mod cancellations;
 mod drills;
 mod events;
 mod local;
@@ -21,12 +23,16 @@ use std::{
 use isthmus_core::{
     failover::operators,
     name::{ClusterName, ServiceName},
-    statement::operation::{Action, Operation},
+    statement::{
+        operation::{Action, Operation},
+        operation_ends::{Cancellation, Watermark},
+    },
 };
 use serde::{Deserialize, Serialize};
 
 pub use self::{
     active::ActiveOperation,
+    cancellations::honours,
     drills::{Baseline, Baselines, Traffic},
     zones::ZoneView,
 };
@@ -54,12 +60,18 @@ pub struct SavedState {
     /// Drills that this cluster stopped for itself, with the reason.
     #[serde(rename = "given_up")]
     aborted: BTreeMap<String, String>,
-    /// Operations of other clusters that expired by the local count.
+    /// Operations that expired by the local count, or were cancelled without their origin.
     #[serde(rename = "over")]
     expired: BTreeSet<String>,
     /// The state of all services before each drill.
     #[serde(rename = "before")]
     baselines: BTreeMap<String, Baselines>,
+    /// The operations of other clusters that this cluster has ended.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    cancellations: BTreeMap<String, Cancellation>,
+    /// The local operations whose ends were dropped from `local`.
+    #[serde(skip_serializing_if = "Watermark::is_empty")]
+    watermark: Watermark,
 }
 
 /// An operation, with the time for which it has been in force.
@@ -96,6 +108,9 @@ pub struct Operations {
     tracked: BTreeMap<String, TrackedOperation>,
     /// Local operations that ended, by name, and since when their end is published.
     ended_since: BTreeMap<String, Duration>,
+    /// The names of the operations that this process has started, until they are in the federation's log.
+    just_started: BTreeSet<String>,
+    cancelling: cancellations::Progress,
     /// For each cluster with drained zones, the services that have no usable endpoint in its other zones.
     confined: BTreeMap<ClusterName, BTreeSet<ServiceName>>,
 }
@@ -109,6 +124,8 @@ impl Operations {
             saved: saved.with_zone_drains_in_local(),
             tracked: BTreeMap::new(),
             ended_since: BTreeMap::new(),
+            just_started: BTreeSet::new(),
+            cancelling: cancellations::Progress::default(),
             confined: BTreeMap::new(),
         }
     }
@@ -121,7 +138,8 @@ impl Operations {
 
     /// Applies the state of another replica. Returns true if the local operations change.
     pub fn merge_saved(&mut self, other: SavedState) -> bool {
-        let SavedState { local, first_seen, aborted, expired, baselines, .. } = other.with_zone_drains_in_local();
+        let SavedState { local, first_seen, aborted, expired, baselines, cancellations, watermark, .. } =
+            other.with_zone_drains_in_local();
         let (tracked, saved) = (&self.tracked, &mut self.saved);
         saved.first_seen.retain(|key, _| tracked.contains_key(key));
         saved.first_seen.extend(first_seen);
@@ -129,7 +147,10 @@ impl Operations {
         saved.aborted.extend(aborted);
         saved.expired.extend(expired);
         saved.baselines.extend(baselines);
-        let has_changed = saved.local != local;
+        let has_changed = saved.local != local || saved.cancellations != cancellations;
+        saved.cancellations = cancellations;
+        saved.watermark.merge(&watermark);
+        self.just_started.clear();
         saved.local = local;
         has_changed
     }
@@ -166,6 +187,8 @@ impl Operations {
             }
         }
         self.mark_committed(inputs.committed);
+        has_changed |= self.honour_cancellations(inputs, history);
+        has_changed |= self.record_overdue(inputs.at.now) | self.collect_cancellations(inputs);
         has_changed | self.expire(inputs, history) | self.abort_failing_drills(inputs, history)
     }
 
@@ -287,6 +310,11 @@ impl Operations {
 /// Returns the key of an operation. An operation that is started again has a new key, so its time counts from zero.
 fn operation_key(origin: &ClusterName, operation: &Operation) -> String {
     format!("{origin}/{}@{}", operation.name, operation.created_ms)
+}
+
+/// Returns the key of the operation that a cancellation names.
+fn cancellation_key(cancellation: &Cancellation) -> String {
+    format!("{}/{}@{}", cancellation.origin, cancellation.name, cancellation.created_ms)
 }
 
 impl TrackedOperation {

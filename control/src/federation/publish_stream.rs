@@ -1,11 +1,11 @@
 //! Publishes this cluster's statements over one Publish stream to the local federation member. The stream is reopened
 //! whenever it ends.
 //!
-//! Nothing of an epoch is sent before that epoch is on disk. Statements that the member has not acknowledged are sent
-//! again on the next stream. A heartbeat is signed every second, also without the member, and tells whether the member
-//! is connected. A standby replica sends nothing.
+//! On each stream, control first adopts what the federation holds under this cluster's name, and then sends what the
+//! member lacks. A heartbeat is signed every second, also without the member, and tells whether the member is connected.
+//! A standby replica sends nothing.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use isthmus_core::statement::{Heartbeat, Version};
@@ -36,6 +36,7 @@ use crate::{
     },
     metrics::Metrics,
     reconciler::{Handle, Input, compiler::Contents},
+    remote_clusters::version_of,
 };
 
 /// Interval between heartbeats (docs/architecture/decisions.md, 25).
@@ -94,6 +95,14 @@ struct Session {
     last_sent: u64,
     /// True once the member has responded, and so has said whether it keeps extensions.
     has_responded: bool,
+    /// The request for this cluster's statements, until they are adopted.
+    adoption: Option<BoxFuture<'static, Result<Vec<SignedStatement>, Status>>>,
+}
+
+/// What a session receives from the member.
+enum Received {
+    OwnStatements(Vec<SignedStatement>),
+    Response(PublishResponse),
 }
 
 /// Returns the saved epoch, or 0 if there is none.
@@ -139,7 +148,8 @@ impl PublishStream {
                     match opened {
                         Ok(opened) => {
                             tracing::info!("connected to the local federation member");
-                            session = Some(opened);
+                            let fetch = self.publisher.own_statements().fetch(self.channel.clone());
+                            session = Some(Session { adoption: Some(Box::pin(fetch)), ..opened });
                         }
                         Err(status) => {
                             tracing::debug!(%status, "the local federation member cannot be reached");
@@ -147,8 +157,14 @@ impl PublishStream {
                         }
                     }
                 },
-                response = next_response(&mut session) => match response {
-                    Ok(Some(response)) => {
+                received = receive(&mut session) => match received {
+                    Ok(Some(Received::OwnStatements(held))) => {
+                        if !self.reconciler.adopt(self.publisher.own_statements().to_adopt(&held)).await {
+                            return;
+                        }
+                        self.finish_adoption(&held, &mut role, &mut session);
+                    }
+                    Ok(Some(Received::Response(response))) => {
                         backoff.reset();
                         self.on_response(&response, &mut role, &mut session);
                         self.track_extensions(&response, &mut session);
@@ -196,6 +212,19 @@ impl PublishStream {
         let contents = self.contents.borrow_and_update().clone();
         if let Some(contents) = contents {
             self.publisher.publish(contents);
+        }
+    }
+
+    /// Takes the contents with what was adopted, and makes sure that they replace all that the member holds.
+    fn finish_adoption(&mut self, held: &[SignedStatement], role: &mut ActiveRole, session: &mut Option<Session>) {
+        self.publish();
+        let versions: BTreeMap<_, _> =
+            held.iter().map(|statement| (statement.key.clone(), version_of(statement))).collect();
+        self.observe_versions(PublishedVersions::All(versions), role, session);
+        self.publisher.supersede(held);
+        if let Some(session) = session {
+            session.adoption = None;
+            session.last_sent = 0;
         }
     }
 
@@ -259,7 +288,7 @@ impl PublishStream {
         }
     }
 
-    /// Writes the epoch to disk. Until that succeeds, nothing of the epoch is sent.
+    /// Writes the epoch to disk, so that the heartbeats of the next run count even without the member.
     async fn persist_epoch(&mut self) {
         let active = self.publisher.is_active();
         let current = SavedEpoch { epoch: self.publisher.epoch(), active };
@@ -275,13 +304,19 @@ impl PublishStream {
         }
     }
 
-    fn may_send(&self) -> bool {
-        self.publisher.is_active() && self.saved == SavedEpoch { epoch: self.publisher.epoch(), active: true }
+    /// Returns true if the next run will find the epoch: on disk or, while the disk is full, at the member.
+    fn may_send(&self, has_member: bool) -> bool {
+        let is_saved = self.saved == SavedEpoch { epoch: self.publisher.epoch(), active: true };
+        self.publisher.is_active() && (is_saved || has_member)
     }
 
     fn flush(&self, session: &mut Option<Session>) {
-        let Some(session) = session.as_mut().filter(|_| self.may_send()) else { return };
+        let Some(session) = session.as_mut().filter(|_| self.may_send(true)) else { return };
         for statement in self.publisher.outbox_after(session.last_sent) {
+            // The member may need the current roots to catch up. All else could replace what is not adopted yet.
+            if session.adoption.is_some() && statement.key != "bundle" {
+                continue;
+            }
             let queued = IN_FLIGHT.saturating_sub(session.out.capacity());
             if queued.saturating_mul(statement.extension.len()) > MAX_QUEUED_EXTENSION_BYTES {
                 // The responses to what is queued lead to the next flush.
@@ -295,7 +330,7 @@ impl PublishStream {
 
     async fn send_heartbeat(&mut self, session: &mut Option<Session>) {
         self.persist_epoch().await;
-        if !self.may_send() {
+        if !self.may_send(session.is_some()) {
             return;
         }
         let content = self.heartbeat.borrow().clone();
@@ -317,6 +352,7 @@ impl PublishStream {
             pending: self.publisher.pending_count(),
             rejected: rejected.clone(),
             published_operations: self.publisher.published_operations(),
+            published_cancellations: self.publisher.published_cancellations(),
         };
         if status != *last_status {
             self.metrics.member_up.set(i64::from(member_connected));
@@ -332,13 +368,16 @@ fn open_session(channel: Channel, delay: Duration) -> PendingSession {
         tokio::time::sleep_until(at).await;
         let (out, statements) = mpsc::channel(IN_FLIGHT);
         let responses = MemberClient::new(channel).publish(ReceiverStream::new(statements)).await?.into_inner();
-        Ok(Session { out, responses, last_sent: 0, has_responded: false })
+        Ok(Session { out, responses, last_sent: 0, has_responded: false, adoption: None })
     })
 }
 
-async fn next_response(session: &mut Option<Session>) -> Result<Option<PublishResponse>, Status> {
-    match session {
-        Some(session) => session.responses.message().await,
-        None => std::future::pending().await,
+async fn receive(session: &mut Option<Session>) -> Result<Option<Received>, Status> {
+    let Some(Session { responses, adoption, .. }) = session else { return std::future::pending().await };
+    let response = async { responses.message().await.map(|response| response.map(Received::Response)) };
+    let Some(adoption) = adoption else { return response.await };
+    tokio::select! {
+        held = adoption => held.map(|held| Some(Received::OwnStatements(held))),
+        response = response => response,
     }
 }

@@ -3,8 +3,7 @@
 //! A version is (epoch, number) (docs/architecture/decisions.md, 12). The epoch is one above the highest that exists under this
 //! cluster's name. If a higher version appears there, the publisher starts a higher epoch and publishes everything
 //! again, beginning with the list of all keys. It also starts one once ended keys outnumber those in force, because every
-//! cluster keeps the ends of an epoch until the next one. There is no I/O here. The caller writes a new epoch to disk before it
-//! sends anything of it.
+//! cluster keeps the ends of an epoch until the next one. There is no I/O here.
 //!
 //! Only the active replica of control publishes. A standby follows the epochs under the cluster's name, so that it
 //! starts above them when it becomes active.
@@ -19,6 +18,7 @@ use isthmus_core::{
         content_index::service_of_key,
         extension::{Encoded, MAX_EXTENSION_SIZE},
         operation::Operation,
+        operation_ends::Cancellation,
     },
 };
 use isthmus_wire::{
@@ -26,6 +26,7 @@ use isthmus_wire::{
     signing::FederationKey,
 };
 
+use super::own_statements::OwnStatements;
 use crate::{reconciler::compiler::Contents, remote_clusters::version_of};
 
 /// The key of the statement that begins an epoch and lists all keys.
@@ -67,7 +68,7 @@ pub struct Publisher {
 
 impl Publisher {
     /// Creates the publisher of a standby. `saved_epoch` is the last epoch on disk, or 0. [`Publisher::activate`]
-    /// starts the epoch above it; that one must be on disk before any of its statements is sent.
+    /// starts the epoch above it.
     #[must_use]
     pub fn new(mesh: MeshDomain, cluster: ClusterName, key: FederationKey, saved_epoch: u64) -> Self {
         Self {
@@ -82,6 +83,12 @@ impl Publisher {
             rejected: BTreeMap::new(),
             may_have_lost_extensions: false,
         }
+    }
+
+    /// Returns the reader of what this publisher and its predecessors have signed.
+    #[must_use]
+    pub fn own_statements(&self) -> OwnStatements {
+        OwnStatements { mesh: self.mesh.clone(), cluster: self.cluster.clone(), key: self.key.public() }
     }
 
     /// Returns the current epoch.
@@ -242,6 +249,22 @@ impl Publisher {
         !missing.is_empty()
     }
 
+    /// Starts a higher epoch if the member has statements of another writer that those of this epoch would not replace.
+    /// That happens if control has lost its files, and has chosen the epoch of its predecessor again.
+    pub fn supersede(&mut self, held: &[SignedStatement]) {
+        let is_replaced = |held: &SignedStatement| {
+            held.epoch < self.version.epoch
+                || self
+                    .signed
+                    .get(&held.key)
+                    .is_some_and(|own| own.signature == held.signature || version_of(own) > version_of(held))
+        };
+        let highest = held.iter().filter(|held| !is_replaced(held)).map(|held| held.epoch).max();
+        if let Some(epoch) = highest.filter(|_| self.active) {
+            self.start_epoch_above(epoch);
+        }
+    }
+
     /// Returns the reasons for the statements that the member rejected, by key.
     #[must_use]
     pub fn rejected(&self) -> &BTreeMap<String, String> {
@@ -251,15 +274,29 @@ impl Publisher {
     /// Returns the operations of this cluster that the member has acknowledged, each with its version.
     #[must_use]
     pub fn published_operations(&self) -> Vec<(Operation, Version)> {
-        let with_prefix = |prefix| self.contents.iter().flat_map(move |contents| contents.with_prefix(prefix));
-        let carriers = with_prefix(OPERATION_KEYS).chain(with_prefix(CLUSTER_INFO_KEY));
-        let if_acknowledged = |(key, content): (&String, &Arc<Content>)| {
-            let statement = self.signed.get(key).filter(|statement| !self.pending.contains_key(&statement.number))?;
-            let with_version = |operation: &Operation| (operation.clone(), version_of(statement));
-            (!self.rejected.contains_key(key))
-                .then(|| content.operations().iter().map(with_version).collect::<Vec<_>>())
-        };
-        carriers.filter_map(if_acknowledged).flatten().collect()
+        let carriers = self.acknowledged(OPERATION_KEYS).chain(self.acknowledged(CLUSTER_INFO_KEY));
+        carriers
+            .flat_map(|(content, version)| content.operations().iter().map(move |one| (one.clone(), version)))
+            .collect()
+    }
+
+    /// Returns the cancellations of this cluster that the member has acknowledged, each with its version.
+    #[must_use]
+    pub fn published_cancellations(&self) -> Vec<(Cancellation, Version)> {
+        let Some((card, version)) = self.acknowledged(CLUSTER_INFO_KEY).next() else { return vec![] };
+        let cancellations = card.operation_ends().into_iter().flat_map(|ends| &ends.cancellations);
+        cancellations.map(|cancellation| (cancellation.clone(), version)).collect()
+    }
+
+    /// Returns the contents whose keys begin with `prefix`, and that the member has accepted with their extensions.
+    fn acknowledged(&self, prefix: &'static str) -> impl Iterator<Item = (&Content, Version)> {
+        let contents = self.contents.iter().flat_map(move |contents| contents.with_prefix(prefix));
+        contents.filter_map(move |(key, content)| {
+            let statement = self.signed.get(key)?;
+            let is_accepted = !self.pending.contains_key(&statement.number) && !self.rejected.contains_key(key);
+            let is_whole = statement.extension.is_empty() || !self.may_have_lost_extensions;
+            (is_accepted && is_whole).then(|| (content.as_ref(), version_of(statement)))
+        })
     }
 
     /// Returns the number of statements that the member has not acknowledged.

@@ -17,6 +17,7 @@ use tonic::{Status, transport::Channel};
 use crate::{
     federation::{
         exchange::Exchange,
+        own_statements::OwnStatements,
         publisher::PublishedVersions,
         remote_state::{RemoteState, StateFiles},
     },
@@ -41,6 +42,8 @@ pub struct WatchStream {
     pub channel: Channel,
     /// Receives the versions that were found under this cluster's name.
     pub published_versions: mpsc::Sender<PublishedVersions>,
+    /// Reads the statements of this cluster in a snapshot.
+    pub own_statements: OwnStatements,
     /// Verifies summaries with the keys of the other clusters.
     pub exchange: Exchange,
     /// The reconciler.
@@ -83,7 +86,7 @@ impl WatchStream {
 
     async fn session(&mut self, deadlines: &mut Deadlines, backoff: &mut Backoff) -> Result<(), Status> {
         let (revision, history) = self.state.watch_position();
-        let request = WatchRequest { revision, history };
+        let request = WatchRequest { revision, history, ..WatchRequest::default() };
         let mut client = MemberClient::new(self.channel.clone()).max_decoding_message_size(MAX_EVENT_SIZE);
         let mut events = client.watch(request).await?.into_inner().ready_chunks(MAX_BATCH);
         loop {
@@ -109,6 +112,12 @@ impl WatchStream {
     async fn handle_events(&mut self, events: Vec<WatchEvent>, deadlines: &mut Deadlines) {
         let is_transient = |event: &WatchEvent| matches!(event.event, Some(Event::Status(_) | Event::Heartbeat(_)));
         let (transient, changes): (Vec<_>, Vec<_>) = events.into_iter().partition(is_transient);
+        for change in &changes {
+            // A standby serves proxies too, and must know this cluster's drains before it knows the other clusters.
+            if let Some(Event::Snapshot(snapshot)) = &change.event {
+                self.reconciler.adopt(self.own_statements.to_adopt(&snapshot.statements)).await;
+            }
+        }
         if !changes.is_empty() {
             let effect = self.state.apply(changes, &self.metrics);
             for version in effect.published_versions {

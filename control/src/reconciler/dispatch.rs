@@ -45,6 +45,10 @@ impl Reconciler {
                     self.schedule_compile();
                 }
             }
+            Input::OwnStatements(published, reply) => {
+                self.adopt_published(&published);
+                let _ = reply.send(());
+            }
             Input::Heartbeat(heartbeat) => self.handle_heartbeat(&heartbeat, Via::Member),
             Input::FederationStatus(status) => {
                 self.federation_status = status;

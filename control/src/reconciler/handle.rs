@@ -9,7 +9,7 @@ use std::{
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use isthmus_core::{model::Resource, name::ClusterName, rollout::ServiceReport};
+use isthmus_core::{model::Resource, name::ClusterName, rollout::ServiceReport, statement::Content};
 use isthmus_wire::{buckets, federation::SignedStatement, feed::Resource as WireResource};
 use prost::Message as _;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -123,6 +123,14 @@ impl Handle {
         result
     }
 
+    /// Hands over what the federation holds under this cluster's name, and waits until the contents to publish include
+    /// it. Returns false if the reconciler has stopped.
+    pub async fn adopt(&self, published: Vec<Content>) -> bool {
+        let (reply, response) = oneshot::channel();
+        self.send_local(Input::OwnStatements(published, reply)).await;
+        response.await.is_ok()
+    }
+
     /// Starts an operation.
     ///
     /// # Errors
@@ -133,7 +141,7 @@ impl Handle {
         response.await.unwrap_or_else(|_| Err(STOPPING.into()))
     }
 
-    /// Cancels an operation that was started in this cluster.
+    /// Cancels an operation that was started in this cluster, or in the origin that the request names.
     ///
     /// # Errors
     /// Returns an error if none of this name is in force here. It names the cluster that has one.

@@ -6,6 +6,7 @@ use isthmus_core::{
     model::istio,
     name::{ClusterName, SpiffeId},
     rollout::ServiceReport,
+    statement::Content,
 };
 use isthmus_runtime::metrics::Gauges;
 use isthmus_wire::{
@@ -113,6 +114,8 @@ pub enum Input {
     },
     /// The published state of the other clusters has changed.
     RemoteClusters(Arc<RemoteClusters>),
+    /// What the federation holds under this cluster's name. The response comes once the contents to publish include it.
+    OwnStatements(Vec<Content>, oneshot::Sender<()>),
     /// A verified heartbeat arrived through the federation member.
     Heartbeat(SignedStatement),
     /// The heartbeat of this cluster, which gateways send through their tunnels.

@@ -1,21 +1,40 @@
-//! Starts and cancels operations on request of an operator.
+//! Starts and cancels operations on request of an operator, and adopts those that the federation holds.
+
+use std::collections::BTreeMap;
 
 use isthmus_core::{
     failover::operators,
     name::ClusterName,
-    statement::operation::{self, Action, DEFAULT_DURATION, Ended, Operation},
+    statement::{
+        Content,
+        operation::{self, Action, DEFAULT_DURATION, Ended, Operation},
+        operation_ends::{Cancellation, MAX_CANCELLATIONS},
+    },
 };
 
 use super::{Reconciler, unix_ms};
 use crate::{
     api::{CancelRequest, Cancelled, StartRequest, Started},
-    failover::warnings,
+    failover::{operations::honours, warnings},
 };
 
 /// The author of a cancellation without one.
 const UNKNOWN_AUTHOR: &str = "an unnamed operator";
 
 impl Reconciler {
+    /// Adopts the operations and the rollouts in statements of this cluster.
+    pub(super) fn adopt_published(&mut self, published: &[Content]) {
+        self.failover.operations.adopt(published, unix_ms());
+        self.rollouts.restore(published);
+        self.refresh_operations();
+        self.advance_rollouts();
+        // Before the first compilation there is nothing to add them to.
+        let has_contents = self.outputs.contents.borrow().is_some();
+        if has_contents {
+            self.publish_contents();
+        }
+    }
+
     /// Starts an operation. It is in force here at once, is published to the other clusters, and is written to the
     /// federation's log when there is a quorum.
     pub(super) fn start_operation(&mut self, request: StartRequest) -> Result<Started, String> {
@@ -98,8 +117,7 @@ impl Reconciler {
         Err(format!("no cluster {cluster} is a member of this mesh; its clusters are {members}"))
     }
 
-    /// Cancels an operation that was started here. It ends here at once, and its end is published with author and
-    /// reason.
+    /// Cancels an operation. It ends here at once, and its end is published with author and reason.
     pub(super) fn cancel_operation(&mut self, name: &str, request: CancelRequest) -> Result<Cancelled, String> {
         self.ensure_active()?;
         operation::validate_text("the reason", &request.reason).map_err(|error| error.to_string())?;
@@ -112,6 +130,9 @@ impl Reconciler {
             .find(|active| active.origin == &self.settings.cluster && active.operation.name == name)
             .map(|active| (active.operation.action.clone(), active.operation.duration.saturating_sub(active.elapsed)));
         let ended = Ended { cancelled_by: Some(author.clone()), reason: request.reason.clone() };
+        if let Some(origin) = request.origin.filter(|origin| *origin != self.settings.cluster) {
+            return self.cancel_remote_operation(origin, name, ended);
+        }
         if !self.failover.operations.cancel(name, ended) {
             return Err(self.cancel_error(name));
         }
@@ -129,6 +150,71 @@ impl Reconciler {
             quorum: self.has_quorum(),
             still_active_in,
             ends_in_seconds,
+            origin: None,
+            ignored_by: BTreeMap::new(),
+        })
+    }
+
+    /// Cancels an operation of another cluster, which need not be running.
+    fn cancel_remote_operation(&mut self, origin: ClusterName, name: &str, ended: Ended) -> Result<Cancelled, String> {
+        let local_cluster = self.settings.cluster.clone();
+        let remote = self.remote_clusters.clone().unwrap_or_default();
+        let active = self
+            .failover
+            .operations
+            .list(self.timestamps().now)
+            .find(|active| *active.origin == origin && active.operation.name == name)
+            .ok_or_else(|| format!("no {name} of {origin} is in force in {local_cluster}"))?;
+        let operation = active.operation.clone();
+        let ends_in_seconds = operation.duration.saturating_sub(active.elapsed).as_secs();
+        let is_operated = |cluster: &ClusterName| remote.operators_of(cluster).contains(&local_cluster);
+        let is_honoured = |cluster: &ClusterName| honours(cluster, &origin, &operation, is_operated);
+        let is_operator = remote.operators.contains(&local_cluster) || remote.memberships.keys().any(is_honoured);
+        if !is_operator || !is_honoured(&local_cluster) {
+            let choices: Vec<_> =
+                remote.operators_of(&origin).iter().map(|cluster| format!("--at {cluster}")).collect();
+            return Err(format!(
+                "{local_cluster} is not an operator of {origin}; cancel it with {}",
+                choices.join(" or ")
+            ));
+        }
+        let applying = remote.memberships.keys().filter(|cluster| match operation.action.zone() {
+            Some(_) => *cluster == operation.action.cluster(),
+            None => operators::is_authorized(&operation.action, &origin, &remote.operators_of(cluster)),
+        });
+        let mut still_active_in = vec![];
+        let mut ignored_by = BTreeMap::new();
+        for cluster in applying.cloned() {
+            if self.info_of(&cluster).is_none_or(|info| info.operation_ends.is_none()) {
+                ignored_by.insert(cluster, "it runs a release before 0.4.0".to_owned());
+            } else if is_honoured(&cluster) {
+                still_active_in.push(cluster);
+            } else {
+                ignored_by.insert(cluster, format!("{local_cluster} is not one of its operators"));
+            }
+        }
+        let Ended { cancelled_by: author, reason } = ended.clone();
+        let cancellation =
+            Cancellation { origin: origin.clone(), name: name.to_owned(), created_ms: operation.created_ms, ended };
+        operation::validate_text("the name", name).map_err(|error| error.to_string())?;
+        if !self.failover.operations.cancel_remote(cancellation) {
+            return Err(format!(
+                "{local_cluster} already waits for other clusters to confirm {MAX_CANCELLATIONS} cancellations; cancel it \
+                 in another administering cluster, or eject {origin}, which ends all its operations"
+            ));
+        }
+        tracing::info!(operation = name, %origin, author, reason, "an operator has cancelled an operation");
+        self.refresh_operations();
+        self.persist();
+        self.send_active_state();
+        Ok(Cancelled {
+            name: name.to_owned(),
+            uncommitted: true,
+            quorum: self.has_quorum(),
+            still_active_in,
+            ends_in_seconds,
+            origin: Some(origin),
+            ignored_by,
         })
     }
 

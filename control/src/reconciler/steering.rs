@@ -143,19 +143,29 @@ impl Reconciler {
         self.notify_commit_waiters();
     }
 
-    /// Returns the local operations that are in the federation's log: those that the member has accepted, up to the
-    /// last version that it reports as committed.
+    /// Returns the local operations that are in the federation's log.
     fn committed_operations(&self) -> Vec<Operation> {
-        let committed_version =
-            Version { epoch: self.federation_status.committed_epoch, number: self.federation_status.committed_number };
-        let published = self.publisher_status.published_operations.iter();
-        published.filter(|(_, version)| *version <= committed_version).map(|(operation, _)| operation.clone()).collect()
+        self.committed_among(&self.publisher_status.published_operations)
+    }
+
+    /// Returns what the member has accepted, up to the last version that it reports as committed.
+    fn committed_among<T: Clone>(&self, accepted: &[(T, Version)]) -> Vec<T> {
+        let status = &self.federation_status;
+        // A single voter commits by itself. Nothing is replicated while it reaches none of the other clusters.
+        let has_others = self.remote_clusters.as_ref().is_some_and(|remote| !remote.memberships.is_empty());
+        if has_others && status.sessions.is_empty() {
+            return vec![];
+        }
+        let committed = Version { epoch: status.committed_epoch, number: status.committed_number };
+        accepted.iter().filter(|(_, version)| *version <= committed).map(|(item, _)| item.clone()).collect()
     }
 
     /// Marks the committed operations after a new status of the publisher or of the federation.
     pub(super) fn update_committed(&mut self) {
         let committed = self.committed_operations();
         self.failover.operations.mark_committed(&committed);
+        let cancellations = self.committed_among(&self.publisher_status.published_cancellations);
+        self.failover.operations.mark_cancellations_committed(cancellations.iter());
         self.notify_commit_waiters();
     }
 

@@ -55,7 +55,7 @@ impl Reconciler {
         warnings::for_zone_drain(action, &confined, &self.failover.steering, &self.compiled.failover_by_service)
     }
 
-    fn info_of(&self, cluster: &ClusterName) -> Option<&ClusterInfo> {
+    pub(super) fn info_of(&self, cluster: &ClusterName) -> Option<&ClusterInfo> {
         if *cluster == self.settings.cluster {
             return self.compiled.contents.get("card")?.cluster_info();
         }

@@ -111,3 +111,21 @@ async fn what_control_does_not_know_neither_starts_nor_aborts() {
     assert!(ask(&rollouts, "DELETE", "/rollout/shop/cart").await.starts_with("405"));
     assert!(ask(&rollouts, "GET", "/rollout/cart").await.starts_with("404 the routes are"));
 }
+
+#[tokio::test]
+async fn a_replica_without_files_restores_a_published_skip_unless_it_was_taken_back() {
+    let mut export = Content::decode(br#"{"kind":"export","service":"shop/cart","ports":[]}"#).unwrap();
+    let skips = [isthmus_core::rollout::Skip { cluster: "west".parse().unwrap(), revision: "2".into() }];
+    let details =
+        serde_json::json!({ "createdMs": 7, "properties": {}, "rollout": { "tool": Tool::Flagger, "skips": skips } });
+    export.extend(serde_json::json!({ "version": 1, "export": details }).to_string().as_bytes()).unwrap();
+    let mut rollouts = replica();
+    for expected in ["200", "409"] {
+        rollouts.restore(std::slice::from_ref(&export));
+        rollouts.advance(&compiled(State::Progressing), reachable(), 1000);
+        assert!(may_start(&rollouts).await.starts_with(expected));
+        for tracker in Arc::make_mut(&mut rollouts.trackers).values_mut() {
+            tracker.undo_skips(&skips[0].cluster);
+        }
+    }
+}

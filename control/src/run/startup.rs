@@ -24,6 +24,7 @@ use crate::{
     federation::{
         exchange::Exchange,
         exchange_stream::ExchangeStream,
+        own_statements::OwnStatements,
         publish_stream::{self, PublishStream},
         publisher::{PublishedVersions, Publisher},
         remote_state::{self, RemoteState},
@@ -262,9 +263,12 @@ impl<'a> Startup<'a> {
     ) -> Result<WatchStream, Error> {
         let (files, saved) = remote_state::StateFiles::open(self.state_file("heard.json"))?;
         let (mesh, cluster) = (self.settings.mesh.clone(), self.settings.cluster.clone());
+        let key = federation_key::load_or_create(self.config.federation_key())?.public();
+        let own_statements = OwnStatements { mesh: mesh.clone(), cluster: cluster.clone(), key };
         let state = RemoteState::new(mesh, cluster, saved, &self.metrics);
         let channel = self.member_channel()?;
         Ok(WatchStream {
+            own_statements,
             state,
             files,
             channel,
@@ -286,10 +290,7 @@ impl<'a> Startup<'a> {
         ),
         published_versions: mpsc::Receiver<PublishedVersions>,
     ) -> Result<PublishStream, Error> {
-        let file = StateFile::new(
-            self.state_file("epoch.json"),
-            "the epoch, without which nothing is published to other clusters,",
-        );
+        let file = StateFile::new(self.state_file("epoch.json"), "the epoch");
         let saved = publish_stream::load_epoch(file.path())?;
         let key = federation_key::load_or_create(self.config.federation_key())?;
         let (mesh, cluster) = (self.settings.mesh.clone(), self.settings.cluster.clone());

@@ -1,6 +1,6 @@
 //! The requests that start and cancel operations through `/api/verbs`, and their responses.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use isthmus_core::{duration, name::ClusterName, statement::operation::Action};
 use serde::{Deserialize, Serialize};
@@ -61,6 +61,9 @@ pub struct CancelRequest {
     pub author: String,
     /// The reason, for people.
     pub reason: String,
+    /// The cluster that started the operation; `None`: the cluster that is asked. Releases before 0.4.0 refuse it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub origin: Option<ClusterName>,
 }
 
 /// The response to a [`CancelRequest`].
@@ -78,4 +81,10 @@ pub struct Cancelled {
     pub still_active_in: Vec<ClusterName>,
     /// The time after which it expires there in any case, in seconds.
     pub ends_in_seconds: u64,
+    /// The cluster that started it, unless that is the cluster that has cancelled it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<ClusterName>,
+    /// The clusters that will not honour the cancellation, each with the reason.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub ignored_by: BTreeMap<ClusterName, String>,
 }

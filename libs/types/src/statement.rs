@@ -5,6 +5,7 @@ pub mod content_index;
 pub mod extension;
 pub mod lww_map;
 pub mod operation;
+pub mod operation_ends;
 
 use std::collections::BTreeMap;
 
@@ -15,7 +16,7 @@ use crate::{
     mcs::{ExportDetails, ExportedPod},
     name::{ClusterName, ServiceName, SpiffeId, TrustDomain},
     selector::{COMMIT_PROPERTY, RELEASE_PROPERTY},
-    statement::operation::Operation,
+    statement::{operation::Operation, operation_ends::OperationEnds},
 };
 
 /// (epoch, number): the highest version of a key wins, in whatever order statements arrive (docs/architecture/decisions.md, 12).
@@ -119,6 +120,12 @@ impl Content {
         }
     }
 
+    /// Returns the ends of operations that the statement carries.
+    #[must_use]
+    pub fn operation_ends(&self) -> Option<&OperationEnds> {
+        self.cluster_info()?.operation_ends.as_deref()
+    }
+
     /// Returns true if the statement goes into the Raft log. Heartbeats do not.
     #[must_use]
     pub fn is_durable(&self) -> bool {
@@ -143,6 +150,10 @@ pub struct ClusterInfo {
     /// refuse an operation whose action they do not know. `None`: its control plane cannot drain a zone.
     #[serde(default, rename = "zoneDrains", skip_serializing_if = "Option::is_none")]
     pub zone_drains: Option<Vec<Operation>>,
+    /// The ends of operations, which travel in the [`extension`] too. `None`: its control plane honours only the end
+    /// that the origin of an operation publishes.
+    #[serde(default, rename = "operationEnds", skip_serializing_if = "Option::is_none")]
+    pub operation_ends: Option<Box<OperationEnds>>,
 }
 
 impl ClusterInfo {

@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | [`author`] | the author that an operation records |
 //! | [`select_control`] | selects the control plane that starts an operation |
-//! | [`mod@cancel`] | cancels an operation in the cluster that started it |
+//! | [`mod@cancel`] | cancels an operation in the cluster that started it, or in an administering cluster |
 //! | [`text`] | what is printed after each |
 
 mod author;

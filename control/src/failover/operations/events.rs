@@ -14,6 +14,13 @@ pub(super) enum OperationEvent<'a> {
     },
     /// Its origin published that it was cancelled or has expired.
     Ended,
+    /// Another cluster than its origin has ended it.
+    Cancelled {
+        /// That cluster.
+        canceller: &'a ClusterName,
+        /// The author and the reason.
+        ended: &'a Ended,
+    },
     /// It expired by the local count.
     Expired,
     /// Its origin started the same operation again.
@@ -43,6 +50,7 @@ pub(super) fn to_history(tracked: &TrackedOperation, event: &OperationEvent<'_>,
             (format!("started for {}, but not here", format_duration(operation.duration)), reason, starter)
         }
         OperationEvent::Ended => describe_end(operation.ended.as_ref(), origin),
+        OperationEvent::Cancelled { canceller, ended } => describe_end(Some(*ended), canceller),
         OperationEvent::Expired => ("expired".into(), String::new(), String::new()),
         OperationEvent::Replaced => ("replaced".into(), "it was started again".into(), String::new()),
         OperationEvent::Withdrawn => ("ended".into(), format!("{origin} no longer publishes it"), String::new()),

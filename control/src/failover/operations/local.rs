@@ -3,15 +3,18 @@
 
 use std::time::Duration;
 
-use isthmus_core::statement::operation::{Ended, Operation};
+use isthmus_core::statement::{
+    operation::{Ended, Operation},
+    operation_ends::Watermark,
+};
 use serde::{Deserialize, Serialize};
 
 use super::{Operations, SavedState};
 
 /// The end of an operation is published for this time. A cluster that is away for longer records that the operation
 /// ended, but not who cancelled it.
-const END_RETENTION: Duration = Duration::from_secs(3600);
-/// The maximum number of published ends. The oldest are dropped first.
+pub(super) const END_RETENTION: Duration = Duration::from_secs(3600);
+/// The maximum number of ends that stay published once they are in the log. The oldest are dropped first.
 const MAX_PUBLISHED_ENDS: usize = 64;
 /// How many times an operation is published again, with its elapsed time, during its duration.
 const REPUBLISH_COUNT: u32 = 8;
@@ -22,10 +25,10 @@ const MIN_REPUBLISH_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct LocalOperation {
     #[serde(rename = "verb")]
-    operation: Operation,
+    pub(super) operation: Operation,
     /// True if it is in the federation's log; after its end, if the end is.
     #[serde(rename = "written")]
-    committed: bool,
+    pub(super) committed: bool,
 }
 
 impl LocalOperation {
@@ -60,22 +63,21 @@ impl Operations {
         self.saved.local.get(name).map(|local| &local.operation)
     }
 
-    /// Returns true if the local operation of this name, or its end if it has ended, is in the federation's log.
+    /// Returns true if the local operation of this name, or its end if it has ended, is in the federation's log. So
+    /// must be the cancellations of other clusters' operations of this name.
     #[must_use]
     pub fn is_committed(&self, name: &str) -> bool {
-        self.saved.local.get(name).is_none_or(|local| local.committed)
+        self.saved.local.get(name).is_none_or(|local| local.committed) && !self.has_uncommitted_cancellation(name)
     }
 
     /// Adds a local operation. It replaces one of the same name.
-    pub fn add(&mut self, operation: Operation) {
+    pub fn add(&mut self, mut operation: Operation) {
+        // The order of the starts decides what is adopted, so it must hold even if the clock was set back.
+        let latest_ms = self.local().map(|known| known.created_ms).fold(self.saved.watermark.until_ms, u64::max);
+        operation.created_ms = operation.created_ms.max(latest_ms.saturating_add(1));
+        self.just_started.insert(operation.name.clone());
         self.ended_since.remove(&operation.name);
         self.saved.local.insert(operation.name.clone(), LocalOperation { operation, committed: false });
-    }
-
-    /// Adds local operations that were started before this replica received the state of another one. They replace
-    /// those of the same name.
-    pub fn merge_local(&mut self, newer: SavedState) {
-        self.saved.local.extend(newer.with_zone_drains_in_local().local);
     }
 
     /// Cancels a local operation. Returns false if none of this name is in force.
@@ -90,6 +92,7 @@ impl Operations {
         for local in self.saved.local.values_mut().filter(|local| !local.committed) {
             local.committed = committed.contains(&local.operation);
         }
+        self.just_started.retain(|name| self.saved.local.get(name).is_some_and(|local| !local.committed));
     }
 
     /// Ends local operations whose duration has passed, updates the published elapsed time of the others now and then,
@@ -101,9 +104,13 @@ impl Operations {
             let Some(local) = local.filter(|local| !local.has_ended()) else { continue };
             let elapsed = tracked.elapsed(now);
             let interval = (local.operation.duration / REPUBLISH_COUNT).max(MIN_REPUBLISH_INTERVAL);
+            // A control that starts without files would otherwise send traffic back, and move it away once more.
+            let is_complete = |elapsed| local.operation.action.remaining_share(elapsed) <= 0.0;
+            let has_completed =
+                is_complete(Duration::from_secs(elapsed.as_secs())) && !is_complete(local.operation.elapsed);
             if elapsed >= local.operation.duration {
                 (local.operation.ended, local.committed, has_changed) = (Some(Ended::default()), false, true);
-            } else if elapsed >= local.operation.elapsed + interval {
+            } else if has_completed || elapsed >= local.operation.elapsed + interval {
                 (local.operation.elapsed, has_changed) = (Duration::from_secs(elapsed.as_secs()), true);
             }
         }
@@ -112,7 +119,10 @@ impl Operations {
 
     fn expire_ends(&mut self, now: Duration) -> bool {
         let count_before = self.saved.local.len();
-        for (name, _) in self.saved.local.iter().filter(|(_, local)| local.has_ended()) {
+        // An end that is in the log proves that this replica has adopted all earlier operations, as the watermark needs.
+        let is_settled = |local: &LocalOperation| local.has_ended() && local.committed;
+        self.ended_since.retain(|name, _| self.saved.local.get(name).is_some_and(is_settled));
+        for (name, _) in self.saved.local.iter().filter(|(_, local)| is_settled(local)) {
             self.ended_since.entry(name.clone()).or_insert(now);
         }
         let mut ends: Vec<_> = self.ended_since.iter().map(|(name, since)| (*since, name.clone())).collect();
@@ -121,7 +131,9 @@ impl Operations {
         for (index, (since, name)) in ends.into_iter().enumerate() {
             if index < excess || now.saturating_sub(since) >= END_RETENTION {
                 self.ended_since.remove(&name);
-                self.saved.local.remove(&name);
+                let Some(dropped) = self.saved.local.remove(&name) else { continue };
+                let except = self.local().map(|operation| operation.created_ms).collect();
+                self.saved.watermark.merge(&Watermark { until_ms: dropped.operation.created_ms, except });
             }
         }
         self.saved.local.len() != count_before

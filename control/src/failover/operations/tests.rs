@@ -1,3 +1,5 @@
+mod recovery;
+
 use std::{cell::RefCell, sync::Arc};
 
 use isthmus_core::{

@@ -301,3 +301,16 @@ fn the_most_pods_with_the_longest_names_fit_into_an_extension() {
     let oversized = encode(&summary("a", vec![longest; 3 * MAX_PODS]));
     assert_eq!(oversized, encode(&summary("a", vec![])));
 }
+
+#[test]
+fn a_publisher_that_has_chosen_the_epoch_of_its_predecessor_starts_a_higher_one() {
+    let [predecessor, mut publisher] = ["old", "new"].map(|region| {
+        let mut publisher = publisher(0);
+        publisher.publish(contents([cluster_info(region)]));
+        publisher
+    });
+    publisher.supersede(&outbox(&publisher));
+    assert_eq!(publisher.epoch(), 1, "these are its own statements");
+    publisher.supersede(&outbox(&predecessor));
+    assert_eq!(publisher.epoch(), 2);
+}

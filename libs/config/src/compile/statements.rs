@@ -63,6 +63,7 @@ pub(super) fn cluster_contents(inputs: &Inputs<'_>, objects: &LocalObjects, rule
         properties: properties(inputs, objects),
         // Control adds its operations when it publishes.
         zone_drains: None,
+        operation_ends: None,
     };
     let trust_domain = local_cluster.cluster.trust_domain(&local_cluster.mesh);
     let mut contents = vec![Content::ClusterInfo(cluster_info)];

@@ -8,7 +8,7 @@ use super::{
     gate::{Gate, Peer, Successes, Verdict},
     history::{Gated, History, Observation},
     plan::{InvalidPlan, Plan},
-    status::{MAX_LISTED, Obstacle, Skip, State, Status, Wait},
+    status::{MAX_LISTED, MAX_REVISIONS, Obstacle, Skip, State, Status, Wait},
 };
 use crate::name::ClusterName;
 
@@ -48,6 +48,9 @@ pub struct Tracker {
     successes: Successes,
     /// The oldest first.
     skips: Vec<Skip>,
+    /// The skips that were taken back, the newest first. An older status does not restore them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    undone: Vec<Skip>,
 }
 
 impl Tracker {
@@ -104,6 +107,7 @@ impl Tracker {
     /// Adds a skip. Beyond the limit, the oldest one is forgotten.
     pub fn skip(&mut self, skip: Skip) {
         self.skips.retain(|known| *known != skip);
+        self.undone.retain(|known| *known != skip);
         self.skips.push(skip);
         if self.skips.len() > MAX_LISTED {
             self.skips.remove(0);
@@ -112,6 +116,26 @@ impl Tracker {
 
     /// Removes the skips of a cluster, and returns them.
     pub fn undo_skips(&mut self, cluster: &ClusterName) -> Vec<Skip> {
-        self.skips.extract_if(.., |skip| skip.cluster == *cluster).collect()
+        let undone: Vec<_> = self.skips.extract_if(.., |skip| skip.cluster == *cluster).collect();
+        self.undone = undone.iter().chain(&self.undone).take(MAX_LISTED).cloned().collect();
+        undone
+    }
+
+    /// Adds the skips and the revisions of a status that the local cluster has published, as far as they are missing.
+    pub fn restore(&mut self, published: &Status) {
+        for skip in &published.skips {
+            if !self.skips.contains(skip) && !self.undone.contains(skip) {
+                self.skip(skip.clone());
+            }
+        }
+        let revisions = &mut self.history.revisions;
+        for revision in &published.revisions {
+            if revisions.iter().all(|known| known.name != revision.name) {
+                // The current revision stays the first.
+                let newer = revisions.iter().skip(1).take_while(|known| known.since_ms >= revision.since_ms).count();
+                revisions.insert((newer + 1).min(revisions.len()), revision.clone());
+            }
+        }
+        revisions.truncate(MAX_REVISIONS);
     }
 }

@@ -9,7 +9,11 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize, de::IgnoredAny};
 use serde_json::Value;
 
-use super::{Content, operation::Operation};
+use super::{
+    Content,
+    operation::Operation,
+    operation_ends::{Cancellation, MAX_CANCELLATIONS, OperationEnds},
+};
 use crate::{
     failover_policy::{Spill, WhenFull},
     mcs::{ExportDetails, ExportedPod},
@@ -49,6 +53,9 @@ struct Extension {
     /// [`super::ClusterInfo::zone_drains`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     zone_drains: Option<Vec<Operation>>,
+    /// [`super::ClusterInfo::operation_ends`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    operation_ends: Option<Box<OperationEnds>>,
 }
 
 #[derive(Deserialize)]
@@ -80,9 +87,13 @@ impl Content {
                     Extension { spill: base.spec.spill.take(), when_full: base.spec.when_full.take(), ..empty };
                 (Self::FailoverPolicy(base), extension)
             }
-            Self::ClusterInfo(info) if info.zone_drains.is_some() => {
+            Self::ClusterInfo(info) if info.zone_drains.is_some() || info.operation_ends.is_some() => {
                 let mut base = info.clone();
-                let extension = Extension { zone_drains: base.zone_drains.take(), ..empty };
+                let extension = Extension {
+                    zone_drains: base.zone_drains.take(),
+                    operation_ends: base.operation_ends.take(),
+                    ..empty
+                };
                 (Self::ClusterInfo(base), extension)
             }
             _ => return Ok(Encoded { content: serde_json::to_vec(self)?, extension: vec![] }),
@@ -123,6 +134,11 @@ impl Content {
                 info.zone_drains = extension.zone_drains;
                 // Other operations are statements of their own, which earlier releases follow too.
                 info.zone_drains.iter_mut().for_each(|all| all.retain(|one| one.action.zone().is_some()));
+                info.operation_ends = extension.operation_ends;
+                if let Some(ends) = &mut info.operation_ends {
+                    ends.cancellations.truncate(MAX_CANCELLATIONS);
+                    ends.cancellations.retain(Cancellation::is_valid);
+                }
             }
             _ => {}
         }
@@ -134,10 +150,10 @@ impl Content {
 /// counts, although the decoded content does not show it.
 fn names_extension_field(content: &Content, json: &[u8]) -> serde_json::Result<bool> {
     // The position counts the kind and the fields that earlier releases have.
-    let (name, position) = match content {
-        Content::Export(_) => ("details", 6),
-        Content::Summary(_) => ("pods", 8),
-        Content::ClusterInfo(_) => ("zoneDrains", 5),
+    let (names, position): (&[&str], usize) = match content {
+        Content::Export(_) => (&["details"], 6),
+        Content::Summary(_) => (&["pods"], 8),
+        Content::ClusterInfo(_) => (&["zoneDrains", "operationEnds"], 5),
         Content::FailoverPolicy(_) => return Ok(policy_names_extension_field(&serde_json::from_slice(json)?)),
         Content::Operation(operation) => return Ok(operation.action.zone().is_some()),
         _ => return Ok(false),
@@ -146,7 +162,8 @@ fn names_extension_field(content: &Content, json: &[u8]) -> serde_json::Result<b
     if json.trim_ascii_start().starts_with(b"[") {
         return Ok(serde_json::from_slice::<Vec<IgnoredAny>>(json)?.len() > position);
     }
-    Ok(serde_json::from_slice::<BTreeMap<String, IgnoredAny>>(json)?.contains_key(name))
+    let fields = serde_json::from_slice::<BTreeMap<String, IgnoredAny>>(json)?;
+    Ok(names.iter().any(|name| fields.contains_key(*name)))
 }
 
 /// As [`names_extension_field`], for a policy. Its fields are one level down, in its `spec`.
@@ -211,6 +228,16 @@ mod tests {
         let drain = assert_travels_beside(base, extension).operations()[0].clone();
         assert_eq!(drain.action.operation_name(), drain.name);
         assert!(Content::decode(&serde_json::to_vec(&Content::Operation(drain)).unwrap()).is_err());
+    }
+
+    #[test]
+    fn earlier_releases_read_a_card_without_the_ends_of_operations() {
+        let base = r#"{"kind":"card","region":"r","zones":["a"],"gateways":{}}"#;
+        let extension = concat!(
+            r#"{"version":1,"operationEnds":{"cancellations":[{"origin":"east","name":"drain-eu","createdMs":7,"#,
+            r#""ended":{"by":"ann"}}],"watermark":{"untilMs":5,"except":[3]}}}"#
+        );
+        assert_travels_beside(base, extension);
     }
 
     #[test]

@@ -83,7 +83,8 @@ pub struct Operation {
     /// The reason, for people.
     #[serde(default)]
     pub reason: String,
-    /// When it was started, in Unix milliseconds by the clock of its cluster. Only for display.
+    /// When it was started, in Unix milliseconds by the clock of its cluster. It grows with each operation of
+    /// that cluster, and tells operations of one name apart.
     #[serde(rename = "atMs")]
     pub created_ms: u64,
     /// How long it had been active when it was published, by a monotonic clock of its cluster.

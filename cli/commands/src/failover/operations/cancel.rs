@@ -1,4 +1,5 @@
-//! Cancels operations in the clusters that started them, and names the clusters that apply them for a while longer.
+//! Cancels operations in the clusters that started them, or else in an administering cluster. Names the clusters that
+//! apply them for a while longer.
 
 use std::collections::BTreeSet;
 
@@ -13,12 +14,12 @@ use isthmus_output::{stdout, time_format};
 
 use super::{author, cancellation::ClusterCancellation, record_failure, refusal_error, text};
 use crate::failover::{
-    active::merge,
-    control_planes::{ControlPlane, ControlPlanes, TIMEOUT, UnreachableControl, unreachable_warnings},
+    active::{ActiveOperation, merge},
+    control_planes::{ControlPlane, ControlPlanes, Responses, TIMEOUT, unreachable_warnings},
 };
 
-/// Cancels an operation in every selected cluster that started it. Cancelling a drain also cancels drills of the
-/// cluster.
+/// Cancels an operation through the selected clusters, wherever it was started. Cancelling a drain also cancels drills
+/// of the cluster.
 pub async fn cancel(target: &MeshTarget, action: &Action, change: &ChangeArgs) -> Result<()> {
     let (description, names) = match action {
         Action::Evacuate { service, cluster, .. } => {
@@ -33,7 +34,7 @@ pub async fn cancel(target: &MeshTarget, action: &Action, change: &ChangeArgs) -
     };
     let controls = ControlPlanes::select(target, &change.selector).await?;
     let all_controls = ControlPlanes::all(target, &change.selector).await?;
-    let request = CancelRequest { author: author::current_user(), reason: change.reason.clone() };
+    let request = CancelRequest { author: author::current_user(), reason: change.reason.clone(), origin: None };
     let (mut cancellations, mut refusals, mut unreachable) = (vec![], vec![], vec![]);
     for control in &controls.0 {
         for name in &names {
@@ -46,11 +47,26 @@ pub async fn cancel(target: &MeshTarget, action: &Action, change: &ChangeArgs) -
         }
     }
     unreachable.dedup_by(|a, b| a.cluster == b.cluster);
+    let mut failures = vec![];
+    if let Ok(listed) = all_controls.query::<Vec<OperationRow>>("/api/verbs").await {
+        for operation in merge(&listed.by_cluster).iter().filter(|operation| names.contains(&operation.name)) {
+            let is_cancelled = |done: &ClusterCancellation| {
+                done.cluster == operation.origin_cluster && done.cancelled.name == operation.name
+            };
+            if cancellations.iter().any(is_cancelled) {
+                continue;
+            }
+            match cancel_elsewhere(&controls, operation, &request).await {
+                Ok(cancellation) => cancellations.push(cancellation),
+                Err(error) => failures.push(explain_failure(operation, &description, &listed, &error)),
+            }
+        }
+    }
     if cancellations.is_empty() {
         if let Some(refusal) = refusals.iter().find(|refusal| refusal.starts_with(LOGIN_REQUIRED)) {
             bail!("{refusal}");
         }
-        let mut explained = explain_not_found(&all_controls, &names, &description).await;
+        let mut explained = failures.pop();
         if explained.is_none() && matches!(action, Action::Drain { .. } | Action::DrainZone { .. }) {
             explained = name_other_drains(&all_controls, action, &description).await;
         }
@@ -60,13 +76,38 @@ pub async fn cancel(target: &MeshTarget, action: &Action, change: &ChangeArgs) -
     if !change.output.is_table() {
         let json = serde_json::json!({ "taken_back": cancellations, "silent": unreachable });
         stdout::write_line(change.output.document(&json)?);
-        return Ok(());
+        return failures.pop().map_or(Ok(()), Err);
     }
     for cancellation in &cancellations {
         stdout::write_text(&text::cancelled(&describe(&cancellation.cancelled.name, &description), cancellation));
     }
     stdout::write_text(&unreachable_warnings(&unreachable));
-    Ok(())
+    failures.pop().map_or(Ok(()), Err)
+}
+
+/// Cancels an operation without its origin, in the first of these clusters that lists it and is an operator.
+async fn cancel_elsewhere(
+    controls: &ControlPlanes,
+    operation: &ActiveOperation,
+    request: &CancelRequest,
+) -> Result<ClusterCancellation> {
+    let request = CancelRequest { origin: Some(operation.origin_cluster.parse()?), ..request.clone() };
+    let mut refusal = anyhow!("no selected cluster lists it; name an administering cluster with --at");
+    for control in controls.0.iter().filter(|control| is_listed_in(operation, &control.cluster)) {
+        let cluster = control.cluster.clone();
+        refusal = match send_cancel(control, &operation.name, &request).await {
+            Ok(cancelled) => return Ok(ClusterCancellation { cluster, cancelled }),
+            Err(error) if error.to_string().contains("unknown field `origin`") => {
+                anyhow!("{cluster} runs a release before 0.4.0; cancel it with --at {}", operation.origin_cluster)
+            }
+            Err(error) => error,
+        };
+    }
+    Err(refusal)
+}
+
+fn is_listed_in(operation: &ActiveOperation, cluster: &str) -> bool {
+    operation.applies_to.iter().chain(&operation.not_applied_to).any(|listing| listing == cluster)
 }
 
 /// Cancels the pin of a service.
@@ -87,47 +128,48 @@ async fn send_cancel(control: &ControlPlane, name: &str, request: &CancelRequest
     Ok(serde_json::from_value(response)?)
 }
 
-/// Removes from `still_active_in` the clusters that no longer list the operation.
+/// Removes from `still_active_in` and `ignored_by` the clusters that no longer list the operation.
 async fn remove_informed_clusters(controls: &ControlPlanes, cancellations: &mut [ClusterCancellation]) {
-    if cancellations.iter().all(|cancellation| cancellation.cancelled.still_active_in.is_empty()) {
+    if cancellations.iter().all(|one| one.cancelled.still_active_in.is_empty() && one.cancelled.ignored_by.is_empty()) {
         return;
     }
     let Ok(responses) = controls.query::<Vec<OperationRow>>("/api/verbs").await else { return };
-    for ClusterCancellation { cluster: origin, cancelled } in cancellations {
+    for ClusterCancellation { cluster, cancelled } in cancellations {
+        let origin = cancelled.origin.as_ref().map_or_else(|| cluster.clone(), ToString::to_string);
         let lists_it =
-            |rows: &[OperationRow]| rows.iter().any(|row| row.name == cancelled.name && row.origin == *origin);
+            |rows: &[OperationRow]| rows.iter().any(|row| row.name == cancelled.name && row.origin == origin);
         let informed = responses.by_cluster.iter().filter(|(_, rows)| !lists_it(rows));
         let informed: BTreeSet<_> = informed.map(|(cluster, _)| cluster.as_str()).collect();
         cancelled.still_active_in.retain(|cluster| !informed.contains(cluster.as_str()));
+        cancelled.ignored_by.retain(|cluster, _| !informed.contains(cluster.as_str()));
     }
 }
 
-/// Explains where an operation can be cancelled, if a cluster lists it but none of the selected ones had started it.
-async fn explain_not_found(controls: &ControlPlanes, names: &[String], description: &str) -> Option<anyhow::Error> {
-    let responses = controls.query::<Vec<OperationRow>>("/api/verbs").await.ok()?;
-    let operation = merge(&responses.by_cluster).into_iter().find(|operation| names.contains(&operation.name))?;
-    let (expires_in, origin) = (time_format::format_duration(operation.expires_in_seconds), &operation.origin_cluster);
+/// Explains why an operation stays in force, and how it ends.
+fn explain_failure(
+    operation: &ActiveOperation,
+    description: &str,
+    listed: &Responses<Vec<OperationRow>>,
+    refusal: &anyhow::Error,
+) -> anyhow::Error {
+    let expires_in = time_format::format_duration(operation.expires_in_seconds);
+    let origin = &operation.origin_cluster;
     let description = describe(&operation.name, description);
-    if let Some(UnreachableControl { reason, .. }) =
-        responses.unreachable.iter().find(|control| control.cluster == *origin)
-    {
-        return Some(anyhow!(
-            "the {description} was started in {origin}, and control there does not answer ({reason}); restart it and \
-             cancel the operation then, or wait until it expires in {expires_in}"
-        ));
+    if let Some(silent) = listed.unreachable.iter().find(|control| control.cluster == *origin) {
+        return anyhow!(
+            "the {description} was started in {origin}, and control there does not answer ({}). {refusal:#}, or wait \
+             until it expires in {expires_in}. If {origin} is lost for good, its ejection ends its operations",
+            silent.reason
+        );
     }
-    let of_origin = responses.by_cluster.iter().find(|(cluster, _)| cluster == origin);
-    if of_origin.is_some_and(|(_, rows)| rows.iter().all(|row| row.name != operation.name)) {
+    if listed.by_cluster.iter().any(|(cluster, _)| cluster == origin) && !is_listed_in(operation, origin) {
         let others = [operation.applies_to.as_slice(), operation.not_applied_to.as_slice()].concat().join(", ");
-        return Some(anyhow!(
-            "the {description} was already cancelled in {origin}, but not yet in {others}: it ends there when the \
-             federation has a quorum, or when it expires in {expires_in}"
-        ));
+        return anyhow!(
+            "the {description} was already cancelled in {origin}, but not yet in {others}: it ends there when they \
+             receive that, or when it expires in {expires_in}"
+        );
     }
-    Some(anyhow!(
-        "the {description} was started in {origin}; cancel it there with --at {origin}, or wait until it expires in \
-         {expires_in}"
-    ))
+    anyhow!("the {description} was started in {origin}, and {refusal:#}, or wait until it expires in {expires_in}")
 }
 
 /// Names the commands that end the drains of a cluster and its zones, if it has any but not the one that was asked for.
@@ -148,7 +190,7 @@ async fn name_other_drains(controls: &ControlPlanes, action: &Action, descriptio
 /// # Errors
 /// If the control plane does not answer.
 pub async fn cancel_by_name(control: &ControlPlane, name: &str, reason: &str) -> Result<()> {
-    let request = CancelRequest { author: author::current_user(), reason: reason.to_owned() };
+    let request = CancelRequest { author: author::current_user(), reason: reason.to_owned(), origin: None };
     match send_cancel(control, name, &request).await {
         Err(error) if error.downcast_ref::<ErrorResponse>().is_none() => {
             bail!("{name} could not be cancelled in {}: {error:#}; it expires on its own", control.cluster)

@@ -6,7 +6,7 @@ use serde::Serialize;
 /// An operation that was cancelled.
 #[derive(Clone, Debug, Serialize)]
 pub struct ClusterCancellation {
-    /// The cluster that had started it.
+    /// The cluster that has cancelled it.
     pub cluster: String,
     /// The response of its control plane.
     #[serde(flatten)]

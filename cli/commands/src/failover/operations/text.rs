@@ -88,12 +88,32 @@ fn cancel_command_for(action: &Action) -> String {
 }
 
 /// Describes an operation that was just cancelled, and names the clusters that still apply it.
-pub fn cancelled(description: &str, ClusterCancellation { cluster, cancelled }: &ClusterCancellation) -> String {
+pub fn cancelled(description: &str, cancellation: &ClusterCancellation) -> String {
+    let mut text = cancelled_and_replicated(description, cancellation);
+    let cancelled = &cancellation.cancelled;
+    let Some(origin) = &cancelled.origin else { return text };
+    text.push_str(&line("started in", origin.as_str()));
+    let expires_in = format_duration(cancelled.ends_in_seconds);
+    let until = match cancelled.ignored_by.contains_key(origin) {
+        true => format!("you cancel it with --at {origin}"),
+        false => format!("{origin} receives the cancellation"),
+    };
+    for (cluster, reason) in &cancelled.ignored_by {
+        text.push_str(&format!("! {cluster} applies it until {until}, for {expires_in} at most, because {reason}\n"));
+    }
+    text
+}
+
+fn cancelled_and_replicated(
+    description: &str,
+    ClusterCancellation { cluster, cancelled }: &ClusterCancellation,
+) -> String {
     if !cancelled.uncommitted {
         return format!("{description} cancelled in {cluster}; traffic returns gradually: isthmus failover status\n");
     }
     let reason = if cancelled.quorum { "" } else { ", because the federation has no quorum" };
     let remaining = match cancelled.still_active_in.is_empty() {
+        true if !cancelled.ignored_by.is_empty() => String::new(),
         true => "; no other cluster applies it any more".into(),
         false => {
             let names = join_names(&cancelled.still_active_in);
@@ -180,6 +200,8 @@ mod tests {
                 quorum: false,
                 still_active_in,
                 ends_in_seconds: 569,
+                origin: None,
+                ignored_by: [].into(),
             },
         };
         let text = |uncommitted, active_in| cancelled("drain of eu", &cancellation(uncommitted, active_in));
@@ -190,5 +212,10 @@ mod tests {
              applies to ap, eu, for 9m 29s at most\n"
         );
         assert!(text(true, vec![]).ends_with("no quorum; no other cluster applies it any more\n"));
+        let mut of_eu = cancellation(false, vec![]);
+        of_eu.cancelled.origin = Some(name("eu"));
+        of_eu.cancelled.ignored_by.insert(name("ap"), "it is old".into());
+        let warning = "! ap applies it until eu receives the cancellation, for 9m 29s at most, because it is old\n";
+        assert!(cancelled("drain of eu", &of_eu).ends_with(warning));
     }
 }

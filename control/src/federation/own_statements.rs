@@ -1,0 +1,58 @@
+//! Reads back what the federation holds under this cluster's name. Operations and the history of rollouts cannot be
+//! compiled from objects, so a control that lacks them would delete them with its next epoch.
+
+use isthmus_core::{
+    name::{ClusterName, MeshDomain},
+    statement::Content,
+};
+use isthmus_wire::federation::{SignedStatement, WatchRequest, member_client::MemberClient, watch_event::Event};
+use tonic::{Status, transport::Channel};
+
+use crate::remote_clusters::{extend, verify};
+
+/// The largest snapshot, in bytes. A member before 0.4.0 sends the statements of all clusters.
+const MAX_SNAPSHOT_SIZE: usize = 256 << 20;
+
+/// Finds and verifies the statements of the local cluster.
+#[derive(Clone, Debug)]
+pub struct OwnStatements {
+    /// The mesh.
+    pub mesh: MeshDomain,
+    /// The local cluster.
+    pub cluster: ClusterName,
+    /// Its public federation key.
+    pub key: Vec<u8>,
+}
+
+impl OwnStatements {
+    /// Asks the local member for them. It answers once it has caught up with the other members.
+    pub(super) async fn fetch(self, channel: Channel) -> Result<Vec<SignedStatement>, Status> {
+        let mut client = MemberClient::new(channel).max_decoding_message_size(MAX_SNAPSHOT_SIZE);
+        let mut events =
+            client.watch(WatchRequest { own_statements: true, ..WatchRequest::default() }).await?.into_inner();
+        while let Some(event) = events.message().await? {
+            if let Some(Event::Snapshot(mut snapshot)) = event.event {
+                snapshot.statements.retain(|statement| statement.cluster == self.cluster.as_str());
+                return Ok(snapshot.statements);
+            }
+        }
+        Err(Status::unavailable("the member has ended the watch before its snapshot"))
+    }
+
+    /// Returns the verified contents of the local cluster's statements that have anything to adopt.
+    pub(super) fn to_adopt(&self, statements: &[SignedStatement]) -> Vec<Content> {
+        let read = |statement: &SignedStatement| {
+            let mut content = verify(&self.mesh, statement, &self.key).ok()?;
+            extend(&mut content, statement, &self.key).ok()?;
+            Some(content)
+        };
+        let own = statements.iter().filter(|statement| statement.cluster == self.cluster.as_str());
+        own.filter(|statement| may_have_state(statement)).filter_map(read).collect()
+    }
+}
+
+/// Spares a cluster the verification of thousands of exports and summaries, which it compiles anyway.
+fn may_have_state(statement: &SignedStatement) -> bool {
+    let names_rollout = || std::str::from_utf8(&statement.extension).is_ok_and(|json| json.contains("\"rollout\""));
+    statement.key == "card" || statement.key.starts_with("verb/") || names_rollout()
+}

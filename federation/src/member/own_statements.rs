@@ -1,0 +1,60 @@
+//! Hands control the statements that the federation holds under the local cluster's name.
+//!
+//! Control deletes what it neither knows nor finds there. So a member that has just started or joined, perhaps with no or
+//! older files, first hears what the other members have.
+
+use std::{sync::atomic::Ordering, time::Duration};
+
+use isthmus_wire::federation::{Snapshot, WatchEvent, watch_event::Event};
+use tokio::time::{Instant, sleep};
+
+use super::Member;
+
+/// How long the remaining members are awaited once one member has answered. Some of them may be down for good.
+const WAIT_FOR_ALL: Duration = Duration::from_secs(3);
+/// How long a single voter waits for any other member. Its join tokens need the current addresses of the cluster.
+const WAIT_FOR_ANY: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+impl Member {
+    /// Returns a snapshot with the statements of the local cluster, once this member has caught up.
+    pub(crate) async fn own_statements(&self) -> WatchEvent {
+        // All later statements of the cluster pass through this member, so it waits only once.
+        if !self.has_own_statements.load(Ordering::Relaxed) {
+            self.wait_for_own_statements().await;
+            self.has_own_statements.store(true, Ordering::Relaxed);
+        }
+        let mut statements = self.store.statements();
+        statements.retain(|statement| statement.cluster == self.cluster());
+        WatchEvent { event: Some(Event::Snapshot(Snapshot { statements, members: vec![] })), ..WatchEvent::default() }
+    }
+
+    async fn wait_for_own_statements(&self) {
+        let began = Instant::now();
+        let mut first_answer = None;
+        loop {
+            let mut others = self.store.members();
+            others.retain(|record| !record.ejected && record.cluster != self.cluster());
+            let answered = others.iter().filter(|record| self.sessions.is_connected(&record.cluster)).count();
+            let has_waited = began.elapsed() >= WAIT_FOR_ANY;
+            let has_heard_enough = match answered {
+                all if all == others.len() => true,
+                0 => has_waited && self.status().quorum,
+                _ => first_answer.get_or_insert_with(Instant::now).elapsed() >= WAIT_FOR_ALL,
+            };
+            if has_heard_enough && (has_waited || self.has_log_up_to_join()) {
+                return;
+            }
+            sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    /// Returns true if the store has what the log says of this cluster, at least up to this member's join. Members before
+    /// 0.4.0 pass earlier statements on only through the log.
+    fn has_log_up_to_join(&self) -> bool {
+        let Some(own) = self.store.member(self.cluster()) else { return false };
+        let stored = self.store.highest_version(self.cluster());
+        self.with_state(|state| state.next_raft_id() > own.raft_id && state.highest_version(self.cluster()) <= stored)
+            .unwrap_or(false)
+    }
+}
