@@ -54,7 +54,7 @@ impl Service {
     }
 
     fn authenticate<T>(&self, request: &Request<T>) -> Result<SpiffeId, Status> {
-        let peer = request.extensions().get::<PeerIdentity>().and_then(|peer| peer.0.clone());
+        let peer = PeerIdentity::from_request(request);
         let identity = peer.ok_or_else(|| Status::unauthenticated("the feed requires a client certificate"))?;
         if identity.trust_domain() != &self.trust_domain {
             let reason = format!("{identity} is not in trust domain {}, which this feed serves", self.trust_domain);

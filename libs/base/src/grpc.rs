@@ -6,6 +6,7 @@
 //! disappeared within seconds.
 
 mod anonymous;
+mod channel_binding;
 mod keepalive;
 mod peer_stream;
 
@@ -24,8 +25,8 @@ use tokio::{
 use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 use tonic::transport::{Channel, Endpoint, Server};
 
-pub use self::keepalive::Keepalive;
 use self::keepalive::{PING_INTERVAL, PING_TIMEOUT};
+pub use self::{channel_binding::ChannelBinding, keepalive::Keepalive};
 use crate::{
     drain::Drain,
     errors,
@@ -53,7 +54,7 @@ const MAX_ANONYMOUS: usize = 256;
 /// The most connections that wait for the HTTP/2 server.
 const ACCEPT_QUEUE: usize = 64;
 
-/// The identity of the caller, in the extensions of each request. `None` if it showed no certificate.
+/// The identity of the caller. `None` if it showed no certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerIdentity(pub Option<SpiffeId>);
 
@@ -61,8 +62,23 @@ impl PeerIdentity {
     /// Returns the identity of the caller of a request.
     #[must_use]
     pub fn from_request<T>(request: &tonic::Request<T>) -> Option<SpiffeId> {
-        request.extensions().get::<Self>().and_then(|peer| peer.0.clone())
+        let extensions = request.extensions();
+        let of_connection = extensions.get::<Caller>().map(|caller| &caller.identity);
+        of_connection.or(extensions.get::<Self>()).and_then(|peer| peer.0.clone())
     }
+}
+
+/// What the server knows of a connection, in the extensions of each request.
+#[derive(Clone)]
+struct Caller {
+    identity: PeerIdentity,
+    binding: Option<ChannelBinding>,
+}
+
+/// Returns the binding of the TLS session in which a request has arrived.
+#[must_use]
+pub fn binding_of<T>(request: &tonic::Request<T>) -> Option<ChannelBinding> {
+    request.extensions().get::<Caller>()?.binding
 }
 
 /// Returns a channel to `address`, which connects when it is used. The peer must have one of the allowed identities.

@@ -14,7 +14,7 @@ use tokio::{
 use tokio_rustls::TlsStream;
 use tonic::transport::server::Connected;
 
-use super::{PeerIdentity, anonymous::AnonymousLimits};
+use super::{Caller, ChannelBinding, PeerIdentity, anonymous::AnonymousLimits};
 use crate::{
     identity::Identity,
     tls::{self, TrustWatch, VerifiedPeer},
@@ -43,9 +43,13 @@ impl<S> PeerStream<S> {
 }
 
 impl Connected for PeerStream {
-    type ConnectInfo = PeerIdentity;
-    fn connect_info(&self) -> PeerIdentity {
-        self.identity.clone()
+    type ConnectInfo = Caller;
+    fn connect_info(&self) -> Caller {
+        let binding = match &self.stream {
+            TlsStream::Client(stream) => ChannelBinding::of(stream.get_ref().1),
+            TlsStream::Server(stream) => ChannelBinding::of(stream.get_ref().1),
+        };
+        Caller { identity: self.identity.clone(), binding }
     }
 }
 
