@@ -1,7 +1,13 @@
 //! The forms that federation members exchange with the commands of operators.
 
 mod blob;
+mod cluster_names;
 mod refusal;
 mod token;
 
-pub use self::{blob::Blob, refusal::Refusal, token::Token};
+pub use self::{
+    blob::Blob,
+    cluster_names::{ClusterNames, MAX_CLUSTERS},
+    refusal::Refusal,
+    token::Token,
+};

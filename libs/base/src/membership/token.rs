@@ -4,11 +4,9 @@
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde::{Deserialize, Serialize};
 
-use super::{Blob, Refusal};
+use super::{Blob, ClusterNames, Refusal};
 
 const PREFIX: &str = "isthmus1.";
-/// The longest accepted token, in bytes.
-const MAX_LENGTH: usize = 64 * 1024;
 
 /// The content of a join token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,7 +14,7 @@ const MAX_LENGTH: usize = 64 * 1024;
 pub struct Token {
     /// The domain of the mesh.
     pub mesh: String,
-    /// The cluster that may redeem it.
+    /// The cluster that may redeem it, or the [`ClusterNames`] of a token that several clusters share.
     pub cluster: String,
     /// The random id under which the mesh knows the token.
     pub id: String,
@@ -35,6 +33,21 @@ pub struct Token {
 }
 
 impl Token {
+    /// The size of the longest text that is searched for a token, in bytes.
+    pub const MAX_TEXT_SIZE: usize = 256 * 1024;
+
+    /// Returns true if the token is for a cluster of this name.
+    #[must_use]
+    pub fn is_for(&self, cluster: &str) -> bool {
+        self.cluster.parse::<ClusterNames>().is_ok_and(|names| names.contains(cluster))
+    }
+
+    /// Returns true if a text has the beginning of a token, which may be damaged.
+    #[must_use]
+    pub fn begins_in(text: &str) -> bool {
+        token_characters(text).contains(PREFIX)
+    }
+
     /// Encodes the token as text.
     #[must_use]
     pub fn encode(&self) -> String {
@@ -42,7 +55,7 @@ impl Token {
         format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(json))
     }
 
-    /// Parses a token.
+    /// Parses the token in a text. It may be wrapped, quoted, or surrounded by other words.
     ///
     /// # Errors
     /// Names what is malformed, and how to correct it.
@@ -53,14 +66,32 @@ impl Token {
                 "copy the whole line that `isthmus token create` printed",
             )
         };
-        let text = text.trim();
-        if text.len() > MAX_LENGTH {
+        if text.len() > Self::MAX_TEXT_SIZE {
             return Err(malformed("it is too long"));
         }
-        let encoded = text.strip_prefix(PREFIX).ok_or_else(|| malformed("it does not begin with `isthmus1.`"))?;
-        let json = URL_SAFE_NO_PAD.decode(encoded).map_err(|_| malformed("it is truncated or changed"))?;
-        serde_json::from_slice(&json).map_err(|_| malformed("it is truncated or changed"))
+        let text = token_characters(text);
+        let (_, encoded) = text.split_once(PREFIX).ok_or_else(|| malformed("it does not begin with `isthmus1.`"))?;
+        if encoded.contains(PREFIX) {
+            return Err(malformed("the text has several tokens"));
+        }
+        decode_start(encoded).ok_or_else(|| malformed("it is truncated or changed"))
     }
+}
+
+/// Drops the characters that no token has: line breaks, quotes, a byte-order mark, and the zero bytes of UTF-16.
+fn token_characters(text: &str) -> String {
+    text.chars().filter(|character| character.is_ascii_alphanumeric() || "-_.".contains(*character)).collect()
+}
+
+/// Decodes the token at the start of a text. Words after it look like base64 too, so the end of the JSON marks its end.
+fn decode_start(text: &str) -> Option<Token> {
+    let encoded = text.split('.').next()?;
+    let width = encoded.len().next_multiple_of(4);
+    let bytes = URL_SAFE_NO_PAD.decode(encoded.to_owned() + &"A".repeat(width - encoded.len())).ok()?;
+    let mut values = serde_json::Deserializer::from_slice(&bytes).into_iter::<Token>();
+    let token = values.next()?.ok()?;
+    let json = bytes.get(..values.byte_offset())?;
+    encoded.starts_with(&URL_SAFE_NO_PAD.encode(json)).then_some(token)
 }
 
 #[cfg(test)]
@@ -81,7 +112,16 @@ mod tests {
             expires: 1,
         };
         let text = token.encode();
-        assert_eq!(Token::parse(&format!(" {text}\n")), Ok(token));
+        let utf16: Vec<u8> = format!("\u{feff}{text}\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for pasted in [
+            format!(" {text}\n"),
+            format!("\u{feff}\u{201c}{text}\u{201d}"),
+            format!("Here it is:\n> `{}\r\n> {}`\nThanks. Ana", &text[..76], &text[76..]),
+            String::from_utf8_lossy(&utf16).into_owned(),
+        ] {
+            assert_eq!(Token::parse(&pasted).as_ref(), Ok(&token), "{pasted}");
+        }
+        assert!(Token::parse(&format!("{text}\n{text}")).unwrap_err().error.contains("several tokens"));
         for text_without_token in
             ["", "isthmus1.", "hello", &text[..text.len() - 2], &text.replace("isthmus1", "isthmus2")]
         {
