@@ -72,8 +72,12 @@ impl MembershipChange {
     #[must_use]
     pub fn sign(&self, mesh: &str, cluster: &str, key: &FederationKey) -> Command {
         let content = serde_json::to_vec(self).unwrap_or_default();
-        let mut signed =
-            SignedMembershipChange { mesh: mesh.into(), cluster: cluster.into(), content, signature: vec![] };
+        let mut signed = SignedMembershipChange {
+            mesh: mesh.into(),
+            cluster: cluster.into(),
+            content,
+            ..SignedMembershipChange::default()
+        };
         key.sign_membership_change(&mut signed);
         Command::ChangeMembership { change: Blob(signed.encode_to_vec()) }
     }

@@ -79,6 +79,8 @@ impl State {
             expires_ms: token.expires.saturating_mul(1000),
             state: state.into(),
             revoked_by: revoked_by.unwrap_or_default(),
+            admitted: token.redeemed_by.is_some().into(),
+            max_clusters: 1,
         }
     }
 }

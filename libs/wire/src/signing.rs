@@ -11,7 +11,9 @@ use aws_lc_rs::{
 };
 use ed25519_zebra::{Signature, VerificationKeyBytes, batch};
 
-use crate::federation::{JoinRequest, LogState, MemberRecord, SignedMembershipChange, SignedStatement, SignedSummary};
+use crate::federation::{
+    JoinRequest, LogState, MemberRecord, SignedMembershipChange, SignedStatement, SignedSummary, TokenSharing,
+};
 
 /// The length of a federation public key, in bytes.
 pub const PUBLIC_KEY_LENGTH: usize = 32;
@@ -97,6 +99,11 @@ impl FederationKey {
     /// Signs a membership change.
     pub fn sign_membership_change(&self, change: &mut SignedMembershipChange) {
         change.signature = self.0.sign(&membership_change_bytes(change)).as_ref().to_vec();
+    }
+
+    /// Signs the terms on which clusters share the token that `change` issues.
+    pub fn sign_token_sharing(&self, change: &SignedMembershipChange, sharing: &mut TokenSharing) {
+        sharing.signature = self.0.sign(&token_sharing_bytes(change, sharing)).as_ref().to_vec();
     }
 
     /// Signs the state of a member's Raft log.
@@ -186,6 +193,14 @@ pub fn verify_membership_change(change: &SignedMembershipChange, key: &[u8]) -> 
     verify(key, &membership_change_bytes(change), &change.signature, "a change of the membership", &change.cluster)
 }
 
+/// Returns the terms on which clusters share the token that `change` issues, if it has terms that `key` has signed.
+#[must_use]
+pub fn verified_token_sharing<'a>(change: &'a SignedMembershipChange, key: &[u8]) -> Option<&'a TokenSharing> {
+    let sharing = change.sharing.as_ref()?;
+    verify(key, &token_sharing_bytes(change, sharing), &sharing.signature, "a token", &change.cluster).ok()?;
+    Some(sharing)
+}
+
 /// Verifies the state of a member's Raft log with the federation key of its cluster.
 ///
 /// # Errors
@@ -245,6 +260,11 @@ fn summary_bytes(s: &SignedSummary) -> Vec<u8> {
 
 fn membership_change_bytes(d: &SignedMembershipChange) -> Vec<u8> {
     length_prefixed("isthmus-deed-v1", [d.mesh.as_bytes(), d.cluster.as_bytes(), &d.content])
+}
+
+fn token_sharing_bytes(change: &SignedMembershipChange, sharing: &TokenSharing) -> Vec<u8> {
+    let terms = [sharing.max_clusters, u32::from(sharing.configured)].map(u32::to_be_bytes).concat();
+    length_prefixed("isthmus-token-sharing-v1", [membership_change_bytes(change).as_slice(), terms.as_slice()])
 }
 
 fn log_state_bytes(s: &LogState) -> Vec<u8> {
