@@ -45,7 +45,7 @@ pub(crate) struct AddressHints {
 impl AddressHints {
     /// Reads the hints of earlier runs. The member can work without them, so a damaged file does not stop it.
     pub(crate) fn load(file: PathBuf) -> Self {
-        let stored = disk::load_versioned(&file, FORMAT_VERSION).unwrap_or_else(|error| {
+        let stored = disk::load_cache(&file, FORMAT_VERSION).unwrap_or_else(|error| {
             tracing::warn!(%error, "the addresses from `isthmus cluster address` are lost; give them again");
             None
         });

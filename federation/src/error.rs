@@ -10,8 +10,10 @@ pub use isthmus_base::membership::Refusal;
 pub enum Error {
     /// A file of the member's state is damaged.
     #[error(
-        "{} is damaged and is not used: {reason}; the other members have the same data: move this member's state directory \
-         away and join again with a token; an older copy of the file would lack what this member has acknowledged",
+        "{} is damaged and is not used: {reason}; move this member's state directory away (on Kubernetes, delete its \
+         volume and its pod) and join again with a token; if the other clusters have no quorum or no operator without this \
+         one, first run `isthmus federation take-over --lost-state THIS` in each of them; an older copy of the file would \
+         lack what this member has acknowledged",
         path.display()
     )]
     Damaged {
@@ -64,8 +66,8 @@ pub enum Error {
     Io(#[from] std::io::Error),
     /// Raft stopped.
     #[error(
-        "Raft stopped, and the member with it: {0}; committed data is safe, and the member continues from it when it is \
-         started again; if the disk is full, free some space first"
+        "Raft stopped, and the member with it: {0}; start it again: it then verifies its files, and continues from \
+         them or names the remedy; if the disk is full, free some space first"
     )]
     Raft(String),
     /// A metric could not be registered.

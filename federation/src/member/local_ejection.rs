@@ -61,7 +61,10 @@ impl Member {
 
     /// Restores the local ejections of an earlier run.
     pub(super) fn load_local_ejections(&self) -> Result<(), Error> {
-        let stored: Option<LocalEjections> = disk::load_versioned(self.file("shunned.json"), FORMAT_VERSION)?;
+        let remedy = "it has the ejections that were made here without a quorum, and no other member has them: remove \
+                      it, start the member, and repeat each such `isthmus cluster eject` at once";
+        let stored = disk::load_and_migrate::<LocalEjections>(self.file("shunned.json"), FORMAT_VERSION);
+        let stored = stored.map_err(|error| Error::from_state_file(error.with_remedy(remedy)))?;
         for (cluster, key) in stored.iter().flatten() {
             self.eject_locally(cluster, key.clone());
         }

@@ -79,6 +79,9 @@ impl Member {
         let (events, changes) = mpsc::unbounded_channel();
         let log = Log::open(&self.file("log.redb"), is_new)?;
         let machine = StateMachine::open(&self.file("state.redb"), identity.membership_history.clone(), events)?;
+        if !is_new {
+            log.check_follows(machine.applied(), &self.file("state.redb"))?;
+        }
         Ok(Storage { log, machine, changes })
     }
 

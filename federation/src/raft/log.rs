@@ -1,5 +1,6 @@
 //! The Raft log on disk, in one redb file. An append completes once it has been synced.
 
+mod integrity;
 mod state;
 
 use std::{
@@ -21,6 +22,8 @@ use openraft::{
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
 use serde::{Serialize, de::DeserializeOwned};
 
+pub(super) use self::integrity::commit;
+use self::integrity::{decode, encode};
 use super::MeshTypeConfig;
 use crate::{blocking, config::MAX_PART_SIZE, error::Error};
 
@@ -57,11 +60,13 @@ fn create_private(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Opens a redb file.
+/// Opens a redb file, and verifies the checksums of all its pages.
 pub(crate) fn open_database(path: &Path) -> Result<Database, Error> {
     create_private(path).map_err(|source| Error::Inaccessible { path: path.to_owned(), source })?;
     // redb may panic on a truncated file. The member then reports the file as damaged.
-    let opened = std::panic::catch_unwind(|| Database::builder().set_cache_size(CACHE_BYTES).create(path));
+    let opened = std::panic::catch_unwind(|| {
+        Database::builder().set_cache_size(CACHE_BYTES).set_check_integrity_on_open(true).create(path)
+    });
     match opened {
         Ok(Ok(database)) => Ok(database),
         Ok(Err(error)) => Err(Error::from_redb(path, error)),
@@ -73,7 +78,7 @@ impl Log {
     /// Opens the log. The file may be missing only if the log is `new`.
     ///
     /// # Errors
-    /// Fails with [`Error::Damaged`] if the file is truncated or foreign, and with another error if nothing is wrong with
+    /// Fails with [`Error::Damaged`] if the file is changed, truncated or foreign, and with another error if nothing is wrong with
     /// it: the system refuses access, another process uses it, or another release wrote it.
     pub fn open(path: &Path, new: bool) -> Result<Self, Error> {
         if !new && std::fs::metadata(path).map_or(0, |file| file.len()) == 0 {
@@ -94,7 +99,10 @@ impl Log {
         let version =
             std::str::from_utf8(&version).ok().and_then(|version| version.parse().ok()).ok_or_else(damaged)?;
         Error::check_version(path, version, FORMAT_VERSION)?;
-        Ok(log)
+        match log.find_damage().map_err(|error| Error::from_redb(path, error))? {
+            Some(reason) => Err(Error::Damaged { path: path.to_owned(), reason }),
+            None => Ok(log),
+        }
     }
 
     /// Returns the format version of the tables. A new log gets the current one.
@@ -116,14 +124,22 @@ impl Log {
         let transaction = self.0.begin_read().map_err(io_error)?;
         let table = transaction.open_table(META).map_err(io_error)?;
         let value = table.get(key).map_err(io_error)?;
-        value.map(|value| serde_json::from_slice(value.value()).map_err(io_error)).transpose()
+        value.map(|value| decode(value.value())).transpose()
     }
 
     pub(crate) fn set_meta<T: Serialize>(&self, key: &str, value: &T) -> io::Result<()> {
-        let bytes = serde_json::to_vec(value).map_err(io_error)?;
+        self.write_meta(key, &serde_json::to_vec(value)?)
+    }
+
+    /// As [`Log::set_meta`], with a checksum. The value is a struct, because the checksum would be an entry of a map.
+    fn set_checked_meta(&self, key: &str, value: &impl Serialize) -> io::Result<()> {
+        self.write_meta(key, &encode(value)?)
+    }
+
+    fn write_meta(&self, key: &str, bytes: &[u8]) -> io::Result<()> {
         let transaction = self.0.begin_write().map_err(io_error)?;
-        transaction.open_table(META).map_err(io_error)?.insert(key, bytes.as_slice()).map_err(io_error)?;
-        transaction.commit().map_err(io_error)
+        transaction.open_table(META).map_err(io_error)?.insert(key, bytes).map_err(io_error)?;
+        commit(&self.0, transaction).map_err(io_error)
     }
 
     /// Makes a change in one transaction, and waits for the disk on another thread.
@@ -135,7 +151,7 @@ impl Log {
         blocking::run(move || {
             let transaction = database.begin_write().map_err(io_error)?;
             change(&transaction).map_err(io_error)?;
-            transaction.commit().map_err(io_error)
+            commit(&database, transaction).map_err(io_error)
         })
         .await
     }
@@ -149,7 +165,7 @@ impl<C: MeshTypeConfig> RaftLogReader<C> for Log {
         let transaction = self.0.begin_read().map_err(io_error)?;
         let table = transaction.open_table(LOG).map_err(io_error)?;
         let entries = table.range(range).map_err(io_error)?;
-        entries.map(|entry| serde_json::from_slice(entry.map_err(io_error)?.1.value()).map_err(io_error)).collect()
+        entries.map(|entry| decode(entry.map_err(io_error)?.1.value())).collect()
     }
 
     /// Returns the first entries of the range, for one call to another member. A larger entry goes alone.
@@ -164,7 +180,7 @@ impl<C: MeshTypeConfig> RaftLogReader<C> for Log {
             if size > MAX_PART_SIZE && !entries.is_empty() {
                 break;
             }
-            entries.push(serde_json::from_slice(bytes.value()).map_err(io_error)?);
+            entries.push(decode(bytes.value())?);
         }
         Ok(entries)
     }
@@ -182,7 +198,7 @@ impl<C: MeshTypeConfig> RaftLogStorage<C> for Log {
         let transaction = self.0.begin_read().map_err(io_error)?;
         let table = transaction.open_table(LOG).map_err(io_error)?;
         let last = table.last().map_err(io_error)?;
-        let last = last.map(|(_, entry)| serde_json::from_slice::<EntryOf<C>>(entry.value()).map_err(io_error));
+        let last = last.map(|(_, entry)| decode::<EntryOf<C>>(entry.value()));
         let last_log_id = last.transpose()?.map(|entry| entry.log_id()).or(last_purged_log_id);
         Ok(LogState { last_purged_log_id, last_log_id })
     }
@@ -194,12 +210,12 @@ impl<C: MeshTypeConfig> RaftLogStorage<C> for Log {
     async fn save_vote(&mut self, vote: &VoteOf<C>) -> Result<(), io::Error> {
         let log = self.clone();
         let vote = *vote;
-        blocking::run(move || log.set_meta("vote", &vote)).await
+        blocking::run(move || log.set_checked_meta("vote", &vote)).await
     }
 
     async fn save_committed(&mut self, committed: Option<LogIdOf<C>>) -> Result<(), io::Error> {
         let log = self.clone();
-        blocking::run(move || log.set_meta("committed", &committed)).await
+        blocking::run(move || log.set_checked_meta("committed", &committed)).await
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogIdOf<C>>, io::Error> {
@@ -210,8 +226,8 @@ impl<C: MeshTypeConfig> RaftLogStorage<C> for Log {
     where
         I: IntoIterator<Item = EntryOf<C>> + OptionalSend,
     {
-        let encode = |entry: EntryOf<C>| Ok((entry.index(), serde_json::to_vec(&entry)?));
-        let entries: Vec<_> = entries.into_iter().map(encode).collect::<io::Result<_>>()?;
+        let record = |entry: EntryOf<C>| Ok((entry.index(), encode(&entry)?));
+        let entries: Vec<_> = entries.into_iter().map(record).collect::<io::Result<_>>()?;
         self.write(move |transaction| {
             let mut table = transaction.open_table(LOG)?;
             for (index, bytes) in entries {
@@ -231,7 +247,7 @@ impl<C: MeshTypeConfig> RaftLogStorage<C> for Log {
 
     async fn purge(&mut self, upto: LogIdOf<C>) -> Result<(), io::Error> {
         // In one transaction, because openraft does not start with a log that ends before its purged position.
-        let bytes = serde_json::to_vec(&upto)?;
+        let bytes = encode(&upto)?;
         let last = upto.index();
         self.write(move |transaction| {
             transaction.open_table(META)?.insert("purged", bytes.as_slice())?;

@@ -1,6 +1,8 @@
 //! The files of a member that it does not use: each is refused with a message that names the file and a remedy. Only a
 //! damaged one is given up.
 
+mod damage;
+
 use std::path::Path;
 
 use isthmus_federation::{

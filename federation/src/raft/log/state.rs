@@ -11,7 +11,11 @@ use openraft::{alias::LogIdOf, impls::Vote};
 use redb::ReadableDatabase;
 use serde::{Deserialize, Serialize};
 
-use super::{LOG, Log, META, io_error};
+use super::{
+    LOG, Log, META,
+    integrity::{Positioned, commit, decode, encode},
+    io_error,
+};
 use crate::raft::{LeaderId, TypeConfig};
 
 /// The number of stamps that the log keeps: those of the last 40 days, if the member does not start often.
@@ -45,12 +49,6 @@ impl Stamps {
     }
 }
 
-/// The position of a log entry, without its content.
-#[derive(Deserialize)]
-struct Positioned {
-    log_id: LogIdOf<TypeConfig>,
-}
-
 impl Log {
     /// Adds a stamp with a random id.
     ///
@@ -59,7 +57,7 @@ impl Log {
     pub(crate) fn add_stamp(&self, id: u64) -> io::Result<()> {
         let mut stamps = self.stamps()?;
         stamps.add(id);
-        self.set_meta("stamps", &stamps)
+        self.set_checked_meta("stamps", &stamps)
     }
 
     /// Deletes everything in the log. The new one begins after `start`, if it is given.
@@ -74,13 +72,13 @@ impl Log {
             meta.retain(|key, _| key == "version").map_err(io_error)?;
             if let Some(start) = start {
                 let vote = Vote::<LeaderId>::new(start.leader_id.term + 1, raft_id);
-                let start = serde_json::to_vec(&start)?;
-                let vote = serde_json::to_vec(&vote)?;
+                let start = encode(&start)?;
+                let vote = encode(&vote)?;
                 meta.insert("purged", start.as_slice()).map_err(io_error)?;
                 meta.insert("vote", vote.as_slice()).map_err(io_error)?;
             }
         }
-        transaction.commit().map_err(io_error)
+        commit(&self.0, transaction).map_err(io_error)
     }
 
     fn stamps(&self) -> io::Result<Stamps> {
@@ -96,8 +94,7 @@ impl Log {
         let transaction = self.0.begin_read().map_err(io_error)?;
         let table = transaction.open_table(LOG).map_err(io_error)?;
         let entry = table.get(index).map_err(io_error)?;
-        let entry: Option<Positioned> =
-            entry.map(|entry| serde_json::from_slice(entry.value()).map_err(io_error)).transpose()?;
+        let entry: Option<Positioned> = entry.map(|entry| decode(entry.value())).transpose()?;
         let purged = || self.meta::<LogIdOf<TypeConfig>>("purged");
         let log_id = entry.map_or_else(purged, |entry| Ok(Some(entry.log_id)))?;
         Ok(log_id.filter(|log_id| log_id.index == index).map(|log_id| log_id.leader_id.term))
