@@ -10,6 +10,9 @@ use x509_parser::{
 
 /// A certificate is valid from this long before its creation, because the clocks of a cluster differ a little.
 pub const BACKDATE: Duration = Duration::from_secs(60);
+/// A certificate of the mesh is accepted this long before it is valid, because the clock of its issuer may be ahead.
+/// A longer [`BACKDATE`] would not do: earlier releases derive the issuer's clock from it, and alerts the lifetime.
+pub const CLOCK_TOLERANCE: Duration = Duration::from_secs(10 * 60);
 
 /// The bytes are not a certificate. Contains the message of the parser.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

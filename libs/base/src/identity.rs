@@ -103,10 +103,10 @@ impl Leaf {
         &self.pkcs8
     }
 
-    /// Returns true if the certificate is valid at `now`.
+    /// Returns true if peers accept the validity of the certificate at `now`.
     #[must_use]
     pub fn is_valid(&self, now: SystemTime) -> bool {
-        now >= self.not_before && now < self.not_after
+        now + crate::certificate::CLOCK_TOLERANCE >= self.not_before && now < self.not_after
     }
 }
 

@@ -225,7 +225,7 @@ fn is_permanent(status: &tonic::Status) -> bool {
 fn report_skew(leaf: &Leaf) {
     if let Some(skew) = Skew::between(unix_ms() / 1000, to_unix_ms(leaf.not_before + BACKDATE) / 1000) {
         tracing::error!(
-            "the clock of this machine is {skew} that of control; synchronise both, or handshakes will fail"
+            "the clock of this machine is {skew} that of control; synchronise both, or handshakes may fail"
         );
     }
 }

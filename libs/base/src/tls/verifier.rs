@@ -103,12 +103,21 @@ pub(super) fn verify(
         _ => Ok(()),
     };
     let algorithms = signature_cache::algorithms();
-    let verified = entity.verify_for_usage(algorithms, anchors, rest, now, usage, None, Some(&in_force));
+    let latest = now.as_secs().saturating_add(certificate::CLOCK_TOLERANCE.as_secs());
+    let verify_at =
+        |time| entity.verify_for_usage(algorithms, anchors, rest, time, usage, None, Some(&in_force)).map(drop);
+    let verified = match verify_at(now) {
+        // Only the start of the validity is tolerant. What has expired by now has also expired then.
+        Err(webpki::Error::CertNotValidYet { not_before, .. }) if not_before.as_secs() <= latest => {
+            verify_at(not_before)
+        }
+        verified => verified,
+    };
     match verified {
-        Ok(_) if allows_usage(leaf, side) => {
+        Ok(()) if allows_usage(leaf, side) => {
             roots.check_revocation(&id, [leaf].into_iter().chain(rest), None).map(|()| id)
         }
-        Ok(_) => Err(PeerRefused::Unusable { id, reason: format!("it is not meant for a {side:?} of TLS") }),
+        Ok(()) => Err(PeerRefused::Unusable { id, reason: format!("it is not meant for a {side:?} of TLS") }),
         Err(error) => Err(explain(id, leaf, anchors.len(), error)),
     }
 }
