@@ -20,7 +20,7 @@ use serde_json::Value;
 
 use super::{Entries, Entry, LastKnownGood};
 use crate::{
-    disk::{self, DiskError},
+    disk::{self, DiskError, checksum},
     feed::Body,
 };
 
@@ -69,12 +69,9 @@ impl Store {
     pub(super) fn open(dir: PathBuf) -> (Self, String, Entries) {
         let file = dir.join("feed.json");
         let journal_file = dir.join("feed.journal");
-        let stored = disk::make_dir(&dir).and_then(|()| disk::load_versioned::<Stored>(&file, LAYOUT));
+        let stored = disk::make_dir(&dir).and_then(|()| disk::or_set_aside(&file, load(&file, &journal_file)));
         let (run, entries) = match stored {
-            Ok(Some(Stored { run, generation, mut resources })) => {
-                replay(&journal_file, &generation, &mut resources);
-                (run, resources)
-            }
+            Ok(Some(Stored { run, resources, .. })) => (run, resources),
             Ok(None) => Default::default(),
             Err(error) => {
                 tracing::warn!(%error, "the stored configuration cannot be used; control is needed");
@@ -106,27 +103,39 @@ impl Store {
     /// Replaces `feed.json`, and begins a new journal.
     fn write_all(&mut self, LastKnownGood { run, entries }: &LastKnownGood) -> Result<Option<File>, DiskError> {
         let generation = format!("{:016x}", fastrand::u64(..));
-        self.file_bytes = disk::write_atomic_with(&self.file, |file| write_file(file, run, &generation, entries))?;
+        self.file_bytes = disk::write_checked_with(&self.file, |file| write_file(file, run, &generation, entries))?;
         Ok(begin_journal(&self.journal_file, &generation).ok())
     }
+}
+
+/// Without a damaged line of the journal, `feed.json` may lack a security policy. So it counts as damaged too.
+fn load(file: &Path, journal: &Path) -> Result<Option<Stored>, DiskError> {
+    let Some(mut stored) = disk::load_versioned::<Stored>(file, LAYOUT)? else { return Ok(None) };
+    let damaged = |_| DiskError::Malformed { path: file.to_owned(), reason: "its journal has changed".into() };
+    replay(journal, &stored.generation, &mut stored.resources).map_err(damaged)?;
+    Ok(Some(stored))
 }
 
 fn write_line(journal: &File, old: &Entries, new: &Entries) -> io::Result<()> {
     let mut line = BufWriter::new(journal);
     let removals = old.difference(new).map(|entry| entry.body.key()).filter(|key| new.get(key).is_none());
-    line.write_all(b"{\"upserts\":")?;
-    write_entries(&mut line, new.difference(old))?;
-    writeln!(line, r#","removals":{}}}"#, serde_json::to_string(&removals.collect::<Vec<_>>())?)?;
+    checksum::write_object(&mut line, |mut out| {
+        out.write_all(b"{\"upserts\":")?;
+        write_entries(&mut out, new.difference(old))?;
+        write!(out, r#","removals":{}"#, serde_json::to_string(&removals.collect::<Vec<_>>())?)
+    })?;
+    line.write_all(b"\n")?;
     line.flush()
 }
 
+/// Writes all but the closing brace, which comes with the checksum.
 fn write_file(file: &mut dyn Write, run: &str, generation: &str, entries: &Entries) -> io::Result<()> {
     let mut file = BufWriter::new(file);
     let run = serde_json::to_string(run)?;
     let generation = serde_json::to_string(generation)?;
     write!(file, r#"{{"version":{LAYOUT},"body":{{"run":{run},"generation":{generation},"resources":"#)?;
     write_entries(&mut file, entries.iter())?;
-    file.write_all(b"}}")?;
+    file.write_all(b"}")?;
     file.flush()
 }
 
@@ -154,21 +163,24 @@ fn write_entries<'a>(file: &mut impl Write, entries: impl Iterator<Item = &'a En
 
 fn begin_journal(path: &Path, generation: &str) -> io::Result<File> {
     let mut journal = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?;
-    let mut header = serde_json::to_vec(&JournalHeader { generation: generation.to_owned() })?;
+    let mut header = checksum::append(serde_json::to_vec(&JournalHeader { generation: generation.to_owned() })?);
     header.push(b'\n');
     journal.write_all(&header)?;
     Ok(journal)
 }
 
 /// Applies the journal up to the first line that is not whole. One that continues another `feed.json` is ignored.
-fn replay(path: &Path, generation: &str, entries: &mut Entries) {
-    let Ok(journal) = File::open(path) else { return };
+fn replay(path: &Path, generation: &str, entries: &mut Entries) -> Result<(), checksum::Mismatch> {
+    let Ok(journal) = File::open(path) else { return Ok(()) };
     let mut lines = BufReader::new(journal).split(b'\n').map_while(Result::ok);
-    let header = lines.next().and_then(|line| serde_json::from_slice::<JournalHeader>(&line).ok());
-    if header.is_none_or(|header| header.generation != generation) {
-        return;
+    let header = lines.next().unwrap_or_default();
+    checksum::verify(&header)?;
+    if !serde_json::from_slice::<JournalHeader>(&header).is_ok_and(|header| header.generation == generation) {
+        return Ok(());
     }
-    for JournalLine { upserts, removals } in lines.map_while(|line| serde_json::from_slice(&line).ok()) {
+    for line in lines {
+        checksum::verify(&line)?;
+        let Ok(JournalLine { upserts, removals }) = serde_json::from_slice(&line) else { break };
         for entry in upserts.iter() {
             entries.insert(entry.clone());
         }
@@ -176,6 +188,7 @@ fn replay(path: &Path, generation: &str, entries: &mut Entries) {
             entries.remove(&key);
         }
     }
+    Ok(())
 }
 
 /// Reads resources one at a time, so that only their compact encodings are in memory together.

@@ -81,3 +81,17 @@ fn filters_are_stored_in_the_form_that_earlier_releases_read() {
     let read = read_entries(&mut serde_json::Deserializer::from_slice(&written)).unwrap();
     assert_eq!(read.get("filters/shop").unwrap().body.resource(), entry.body.resource());
 }
+
+#[test]
+fn nothing_is_used_if_one_of_the_files_has_changed() {
+    for name in ["feed.json", "feed.journal"] {
+        let dir = tempfile::tempdir().unwrap();
+        let mut store = Store::open(dir.path().to_owned()).0;
+        let last_good = Mutex::default();
+        write(&mut store, &last_good, vec![node("n1", "north")], &[]);
+        write(&mut store, &last_good, vec![node("n2", "north")], &[]);
+        let path = dir.path().join(name);
+        std::fs::write(&path, std::fs::read_to_string(&path).unwrap().replace("north", "forth")).unwrap();
+        assert_eq!(Store::open(dir.path().to_owned()).2, Entries::default(), "{name}");
+    }
+}
