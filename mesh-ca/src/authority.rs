@@ -153,6 +153,8 @@ impl Ca {
         let rotation = RotationState::load(dir)?;
         anchors.remove(|anchor| rotation.is_retired(anchor) && *anchor != *signer.anchor)?;
         persist_signer(dir, &signer, &trust_domain)?;
+        store::add_checksums(dir);
+        disk::remove_temporary_files(dir);
         let roots = watch::Sender::new(anchors.certificates());
         let anchors_file = watch::Sender::new(anchors.to_bytes()?);
         Ok(Self(Arc::new(Inner {

@@ -1,6 +1,6 @@
 //! The errors of the CA, and those of a plugin CA that cannot be used.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use isthmus_base::{disk::DiskError, identity::LeafError};
 use isthmus_types::name::{InvalidName, TrustDomain};
@@ -12,11 +12,10 @@ use crate::token::TokenError;
 pub enum CaError {
     /// A file in the CA's directory cannot be read or written.
     #[error(transparent)]
-    Disk(#[from] DiskError),
+    Disk(DiskError),
     /// A file in the CA's directory has invalid content.
-    #[error("{path} does not hold a usable CA: {reason}; restore it from a backup, or remove it and \
-             enrol every workload again",
-            path = .path.display())]
+    #[error("{file} is damaged: {reason}; restore it from a backup; without a backup, {remedy}",
+            file = .path.display(), remedy = without_backup(.path))]
     Damaged {
         /// The file.
         path: PathBuf,
@@ -67,6 +66,31 @@ pub enum CaError {
     /// The certificate that was just issued cannot be parsed.
     #[error("the issued certificate cannot be used")]
     Leaf(#[from] LeafError),
+}
+
+impl From<DiskError> for CaError {
+    fn from(error: DiskError) -> Self {
+        match error {
+            DiskError::Malformed { path, reason } => Self::Damaged { path, reason },
+            error => Self::Disk(error),
+        }
+    }
+}
+
+/// Returns what to do about a damaged file of which there is no backup.
+fn without_backup(path: &Path) -> &'static str {
+    match path.file_name().and_then(|name| name.to_str()) {
+        Some("revocations.json") => "check that ca-crl.pem has all revocation lists, and only then remove the file",
+        Some("anchors.json" | "pass-roots.json" | "rotation.json") => {
+            "remove the file, start control, and run `isthmus trust rotate`, so that all processes renew their certificates"
+        }
+        Some("token-key.json") => "remove the file, and enrol every workload again",
+        // Without `signing.json` alone, the first root would sign again, even if it was retired.
+        _ => {
+            "the cluster needs a new root: move the CA's whole directory away (on Kubernetes, delete Secret isthmus-ca), \
+             and restart all processes of the cluster with new enrolments"
+        }
+    }
 }
 
 impl From<rcgen::Error> for CaError {

@@ -9,7 +9,7 @@ use isthmus_base::{disk, trust_report::fingerprint};
 use isthmus_types::name::TrustDomain;
 use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, KeyPair, KeyUsagePurpose, SanType};
 use rustls_pki_types::{CertificateDer, PrivatePkcs8KeyDer};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::IgnoredAny};
 use time::OffsetDateTime;
 
 use crate::{
@@ -58,6 +58,14 @@ pub(crate) fn open_or_create(dir: &Path, domain: &TrustDomain) -> Result<Authori
     let stored = disk::load_versioned(&path, FORMAT_VERSION)?;
     let removed = || CaError::Damaged { path: path.clone(), reason: "it was removed while it was being opened".into() };
     decode_authority(&path, stored.ok_or_else(removed)?, domain)
+}
+
+/// Adds the checksum to those files of a release before 0.4.0 that may never be written again.
+pub(crate) fn add_checksums(dir: &Path) {
+    for name in ["authority.json", "token-key.json", "rotation.json", "revocations.json"] {
+        // The reader of each file reports what is wrong with it.
+        let _ = disk::load_and_migrate::<IgnoredAny>(dir.join(name), FORMAT_VERSION);
+    }
 }
 
 /// Parses the content of `authority.json`. `path` is used in messages only.

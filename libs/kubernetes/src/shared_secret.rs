@@ -66,8 +66,11 @@ impl SecretContents {
         Self { entries: entries.collect(), uid, resource_version }
     }
 
+    /// A replica of a release before 0.4.0 removes checksums. If they were added again, the replicas would write in turns.
     fn contains(&self, entries: &Entries) -> bool {
-        entries.iter().all(|(name, bytes)| self.entries.get(name) == Some(bytes))
+        entries.iter().all(|(name, bytes)| {
+            self.entries.get(name).is_some_and(|shared| disk::checksum::is_same_content(shared, bytes))
+        })
     }
 }
 

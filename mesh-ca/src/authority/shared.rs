@@ -7,7 +7,7 @@
 
 use std::{path::Path, time::SystemTime};
 
-use isthmus_base::disk;
+use isthmus_base::disk::{self, checksum::is_same_content};
 use tokio::sync::watch;
 
 use super::Ca;
@@ -118,7 +118,9 @@ impl Ca {
         let local = self.signer();
         if let Some(bytes) = shared.get(SIGNER) {
             let file = signer_file::serialize(&local, local.generation, self.trust_domain())?;
-            if file.is_some_and(|file| file == *bytes || signer_file::merge_files(&file, bytes).is_some()) {
+            if file
+                .is_some_and(|file| is_same_content(&file, bytes) || signer_file::merge_files(&file, bytes).is_some())
+            {
                 return Ok(());
             }
             return self.switch_signer(PluginCa::parse(Path::new(SIGNER), bytes, self.trust_domain(), now)?);
@@ -133,7 +135,7 @@ impl Ca {
     /// replica created a new root before this one could restore the old.
     fn replace_root(&self, bytes: &[u8], now: SystemTime) -> Result<(), CaError> {
         let path = store::authority_path(&self.0.dir);
-        if disk::read(&path)?.as_deref() == Some(bytes) {
+        if disk::read(&path)?.is_some_and(|local| is_same_content(&local, bytes)) {
             return Ok(());
         }
         let authority = store::parse(&path, bytes, self.trust_domain())?;

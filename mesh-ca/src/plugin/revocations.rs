@@ -130,10 +130,14 @@ impl Revocations {
     /// # Errors
     /// Fails if it is damaged, or from a later release.
     pub fn decode(bytes: &[u8]) -> Result<Self, CaError> {
-        let texts: Vec<String> = disk::parse_versioned(FILE, FORMAT_VERSION, bytes)?;
+        Self::decode_file(Path::new(FILE), bytes)
+    }
+
+    fn decode_file(path: &Path, bytes: &[u8]) -> Result<Self, CaError> {
+        let texts: Vec<String> = disk::parse_versioned(path, FORMAT_VERSION, bytes)?;
         let lists = texts.iter().map(|text| RevocationList::from_der(&STANDARD.decode(text).unwrap_or_default()));
         let lists: Result<_, _> = lists.collect();
-        lists.map(Self).map_err(|error| CaError::Damaged { path: FILE.into(), reason: error.to_string() })
+        lists.map(Self).map_err(|error| CaError::Damaged { path: path.to_owned(), reason: error.to_string() })
     }
 
     /// Reads the lists in force from the CA's directory.
@@ -141,7 +145,8 @@ impl Revocations {
     /// # Errors
     /// As [`Revocations::decode`], or if the disk fails.
     pub fn load(dir: &Path) -> Result<Self, CaError> {
-        disk::read(dir.join(FILE))?.map_or_else(|| Ok(Self::default()), |bytes| Self::decode(&bytes))
+        let path = dir.join(FILE);
+        disk::read(&path)?.map_or_else(|| Ok(Self::default()), |bytes| Self::decode_file(&path, &bytes))
     }
 }
 

@@ -281,7 +281,8 @@ fn a_directory_of_another_cluster_is_not_opened() {
     let error = open("west").err().unwrap().to_string();
     assert!(error.contains("east.mesh.local") && error.contains("west.mesh.local"), "{error}");
     std::fs::write(dir.path().join("authority.json"), "{").unwrap();
-    assert!(open("east").is_err(), "a damaged root is not replaced by a new one");
+    let Err(error) = open("east") else { panic!("a damaged root is replaced by a new one") };
+    assert!(error.to_string().contains("restore it from a backup; without a backup, the cluster needs a new root"));
 }
 
 #[tokio::test]

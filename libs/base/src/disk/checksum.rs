@@ -56,6 +56,15 @@ pub fn verify(json: &[u8]) -> Result<Option<&[u8]>, Mismatch> {
     if end.as_slice() == trailer(checksum(covered)).as_bytes() { Ok(Some(covered)) } else { Err(Mismatch) }
 }
 
+/// Returns true if two files are equal, or differ only in that one has a valid checksum and the other has none.
+#[must_use]
+pub fn is_same_content(one: &[u8], other: &[u8]) -> bool {
+    let extends = |checked: &[u8], plain: &[u8]| {
+        verify(checked).ok().flatten().is_some_and(|covered| plain.strip_suffix(b"}") == Some(covered))
+    };
+    one == other || extends(one, other) || extends(other, one)
+}
+
 /// Writes an object that should not be in memory as a whole. `write` writes all of it except the closing brace.
 ///
 /// # Errors
@@ -96,6 +105,8 @@ mod tests {
         write_object(&mut streamed, |out| out.write_all(br#"{"a":1"#)).unwrap();
         assert_eq!(streamed, expected);
         assert_eq!(verify(&expected), Ok(Some(br#"{"a":1"#.as_slice())));
+        assert!(is_same_content(&expected, br#"{"a":1}"#) && is_same_content(br#"{"a":1}"#, &expected));
+        assert!(!is_same_content(&expected, br#"{"a":2}"#));
         for other in ["null", "{}", "[{}]"] {
             assert_eq!(append(other.into()), other.as_bytes());
         }
