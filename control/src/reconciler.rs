@@ -158,15 +158,14 @@ impl Reconciler {
         metrics: Metrics,
     ) -> Result<Self, disk::DiskError> {
         let registrations =
-            disk::load_versioned(state_files.registrations.path(), persist::DISK_VERSION)?.unwrap_or_default();
-        let health: Option<health::SavedState> =
-            disk::load_versioned(state_files.health.path(), persist::DISK_VERSION)?;
+            disk::load_cache(state_files.registrations.path(), persist::DISK_VERSION)?.unwrap_or_default();
+        let health: Option<health::SavedState> = disk::load_cache(state_files.health.path(), persist::DISK_VERSION)?;
         let address_indexes = state_files.load_address_indexes()?;
         let failover: Option<failover::SavedFailover> =
-            disk::load_versioned(state_files.failover.path(), persist::DISK_VERSION)?;
-        let known_addresses = disk::load_versioned(state_files.known_addresses.path(), persist::DISK_VERSION)?;
-        let export_times = disk::load_versioned(state_files.export_times.path(), persist::DISK_VERSION)?;
-        let rollouts = disk::load_versioned(state_files.rollouts.path(), persist::DISK_VERSION)?;
+            disk::load_cache(state_files.failover.path(), persist::DISK_VERSION)?;
+        let known_addresses = disk::load_cache(state_files.known_addresses.path(), persist::DISK_VERSION)?;
+        let export_times = disk::load_cache(state_files.export_times.path(), persist::DISK_VERSION)?;
+        let rollouts = disk::load_cache(state_files.rollouts.path(), persist::DISK_VERSION)?;
         Ok(Self {
             known_addresses: KnownAddresses::from_saved(known_addresses.unwrap_or_default()),
             replicated: false,

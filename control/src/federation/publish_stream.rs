@@ -110,7 +110,7 @@ enum Received {
 /// # Errors
 /// Fails if the file exists and cannot be read.
 pub fn load_epoch(file: &std::path::Path) -> Result<SavedEpoch, disk::DiskError> {
-    Ok(disk::load_versioned(file, DISK_VERSION)?.unwrap_or_default())
+    Ok(disk::load_cache(file, DISK_VERSION)?.unwrap_or_default())
 }
 
 impl PublishStream {

@@ -70,7 +70,7 @@ impl Store {
     }
 
     fn load<T: DeserializeOwned + Default>(&self, file: &StateFile) -> T {
-        let loaded = disk::make_dir(&self.directory).and_then(|()| disk::load_versioned(file.path(), DISK_VERSION));
+        let loaded = disk::make_dir(&self.directory).and_then(|()| disk::load_cache(file.path(), DISK_VERSION));
         let loaded = loaded.inspect_err(|error| tracing::warn!(%error, "the dashboard starts without a file"));
         loaded.ok().flatten().unwrap_or_default()
     }

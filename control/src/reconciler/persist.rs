@@ -38,8 +38,11 @@ impl StateFiles {
     /// # Errors
     /// Returns an error if a file exists and cannot be read.
     pub(super) fn load_address_indexes(&self) -> Result<AddressIndexes, DiskError> {
-        let assigned = disk::load_versioned(self.address_indexes.path(), DISK_VERSION)?.unwrap_or_default();
-        let gone_since_ms = disk::load_versioned(self.gone_services.path(), DISK_VERSION)?.unwrap_or_default();
+        // The indexes cannot be learnt again, and with new ones a client could reach another service at a known address.
+        let remedy = "remove it, start control, and restart the applications, because services may get other addresses";
+        let assigned = disk::load_versioned(self.address_indexes.path(), DISK_VERSION);
+        let assigned = assigned.map_err(|error| error.with_remedy(remedy))?.unwrap_or_default();
+        let gone_since_ms = disk::load_cache(self.gone_services.path(), DISK_VERSION)?.unwrap_or_default();
         Ok(AddressIndexes { assigned, gone_since_ms })
     }
 
@@ -155,7 +158,8 @@ mod tests {
         indexes.gone_since_ms.insert("bookinfo/details".parse().unwrap(), 5);
         assert!(files.address_indexes.write(DISK_VERSION, &indexes.assigned));
         assert!(files.gone_services.write(DISK_VERSION, &indexes.gone_since_ms));
-        assert_eq!(std::fs::read_to_string(files.address_indexes.path()).unwrap(), stored, "older releases read it");
+        let written = std::fs::read(files.address_indexes.path()).unwrap();
+        assert!(disk::checksum::is_same_content(&written, stored.as_bytes()), "older releases read it");
         assert_eq!(files.load_address_indexes().unwrap(), indexes);
     }
 }

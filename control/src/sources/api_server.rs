@@ -131,7 +131,7 @@ impl Source {
         compiled: watch::Receiver<Option<Arc<Compiled>>>,
         status_senders: StatusSenders,
     ) -> Result<Self, disk::DiskError> {
-        let saved = disk::load_versioned::<SavedState>(&file, DISK_VERSION)?;
+        let saved = disk::load_cache::<SavedState>(&file, DISK_VERSION)?;
         let SavedState { texts, rejected, cache: saved_cache } = saved.unwrap_or_default();
         let (loaded, rejected) = (rejected.is_some(), rejected.unwrap_or_default());
         let valid = texts.iter().map(|(name, text)| (name.clone(), text.to_string()));

@@ -44,6 +44,8 @@ pub struct Source {
     list_error: Option<String>,
     /// True once the directory was listed, now or in an earlier run.
     loaded: bool,
+    /// The damaged file that had the last valid texts, until all files of the directory are valid.
+    lost_texts: Option<PathBuf>,
 }
 
 impl Source {
@@ -52,6 +54,7 @@ impl Source {
     /// # Errors
     /// Fails if the file exists and cannot be read.
     pub fn open(directory: PathBuf, file: PathBuf, reconciler: Handle) -> Result<Self, disk::DiskError> {
+        let aside = disk::aside(&file);
         let (state_files, saved) = SavedTexts::open(file)?;
         let loaded = saved.is_some();
         let SavedState { texts, winners, rejected, .. } = saved.unwrap_or_default();
@@ -72,6 +75,7 @@ impl Source {
             skipped: Arc::default(),
             list_error: None,
             loaded,
+            lost_texts: (!loaded && aside.exists()).then_some(aside),
         })
     }
 
@@ -154,9 +158,10 @@ impl Source {
             tracing::error!(%error, "a configuration file is invalid; its last valid content stays active");
         }
         self.invalid = Arc::new(files);
+        let loaded = self.loaded && !self.awaits_valid_files();
         self.reconciler
             .send(Input::Sources(SourceSnapshot {
-                loaded: self.loaded,
+                loaded,
                 revision: 0,
                 objects: Arc::new(active),
                 invalid: Arc::clone(&self.invalid),
@@ -166,10 +171,25 @@ impl Source {
             }))
             .await;
         // While files are being parsed, writing would delay them. The next poll writes in any case.
-        self.saved = !self.loaded;
-        if self.loaded && self.parser.is_idle() {
+        self.saved = !loaded;
+        if loaded && self.parser.is_idle() {
             self.persist().await;
         }
+    }
+
+    /// Returns true while a file is invalid whose last valid text is lost, because that text may have denied something.
+    fn awaits_valid_files(&mut self) -> bool {
+        let Some(aside) = &self.lost_texts else { return false };
+        if let Some((file, ..)) = self.invalid.first() {
+            tracing::error!(
+                "{file} is invalid, and its last valid content is lost, so proxies keep the configuration that they have; \
+                 correct the file, or remove {} and restart control to go on without that content",
+                aside.display()
+            );
+            return true;
+        }
+        self.lost_texts = None;
+        false
     }
 
     async fn persist(&mut self) {

@@ -92,8 +92,10 @@ impl SavedTexts {
     /// Opens the files, of which `path` is the first. Returns the state of an earlier run too.
     pub(super) fn open(path: PathBuf) -> Result<(Self, Option<SavedState>), DiskError> {
         let changes = StateFile::new(path.with_extension("changes.json"), "the latest valid configuration");
-        let mut saved: Option<SavedState> = disk::load_versioned(&path, DISK_VERSION)?;
-        let changed: Option<Changes> = disk::load_versioned(changes.path(), DISK_VERSION)?;
+        // The first file is outdated without the second, so damage to the second sets both aside.
+        disk::or_set_aside(&path, disk::load_versioned::<Changes>(changes.path(), DISK_VERSION))?;
+        let mut saved: Option<SavedState> = disk::load_cache(&path, DISK_VERSION)?;
+        let changed: Option<Changes> = disk::load_cache(changes.path(), DISK_VERSION)?;
         let generation = changed.as_ref().map_or(0, |changed| changed.generation);
         if let (Some(saved), Some(changed)) = (&mut saved, changed)
             && saved.generation == Some(generation)

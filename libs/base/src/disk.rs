@@ -259,12 +259,18 @@ pub fn load_cache<T: DeserializeOwned>(path: impl AsRef<Path>, version: u32) -> 
 pub fn or_set_aside<T>(path: impl AsRef<Path>, loaded: Result<Option<T>, DiskError>) -> Result<Option<T>, DiskError> {
     let Err(DiskError::Malformed { reason, .. }) = &loaded else { return loaded };
     let path = path.as_ref();
-    let mut aside = path.as_os_str().to_owned();
-    aside.push(".damaged");
     // If the file cannot be renamed, the next write replaces it.
-    let _ = std::fs::rename(path, &aside);
+    let _ = std::fs::rename(path, aside(path));
     tracing::warn!(file = %path.display(), %reason, "a damaged file is set aside, and its content is learnt again");
     Ok(None)
+}
+
+/// Returns the path to which a damaged cache is renamed.
+#[must_use]
+pub fn aside(path: &Path) -> PathBuf {
+    let mut aside = path.as_os_str().to_owned();
+    aside.push(".damaged");
+    aside.into()
 }
 
 /// Decodes what [`encode_versioned`] returned. `path` is used in errors.
