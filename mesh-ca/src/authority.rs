@@ -153,7 +153,10 @@ impl Ca {
         let rotation = RotationState::load(dir)?;
         anchors.remove(|anchor| rotation.is_retired(anchor) && *anchor != *signer.anchor)?;
         persist_signer(dir, &signer, &trust_domain)?;
-        store::add_checksums(dir);
+        // Replicas copy their files from the Secret, and one of an earlier release would take other bytes for a new root.
+        if !settings.replicated {
+            store::add_checksums(dir);
+        }
         disk::remove_temporary_files(dir);
         let roots = watch::Sender::new(anchors.certificates());
         let anchors_file = watch::Sender::new(anchors.to_bytes()?);

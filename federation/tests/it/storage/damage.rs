@@ -21,7 +21,7 @@ use super::open_state;
 fn released_files(release: &str, folder: &Path) -> PathBuf {
     let archive = format!("{}/../scenarios/tests/releases/data/{release}/state.tar.xz", env!("CARGO_MANIFEST_DIR"));
     assert!(Command::new("tar").args(["-xf", &archive, "-C"]).arg(folder).status().unwrap().success());
-    folder.join("clusters/us-east/federation")
+    folder.join("state/clusters/us-east/federation")
 }
 
 async fn entries(log: &mut Log) -> Vec<EntryOf<TypeConfig>> {
