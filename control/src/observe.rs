@@ -10,6 +10,7 @@
 //! Encoding, summing up and answering run on blocking threads, one at a time, so the reconciler never waits for them.
 
 mod authority;
+mod clocks;
 mod collector;
 mod config;
 mod federation;

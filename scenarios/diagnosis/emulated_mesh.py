@@ -80,7 +80,7 @@ class Mesh:
 
     def is_healthy(self) -> bool:
         summary = self.summary()
-        return summary["headline"].endswith("are healthy.") and not summary["problems"]
+        return summary["headline"].endswith("are healthy.") and all(one["kind"] == "singleVoter" for one in summary["problems"])
 
     def get(self, cluster: str, service: str, path: str = "/") -> int:
         """Returns the status of a request by the client of a cluster, or 0 without a response."""

@@ -11,8 +11,8 @@ use super::finding::Finding;
 
 /// A smaller difference in seconds is harmless. The `Date` header has whole seconds only.
 const TOLERANCE: i64 = 5;
-/// From this difference in seconds, new certificates are not valid yet: their validity starts a minute before they are
-/// issued.
+/// From this difference in seconds, Istio and releases before 0.4.0 refuse new certificates: their validity starts a
+/// minute before they are issued.
 const MAX_AHEAD: i64 = 60;
 /// After this time in seconds without a renewed Lease, Kubernetes considers a node lost. The kubelet renews it every 10
 /// s.

@@ -47,6 +47,7 @@ use super::{
     mesh_status::{self, MeshStatus},
     node_agent::report::Report,
     prerequisites::{self, Prerequisites},
+    problems,
 };
 
 /// Time for a cluster that has just joined to connect to the others.
@@ -450,6 +451,8 @@ async fn collect_mesh_status(target: &MeshTarget, collector: &mut Collector<'_>,
         status.clusters = query("/api/clusters").await;
         status.proxies = query("/api/proxies").await;
         status.config = query("/api/config").await;
+        // Early releases do not have the route.
+        status.mesh = admin::get_json(control, problems::ROUTE).await.ok();
     }
     status
 }

@@ -27,6 +27,7 @@ use crate::{
     certificates, clock,
     finding::{Finding, shorten},
     mesh_status::{self, MeshStatus},
+    problems,
 };
 
 /// A cluster that has just started has met the others within this time.
@@ -51,6 +52,7 @@ pub async fn findings(state: &StateDir) -> Result<Vec<Finding>> {
     let control = control_admin_address(cluster);
     let mesh = settled_status(cluster).await;
     findings.extend(mesh_status::findings(&mesh, &Default::default()));
+    findings.extend(problems::findings(&mesh, false));
     for row in list_at(&query(control, "/api/config").await.unwrap_or_default(), "") {
         let file = text_at(row, "/file");
         let remedy = format!("correct {}", state.config_dir(&cluster.name).join(file).display());
@@ -69,6 +71,7 @@ async fn settled_status(cluster: &ClusterPlan) -> MeshStatus {
         let status = MeshStatus {
             member: query(federation_admin_address(cluster), "/status").await,
             clusters: query(control_admin_address(cluster), "/api/clusters").await,
+            mesh: admin::get_json(control_admin_address(cluster), problems::ROUTE).await.ok(),
             ..MeshStatus::default()
         };
         if mesh_status::connecting_clusters(&status).is_empty() || Instant::now() > deadline {

@@ -51,6 +51,7 @@ mod node_agent;
 mod platform;
 mod ports;
 mod prerequisites;
+mod problems;
 pub mod scope;
 mod selector;
 mod sidecar_startup;
@@ -118,6 +119,7 @@ async fn kubernetes_findings(target: &MeshTarget) -> Result<Vec<Finding>> {
             findings.extend(injection::findings(installed, &facts.environment));
             findings.extend(sidecar_startup::findings(&installed.pods));
             findings.extend(mesh_status::findings(&installed.status, &injection::pod_names(&installed.pods)));
+            findings.extend(problems::findings(&installed.status, true));
         }
     }
     Ok(findings)

@@ -26,6 +26,8 @@ pub struct MeshStatus {
     pub proxies: Option<Value>,
     /// `/api/config` of control.
     pub config: Option<Value>,
+    /// `/api/v1/mesh` of control.
+    pub mesh: Option<Value>,
 }
 
 /// Checks the responses. `pods` has the names of the pods that run, as [`super::injection::pod_names`] returns them.
@@ -66,6 +68,10 @@ fn is_empty_list(value: &Value, key: &str) -> bool {
 fn federation_findings(status: &Value) -> Vec<Finding> {
     const SUBJECT: &str = "Federation";
     if !is_true(status, "joined") {
+        // The member knows why, and the advice to start a mesh could be wrong.
+        if !list_at(status, "/problems").is_empty() {
+            return vec![];
+        }
         return vec![Finding::warning(SUBJECT, "this cluster has not joined a mesh yet").remedy(
             "run `isthmus token create --context OTHER --cluster THIS | isthmus join --context THIS -`; the first \
              token starts the mesh",

@@ -7,12 +7,18 @@ use isthmus_core::name::ClusterName;
 use isthmus_dashboard::{
     Dashboard, Member,
     api::{self, EventKind, Level},
-    summary::{self, Status, Summary},
+    summary::{self, ReportedProblem, Status, Summary},
 };
 use isthmus_runtime::wall_clock::unix_ms;
 use tokio::sync::watch;
 
-use super::{authority::Authority, config::ConfigTracker, federation::federation, store::Store};
+use super::{
+    authority::Authority,
+    clocks::Clocks,
+    config::ConfigTracker,
+    federation::{federation, member_problem},
+    store::Store,
+};
 use crate::{
     api::Event,
     federation::exchange::Exchange,
@@ -30,6 +36,7 @@ pub(super) struct Collector {
     authority: Authority,
     member: watch::Receiver<Process>,
     config: ConfigTracker,
+    clocks: Clocks,
     summary: Summary,
     /// The version of the last summary of each other cluster, and whether it was valid.
     received: BTreeMap<ClusterName, (u64, bool)>,
@@ -44,7 +51,18 @@ impl Collector {
         member: watch::Receiver<Process>,
     ) -> Self {
         let (config, summary, received) = Default::default();
-        Self { cluster, dashboard, is_ready: false, exchange, authority, member, config, summary, received }
+        Self {
+            cluster,
+            dashboard,
+            is_ready: false,
+            exchange,
+            authority,
+            member,
+            config,
+            clocks: Clocks::default(),
+            summary,
+            received,
+        }
     }
 
     /// Returns `None` before the first update.
@@ -58,6 +76,7 @@ impl Collector {
         let now_ms = unix_ms();
         status.disk_full = store.is_disk_full();
         status.member_error = self.exchange.member_error();
+        status.problems = self.problems(now_ms);
         let mut is_news = window.is_some() || has_health_changed(&self.summary.status, &status);
         self.summary.status.set(status);
         if let Some((catalog, sources, compiled)) = catalog {
@@ -77,12 +96,28 @@ impl Collector {
         self.dashboard.set_summary(&self.cluster, self.summary.clone(), now_ms);
         self.receive(&membership.members);
         let details = self.exchange.member().borrow().clone();
+        // A member without a mesh has problems at most.
+        let details = details.filter(|details| details.status.is_some());
         membership.federation = details.map(|details| federation(&details, &membership.members));
         self.dashboard.record(operation_events.into_iter().filter_map(early_end).collect());
         store.append(self.dashboard.update(membership, now_ms));
         store.save(&mut self.dashboard);
         self.authority.trust.observe(self.mesh_trust(processes));
         self.is_ready = true;
+    }
+
+    /// Returns what the local member reports, and the wrong clocks.
+    fn problems(&mut self, now_ms: u64) -> Vec<ReportedProblem> {
+        let local = self.cluster.as_str();
+        let details = self.exchange.member().borrow().clone().unwrap_or_default();
+        // The member's last contact with itself is the time of its clock.
+        if let Some(member) = details.peers.iter().find(|peer| peer.cluster == local) {
+            self.clocks.record(local, member.last_contact_ms, now_ms);
+        }
+        let mut problems: Vec<_> = details.problems.iter().map(member_problem).collect();
+        problems.extend(self.clocks.problems(local, now_ms));
+        ReportedProblem::limit(&mut problems);
+        problems
     }
 
     fn mesh_trust(&self, processes: Vec<Process>) -> MeshTrust {
@@ -105,6 +140,7 @@ impl Collector {
             if last.is_some_and(|(version, _)| version == summary.version) {
                 continue;
             }
+            self.clocks.record(cluster.as_str(), summary.version, summary.received_ms);
             let result = self.dashboard.receive(&cluster, &summary.content, summary.received_ms);
             if let Err(error) = &result
                 && last.is_none_or(|(_, was_valid)| was_valid)

@@ -1,7 +1,10 @@
 //! The details of the local federation member, as the API shows them.
 
-use isthmus_dashboard::api::{Change, Federation, Member, MemberRole, Quorum, Token};
-use isthmus_wire::federation::{FederationStatus, MemberDetails, PeerDetails, TokenDetails};
+use isthmus_dashboard::{
+    api::{Change, Federation, Member, MemberRole, Quorum, Token},
+    summary::ReportedProblem,
+};
+use isthmus_wire::federation::{FederationStatus, MemberDetails, MemberProblem, PeerDetails, TokenDetails};
 
 pub(super) fn federation(details: &MemberDetails, clusters: &[isthmus_dashboard::Member]) -> Federation {
     let status = details.status.clone().unwrap_or_default();
@@ -24,6 +27,15 @@ pub(super) fn federation(details: &MemberDetails, clusters: &[isthmus_dashboard:
         members: members.collect(),
         tokens: details.tokens.iter().filter(|one| one.state == "open").map(|one| token(one, details)).collect(),
         changes: changes.collect(),
+    }
+}
+
+pub(super) fn member_problem(problem: &MemberProblem) -> ReportedProblem {
+    ReportedProblem {
+        kind: serde_json::from_value(problem.kind.as_str().into()).unwrap_or_default(),
+        cluster: Some(problem.cluster.clone()),
+        text: problem.text.clone(),
+        remedy: problem.remedy.clone(),
     }
 }
 

@@ -7,18 +7,22 @@
 //! | --- | --- |
 //! | `clusters` | changed addresses, full disks, missing gateways, stopped members |
 //! | `links` | missing paths, reinstalled clusters, packet loss, and the findings of gateways |
-//! | `federation` | members that do not replicate, a lost quorum |
+//! | `federation` | members that do not replicate, a lost quorum, a single voter |
+//! | `reported` | what members find themselves, and wrong clocks |
+//! | `certificates` | authorities and certificates that expire |
 //! | `requests`, `latency`, `fault` | applications that hang, are overloaded, fail or are slow |
 //! | `applications`, `advice` | where the requests of these applications go, and what to do |
 //! | `services` | unhealthy endpoints, and exports that disagree |
 
 mod advice;
 mod applications;
+mod certificates;
 mod clusters;
 mod fault;
 mod federation;
 mod latency;
 mod links;
+mod reported;
 mod requests;
 mod services;
 mod symptom;
@@ -77,6 +81,8 @@ impl Diagnosis {
         let mut symptoms = clusters::symptoms(state, assessment);
         // The first symptom of a subject gives the text, and the member knows more about its sessions than control.
         symptoms.extend(federation::symptoms(state));
+        symptoms.extend(reported::symptoms(state));
+        symptoms.extend(certificates::symptoms(state));
         symptoms.extend(links::symptoms(state));
         symptoms.extend(services::unhealthy_endpoints(state));
         symptoms.extend(self.of_requests.iter().chain(&self.of_exports).cloned());

@@ -6,6 +6,7 @@
 mod catalog;
 mod declines;
 mod part;
+mod reported;
 mod status;
 mod traffic;
 
@@ -15,6 +16,7 @@ pub use self::{
     catalog::{Catalog, Cause, Entry, MAX_SERVICES, Place, RouteState, Target},
     declines::Declines,
     part::{Content, InvalidSummary, Part},
+    reported::ReportedProblem,
     status::{Config, MAX_OBJECTS, MAX_REFUSALS, Peer, Status, Trust, Unconfirmed},
     traffic::{Counts, FlowKey, FlowTable, OTHER, Traffic},
 };

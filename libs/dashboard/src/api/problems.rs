@@ -46,6 +46,18 @@ pub enum ProblemKind {
     AddressChanged,
     /// The disk of a control plane or a federation member is full.
     DiskFull,
+    /// The other clusters have gone on without a cluster.
+    TakenOver,
+    /// A federation member has lost its state, although its cluster belongs to a mesh.
+    LostMesh,
+    /// A cluster cannot start or join the mesh that its configuration names.
+    JoinFailing,
+    /// A copy of a cluster runs beside it.
+    Copied,
+    /// The clock of a cluster differs from the others.
+    WrongClock,
+    /// The certificate authority of a cluster has expired.
+    AuthorityExpired,
     /// The certificates of a cluster have a root that the mesh does not know.
     Reinstalled,
     /// No gateway of a cluster is connected to its control plane.
@@ -54,6 +66,8 @@ pub enum ProblemKind {
     Degraded,
     /// No tunnel to a cluster answers.
     NoPath,
+    /// A control plane has been silent for so long that the certificates of its cluster run out.
+    CertificatesExpiring,
     /// Clients or servers do not read their streams.
     StalledStreams,
     /// A link comes and goes.
@@ -78,6 +92,8 @@ pub enum ProblemKind {
     Congested,
     /// A federation member is not connected, is excluded, or does not follow the log.
     NotReplicating,
+    /// The states of two federation members have differed for some time.
+    Diverged,
     /// The federation cannot commit changes.
     NoQuorum,
     /// An application has stopped answering, or its answers come after their callers have given up.
@@ -92,6 +108,10 @@ pub enum ProblemKind {
     Unhealthy,
     /// Clusters export one service with different ports.
     PortsDiffer,
+    /// The certificate authority of a cluster expires within 30 days.
+    AuthorityExpiring,
+    /// One of several clusters has the only vote.
+    SingleVoter,
     /// A finding of a gateway of a later release.
     #[default]
     #[serde(other)]

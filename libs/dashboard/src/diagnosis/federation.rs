@@ -1,8 +1,8 @@
-//! Members that do not replicate, as the local member sees them.
+//! Members that do not replicate, and the votes, as the local member sees them.
 
 use super::symptom::Symptom;
 use crate::{
-    api::{Federation, Health, LinkState, Member, ProblemKind},
+    api::{Federation, Health, LinkState, Member, MemberRole, ProblemKind},
     state::State,
     summary::Peer,
 };
@@ -23,7 +23,25 @@ pub(super) fn symptoms(state: &State) -> Vec<Symptom> {
         );
         Symptom::new(ProblemKind::NoQuorum, text)
     });
-    members.chain(quorum).map(|symptom| symptom.remedy(REMEDY).after_ms(RECOVERY_MS)).collect()
+    let failures = members.chain(quorum).map(|symptom| symptom.remedy(REMEDY).after_ms(RECOVERY_MS));
+    failures.chain(single_voter(federation)).collect()
+}
+
+fn single_voter(federation: &Federation) -> Option<Symptom> {
+    let members = federation.members.len();
+    if federation.quorum.voters != 1 || members < 2 {
+        return None;
+    }
+    let name = &federation.members.iter().find(|member| member.role != MemberRole::Learner)?.cluster;
+    let text = format!("{name} is the only voter: while it is away, traffic goes on, but no cluster can join or leave");
+    let remedy = format!(
+        "a mesh with three clusters that may vote outlives any one of them; if {name} is lost for good, run `isthmus \
+         federation take-over --lost {name}` in each other cluster"
+    );
+    // A third member votes as soon as it has the log.
+    let wait_ms = if members == 2 { 0 } else { RECOVERY_MS };
+    let symptom = Symptom::new(ProblemKind::SingleVoter, text).cluster(name).remedy(remedy).notice();
+    Some(symptom.instance(members.to_string()).after_ms(wait_ms))
 }
 
 fn not_replicating(state: &State, federation: &Federation, member: &Member) -> Option<Symptom> {

@@ -30,6 +30,7 @@ pub(super) struct Symptom {
     pub(super) declines: Option<Finding>,
     /// A sentence that may head the page. It says more than the state of the symptom's service.
     pub(super) headline: Option<String>,
+    level: Level,
     text: String,
     remedy: String,
 }
@@ -43,6 +44,8 @@ impl Symptom {
             observer: None,
             declines: None,
             headline: None,
+            // A full link is in use, and not broken.
+            level: if kind == ProblemKind::Congested { Level::Notice } else { Level::Warning },
             text,
             remedy: String::new(),
         }
@@ -70,6 +73,10 @@ impl Symptom {
         Self { must_last_ms, ..self }
     }
 
+    pub(super) fn notice(self) -> Self {
+        Self { level: Level::Notice, ..self }
+    }
+
     pub(super) fn remedy(self, remedy: impl Into<String>) -> Self {
         Self { remedy: remedy.into(), ..self }
     }
@@ -77,8 +84,7 @@ impl Symptom {
     /// Returns the problem without its observers.
     pub(super) fn to_problem(&self, since_ms: u64) -> Problem {
         let Subject { kind, cluster, service } = self.subject.clone();
-        // A full link is in use, and not broken.
-        let level = if kind == ProblemKind::Congested { Level::Notice } else { Level::Warning };
+        let level = self.level;
         let text = clip(&self.text, MAX_TEXT);
         let remedy = clip(&self.remedy, MAX_TEXT);
         let problem = Problem { kind, level, text, remedy, cluster, service, since_ms, ..Problem::default() };

@@ -5,7 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use isthmus_core::{failover_policy::FailoverPolicy, hash::fnv1a, name::ClusterName};
 use serde::{Deserialize, Serialize};
 
-use super::part::{Content, InvalidSummary, require};
+use super::{
+    part::{Content, InvalidSummary, require},
+    reported::ReportedProblem,
+};
 use crate::{
     api::{ConfigObject, Health, Link, LinkFinding, OtherCertificate, ProxyCount, RefusedConnection, TrustDomain},
     words::clip,
@@ -39,6 +42,9 @@ pub struct Status {
     /// The error with which its federation member has stopped.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub member_error: String,
+    /// What its federation member reports, and the wrong clocks that it sees. Releases before 0.4.0 skip it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<ReportedProblem>,
 }
 
 /// A cluster as another one sees it.
@@ -85,6 +91,7 @@ impl Content for Status {
                 finding.message = clip(&finding.message, LinkFinding::MAX_MESSAGE);
             }
         }
+        ReportedProblem::limit(&mut status.problems);
         Ok(status)
     }
 

@@ -6,7 +6,7 @@ use super::sample::Sample;
 use crate::{
     UNKNOWN_ROOT,
     api::*,
-    summary::{Catalog, Counts, FlowKey, FlowTable, Part, Peer, Status, Summary},
+    summary::{Catalog, Counts, FlowKey, FlowTable, Part, Peer, ReportedProblem, Status, Summary},
 };
 
 /// The clusters of the sample. The first has the dashboard.
@@ -270,4 +270,45 @@ fn exports_with_different_ports_are_named() {
         run(&mut Sample::new(3, 3), 11, ports).problems[0].text,
         "team-0/service-2 is exported with different ports: 8080 in us-west-1, but 8090 in us-east-1"
     );
+}
+
+#[test]
+fn a_single_voter_is_listed_and_the_mesh_stays_healthy() {
+    for (clusters, expected) in [(1, vec![]), (2, vec![ProblemKind::SingleVoter])] {
+        let mut sample = Sample::new(clusters, 3);
+        federation(&mut sample).quorum.voters = 1;
+        federation(&mut sample).members[WEST].role = MemberRole::Leader;
+        let situation = run(&mut sample, 15, unchanged);
+        assert_eq!((situation.level, kinds(&situation)), (Level::Ok, expected));
+    }
+}
+
+#[test]
+fn an_authority_is_a_notice_then_a_warning_and_is_named_when_it_has_expired() {
+    let mut sample = Sample::new(3, 3);
+    let start_ms = sample.now_ms;
+    let short_lived = |from: usize, summary: &mut Summary| {
+        if from == EAST {
+            let mut trust = (*summary.trust).clone();
+            trust.domain.roots[0].not_before_ms = start_ms;
+            trust.domain.roots[0].not_after_ms = start_ms + 9000;
+            summary.trust = Part::new(trust);
+        }
+    };
+    let early = run(&mut sample, 5, short_lived);
+    assert_eq!((early.level, kinds(&early)), (Level::Ok, vec![ProblemKind::AuthorityExpiring]));
+    assert_eq!(run(&mut sample, 2, short_lived).headline, "us-east-1 has a certificate authority that expires soon.");
+    assert_eq!(run(&mut sample, 2, short_lived).headline, "us-east-1 has an expired certificate authority.");
+}
+
+#[test]
+fn what_another_cluster_reports_is_listed_with_its_source_and_cannot_claim_any_kind() {
+    let reporting = |kind: ProblemKind| {
+        let problem = ReportedProblem { kind, cluster: Some("eu-west-1".into()), ..ReportedProblem::default() };
+        run(&mut Sample::new(3, 3), 1, status_of(EAST, move |status| status.problems = vec![problem.clone()]))
+    };
+    let copied = reporting(ProblemKind::Copied);
+    assert_eq!(copied.headline, "eu-west-1 is running twice.");
+    assert_eq!(copied.problems[0].seen_from, ["us-east-1"]);
+    assert_eq!(kinds(&reporting(ProblemKind::AuthorityExpired)), [ProblemKind::Degraded]);
 }

@@ -19,6 +19,7 @@ pub(crate) fn situation(
 ) -> Situation {
     let problems = &diagnosis.problems;
     let (level, headline) = changed_address(problems)
+        .or_else(|| expired_authority(problems))
         .or_else(|| outage(state, assessment))
         .or_else(|| service_trouble(assessment, diagnosis))
         .or_else(|| first_problem(problems, Level::Warning))
@@ -69,6 +70,13 @@ fn changed_address(problems: &[Problem]) -> Option<String> {
     Some(format!("The address of {} has changed, and it has lost the other clusters.", moved.cluster.as_ref()?))
 }
 
+/// A cluster whose authority has expired soon looks down.
+fn expired_authority(problems: &[Problem]) -> Option<String> {
+    let expired = problems.iter().filter(|problem| problem.kind == ProblemKind::AuthorityExpired);
+    let clusters: Vec<_> = expired.filter_map(|problem| problem.cluster.as_deref()).collect();
+    sentence(&clusters, HAS, "an expired certificate authority")
+}
+
 /// Says where the first problem of this level is, together with its like. The list of problems has the causes.
 fn first_problem(problems: &[Problem], level: Level) -> Option<String> {
     let kind = problems.iter().find(|problem| problem.level == level)?.kind;
@@ -80,6 +88,17 @@ fn first_problem(problems: &[Problem], level: Level) -> Option<String> {
     let services = names(|problem| problem.service.as_deref());
     match kind {
         _ if kind.degrades_link() => degraded_links(problems, level),
+        // The other notices are about risks, with which the mesh is still healthy.
+        _ if level == Level::Notice => None,
+        ProblemKind::TakenOver => sentence(&clusters, IS, "no longer in the mesh"),
+        ProblemKind::LostMesh => sentence(&clusters, HAS, "lost the state of the federation"),
+        ProblemKind::JoinFailing => sentence(&clusters, HAS, "not joined the mesh"),
+        ProblemKind::Copied => sentence(&clusters, IS, "running twice"),
+        ProblemKind::Diverged => Some("The members of the federation disagree.".into()),
+        ProblemKind::WrongClock => {
+            sentence(&clusters, HAS, "a wrong clock").or_else(|| Some("A clock is wrong.".into()))
+        }
+        ProblemKind::AuthorityExpiring => sentence(&clusters, HAS, "a certificate authority that expires soon"),
         ProblemKind::NoQuorum => Some("The federation has no quorum.".into()),
         ProblemKind::NotReplicating => sentence(&clusters, IS, "not replicating"),
         ProblemKind::NoPath | ProblemKind::Reinstalled => sentence(&clusters, IS, "not reached by all clusters"),

@@ -1,0 +1,81 @@
+//! Pure: the problems of `isthmus status` that no other check finds.
+
+use std::collections::BTreeSet;
+
+use isthmus_access::json::{list_at, text_at};
+use isthmus_core::escape::is_special;
+
+use super::{finding::Finding, mesh_status::MeshStatus};
+
+/// The route of control that has the problems.
+pub const ROUTE: &str = "/api/v1/mesh";
+
+/// Returns the problems of the mesh. Only a problem of the checked cluster can be an error. `checks_authority` is true
+/// if another check reports the expiry of the local certificate authority.
+pub fn findings(status: &MeshStatus, checks_authority: bool) -> Vec<Finding> {
+    let member = status.member.as_ref();
+    let mesh = status.mesh.as_ref();
+    let local = member.map(|member| text_at(member, "/cluster")).or(mesh.map(|mesh| text_at(mesh, "/observer")));
+    // The member is asked too, because control may be down.
+    let of_member = member.into_iter().flat_map(|member| list_at(member, "/problems"));
+    let of_control = mesh.into_iter().flat_map(|mesh| list_at(mesh, "/summary/problems"));
+    let mut seen = BTreeSet::new();
+    let mut findings = vec![];
+    for problem in of_member.chain(of_control) {
+        let kind = text_at(problem, "/kind");
+        let cluster = text_at(problem, "/cluster");
+        let is_local = Some(cluster) == local;
+        let (subject, is_failure) = match kind {
+            "authorityExpired" | "authorityExpiring" if is_local && checks_authority => continue,
+            "authorityExpired" => ("Certificate authority", true),
+            "authorityExpiring" => ("Certificate authority", false),
+            "certificatesExpiring" => ("Certificates", false),
+            "wrongClock" => ("Clocks", false),
+            "singleVoter" | "diverged" => ("Federation", false),
+            "takenOver" | "lostMesh" | "joinFailing" | "copied" => ("Federation", true),
+            _ => continue,
+        };
+        if !seen.insert((kind, cluster)) {
+            continue;
+        }
+        let observers: Vec<_> = list_at(problem, "/seen_from").iter().map(|name| text_at(name, "")).collect();
+        let is_hearsay = !observers.is_empty() && !observers.iter().any(|name| Some(*name) == local);
+        let mut text = text_at(problem, "/text").replace(is_special, " ");
+        if is_hearsay {
+            text = format!("{text} (seen from {})", observers.join(", "));
+        }
+        let is_error = is_failure && is_local && !is_hearsay;
+        let finding = if is_error { Finding::error(subject, text) } else { Finding::warning(subject, text) };
+        findings.push(finding.remedy(text_at(problem, "/remedy").replace(is_special, " ")));
+    }
+    findings
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::finding::Severity::{Error, Warning};
+
+    #[test]
+    fn only_a_failure_that_the_checked_cluster_finds_in_itself_is_an_error() {
+        let lost = json!({ "kind": "lostMesh", "cluster": "east" });
+        let problems = json!([
+            lost,
+            { "kind": "singleVoter", "cluster": "east" },
+            { "kind": "copied", "cluster": "east", "seen_from": ["west"] },
+            { "kind": "authorityExpired", "cluster": "west" },
+            { "kind": "authorityExpired", "cluster": "east" },
+            { "kind": "noPath", "cluster": "west" },
+        ]);
+        let status = MeshStatus {
+            member: Some(json!({ "cluster": "east", "problems": [lost] })),
+            mesh: Some(json!({ "summary": { "problems": problems } })),
+            ..MeshStatus::default()
+        };
+        let severities: Vec<_> = findings(&status, false).iter().map(|finding| finding.severity).collect();
+        assert_eq!(severities, [Error, Warning, Warning, Warning, Error]);
+        assert_eq!(findings(&status, true).len(), 4);
+    }
+}

@@ -1,0 +1,59 @@
+//! The problems that clusters find themselves: those of their federation members, and wrong clocks.
+
+use super::symptom::Symptom;
+use crate::{
+    api::ProblemKind,
+    state::State,
+    summary::{ReportedProblem, Status},
+};
+
+/// How a refused handshake describes a certificate from a clock that is far ahead.
+const NOT_VALID_YET: &str = "is not valid yet";
+
+pub(super) fn symptoms(state: &State) -> Vec<Symptom> {
+    let mut reporting: Vec<_> = state.reporting().collect();
+    // The first symptom of a subject gives the text, and no other cluster may replace that of the local one.
+    reporting.sort_by_key(|(name, _)| **name != state.local);
+    let mut symptoms = vec![];
+    for (name, summary) in reporting {
+        symptoms.extend(summary.status.problems.iter().map(|problem| of_problem(state, name.as_str(), problem)));
+        symptoms.extend(refused_certificates(name.as_str(), &summary.status));
+    }
+    // That two clocks differ says nothing new once some cluster knows which of them is wrong.
+    let is_clock = |symptom: &Symptom| symptom.subject.kind == ProblemKind::WrongClock;
+    if symptoms.iter().any(|symptom| is_clock(symptom) && symptom.subject.cluster.is_some()) {
+        symptoms.retain(|symptom| !is_clock(symptom) || symptom.subject.cluster.is_some());
+    }
+    symptoms
+}
+
+fn of_problem(state: &State, reporter: &str, problem: &ReportedProblem) -> Symptom {
+    use ProblemKind::{Copied, Degraded, Diverged, JoinFailing, LostMesh, TakenOver, WrongClock};
+    // A cluster cannot claim a kind that hides the headline of an outage, and a later release may have more kinds.
+    let is_known = matches!(problem.kind, TakenOver | LostMesh | JoinFailing | Copied | Diverged | WrongClock);
+    let symptom = Symptom::new(if is_known { problem.kind } else { Degraded }, problem.text.clone());
+    let symptom = symptom.remedy(&problem.remedy).seen_from(reporter).after_ms(0);
+    match state.names().find(|name| Some(name.as_str()) == problem.cluster.as_deref()) {
+        Some(name) => symptom.cluster(name.as_str()),
+        None if problem.kind == WrongClock => symptom,
+        None => symptom.cluster(reporter),
+    }
+}
+
+/// No summary arrives from a cluster whose clock is too far off for a handshake, but the error shows the clock.
+fn refused_certificates(observer: &str, status: &Status) -> Option<Symptom> {
+    let mut refused = status.peers.iter().filter(|(_, peer)| peer.has_no_path() && peer.why.contains(NOT_VALID_YET));
+    let (name, _) = refused.next()?;
+    let wrong = if status.peers.values().any(|peer| !peer.has_no_path()) {
+        Some(name.as_str())
+    } else {
+        refused.next().map(|_| observer)
+    };
+    let text = match wrong {
+        Some(wrong) => format!("the clock of {wrong} is so far off that certificates are refused as not valid yet"),
+        None => format!("the clocks of {observer} and {name} differ so much that certificates are not valid yet"),
+    };
+    let mut symptom = Symptom::new(ProblemKind::WrongClock, text);
+    symptom.subject.cluster = wrong.map(str::to_owned);
+    Some(symptom.remedy("synchronise the clocks with NTP").seen_from(observer))
+}

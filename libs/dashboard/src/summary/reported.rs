@@ -1,0 +1,35 @@
+//! The problems that a cluster finds itself, and tells the others.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{api::ProblemKind, words::clip};
+
+/// The number of problems in a summary.
+const MAX_PROBLEMS: usize = 8;
+/// The length of a text or a remedy, in characters.
+const MAX_TEXT: usize = 600;
+
+/// A problem that a federation member reports, or a wrong clock.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ReportedProblem {
+    /// Its kind.
+    pub kind: ProblemKind,
+    /// The cluster that it concerns.
+    pub cluster: Option<String>,
+    /// What is wrong.
+    pub text: String,
+    /// What to do.
+    pub remedy: String,
+}
+
+impl ReportedProblem {
+    /// Cuts a list to the limits of a summary.
+    pub fn limit(problems: &mut Vec<Self>) {
+        problems.truncate(MAX_PROBLEMS);
+        for problem in problems {
+            problem.text = clip(&problem.text, MAX_TEXT);
+            problem.remedy = clip(&problem.remedy, MAX_TEXT);
+        }
+    }
+}
