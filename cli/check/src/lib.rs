@@ -27,6 +27,7 @@
 //! | `sidecar_startup` | sidecars that do not start |
 //! | `node_agent` | pods that wait for the node agent, nodes without one, and its CNI plugin |
 //! | `ambient` | ambient pods that are not enrolled, and the proxies of their nodes |
+//! | `problems` | what `isthmus status` finds in the federation, in clocks, and in the certificates of all clusters |
 //! | `ports` | ports that other pods occupy |
 //! | `host` | a machine that is a cluster: its processes, servers and ports |
 //! | `mesh_status` | federation, remote clusters, proxies and configuration |

@@ -135,6 +135,22 @@ async fn a_restart_on_the_same_disk_changes_nothing_even_with_an_invalid_file() 
     assert_eq!(other.resources, before);
     other.disconnect();
     control.stop().await;
+
+    // With its caches damaged, control starts, but publishes nothing while the last valid content is lost.
+    for name in ["sources", "registrations", "decisions", "known-addresses", "failover", "rollouts", "epoch"] {
+        std::fs::write(cluster.path(&format!("state-control/{name}.json")), "").unwrap();
+    }
+    let control = cluster.start();
+    let third = cluster.identity("bookinfo", "details", "details-v1").await;
+    let mut third = cluster.subscribe(&third, Role::Proxy, "details-v1");
+    until("the error", || async { !cluster.rows("/api/config").await.is_empty() }).await;
+    assert!(cluster.path("state-control/sources.json.damaged").exists());
+    assert!(!cluster.path("state-control/sources.json").exists(), "the next start waits too");
+    cluster.write("reviews.yaml", SERVICE);
+    third.until("the first resources", |client| !client.resources.is_empty()).await;
+    assert_eq!(ports(&third), [9080]);
+    third.disconnect();
+    control.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
