@@ -43,6 +43,9 @@ pub enum ClusterCommand {
         /// Choose the cluster.
         #[arg(add = complete_cluster())]
         cluster: ClusterName,
+        /// Eject it even if the federation has no quorum without its vote.
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         selector: MemberSelector,
         #[command(flatten)]

@@ -59,11 +59,17 @@ impl Command {
             Self::Federation(command) => match command {
                 FederationCommand::Token(TokenCommand::List { .. }) => Effect::Query,
                 FederationCommand::Token(TokenCommand::Create { .. } | TokenCommand::Revoke { .. })
-                | FederationCommand::Bootstrap(_)
+                | FederationCommand::Bootstrap { .. }
                 | FederationCommand::Join { .. } => Effect::Other,
             },
             Self::Role(RoleCommand::Federation(FederationArgs { command: Some(command), .. })) => match command {
                 MembersCommand::Status { .. } | MembersCommand::Backup { .. } => Effect::Query,
+                MembersCommand::TakeOver(args) if args.dry_run || args.withdraw => Effect::Other,
+                MembersCommand::TakeOver(args) => {
+                    let question = "Agree to the takeover? Lost clusters can only return with a new key, and their \
+                                    operations and failover policies end.";
+                    ask(args.confirm, question.into())
+                }
                 MembersCommand::Restore { confirm, .. } => {
                     ask(*confirm, "Start the federation anew? All other clusters have to join again.".into())
                 }
@@ -152,6 +158,7 @@ mod tests {
             "cluster eject x",
             "cluster operators x",
             "federation restore x",
+            "federation take-over --lost x",
             "node retire x",
             "trust rotate x --ignore y",
         ] {

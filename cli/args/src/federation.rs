@@ -13,7 +13,13 @@ pub enum FederationCommand {
     /// Start a new mesh with this cluster as its first member.
     ///
     /// On Kubernetes, the first `isthmus token create` does this by itself.
-    Bootstrap(MemberSelector),
+    Bootstrap {
+        /// Start a new mesh even if this cluster has belonged to one with other clusters.
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        selector: MemberSelector,
+    },
     /// Create, list and revoke tokens with which clusters join the mesh.
     #[command(subcommand)]
     Token(TokenCommand),
@@ -78,10 +84,15 @@ pub enum MembersCommand {
         #[command(flatten)]
         output: OutputArgs,
     },
-    /// Start the federation anew from a backup, after most of its voters were lost for good.
+    /// Go on without voters or administering clusters that are lost for good.
     ///
-    /// The federation server must have no state, and belong to an administering cluster. The other clusters join again with a
-    /// token.
+    /// Run the same command in each surviving cluster within 24 hours. The takeover happens when the last one agrees, and
+    /// needs no backup, no token and no key of a lost cluster.
+    TakeOver(TakeOverArgs),
+    /// Start the federation anew from a backup, after all members have lost their state.
+    ///
+    /// This cluster becomes an administering cluster, and the others join again with a token. While any member has its
+    /// state, `isthmus federation take-over` is simpler.
     Restore {
         /// Read this file, which `isthmus federation backup` has written.
         file: PathBuf,
@@ -92,6 +103,35 @@ pub enum MembersCommand {
         #[command(flatten)]
         confirm: ConfirmArgs,
     },
+}
+
+#[derive(Debug, Args)]
+pub struct TakeOverArgs {
+    /// The clusters that are lost for good; they are ejected.
+    #[arg(long, value_name = "CLUSTERS", value_delimiter = ',', add = complete_cluster())]
+    #[arg(required_unless_present_any = ["lost_state", "withdraw"])]
+    pub lost: Vec<ClusterName>,
+    /// The clusters that have lost only the state of their member; they keep their keys and traffic, and join again.
+    #[arg(long, value_name = "CLUSTERS", value_delimiter = ',', add = complete_cluster())]
+    pub lost_state: Vec<ClusterName>,
+    /// The administering clusters afterwards; by default those that remain, or else the oldest survivor.
+    #[arg(long, value_name = "CLUSTERS", value_delimiter = ',', add = complete_cluster())]
+    pub operators: Vec<ClusterName>,
+    /// Agree even if a lost cluster is connected, because it is compromised.
+    #[arg(long)]
+    pub force: bool,
+    /// Print what would change and who has yet to agree, and change nothing.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Withdraw the agreement of this cluster.
+    #[arg(long, conflicts_with_all = ["lost", "lost_state", "operators", "force", "dry_run"])]
+    pub withdraw: bool,
+    #[command(flatten)]
+    pub selector: MemberSelector,
+    #[command(flatten)]
+    pub output: OutputArgs,
+    #[command(flatten)]
+    pub confirm: ConfirmArgs,
 }
 
 /// Selects a federation member.

@@ -118,6 +118,9 @@ pub struct UninstallArgs {
     /// cluster.
     #[arg(long)]
     pub keep_state: bool,
+    /// Remove it even if the other clusters are left without a quorum or an administering cluster.
+    #[arg(long)]
+    pub force: bool,
     /// Remove it without asking for confirmation.
     #[arg(short, long)]
     pub yes: bool,

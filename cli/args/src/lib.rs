@@ -54,7 +54,7 @@ pub use failover::{
     ChangeArgs, ControlSelector, DrainArgs, FailoverCommand, OperationArgs, QueryArgs, ScenarioArgs, ServiceCommand,
     ServicesArgs,
 };
-pub use federation::{FederationCommand, MemberSelector, MembersCommand, TokenCommand};
+pub use federation::{FederationCommand, MemberSelector, MembersCommand, TakeOverArgs, TokenCommand};
 pub use global::ContextArgs;
 pub use help::{COMPONENTS, GROUPS, command};
 pub use host::{HostCommand, HostStartArgs};

@@ -102,7 +102,9 @@ async fn run_cluster_command(target: &MeshTarget, command: ClusterCommand) -> an
         ClusterCommand::Fault(args) => local::fault::run(target, args).await,
         ClusterCommand::Drain(drain) => failover::drain(target, drain).await,
         ClusterCommand::Undrain { cluster, zone, change } => failover::undrain(target, cluster, zone, &change).await,
-        ClusterCommand::Eject { cluster, selector, .. } => federation::eject(target, &cluster, &selector).await,
+        ClusterCommand::Eject { cluster, force, selector, .. } => {
+            federation::eject(target, &cluster, force, &selector).await
+        }
         ClusterCommand::Address(args) => address::run(target, &args).await,
         ClusterCommand::Vote { cluster, selector } => federation::move_vote(target, &cluster, &selector).await,
         ClusterCommand::Operators { clusters, selector, .. } => {

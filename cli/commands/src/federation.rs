@@ -17,9 +17,14 @@ use crate::tokens;
 /// Runs `isthmus bootstrap`, `token` or `join`.
 pub async fn run(target: &MeshTarget, command: FederationCommand) -> Result<()> {
     match command {
-        FederationCommand::Bootstrap(selector) => {
+        FederationCommand::Bootstrap { force, selector } => {
             let member = target.member_address(&selector, None).await?;
-            federation::bootstrap(member, &target.gateway_addresses().await?).await?;
+            let addresses = target.gateway_addresses().await?;
+            if force {
+                federation::force_bootstrap(member, &addresses).await?;
+            } else {
+                federation::bootstrap(member, &addresses).await?;
+            }
             stdout::write_line("mesh started; `isthmus token create --cluster NAME` lets another cluster join");
         }
         FederationCommand::Token(TokenCommand::Create { cluster, ttl, selector }) => {
@@ -68,8 +73,13 @@ async fn bootstrap_if_needed(target: &MeshTarget, address: SocketAddr) -> Result
 }
 
 /// Runs `isthmus cluster eject`: removes a cluster from the mesh.
-pub async fn eject(target: &MeshTarget, cluster: &ClusterName, selector: &MemberSelector) -> Result<()> {
-    let response = federation::eject(target.live_member_address(selector).await?, cluster.as_str()).await?;
+pub async fn eject(target: &MeshTarget, cluster: &ClusterName, force: bool, selector: &MemberSelector) -> Result<()> {
+    let member = target.live_member_address(selector).await?;
+    let response = if force {
+        federation::force_eject(member, cluster.as_str()).await?
+    } else {
+        federation::eject(member, cluster.as_str()).await?
+    };
     if response.get("local") == Some(&Value::Bool(true)) {
         stdout::write_line(format_args!(
             "{cluster} is ejected by this cluster only; the others follow when the federation has a quorum ({})",

@@ -34,6 +34,7 @@ mod node;
 mod rollout;
 mod shutdown;
 mod status;
+mod takeover;
 mod tokens;
 mod trust;
 mod version;

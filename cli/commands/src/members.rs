@@ -47,6 +47,7 @@ pub async fn run(target: &MeshTarget, command: MembersCommand) -> Result<()> {
                 )
             })
         }
+        MembersCommand::TakeOver(args) => crate::takeover::run(target, args).await,
         MembersCommand::Restore { file, selector, output, .. } => {
             let backup = std::fs::read(&file).with_context(|| format!("cannot read {}", file.display()))?;
             let restored = federation::restore(target.member_address(&selector, None).await?, backup).await?;

@@ -5,8 +5,10 @@
 //! | --- | --- |
 //! | `plan` | pure: which objects are deleted, and in which order |
 //! | `leftovers` | pure: which objects are left, and why |
+//! | `membership` | hands over the vote first |
 
 mod leftovers;
+mod membership;
 mod plan;
 
 use std::io::IsTerminal;
@@ -60,6 +62,9 @@ pub async fn run(target: &MeshTarget, uninstall: &UninstallArgs) -> Result<()> {
     if removal.is_empty() && dns_zone::remove_all(&cluster.objects, coredns.as_ref(), true).await?.is_empty() {
         progress.step("nothing", "to delete");
     } else if uninstall.dry_run || uninstall.yes || confirm(&removal, &name)? {
+        if !uninstall.keep_state && !uninstall.force {
+            membership::hand_over(target, &progress, uninstall.dry_run).await?;
+        }
         ambient_removal::run(&cluster, &mut progress, uninstall.dry_run).await?;
         remove(&cluster, &removal, coredns.as_ref(), &progress, uninstall.dry_run).await?;
     } else {

@@ -117,14 +117,23 @@ impl Mesh {
         };
         let Some((first, others)) = self.plan.clusters.split_first() else { bail!("the mesh has no clusters") };
         step(format!("{} processes of {} started", self.plan.processes().len(), self.plan.describe_size()));
-        if !self.is_joined(first).await? {
-            federation::bootstrap(federation_admin_address(first), &[]).await?;
-            step(format!("{} bootstrapped the mesh", first.name));
-        }
+        let mut outside = vec![];
         for cluster in others {
-            if self.is_joined(cluster).await? {
-                continue;
+            if !self.is_joined(cluster).await? {
+                outside.push(cluster);
             }
+        }
+        if !self.is_joined(first).await? {
+            if outside.len() == others.len() {
+                self.bootstrap(first).await?;
+                step(format!("{} bootstrapped the mesh", first.name));
+            } else {
+                // A bootstrap would start a second mesh, and the remedy needs the processes.
+                step(format!("the member of {} has lost its state; `isthmus status` names the remedy", first.name));
+                outside.clear();
+            }
+        }
+        for cluster in outside {
             let token =
                 federation::create_token(federation_admin_address(first), cluster.name.as_str(), TOKEN_TTL).await?;
             federation::join(federation_admin_address(cluster), &token, &[]).await?;
@@ -144,6 +153,16 @@ impl Mesh {
         progress.step = None;
         progress.first_response_ms = Some(u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX));
         Ok(elapsed)
+    }
+
+    /// Starts the mesh while no member has any state, so there is no earlier mesh that could be split.
+    async fn bootstrap(&self, first: &ClusterPlan) -> Result<()> {
+        let member = federation_admin_address(first);
+        // Members of earlier releases do not know the forced request.
+        if federation::bootstrap(member, &[]).await.is_err() {
+            federation::force_bootstrap(member, &[]).await?;
+        }
+        Ok(())
     }
 
     /// Waits until the processes of the plan are ready. That ends the start of a cluster that is a member already.

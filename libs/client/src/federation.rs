@@ -68,6 +68,56 @@ pub async fn eject(member: SocketAddr, cluster: &str) -> Result<Value> {
         .with_context(|| format!("the member at {member} did not eject {cluster}"))
 }
 
+/// As [`eject`], even if that costs the quorum.
+///
+/// # Errors
+/// See [`eject`].
+pub async fn force_eject(member: SocketAddr, cluster: &str) -> Result<Value> {
+    admin::post_json(member, "/eject", &json!({ "cluster": cluster, "force": true }), REQUEST_TIMEOUT)
+        .await
+        .with_context(|| format!("the member at {member} did not eject {cluster}"))
+}
+
+/// As [`bootstrap`], even if the cluster has belonged to another mesh.
+///
+/// # Errors
+/// See [`bootstrap`].
+pub async fn force_bootstrap(member: SocketAddr, advertise: &[String]) -> Result<Value> {
+    admin::post_json(member, "/bootstrap", &json!({ "advertise": advertise, "force": true }), REQUEST_TIMEOUT)
+        .await
+        .with_context(|| format!("the member at {member} did not bootstrap"))
+}
+
+/// Lets the member's cluster give up its vote and ask for its ejection.
+///
+/// # Errors
+/// Fails if it is the last operator, or if no other member takes its vote.
+pub async fn leave(member: SocketAddr) -> Result<Value> {
+    admin::post_json(member, "/leave", &json!({}), REQUEST_TIMEOUT)
+        .await
+        .with_context(|| format!("the member at {member} did not leave"))
+}
+
+/// Agrees to a takeover in the name of the member's cluster, and returns how far it has come.
+///
+/// # Errors
+/// Fails if a name is wrong, a lost cluster is connected, or a survivor runs an earlier release.
+pub async fn take_over(member: SocketAddr, request: &Value) -> Result<Value> {
+    admin::post_json(member, "/takeover", request, REQUEST_TIMEOUT)
+        .await
+        .with_context(|| format!("the member at {member} did not agree to the takeover"))
+}
+
+/// Withdraws the agreement to a takeover.
+///
+/// # Errors
+/// Fails if the member does not respond.
+pub async fn withdraw_takeover(member: SocketAddr) -> Result<Value> {
+    admin::post_json(member, "/takeover/withdraw", &json!({}), REQUEST_TIMEOUT)
+        .await
+        .with_context(|| format!("the member at {member} did not withdraw its agreement"))
+}
+
 /// Tells a member the addresses (`host:port`) of another cluster. The response says whether it has reached that one.
 ///
 /// # Errors
@@ -112,8 +162,8 @@ pub async fn backup(member: SocketAddr) -> Result<Vec<u8>> {
 /// Starts the federation anew from a backup, with this member as the first one.
 ///
 /// # Errors
-/// Fails if the member does not respond or has state already, if the backup is damaged, or if the member's cluster is not
-/// an operator in it.
+/// Fails if the member does not respond or has a quorum, if the backup is damaged, or if the member's cluster is not
+/// in it.
 pub async fn restore(member: SocketAddr, backup: Vec<u8>) -> Result<Value> {
     admin::post_bytes(member, "/restore", backup, REQUEST_TIMEOUT)
         .await

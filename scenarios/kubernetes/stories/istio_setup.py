@@ -181,7 +181,7 @@ def remove_namespaces(mesh: Mesh) -> None:
 
 def uninstall_isthmus(mesh: Mesh, cluster: Cluster) -> None:
     if cluster.kubectl("get", "namespace", SYSTEM, "--ignore-not-found"):
-        mesh.isthmus(cluster, "uninstall", "--yes")
+        mesh.isthmus(cluster, "uninstall", "--yes", "--force")
         cluster.kubectl("delete", "namespace", SYSTEM, "--ignore-not-found", "--timeout=300s")
 
 

@@ -1,17 +1,14 @@
 //! `isthmus host leave`: tells the mesh, and then removes the service and the state.
 
-use std::{fs, time::Duration};
+use std::fs;
 
 use anyhow::{Context, Result, bail};
-use isthmus_client::admin;
+use isthmus_client::federation;
 use isthmus_localmesh::{mesh::federation_admin_address, plan::ClusterPlan, state::StateDir};
 use isthmus_output::{stderr, stdout};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::{service::Service, start::wait_until_ready};
-
-/// The member waits for a write, and for another member to take its vote.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs `isthmus host leave`.
 pub async fn run(state: &StateDir, force: bool) -> Result<()> {
@@ -45,7 +42,7 @@ async fn tell_mesh(state: &StateDir, service: Service, cluster: &ClusterPlan) ->
         service.start(state)?;
         wait_until_ready(state, service).await?;
     }
-    let response = admin::post_json(federation_admin_address(cluster), "/leave", &json!({}), REQUEST_TIMEOUT).await?;
+    let response = federation::leave(federation_admin_address(cluster)).await?;
     Ok(response.get("confirmed") == Some(&Value::Bool(true)))
 }
 

@@ -70,6 +70,7 @@ mod tests {
         UninstallArgs {
             keep_crds,
             keep_state,
+            force: false,
             yes: true,
             dry_run: false,
             output: OutputArgs { output: OutputFormat::Table },

@@ -1,0 +1,100 @@
+//! `isthmus federation take-over`: agrees to a takeover, and says how far it has come.
+
+use std::{net::SocketAddr, time::Duration};
+
+use anyhow::{Result, ensure};
+use isthmus_access::{
+    json::{list_at, text_at},
+    target::MeshTarget,
+};
+use isthmus_args::TakeOverArgs;
+use isthmus_client::federation;
+use isthmus_output::{stderr, stdout, table::format_value};
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The time in which the agreements of other clusters arrive. It also bridges the restart of their sessions.
+const AGREEMENT_WAIT: Duration = Duration::from_secs(3);
+/// The time in which the new log gets a leader once all have agreed.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Runs `isthmus federation take-over`.
+pub async fn run(target: &MeshTarget, args: TakeOverArgs) -> Result<()> {
+    let member = target.live_member_address(&args.selector).await?;
+    let result =
+        if args.withdraw { federation::withdraw_takeover(member).await? } else { agree(member, &args).await? };
+    stdout::write_line(if args.output.is_table() { describe(&result) } else { args.output.document(&result)? });
+    Ok(())
+}
+
+/// Returns the progress once the takeover is done, or waits for other administrators.
+async fn agree(member: SocketAddr, args: &TakeOverArgs) -> Result<Value> {
+    let request = json!({
+        "lost": args.lost, "lost_state": args.lost_state, "operators": args.operators, "force": args.force,
+        "dry_run": args.dry_run,
+    });
+    let began = Instant::now();
+    let mut progress = federation::take_over(member, &request).await?;
+    // Afterwards the member no longer has these statements.
+    let ending = Value::from(list_at(&progress, "/ending").to_vec());
+    let mut is_starting = false;
+    loop {
+        match text_at(&progress, "/phase") {
+            "starting" if !is_starting => {
+                is_starting = true;
+                stderr::write_line("all surviving clusters have agreed; waiting for the new log");
+            }
+            "starting" => {}
+            "waiting" if is_starting || began.elapsed() < AGREEMENT_WAIT => {}
+            _ => break,
+        }
+        ensure!(
+            began.elapsed() < START_TIMEOUT,
+            "the new log has no leader yet; run this command in the other surviving clusters to see what they wait for"
+        );
+        sleep(POLL_INTERVAL).await;
+        progress = federation::take_over(member, &request).await?;
+    }
+    if let Some(slot) = progress.get_mut("ending") {
+        *slot = ending;
+    }
+    Ok(progress)
+}
+
+fn describe(result: &Value) -> String {
+    let cluster = text_at(result, "/cluster");
+    let phase = text_at(result, "/phase");
+    let mut lines = vec![match phase {
+        "done" => "the takeover is done, and the federation has a quorum".to_owned(),
+        "planned" => format!("nothing has changed; {cluster} would agree to this takeover"),
+        "withdrawn" => format!("{cluster} has withdrawn its agreement"),
+        "none" => format!("{cluster} has no open agreement to a takeover"),
+        _ => format!("{cluster} agrees for 24 h; the takeover is not done until all surviving clusters have agreed"),
+    }];
+    for (label, key) in [
+        ("survivors", "/survivors"),
+        ("operators", "/operators"),
+        ("ejected", "/lost"),
+        ("to join again", "/lost_state"),
+    ] {
+        let names: Vec<_> = list_at(result, key).iter().map(format_value).collect();
+        lines.extend((!names.is_empty()).then(|| format!("  {label}: {}", names.join(", "))));
+    }
+    for missing in list_at(result, "/waiting_for") {
+        lines.push(format!("  waiting: {} {}", text_at(missing, "/cluster"), text_at(missing, "/reason")));
+    }
+    let ending = list_at(result, "/ending");
+    if !ending.is_empty() {
+        lines.push("these operations and policies end with their cluster; repeat them in an operator:".into());
+    }
+    for statement in ending {
+        lines.push(format!("  {}: {}", text_at(statement, "/cluster"), statement.get("content").unwrap_or(statement)));
+    }
+    match phase {
+        "waiting" => lines.push("run the same command in each of the waiting clusters".into()),
+        "done" => lines.push("to admit a cluster, send `isthmus token create --cluster NAME` to an operator".into()),
+        _ => {}
+    }
+    lines.join("\n")
+}
