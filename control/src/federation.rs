@@ -3,6 +3,7 @@
 pub mod active;
 pub mod exchange;
 pub mod exchange_stream;
+pub mod known_members;
 pub mod own_statements;
 pub mod publish_stream;
 pub mod publisher;

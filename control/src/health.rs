@@ -134,7 +134,10 @@ impl HealthTracker {
             return false;
         }
         let tracked = self.clusters.entry(cluster.clone()).or_insert_with(|| TrackedCluster::new(now));
-        let is_newer = version > tracked.heartbeat.version;
+        // A copy of the cluster may have sent a higher epoch through a tunnel. The member admits no copy, and passes on
+        // only growing versions, so its epoch counts.
+        let ends_copy = via == Via::Member && version.epoch < tracked.heartbeat.version.epoch;
+        let is_newer = ends_copy || version > tracked.heartbeat.version;
         // The copy from the member counts here even if that from a tunnel was faster. After a gap, the time starts anew.
         if via == Via::Member || !heartbeat.federation_up || !tracked.is_heard(now) {
             tracked.only_by_tunnel_since = None;

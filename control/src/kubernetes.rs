@@ -96,8 +96,7 @@ impl Kubernetes {
         let create_ca = || cluster.plugin_ca(config).and_then(|plugin_ca| Authority::open(config, plugin_ca).map(drop));
         ca_secret.sync_to_dir(&config.ca_dir(), || create_ca().map_err(|error| root_cause(&error)), drain).await?;
         let key_file = config.federation_key();
-        let key_secret =
-            SharedSecret::new(&cluster.client, &cluster.namespace, FEDERATION_KEY_SECRET.0, FEDERATION_KEY_SECRET.1);
+        let key_secret = cluster.key_secret();
         let dir = key_file.parent().unwrap_or_else(|| Path::new("."));
         key_secret
             .sync_to_dir(
@@ -133,6 +132,12 @@ impl Kubernetes {
         SharedSecret::new(&self.client, &self.namespace, CA_SECRET, CA_ENTRIES.0)
             .with(CA_ENTRIES.1)
             .with_merge(shared::merge_file)
+    }
+
+    /// Returns the Secret with the federation key.
+    #[must_use]
+    pub fn key_secret(&self) -> SharedSecret {
+        SharedSecret::new(&self.client, &self.namespace, FEDERATION_KEY_SECRET.0, FEDERATION_KEY_SECRET.1)
     }
 
     /// Returns the plugin CA that was found at the start.

@@ -33,6 +33,7 @@ use crate::{
     config::{Config, ObjectSource},
     dashboard::Dashboard,
     error::Error,
+    federation::known_members::KeyStore,
     feed,
     kubernetes::{Kubernetes, Observability},
     metrics::Metrics,
@@ -82,6 +83,8 @@ async fn run_until_drained(config: Config, drain: Drain) -> Result<(), Error> {
     let history = cluster.is_some().then(|| startup.history_source());
     let routes = tonic::service::Routes::new(RateLimitsServer::new(startup.rate_limits()));
     let (reconciler, active_state, exchange) = startup.start_tasks(&mut tasks).await?;
+    let key_store = KeyStore { file: config.federation_key(), secret: cluster.as_ref().map(Kubernetes::key_secret) };
+    tasks.spawn(key_store.record_members(exchange.clone(), drain.clone()));
     let ca = authority.service(cluster.as_ref().map(Kubernetes::token_reviewer));
     let events = cluster.as_ref().map(|cluster| cluster.events(&config, (&mut tasks, &drain)));
     let trust_domain = config.common.cluster.trust_domain(&config.common.mesh);

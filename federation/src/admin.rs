@@ -1,5 +1,5 @@
 //! The HTTP routes of a member on its admin port, which `isthmus` commands use: bootstrap, join, tokens, eject,
-//! addresses, operators, vote, status, backup and restore.
+//! addresses, operators, vote, status, takeover, backup and restore.
 
 use std::{sync::Arc, time::Duration};
 
@@ -20,7 +20,7 @@ use crate::{
     backup,
     error::Refusal,
     join,
-    member::{EjectionStatus, Member},
+    member::{EjectionStatus, Member, TakeoverProgress, TakeoverRequest},
     state::MembershipChange,
 };
 
@@ -28,6 +28,8 @@ use crate::{
 pub type PendingMember = watch::Receiver<Option<Arc<Member>>>;
 
 async fn ready_member(member: &PendingMember) -> Result<Arc<Member>, Refusal> {
+    // A superseded member is about to be replaced, unless the process ends.
+    let _ = member.clone().wait_for(|member| member.as_ref().is_none_or(|member| !member.is_superseded())).await;
     member.borrow().clone().ok_or_else(|| {
         Refusal::new(
             "the member has no certificate yet",
@@ -48,6 +50,8 @@ struct JoinRequest {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct BootstrapRequest {
+    #[serde(default)]
+    force: bool,
     #[serde(default)]
     advertise: Vec<String>,
 }
@@ -79,6 +83,14 @@ struct ClusterRequest {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
+struct EjectRequest {
+    cluster: String,
+    #[serde(default)]
+    force: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
 struct AddressRequest {
     cluster: String,
     addresses: Vec<String>,
@@ -103,6 +115,8 @@ pub fn routes(member: PendingMember) -> Router {
         .route("/operators", post(set_operators))
         .route("/vote", post(transfer_vote))
         .route("/status", get(status))
+        .route("/takeover", post(take_over))
+        .route("/takeover/withdraw", post(withdraw_takeover))
         .route("/backup", get(create_backup))
         .route("/restore", post(restore_backup).layer(DefaultBodyLimit::max(backup::MAX_SIZE)))
         .with_state(member)
@@ -114,7 +128,7 @@ async fn bootstrap(
 ) -> Result<Json<Value>, Refusal> {
     let member = ready_member(&member).await?;
     member.set_default_advertise(request.advertise);
-    member.bootstrap().await?;
+    if request.force { member.force_bootstrap().await } else { member.bootstrap().await }?;
     Ok(Json(json!({ "mesh": member.mesh(), "cluster": member.cluster() })))
 }
 
@@ -153,12 +167,9 @@ async fn revoke_token(
     Ok(Json(json!({ "revoked": request.id })))
 }
 
-async fn eject(
-    State(member): State<PendingMember>,
-    Json(request): Json<ClusterRequest>,
-) -> Result<Json<Value>, Refusal> {
+async fn eject(State(member): State<PendingMember>, Json(request): Json<EjectRequest>) -> Result<Json<Value>, Refusal> {
     let member = ready_member(&member).await?;
-    let (is_local, reason) = match member.eject(&request.cluster).await? {
+    let (is_local, reason) = match member.eject(&request.cluster, request.force).await? {
         EjectionStatus::Committed => (false, String::new()),
         EjectionStatus::Uncommitted(reason) => (true, reason),
     };
@@ -193,6 +204,19 @@ async fn transfer_vote(
     let member = ready_member(&member).await?;
     member.transfer_vote(&request.cluster).await?;
     Ok(Json(json!({ "votes": request.cluster })))
+}
+
+async fn take_over(
+    State(member): State<PendingMember>,
+    Json(request): Json<TakeoverRequest>,
+) -> Result<Json<TakeoverProgress>, Refusal> {
+    ready_member(&member).await?.agree_to_takeover(&request).await.map(Json)
+}
+
+async fn withdraw_takeover(State(member): State<PendingMember>) -> Result<Json<Value>, Refusal> {
+    let member = ready_member(&member).await?;
+    let phase = if member.withdraw_from_takeover().await? { "withdrawn" } else { "none" };
+    Ok(Json(json!({ "cluster": member.cluster(), "phase": phase })))
 }
 
 async fn create_backup(State(member): State<PendingMember>) -> Result<Vec<u8>, Refusal> {
@@ -235,6 +259,7 @@ async fn status(State(member): State<PendingMember>) -> Result<Json<Value>, Refu
         "joined": member.is_joined(), "mesh": member.mesh(), "cluster": member.cluster(),
         "leader": status.leader, "term": status.term, "quorum": status.quorum,
         "changing": status.joint_consensus, "problems": problems,
+        "indispensable": member.check_dispensable().err().map(|refusal| refusal.error),
         "voters": status.voters, "learners": status.learners, "applied": status.applied,
         "sessions": status.sessions, "revision": member.store.revision(), "members": members,
     })))

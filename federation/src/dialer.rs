@@ -55,6 +55,8 @@ const MAX_IPS_OF_NAME: usize = 4;
 /// A connection to a member whose identity is verified.
 pub(crate) struct Connection {
     pub(crate) client: MemberClient<Channel>,
+    /// For the other services of the member.
+    pub(crate) channel: Channel,
     pub(crate) carrier: Carrier,
     /// The address that led to it.
     pub(crate) address: String,
@@ -157,8 +159,8 @@ impl Dialer {
         while let Some(result) = attempts.next().await {
             match result {
                 Ok((channel, round_trip)) => {
-                    let client = MemberClient::new(channel).max_decoding_message_size(MAX_MESSAGE_SIZE);
-                    return Ok(Connection { client, carrier, address: address.to_owned(), round_trip });
+                    let client = MemberClient::new(channel.clone()).max_decoding_message_size(MAX_MESSAGE_SIZE);
+                    return Ok(Connection { client, channel, carrier, address: address.to_owned(), round_trip });
                 }
                 Err(error) => last_error = error,
             }

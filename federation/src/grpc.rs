@@ -2,6 +2,7 @@
 //! watches.
 
 mod exchange;
+mod standing;
 
 use std::{pin::Pin, sync::Arc};
 
@@ -10,8 +11,8 @@ use isthmus_base::grpc::PeerIdentity;
 use isthmus_types::name::SpiffeId;
 use isthmus_wire::{
     federation::{
-        JoinRequest, JoinResponse, PublishResponse, SessionFrame, SignedStatement, WatchEvent, WatchRequest,
-        member_server::Member as MemberService, publish_response::Outcome, session_frame::Body,
+        JoinRequest, JoinResponse, PublishResponse, SessionFrame, SignedStatement, Snapshot, WatchEvent, WatchRequest,
+        member_server::Member as MemberService, publish_response::Outcome, session_frame::Body, watch_event::Event,
     },
     signing::MAX_BATCH,
 };
@@ -38,6 +39,11 @@ impl Service {
             return Ok(());
         }
         Err(Status::permission_denied(format!("{peer} is not the control of this member's cluster")))
+    }
+
+    /// Ends a stream when the member changes its log or finds that it is a copy, so that the caller starts over.
+    fn until_withdrawn<T>(&self, stream: impl Stream<Item = Result<T, Status>> + Send + 'static) -> ResponseStream<T> {
+        Box::pin(stream.take_until(self.0.superseded()).take_until(self.0.found_to_be_copy()))
     }
 
     /// Returns the cluster whose member sent the request.
@@ -75,6 +81,7 @@ impl MemberService for Service {
             let reason = format!("the member of {cluster} calls itself {} of mesh {:?}", hello.cluster, hello.mesh);
             return Err(Status::failed_precondition(reason));
         }
+        self.0.admit(&cluster, &hello).await?;
         self.0.check_hello(&hello)?;
         let hello_out = SessionFrame { id: 0, body: Some(Body::Hello(self.0.hello_to(&cluster))) };
         let (pending, frames_out) = self.0.sessions.prepare(&cluster);
@@ -82,7 +89,7 @@ impl MemberService for Service {
         let session = pending.open(hello.carrier(), hello.wire_max);
         tokio::spawn(async move { member.serve_session(&cluster, session, frames).await });
         let frames_out = futures_util::stream::iter([hello_out]).chain(ReceiverStream::new(frames_out)).map(Ok);
-        Ok(Response::new(Box::pin(frames_out)))
+        Ok(Response::new(self.until_withdrawn(frames_out)))
     }
 
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
@@ -96,6 +103,7 @@ impl MemberService for Service {
         request: Request<Streaming<SignedStatement>>,
     ) -> Result<Response<Self::PublishStream>, Status> {
         self.check_is_control(&request)?;
+        self.0.check_is_original().map_err(|refusal| Status::unavailable(refusal.to_string()))?;
         if !self.0.is_joined() {
             return Err(Status::unavailable(Refusal::not_joined().to_string()));
         }
@@ -106,7 +114,7 @@ impl MemberService for Service {
                 statements.into_iter().flatten().map(|statement| Ok(publish_statement(&member, &statement)));
             stream::iter(responses.collect::<Vec<_>>())
         });
-        Ok(Response::new(Box::pin(responses)))
+        Ok(Response::new(self.until_withdrawn(responses)))
     }
 
     async fn watch(&self, request: Request<WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
@@ -115,11 +123,18 @@ impl MemberService for Service {
             let member = Arc::clone(&self.0);
             return Ok(Response::new(Box::pin(stream::once(async move { Ok(member.own_statements().await) }))));
         }
+        if self.0.is_copy() {
+            // Without other members, control and the gateways of the copy leave the other clusters alone.
+            let members = self.0.store.member(self.0.cluster()).into_iter().collect();
+            let event = Some(Event::Snapshot(Snapshot { members, ..Snapshot::default() }));
+            let events = stream::iter([Ok(WatchEvent { event, ..WatchEvent::default() })]);
+            return Ok(Response::new(Box::pin(events.chain(stream::pending()))));
+        }
         let WatchRequest { revision, history, .. } = request.into_inner();
         let (sender, events) = mpsc::channel(WATCH_QUEUE);
         let member = Arc::clone(&self.0);
         tokio::spawn(async move { watcher::stream_events(&member.store, revision, history, sender).await });
-        Ok(Response::new(Box::pin(ReceiverStream::new(events).map(Ok))))
+        Ok(Response::new(self.until_withdrawn(ReceiverStream::new(events).map(Ok))))
     }
 }
 

@@ -186,7 +186,15 @@ impl LogCheck {
     fn explain_generations(&self, hello: &SessionHello) -> String {
         let local = &self.owner.cluster;
         let other = &hello.cluster;
-        let (restored, earlier) = if hello.generation.is_empty() { (local, other) } else { (other, local) };
+        let is_ahead = hello.raft_id < self.owner.generation.first_raft_id;
+        let (restored, earlier) = if is_ahead { (local, other) } else { (other, local) };
+        if Generation::is_takeover(if is_ahead { &self.owner.generation.id } else { &hello.generation }) {
+            return format!(
+                "{restored} has gone on after a takeover that {earlier} has not followed, so they do not replicate with \
+                 each other: if the administrators have agreed on it, repeat `isthmus federation take-over` in \
+                 {earlier}, or let {earlier} join again; otherwise eject {restored}"
+            );
+        }
         format!(
             "{restored} has restored the federation from a backup, and {earlier} still belongs to the one before; so they \
              do not replicate with each other: if {earlier} is to follow {restored}, stop its federation server, move its \

@@ -1,6 +1,7 @@
 //! A running member: its configuration, sessions, statement store and Raft, and the tasks that join them.
 
 mod addresses;
+mod admission;
 mod background;
 mod bootstrap;
 mod compaction;
@@ -12,15 +13,19 @@ mod intervals;
 mod local_ejection;
 mod own_statements;
 mod propose;
+mod quorum;
 mod raft_membership;
 mod relocate;
 mod requests;
 mod restore;
 mod revoke;
+mod standing;
 mod start;
 mod statements;
 mod status;
+mod succession;
 mod summaries;
+mod takeover;
 mod transfer_vote;
 
 use std::{
@@ -39,7 +44,10 @@ use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::local_ejection::EjectionStatus;
+pub(crate) use self::{
+    local_ejection::EjectionStatus,
+    takeover::{TakeoverProgress, TakeoverRequest},
+};
 use crate::{
     address_hints::AddressHints,
     config::Config,
@@ -113,6 +121,10 @@ pub struct Member {
     incoming_snapshot: IncomingSnapshot,
     lag: Mutex<Lag>,
     started: tokio::sync::Notify,
+    admission: admission::Admission,
+    takeover: Mutex<takeover::Takeover>,
+    /// Cancelled when this member has left a new log to its successor.
+    superseded: tokio_util::sync::CancellationToken,
     drain: Drain,
 }
 
@@ -152,9 +164,13 @@ impl Member {
             incoming_snapshot: IncomingSnapshot::default(),
             lag: Mutex::default(),
             started: tokio::sync::Notify::new(),
+            admission: Default::default(),
+            takeover: Mutex::default(),
+            superseded: Default::default(),
             drain,
         });
         member.load_local_ejections()?;
+        member.load_consent()?;
         member.resume().await?;
         tokio::spawn(details::report_until_joined(Arc::clone(&member)));
         Ok(member)

@@ -12,8 +12,10 @@ use isthmus_base::{
 };
 use isthmus_types::ports;
 use isthmus_wire::MEMBER_ALPN;
-use isthmus_wire::federation::{exchange_server::ExchangeServer, member_server::MemberServer};
-use tokio::sync::watch;
+use isthmus_wire::federation::{
+    exchange_server::ExchangeServer, member_server::MemberServer, standing_server::StandingServer,
+};
+use tokio::{net::TcpListener, sync::watch};
 use tonic::service::Routes;
 
 use crate::{
@@ -49,17 +51,43 @@ async fn run_until_drained(config: Config, drain: Drain) -> Result<(), Error> {
     drain.close_after(DRAIN_GRACE);
     let certificates = admin.certificates();
     tokio::spawn(admin.router(admin::routes(member)).serve(registry, readiness, drain.clone()));
-    let key = federation_key::load_or_create(&config.federation_key)?;
-    let listener = listen::tcp(SocketAddr::new(config.common.address, ports::FEDERATION))?;
+    let address = SocketAddr::new(config.common.address, ports::FEDERATION);
+    let mut key = federation_key::load_or_create(&config.federation_key)?;
+    let mut listener = listen::tcp(address)?;
     let identity = enrolment::enrol(&config.common, &drain).await?;
     certificates.add_leaf(&identity);
-    let member = Member::open(config, identity.clone(), key, drain.clone()).await?;
-    started.send_replace(Some(Arc::clone(&member)));
-    member_ready.set_ready();
+    let mut member_ready = Some(member_ready);
+    // A member ends when it takes a new log, and its successor runs in the same process.
+    loop {
+        let own_drain = Drain::new();
+        own_drain.close_after(DRAIN_GRACE);
+        let member = Member::open(config.clone(), identity.clone(), key, own_drain.clone()).await?;
+        started.send_replace(Some(Arc::clone(&member)));
+        if let Some(member_ready) = member_ready.take() {
+            member_ready.set_ready();
+        }
+        let stop = async {
+            drain.unless_draining(member.superseded()).await;
+            own_drain.trigger().drain(drain.reason().as_deref().unwrap_or("the member takes a new log"));
+            Ok(())
+        };
+        tokio::try_join!(serve(Arc::clone(&member), listener, own_drain.clone()), stop)?;
+        if drain.is_draining() {
+            return Ok(());
+        }
+        key = federation_key::load_or_create(&config.federation_key)?;
+        listener = listen::tcp(address)?;
+    }
+}
+
+/// Serves one member until the drain.
+async fn serve(member: Arc<Member>, listener: TcpListener, drain: Drain) -> Result<(), Error> {
+    let identity = member.identity.clone();
     // A joining cluster has no identity that this mesh trusts yet. Every call but `join` asks for one.
     let tls = tls::server_config(&identity, AllowedPeers::Any, &[MEMBER_ALPN, grpc::ALPN], ClientAuth::Optional);
     let service = MemberServer::new(Service(Arc::clone(&member))).max_decoding_message_size(MAX_MESSAGE_SIZE);
     let routes = Routes::new(service).add_service(ExchangeServer::new(Service(Arc::clone(&member))));
+    let routes = routes.add_service(StandingServer::new(Service(Arc::clone(&member))));
     tokio::select! {
         () = grpc::serve_watched(listener, tls, Some(identity.clone()), grpc::Keepalive::Ping, routes, drain.clone()) => {}
         // Without Raft the member serves no purpose. The process ends with the reason, and is started again.

@@ -170,6 +170,11 @@ impl Sessions {
         Some(self.peers.lock().get(cluster)?.most_recent()?.carrier)
     }
 
+    /// Sends a frame to the member of a cluster, if it is connected.
+    pub(crate) fn send_to(&self, cluster: &str, body: &Body) {
+        self.send_all(|peer, _| peer == cluster, body);
+    }
+
     /// Sends a statement to every connected member.
     pub(crate) fn broadcast(&self, statement: &SignedStatement) {
         self.send_all(|_, _| true, &Body::Delta(statement.clone()));

@@ -99,13 +99,17 @@ pub fn next_step(
 /// Returns the voters of the future. Members are preferred in the given order. Returns `voters` unchanged if too few
 /// members are reachable and have the log.
 fn choose_voters(voters: &BTreeSet<u64>, members: &[(u64, Connectivity)]) -> BTreeSet<u64> {
-    let members = &eligible_voters(members)[..];
+    let mut members = eligible_voters(members);
+    members.sort_by_key(|(_, at)| !at.reachable);
+    let members = members.as_slice();
     let current = |lost: bool| members.iter().filter(move |(id, at)| voters.contains(id) && at.is_lost() == lost);
     let ready_learners = members.iter().filter(|(id, at)| !voters.contains(id) && at.reachable && at.caught_up);
     let count = voter_count(members.len());
     let candidates = current(false).chain(ready_learners).chain(current(true));
     let next: BTreeSet<u64> = candidates.map(|(id, _)| *id).take(count).collect();
-    if next.len() < count { voters.clone() } else { next }
+    // A change that the new voters cannot commit would stop all writes.
+    let reachable = members.iter().filter(|(id, at)| next.contains(id) && at.reachable).count();
+    if next.len() < count || reachable * 2 <= count { voters.clone() } else { next }
 }
 
 /// Returns the members that accept a vote and can all reach each other.
@@ -196,6 +200,13 @@ mod tests {
         assert_eq!(choose_voters(&BTreeSet::from([1]), &members), BTreeSet::from([1]));
         assert_eq!(choose_voters(&BTreeSet::from([1, 2, 3]), &members), BTreeSet::from([1]));
         assert_eq!(choose_voters(&BTreeSet::from([3]), &[declining(3), declining(4)]), BTreeSet::from([3]));
+    }
+
+    #[test]
+    fn a_leaving_leader_does_not_leave_the_vote_to_a_member_that_is_down() {
+        let leaving = (1, Connectivity { declines: true, ..reachable_member(1).1 });
+        let members = [leaving, member(2, false, 5), reachable_member(3)];
+        assert_eq!(choose_voters(&BTreeSet::from([1, 2, 3]), &members), BTreeSet::from([3]));
     }
 
     #[test]

@@ -115,6 +115,14 @@ fn a_disconnected_local_gateway_does_not_change_the_health_of_a_remote_cluster()
 }
 
 #[test]
+fn the_higher_epoch_of_a_copy_does_not_silence_the_original() {
+    let mut health = HealthTracker::from_saved("east".parse().unwrap(), SavedState::new());
+    health.record_heartbeat(&west(), Version { epoch: 3, number: 1 }, &with_member(), Via::Tunnel, 0);
+    assert!(health.record_heartbeat(&west(), Version { epoch: 2, number: 5 }, &with_member(), Via::Member, 1));
+    assert!(health.record_heartbeat(&west(), Version { epoch: 2, number: 6 }, &with_member(), Via::Tunnel, 2));
+}
+
+#[test]
 fn an_old_heartbeat_is_ignored_from_either_source() {
     let mut health = HealthTracker::from_saved("east".parse().unwrap(), SavedState::new());
     assert!(health.record_heartbeat(&west(), Version { epoch: 2, number: 5 }, &with_member(), Via::Member, 0));

@@ -78,6 +78,7 @@ async fn send_events(member: Arc<Member>, out: mpsc::Sender<Result<ExchangeEvent
             Some(call) = calls.recv() => Event::Call(call),
             // The process is about to end. Control keeps the reason, and shows it while the member is away.
             reason = member.raft_stopped() => return slot.send(Err(Status::aborted(reason))),
+            () = member.superseded() => return,
             () = out.closed() => return,
         };
         slot.send(Ok(ExchangeEvent { event: Some(event) }));

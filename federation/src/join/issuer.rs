@@ -136,6 +136,10 @@ pub fn check_request(
         );
         return Err(Refusal::new(error, "upgrade that cluster first, then join again with the same token"));
     }
+    if !request.knows_takeovers && state.takeovers().next().is_some() {
+        let error = format!("this mesh has had a takeover, which the release of {} cannot verify", request.cluster);
+        return Err(Refusal::new(error, "upgrade that cluster to 0.4.0 first, then join again with the same token"));
+    }
     match state.members().find(|member| shares_ca_key(member, request)) {
         None => Ok(()),
         Some(member) => {

@@ -14,7 +14,9 @@ use super::{
     exclusion::share_log_state,
     intervals::{POLL_INTERVAL, STATUS_INTERVAL},
     raft_membership::reconcile_membership,
+    standing::watch_standing,
     summaries::share_summaries,
+    takeover::advance_takeover,
 };
 use crate::{
     batch,
@@ -37,6 +39,8 @@ pub(super) fn spawn(member: &Arc<Member>, events: mpsc::UnboundedReceiver<StateE
     tokio::spawn(send_status(Arc::clone(member)));
     tokio::spawn(send_reachability(Arc::clone(member)));
     tokio::spawn(propose_local_ejections(Arc::clone(member)));
+    tokio::spawn(advance_takeover(Arc::clone(member)));
+    tokio::spawn(watch_standing(Arc::clone(member)));
     tokio::spawn(eject_leaving_members(Arc::clone(member)));
     tokio::spawn(share_log_state(Arc::clone(member)));
     tokio::spawn(share_summaries(Arc::clone(member)));
@@ -44,7 +48,7 @@ pub(super) fn spawn(member: &Arc<Member>, events: mpsc::UnboundedReceiver<StateE
 }
 
 async fn handle_state_events(member: Arc<Member>, mut events: mpsc::UnboundedReceiver<StateEvent>) {
-    while let Some(event) = events.recv().await {
+    while let Some(Some(event)) = member.drain.unless_draining(events.recv()).await {
         member.handle_state_event(event);
     }
 }

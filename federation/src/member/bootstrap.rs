@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use isthmus_base::{disk, federation_key::KnownMembers};
 use prost::Message;
 
 use super::{Member, MemberIdentity};
@@ -19,8 +20,36 @@ impl Member {
     /// Starts a new mesh with this member as the first. Its cluster becomes the operator.
     ///
     /// # Errors
-    /// Fails if the member belongs to a mesh already, or if its disk fails.
+    /// Fails if the member or its cluster belongs to a mesh already, or if its disk fails.
     pub async fn bootstrap(self: &Arc<Self>) -> Result<(), Refusal> {
+        if !self.is_joined() {
+            self.check_had_no_mesh()?;
+        }
+        self.force_bootstrap().await
+    }
+
+    /// Checks that control has not recorded other members for this federation key.
+    pub(super) fn check_had_no_mesh(&self) -> Result<(), Refusal> {
+        let cluster = self.cluster();
+        let file = self.config.federation_key.with_file_name(KnownMembers::FILE);
+        let others = match disk::load_versioned::<KnownMembers>(file, KnownMembers::VERSION) {
+            Ok(Some(known)) if known.key.0 == self.key.public() => known.clusters.join(", "),
+            Ok(_) => return Ok(()),
+            // A damaged file still shows that there was a mesh.
+            Err(_) => "other clusters".to_owned(),
+        };
+        Err(Refusal::new(
+            format!("{cluster} belongs to a mesh with {others}, but its federation member has lost its state"),
+            format!(
+                "join again with a token of an operator. If the others have no quorum or no operator, first run \
+                 `isthmus federation take-over --lost-state {cluster}` in each of them. If no member has its state, \
+                 use `isthmus federation restore`, or start a new mesh with `isthmus bootstrap --force`"
+            ),
+        ))
+    }
+
+    /// As [`Member::bootstrap`], even if the cluster has belonged to another mesh.
+    pub(crate) async fn force_bootstrap(self: &Arc<Self>) -> Result<(), Refusal> {
         let _guard = self.adoption_lock.lock().await;
         if self.is_joined() {
             let remedy = "use `isthmus token create` to join other clusters to it";

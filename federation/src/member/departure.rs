@@ -28,10 +28,7 @@ impl Member {
         let mut others = self.store.members();
         others.retain(|record| !record.ejected && record.cluster != cluster);
         let Some(own) = self.store.member(cluster).filter(|_| !others.is_empty()) else { return Ok(true) };
-        if !others.iter().any(|record| record.operator) {
-            let remedy = "name another one first, with `isthmus cluster operators NAME`";
-            return Err(Refusal::new(format!("{cluster} is the last operator of this mesh"), remedy));
-        }
+        self.check_other_operator()?;
         let is_heard = others.iter().any(|record| record.operator && self.sessions.knows_declining(&record.cluster));
         if !self.is_leaving(cluster) {
             self.change_membership(MembershipChange::leave(cluster, own.raft_id)).await?;
@@ -65,7 +62,7 @@ pub(super) async fn eject_leaving_members(member: Arc<Member>) {
         let ready: BTreeSet<_> = clusters.filter(is_ready).collect();
         // An ejection ends the member's sessions, so the member first gets one interval to learn that it may go.
         for cluster in ready.intersection(&earlier) {
-            if let Err(refusal) = member.eject(cluster).await {
+            if let Err(refusal) = member.eject(cluster, false).await {
                 tracing::debug!(%refusal, cluster, "a leaving cluster is not ejected yet");
             }
         }

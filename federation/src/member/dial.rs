@@ -30,7 +30,7 @@ pub(super) async fn dial_members(member: Arc<Member>) {
             }
             dialling.insert(record.cluster.clone(), tokio::spawn(dial_member(Arc::clone(&member), record.cluster)));
         }
-        if member.drain.unless_draining(sleep(POLL_INTERVAL)).await.is_none() {
+        if member.drain.unless_draining(sleep(POLL_INTERVAL)).await.is_none() || member.is_copy() {
             dialling.values().for_each(JoinHandle::abort);
             return;
         }
@@ -92,13 +92,16 @@ impl Member {
         cluster: &str,
         connection: &mut Connection,
     ) -> Result<(SessionHandle, Streaming<SessionFrame>), Status> {
+        self.check_is_original().map_err(|refusal| Status::unavailable(refusal.error))?;
         let (pending, frames) = self.sessions.prepare(cluster);
         let hello = SessionHello { carrier: connection.carrier.into(), ..self.hello_to(cluster) };
         let hello = SessionFrame { id: 0, body: Some(Body::Hello(hello)) };
         let call = connection.client.session(tokio_stream::once(hello).chain(ReceiverStream::new(frames)));
         let received = tokio::time::timeout(HELLO_TIMEOUT, receive_hello(call)).await;
-        let (hello, frames) =
-            received.map_err(|_| Status::deadline_exceeded("the member does not answer the hello"))??;
+        let (hello, frames) = received
+            .map_err(|_| Status::deadline_exceeded("the member does not answer the hello"))?
+            .inspect_err(|refusal| self.handle_refusal(refusal))?;
+        self.admit(cluster, &hello).await?;
         self.check_hello(&hello)?;
         Ok((pending.open(connection.carrier, hello.wire_max), frames))
     }

@@ -61,6 +61,7 @@ impl Member {
             log: self.log_state(),
             remembered: self.log_check.get().and_then(|check| check.remembered(cluster)),
             generation: self.generation().id,
+            process: self.admission.process,
             ..SessionHello::default()
         }
     }

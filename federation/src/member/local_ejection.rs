@@ -31,11 +31,20 @@ impl Member {
     /// Ejects a cluster from the mesh. Without a quorum, ejects it locally until the log has it.
     ///
     /// # Errors
-    /// Fails if there is no such member, if the local cluster is not an operator, or if the disk fails.
-    pub(crate) async fn eject(&self, cluster: &str) -> Result<EjectionStatus, Refusal> {
+    /// Fails if there is no such member, if the local cluster is not an operator, or if the disk fails. Without `force`,
+    /// it also fails if the quorum needs that member.
+    pub(crate) async fn eject(&self, cluster: &str, force: bool) -> Result<EjectionStatus, Refusal> {
         let member = self.with_state(|state| state.member(cluster).cloned())?;
         let unknown = || Refusal::new(format!("{cluster} is not a member of this mesh"), "check `isthmus clusters`");
         let member = member.filter(|member| !member.ejected).ok_or_else(unknown)?;
+        if cluster == self.cluster() {
+            self.check_other_operator()?;
+        }
+        if self.is_operator() && !force {
+            self.check_quorum_without(cluster).map_err(|Refusal { error, remedy }| {
+                Refusal::new(error, format!("{remedy}; to cut off a compromised cluster at once, add --force"))
+            })?;
+        }
         let key = Blob(member.federation_key);
         let change = MembershipChange::Eject { cluster: cluster.to_owned(), key: key.clone() };
         let refusal = match self.change_membership(change).await {
@@ -94,7 +103,10 @@ impl Member {
         }
         let is_operator = self.is_operator();
         for (cluster, key) in waiting {
-            if !is_operator {
+            // A takeover or a snapshot has brought the ejection.
+            if self.with_state(|state| state.is_ejected(&key)).unwrap_or(false) {
+                self.remove_local_ejection(&cluster);
+            } else if !is_operator {
                 tracing::warn!(cluster, "local ejection reverted: this cluster is no longer an operator of the mesh");
                 self.store.set_local_ejection(&cluster, None);
                 self.remove_local_ejection(&cluster);

@@ -59,6 +59,10 @@ impl Member {
                     self.handle_delta(cluster, &session, &statement);
                     continue;
                 }
+                Body::Agreement(agreement) => {
+                    self.handle_agreement(cluster, &agreement);
+                    continue;
+                }
                 Body::History(history) => {
                     self.merge_history(cluster, &history);
                     continue;
@@ -138,6 +142,7 @@ impl Member {
                 self.handle_summary_part(from, &part);
                 Some(Body::SummaryPartReceived(Done {}))
             }
+            Body::Rival(process) => Some(self.answer_rival(process)),
             Body::Ping(_) => Some(Body::Pong(Done {})),
             Body::ControlCall(call) => Some(Body::ControlResponse(self.controls.call(from, call).await)),
             _ => None,

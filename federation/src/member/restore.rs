@@ -4,15 +4,17 @@
 
 use std::{sync::Arc, time::SystemTime};
 
+use futures_util::future::join_all;
 use isthmus_wire::federation::{MemberRecord, MembershipHistory, SessionFrame, session_frame::Body};
 use prost::Message;
 
-use super::{Member, MemberIdentity};
+use super::Member;
 use crate::{
     backup,
     error::Refusal,
     session::SessionHandle,
-    state::{Blob, Command, MembershipChange, State},
+    state::{Blob, Command, State},
+    store::StatementStore,
     token,
 };
 
@@ -22,12 +24,7 @@ impl Member {
     /// # Errors
     /// Fails if this member belongs to no mesh.
     pub(crate) fn backup(&self) -> Result<Vec<u8>, Refusal> {
-        let mut state = self.with_state(State::clone)?;
-        let statements = self.store.statements().iter().map(|statement| Blob(statement.encode_to_vec())).collect();
-        state.apply(Command::Statements { statements });
-        for (cluster, key) in self.local_ejections.lock().clone() {
-            state.apply(MembershipChange::Eject { cluster, key }.sign(&self.mesh(), self.cluster(), &self.key));
-        }
+        let state = self.with_known_statements(self.known_membership()?);
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
         backup::encode(&state, self.cluster(), now).map_err(|error| {
             Refusal::new(format!("the backup cannot be written: {error}"), "see the log of the member")
@@ -38,37 +35,70 @@ impl Member {
     /// that have to join it.
     ///
     /// # Errors
-    /// Fails if this member belongs to a mesh, if the backup is damaged or of another mesh, or if the local cluster is not
-    /// an operator in it.
+    /// Fails, and changes nothing, if the federation has a quorum, or if the backup is damaged or does not have the local
+    /// cluster with its key.
     pub(crate) async fn restore(self: &Arc<Self>, file: &[u8]) -> Result<Vec<String>, Refusal> {
         let _guard = self.adoption_lock.lock().await;
-        if self.is_joined() {
-            let error = format!("this member already belongs to mesh {}", self.mesh());
-            let remedy = "if its voters are lost for good, stop the federation server, move its state directory away, start \
-                          it, and restore the backup then; otherwise no restore is needed";
-            return Err(Refusal::new(error, remedy));
+        self.check_is_original()?;
+        if self.reaches_majority() {
+            let error = format!("this member already belongs to mesh {}, which has a quorum", self.mesh());
+            return Err(Refusal::new(error, "no restore is needed"));
         }
         let mut state = backup::decode(file)?;
         let record = self.check_restorable(&state)?;
+        if self.is_joined() {
+            // What this member has learned since the backup must not be lost.
+            let statements = state.all_statements().map(|statement| Blob(statement.encode_to_vec())).collect();
+            let known = self.known_membership()?;
+            state = known.merged_with(state.membership_history()).unwrap_or(known);
+            state.apply(Command::Statements { statements });
+        }
+        self.check_no_operator_objects(&state).await?;
+        let members = state.members().filter(|member| !member.ejected && member.cluster != self.cluster());
+        let waiting: Vec<_> = members.map(|member| member.cluster.clone()).collect();
         let failed =
             |error: String| Refusal::new(format!("the backup is not restored: {error}"), "see the log of the member");
-        let generation = token::to_hex(&token::random_bytes(8)?);
-        state.begin_generation(record, generation, &self.key).map_err(failed)?;
-        let members = state.members().filter(|member| !member.ejected && member.cluster != self.cluster());
-        let waiting = members.map(|member| member.cluster.clone()).collect();
-        let identity = MemberIdentity {
-            raft_id: state.member(self.cluster()).map(|member| member.raft_id).unwrap_or_default(),
-            mesh: state.mesh().to_owned(),
-            members: state.members().map(|member| Blob(member.encode_to_vec())).collect(),
-            membership_history: state.membership_history().to_vec(),
-        };
-        self.adopt(identity, Some(state)).await.map_err(|error| failed(error.to_string()))?;
-        if let Some(raft) = self.raft() {
-            // It is the only voter, so nobody else can be elected.
-            raft.trigger().elect(false).await.map_err(|error| failed(error.to_string()))?;
+        if state.member(self.cluster()).is_some_and(|member| member.operator) {
+            // Earlier releases can join a generation that an operator has begun.
+            let generation = token::to_hex(&token::random_bytes(8)?);
+            state.begin_generation(record, generation, &self.key).map_err(failed)?;
+        } else {
+            let plan = state.plan_takeover(&[], &waiting, &[]).map_err(failed)?;
+            let agreement = state.agree(&plan, record, &self.key).map_err(failed)?;
+            state.take_over(plan, vec![agreement], &self.key).map_err(failed)?;
+        }
+        let identity = self.identity_in(&state);
+        if self.is_joined() {
+            self.replace_log(identity, Some(state))?;
+        } else {
+            self.adopt(identity, Some(state)).await.map_err(|error| failed(error.to_string()))?;
         }
         tracing::warn!(?waiting, "the federation is restored from a backup; the other clusters have to join it");
         Ok(waiting)
+    }
+
+    /// Checks that no other operator goes on with the mesh, which a restore would split.
+    async fn check_no_operator_objects(&self, state: &State) -> Result<(), Refusal> {
+        let store = StatementStore::default();
+        store.load_state(state);
+        let mut questions = vec![];
+        for record in state.members().filter(|member| member.operator && member.cluster != self.cluster()) {
+            let mut addresses = store.gateway_addresses(&record.cluster).gateways;
+            addresses.tcp.extend_from_slice(&record.addresses);
+            let roots = store.roots(record);
+            questions.push(async move { (&record.cluster, self.ask_standing(record, roots, &addresses).await) });
+        }
+        for (operator, answer) in join_all(questions).await {
+            let Some(answer) = answer else { continue };
+            if let Some(refusal) = self.dismissal(operator, answer.verdict()) {
+                return Err(refusal);
+            }
+            if answer.quorum {
+                let error = format!("the federation has a quorum in {operator}, so a restore would split the mesh");
+                return Err(Refusal::new(error, format!("join again with a token of {operator}")));
+            }
+        }
+        Ok(())
     }
 
     /// Returns the join entry with which the local cluster begins a generation.
@@ -79,17 +109,15 @@ impl Member {
             let error = format!("the backup is of mesh {:?}, and this cluster is configured for {mesh}", state.mesh());
             return Err(Refusal::new(error, "use a backup of this mesh"));
         }
-        let operators: Vec<_> = state.members().filter(|member| member.operator && !member.ejected).collect();
-        let Some(earlier) = operators.iter().find(|member| member.cluster == cluster) else {
-            let names: Vec<_> = operators.iter().map(|member| member.cluster.as_str()).collect();
-            let error = format!("{cluster} is not an operator of the mesh in the backup");
-            return Err(Refusal::new(error, format!("restore it in one of these clusters: {}", names.join(", "))));
+        let Some(earlier) = state.member(cluster).filter(|member| !member.ejected) else {
+            let error = format!("{cluster} is not a member of the mesh in the backup");
+            return Err(Refusal::new(error, "restore it in a cluster that was a member then"));
         };
         if earlier.federation_key != self.key.public() {
             let error = format!("{cluster} has another federation key than in the backup");
             return Err(Refusal::new(
                 error,
-                "restore its federation key first, or restore the backup in another operator cluster",
+                "restore its federation key first, or restore the backup in another cluster",
             ));
         }
         let mut record = self.local_record(cluster, 0);
@@ -118,6 +146,7 @@ impl Member {
         let changes: Result<Vec<Command>, _> =
             history.changes.iter().map(|change| serde_json::from_slice(change)).collect();
         let Ok(changes) = changes else { return };
+        self.handle_survivors_history(from, &changes);
         if !self.is_operator() {
             return;
         }

@@ -11,6 +11,7 @@ use super::{Member, MemberIdentity, background, exclusion::CheckedSessions};
 use crate::{
     error::{Error, Refusal},
     log_check::{LogCheck, Owner},
+    problems::Kind,
     raft::{
         self, Node, Raft,
         log::Log,
@@ -45,7 +46,19 @@ impl Member {
     /// Continues with the identity on disk, if there is one.
     pub(super) async fn resume(self: &Arc<Self>) -> Result<(), Error> {
         let identity = disk::load_and_migrate::<MemberIdentity>(self.file("member.json"), FORMAT_VERSION);
-        let Some(identity) = identity.map_err(Error::from_state_file)? else { return Ok(()) };
+        match (identity.map_err(Error::from_state_file)?, self.load_succession()?) {
+            (stored, Some(succession)) => self.succeed(succession, stored).await,
+            (Some(identity), None) => self.resume_as(identity).await,
+            (None, None) => {
+                if let Err(problem) = self.check_had_no_mesh() {
+                    self.problems.raise(Kind::LostMesh, self.cluster(), problem);
+                }
+                Ok(())
+            }
+        }
+    }
+
+    pub(super) async fn resume_as(self: &Arc<Self>, identity: MemberIdentity) -> Result<(), Error> {
         let storage = self.open_storage(&identity, false)?;
         self.start(identity, storage).await?;
         self.finish_bootstrap()
@@ -110,6 +123,7 @@ impl Member {
         machine.with_state(|state| self.store.load_state(state));
         self.update_trust();
         let _ = self.raft.set((raft, machine, identity));
+        self.problems.clear(Kind::LostMesh, self.cluster());
         background::spawn(self, changes);
         self.started.notify_waiters();
         Ok(())

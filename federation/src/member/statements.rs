@@ -63,7 +63,6 @@ impl Member {
             StateEvent::SnapshotInstalled => machine.with_state(|state| self.store.load_state(state)),
             StateEvent::Changed(Change::Member(record)) => {
                 if record.ejected {
-                    self.sessions.close(&record.cluster);
                     self.on_ejection_committed(&record.cluster);
                 }
                 self.store.update_member(&self.mesh(), record);
@@ -84,6 +83,7 @@ impl Member {
 
     /// Trusts the current roots of all members, each for its own trust domain, and no others.
     pub(super) fn update_trust(&self) {
+        self.close_outdated_sessions();
         let has_roots_from_control = self.has_roots_from_control.lock();
         let mut trust = TrustRoots::new();
         for record in self.store.members().into_iter().filter(|record| !record.ejected) {

@@ -26,7 +26,7 @@ impl Member {
 
     /// Returns true if this member replicates with the one that has this Raft id. A reinstalled cluster has another id.
     pub(super) fn is_reachable(&self, id: u64, cluster: &str) -> bool {
-        let is_current = self.store.members().iter().any(|record| record.cluster == cluster && record.raft_id == id);
+        let is_current = self.store.member(cluster).is_some_and(|record| record.raft_id == id);
         let is_local = cluster == self.cluster() && self.local_exclusion().is_none();
         is_current && (is_local || self.replicates_with(cluster))
     }
@@ -38,6 +38,12 @@ impl Member {
             (cluster, reachable)
         };
         membership.get_joint_config().iter().map(|set| set.iter().map(voter).collect()).collect()
+    }
+
+    /// Returns true if this member reaches enough voters for a quorum, even if they have no leader yet.
+    pub(super) fn reaches_majority(&self) -> bool {
+        let Some(raft) = self.raft() else { return false };
+        set_without_majority(&self.voter_sets(raft_metrics(raft).membership_config.membership())).is_none()
     }
 
     /// Returns the status of the federation as this member sees it.
@@ -108,7 +114,8 @@ fn explain_write_failure(sets: &[VoterSet], leader: Option<&str>, local_cluster:
             format!(
                 "no quorum{when}: {reachable} of {all} voters can be reached from {local_cluster} ({unreachable} cannot)"
             ),
-            "traffic is not affected; start one of the missing voters, then try again",
+            "traffic is not affected; start one of the missing voters, then try again; if they or their volumes are lost \
+             for good, use `isthmus federation take-over`",
         );
     }
     let error = leader.map_or_else(

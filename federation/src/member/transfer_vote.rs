@@ -25,11 +25,17 @@ impl Member {
             let error = format!("this mesh has {} voters, which the leader chooses", voters.len());
             return Err(Refusal::new(error, "a vote can be transferred only in a mesh of two clusters"));
         };
+        if !self.reaches_majority() {
+            return Err(self.write_failure());
+        }
         if holder != self.cluster() {
             return Err(Refusal::new(
                 format!("{holder} has the vote"),
                 format!("send the command to it: --at {holder}, or on Kubernetes the --context of {holder}"),
             ));
+        }
+        if self.is_leaving(cluster) {
+            return Err(Refusal::new(format!("{cluster} is leaving the mesh"), "choose a cluster that stays"));
         }
         if self.store.declines_vote(cluster) {
             let remedy = "run `isthmus host start --vote` there, or remove its property voter.isthmus.dev";

@@ -58,6 +58,7 @@ impl SessionHandle {
         match frame.body? {
             response @ (Body::RaftResponse(_)
             | Body::ProposeResponse(_)
+            | Body::RivalResponse(_)
             | Body::SummaryPartReceived(_)
             | Body::ControlResponse(_)
             | Body::Pong(_)) => {

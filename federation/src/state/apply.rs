@@ -162,7 +162,10 @@ impl State {
     fn check_operator(&self, author: &str) -> Result<(), String> {
         match self.active_member(author) {
             Ok(record) if record.operator => Ok(()),
-            _ => Err(format!("{author} is not an operator of this mesh; send the request to an operator")),
+            _ => Err(format!(
+                "{author} is not an operator of this mesh; send the request to an operator, or if all are lost \
+                 for good, use `isthmus federation take-over`"
+            )),
         }
     }
 }

@@ -4,6 +4,7 @@
 mod carriers;
 mod departures;
 mod moves;
+mod takeovers;
 
 use std::{
     fmt::Debug,
@@ -29,7 +30,7 @@ use isthmus_base::{
 use isthmus_federation::{Config, Timing, admin, grpc::Service, member::Member};
 use isthmus_wire::{
     MAX_SUMMARY_SIZE,
-    federation::{SignedSummary, member_server::MemberServer},
+    federation::{SignedSummary, member_server::MemberServer, standing_server::StandingServer},
     signing::FederationKey,
 };
 use rcgen::{BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, SanType};
@@ -116,6 +117,7 @@ impl Cluster {
             let member = Member::open(self.config(), self.identity.clone(), key, drain.clone()).await.unwrap();
             let tls = tls::server_config(&self.identity, AllowedPeers::Any, &[ALPN, grpc::ALPN], ClientAuth::Optional);
             let routes = tonic::service::Routes::new(MemberServer::new(Service(Arc::clone(&member))));
+            let routes = routes.add_service(StandingServer::new(Service(Arc::clone(&member))));
             tokio::spawn(grpc::serve(listen::tcp(self.address).unwrap(), tls, routes, drain));
             member
         });

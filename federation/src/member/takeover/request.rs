@@ -1,0 +1,156 @@
+//! What an administrator asks for with `isthmus federation take-over`, and how far it has come.
+
+use std::collections::BTreeSet;
+
+use isthmus_base::wall_clock::unix_ms;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::Consent;
+use crate::{
+    error::Refusal,
+    member::Member,
+    state::{Plan, State},
+};
+
+/// The time in which the other survivors have to agree. Their administrators may be in other time zones.
+const CONSENT_LIFETIME_MS: u64 = 24 * 3600 * 1000;
+
+/// An administrator's agreement. Repeating it only renews it.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct TakeoverRequest {
+    lost: Vec<String>,
+    lost_state: Vec<String>,
+    operators: Vec<String>,
+    force: bool,
+    dry_run: bool,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+enum Phase {
+    /// This cluster has not agreed.
+    Planned,
+    /// Other survivors have yet to agree.
+    Waiting,
+    /// All have agreed, and the new log has no leader yet.
+    Starting,
+    /// The new log accepts writes.
+    Done,
+}
+
+/// How far a takeover has come.
+#[derive(Serialize)]
+pub(crate) struct TakeoverProgress {
+    phase: Phase,
+    cluster: String,
+    lost: Vec<String>,
+    lost_state: Vec<String>,
+    survivors: Vec<String>,
+    operators: BTreeSet<String>,
+    /// The survivors whose agreement is missing, each with the reason.
+    waiting_for: Vec<Value>,
+    /// The operations and failover policies of the lost clusters, which end with them.
+    ending: Vec<Value>,
+}
+
+impl Member {
+    /// Agrees to a takeover in the name of this cluster.
+    ///
+    /// # Errors
+    /// Fails if a name is wrong, a lost cluster is connected, or a survivor runs a release without takeovers.
+    pub(crate) async fn agree_to_takeover(&self, request: &TakeoverRequest) -> Result<TakeoverProgress, Refusal> {
+        let _guard = self.adoption_lock.lock().await;
+        let state = self.merged_membership()?;
+        if let Some(plan) = self.carried_out(&state, request) {
+            return Ok(self.progress(if self.status().quorum { Phase::Done } else { Phase::Starting }, plan));
+        }
+        let wrong = |reason: String| Refusal::new(reason, "check the names with `isthmus federation status`");
+        if request.lost.is_empty() && request.lost_state.is_empty() {
+            return Err(wrong("no cluster is named as lost".into()));
+        }
+        if request.lost.iter().chain(&request.lost_state).any(|cluster| cluster == self.cluster()) {
+            let error = format!("the command was sent to {}, which it names as lost", self.cluster());
+            return Err(Refusal::new(error, "send it to a surviving cluster, with --context or --at"));
+        }
+        let plan = state.plan_takeover(&request.lost, &request.lost_state, &request.operators).map_err(wrong)?;
+        let own = state.agree(&plan, self.local_record(self.cluster(), 0), &self.key).map_err(wrong)?;
+        let consent = Consent { plan: plan.clone(), expires_ms: unix_ms() + CONSENT_LIFETIME_MS, force: request.force };
+        self.check_is_original()?;
+        self.check_absent(&consent)?;
+        self.check_releases(&plan)?;
+        let agreements = self.current_agreements();
+        let missing = |cluster: &String| {
+            let reason = match agreements.get(cluster) {
+                Some(other) if other.plan == own.plan => return None,
+                Some(_) => "has agreed to a takeover with other clusters or operators",
+                None if self.sessions.is_connected(cluster) => "has not agreed yet",
+                None => "is not connected",
+            };
+            Some(json!({ "cluster": cluster, "reason": reason }))
+        };
+        let waiting_for: Vec<_> =
+            plan.survivors.keys().filter(|one| *one != self.cluster()).filter_map(missing).collect();
+        if request.dry_run {
+            return Ok(TakeoverProgress { waiting_for, ..self.progress(Phase::Planned, plan) });
+        }
+        self.store_consent(Some(consent.clone()))?;
+        if !self.is_superseded() {
+            self.pursue(&consent)?;
+        }
+        let phase = if waiting_for.is_empty() || self.is_superseded() { Phase::Starting } else { Phase::Waiting };
+        Ok(TakeoverProgress { waiting_for, ..self.progress(phase, plan) })
+    }
+
+    /// Withdraws the agreement of this cluster. Returns false if there was none.
+    ///
+    /// # Errors
+    /// Fails if the disk does.
+    pub(crate) async fn withdraw_from_takeover(&self) -> Result<bool, Refusal> {
+        let _guard = self.adoption_lock.lock().await;
+        let had_agreed = self.consent().is_some() && !self.is_superseded();
+        self.store_consent(None).map(|()| had_agreed)
+    }
+
+    /// Returns the last takeover if the request asks for it, and none of its absent clusters has joined since.
+    fn carried_out(&self, state: &State, request: &TakeoverRequest) -> Option<Plan> {
+        let plan = state.takeovers().next()?;
+        let first_raft_id = self.generation().first_raft_id;
+        let is_absent = |cluster: &String| state.member(cluster).is_some_and(|member| member.raft_id < first_raft_id);
+        let is_same = plan.lost.keys().eq(BTreeSet::from_iter(&request.lost))
+            && plan.lost_state.keys().eq(BTreeSet::from_iter(&request.lost_state))
+            && (request.operators.is_empty() || plan.operators.iter().eq(BTreeSet::from_iter(&request.operators)))
+            && request.lost.iter().chain(&request.lost_state).all(is_absent);
+        is_same.then_some(plan)
+    }
+
+    fn check_releases(&self, plan: &Plan) -> Result<(), Refusal> {
+        let is_old = |cluster: &&String| self.sessions.is_connected(cluster) && !self.sessions.knows_declining(cluster);
+        let Some(cluster) = plan.survivors.keys().find(is_old) else { return Ok(()) };
+        Err(Refusal::new(
+            format!("{cluster} runs a release before 0.4.0, which cannot follow a takeover"),
+            "upgrade it, which needs no quorum, and then try again",
+        ))
+    }
+
+    fn progress(&self, phase: Phase, plan: Plan) -> TakeoverProgress {
+        let of_lost = self.store.statements().into_iter().filter(|one| plan.lost.contains_key(&one.cluster));
+        let ending = of_lost.filter(|one| one.key.starts_with("verb/") || one.key.starts_with("failover-policy/"));
+        let ending = ending.map(|statement| {
+            let content = serde_json::from_slice::<Value>(&statement.content).ok();
+            json!({ "cluster": statement.cluster, "key": statement.key, "content": content })
+        });
+        let ending = ending.collect();
+        TakeoverProgress {
+            phase,
+            cluster: self.cluster().to_owned(),
+            lost: plan.lost.into_keys().collect(),
+            lost_state: plan.lost_state.into_keys().collect(),
+            survivors: plan.survivors.into_keys().collect(),
+            operators: plan.operators,
+            waiting_for: vec![],
+            ending,
+        }
+    }
+}
