@@ -35,7 +35,7 @@ pub struct LwwMap<T = Content> {
     entries: BTreeMap<String, (Version, Option<T>)>,
     /// The version at which the current epoch began.
     epoch: Version,
-    /// The keys that the current epoch began with.
+    /// The keys that the current epoch began with, and that have no entry yet. Other keys would be in memory twice.
     keys: BTreeSet<String>,
     /// The highest version of any statement.
     highest: Version,
@@ -61,10 +61,11 @@ impl<T> LwwMap<T> {
     fn set(&mut self, key: &str, version: Version, value: Option<T>) -> Outcome {
         let known = self.entries.get(key).map(|(known, _)| *known);
         // Written before the current epoch, which does not have the key any more.
-        let is_outdated = version.epoch < self.epoch.epoch && !self.keys.contains(key);
+        let is_outdated = version.epoch < self.epoch.epoch && known.is_none() && !self.keys.contains(key);
         if is_outdated || known.is_some_and(|known| known >= version) {
             return Outcome::Stale;
         }
+        self.keys.remove(key);
         self.entries.insert(key.to_owned(), (version, value));
         self.highest = self.highest.max(version);
         Outcome::Applied
@@ -74,8 +75,9 @@ impl<T> LwwMap<T> {
         if version <= self.epoch {
             return Outcome::Stale;
         }
-        let keys: BTreeSet<String> = keys.into_iter().collect();
+        let mut keys: BTreeSet<String> = keys.into_iter().collect();
         self.entries.retain(|key, (written, _)| written.epoch >= version.epoch || keys.contains(key));
+        keys.retain(|key| !self.entries.contains_key(key));
         self.epoch = version;
         self.keys = keys;
         self.highest = self.highest.max(version);
