@@ -145,7 +145,13 @@ impl Dialer {
         loop {
             match self.attempt(carrier, address).await {
                 Ok(connection) => return connection,
-                Err(error) => errors.insert(carrier, address, tls::explain(&error)),
+                Err(error) => {
+                    // TLS reports a refused certificate as invalid data.
+                    if error.kind() == io::ErrorKind::InvalidData {
+                        errors.note_refusal();
+                    }
+                    errors.insert(carrier, address, tls::explain(&error));
+                }
             }
             sleep(backoff.next()).await;
         }

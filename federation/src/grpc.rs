@@ -11,8 +11,9 @@ use isthmus_base::grpc::PeerIdentity;
 use isthmus_types::name::SpiffeId;
 use isthmus_wire::{
     federation::{
-        JoinRequest, JoinResponse, PublishResponse, SessionFrame, SignedStatement, Snapshot, WatchEvent, WatchRequest,
-        member_server::Member as MemberService, publish_response::Outcome, session_frame::Body, watch_event::Event,
+        Introduction, JoinRequest, JoinResponse, PublishResponse, SessionFrame, SignedStatement, Snapshot, WatchEvent,
+        WatchRequest, member_server::Member as MemberService, publish_response::Outcome, session_frame::Body,
+        watch_event::Event,
     },
     signing::MAX_BATCH,
 };
@@ -22,8 +23,8 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::{error::Refusal, join, member::Member, store::Ingested, watcher};
 
-/// The number of events that can wait for a watcher's connection.
-const WATCH_QUEUE: usize = 256;
+/// The number of events that can wait for a watcher's connection. One may have all statements of a cluster.
+const WATCH_QUEUE: usize = 16;
 
 /// The gRPC service of a member.
 pub struct Service(pub Arc<Member>);
@@ -98,6 +99,10 @@ impl MemberService for Service {
         response.map(Response::new).map_err(|refusal| Status::failed_precondition(refusal.to_string()))
     }
 
+    async fn introduce(&self, request: Request<Introduction>) -> Result<Response<Introduction>, Status> {
+        Ok(Response::new(self.0.answer_introduction(request.get_ref())))
+    }
+
     async fn publish(
         &self,
         request: Request<Streaming<SignedStatement>>,
@@ -130,10 +135,11 @@ impl MemberService for Service {
             let events = stream::iter([Ok(WatchEvent { event, ..WatchEvent::default() })]);
             return Ok(Response::new(Box::pin(events.chain(stream::pending()))));
         }
-        let WatchRequest { revision, history, .. } = request.into_inner();
+        let WatchRequest { accepts_parts, revision, history, .. } = request.into_inner();
         let (sender, events) = mpsc::channel(WATCH_QUEUE);
         let member = Arc::clone(&self.0);
-        tokio::spawn(async move { watcher::stream_events(&member.store, revision, history, sender).await });
+        let parts_for = accepts_parts.then(|| member.cluster().to_owned());
+        tokio::spawn(async move { watcher::stream(&member.store, revision, history, parts_for, sender).await });
         Ok(Response::new(self.until_withdrawn(ReceiverStream::new(events).map(Ok))))
     }
 }
@@ -147,6 +153,8 @@ fn publish_statement(member: &Member, statement: &SignedStatement) -> PublishRes
         Outcome::Refused(format!("{} cannot publish statements of {}", member.cluster(), statement.cluster))
     } else if key != "lease" && highest.epoch > epoch {
         Outcome::HigherEpoch(highest.epoch)
+    } else if let Some(used) = member.reused_epoch().filter(|used| *used >= epoch) {
+        Outcome::HigherEpoch(used)
     } else {
         match member.publish(statement) {
             Ingested::Applied | Ingested::Stale | Ingested::Deferred => Outcome::Accepted(true),

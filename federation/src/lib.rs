@@ -18,6 +18,7 @@
 //! | `dialer` | Connects to another member, over TCP or QUIC |
 //! | `address_hints` | Addresses of moved clusters, from an operator or a token |
 //! | [`store`], [`watcher`] | What this member knows now, and the history that watchers resume from |
+//! | [`repair`] | Anti-entropy: two members compare their states, and fetch what they lack |
 //! | [`batch`] | Chooses the statements of a log entry |
 //! | [`voters`] | Decides which members vote |
 //! | [`token`], [`join`] | Join tokens, and how a cluster joins |
@@ -43,6 +44,7 @@ pub mod member;
 pub mod metrics;
 pub mod problems;
 pub mod raft;
+pub mod repair;
 mod run;
 pub mod session;
 pub mod state;

@@ -300,6 +300,11 @@ impl LogCheck {
         if has_only_new_entries { Ok(()) } else { self.save() }
     }
 
+    /// Returns true if [`LogCheck::save`] has something to write.
+    pub(crate) fn has_unsaved(&self) -> bool {
+        self.peers.lock().unsaved
+    }
+
     /// Writes what this member remembers to its disk, if it has changed.
     ///
     /// # Errors

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod admission;
+mod ahead;
 mod background;
 mod bootstrap;
 mod compaction;
@@ -10,12 +11,14 @@ mod details;
 mod dial;
 mod exclusion;
 mod intervals;
+mod introduction;
 mod local_ejection;
 mod own_statements;
 mod propose;
 mod quorum;
 mod raft_membership;
 mod relocate;
+mod repair;
 mod requests;
 mod restore;
 mod revoke;
@@ -32,7 +35,6 @@ use std::{
     collections::BTreeMap,
     path::PathBuf,
     sync::{Arc, OnceLock},
-    time::Instant,
 };
 
 use isthmus_base::{drain::Drain, errors::root_cause, identity::Identity};
@@ -43,6 +45,7 @@ use isthmus_wire::{
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 
 pub(crate) use self::{
     local_ejection::EjectionStatus,
@@ -57,6 +60,7 @@ use crate::{
     log_check::LogCheck,
     problems::Problems,
     raft::{Raft, TypeConfig, snapshot_transfer::IncomingSnapshot, state_machine::StateMachine},
+    repair::Ahead,
     session::Sessions,
     state::{Blob, Command, MembershipChange, State},
     store::StatementStore,
@@ -110,6 +114,11 @@ pub struct Member {
     has_own_statements: std::sync::atomic::AtomicBool,
     /// Published statements that are not in the log yet, by cluster and key.
     pending_statements: Mutex<BTreeMap<(String, String), SignedStatement>>,
+    replication: Mutex<status::Replication>,
+    repairs: repair::Repairs,
+    ahead: Mutex<Ahead>,
+    /// When a caller without a certificate last had changes of the membership verified.
+    last_introduced_changes: Mutex<Option<Instant>>,
     local_ejections: Mutex<local_ejection::LocalEjections>,
     /// Allows one bootstrap or join at a time, because the first decides what the member is.
     pub(crate) adoption_lock: tokio::sync::Mutex<()>,
@@ -156,6 +165,10 @@ impl Member {
             has_roots_from_control: Mutex::default(),
             has_own_statements: false.into(),
             pending_statements: Mutex::default(),
+            replication: Mutex::default(),
+            repairs: repair::Repairs::default(),
+            ahead: Mutex::default(),
+            last_introduced_changes: Mutex::default(),
             local_ejections: Mutex::default(),
             adoption_lock: tokio::sync::Mutex::default(),
             membership_lock: tokio::sync::Mutex::default(),

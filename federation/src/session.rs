@@ -13,12 +13,17 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
-    time::{Duration, Instant},
+    time::Duration,
 };
 
-use isthmus_wire::federation::{Carrier, LogState, Reachability, SessionFrame, SignedStatement, session_frame::Body};
+use isthmus_wire::federation::{
+    Carrier, Done, LogState, Reachability, SessionFrame, SignedStatement, session_frame::Body,
+};
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::{
+    sync::{mpsc, oneshot, watch},
+    time::Instant,
+};
 
 pub use self::call::CallError;
 pub(crate) use self::handle::{PendingSession, SessionHandle};
@@ -28,12 +33,16 @@ use self::round_trip::RoundTrip;
 /// Other members then relay the statements of its cluster, before its heartbeat counts as missed and long before the
 /// connection is closed.
 const SILENCE_TIMEOUT: Duration = Duration::from_millis(1500);
-/// The number of frames that can wait for a slow session. Statements beyond it are dropped, and arrive later through
-/// the Raft log.
+/// The number of frames that can wait for a slow session. Statements beyond it are dropped, and the other member
+/// fetches them later.
 const SEND_QUEUE: usize = 4096;
 /// A statement is dropped too if the waiting frames would exceed this many bytes with an extension as large as its own.
 /// A full queue of summaries with 1,000 pods would take 600 MB, and heartbeats would wait behind it.
 const MAX_QUEUED_EXTENSION_BYTES: usize = 4 << 20;
+/// A session with this many waiting frames gets nothing that can wait.
+const BUSY_QUEUE: usize = 32;
+/// The version of the wire protocol that added [`crate::repair`].
+const REPAIR_VERSION: u32 = 3;
 
 type PendingCalls = Arc<Mutex<HashMap<u64, oneshot::Sender<Body>>>>;
 
@@ -66,6 +75,8 @@ struct Peer {
     /// True if its release has [`crate::exchange`].
     has_exchange: bool,
     round_trip: RoundTrip,
+    /// The reachability that the peer was last sent. Opening or closing a session resets it.
+    told: Option<Arc<[String]>>,
 }
 
 impl Peer {
@@ -76,6 +87,10 @@ impl Peer {
 
     fn is_alive(&self) -> bool {
         self.sessions.iter().any(|session| session.last_received.lock().elapsed() < SILENCE_TIMEOUT)
+    }
+
+    fn repairs(&self) -> bool {
+        self.sessions.last().is_some_and(|session| session.wire_max >= REPAIR_VERSION)
     }
 
     fn reaches(&self, cluster: &str) -> bool {
@@ -89,11 +104,18 @@ pub struct Sessions {
     peers: Arc<Mutex<BTreeMap<String, Peer>>>,
     next_id: Arc<AtomicU64>,
     changed: watch::Sender<u64>,
+    /// The Raft ids of the learners, while this member leads.
+    pub(crate) learners: Arc<Mutex<BTreeSet<u64>>>,
 }
 
 impl Default for Sessions {
     fn default() -> Self {
-        Self { peers: Arc::default(), next_id: Arc::default(), changed: watch::Sender::new(0) }
+        Self {
+            peers: Arc::default(),
+            next_id: Arc::default(),
+            changed: watch::Sender::new(0),
+            learners: Arc::default(),
+        }
     }
 }
 
@@ -150,6 +172,38 @@ impl Sessions {
         self.peers.lock().get(cluster).is_some_and(|peer| peer.sessions.iter().any(|session| session.wire_max >= 3))
     }
 
+    /// Returns true if the member of a cluster is connected, and its release has [`crate::repair`].
+    pub(crate) fn repairs(&self, cluster: &str) -> bool {
+        self.peers.lock().get(cluster).is_some_and(Peer::repairs)
+    }
+
+    /// Returns true if no connected member depends on the log for the statements that it has missed.
+    pub(crate) fn all_repair(&self) -> bool {
+        self.peers.lock().values().all(Peer::repairs)
+    }
+
+    /// Returns the id of the newest session with each cluster.
+    pub(crate) fn newest_sessions(&self) -> BTreeMap<String, u64> {
+        let peers = self.peers.lock();
+        peers.iter().filter_map(|(cluster, peer)| Some((cluster.clone(), peer.sessions.last()?.id))).collect()
+    }
+
+    /// Multiplies a time by the number of connected members. Work at that interval does not grow with the mesh.
+    pub(crate) fn per_peer(&self, time: Duration) -> Duration {
+        time.saturating_mul(u32::try_from(self.peers.lock().len()).unwrap_or(u32::MAX))
+    }
+
+    /// Sends a statement once few frames wait for the member of a cluster, unless the session ends before.
+    pub(crate) async fn send_when_idle(&self, cluster: &str, statement: SignedStatement) {
+        let session = self.peers.lock().get(cluster).and_then(Peer::most_recent).cloned();
+        let Some(session) = session else { return };
+        // Waiting for room in the channel would take that room from heartbeats.
+        while session.queued() >= BUSY_QUEUE && !session.outgoing.is_closed() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        let _ = session.outgoing.try_send(SessionFrame { id: 0, body: Some(Body::Delta(statement)) });
+    }
+
     /// Returns true if the member of `cluster` receives nothing directly from that of `origin`.
     pub(crate) fn needs_relay(&self, cluster: &str, origin: &str) -> bool {
         cluster != origin && self.peers.lock().get(cluster).is_some_and(|peer| !peer.reaches(origin))
@@ -187,9 +241,21 @@ impl Sessions {
         self.send_all(needs_it, &Body::Delta(statement.clone()));
     }
 
-    /// Tells every connected member from which clusters this one receives directly.
-    pub(crate) fn send_reachability(&self, clusters: Vec<String>) {
-        self.send_all(|_, _| true, &Body::Reachability(Reachability { clusters, has_exchange: true }));
+    /// Tells the connected members from which clusters this one receives directly, unless they were told this very list.
+    /// With `needs_sign_of_life`, every member gets a frame.
+    pub(crate) fn send_reachability(&self, clusters: &Arc<[String]>, needs_sign_of_life: bool) {
+        for peer in self.peers.lock().values_mut() {
+            let Some(session) = peer.most_recent() else { continue };
+            let is_told = peer.told.as_ref().is_some_and(|told| Arc::ptr_eq(told, clusters));
+            let body = match (is_told, needs_sign_of_life) {
+                (true, false) => continue,
+                (true, true) if peer.repairs() => Body::Alive(Done {}),
+                _ => Body::Reachability(Reachability { clusters: clusters.to_vec(), has_exchange: true }),
+            };
+            if session.outgoing.try_send(SessionFrame { id: 0, body: Some(body) }).is_ok() {
+                peer.told = Some(Arc::clone(clusters));
+            }
+        }
     }
 
     /// Tells every connected member the state of this one's log.
@@ -236,6 +302,22 @@ mod tests {
         sessions.relay("from", &statement);
         let receivers = handles.iter_mut().filter_map(|(cluster, _, frames)| frames.try_recv().ok().map(|_| *cluster));
         assert_eq!(receivers.collect::<Vec<_>>(), ["isolated"]);
+    }
+
+    #[test]
+    fn reachability_is_sent_once_even_if_the_queue_was_full_at_first() {
+        let sessions = Sessions::default();
+        let (pending, mut frames) = sessions.prepare("slow");
+        let _handle = pending.open(Carrier::Tcp, REPAIR_VERSION);
+        let clusters: Arc<[String]> = Arc::new(["slow".to_owned()]);
+        (0..SEND_QUEUE).for_each(|_| sessions.broadcast(&SignedStatement::default()));
+        sessions.send_reachability(&clusters, false);
+        while frames.try_recv().is_ok() {}
+        for needs_sign_of_life in [false, false, true] {
+            sessions.send_reachability(&clusters, needs_sign_of_life);
+        }
+        assert_eq!(frames.try_recv().unwrap(), reachability(&["slow"]));
+        assert_eq!(frames.try_recv().unwrap().body, Some(Body::Alive(Done {})));
     }
 
     #[test]

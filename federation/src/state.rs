@@ -11,6 +11,7 @@ mod describe;
 mod generation;
 mod membership;
 mod plan;
+mod shared;
 mod snapshot;
 mod statements;
 mod takeover;
@@ -24,7 +25,7 @@ use isthmus_types::statement::{
     lww_map::{self, Outcome},
 };
 use isthmus_wire::federation::{MemberRecord, SignedStatement};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 pub use self::{
     command::{Blob, Command, CommandResponse},
@@ -33,6 +34,10 @@ pub use self::{
     plan::{Agreement, Plan},
     statements::{verified_write, version_of},
     verified::verify_ahead,
+};
+pub(crate) use self::{
+    shared::{Hash, Verified},
+    statements::{ClusterStatements, Update},
 };
 
 /// A join token as the log stores it.
@@ -51,8 +56,8 @@ pub struct TokenRecord {
 }
 
 /// The members, tokens and statements of a mesh.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(into = "snapshot::StateSnapshot", try_from = "snapshot::StateSnapshot")]
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(try_from = "snapshot::StateSnapshot")]
 pub struct State {
     mesh: String,
     /// Every command that changed the membership, in order. All other fields but `statements` follow from it.
@@ -128,7 +133,7 @@ impl State {
 
     /// Returns the statements that are in force.
     pub fn active_statements(&self) -> impl Iterator<Item = SignedStatement> + '_ {
-        self.statements.values().flat_map(statements::ClusterStatements::active).filter_map(statements::decode)
+        self.statements.values().flat_map(statements::ClusterStatements::active).filter_map(Verified::decode)
     }
 
     /// Returns true if the log has this statement or a newer one under its key, signed with the current key of its
@@ -149,7 +154,40 @@ impl State {
     /// Returns everything that a new member needs: the statements that began the epochs, those in force, and the
     /// deletions, which keep older statements out.
     pub fn all_statements(&self) -> impl Iterator<Item = SignedStatement> + '_ {
-        self.statements.values().flat_map(statements::ClusterStatements::all).filter_map(statements::decode)
+        self.statements
+            .values()
+            .flat_map(statements::ClusterStatements::all)
+            .filter_map(|(_, statement)| statement.decode())
+    }
+
+    /// Returns true if the log has a statement in force under this key.
+    pub(crate) fn has_key(&self, cluster: &str, key: &str) -> bool {
+        self.statements.get(cluster).and_then(|latest| latest.get(key)).is_some_and(|latest| !latest.is_deletion)
+    }
+
+    /// Returns a copy of the members and tokens.
+    pub(crate) fn without_statements(&self) -> Self {
+        Self {
+            mesh: self.mesh.clone(),
+            membership_history: self.membership_history.clone(),
+            members: self.members.clone(),
+            tokens: self.tokens.clone(),
+            ejected_keys: self.ejected_keys.clone(),
+            statements: BTreeMap::new(),
+            ..*self
+        }
+    }
+
+    /// Returns a digest that is equal on all members that have applied the same log.
+    #[must_use]
+    pub fn digest(&self) -> u64 {
+        let of_member = |member: &MemberRecord| {
+            let key = Hash::of([&member.federation_key]).fingerprint();
+            let statements = self.statements.get(&member.cluster).map_or(0, ClusterStatements::digest);
+            [member.raft_id, key, member.ejected.into(), member.operator.into(), statements]
+        };
+        let numbers = self.members().flat_map(of_member).chain([self.membership_history.len() as u64]);
+        Hash::of(numbers.map(u64::to_be_bytes)).fingerprint()
     }
 
     /// Applies a command. Returns its result and what it changed.
@@ -177,9 +215,10 @@ impl State {
             statements.iter().filter_map(|encoded| Some((encoded, statements::decode(encoded)?))).collect();
         verify_ahead(decoded.iter().filter_map(|(_, statement)| Some((statement, self.key_of_signer(statement)?))));
         for (encoded, statement) in decoded {
-            let Some(write) = self.verify(&statement) else { continue };
+            let update = self.key_of_signer(&statement).and_then(|key| Update::verify(&statement, &encoded.0, key));
+            let Some(update) = update else { continue };
             let latest = self.statements.entry(statement.cluster.clone()).or_default();
-            if latest.apply(&statement, encoded, write) == Outcome::Applied {
+            if latest.apply(&statement, update) == Outcome::Applied {
                 changes.push(Change::Statement(statement));
             }
         }

@@ -5,19 +5,14 @@
 //! Revisions count within one run of the process, which the history id identifies.
 
 pub(crate) mod extension;
+pub(crate) mod history;
 
-use std::{
-    borrow::Cow,
-    collections::{BTreeMap, VecDeque},
-};
+use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use isthmus_types::statement::{
-    Content, GatewayAddresses, TrustBundle, Version,
-    lww_map::{LwwMap, Outcome, Write},
-};
+use isthmus_types::statement::{Content, GatewayAddresses, TrustBundle, Version, lww_map::Outcome};
 use isthmus_wire::{
-    federation::{FederationStatus, MemberRecord, SignedStatement, Snapshot, WatchEvent, watch_event::Event},
+    federation::{FederationStatus, MemberRecord, SignedStatement, WatchEvent, watch_event::Event},
     signing::MAX_BATCH,
 };
 use parking_lot::Mutex;
@@ -25,20 +20,16 @@ use prost::Message;
 use serde::{Deserialize, Serialize};
 use tokio::sync::broadcast;
 
-use crate::state::{State, verified_write, verify_ahead, version_of};
+use self::history::{Frozen, History, Missed};
+use crate::state::{ClusterStatements, Hash, State, Update, Verified, verify_ahead, version_of};
 
 /// The property with which a cluster declines a vote.
 const VOTER_PROPERTY: &str = "voter.isthmus.dev";
-/// The bytes of events that a watcher may have missed and still continue. An event that is larger by itself empties the
-/// history, and a watcher that has missed it gets a snapshot.
-const MAX_HISTORY_BYTES: usize = 512 << 10;
-/// The number of events that can wait for a slow watcher. If there are more, it gets a new snapshot.
-const WATCHER_QUEUE: usize = 4096;
 
 /// The statement key of a cluster's trust bundle.
 pub(crate) const BUNDLE_KEY: &str = "bundle";
 /// The statement key of a cluster's information.
-const CLUSTER_INFO_KEY: &str = "card";
+pub(crate) const CLUSTER_INFO_KEY: &str = "card";
 
 /// The addresses that a cluster has published for its gateways.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,15 +50,32 @@ fn roots_from_bundle(statement: &SignedStatement, record: &MemberRecord) -> Opti
     (trust_domain.as_str() == record.trust_domain && !roots.is_empty()).then_some(roots)
 }
 
+/// What a member needs of a cluster's information.
+struct Card {
+    addresses: PublishedAddresses,
+    declines_vote: bool,
+}
+
+impl Card {
+    fn parse(statement: SignedStatement) -> Option<Self> {
+        let Ok(Content::ClusterInfo(info)) = serde_json::from_slice(&statement.content) else { return None };
+        Some(Self {
+            declines_vote: info.properties.get(VOTER_PROPERTY).is_some_and(|is| is == "false"),
+            addresses: PublishedAddresses { version: version_of(&statement), gateways: info.gateways },
+        })
+    }
+}
+
+#[derive(Default)]
 struct Inner {
-    revision: u64,
     members: BTreeMap<String, MemberRecord>,
-    statements: BTreeMap<String, LwwMap<SignedStatement>>,
-    epoch_statements: BTreeMap<String, SignedStatement>,
+    /// Join entries that are newer than those in this member's log.
+    members_ahead: BTreeMap<String, MemberRecord>,
+    statements: BTreeMap<String, ClusterStatements>,
+    cards: BTreeMap<String, Card>,
     /// The version of each cluster's latest heartbeat. A relayed heartbeat may arrive several times.
     heartbeats: BTreeMap<String, Version>,
-    history: VecDeque<WatchEvent>,
-    history_bytes: usize,
+    history: History,
     mesh: String,
     /// Clusters that were ejected here and are not ejected in the log yet, each with its federation key.
     local_ejections: BTreeMap<String, Vec<u8>>,
@@ -83,38 +91,64 @@ impl Inner {
         Some(&member.federation_key)
     }
 
-    /// Returns true if this very statement is in force.
+    /// Returns true if this very statement is the latest under its key.
     fn has(&self, statement: &SignedStatement) -> bool {
-        self.in_force(statement) == Some(statement)
+        self.statements.get(&statement.cluster).is_some_and(|latest| latest.has_exactly(statement))
     }
 
-    /// Returns the statement that is in force under the cluster and key of `statement`.
-    fn in_force(&self, statement: &SignedStatement) -> Option<&SignedStatement> {
-        self.statements.get(&statement.cluster)?.get(&statement.key)
+    /// Returns the statement that is in force under a key.
+    fn in_force(&self, cluster: &str, key: &str) -> Option<SignedStatement> {
+        self.statements.get(cluster)?.get(key).filter(|latest| !latest.is_deletion)?.decode()
     }
 
     /// Returns true if `statement` would replace a statement that has an extension, and may have lost its own.
     fn would_lose_extension(&self, statement: &SignedStatement) -> bool {
-        self.in_force(statement).is_some_and(|known| {
+        self.in_force(&statement.cluster, &statement.key).is_some_and(|known| {
             !known.extension.is_empty()
-                && version_of(known) < version_of(statement)
+                && version_of(&known) < version_of(statement)
                 && extension::may_be_stripped(statement)
         })
     }
 
-    fn statements(&self) -> Vec<SignedStatement> {
-        let epochs = self.epoch_statements.values().cloned();
-        let latest =
-            self.statements.values().flat_map(|latest| latest.iter().map(|(_, _, statement)| statement.clone()));
-        epochs.chain(latest).collect()
+    fn forget_statements(&mut self, cluster: &str) {
+        self.statements.remove(cluster);
+        self.cards.remove(cluster);
+        self.heartbeats.remove(cluster);
+    }
+
+    /// Stores a verified statement, and tells the watchers.
+    fn apply(&mut self, statement: &SignedStatement, update: Update) -> Ingested {
+        let SignedStatement { cluster, key, .. } = statement;
+        if key == "lease" {
+            let last = self.heartbeats.entry(cluster.clone()).or_default();
+            if *last >= version_of(statement) {
+                return Ingested::Stale;
+            }
+            *last = version_of(statement);
+            self.history.send(Event::Heartbeat(statement.clone()));
+            return Ingested::Applied;
+        }
+        let completes = self.in_force(cluster, key).is_some_and(|known| extension::completes(statement, &known));
+        let latest = self.statements.entry(cluster.clone()).or_default();
+        let outcome = if completes { latest.complete(statement, update) } else { latest.apply(statement, update) };
+        if outcome == Outcome::Stale {
+            return Ingested::Stale;
+        }
+        if key == CLUSTER_INFO_KEY || key == "epoch" {
+            match self.in_force(cluster, CLUSTER_INFO_KEY).and_then(Card::parse) {
+                Some(card) => self.cards.insert(cluster.clone(), card),
+                None => self.cards.remove(cluster),
+            };
+        }
+        self.history.record(Event::Statement(statement.clone()));
+        Ingested::Applied
     }
 }
 
 /// The members and statements that a member knows. See the [module](self).
+#[derive(Default)]
 pub struct StatementStore {
-    history_id: String,
     inner: Mutex<Inner>,
-    events: broadcast::Sender<WatchEvent>,
 }
 
 /// The result of [`StatementStore::ingest`].
@@ -139,29 +173,6 @@ pub enum Delivery {
     Lossy,
 }
 
-impl Default for StatementStore {
-    fn default() -> Self {
-        let (members, statements, epoch_statements, heartbeats, history, local_ejections) = Default::default();
-        let inner = Inner {
-            revision: 0,
-            members,
-            statements,
-            epoch_statements,
-            heartbeats,
-            history,
-            history_bytes: 0,
-            mesh: String::new(),
-            local_ejections,
-            invalid_extensions: BTreeMap::new(),
-        };
-        Self {
-            history_id: format!("{:016x}", fastrand::u64(..)),
-            inner: Mutex::new(inner),
-            events: broadcast::channel(WATCHER_QUEUE).0,
-        }
-    }
-}
-
 impl StatementStore {
     /// Adds everything in the replicated state, at the start and after a Raft snapshot was installed. Newer statements
     /// that came directly from other members stay.
@@ -181,6 +192,10 @@ impl StatementStore {
     pub fn update_member(&self, mesh: &str, mut record: MemberRecord) {
         let mut inner = self.inner.lock();
         inner.mesh = mesh.to_owned();
+        if let Some(ahead) = inner.members_ahead.get(&record.cluster).filter(|ahead| ahead.raft_id >= record.raft_id) {
+            let ejected = ahead.ejected || record.ejected && record.federation_key == ahead.federation_key;
+            record = MemberRecord { ejected, ..ahead.clone() };
+        }
         record.ejected |= inner.local_ejections.get(&record.cluster) == Some(&record.federation_key);
         let known = inner.members.get(&record.cluster);
         // A member that catches up finds join entries of earlier installations in the log. Raft ids only grow.
@@ -189,12 +204,30 @@ impl StatementStore {
         }
         let reinstalled = known.is_some_and(|old| old.federation_key != record.federation_key);
         if record.ejected || reinstalled {
-            inner.statements.remove(&record.cluster);
-            inner.epoch_statements.remove(&record.cluster);
-            inner.heartbeats.remove(&record.cluster);
+            inner.forget_statements(&record.cluster);
         }
         inner.members.insert(record.cluster.clone(), record.clone());
-        self.record_event(&mut inner, Event::Member(record));
+        inner.history.record(Event::Member(record));
+    }
+
+    /// Replaces the join entries that count in place of those in `state`, because they are newer.
+    pub fn set_members_ahead(&self, state: &State, records: Vec<MemberRecord>) {
+        let mut inner = self.inner.lock();
+        let ahead = records.iter().map(|record| (record.cluster.clone(), record.clone())).collect();
+        let earlier = std::mem::replace(&mut inner.members_ahead, ahead);
+        for (cluster, record) in &earlier {
+            let current = inner.members_ahead.get(cluster).or_else(|| state.member(cluster));
+            if current.is_none_or(|current| current.raft_id < record.raft_id) {
+                // The log has decided against this join. Only a snapshot takes a member away from the watchers.
+                inner.members.remove(cluster);
+                inner.forget_statements(cluster);
+                inner.history.restart();
+            }
+        }
+        drop(inner);
+        for record in earlier.keys().filter_map(|cluster| state.member(cluster)).cloned().chain(records) {
+            self.update_member(state.mesh(), record);
+        }
     }
 
     /// Treats a cluster with this federation key as ejected, before the log does. Without a key, ends that.
@@ -243,8 +276,14 @@ impl StatementStore {
         if inner.has(statement) {
             return (Ingested::Stale, checked);
         }
-        let Some(write) = verified_write(statement, key) else { return (Ingested::Refused, checked) };
-        if let Err(reason) = extension::check(statement, key) {
+        let extension_check = extension::check(statement, key);
+        if extension_check.is_err() {
+            checked = Cow::Owned(extension::stripped(statement));
+        }
+        let Some(update) = Update::verify(&checked, &checked.encode_to_vec(), key) else {
+            return (Ingested::Refused, checked);
+        };
+        if let Err(reason) = extension_check {
             tracing::warn!(
                 cluster = statement.cluster,
                 key = statement.key,
@@ -252,46 +291,47 @@ impl StatementStore {
                 "the extension of a statement is dropped, so its pods or import details are unknown here"
             );
             *inner.invalid_extensions.entry(statement.cluster.clone()).or_default() += 1;
-            checked = Cow::Owned(extension::stripped(statement));
         }
         if delivery == Delivery::Lossy && inner.would_lose_extension(&checked) {
             return (Ingested::Deferred, checked);
         }
-        (self.apply(&mut inner, &checked, write), checked)
+        (inner.apply(&checked, update), checked)
     }
 
-    /// Stores a verified statement that does `write`, and tells the watchers.
-    fn apply(&self, inner: &mut Inner, statement: &SignedStatement, write: Write<()>) -> Ingested {
-        if statement.key == "lease" {
-            let last = inner.heartbeats.entry(statement.cluster.clone()).or_default();
-            if *last >= version_of(statement) {
-                return Ingested::Stale;
-            }
-            *last = version_of(statement);
-            self.send(inner, Event::Heartbeat(statement.clone()));
-            return Ingested::Applied;
-        }
-        let starts_epoch = matches!(write, Write::Epoch(_));
-        let write = match write {
-            Write::Value(()) => Write::Value(statement.clone()),
-            Write::Delete => Write::Delete,
-            Write::Epoch(keys) => Write::Epoch(keys),
-        };
-        let latest = inner.statements.entry(statement.cluster.clone()).or_default();
-        let outcome = match write {
-            Write::Value(whole) if latest.get(&whole.key).is_some_and(|known| extension::completes(&whole, known)) => {
-                latest.complete(&statement.key, version_of(statement), whole)
-            }
-            write => latest.write(&statement.key, version_of(statement), write),
-        };
-        if outcome == Outcome::Stale {
-            return Ingested::Stale;
-        }
-        if starts_epoch {
-            inner.epoch_statements.insert(statement.cluster.clone(), statement.clone());
-        }
-        self.record_event(inner, Event::Statement(statement.clone()));
-        Ingested::Applied
+    /// Returns the statement that is in force under a key.
+    #[must_use]
+    pub fn statement(&self, cluster: &str, key: &str) -> Option<SignedStatement> {
+        self.inner.lock().in_force(cluster, key)
+    }
+
+    /// Returns true if the key of a statement has a higher version here.
+    pub(crate) fn has_newer(&self, statement: &SignedStatement) -> bool {
+        let inner = self.inner.lock();
+        let known = inner.statements.get(&statement.cluster).and_then(|latest| latest.version(&statement.key));
+        known > Some(version_of(statement))
+    }
+
+    /// Returns all statements and deletions of a cluster, in the order of their versions.
+    pub(crate) fn by_version(&self, cluster: &str) -> Vec<(Version, Arc<Verified>)> {
+        let inner = self.inner.lock();
+        let all = inner.statements.get(cluster).into_iter().flat_map(ClusterStatements::all);
+        let mut all: Vec<_> = all.map(|(version, statement)| (version, Arc::clone(statement))).collect();
+        all.sort_by_key(|(version, _)| *version);
+        all
+    }
+
+    /// Returns the digest of the federation key and the statements of a member that is not ejected.
+    pub(crate) fn digest(&self, cluster: &str) -> Option<u64> {
+        let inner = self.inner.lock();
+        let member = inner.members.get(cluster).filter(|member| !member.ejected)?;
+        let statements = inner.statements.get(cluster).map_or(0, ClusterStatements::digest);
+        Some(Hash::of([&member.federation_key]).fingerprint() ^ statements)
+    }
+
+    /// Returns the names of the members that are not ejected.
+    pub(crate) fn clusters(&self) -> Vec<String> {
+        let inner = self.inner.lock();
+        inner.members.values().filter(|member| !member.ejected).map(|member| member.cluster.clone()).collect()
     }
 
     /// Returns how many extensions were dropped as invalid, by the cluster that their statements name.
@@ -303,7 +343,7 @@ impl StatementStore {
     /// Returns the highest version among a cluster's statements.
     #[must_use]
     pub fn highest_version(&self, cluster: &str) -> Version {
-        self.inner.lock().statements.get(cluster).map(LwwMap::highest_version).unwrap_or_default()
+        self.inner.lock().statements.get(cluster).map(ClusterStatements::highest_version).unwrap_or_default()
     }
 
     /// Returns all members, including ejected ones.
@@ -327,31 +367,18 @@ impl StatementStore {
     /// cluster information, and are empty without one.
     #[must_use]
     pub fn gateway_addresses(&self, cluster: &str) -> PublishedAddresses {
-        let inner = self.inner.lock();
-        let statement = inner.statements.get(cluster).and_then(|latest| latest.get(CLUSTER_INFO_KEY));
-        let Some(statement) = statement else { return PublishedAddresses::default() };
-        match serde_json::from_slice(&statement.content) {
-            Ok(Content::ClusterInfo(info)) => {
-                PublishedAddresses { version: version_of(statement), gateways: info.gateways }
-            }
-            _ => PublishedAddresses::default(),
-        }
+        self.inner.lock().cards.get(cluster).map(|card| card.addresses.clone()).unwrap_or_default()
     }
 
     /// Returns true if a cluster has published that it wants no vote.
     pub(crate) fn declines_vote(&self, cluster: &str) -> bool {
-        let inner = self.inner.lock();
-        let statement = inner.statements.get(cluster).and_then(|latest| latest.get(CLUSTER_INFO_KEY));
-        match statement.map(|statement| serde_json::from_slice(&statement.content)) {
-            Some(Ok(Content::ClusterInfo(info))) => info.properties.get(VOTER_PROPERTY).is_some_and(|is| is == "false"),
-            _ => false,
-        }
+        self.inner.lock().cards.get(cluster).is_some_and(|card| card.declines_vote)
     }
 
     /// Returns the latest cluster information of each cluster.
     #[must_use]
     pub fn cluster_infos(&self) -> Vec<SignedStatement> {
-        self.inner.lock().statements.values().filter_map(|latest| latest.get(CLUSTER_INFO_KEY).cloned()).collect()
+        self.clusters().iter().filter_map(|cluster| self.statement(cluster, CLUSTER_INFO_KEY)).collect()
     }
 
     /// Returns the join entry of a member that is not ejected.
@@ -364,74 +391,59 @@ impl StatementStore {
     /// else from its join entry.
     #[must_use]
     pub fn roots(&self, record: &MemberRecord) -> Vec<Vec<u8>> {
-        let inner = self.inner.lock();
-        let bundle = inner.statements.get(&record.cluster).and_then(|latest| latest.get(BUNDLE_KEY));
-        bundle.and_then(|bundle| roots_from_bundle(bundle, record)).unwrap_or_else(|| record.roots.clone())
+        let bundle = self.statement(&record.cluster, BUNDLE_KEY);
+        bundle.and_then(|bundle| roots_from_bundle(&bundle, record)).unwrap_or_else(|| record.roots.clone())
     }
 
     /// Returns the entries of a cluster's latest trust bundle, among which are its revocation lists.
     #[must_use]
     pub fn bundle_entries(&self, cluster: &str) -> Vec<String> {
-        let inner = self.inner.lock();
-        let statement = inner.statements.get(cluster).and_then(|latest| latest.get(BUNDLE_KEY));
+        let statement = self.statement(cluster, BUNDLE_KEY);
         match statement.and_then(|statement| serde_json::from_slice(&statement.content).ok()) {
             Some(Content::TrustBundle(bundle)) => bundle.roots,
             _ => vec![],
         }
     }
 
-    /// Returns the statements in force, after those that began the epochs.
+    /// Returns the statements in force. Those of a cluster follow the statement that began its epoch.
     #[must_use]
     pub fn statements(&self) -> Vec<SignedStatement> {
-        self.inner.lock().statements()
+        let inner = self.inner.lock();
+        let all = inner.statements.values().flat_map(ClusterStatements::all);
+        all.filter(|(_, statement)| !statement.is_deletion).filter_map(|(_, statement)| statement.decode()).collect()
     }
 
     /// Returns the latest revision.
     #[must_use]
     pub fn revision(&self) -> u64 {
-        self.inner.lock().revision
+        self.inner.lock().history.revision()
     }
 
-    /// Sends the status of the federation to every watcher.
+    /// Sends the status of the federation to every watcher, if it has changed.
     pub fn send_status(&self, status: FederationStatus) {
-        let inner = self.inner.lock();
-        self.send(&inner, Event::Status(status));
+        self.inner.lock().history.set_status(status);
     }
 
     /// Returns the events after `revision`, or a snapshot if the history does not reach back that far, and a receiver
     /// of all later events.
     pub fn watch(&self, revision: u64, history: &str) -> (Vec<WatchEvent>, broadcast::Receiver<WatchEvent>) {
+        let (missed, receiver) = self.subscribe(revision, history);
+        (missed.whole(), receiver)
+    }
+
+    /// Does what [`StatementStore::watch`] does, without decoding the statements of a snapshot yet.
+    pub(crate) fn subscribe(&self, revision: u64, history: &str) -> (Missed, broadcast::Receiver<WatchEvent>) {
         let inner = self.inner.lock();
-        let receiver = self.events.subscribe();
-        let oldest = inner.history.front().map_or(inner.revision + 1, |event| event.revision);
-        let resumable =
-            history == self.history_id && revision + 1 >= oldest && revision <= inner.revision && revision > 0;
-        if resumable {
-            return (inner.history.iter().filter(|event| event.revision > revision).cloned().collect(), receiver);
-        }
-        let snapshot = Snapshot { statements: inner.statements(), members: inner.members.values().cloned().collect() };
-        (vec![self.watch_event(&inner, Event::Snapshot(snapshot))], receiver)
+        let missed = match inner.history.since(revision, history) {
+            Some(events) => Missed::Events(events),
+            None => Missed::Snapshot(Frozen::new(&inner.history, &inner.members, &inner.statements)),
+        };
+        (missed, inner.history.subscribe())
     }
 
-    fn watch_event(&self, inner: &Inner, event: Event) -> WatchEvent {
-        WatchEvent { revision: inner.revision, history: self.history_id.clone(), event: Some(event) }
-    }
-
-    fn send(&self, inner: &Inner, event: Event) {
-        let _ = self.events.send(self.watch_event(inner, event));
-    }
-
-    fn record_event(&self, inner: &mut Inner, event: Event) {
-        inner.revision += 1;
-        let event = self.watch_event(inner, event);
-        inner.history.push_back(event.clone());
-        inner.history_bytes += event.encoded_len();
-        while inner.history_bytes > MAX_HISTORY_BYTES
-            && let Some(oldest) = inner.history.pop_front()
-        {
-            inner.history_bytes -= oldest.encoded_len();
-        }
-        let _ = self.events.send(event);
+    /// Sends the status to the watchers once more, because one of them has not got it yet.
+    pub(crate) fn repeat_status(&self) {
+        self.inner.lock().history.repeat_status();
     }
 }
 

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use isthmus_types::statement::GatewayAddresses;
 use isthmus_wire::federation::Carrier;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 /// The most characters of one failure in a description. The other cluster can choose its addresses and some reasons.
 const MAX_FAILURE_CHARS: usize = 300;
@@ -21,22 +22,37 @@ pub(crate) fn carrier_name(carrier: Carrier) -> &'static str {
 
 /// The last failure of each address and carrier. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct DialErrors(Arc<Mutex<BTreeMap<(String, Carrier), String>>>);
+pub(crate) struct DialErrors {
+    failures: Arc<Mutex<BTreeMap<(String, Carrier), String>>>,
+    refused: Arc<Notify>,
+}
 
 impl DialErrors {
+    /// Notes that an address answers, but that one side has not accepted the other.
+    pub(crate) fn note_refusal(&self) {
+        self.refused.notify_one();
+    }
+
+    /// Waits for a refusal after the last one that was awaited.
+    pub(crate) async fn refused(&self) {
+        self.refused.notified().await;
+    }
+
     pub(crate) fn insert(&self, carrier: Carrier, address: &str, reason: String) {
         tracing::debug!(carrier = carrier_name(carrier), address, reason, "cannot connect to a member");
-        self.0.lock().insert((address.to_owned(), carrier), reason);
+        self.failures.lock().insert((address.to_owned(), carrier), reason);
     }
 
     /// Forgets the failures of addresses that are no longer dialled.
     pub(crate) fn retain(&self, addresses: &GatewayAddresses) {
-        self.0.lock().retain(|(address, _), _| addresses.tcp.contains(address) || addresses.udp.contains(address));
+        self.failures
+            .lock()
+            .retain(|(address, _), _| addresses.tcp.contains(address) || addresses.udp.contains(address));
     }
 
     /// Keeps the reason why QUIC has won. An attempt over TCP that was still waiting has left none.
     pub(super) fn keep_only_tcp(&self, addresses: &GatewayAddresses) {
-        let mut errors = self.0.lock();
+        let mut errors = self.failures.lock();
         errors.retain(|(_, carrier), _| *carrier == Carrier::Tcp);
         if let Some(address) = addresses.tcp.first() {
             errors.entry((address.clone(), Carrier::Tcp)).or_insert_with(|| "the gateway does not answer".to_owned());
@@ -44,7 +60,7 @@ impl DialErrors {
     }
 
     pub(crate) fn clear(&self) {
-        self.0.lock().clear();
+        self.failures.lock().clear();
     }
 
     /// Describes the failures in one line without control characters.
@@ -53,7 +69,7 @@ impl DialErrors {
             let text = format!("{} to {address}: {reason}", carrier_name(*carrier).to_uppercase());
             text.chars().filter(|character| !character.is_control()).take(MAX_FAILURE_CHARS).collect::<String>()
         };
-        self.0.lock().iter().take(MAX_DESCRIBED).map(describe).collect::<Vec<_>>().join("; ")
+        self.failures.lock().iter().take(MAX_DESCRIBED).map(describe).collect::<Vec<_>>().join("; ")
     }
 }
 

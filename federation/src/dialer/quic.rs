@@ -56,6 +56,9 @@ fn explain(error: ConnectionError) -> io::Error {
         ConnectionError::ConnectionClosed(close) => {
             io::Error::other(format!("the gateway refuses, as those of earlier releases do ({close})"))
         }
-        error => io::Error::other(tls::explain_text(&error.to_string()).to_owned()),
+        ConnectionError::TransportError(_) => {
+            io::Error::new(io::ErrorKind::InvalidData, tls::explain_text(&error.to_string()).to_owned())
+        }
+        error => io::Error::other(error.to_string()),
     }
 }

@@ -7,6 +7,7 @@ use tokio::{sync::mpsc, time::Instant};
 
 use super::{
     Member,
+    ahead::settle_changes_ahead,
     compaction::compact_log,
     departure::eject_leaving_members,
     details::refresh_details,
@@ -14,6 +15,7 @@ use super::{
     exclusion::share_log_state,
     intervals::{POLL_INTERVAL, STATUS_INTERVAL},
     raft_membership::reconcile_membership,
+    repair::repair_with_peers,
     standing::watch_standing,
     summaries::share_summaries,
     takeover::advance_takeover,
@@ -22,19 +24,22 @@ use crate::{
     batch,
     config::BATCH_INTERVAL,
     raft::state_machine::StateEvent,
-    state::{Blob, Command},
+    state::{Blob, Command, State},
 };
 
 /// Control publishes a heartbeat every second. After this time without one, other members need another sign of life.
 const HEARTBEAT_OVERDUE: Duration = Duration::from_millis(1100);
-/// The interval at which an unchanged reachability is repeated, in case a full queue has dropped it.
-const REACHABILITY_INTERVAL: Duration = Duration::from_secs(15);
+/// Changes of endpoints wait this long for the log for each peer, so that all clusters together write one entry in this time.
+const COALESCE_PER_PEER: Duration = Duration::from_secs(1);
+const MAX_COALESCE: Duration = Duration::from_secs(60);
 
 pub(super) fn spawn(member: &Arc<Member>, events: mpsc::UnboundedReceiver<StateEvent>) {
     tokio::spawn(handle_state_events(Arc::clone(member), events));
     tokio::spawn(propose_batches(Arc::clone(member)));
     tokio::spawn(compact_log(Arc::clone(member)));
     tokio::spawn(dial_members(Arc::clone(member)));
+    tokio::spawn(repair_with_peers(Arc::clone(member)));
+    tokio::spawn(settle_changes_ahead(Arc::clone(member)));
     tokio::spawn(reconcile_membership(Arc::clone(member)));
     tokio::spawn(send_status(Arc::clone(member)));
     tokio::spawn(send_reachability(Arc::clone(member)));
@@ -61,13 +66,28 @@ async fn propose_local_ejections(member: Arc<Member>) {
 
 /// Writes published statements to the log in batches. Those that cannot be written stay for the next batch.
 async fn propose_batches(member: Arc<Member>) {
+    let mut written_at = Instant::now();
     while member.drain.unless_draining(tokio::time::sleep(BATCH_INTERVAL)).await.is_some() {
-        while !member.drain.is_draining() && propose_batch(&member).await {}
+        let is_due = written_at.elapsed() >= member.sessions.per_peer(COALESCE_PER_PEER).min(MAX_COALESCE);
+        if is_due || !can_all_wait(&member) {
+            while !member.drain.is_draining() && propose_batch(&member).await {}
+            written_at = Instant::now();
+        }
     }
 }
 
-/// Returns true if a batch was written and more statements are waiting.
+/// Returns true if only changes of endpoints wait for the log. The peers have them already, or get them by repair.
+fn can_all_wait(member: &Member) -> bool {
+    let all_can_wait = |state: &State| {
+        let pending = member.pending_statements.lock();
+        pending.keys().all(|(cluster, key)| key.starts_with("summary/") && state.has_key(cluster, key))
+    };
+    member.sessions.all_repair() && member.with_state(all_can_wait).unwrap_or(false)
+}
+
+/// Returns true if a batch was written that had no room for all waiting statements.
 async fn propose_batch(member: &Member) -> bool {
+    let waiting = member.pending_statements.lock().len();
     let batch = batch::next(member.pending_statements.lock().values());
     // A batch that got into the log before the entry that starts the mesh would be skipped: it is from no member.
     if batch.is_empty() || member.with_state(|state| state.mesh().is_empty()).unwrap_or(true) {
@@ -81,30 +101,26 @@ async fn propose_batch(member: &Member) -> bool {
     for statement in &batch {
         member.remove_pending(statement);
     }
-    !member.pending_statements.lock().is_empty()
+    // Statements that were published meanwhile wait for their turn, or a busy cluster would write without a pause.
+    batch.len() < waiting
 }
 
-/// Tells other members from which clusters this one receives: when a session opens or closes, when a cluster falls
-/// silent or returns, and every second while no heartbeats of the local control show that this member is alive.
+/// Tells other members from which clusters this one receives, whenever that changes. They also get a sign of life every
+/// second while the local control sends no heartbeats.
 async fn send_reachability(member: Arc<Member>) {
-    let mut changes = member.sessions.watch_changes();
-    changes.mark_changed();
-    let mut last_sent = vec![];
-    let mut sent_at = Instant::now();
-    loop {
-        let sessions_changed = tokio::select! {
-            changed = changes.changed() => if changed.is_ok() { true } else { return },
-            () = tokio::time::sleep(POLL_INTERVAL) => false,
-            () = member.drain.draining() => return,
-        };
-        let clusters = member.sessions.live_clusters();
-        let has_heartbeats = member.last_heartbeat.lock().is_some_and(|sent| sent.elapsed() < HEARTBEAT_OVERDUE);
-        let interval = if has_heartbeats { REACHABILITY_INTERVAL } else { STATUS_INTERVAL };
-        if sessions_changed || clusters != last_sent || sent_at.elapsed() >= interval {
-            member.sessions.send_reachability(clusters.clone());
-            last_sent = clusters;
-            sent_at = Instant::now();
+    let mut clusters: Arc<[String]> = Arc::default();
+    let mut signalled_at = Instant::now();
+    while member.drain.unless_draining(tokio::time::sleep(POLL_INTERVAL)).await.is_some() {
+        let live = member.sessions.live_clusters();
+        if *clusters != *live {
+            clusters = live.into();
         }
+        let has_heartbeats = member.last_heartbeat.lock().is_some_and(|sent| sent.elapsed() < HEARTBEAT_OVERDUE);
+        let needs_sign_of_life = !has_heartbeats && signalled_at.elapsed() >= STATUS_INTERVAL;
+        if needs_sign_of_life {
+            signalled_at = Instant::now();
+        }
+        member.sessions.send_reachability(&clusters, needs_sign_of_life);
     }
 }
 

@@ -110,8 +110,9 @@ impl Member {
         let replicating = peers.iter().filter(|peer| peer.excluded.is_empty());
         let highest = replicating.filter_map(|peer| peer.applied).max().unwrap_or_default();
         let earlier = self.details.borrow().peers.clone();
+        let earlier: BTreeMap<_, _> = earlier.iter().map(|peer| (&peer.cluster, peer)).collect();
         for peer in &mut peers {
-            let earlier = earlier.iter().find(|earlier| earlier.cluster == peer.cluster);
+            let earlier = earlier.get(&peer.cluster).copied();
             if !peer.connected {
                 peer.last_contact_ms = earlier.map_or(0, |earlier| earlier.last_contact_ms);
             }

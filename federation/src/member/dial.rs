@@ -23,12 +23,12 @@ pub(super) async fn dial_members(member: Arc<Member>) {
     let mut dialling = BTreeMap::<String, JoinHandle<()>>::new();
     loop {
         dialling.retain(|_, task| !task.is_finished());
-        let others = member.store.members();
-        for record in others.into_iter().filter(|record| !record.ejected && record.cluster != member.cluster()) {
-            if member.sessions.is_connected(&record.cluster) || dialling.contains_key(&record.cluster) {
-                continue;
+        for cluster in member.store.clusters() {
+            if cluster != member.cluster() && !member.sessions.is_connected(&cluster) {
+                dialling
+                    .entry(cluster.clone())
+                    .or_insert_with(|| tokio::spawn(reach_member(Arc::clone(&member), cluster)));
             }
-            dialling.insert(record.cluster.clone(), tokio::spawn(dial_member(Arc::clone(&member), record.cluster)));
         }
         if member.drain.unless_draining(sleep(POLL_INTERVAL)).await.is_none() || member.is_copy() {
             dialling.values().for_each(JoinHandle::abort);
@@ -37,10 +37,17 @@ pub(super) async fn dial_members(member: Arc<Member>) {
     }
 }
 
+async fn reach_member(member: Arc<Member>, cluster: String) {
+    let errors = member.dial_errors.lock().entry(cluster.clone()).or_default().clone();
+    tokio::select! {
+        () = dial_member(Arc::clone(&member), cluster.clone(), &errors) => {}
+        never = member.introduce_when_refused(&cluster, &errors) => match never {},
+    }
+}
+
 /// Dials a member until there is a session, which the other side may have opened. Serves the session if this side
 /// opened it.
-async fn dial_member(member: Arc<Member>, cluster: String) {
-    let errors = member.dial_errors.lock().entry(cluster.clone()).or_default().clone();
+async fn dial_member(member: Arc<Member>, cluster: String, errors: &DialErrors) {
     let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
     while let Some(record) = member.store.member(&cluster).filter(|_| !member.sessions.is_connected(&cluster)) {
         let trust_version = member.identity.trust_version();
@@ -49,7 +56,7 @@ async fn dial_member(member: Arc<Member>, cluster: String) {
         errors.retain(&addresses);
         // Only the connecting is cancelled. If both sides cancelled their hellos for the other's session, none would stay.
         let mut connection = tokio::select! {
-            connection = dialer.connect(&addresses, &errors) => connection,
+            connection = dialer.connect(&addresses, errors) => connection,
             () = member.dial_outdated(&cluster, &addresses, trust_version) => continue,
         };
         match member.open_session(&cluster, &mut connection).await {
@@ -59,6 +66,8 @@ async fn dial_member(member: Arc<Member>, cluster: String) {
             }
             Err(status) => errors.insert(connection.carrier, &connection.address, grpc::error_chain(&status)),
         }
+        // In TLS 1.3, a client learns only after its handshake that its certificate was refused.
+        errors.note_refusal();
         drop(connection);
         sleep(backoff.next()).await;
     }

@@ -1,12 +1,13 @@
 //! Compares the Raft logs of two members when they open a session, and keeps an older copy out of replication
 //! ([`crate::log_check`]).
 
-use std::{io, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, io, sync::Arc, time::Duration};
 
 use isthmus_wire::{
     WIRE_VERSIONS,
     federation::{LogState, SessionHello},
 };
+use openraft::async_runtime::WatchReceiver;
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -21,6 +22,10 @@ use crate::{
 
 /// The interval at which the log gets another stamp.
 const STAMP_INTERVAL: Duration = Duration::from_secs(3600);
+/// Every member tells every other member of new entries. So it does that at most once in this time for each peer.
+const PROGRESS_INTERVAL_PER_PEER: Duration = Duration::from_millis(20);
+/// A member that reports no progress for longer would soon count as stalled.
+const MAX_PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The sessions with members whose logs match this one's.
 #[derive(Clone)]
@@ -41,6 +46,18 @@ impl Transport for CheckedSessions {
 
     fn round_trip(&self, cluster: &str) -> Option<Duration> {
         self.sessions.round_trip(cluster)
+    }
+
+    fn can_call(&self, cluster: &str) -> bool {
+        self.sessions.is_connected(cluster) && self.check.exclusion(cluster).is_none()
+    }
+
+    fn set_learners(&self, ids: BTreeSet<u64>) {
+        *self.sessions.learners.lock() = ids;
+    }
+
+    fn is_learner(&self, id: u64) -> bool {
+        self.sessions.learners.lock().contains(&id)
     }
 }
 
@@ -93,7 +110,12 @@ impl Member {
     pub(super) async fn handle_log_state(&self, from: &str, state: LogState) -> bool {
         let Some(check) = self.log_check.get().cloned() else { return false };
         let cluster = from.to_owned();
+        let index = state.index;
         let received = blocking::run(move || check.receive(&cluster, state)).await;
+        // Control may be waiting for its statements to reach another cluster.
+        if self.replication.lock().is_reached_by(index) {
+            self.store.send_status(self.status());
+        }
         received.inspect_err(|error| tracing::warn!(%error, from, "the state of a member's log is not stored")).is_ok()
     }
 
@@ -120,12 +142,24 @@ impl Member {
 
 /// Tells the other members the state of this one's log whenever it changes, and stores theirs.
 pub(super) async fn share_log_state(member: Arc<Member>) {
-    let mut last_sent = None;
+    let mut last_sent: Option<LogState> = None;
+    let mut shared_at = Instant::now();
     let mut stamped_at = Instant::now();
     let mut is_failing = false;
     while member.drain.unless_draining(tokio::time::sleep(POLL_INTERVAL)).await.is_some() {
         let Some(check) = member.log_check.get().cloned() else { continue };
         let is_stamp_due = stamped_at.elapsed() >= STAMP_INTERVAL;
+        let term = member.raft().map_or(0, |raft| raft.metrics().borrow_watched().current_term);
+        let excluded = check.local_exclusion().unwrap_or_default();
+        let is_urgent =
+            is_stamp_due || last_sent.as_ref().is_none_or(|sent| sent.voted_term != term || sent.excluded != excluded);
+        let applied = member.applied_by(member.cluster()).unwrap_or_default();
+        let has_progress = check.has_unsaved() || last_sent.as_ref().is_some_and(|sent| sent.index != applied);
+        let interval = member.sessions.per_peer(PROGRESS_INTERVAL_PER_PEER).min(MAX_PROGRESS_INTERVAL);
+        if !is_urgent && (!has_progress || shared_at.elapsed() < interval) {
+            continue;
+        }
+        shared_at = Instant::now();
         let store = move || if is_stamp_due { check.add_stamp().and_then(|()| check.save()) } else { check.save() };
         let stored = blocking::run(store).await;
         match &stored {

@@ -4,7 +4,9 @@ use std::{sync::Arc, time::Instant};
 
 use futures_util::{Stream, StreamExt, stream};
 use isthmus_wire::{
-    federation::{Done, ProposeResponse, RaftResponse, SessionFrame, SignedStatement, session_frame::Body},
+    federation::{
+        Done, ProposeResponse, RaftResponse, RepairResponse, SessionFrame, SignedStatement, session_frame::Body,
+    },
     signing::MAX_BATCH,
 };
 
@@ -39,10 +41,6 @@ impl Member {
             let _ = session.sender().try_send(SessionFrame { id: 0, body: Some(Body::Log(state)) });
         }
         self.inform_other_generation(cluster, &session);
-        // Gateways dial the addresses in these statements. After a move, the log may have no quorum to deliver them.
-        for statement in self.store.cluster_infos() {
-            let _ = session.sender().try_send(SessionFrame { id: 0, body: Some(Body::Delta(statement)) });
-        }
         let mut frames = frames.ready_chunks(MAX_BATCH).flat_map(|frames| {
             self.store.verify_ahead(frames.iter().flatten().filter_map(statement_in));
             stream::iter(frames)
@@ -61,6 +59,13 @@ impl Member {
                 }
                 Body::Agreement(agreement) => {
                     self.handle_agreement(cluster, &agreement);
+                    continue;
+                }
+                Body::Repair(request) => {
+                    // A peer that asks without reading must not fill the queue with pages.
+                    let busy = RepairResponse { busy: true, ..RepairResponse::default() };
+                    let response = if session.is_busy() { busy } else { self.answer_repair(&request) };
+                    let _ = session.sender().try_send(SessionFrame { id, body: Some(Body::RepairResponse(response)) });
                     continue;
                 }
                 Body::History(history) => {
@@ -103,7 +108,7 @@ impl Member {
                 self.update_trust_from(&statement);
             }
             Ingested::Stale | Ingested::Deferred => {}
-            // This member may not have applied the join of that cluster yet. The log brings the statement later.
+            // This member may not have applied the join of that cluster yet. Repair brings the statement later.
             Ingested::Refused if self.store.federation_key(&statement.cluster).is_none() => {
                 tracing::debug!(from, cluster = statement.cluster, "a statement is refused: its cluster is no member");
             }

@@ -127,18 +127,15 @@ impl Member {
         Ok(record)
     }
 
-    /// Tells a member of another generation the membership changes and the trusted certificates that this one knows.
+    /// Tells a member of another generation the membership changes that this one knows.
     pub(super) fn inform_other_generation(&self, cluster: &str, session: &SessionHandle) {
         if !self.is_of_other_generation(cluster) {
             return;
         }
         let history = self.with_state(|state| state.membership_history().to_vec()).unwrap_or_default();
         let changes = history.iter().map(|command| serde_json::to_vec(command).unwrap_or_default()).collect();
-        let bundles = self.store.statements().into_iter().filter(|statement| statement.key == crate::store::BUNDLE_KEY);
-        let frames = std::iter::once(Body::History(MembershipHistory { changes })).chain(bundles.map(Body::Delta));
-        for body in frames {
-            let _ = session.sender().try_send(SessionFrame { id: 0, body: Some(body) });
-        }
+        let _ =
+            session.sender().try_send(SessionFrame { id: 0, body: Some(Body::History(MembershipHistory { changes })) });
     }
 
     /// Ejects the clusters that were ejected after the backup was made, according to a member of the generation before.

@@ -100,6 +100,7 @@ impl Member {
 
     async fn start(self: &Arc<Self>, identity: MemberIdentity, storage: Storage) -> Result<(), Error> {
         let Storage { log, machine, changes } = storage;
+        self.load_ahead(identity.raft_id).map_err(Error::from_state_file)?;
         let config = raft::config(&identity.mesh, self.config.timing)?;
         let owner = Owner {
             mesh: identity.mesh.clone(),
@@ -124,6 +125,7 @@ impl Member {
         self.update_trust();
         let _ = self.raft.set((raft, machine, identity));
         self.problems.clear(Kind::LostMesh, self.cluster());
+        self.merge_ahead(vec![], None);
         background::spawn(self, changes);
         self.started.notify_waiters();
         Ok(())

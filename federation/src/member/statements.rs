@@ -1,10 +1,9 @@
 //! The path of statements: published by the local control or changed in the log, then stored, sent on and trusted.
 
-use std::time::Instant;
-
 use isthmus_base::{trust::TrustRoots, trust_report};
 use isthmus_wire::federation::{MemberTrust, SignedStatement};
 use rustls_pki_types::CertificateDer;
+use tokio::time::Instant;
 
 use super::Member;
 use crate::{

@@ -11,6 +11,35 @@ use crate::{error::Refusal, raft::Node, state::version_of};
 /// The voters of one set: cluster, and true if it is reachable.
 type VoterSet = Vec<(String, bool)>;
 
+/// How far the statements of the local cluster have reached the disk of another cluster. With one voter, a committed
+/// statement may be on one disk only.
+#[derive(Default)]
+pub(super) struct Replication {
+    confirmed: Version,
+    /// A later version, and a log index at which it was committed.
+    awaited: Option<(Version, u64)>,
+}
+
+impl Replication {
+    /// Returns true if a member that has stored this log index confirms a later version.
+    pub(super) fn is_reached_by(&self, index: u64) -> bool {
+        self.awaited.is_some_and(|(_, awaited)| awaited <= index)
+    }
+
+    /// `committed` holds at the log index `applied`. `elsewhere` is the highest index that another member has stored.
+    fn advance(&mut self, committed: Version, applied: u64, elsewhere: u64) -> Version {
+        if elsewhere >= applied {
+            *self = Self { confirmed: committed, awaited: None };
+        } else if let Some((version, _)) = self.awaited.take_if(|(_, index)| *index <= elsewhere) {
+            self.confirmed = version;
+        }
+        if self.confirmed < committed {
+            self.awaited.get_or_insert((committed, applied));
+        }
+        self.confirmed.min(committed)
+    }
+}
+
 impl Member {
     /// Returns the voters by Raft id and cluster.
     pub(super) fn voters(&self) -> Vec<(u64, String)> {
@@ -54,6 +83,7 @@ impl Member {
         let membership = metrics.membership_config.membership();
         let sets = self.voter_sets(membership);
         let committed = self.committed_version();
+        let replicated = self.replicated_version(committed);
         FederationStatus {
             leader: metrics.current_leader.map(|id| cluster_of(membership, id)).unwrap_or_default(),
             term: metrics.current_term,
@@ -64,6 +94,8 @@ impl Member {
             sessions: self.sessions.connected_clusters(),
             committed_epoch: committed.epoch,
             committed_number: committed.number,
+            replicated_epoch: Some(replicated.epoch),
+            replicated_number: replicated.number,
             joint_consensus: sets.len() > 1,
         }
     }
@@ -78,6 +110,15 @@ impl Member {
         let first_pending = pending.values().filter(|waiting| waiting.cluster == self.cluster()).map(version_of).min();
         let before = |version: Version| Version { number: version.number.saturating_sub(1), ..version };
         first_pending.map_or(latest, |pending| before(pending).min(latest))
+    }
+
+    fn replicated_version(&self, committed: Version) -> Version {
+        let applied = self.applied_by(self.cluster()).unwrap_or_default();
+        let stored_by =
+            |cluster: &String| self.applied_by(cluster).filter(|_| self.exclusion(cluster).is_none()).unwrap_or(0);
+        let clusters = self.store.clusters();
+        let elsewhere = clusters.iter().filter(|cluster| *cluster != self.cluster()).map(stored_by).max();
+        self.replication.lock().advance(committed, applied, elsewhere.unwrap_or(applied))
     }
 
     /// Returns the reason why a command could not be written.
@@ -131,6 +172,14 @@ mod tests {
 
     fn set(voters: &[(&str, bool)]) -> VoterSet {
         voters.iter().map(|(cluster, reachable)| ((*cluster).to_owned(), *reachable)).collect()
+    }
+
+    #[test]
+    fn a_version_is_replicated_once_another_member_has_its_entry_however_the_log_grows() {
+        let mut replication = Replication::default();
+        let mut advance =
+            |number, applied, elsewhere| replication.advance(Version { epoch: 1, number }, applied, elsewhere).number;
+        assert_eq!([advance(1, 10, 9), advance(2, 11, 10), advance(3, 12, 10), advance(3, 12, 12)], [0, 1, 1, 3]);
     }
 
     #[test]

@@ -1,21 +1,22 @@
 //! Sends Raft's calls to other members over sessions, and answers theirs.
 
-use std::{future::Future, pin::pin, time::Duration};
+use std::{collections::BTreeSet, future::Future, pin::pin, time::Duration};
 
 use futures_util::future::{Either, select};
 use openraft::{
     OptionalSend, Raft,
-    alias::{SnapshotMetaOf, SnapshotOf, VoteOf},
+    alias::{LogIdOf, SnapshotMetaOf, SnapshotOf, VoteOf},
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{RPCOption, RaftNetworkFactory, v2::RaftNetworkV2},
     raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse},
     storage::RaftStateMachine,
+    type_config::TypeConfigExt,
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{
     MeshTypeConfig, Node, TypeConfig,
-    snapshot_transfer::{IncomingSnapshot, Part, PartResponse, Progress, SnapshotId},
+    snapshot_transfer::{self, IncomingSnapshot, Part, PartResponse, Progress, SnapshotId},
 };
 use crate::{config::Timing, session::CallError, state::Blob};
 
@@ -23,6 +24,8 @@ use crate::{config::Timing, session::CallError, state::Blob};
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The slowest link on which Raft works, in bytes a second: 1 Mbit/s. A call has so much more time the larger it is.
 const MIN_BANDWIDTH: u64 = 125_000;
+/// A learner gets one in this many equal heartbeats. It starts no election, so it needs them only after a restart.
+const LEARNER_HEARTBEATS: u32 = 10;
 
 /// The names of the calls.
 pub mod method {
@@ -67,6 +70,19 @@ pub trait Transport: Clone + Send + Sync + 'static {
 
     /// Returns the measured round trip to the member of a cluster, if there is a session with it.
     fn round_trip(&self, cluster: &str) -> Option<Duration>;
+
+    /// Returns false if a call to the member of a cluster is known to fail.
+    fn can_call(&self, _cluster: &str) -> bool {
+        true
+    }
+
+    /// Takes note of the Raft ids of the learners. The leader calls this before each heartbeat.
+    fn set_learners(&self, _ids: BTreeSet<u64>) {}
+
+    /// Returns true if the member with this Raft id is known to have no vote.
+    fn is_learner(&self, _id: u64) -> bool {
+        false
+    }
 }
 
 /// Creates the clients that openraft uses to call other members.
@@ -83,13 +99,29 @@ pub struct Client<S> {
     timing: Timing,
     target: u64,
     cluster: String,
+    /// The last heartbeat that the member has accepted, and how often it was left out since.
+    accepted: Option<(Heartbeat, u32)>,
+}
+
+/// An append without entries.
+#[derive(PartialEq)]
+struct Heartbeat {
+    vote: VoteOf<TypeConfig>,
+    previous: Option<LogIdOf<TypeConfig>>,
+    committed: Option<LogIdOf<TypeConfig>>,
 }
 
 impl<C: MeshTypeConfig, S: Transport> RaftNetworkFactory<C> for Network<S> {
     type Network = Client<S>;
 
     async fn new_client(&mut self, target: u64, node: &Node) -> Client<S> {
-        Client { transport: self.transport.clone(), timing: self.timing, target, cluster: node.cluster.clone() }
+        Client {
+            transport: self.transport.clone(),
+            timing: self.timing,
+            target,
+            cluster: node.cluster.clone(),
+            accepted: None,
+        }
     }
 }
 
@@ -144,13 +176,22 @@ impl<S: Transport> Client<S> {
         id: SnapshotId,
         snapshot: Vec<u8>,
     ) -> Result<SnapshotResponse<C>, RPCError<C>> {
+        if !self.transport.can_call(&self.cluster) {
+            // After each failure openraft reads the whole snapshot again, and a member may be away for days.
+            drop(snapshot);
+            while !self.transport.can_call(&self.cluster) {
+                C::sleep(self.timing.heartbeat_interval()).await;
+            }
+            return Err(network_error(&CallError::NoSession(self.cluster.clone())));
+        }
+        let snapshot = snapshot_transfer::share(snapshot);
         let mut offset = 0;
         while let Some(part) = Part::cut(&id, &snapshot, offset) {
             match self.try_call::<C, _>(method::SNAPSHOT_PART, &part, SNAPSHOT_TIMEOUT).await? {
                 Ok(PartResponse { vote: Some(vote), .. }) => return Ok(SnapshotResponse::new(vote)),
                 Ok(PartResponse { received, .. }) => offset = received,
                 Err(CallError::Refused { reason, .. }) if is_unknown(method::SNAPSHOT_PART, &reason) => {
-                    let call = SnapshotCall { vote: id.vote, meta: id.meta, bytes: Blob(snapshot) };
+                    let call = SnapshotCall { vote: id.vote, meta: id.meta, bytes: Blob(snapshot.to_vec()) };
                     return self.call(method::SNAPSHOT, &call, SNAPSHOT_TIMEOUT).await;
                 }
                 Err(error) => return Err(RPCError::Unreachable(Unreachable::new(&error))),
@@ -168,7 +209,22 @@ impl<C: MeshTypeConfig, S: Transport> RaftNetworkV2<C> for Client<S> {
         rpc: AppendEntriesRequest<C>,
         _option: RPCOption,
     ) -> Result<AppendEntriesResponse<C>, RPCError<C>> {
-        self.call(method::APPEND, &rpc, self.timing.append_timeout(self.round_trip())).await
+        let heartbeat = Heartbeat { vote: rpc.vote, previous: rpc.prev_log_id, committed: rpc.leader_commit };
+        let is_optional = rpc.entries.is_empty() && self.transport.is_learner(self.target);
+        if let Some((accepted, left_out)) = self.accepted.take()
+            && is_optional
+            && accepted == heartbeat
+            && left_out + 1 < LEARNER_HEARTBEATS
+        {
+            // openraft has one interval for all members. The answer of a learner counts for no quorum and no lease.
+            self.accepted = Some((accepted, left_out + 1));
+            return Ok(AppendEntriesResponse::Success);
+        }
+        let response = self.call::<C, _>(method::APPEND, &rpc, self.timing.append_timeout(self.round_trip())).await?;
+        if is_optional && matches!(response, AppendEntriesResponse::Success) {
+            self.accepted = Some((heartbeat, 0));
+        }
+        Ok(response)
     }
 
     async fn vote(&mut self, rpc: VoteRequest<C>, _option: RPCOption) -> Result<VoteResponse<C>, RPCError<C>> {
@@ -323,8 +379,13 @@ mod tests {
 
     async fn send_snapshot(known: &'static [&'static str], refusal: &'static str) -> Vec<(String, Duration)> {
         let transport = FakeMember { known, refusal, incoming: Arc::default(), calls: Arc::default() };
-        let client =
-            Client { transport: transport.clone(), timing: Timing::default(), target: 2, cluster: "west".into() };
+        let client = Client {
+            transport: transport.clone(),
+            timing: Timing::default(),
+            target: 2,
+            cluster: "west".into(),
+            accepted: None,
+        };
         let meta = SnapshotMetaOf::<TypeConfig> { last_log_id: None, last_membership: Default::default() };
         let id = SnapshotId { vote: VoteOf::<TypeConfig>::new_committed(1, 1), meta };
         let sent = client.send_snapshot::<TypeConfig>(id, vec![7; MAX_PART_SIZE + 1]).await;

@@ -4,6 +4,8 @@
 //! long as it takes, and could not be larger than a message. After each part the receiver says how much it has. So a
 //! transfer continues where it was when a session breaks.
 
+use std::sync::{Arc, Weak};
+
 use openraft::alias::{SnapshotMetaOf, VoteOf};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -13,6 +15,16 @@ use crate::{config::MAX_PART_SIZE, state::Blob};
 
 /// The largest snapshot that a member accepts, in bytes. It keeps a byzantine leader from filling the memory.
 const MAX_SNAPSHOT_SIZE: usize = 256 << 20;
+
+/// Returns the copy of a snapshot that is being sent already, if there is one. openraft reads the snapshot once for each
+/// member that needs it, and many clusters may join at once.
+pub(super) fn share(snapshot: Vec<u8>) -> Arc<Vec<u8>> {
+    static SENDING: Mutex<Weak<Vec<u8>>> = Mutex::new(Weak::new());
+    let mut sending = SENDING.lock();
+    let shared = sending.upgrade().filter(|shared| **shared == snapshot).unwrap_or_else(|| Arc::new(snapshot));
+    *sending = Arc::downgrade(&shared);
+    shared
+}
 
 /// The vote of the leader, and the position of its snapshot. Both together identify the bytes.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -71,6 +83,7 @@ impl IncomingSnapshot {
         let mut incoming = self.0.lock();
         let (id, mut bytes) = incoming.take().filter(|(id, _)| *id == part.id).unwrap_or((part.id, vec![]));
         if part.offset == bytes.len() {
+            bytes.reserve_exact(part.total.saturating_sub(bytes.len()));
             bytes.extend_from_slice(&part.bytes.0);
         }
         if bytes.len() >= part.total {

@@ -145,6 +145,12 @@ impl StateMachine {
         self.applied.read().last
     }
 
+    /// Returns the index of the last applied log entry, and the digest of the state at that entry.
+    pub(crate) fn digest(&self) -> (u64, u64) {
+        let applied = self.applied.read();
+        (applied.last.map_or(0, |id| id.index), applied.state.digest())
+    }
+
     /// Returns true if the log after the last snapshot is larger than that snapshot. So snapshots cost no more than the
     /// changes between them, and the log is a small multiple of the state.
     pub(crate) fn is_snapshot_due(&self) -> bool {

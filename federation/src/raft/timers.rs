@@ -31,7 +31,10 @@ fn duty<C: MeshTypeConfig>(state: &RaftState<C>, id: u64, transport: &impl Trans
     // A voter that is being removed may be the only one with the entry that removes it.
     let mut voters = effective.voter_ids().chain(state.membership_state.committed().membership().voter_ids());
     match state.server_state {
-        ServerState::Leader => Duty::Lead,
+        ServerState::Leader => {
+            transport.set_learners(effective.learner_ids().collect());
+            Duty::Lead
+        }
         ServerState::Candidate if effective.voter_ids().eq([id]) => Duty::Wait,
         _ if effective.voter_ids().eq([id]) => Duty::ElectItself,
         _ if voters.any(|voter| voter == id) => Duty::Watch {

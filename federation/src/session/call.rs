@@ -1,13 +1,10 @@
 //! Calls on a session: a request, and the response with the same id.
 
-use std::{
-    sync::atomic::Ordering,
-    time::{Duration, Instant},
-};
+use std::{sync::atomic::Ordering, time::Duration};
 
 use isthmus_wire::federation::{Done, ProposeResponse, RaftRequest, RaftResponse, SessionFrame, session_frame::Body};
 use prost::Message;
-use tokio::sync::oneshot;
+use tokio::{sync::oneshot, time::Instant};
 
 use super::{Peer, PendingCalls, Sessions};
 use crate::config::MAX_MESSAGE_SIZE;
@@ -16,6 +13,8 @@ use crate::config::MAX_MESSAGE_SIZE;
 const MAX_TIMED_SIZE: usize = 4096;
 /// A member is pinged when no call has measured its round trip for this long.
 const PING_INTERVAL: Duration = Duration::from_secs(5);
+/// In a larger mesh, a member pings one of its peers in this time.
+const PING_INTERVAL_PER_PEER: Duration = Duration::from_millis(500);
 /// The version of the wire protocol that added pings.
 const PING_VERSION: u32 = 2;
 
@@ -128,7 +127,8 @@ impl Sessions {
     /// Pings the members whose round trip no other call has measured lately.
     pub(crate) fn send_pings(&self) {
         let now = Instant::now();
-        for peer in self.peers.lock().values_mut().filter(|peer| peer.round_trip.needs_sample(now, PING_INTERVAL)) {
+        let interval = self.per_peer(PING_INTERVAL_PER_PEER).max(PING_INTERVAL);
+        for peer in self.peers.lock().values_mut().filter(|peer| peer.round_trip.needs_sample(now, interval)) {
             let Some(session) = peer.most_recent().filter(|session| session.wire_max >= PING_VERSION) else { continue };
             let id = self.next_id.fetch_add(1, Ordering::Relaxed);
             if session.outgoing.try_send(SessionFrame { id, body: Some(Body::Ping(Done {})) }).is_ok() {

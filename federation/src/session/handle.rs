@@ -1,11 +1,9 @@
 //! The local side of one session: it matches responses to calls, and removes the session when it is dropped.
 
-use std::time::Instant;
-
 use isthmus_wire::federation::{Carrier, SessionFrame, session_frame::Body};
-use tokio::sync::mpsc;
+use tokio::{sync::mpsc, time::Instant};
 
-use super::{Session, Sessions};
+use super::{BUSY_QUEUE, Session, Sessions};
 
 /// The local side of an open session. Dropping it closes the session.
 pub(crate) struct SessionHandle {
@@ -28,7 +26,9 @@ impl PendingSession {
         handle.session.carrier = carrier;
         handle.session.wire_max = wire_max;
         let mut peers = handle.sessions.peers.lock();
-        peers.entry(handle.cluster.clone()).or_default().sessions.push(handle.session.clone());
+        let peer = peers.entry(handle.cluster.clone()).or_default();
+        peer.sessions.push(handle.session.clone());
+        peer.told = None;
         drop(peers);
         handle.sessions.changed.send_modify(|count| *count += 1);
         handle
@@ -41,6 +41,7 @@ impl Drop for SessionHandle {
         if let Some(peer) = peers.get_mut(&self.cluster) {
             peer.sessions.retain(|session| session.id != self.session.id);
             peer.round_trip.abandon_call();
+            peer.told = None;
             if peer.sessions.is_empty() {
                 peers.remove(&self.cluster);
             }
@@ -61,6 +62,7 @@ impl SessionHandle {
             | Body::RivalResponse(_)
             | Body::SummaryPartReceived(_)
             | Body::ControlResponse(_)
+            | Body::RepairResponse(_)
             | Body::Pong(_)) => {
                 if let Some(peer) = self.sessions.peers.lock().get_mut(&self.cluster) {
                     peer.round_trip.on_response(frame.id, Instant::now());
@@ -77,8 +79,14 @@ impl SessionHandle {
                 }
                 None
             }
+            Body::Alive(_) => None,
             request => Some((frame.id, request)),
         }
+    }
+
+    /// Returns true if many frames wait to be sent.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.session.queued() >= BUSY_QUEUE
     }
 
     /// Returns what carries the session.

@@ -1,9 +1,8 @@
 //! Measures the round trip to a member by timing one small call at a time, as TCP times one segment.
 
-use std::{
-    collections::VecDeque,
-    time::{Duration, Instant},
-};
+use std::{collections::VecDeque, time::Duration};
+
+use tokio::time::Instant;
 
 /// The estimate is the median of this many samples. It ignores a single stall, and follows a new route after two calls.
 const SAMPLES: usize = 3;

@@ -2,12 +2,14 @@
 //! it applies them again with all checks, so a snapshot cannot contain anything that the log would have refused,
 //! whoever sent it.
 
-use serde::{Deserialize, Serialize};
+use base64::{Engine, engine::general_purpose::STANDARD};
+use isthmus_wire::signing::MAX_BATCH;
+use serde::{Deserialize, Serialize, Serializer, ser::SerializeStruct};
 
-use super::{Blob, Command, State, statements};
+use super::{Blob, Change, Command, State, statements};
 
 /// The messages that produce a state.
-#[derive(Serialize, Deserialize)]
+#[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct StateSnapshot {
     /// Every command that changed the membership, in order.
@@ -17,10 +19,22 @@ pub(super) struct StateSnapshot {
     statements: Vec<Blob>,
 }
 
-impl From<State> for StateSnapshot {
-    fn from(state: State) -> Self {
-        let statements = state.statements.values().flat_map(statements::ClusterStatements::all).cloned().collect();
-        Self { membership_history: state.membership_history, statements }
+/// Writes the statements of a state one by one, without a copy of them all.
+struct Statements<'a>(&'a State);
+
+impl Serialize for Statements<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let all = self.0.statements.values().flat_map(statements::ClusterStatements::all);
+        serializer.collect_seq(all.map(|(_, statement)| STANDARD.encode(&statement.bytes)))
+    }
+}
+
+impl Serialize for State {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut snapshot = serializer.serialize_struct("StateSnapshot", 2)?;
+        snapshot.serialize_field("deeds", &self.membership_history)?;
+        snapshot.serialize_field("statements", &Statements(self))?;
+        snapshot.end()
     }
 }
 
@@ -29,8 +43,15 @@ impl TryFrom<StateSnapshot> for State {
 
     fn try_from(snapshot: StateSnapshot) -> Result<Self, String> {
         let mut state = Self::from_history(&snapshot.membership_history)?;
-        for encoded in &snapshot.statements {
-            if state.apply_statements(std::slice::from_ref(encoded)).is_empty() {
+        // Each batch is freed once the state has its own copy.
+        let mut rest = snapshot.statements.into_iter().peekable();
+        while rest.peek().is_some() {
+            let batch: Vec<_> = rest.by_ref().take(MAX_BATCH).collect();
+            let mut changes = state.apply_statements(&batch).into_iter();
+            let is_skipped = |encoded: &&Blob| {
+                statements::decode(encoded).is_none_or(|statement| changes.next() != Some(Change::Statement(statement)))
+            };
+            if let Some(encoded) = batch.iter().find(is_skipped) {
                 let name = statements::decode(encoded).map_or_else(
                     || "unreadable".into(),
                     |statement| format!("{} of {}", statement.key, statement.cluster),

@@ -1,5 +1,7 @@
-//! The statements of one cluster as the log keeps them: the latest signed statement or deletion under each key, and the
-//! statement that began the epoch. Everything is kept as it was signed, so it can be sent on and verified again.
+//! The statements of one cluster, in the Raft state or in the store: the latest statement or deletion under each key, and
+//! the statement that began the epoch. Everything is kept as it was signed, so it can be sent on and verified again.
+
+use std::sync::Arc;
 
 use isthmus_types::statement::{
     Content, Version,
@@ -8,78 +10,114 @@ use isthmus_types::statement::{
 use isthmus_wire::federation::SignedStatement;
 use prost::Message;
 
-use super::{Blob, verified};
+use super::{Blob, shared::Verified, verified};
 
 /// The statements of one cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct ClusterStatements {
-    by_key: LwwMap<LatestStatement>,
-    epoch: Option<Blob>,
+pub(crate) struct ClusterStatements {
+    by_key: LwwMap<Arc<Verified>>,
+    epoch: Option<(Version, Arc<Verified>)>,
+    digest: u64,
 }
 
-/// The latest statement under a key.
-#[derive(Clone, Debug, PartialEq)]
-enum LatestStatement {
-    /// The statement is in force.
-    Active(Blob),
-    /// The statement deleted the key.
-    Deleted(Blob),
+/// A verified statement with what it writes.
+pub(crate) struct Update {
+    verified: Arc<Verified>,
+    /// The keys of the epoch that it begins, if it begins one.
+    epoch_keys: Option<Vec<String>>,
 }
 
-impl LatestStatement {
-    fn encoded(&self) -> &Blob {
-        let (Self::Active(blob) | Self::Deleted(blob)) = self;
-        blob
+impl Update {
+    /// Verifies a statement as [`verified_write`] does. `encoded` are the bytes to keep of it.
+    pub(crate) fn verify(statement: &SignedStatement, encoded: &[u8], key: &[u8]) -> Option<Self> {
+        let known = match Verified::find(encoded, key) {
+            Some(verified) if statement.key != "epoch" => return Some(Self { verified, epoch_keys: None }),
+            known => known,
+        };
+        let write = verified_write(statement, key)?;
+        let verified = known.unwrap_or_else(|| Verified::intern(encoded, key, write == lww_map::Write::Delete));
+        let epoch_keys = if let lww_map::Write::Epoch(keys) = write { Some(keys) } else { None };
+        Some(Self { verified, epoch_keys })
     }
 }
 
 impl ClusterStatements {
-    /// Applies a verified statement that does `write`. `encoded` is the statement as it was signed.
-    pub(super) fn apply(&mut self, statement: &SignedStatement, encoded: &Blob, write: lww_map::Write<()>) -> Outcome {
+    /// Applies a verified statement.
+    pub(crate) fn apply(&mut self, statement: &SignedStatement, update: Update) -> Outcome {
+        let Update { verified, epoch_keys } = update;
+        let key = &statement.key;
         let version = version_of(statement);
-        match write {
-            lww_map::Write::Epoch(keys) => {
-                let outcome = self.by_key.write(&statement.key, version, lww_map::Write::Epoch(keys));
-                if outcome == Outcome::Applied {
-                    self.epoch = Some(encoded.clone());
-                }
-                outcome
-            }
-            lww_map::Write::Value(()) => self.set(&statement.key, version, LatestStatement::Active(encoded.clone())),
-            lww_map::Write::Delete => self.set(&statement.key, version, LatestStatement::Deleted(encoded.clone())),
+        let Some(keys) = epoch_keys else {
+            return self.replace(key, verified, |map, value| map.write(key, version, lww_map::Write::Value(value)));
+        };
+        let outcome = self.by_key.write(key, version, lww_map::Write::Epoch(keys));
+        if outcome == Outcome::Applied {
+            self.epoch = Some((version, verified));
+            self.digest = self.all().fold(0, |digest, (_, statement)| digest ^ statement.fingerprint());
         }
+        outcome
     }
 
-    fn set(&mut self, key: &str, version: Version, latest: LatestStatement) -> Outcome {
-        self.by_key.write(key, version, lww_map::Write::Value(latest))
+    /// Replaces the statement of the same key and version, which has arrived without its extension.
+    pub(crate) fn complete(&mut self, statement: &SignedStatement, update: Update) -> Outcome {
+        let key = &statement.key;
+        self.replace(key, update.verified, |map, value| map.complete(key, version_of(statement), value))
+    }
+
+    fn replace(
+        &mut self,
+        key: &str,
+        value: Arc<Verified>,
+        write: impl FnOnce(&mut LwwMap<Arc<Verified>>, Arc<Verified>) -> Outcome,
+    ) -> Outcome {
+        let difference = value.fingerprint() ^ self.get(key).map_or(0, Verified::fingerprint);
+        let outcome = write(&mut self.by_key, value);
+        if outcome == Outcome::Applied {
+            self.digest ^= difference;
+        }
+        outcome
+    }
+
+    /// Returns the XOR of the fingerprints of all statements.
+    pub(crate) fn digest(&self) -> u64 {
+        self.digest
+    }
+
+    /// Returns the latest statement or deletion under a key.
+    pub(crate) fn get(&self, key: &str) -> Option<&Verified> {
+        self.by_key.get(key).map(Arc::as_ref)
+    }
+
+    /// Returns the latest version under a key.
+    pub(crate) fn version(&self, key: &str) -> Option<Version> {
+        self.by_key.version(key)
     }
 
     /// Returns true if this statement or a newer one is known under its key.
     pub(super) fn contains(&self, statement: &SignedStatement) -> bool {
-        self.by_key.version(&statement.key).is_some_and(|known| known >= version_of(statement))
+        self.version(&statement.key) >= Some(version_of(statement))
     }
 
     /// Returns true if this very statement is the latest under its key. It was verified when it was applied.
-    pub(super) fn has_exactly(&self, statement: &SignedStatement) -> bool {
-        self.by_key.get(&statement.key).is_some_and(|latest| latest.encoded().0 == statement.encode_to_vec())
+    pub(crate) fn has_exactly(&self, statement: &SignedStatement) -> bool {
+        self.version(&statement.key) == Some(version_of(statement))
+            && self.get(&statement.key).is_some_and(|latest| *latest.bytes == *statement.encode_to_vec())
     }
 
     /// Returns the highest version of any statement.
-    pub(super) fn highest_version(&self) -> Version {
+    pub(crate) fn highest_version(&self) -> Version {
         self.by_key.highest_version()
     }
 
     /// Returns all statements and deletions, after the statement that began the epoch.
-    pub(super) fn all(&self) -> impl Iterator<Item = &Blob> {
-        self.epoch.iter().chain(self.by_key.iter().map(|(_, _, latest)| latest.encoded()))
+    pub(crate) fn all(&self) -> impl Iterator<Item = (Version, &Arc<Verified>)> {
+        let epoch = self.epoch.iter().map(|(version, statement)| (*version, statement));
+        epoch.chain(self.by_key.iter().map(|(_, version, latest)| (version, latest)))
     }
 
     /// Returns the statements in force.
-    pub(super) fn active(&self) -> impl Iterator<Item = &Blob> {
-        self.by_key.iter().filter_map(|(_, _, latest)| match latest {
-            LatestStatement::Active(encoded) => Some(encoded),
-            LatestStatement::Deleted(_) => None,
-        })
+    pub(super) fn active(&self) -> impl Iterator<Item = &Verified> {
+        self.by_key.iter().map(|(_, _, latest)| latest.as_ref()).filter(|latest| !latest.is_deletion)
     }
 
     /// Returns true if each key has at least the version that it has in `older`, or was removed by a newer epoch.

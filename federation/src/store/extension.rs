@@ -29,7 +29,7 @@ pub(super) fn check(statement: &SignedStatement, key: &[u8]) -> Result<(), Inval
 }
 
 /// Returns the statement as an earlier release would relay it.
-pub(super) fn stripped(statement: &SignedStatement) -> SignedStatement {
+pub(crate) fn stripped(statement: &SignedStatement) -> SignedStatement {
     SignedStatement { extension: vec![], extension_signature: vec![], ..statement.clone() }
 }
 

@@ -45,7 +45,7 @@ impl SavedState {
 
     /// Returns the messages, without those that cannot be decoded.
     pub(super) fn to_snapshot(&self) -> Snapshot {
-        Snapshot { statements: decode(&self.statements), members: decode(&self.members) }
+        Snapshot { statements: decode(&self.statements), members: decode(&self.members), more: false }
     }
 
     /// Returns where to resume the watch: (revision, history). If the statements lack their extensions, the watch starts

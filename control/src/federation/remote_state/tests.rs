@@ -62,7 +62,7 @@ fn event(event: Event) -> [WatchEvent; 1] {
 
 fn snapshot(clusters: &[&Cluster], statements: Vec<SignedStatement>) -> [WatchEvent; 1] {
     let members = clusters.iter().map(|cluster| cluster.record()).collect();
-    event(Event::Snapshot(Snapshot { statements, members }))
+    event(Event::Snapshot(Snapshot { statements, members, more: false }))
 }
 
 fn remote_state() -> RemoteState {

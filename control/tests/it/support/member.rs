@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, net::SocketAddr, pin::Pin, sync::Arc};
 use isthmus_core::statement::{Content, Version};
 use isthmus_runtime::{drain::Drain, grpc, identity::Identity, listen, tls};
 use isthmus_wire::federation::{
-    JoinRequest, JoinResponse, MemberRecord, PublishResponse, SessionFrame, SignedStatement, Snapshot, WatchEvent,
-    WatchRequest,
+    Introduction, JoinRequest, JoinResponse, MemberRecord, PublishResponse, SessionFrame, SignedStatement, Snapshot,
+    WatchEvent, WatchRequest,
     member_server::{Member, MemberServer},
     publish_response::Outcome,
     watch_event::Event,
@@ -101,6 +101,10 @@ impl Member for FakeMember {
 
     async fn session(&self, _: Request<Streaming<SessionFrame>>) -> Result<Response<Self::SessionStream>, Status> {
         Err(Status::unimplemented("no sessions here"))
+    }
+
+    async fn introduce(&self, _: Request<Introduction>) -> Result<Response<Introduction>, Status> {
+        Err(Status::unimplemented("no other members here"))
     }
 
     async fn join(&self, _: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
