@@ -6,12 +6,19 @@
 use std::{io, sync::Arc};
 
 use openraft::alias::{LogIdOf, SnapshotMetaOf, StoredMembershipOf};
-use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
-use serde::Deserialize;
+use redb::{Database, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition, WriteTransaction};
+use serde::{Deserialize, Serialize};
 
 use super::{MeshTypeConfig, TypeConfig, log::io_error};
 
 const SNAPSHOT: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("snapshot");
+/// The bytes of a large snapshot. [`SNAPSHOT`] then has only its position, in a version that earlier releases refuse.
+const CHUNKS: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("chunks");
+const CHUNKED_VERSION: u32 = 3;
+/// The largest snapshot in one value. redb holds the old and the new value in memory, each rounded up to a power of two.
+const MAX_WHOLE_BYTES: usize = 8_000_000;
+/// A chunk fills a page of 64 KiB.
+const CHUNK_BYTES: usize = 65_000;
 
 /// The file. Clones share it.
 #[derive(Clone)]
@@ -23,7 +30,7 @@ struct Positioned {
     applied: Position,
 }
 
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 struct Position {
     last: Option<LogIdOf<TypeConfig>>,
     membership: StoredMembershipOf<TypeConfig>,
@@ -39,6 +46,24 @@ pub(super) fn meta<C: MeshTypeConfig>(bytes: &[u8]) -> io::Result<SnapshotMetaOf
         .map(|Position { last, membership }| SnapshotMetaOf::<C> { last_log_id: last, last_membership: membership })
 }
 
+fn put(transaction: &WriteTransaction, bytes: Option<&[u8]>) -> io::Result<()> {
+    transaction.delete_table(CHUNKS).map_err(io_error)?;
+    let mut table = transaction.open_table(SNAPSHOT).map_err(io_error)?;
+    match bytes {
+        None => drop(table.remove("snapshot").map_err(io_error)?),
+        Some(bytes) if bytes.len() <= MAX_WHOLE_BYTES => drop(table.insert("snapshot", bytes).map_err(io_error)?),
+        Some(bytes) => {
+            let header = serde_json::json!({ "version": CHUNKED_VERSION, "applied": position(bytes)? }).to_string();
+            table.insert("snapshot", header.as_bytes()).map_err(io_error)?;
+            let mut chunks = transaction.open_table(CHUNKS).map_err(io_error)?;
+            for (number, chunk) in (0_u64..).zip(bytes.chunks(CHUNK_BYTES)) {
+                chunks.insert(number, chunk).map_err(io_error)?;
+            }
+        }
+    }
+    Ok(())
+}
+
 impl SnapshotFile {
     pub(super) fn new(database: Database) -> Self {
         Self(Arc::new(database))
@@ -47,6 +72,17 @@ impl SnapshotFile {
     /// Returns the stored snapshot.
     pub(super) fn read(&self) -> Result<Option<Vec<u8>>, redb::Error> {
         let transaction = self.0.begin_read()?;
+        match transaction.open_table(CHUNKS) {
+            Ok(chunks) => {
+                let mut bytes = Vec::with_capacity(chunks.len()? as usize * CHUNK_BYTES);
+                for chunk in chunks.iter()? {
+                    bytes.extend_from_slice(chunk?.1.value());
+                }
+                return Ok(Some(bytes));
+            }
+            Err(redb::TableError::TableDoesNotExist(_)) => {}
+            Err(error) => return Err(error.into()),
+        }
         match transaction.open_table(SNAPSHOT) {
             Ok(table) => Ok(table.get("snapshot")?.map(|value| value.value().to_vec())),
             Err(redb::TableError::TableDoesNotExist(_)) => Ok(None),
@@ -57,13 +93,7 @@ impl SnapshotFile {
     /// Replaces the stored snapshot by any other one, or by none.
     pub(super) fn replace(&self, bytes: Option<&[u8]>) -> io::Result<()> {
         let transaction = self.0.begin_write().map_err(io_error)?;
-        {
-            let mut table = transaction.open_table(SNAPSHOT).map_err(io_error)?;
-            match bytes {
-                Some(bytes) => drop(table.insert("snapshot", bytes).map_err(io_error)?),
-                None => drop(table.remove("snapshot").map_err(io_error)?),
-            }
-        }
+        put(&transaction, bytes)?;
         transaction.commit().map_err(io_error)
     }
 
@@ -72,13 +102,30 @@ impl SnapshotFile {
         let last = position(bytes)?.last;
         let transaction = self.0.begin_write().map_err(io_error)?;
         {
-            let mut table = transaction.open_table(SNAPSHOT).map_err(io_error)?;
+            let table = transaction.open_table(SNAPSHOT).map_err(io_error)?;
             let stored = table.get("snapshot").map_err(io_error)?.map(|value| position(value.value())).transpose()?;
             if stored.is_some_and(|stored| stored.last > last) {
                 return Ok(());
             }
-            table.insert("snapshot", bytes).map_err(io_error)?;
         }
+        put(&transaction, Some(bytes))?;
         transaction.commit().map_err(io_error)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn snapshots_in_one_value_and_in_chunks_replace_each_other() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = SnapshotFile::new(Database::create(folder.path().join("state.redb")).unwrap());
+        for size in [10, MAX_WHOLE_BYTES + 2 * CHUNK_BYTES, MAX_WHOLE_BYTES, 10] {
+            let applied = Position { last: None, membership: Default::default() };
+            let snapshot = serde_json::json!({ "applied": applied, "rest": "x".repeat(size) }).to_string().into_bytes();
+            file.write(&snapshot).unwrap();
+            assert!(file.read().unwrap() == Some(snapshot), "{size}");
+        }
     }
 }

@@ -186,7 +186,10 @@ impl StateMachine {
     fn encode_snapshot<C: MeshTypeConfig>(&self) -> io::Result<SnapshotOf<C, Vec<u8>>> {
         let applied = self.applied.read().clone();
         let meta = SnapshotMetaOf::<C> { last_log_id: applied.last, last_membership: applied.membership.clone() };
-        let bytes = serde_json::to_vec(&StoredSnapshot { version: FORMAT_VERSION, applied }).map_err(io_error)?;
+        // A buffer that has to grow is in memory twice. Base64 adds a third to the statements, and unused pages cost nothing.
+        let Sizes { last_snapshot, log } = *self.sizes.lock();
+        let mut bytes = Vec::with_capacity(last_snapshot + log * 3 / 2 + MIN_LOG_BYTES);
+        serde_json::to_writer(&mut bytes, &StoredSnapshot { version: FORMAT_VERSION, applied }).map_err(io_error)?;
         Ok(SnapshotOf::<C, Vec<u8>> { meta, snapshot: bytes })
     }
 
@@ -199,7 +202,8 @@ impl<C: MeshTypeConfig> RaftSnapshotBuilder<C> for StateMachine {
     type SnapshotData = Vec<u8>;
 
     async fn build_snapshot(&mut self) -> Result<SnapshotOf<C, Vec<u8>>, io::Error> {
-        let SnapshotOf::<C, _> { meta, snapshot } = self.encode_snapshot::<C>()?;
+        let machine = self.clone();
+        let SnapshotOf::<C, _> { meta, snapshot } = blocking::run(move || machine.encode_snapshot::<C>()).await?;
         Ok(SnapshotOf::<C, _> { meta, snapshot: self.store(snapshot).await? })
     }
 }
@@ -254,7 +258,9 @@ impl<C: MeshTypeConfig> RaftStateMachine<C> for StateMachine {
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMetaOf<C>, snapshot: Vec<u8>) -> Result<(), io::Error> {
-        let stored: StoredSnapshot = serde_json::from_slice(&snapshot).map_err(io_error)?;
+        // Verifying the statements of a large mesh takes seconds.
+        let decode = move || Ok((serde_json::from_slice::<StoredSnapshot>(&snapshot).map_err(io_error)?, snapshot));
+        let (stored, snapshot) = blocking::run(decode).await?;
         if stored.version != FORMAT_VERSION {
             return Err(io::Error::other("the leader's snapshot is from another release"));
         }
