@@ -221,6 +221,6 @@ impl Pull {
     #[must_use]
     pub fn oldest_difference(&self) -> Option<(&str, Duration)> {
         let (origin, difference) = self.differences.iter().min_by_key(|(_, difference)| difference.since)?;
-        Some((origin, self.compared_at.saturating_sub(difference.since)))
+        Some((origin.as_str(), self.compared_at.saturating_sub(difference.since)))
     }
 }

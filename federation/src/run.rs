@@ -96,6 +96,9 @@ async fn serve(member: Arc<Member>, listener: TcpListener, drain: Drain) -> Resu
     if let Some(raft) = member.raft() {
         let _ = raft.shutdown().await;
     }
+    if let Some(machine) = member.state_machine() {
+        machine.close();
+    }
     Ok(())
 }
 

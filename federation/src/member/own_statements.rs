@@ -24,9 +24,13 @@ impl Member {
             self.wait_for_own_statements().await;
             self.has_own_statements.store(true, Ordering::Relaxed);
         }
-        let mut statements = self.store.statements();
-        statements.retain(|statement| statement.cluster == self.cluster());
-        WatchEvent { event: Some(Event::Snapshot(Snapshot { statements, members: vec![] })), ..WatchEvent::default() }
+        let own = self.store.by_version(self.cluster());
+        let in_force = own.iter().filter(|(_, statement)| !statement.is_deletion);
+        let statements = in_force.filter_map(|(_, statement)| statement.decode()).collect();
+        WatchEvent {
+            event: Some(Event::Snapshot(Snapshot { statements, ..Snapshot::default() })),
+            ..WatchEvent::default()
+        }
     }
 
     async fn wait_for_own_statements(&self) {
@@ -35,7 +39,7 @@ impl Member {
         loop {
             let mut others = self.store.members();
             others.retain(|record| !record.ejected && record.cluster != self.cluster());
-            let answered = others.iter().filter(|record| self.sessions.is_connected(&record.cluster)).count();
+            let answered = others.iter().filter(|record| self.has_compared_with(&record.cluster)).count();
             let has_waited = began.elapsed() >= WAIT_FOR_ANY;
             let has_heard_enough = match answered {
                 all if all == others.len() => true,

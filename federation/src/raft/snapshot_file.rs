@@ -9,7 +9,10 @@ use openraft::alias::{LogIdOf, SnapshotMetaOf, StoredMembershipOf};
 use redb::{Database, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition, WriteTransaction};
 use serde::{Deserialize, Serialize};
 
-use super::{MeshTypeConfig, TypeConfig, log::io_error};
+use super::{
+    MeshTypeConfig, TypeConfig,
+    log::{commit, io_error},
+};
 
 const SNAPSHOT: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("snapshot");
 /// The bytes of a large snapshot. [`SNAPSHOT`] then has only its position, in a version that earlier releases refuse.
@@ -94,7 +97,23 @@ impl SnapshotFile {
     pub(super) fn replace(&self, bytes: Option<&[u8]>) -> io::Result<()> {
         let transaction = self.0.begin_write().map_err(io_error)?;
         put(&transaction, bytes)?;
-        transaction.commit().map_err(io_error)
+        commit(&self.0, transaction).map_err(io_error)
+    }
+
+    /// Joins the chunks of a large snapshot, so that earlier releases can open the file.
+    pub(super) fn join_chunks(&self) -> io::Result<()> {
+        let transaction = self.0.begin_write().map_err(io_error)?;
+        if transaction.delete_table(CHUNKS).map_err(io_error)?
+            && let Some(bytes) = self.read().map_err(io_error)?
+        {
+            transaction
+                .open_table(SNAPSHOT)
+                .map_err(io_error)?
+                .insert("snapshot", bytes.as_slice())
+                .map_err(io_error)?;
+            commit(&self.0, transaction).map_err(io_error)?;
+        }
+        Ok(())
     }
 
     /// Stores a snapshot unless the stored one is newer.
@@ -109,7 +128,7 @@ impl SnapshotFile {
             }
         }
         put(&transaction, Some(bytes))?;
-        transaction.commit().map_err(io_error)
+        commit(&self.0, transaction).map_err(io_error)
     }
 }
 
@@ -121,11 +140,15 @@ mod tests {
     fn snapshots_in_one_value_and_in_chunks_replace_each_other() {
         let folder = tempfile::tempdir().unwrap();
         let file = SnapshotFile::new(Database::create(folder.path().join("state.redb")).unwrap());
-        for size in [10, MAX_WHOLE_BYTES + 2 * CHUNK_BYTES, MAX_WHOLE_BYTES, 10] {
+        for size in [MAX_WHOLE_BYTES, 10, MAX_WHOLE_BYTES + 2 * CHUNK_BYTES, MAX_WHOLE_BYTES] {
             let applied = Position { last: None, membership: Default::default() };
             let snapshot = serde_json::json!({ "applied": applied, "rest": "x".repeat(size) }).to_string().into_bytes();
             file.write(&snapshot).unwrap();
             assert!(file.read().unwrap() == Some(snapshot), "{size}");
         }
+        let last = file.read().unwrap().unwrap();
+        file.join_chunks().unwrap();
+        let table = file.0.begin_read().unwrap().open_table(SNAPSHOT).unwrap();
+        assert!(table.get("snapshot").unwrap().unwrap().value() == last, "earlier releases read this value");
     }
 }

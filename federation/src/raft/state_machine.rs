@@ -165,6 +165,13 @@ impl StateMachine {
         blocking::run(move || file.write(&snapshot).map(|()| snapshot)).await
     }
 
+    /// Leaves the file in the form that earlier releases read, after Raft has stopped.
+    pub(crate) fn close(&self) {
+        if let Err(error) = self.snapshots.join_chunks() {
+            tracing::warn!(%error, "the Raft snapshot stays in a form that releases before 0.4.0 refuse");
+        }
+    }
+
     /// Deletes the state, before Raft starts.
     pub(crate) fn clear(&self) -> io::Result<()> {
         *self.applied.write() = Applied::default();

@@ -28,6 +28,7 @@ impl PendingSession {
         let mut peers = handle.sessions.peers.lock();
         let peer = peers.entry(handle.cluster.clone()).or_default();
         peer.sessions.push(handle.session.clone());
+        peer.has_exchange |= peer.repairs();
         peer.told = None;
         drop(peers);
         handle.sessions.changed.send_modify(|count| *count += 1);
