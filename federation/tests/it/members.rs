@@ -4,6 +4,7 @@
 mod carriers;
 mod departures;
 mod moves;
+mod repair;
 mod takeovers;
 
 use std::{
