@@ -167,15 +167,7 @@ impl State {
 
     /// Returns a copy of the members and tokens.
     pub(crate) fn without_statements(&self) -> Self {
-        Self {
-            mesh: self.mesh.clone(),
-            membership_history: self.membership_history.clone(),
-            members: self.members.clone(),
-            tokens: self.tokens.clone(),
-            ejected_keys: self.ejected_keys.clone(),
-            statements: BTreeMap::new(),
-            ..*self
-        }
+        Self { statements: BTreeMap::new(), ..self.clone() }
     }
 
     /// Returns a digest that is equal on all members that have applied the same log.

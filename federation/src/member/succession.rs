@@ -60,7 +60,8 @@ impl Member {
     /// Adds all statements that this member knows to a state.
     pub(super) fn with_known_statements(&self, mut state: State) -> State {
         let logged: Vec<_> = self.with_state(|state| state.all_statements().collect()).unwrap_or_default();
-        let known = self.store.statements().into_iter().chain(logged);
+        let stored = self.store.clusters().into_iter().flat_map(|cluster| self.store.by_version(&cluster));
+        let known = stored.filter_map(|(_, statement)| statement.decode()).chain(logged);
         state.apply(Command::Statements { statements: known.map(|one| Blob(one.encode_to_vec())).collect() });
         state
     }
