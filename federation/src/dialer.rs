@@ -14,7 +14,10 @@ use isthmus_base::{
     backoff::Backoff,
     grpc,
     identity::Identity,
-    tls::{self, AllowedPeers, KeyExchange},
+    tls::{
+        self, AllowedPeers, KeyExchange,
+        origination::{InvalidOrigination, Origination, Trust},
+    },
     trust::TrustRoots,
 };
 use isthmus_types::{
@@ -104,6 +107,13 @@ impl Dialer {
             gateway_tls: anonymous_tls(roots, only(domain, "gateway")?),
             identity: None,
         })
+    }
+
+    /// Returns a dialer that shows no certificate and verifies none. What it exchanges has to prove itself.
+    pub(crate) fn unverified() -> Result<Self, InvalidOrigination> {
+        let settings = Origination { pem: Default::default(), trust: Trust::Any, names: vec![], alpn: &[MEMBER_ALPN] };
+        let tls = settings.client_config()?;
+        Ok(Self { member_tls: Arc::clone(&tls), gateway_tls: tls, identity: None })
     }
 
     /// Dials until an address leads to the member, which may be never. `errors` has the failures meanwhile, and
