@@ -55,4 +55,4 @@ pub mod watcher;
 
 pub use config::{Config, Timing};
 pub use error::{Error, Refusal};
-pub use run::run;
+pub use run::{run, serve};

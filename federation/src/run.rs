@@ -6,7 +6,9 @@ use futures_util::future::BoxFuture;
 use isthmus_base::{
     admin::Admin,
     drain::Drain,
-    enrolment, federation_key, grpc, listen, metrics,
+    enrolment, federation_key, grpc,
+    identity::Identity,
+    listen, metrics,
     readiness::Readiness,
     tls::{self, AllowedPeers, ClientAuth},
 };
@@ -51,37 +53,52 @@ async fn run_until_drained(config: Config, drain: Drain) -> Result<(), Error> {
     drain.close_after(DRAIN_GRACE);
     let certificates = admin.certificates();
     tokio::spawn(admin.router(admin::routes(member)).serve(registry, readiness, drain.clone()));
-    let address = SocketAddr::new(config.common.address, ports::FEDERATION);
-    let mut key = federation_key::load_or_create(&config.federation_key)?;
-    let mut listener = listen::tcp(address)?;
+    // A damaged key and a taken port are reported without waiting for a certificate.
+    federation_key::load_or_create(&config.federation_key)?;
+    let listener = listen::tcp(SocketAddr::new(config.common.address, ports::FEDERATION))?;
     let identity = enrolment::enrol(&config.common, &drain).await?;
     certificates.add_leaf(&identity);
-    let mut member_ready = Some(member_ready);
+    let on_open = move |member| {
+        started.send_replace(Some(member));
+        member_ready.set_ready();
+    };
+    serve(config, identity, listener, on_open, drain).await
+}
+
+/// Opens the member and serves it until the drain. `on_open` gets the member, and then each of its successors.
+///
+/// # Errors
+/// Fails if the files of its state are damaged, or if Raft stops.
+pub async fn serve(
+    config: Config,
+    identity: Identity,
+    mut listener: TcpListener,
+    on_open: impl Fn(Arc<Member>),
+    drain: Drain,
+) -> Result<(), Error> {
+    let address = listener.local_addr()?;
     // A member ends when it takes a new log, and its successor runs in the same process.
     loop {
+        let key = federation_key::load_or_create(&config.federation_key)?;
         let own_drain = Drain::new();
         own_drain.close_after(DRAIN_GRACE);
         let member = Member::open(config.clone(), identity.clone(), key, own_drain.clone()).await?;
-        started.send_replace(Some(Arc::clone(&member)));
-        if let Some(member_ready) = member_ready.take() {
-            member_ready.set_ready();
-        }
+        on_open(Arc::clone(&member));
         let stop = async {
             drain.unless_draining(member.superseded()).await;
             own_drain.trigger().drain(drain.reason().as_deref().unwrap_or("the member takes a new log"));
             Ok(())
         };
-        tokio::try_join!(serve(Arc::clone(&member), listener, own_drain.clone()), stop)?;
+        tokio::try_join!(serve_member(Arc::clone(&member), listener, own_drain.clone()), stop)?;
         if drain.is_draining() {
             return Ok(());
         }
-        key = federation_key::load_or_create(&config.federation_key)?;
         listener = listen::tcp(address)?;
     }
 }
 
 /// Serves one member until the drain.
-async fn serve(member: Arc<Member>, listener: TcpListener, drain: Drain) -> Result<(), Error> {
+async fn serve_member(member: Arc<Member>, listener: TcpListener, drain: Drain) -> Result<(), Error> {
     let identity = member.identity.clone();
     // A joining cluster has no identity that this mesh trusts yet. Every call but `join` asks for one.
     let tls = tls::server_config(&identity, AllowedPeers::Any, &[MEMBER_ALPN, grpc::ALPN], ClientAuth::Optional);
