@@ -41,6 +41,8 @@ pub struct RemoteClusters {
     pub memberships: BTreeMap<ClusterName, Membership>,
     /// The default operators of the mesh. The local cluster may be one.
     pub operators: Vec<ClusterName>,
+    /// The federation keys of the lost clusters whose operations the local cluster continues.
+    pub heir_of: Vec<Vec<u8>>,
     /// The content of each cluster's statements.
     pub contents: BTreeMap<ClusterName, Arc<ContentIndex>>,
 }

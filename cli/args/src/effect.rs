@@ -67,7 +67,7 @@ impl Command {
                 MembersCommand::TakeOver(args) if args.dry_run || args.withdraw => Effect::Other,
                 MembersCommand::TakeOver(args) => {
                     let question = "Agree to the takeover? Lost clusters can only return with a new key, and their \
-                                    operations and failover policies end.";
+                                    failover policies end.";
                     ask(args.confirm, question.into())
                 }
                 MembersCommand::Restore { confirm, .. } => {

@@ -117,7 +117,7 @@ pub struct TakeOverArgs {
     /// The administering clusters afterwards; by default those that remain, or else the oldest survivor.
     #[arg(long, value_name = "CLUSTERS", value_delimiter = ',', add = complete_cluster())]
     pub operators: Vec<ClusterName>,
-    /// Agree even if a lost cluster is connected, because it is compromised.
+    /// Treat the lost clusters as compromised: agree even if they are connected, and end their operations.
     #[arg(long)]
     pub force: bool,
     /// Print what would change and who has yet to agree, and change nothing.

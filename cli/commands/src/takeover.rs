@@ -24,7 +24,11 @@ pub async fn run(target: &MeshTarget, args: TakeOverArgs) -> Result<()> {
     let member = target.live_member_address(&args.selector).await?;
     let result =
         if args.withdraw { federation::withdraw_takeover(member).await? } else { agree(member, &args).await? };
-    stdout::write_line(if args.output.is_table() { describe(&result) } else { args.output.document(&result)? });
+    stdout::write_line(if args.output.is_table() {
+        describe(&result, args.force)
+    } else {
+        args.output.document(&result)?
+    });
     Ok(())
 }
 
@@ -62,7 +66,7 @@ async fn agree(member: SocketAddr, args: &TakeOverArgs) -> Result<Value> {
     Ok(progress)
 }
 
-fn describe(result: &Value) -> String {
+fn describe(result: &Value, force: bool) -> String {
     let cluster = text_at(result, "/cluster");
     let phase = text_at(result, "/phase");
     let mut lines = vec![match phase {
@@ -84,9 +88,13 @@ fn describe(result: &Value) -> String {
     for missing in list_at(result, "/waiting_for") {
         lines.push(format!("  waiting: {} {}", text_at(missing, "/cluster"), text_at(missing, "/reason")));
     }
+    if !list_at(result, "/lost").is_empty() {
+        let fate = if force { "end".to_owned() } else { format!("go on in {}", text_at(result, "/founder")) };
+        lines.push(format!("drains, pins and evacuations that an ejected cluster has started {fate}"));
+    }
     let ending = list_at(result, "/ending");
     if !ending.is_empty() {
-        lines.push("these operations and policies end with their cluster; repeat them in an operator:".into());
+        lines.push("these failover policies end with their cluster; apply them in an operator:".into());
     }
     for statement in ending {
         lines.push(format!("  {}: {}", text_at(statement, "/cluster"), statement.get("content").unwrap_or(statement)));

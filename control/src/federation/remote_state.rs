@@ -109,7 +109,14 @@ impl RemoteState {
         let contents_of = |name: &ClusterName| Some((name.clone(), self.statements.get(name)?.contents().clone()));
         let operators = self.member_records.iter().filter(|(_, record)| record.operator && !record.ejected);
         let operators = operators.map(|(name, _)| name.clone()).collect();
-        RemoteClusters { operators, contents: memberships.keys().filter_map(contents_of).collect(), memberships }
+        let own = self.member_records.get(&self.local_cluster).filter(|record| record.issuer == record.cluster);
+        let heir_of = own.map(|record| record.heir_of.clone()).unwrap_or_default();
+        RemoteClusters {
+            operators,
+            heir_of,
+            contents: memberships.keys().filter_map(contents_of).collect(),
+            memberships,
+        }
     }
 
     /// Applies events of the watch in their order. Heartbeats and federation status are handled elsewhere.

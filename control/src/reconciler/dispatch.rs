@@ -40,6 +40,7 @@ impl Reconciler {
             Input::RemoteClusters(remote_clusters) => {
                 if !self.remote_clusters.as_ref().is_some_and(|known| known.is_same(&remote_clusters)) {
                     self.reset_rekeyed_clusters(&remote_clusters);
+                    self.inherit_operations(&remote_clusters);
                     self.remote_clusters = Some(remote_clusters);
                     self.refresh_operations();
                     self.schedule_compile();

@@ -16,6 +16,7 @@ use super::{Reconciler, unix_ms};
 use crate::{
     api::{CancelRequest, Cancelled, StartRequest, Started},
     failover::{operations::honours, warnings},
+    remote_clusters::RemoteClusters,
 };
 
 /// The author of a cancellation without one.
@@ -33,6 +34,15 @@ impl Reconciler {
         if has_contents {
             self.publish_contents();
         }
+    }
+
+    /// Continues the operations of the clusters from which this one has just taken over.
+    pub(super) fn inherit_operations(&mut self, next: &RemoteClusters) {
+        let Some(previous) = &self.remote_clusters else { return };
+        let lost = previous.memberships.iter().filter(|(_, membership)| next.heir_of.contains(&membership.key));
+        let lost: Vec<_> = lost.map(|(name, _)| name.clone()).collect();
+        let now = self.timestamps().now;
+        self.failover.operations.inherit(&lost, now);
     }
 
     /// Starts an operation. It is in force here at once, is published to the other clusters, and is written to the

@@ -69,7 +69,12 @@ impl Transfer {
             }
         }
         let contents = self.contents.into_iter().map(|(cluster, by_key)| (cluster, Arc::new(by_key.into())));
-        Ok(RemoteClusters { memberships: self.members, operators: self.operators, contents: contents.collect() })
+        Ok(RemoteClusters {
+            heir_of: vec![],
+            memberships: self.members,
+            operators: self.operators,
+            contents: contents.collect(),
+        })
     }
 }
 

@@ -22,7 +22,7 @@ use crate::{
 
 const FILE: &str = "takeover.json";
 const FORMAT_VERSION: u32 = 1;
-/// An agreement counts for this long after it has arrived, so a cluster withdraws it by falling silent.
+/// An agreement counts for this long after it has arrived.
 const AGREEMENT_LIFETIME: Duration = Duration::from_secs(3);
 /// The largest agreement, in bytes. Most of it is the roots of its cluster.
 const MAX_AGREEMENT_SIZE: usize = 128 << 10;
@@ -98,6 +98,8 @@ impl Member {
             && self.store.federation_key(from).is_some_and(|key| agreement.is_signed_with(&key))
         {
             self.takeover.lock().agreements.insert(from.to_owned(), (agreement, Instant::now()));
+        } else {
+            self.takeover.lock().agreements.remove(from);
         }
     }
 
@@ -143,7 +145,12 @@ impl Member {
         self.check_absent(consent)?;
         let mut state = self.merged_membership()?;
         let outdated = |reason: String| Refusal::new(reason, "run `isthmus federation take-over` again");
-        let own = state.agree(plan, self.local_record(self.cluster(), 0), &self.key).map_err(outdated)?;
+        let mut record = self.local_record(self.cluster(), 0);
+        // The operations of a compromised cluster have to end.
+        if is_founder && !consent.force {
+            record.heir_of = plan.lost.values().map(|key| key.0.clone()).collect();
+        }
+        let own = state.agree(plan, record, &self.key).map_err(outdated)?;
         let frame = Body::Agreement(serde_json::to_vec(&own).unwrap_or_default());
         let mut received = self.current_agreements();
         let mut agreements = vec![own.clone()];

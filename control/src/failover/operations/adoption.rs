@@ -4,9 +4,12 @@
 //! backup. So the later start wins for each name, an end wins over its start, and what one side lacks is kept unless a
 //! [`Watermark`] says that it has ended.
 
+use std::time::Duration;
+
+use isthmus_core::name::ClusterName;
 use isthmus_core::statement::{
     Content,
-    operation::Operation,
+    operation::{Action, Operation},
     operation_ends::{Cancellation, OperationEnds, Watermark},
 };
 
@@ -29,6 +32,22 @@ impl Operations {
         }
         for operation in just_started {
             if self.find_local(&operation.name).is_none_or(|merged| merged.created_ms != operation.created_ms) {
+                self.add(operation);
+            }
+        }
+    }
+
+    /// Continues the operations of lost clusters as local ones, for the rest of their time. Drills end, and so do
+    /// operations on a lost cluster, which would otherwise hit its replacement.
+    pub fn inherit(&mut self, lost: &[ClusterName], now: Duration) {
+        let orphans = self.list(now).filter(|active| active.applies_here && lost.contains(active.origin));
+        let orphans = orphans.map(|active| Operation {
+            elapsed: Duration::from_secs(active.elapsed.as_secs()),
+            ..active.operation.clone()
+        });
+        for operation in orphans.collect::<Vec<_>>() {
+            let is_moot = matches!(operation.action, Action::Drill { .. }) || lost.contains(operation.action.cluster());
+            if !is_moot && self.find_local(&operation.name).is_none_or(|own| own.ended.is_some()) {
                 self.add(operation);
             }
         }

@@ -164,6 +164,20 @@ impl VirtualControl {
 }
 
 #[test]
+fn the_drain_of_a_lost_operator_goes_on_for_the_rest_of_its_time() {
+    let mut control = VirtualControl::new();
+    control.receive("us", drain(100, 300));
+    control.refresh(true);
+    control.advance(200);
+    control.operations.inherit(&[name("us")], control.at.now);
+    control.withdraw("us");
+    control.refresh(true);
+    assert!(control.remaining_share().abs() < 1e-9);
+    control.advance(101);
+    assert!((control.remaining_share() - 1.0).abs() < 1e-9);
+}
+
+#[test]
 fn a_drain_reduces_the_share_gradually_expires_and_is_in_the_history() {
     let mut control = VirtualControl::new();
     control.operations.add(drain(100, 300));

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use isthmus_base::wall_clock::unix_ms;
+use isthmus_wire::federation::session_frame::Body;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -45,13 +46,14 @@ enum Phase {
 pub(crate) struct TakeoverProgress {
     phase: Phase,
     cluster: String,
+    founder: String,
     lost: Vec<String>,
     lost_state: Vec<String>,
     survivors: Vec<String>,
     operators: BTreeSet<String>,
     /// The survivors whose agreement is missing, each with the reason.
     waiting_for: Vec<Value>,
-    /// The operations and failover policies of the lost clusters, which end with them.
+    /// The failover policies of the lost clusters, which end with them.
     ending: Vec<Value>,
 }
 
@@ -110,7 +112,11 @@ impl Member {
     pub(crate) async fn withdraw_from_takeover(&self) -> Result<bool, Refusal> {
         let _guard = self.adoption_lock.lock().await;
         let had_agreed = self.consent().is_some() && !self.is_superseded();
-        self.store_consent(None).map(|()| had_agreed)
+        self.store_consent(None)?;
+        for cluster in self.sessions.connected_clusters() {
+            self.sessions.send_to(&cluster, &Body::Agreement(vec![]));
+        }
+        Ok(had_agreed)
     }
 
     /// Returns the last takeover if the request asks for it, and none of its absent clusters has joined since.
@@ -136,7 +142,7 @@ impl Member {
 
     fn progress(&self, phase: Phase, plan: Plan) -> TakeoverProgress {
         let of_lost = self.store.statements().into_iter().filter(|one| plan.lost.contains_key(&one.cluster));
-        let ending = of_lost.filter(|one| one.key.starts_with("verb/") || one.key.starts_with("failover-policy/"));
+        let ending = of_lost.filter(|one| one.key.starts_with("failover-policy/"));
         let ending = ending.map(|statement| {
             let content = serde_json::from_slice::<Value>(&statement.content).ok();
             json!({ "cluster": statement.cluster, "key": statement.key, "content": content })
@@ -145,6 +151,7 @@ impl Member {
         TakeoverProgress {
             phase,
             cluster: self.cluster().to_owned(),
+            founder: plan.founder().to_owned(),
             lost: plan.lost.into_keys().collect(),
             lost_state: plan.lost_state.into_keys().collect(),
             survivors: plan.survivors.into_keys().collect(),
