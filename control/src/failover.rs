@@ -32,7 +32,7 @@ use isthmus_config::compile::{FailoverByService, Resources};
 use isthmus_core::{
     failover::steering::SavedState,
     model::{self, Drained, Resource, SpillRules},
-    name::ClusterName,
+    name::{ClusterName, ServiceName},
     statement::{ClusterInfo, Content, Heartbeat, operation::Operation},
 };
 use isthmus_wire::feed::ServiceLoadReport;
@@ -237,9 +237,20 @@ impl Failover {
 
     /// Decides the shares of all services.
     pub fn decide(&mut self, inputs: &DecisionInputs<'_>) {
+        let decided = self.steering.decide(inputs, &self.operations, &mut self.history);
+        self.update_resources(&decided, inputs);
+    }
+
+    /// Decides the shares of the services whose inputs have changed.
+    pub fn decide_changed(&mut self, inputs: &DecisionInputs<'_>) {
+        let decided = self.steering.decide_changed(inputs, &self.operations, &mut self.history);
+        self.update_resources(&decided, inputs);
+    }
+
+    fn update_resources(&mut self, decided: &BTreeSet<ServiceName>, inputs: &DecisionInputs<'_>) {
         let now = inputs.at.now;
         self.limits.follow(inputs.failover_by_service);
-        for service in &self.steering.decide(inputs, &self.operations, &mut self.history) {
+        for service in decided {
             let key = format!("failover/{service}");
             let Some(service_failover) = inputs.failover_by_service.get(service) else {
                 self.resources.remove(key.as_str());

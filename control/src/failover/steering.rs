@@ -16,12 +16,13 @@ use isthmus_core::{
     failover::{
         STABLE_TIME,
         drill::RequestCounts,
-        steering::{SavedState, Signals, Steering, TierDecision},
+        steering::{SavedState, Signals, Steering, TierDecision, split_off_reserves},
         window::{GROUPS, LATENCY_BUCKETS, RequestStats, Window, agreed},
     },
     model::ClusterHealth,
     name::{ClusterName, ServiceName},
     objective::Indicator,
+    statement::operation::Action,
 };
 use isthmus_wire::feed::ServiceLoadReport;
 
@@ -51,6 +52,8 @@ pub struct TrafficSteering {
     services: BTreeMap<ServiceName, Box<ServiceSteering>>,
     /// The health of the remote clusters at the last decision.
     cluster_health: Vec<(ClusterName, bool, ClusterHealth, String)>,
+    /// What the operations did at the last decision.
+    actions: Vec<Action>,
     /// The services of the last decision, and its time.
     decided_for: FailoverByService,
     decided_at: Duration,
@@ -75,20 +78,34 @@ impl TrafficSteering {
         let unsettled = shares.keys().cloned().collect();
         let services = shares.into_iter().map(restore).collect();
         let (cluster_health, decided_for, decided_at, save_at) = Default::default();
-        Self { local_cluster, services, cluster_health, decided_for, decided_at, unsettled, save_at }
+        Self { local_cluster, services, cluster_health, actions: vec![], decided_for, decided_at, unsettled, save_at }
     }
 
     /// Returns the shares to save for the next run.
     #[must_use]
     pub fn shares(&self) -> ByServiceAndCluster<f64> {
-        self.services.iter().map(|(service, state)| (service.clone(), state.steering.shares())).collect()
+        self.used().map(|(service, state)| (service.clone(), state.steering.shares())).collect()
     }
 
     /// Returns the state behind the shares to save for the next run.
     #[must_use]
     pub fn saved_states(&self) -> ByServiceAndCluster<SavedState> {
-        let states = self.services.iter().map(|(service, state)| (service.clone(), state.steering.saved_states()));
+        let states = self.used().map(|(service, state)| (service.clone(), state.steering.saved_states()));
         states.filter(|(_, clusters)| !clusters.is_empty()).collect()
+    }
+
+    fn used(&self) -> impl Iterator<Item = (&ServiceName, &ServiceSteering)> {
+        self.services.iter().filter(|(_, state)| !state.is_unused).map(|(service, state)| (service, &**state))
+    }
+
+    /// Returns true if a cluster is a reserve of a service, and gets none of its requests.
+    #[must_use]
+    pub fn is_idle_reserve(&self, service: &ServiceName, cluster: &ClusterName) -> bool {
+        let Some(state) = self.services.get(service) else { return false };
+        let (near, reserves) = split_off_reserves(&state.tiers);
+        !reserves.is_empty()
+            && near.iter().flat_map(|tier| &tier.clusters).all(|one| one.cluster.name != *cluster)
+            && state.windows.get(cluster).is_none_or(|window| window.is_silent(self.decided_at))
     }
 
     /// Records what a proxy reports. Services and clusters without a decision are ignored, so that reports cannot fill
@@ -226,11 +243,34 @@ impl TrafficSteering {
         operations: &Operations,
         history: &mut History,
     ) -> BTreeSet<ServiceName> {
-        let (now, cluster_health) = (inputs.at.now, inputs.health.summary());
-        let is_quiet = self.cluster_health == cluster_health && operations.list(now).next().is_none();
-        self.cluster_health = cluster_health;
-        let (due, last) = (self.take_due(inputs.failover_by_service, is_quiet), replace(&mut self.decided_at, now));
-        for service in &due {
+        let mut due = take(&mut self.unsettled);
+        due.extend(self.take_changed(inputs, operations));
+        self.decide_each(&due, inputs, operations, history);
+        due
+    }
+
+    /// Does the same between two ticks. Services in which only time has passed wait for the next tick.
+    pub fn decide_changed(
+        &mut self,
+        inputs: &DecisionInputs<'_>,
+        operations: &Operations,
+        history: &mut History,
+    ) -> BTreeSet<ServiceName> {
+        let due = self.take_changed(inputs, operations);
+        self.decide_each(&due, inputs, operations, history);
+        due
+    }
+
+    fn decide_each(
+        &mut self,
+        due: &BTreeSet<ServiceName>,
+        inputs: &DecisionInputs<'_>,
+        operations: &Operations,
+        history: &mut History,
+    ) {
+        let now = inputs.at.now;
+        let last = replace(&mut self.decided_at, now);
+        for service in due {
             let Some(service_failover) = inputs.failover_by_service.get(service) else {
                 let was_normal = self.services.remove(service).is_none_or(|state| state.to_saved().is_normal());
                 self.schedule_save(was_normal);
@@ -242,26 +282,38 @@ impl TrafficSteering {
             }
             let before = state.to_saved();
             state.decide(&self.local_cluster, service, service_failover, inputs, operations);
-            state.was_settled = is_quiet && state.is_settled(now);
+            let is_in = |cluster: &ClusterName| service_failover.tier_list.clusters().any(|one| one.name == *cluster);
+            let is_operated = self.actions.iter().any(|action| action.affects(service) && is_in(action.cluster()));
+            state.was_settled = !is_operated && state.is_settled(now);
             self.unsettled.extend((!state.was_settled).then(|| service.clone()));
             if let Some(event) = state.detect_move(service, service_failover, inputs) {
                 history.add(event);
             }
             let after = state.to_saved();
+            state.is_unused = after.is_normal() && state.windows.is_empty() && !is_in(&self.local_cluster);
             if before != after {
                 self.schedule_save(before.is_normal() && after.is_normal());
             }
         }
-        due
     }
 
-    fn take_due(&mut self, services: &FailoverByService, is_quiet: bool) -> BTreeSet<ServiceName> {
-        let (mut due, previous) = (take(&mut self.unsettled), replace(&mut self.decided_for, services.clone()));
-        due.extend(services.changes_since(&previous, ServiceFailover::eq).map(|(service, _)| service.clone()));
-        if !is_quiet {
-            due.append(&mut services.keys().cloned().collect());
+    /// Returns the services whose tiers have changed, or the health or the operations of one of their clusters.
+    fn take_changed(&mut self, inputs: &DecisionInputs<'_>, operations: &Operations) -> BTreeSet<ServiceName> {
+        let services = inputs.failover_by_service;
+        let previous = replace(&mut self.decided_for, services.clone());
+        let mut changed: BTreeSet<_> =
+            services.changes_since(&previous, ServiceFailover::eq).map(|(service, _)| service.clone()).collect();
+        let health = replace(&mut self.cluster_health, inputs.health.summary());
+        let actions = operations.list(inputs.at.now).map(|active| active.operation.action.clone()).collect();
+        let actions = replace(&mut self.actions, actions);
+        let of_health = differences(&health, &self.cluster_health).map(|(cluster, ..)| cluster);
+        let clusters: BTreeSet<_> =
+            of_health.chain(differences(&actions, &self.actions).map(Action::cluster)).collect();
+        if !clusters.is_empty() {
+            let is_concerned = |of: &ServiceFailover| of.tier_list.clusters().any(|one| clusters.contains(&one.name));
+            changed.extend(services.iter().filter(|(_, of)| is_concerned(of)).map(|(service, _)| service.clone()));
         }
-        due
+        changed
     }
 
     fn schedule_save(&mut self, may_wait: bool) {
@@ -269,4 +321,11 @@ impl TrafficSteering {
         let at = self.decided_at + SAVE_DELAY * (count / 100);
         self.save_at = Some(self.save_at.map_or(at, |earlier| earlier.min(at)));
     }
+}
+
+/// Returns what only one of two lists has.
+fn differences<'a, T: PartialEq>(old: &'a [T], new: &'a [T]) -> impl Iterator<Item = &'a T> {
+    let same = old.iter().zip(new).take_while(|(old, new)| old == new).count();
+    let gone = old.iter().skip(same).filter(move |one| !new.contains(one));
+    gone.chain(new.iter().skip(same).filter(move |one| !old.contains(one)))
 }

@@ -310,3 +310,51 @@ fn among_many_services_only_changed_ones_are_decided_and_only_reduced_shares_are
     services.remove(&service());
     assert_eq!([8, 9].map(|at| decide(at, &services)), [(1, true), (0, false)]);
 }
+
+#[test]
+fn the_failure_of_a_cluster_concerns_only_its_services_and_unused_ones_are_not_saved() {
+    let only_in =
+        |cluster: &str| (format!("shop/{cluster}").parse().unwrap(), service_failover(&[&[(cluster, 1)]], None, "{}"));
+    let services: FailoverByService = ["east", "west", "north"].map(only_in).into();
+    let Failover { mut steering, operations, mut history, .. } = VirtualControl::new().failover;
+    let decided = [1.0, 1.0, 0.0].map(|share| {
+        let record = HealthRecord { share, ..HealthRecord::default() };
+        let health = HealthTracker::from_saved(name("east"), [(name("west"), record)].into());
+        let at = Timestamps { now: Duration::ZERO, unix_ms: 1 };
+        let inputs = DecisionInputs { at, failover_by_service: &services, health: &health, proxies: &BTreeSet::new() };
+        steering.decide_changed(&inputs, &operations, &mut history).len()
+    });
+    assert_eq!(decided, [3, 0, 1]);
+    assert_eq!(Vec::from_iter(steering.shares().keys().map(ServiceName::name)), ["east", "west"]);
+}
+
+#[test]
+fn a_reserve_needs_no_ramp_until_it_gets_requests_or_the_clusters_before_it_fail() {
+    let with_failed = |failed: &[&str]| {
+        let tier = |cluster: &str| {
+            let healthy = if failed.contains(&cluster) { 0 } else { 2 };
+            Tier { name: cluster.into(), clusters: vec![TierCluster { healthy, ..tier_cluster(cluster, 1) }] }
+        };
+        let tiers = ["a", "b", "c", "d", "e", "f", "g", "h", "north", "west"].map(tier).into();
+        ServiceFailover { tier_list: TierList { tiers, ..TierList::default() }.into(), ..ServiceFailover::default() }
+    };
+    let mut control = VirtualControl::new();
+    let share_of_west = |control: &VirtualControl| control.failover.steering.tiers(&service())[9].share;
+    let mut shares = vec![];
+    for failed in [&[][..], &["west"], &[]] {
+        control.run_without_requests(&with_failed(failed));
+        shares.push(share_of_west(&control));
+    }
+    for failed in [&[][..], &["west"], &[]] {
+        control.run(1, &with_failed(failed), 0);
+        shares.push(share_of_west(&control));
+    }
+    assert_eq!(shares, [1.0, 0.0, 1.0, 1.0, 0.0, 0.0]);
+    let are_reserves = |control: &VirtualControl| {
+        ["h", "north", "west"].map(|cluster| control.failover.steering.is_idle_reserve(&service(), &name(cluster)))
+    };
+    assert_eq!(are_reserves(&control), [false, true, false]);
+    control.run_without_requests(&with_failed(&["a", "b", "c", "d", "e", "f", "g", "h"]));
+    assert_eq!(are_reserves(&control), [false; 3]);
+    assert_eq!(control.failover.steering.active_cluster(&service()).unwrap().0, name("north"));
+}

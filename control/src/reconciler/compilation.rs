@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use super::{Reconciler, STARTUP_GRACE, STARTUP_TIMEOUT, finding_log, unix_ms};
 use crate::{
+    failover::Failover,
     objects::Diagnostic,
     reconciler::compiler::{CompileInputs, Compiled},
     registry::pods,
@@ -61,7 +62,7 @@ impl Reconciler {
         self.log_diagnostics(&compiled);
         self.persist_address_indexes(&compiled);
         self.compiled = Arc::new(compiled);
-        let changed = self.update_snapshot();
+        let changed = self.update_snapshot(Failover::decide_changed);
         self.metrics.resource_changes.inc_by(changed);
         self.publish_snapshot();
         self.advance_rollouts();

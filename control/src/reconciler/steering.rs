@@ -14,7 +14,7 @@ use super::{Reconciler, build_rows::json_name, snapshot_cache::SnapshotInputs, u
 use crate::{
     api::{Event, Scenario, ServiceForecast},
     clients::{Client, Role},
-    failover::{DecisionInputs, OperationInputs, Timestamps, operations::ZoneView, simulation},
+    failover::{DecisionInputs, Failover, OperationInputs, Timestamps, operations::ZoneView, simulation},
     health::Transition,
 };
 
@@ -47,9 +47,9 @@ impl Reconciler {
         )
     }
 
-    /// Decides the shares of every service, and puts them into the snapshot with the last compilation. Returns the number of
+    /// Lets `decide` find the shares, and puts them into the snapshot with the last compilation. Returns the number of
     /// resources that changed.
-    pub(super) fn update_snapshot(&mut self) -> u64 {
+    pub(super) fn update_snapshot(&mut self, decide: fn(&mut Failover, &DecisionInputs<'_>)) -> u64 {
         let failover_by_service = &self.compiled.failover_by_service;
         let zones = ZoneView {
             local_cluster: &self.settings.cluster,
@@ -63,7 +63,7 @@ impl Reconciler {
             if self.failover.limits.follow(failover_by_service) { self.proxy_names() } else { BTreeSet::new() };
         let inputs =
             DecisionInputs { at: self.timestamps(), failover_by_service, health: &self.health, proxies: &proxies };
-        self.failover.decide(&inputs);
+        decide(&mut self.failover, &inputs);
         self.snapshot_cache.set_partial(self.compiled.partial);
         let resources = SnapshotInputs {
             compiled: self.compiled.resources.clone(),
@@ -108,7 +108,7 @@ impl Reconciler {
         if self.outputs.snapshots.borrow().is_none() {
             return;
         }
-        if self.update_snapshot() > 0 {
+        if self.update_snapshot(Failover::decide) > 0 {
             self.publish_snapshot();
         }
     }

@@ -52,6 +52,9 @@ pub(super) struct ServiceSteering {
     pub(super) policy_snapshot: Option<PolicySnapshot>,
     /// True if the last decision stays the same without requests.
     pub(super) was_settled: bool,
+    /// True if only other clusters have it, all with their full share, and nobody has called it. The state file leaves it
+    /// out.
+    pub(super) is_unused: bool,
 }
 
 impl ServiceSteering {
@@ -76,9 +79,10 @@ impl ServiceSteering {
     ) {
         let now = inputs.at.now;
         let (windows, no_requests) = (&self.windows, Window::default());
-        let clusters = service_failover.tier_list.tiers.iter().flat_map(|tier| &tier.clusters);
-        let remaining_shares: BTreeMap<_, _> = clusters
-            .map(|cluster| (cluster.name.clone(), operations.remaining_share(now, service, &cluster.name)))
+        let clusters = || service_failover.tier_list.clusters().map(|cluster| &cluster.name);
+        let remaining_shares: BTreeMap<_, _> = clusters()
+            .map(|cluster| (cluster, operations.remaining_share(now, service, cluster)))
+            .filter(|(_, (remaining, _))| *remaining < 1.0)
             .collect();
         let full_share = (1.0, String::new());
         self.tiers = self.steering.decide(now, &service_failover.tier_list, &service_failover.policy, |cluster| {
@@ -92,7 +96,7 @@ impl ServiceSteering {
                 window: windows.get(cluster).unwrap_or(&no_requests),
             }
         });
-        self.windows.retain(|cluster, _| remaining_shares.contains_key(cluster));
+        self.windows.retain(|cluster, _| clusters().any(|name| name == cluster));
         self.failed_requests.retain(|_, window| !window.is_silent(now));
     }
 

@@ -66,6 +66,8 @@ impl WindowMin {
         while self.values.back().is_some_and(|(_, last)| *last >= value) {
             self.values.pop_back();
         }
+        // Nearly all windows hold one value for ever, and there are two for each cluster of each service.
+        self.values.reserve_exact(1);
         self.values.push_back((now, value));
         while self.values.front().is_some_and(|(at, _)| now.saturating_sub(*at) > within) {
             self.values.pop_front();

@@ -5,14 +5,18 @@
 mod alternatives;
 mod cluster_state;
 mod explanation;
+mod reserves;
 mod steady_state;
 
 use std::{collections::BTreeMap, time::Duration};
 
-pub use self::cluster_state::SavedState;
 use self::{
     alternatives::{Alternatives, Ruling},
     cluster_state::ClusterState,
+};
+pub use self::{
+    cluster_state::SavedState,
+    reserves::{CLUSTERS_BEFORE_RESERVES, split_off_reserves},
 };
 use super::{
     breaker::Check,
@@ -81,7 +85,7 @@ struct ClusterInputs<'a> {
 /// The decisions for one service.
 #[derive(Clone, Debug, Default)]
 pub struct Steering {
-    /// Boxed, because a node of the map has room for eleven, and most services are in few clusters.
+    /// Boxed, because a node of the map has room for eleven, and most services are in few clusters. Reserves have none.
     clusters: BTreeMap<ClusterName, Box<ClusterState>>,
     alternatives: Alternatives,
 }
@@ -130,7 +134,17 @@ impl Steering {
         policy: &FailoverPolicy,
         signals: impl Fn(&ClusterName) -> Signals<'a>,
     ) -> Vec<TierDecision> {
-        self.decide_each(now, tier_list, policy, signals, ClusterState::decide)
+        let unsettled = self.clusters.iter().filter(|(_, state)| !state.is_settled());
+        let unsettled: Vec<_> = unsettled.map(|(name, _)| name.clone()).collect();
+        let tiers = self.decide_each(now, tier_list, policy, &signals, ClusterState::decide);
+        let (_, reserves) = split_off_reserves(&tiers);
+        for ClusterDecision { cluster, .. } in reserves.iter().flat_map(|tier| &tier.clusters) {
+            // A wait, a ramp or an ejection that has begun runs to its end.
+            if !unsettled.contains(&cluster.name) && signals(&cluster.name).window.is_silent(now) {
+                self.clusters.remove(&cluster.name);
+            }
+        }
+        tiers
     }
 
     /// Checks the limits of all clusters, rules on those that exceed one, and lets `decide` find the share of each.
@@ -142,10 +156,9 @@ impl Steering {
         signals: impl Fn(&ClusterName) -> Signals<'a>,
         decide: impl Fn(&mut ClusterState, &ClusterInputs<'_>) -> ClusterDecision,
     ) -> Vec<TierDecision> {
-        let members = || tier_list.tiers.iter().flat_map(|tier| &tier.clusters);
-        self.clusters.retain(|name, _| members().any(|member| member.name == *name));
+        self.clusters.retain(|name, _| tier_list.clusters().any(|member| member.name == *name));
         let mut inputs = vec![];
-        for member in members() {
+        for member in tier_list.clusters() {
             let new = || Box::new(ClusterState::new(Ramp::default(), 0.0, None));
             let signals = signals(&member.name);
             let check = self.clusters.entry(member.name.clone()).or_insert_with(new).check(now, signals.window, policy);
@@ -160,7 +173,8 @@ impl Steering {
             Some(decide(self.clusters.get_mut(&inputs.member.name)?, &ClusterInputs { ruling, ..inputs }))
         });
         let tier = |tier: &Tier| {
-            let clusters = decisions.by_ref().take(tier.clusters.len()).collect();
+            let mut clusters = Vec::with_capacity(tier.clusters.len());
+            clusters.extend(decisions.by_ref().take(tier.clusters.len()));
             TierDecision::new(&tier.name, clusters, policy.leave.healthy_share)
         };
         tier_list.tiers.iter().map(tier).collect()

@@ -96,6 +96,13 @@ pub struct TierList {
     pub excluded: BTreeMap<ClusterName, String>,
 }
 
+impl TierList {
+    /// Returns the clusters of all tiers, in order.
+    pub fn clusters(&self) -> impl Iterator<Item = &TierCluster> {
+        self.tiers.iter().flat_map(|tier| &tier.clusters)
+    }
+}
+
 /// The inputs of [`build`].
 pub struct Inputs<'a> {
     /// The policy that applies to the service.
@@ -142,11 +149,11 @@ pub fn build(inputs: &Inputs<'_>) -> TierList {
         add_tier(&tier_name(spec, index), &spec.weights, &|exporter| tier_selects(inputs, spec, exporter));
     }
     // All remaining clusters follow by distance. A tier with `nearest` means the same.
-    let mut others: Vec<_> = inputs.exporters.iter().collect();
-    others.sort_by_key(|exporter| proximity(inputs, exporter));
-    for next in others {
+    remaining.sort_by_cached_key(|exporter| proximity(inputs, exporter));
+    tier_list.tiers.reserve_exact(remaining.len());
+    for next in remaining {
         let name = if next.name == *inputs.importer { LOCAL_TIER } else { NEAREST_TIER };
-        add_tier(name, &BTreeMap::new(), &|exporter| exporter.name == next.name);
+        tier_list.tiers.push(Tier { name: name.into(), clusters: vec![tier_cluster(inputs, next, &BTreeMap::new())] });
     }
     tier_list
 }
@@ -228,8 +235,7 @@ impl Exporter {
 /// Returns the sort key for distance: the importing cluster first, then by round trip in steps, then its own region
 /// before others, then by name. The steps keep the order stable while round trips vary.
 fn proximity(inputs: &Inputs<'_>, exporter: &Exporter) -> (bool, u32, bool, ClusterName) {
-    let region = |properties: &BTreeMap<String, String>| properties.get(REGION_PROPERTY).cloned();
-    let is_other_region = region(&exporter.properties) != region(inputs.properties);
+    let is_other_region = region_of(&exporter.properties) != region_of(inputs.properties);
     (exporter.name != *inputs.importer, rtt_step(exporter.rtt_us), is_other_region, exporter.name.clone())
 }
 

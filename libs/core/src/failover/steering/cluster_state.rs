@@ -69,7 +69,7 @@ pub(super) struct ClusterState {
     /// The time of the last decision.
     decided_at: Duration,
     /// The state from the previous run. The first decision restores it.
-    saved: Option<SavedState>,
+    saved: Option<Box<SavedState>>,
 }
 
 impl ClusterState {
@@ -86,7 +86,7 @@ impl ClusterState {
             cause: None,
             since: Duration::ZERO,
             decided_at: Duration::ZERO,
-            saved,
+            saved: saved.map(Box::new),
         }
     }
 
@@ -100,7 +100,7 @@ impl ClusterState {
     }
 
     pub(super) fn to_saved(&self) -> SavedState {
-        self.saved.clone().unwrap_or_else(|| SavedState {
+        self.saved.as_deref().cloned().unwrap_or_else(|| SavedState {
             breaker: self.breaker.to_saved(self.decided_at),
             path_min: self.path_min.to_saved(self.decided_at),
             health_min: self.health_min.to_saved(self.decided_at),

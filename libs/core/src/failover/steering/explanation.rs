@@ -43,6 +43,10 @@ pub(super) struct Explanation<'a> {
 impl Explanation<'_> {
     /// Returns the reason and what would change it. The second is empty if nothing is wrong.
     pub(super) fn describe(&self, cause: Cause) -> (String, String) {
+        // This is the usual case, and it needs none of the texts below.
+        if cause == Cause::Healthy {
+            return (self.describe_healthy(), String::new());
+        }
         let TierCluster { healthy, total, .. } = *self.cluster;
         let (leave, failback) = (&self.policy.leave, self.policy.failback);
         let after = format_duration(failback.after.max(STABLE_TIME));
