@@ -285,6 +285,9 @@ impl Reconciler {
             self.schedule_compile();
         }
         self.advance_ramps();
+        if self.is_postponed_due() {
+            self.schedule_compile();
+        }
         if self.advance_rollouts() {
             self.publish_contents();
         }

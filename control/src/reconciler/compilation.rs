@@ -49,6 +49,11 @@ impl Reconciler {
         self.outputs.snapshots.borrow().is_none() && self.may_publish()
     }
 
+    pub(super) fn is_postponed_due(&self) -> bool {
+        let steering = &self.failover.steering;
+        self.compiler.is_postponed_due(unix_ms(), &|service, cluster| steering.is_idle_reserve(service, cluster))
+    }
+
     /// Compiles what changed and publishes the result.
     pub(super) fn compile(&mut self) {
         self.compile_at = None;
@@ -85,7 +90,7 @@ impl Reconciler {
         }
         let policy_names = self.first_seen.policy_names();
         let policies_first_seen = self.failover.track_policies(policy_names, unix_ms()).clone();
-        let compiled = self.compiler.compile(&CompileInputs {
+        let inputs = CompileInputs {
             settings: &self.settings,
             sources: &sources,
             workloads: self.registry.endpoints(),
@@ -96,7 +101,10 @@ impl Reconciler {
             exports_first_seen: self.first_seen.exports_ms(),
             pins: &pins,
             now_ms: unix_ms(),
-        });
+        };
+        let steering = &self.failover.steering;
+        let compiled =
+            self.compiler.compile_postponing(&inputs, &|service, cluster| steering.is_idle_reserve(service, cluster));
         Compiled { partial: self.remote_clusters.is_none(), ..compiled }
     }
 

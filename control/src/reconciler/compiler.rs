@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 pub use isthmus_config::compile::Contents;
 use isthmus_config::compile::{
-    AddressIndexes, Compilation, FailoverByService, Imports, Inputs, RemoteInput, Resources, Rollouts,
+    AddressIndexes, Compilation, FailoverByService, Imports, Inputs, IsIdle, RemoteInput, Resources, Rollouts,
     ingress::gateway_api::status::Statuses,
 };
 use isthmus_core::{
@@ -117,6 +117,17 @@ impl Compiler {
 
     /// Compiles new inputs.
     pub fn compile(&mut self, inputs: &CompileInputs<'_>) -> Compiled {
+        self.compile_postponing(inputs, &|_, _| false)
+    }
+
+    /// Returns true if a change that [`Self::compile_postponing`] has left out has to be compiled now.
+    #[must_use]
+    pub fn is_postponed_due(&self, now_ms: u64, is_idle: IsIdle<'_>) -> bool {
+        self.compilation.is_postponed_due(now_ms, is_idle)
+    }
+
+    /// Compiles new inputs, but lets changes of the endpoints in idle clusters wait.
+    pub fn compile_postponing(&mut self, inputs: &CompileInputs<'_>, is_idle: IsIdle<'_>) -> Compiled {
         let pods = inputs.sources.topology.as_ref().map(|topology| &topology.workloads);
         let mut workloads = self.registered.convert(inputs.workloads, pods);
         if let Some(pods) = pods {
@@ -126,7 +137,7 @@ impl Compiler {
             self.node_pods.update(pods);
         }
         let remote_clusters = remote_inputs(inputs.remote_clusters, inputs.health_records);
-        self.compilation = std::mem::take(&mut self.compilation).next(&Inputs {
+        let all = Inputs {
             local_cluster: &inputs.settings.core,
             files: &inputs.sources.objects,
             workloads,
@@ -137,7 +148,8 @@ impl Compiler {
             first_seen_ms: inputs.policies_first_seen,
             exports_first_seen_ms: inputs.exports_first_seen,
             pins: inputs.pins,
-        });
+        };
+        self.compilation = std::mem::take(&mut self.compilation).next_postponing(&all, is_idle);
         let compiled = &self.compilation.compiled;
         Compiled {
             revision: inputs.sources.revision,

@@ -34,7 +34,7 @@
 //! | `workload_resources`, `istio_resources` | the pods that are called by address; an Istio beside the mesh |
 //! | `misplaced`, `ambient_namespaces`, `unused_delegates`, `check` | the objects that have less effect than they seem to |
 //! | [`root_changes`] | the objects whose reach differs from that in earlier releases |
-//! | `shared_objects`, `compilation` | the steps of one run |
+//! | `postponed`, `shared_objects`, `compilation` | the steps of one run |
 
 mod ambient_namespaces;
 pub mod authorization;
@@ -53,6 +53,7 @@ pub mod ingress;
 mod inputs;
 mod istio_resources;
 mod misplaced;
+mod postponed;
 pub mod root_changes;
 pub mod routing;
 mod script_references;
@@ -82,6 +83,7 @@ pub use self::{
         address_indexes::{AddressIndexes, REUSE_AFTER},
         workload_set::{WorkloadKey, WorkloadSet},
     },
+    postponed::IsIdle,
     service::{
         rollout::{Rollouts, ServiceRollout},
         summaries::MAX_GROUPS,

@@ -23,11 +23,12 @@ use super::{
         local_objects::{Changes, LocalObjects},
         mesh_config::mesh_config,
         namespace_limits::NamespaceLimits,
-        remote::Remotes,
+        remote::{RemoteChange, Remotes},
         workload_changes::{WorkloadChange, WorkloadChanges},
         workloads::Workloads,
     },
     istio_resources::{self, IstioResources},
+    postponed::{IsIdle, Postponed},
     script_references, security,
     service::{
         Addresses, Outputs, Sources,
@@ -56,6 +57,7 @@ pub struct Compilation {
     workloads: Workloads,
     entries: WorkloadEntries,
     remotes: Remotes,
+    postponed: Postponed,
     context: Option<Context>,
     pins: BTreeMap<ServiceName, Vec<ClusterName>>,
     drained_zones: BTreeSet<String>,
@@ -86,7 +88,19 @@ impl Compilation {
     /// Compiles new inputs. While no zone is drained, the result equals that of [`super::compile`], whatever this
     /// compilation was made from.
     #[must_use]
-    pub fn next(mut self, inputs: &Inputs<'_>) -> Self {
+    pub fn next(self, inputs: &Inputs<'_>) -> Self {
+        self.next_postponing(inputs, &|_, _| false)
+    }
+
+    /// Returns true if a change that [`Self::next_postponing`] has left out has to be compiled now.
+    #[must_use]
+    pub fn is_postponed_due(&self, now_ms: u64, is_idle: IsIdle<'_>) -> bool {
+        !self.postponed.due(now_ms, is_idle).is_empty()
+    }
+
+    /// Compiles new inputs, but lets changes of the endpoints in idle clusters wait for up to 10 s.
+    #[must_use]
+    pub fn next_postponing(mut self, inputs: &Inputs<'_>, is_idle: IsIdle<'_>) -> Self {
         let (failover, contents) = (self.compiled.failover.clone(), self.compiled.contents.clone());
         let (shared_version, delegates) = (self.objects.shared_version(), Arc::clone(self.objects.delegates()));
         let oversized_delegations = Arc::clone(self.objects.oversized_delegations());
@@ -104,7 +118,7 @@ impl Compilation {
         if shared_version != self.objects.shared_version() {
             outdated.extend(backend_tls::services_with_tls(&self.objects));
         }
-        outdated.extend(self.update_remotes(inputs));
+        outdated.extend(self.update_remotes(inputs, is_idle));
         let changes = self.workloads.update(inputs.workloads);
         let workloads = self.update_workloads(&changes, &mut outdated);
         outdated.extend(changed_keys(&self.pins, inputs.pins, Vec::eq).into_iter().cloned());
@@ -124,6 +138,7 @@ impl Compilation {
         }
         self.update_waypoints(&context, &mut outdated);
         self.compile_services(inputs, &context, &mut outdated);
+        self.postponed.forget(&outdated);
         // The compilers of shared objects may have findings at their positions.
         outdated.append(&mut moved.into_iter().collect());
         let shared = shared_version != self.objects.shared_version();
@@ -210,11 +225,25 @@ impl Compilation {
         outdated.extend(guarded);
     }
 
-    fn update_remotes(&mut self, inputs: &Inputs<'_>) -> BTreeSet<ServiceName> {
-        let remotes = Remotes::new(inputs);
-        let changed = self.remotes.changed_services(&remotes);
-        self.remotes = remotes;
-        changed
+    fn update_remotes(&mut self, inputs: &Inputs<'_>, is_idle: IsIdle<'_>) -> BTreeSet<ServiceName> {
+        let mut outdated = self.postponed.due(inputs.now_ms, is_idle);
+        for RemoteChange { service, cluster, is_routine } in self.remotes.update(inputs) {
+            if is_routine && is_idle(&service, &cluster) && self.has_interchangeable_clusters(&service) {
+                self.postponed.add(service, cluster, inputs.now_ms);
+            } else {
+                outdated.insert(service);
+            }
+        }
+        outdated
+    }
+
+    /// Returns false if a first request may need one particular cluster: for a subset, a part, a pod, a port or a locality.
+    fn has_interchangeable_clusters(&self, name: &ServiceName) -> bool {
+        let Compiled { imports, failover, rollouts, .. } = &self.compiled;
+        self.services.get(name).is_some_and(|one| one.endpoint_labels.is_empty() && one.remote_splits.is_empty())
+            && imports.get(name).is_some_and(|import| !import.properties.headless && import.conflicts.is_empty())
+            && failover.get(name).is_some_and(|failover| failover.locality.is_none())
+            && !rollouts.contains_key(name)
     }
 
     /// Adds the services that may select the workloads that changed to `outdated`. Returns the changes that concern the
@@ -247,7 +276,7 @@ impl Compilation {
             remotes: &remotes,
             waypoints: &waypoints,
         };
-        let mut drafts = BTreeMap::<ServiceName, Option<Draft>>::new();
+        let mut drafts = BTreeMap::<ServiceName, Option<Box<Draft>>>::new();
         let (mut names_changed, mut clusterset) = (false, vec![]);
         for name in outdated.iter().cloned() {
             let draft = sources.draft(&name);
@@ -258,21 +287,21 @@ impl Compilation {
             let exists = draft.is_some() || is_imported;
             names_changed |= known.is_some() != exists;
             if exists {
-                drafts.insert(name, draft);
+                drafts.insert(name, draft.map(Box::new));
             } else {
                 self.remove_service(&name);
             }
         }
         let moved = self.clusterset_ips.update(clusterset);
         for name in moved.into_iter().chain(self.assign_indexes(inputs, &drafts, names_changed)) {
-            drafts.entry(name).or_insert_with_key(|name| sources.draft(name));
+            drafts.entry(name).or_insert_with_key(|name| sources.draft(name).map(Box::new));
         }
         outdated.extend(drafts.keys().cloned());
         self.compiled_services = drafts.len();
         for (name, draft) in drafts {
             let index = self.compiled.address_indexes.assigned.get(&name).copied();
             let addresses = Addresses { index, clusterset_ip: self.clusterset_ips.get(&name) };
-            let (service, outputs) = CompiledService::new(&name, draft, sources, addresses);
+            let (service, outputs) = CompiledService::new(&name, draft.map(|draft| *draft), sources, addresses);
             self.replace_service(name, service, outputs);
         }
         self.resolve_references(outdated);
@@ -284,7 +313,7 @@ impl Compilation {
     fn assign_indexes(
         &mut self,
         inputs: &Inputs<'_>,
-        drafts: &BTreeMap<ServiceName, Option<Draft>>,
+        drafts: &BTreeMap<ServiceName, Option<Box<Draft>>>,
         names_changed: bool,
     ) -> Vec<ServiceName> {
         let (previous, now_ms) = (inputs.address_indexes, inputs.now_ms);

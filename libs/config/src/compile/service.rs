@@ -16,6 +16,7 @@ pub(super) mod slices;
 pub(super) mod summaries;
 
 use std::{
+    cell::LazyCell,
     collections::{BTreeMap, BTreeSet},
     net::Ipv4Addr,
 };
@@ -77,7 +78,7 @@ impl<'a> Sources<'a> {
     pub(super) fn draft(&self, name: &ServiceName) -> Option<Draft> {
         let in_global_namespace = self.context.global_namespaces.contains(name.namespace());
         let is_imported = || !self.remotes.accepted_exports(name, self.context.importer()).is_empty();
-        let imported = self.imported_properties(name).unwrap_or_default();
+        let imported = LazyCell::new(|| self.imported_properties(name).unwrap_or_default());
         let for_import = || {
             let has_wildcards = self.objects.wildcards_for(name, &[]).next().is_some();
             let has_settings = imported.affinity_seconds.is_some() || imported.traffic_distribution.is_some();
@@ -182,7 +183,7 @@ impl CompiledService {
             endpoint_labels,
             ready_labels,
             remote_splits: remote_splits(name, &exports),
-            draft,
+            draft: draft.map(Box::new),
             is_imported,
             shadow_suffix: context.shadow_suffix,
             content_keys: clusterset.contents.iter().map(Content::key).collect(),

@@ -1,9 +1,6 @@
 //! The remote clusters, as the services that they export depend on them.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use isthmus_core::{
     changed_keys::{changed_keys, is_same},
@@ -29,14 +26,34 @@ pub(crate) struct Remote {
 }
 
 impl Remote {
-    /// Returns true if nothing differs but what the cluster publishes about services. Of the round trip, only its step
-    /// counts: it changes all the time.
+    /// Returns true if nothing differs but the round trip and what the cluster publishes about services.
     fn has_same_properties(&self, other: &Self) -> bool {
-        self.trust_domain == other.trust_domain
-            && self.stale == other.stale
-            && tiers::rtt_step(self.rtt_us) == tiers::rtt_step(other.rtt_us)
-            && self.properties == other.properties
+        self.trust_domain == other.trust_domain && self.stale == other.stale && self.properties == other.properties
     }
+
+    /// Of the round trip, only its step counts: it changes all the time.
+    fn has_same_distance(&self, other: &Self) -> bool {
+        tiers::rtt_step(self.rtt_us) == tiers::rtt_step(other.rtt_us)
+    }
+
+    fn export(&self, service: &ServiceName) -> Option<&Export> {
+        export_among(self.contents.services().get(service)?)
+    }
+}
+
+fn export_among(contents: &ServiceContents) -> Option<&Export> {
+    contents.values().find_map(|content| match content.as_ref() {
+        Content::Export(export) => Some(export),
+        _ => None,
+    })
+}
+
+/// A change of a service in a remote cluster.
+pub(crate) struct RemoteChange {
+    pub(crate) service: ServiceName,
+    pub(crate) cluster: ClusterName,
+    /// True if only its endpoints or the round trip have changed.
+    pub(crate) is_routine: bool,
 }
 
 /// A service that a remote cluster exports.
@@ -74,10 +91,15 @@ impl<'a> Exported<'a> {
 
 /// All remote clusters.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Remotes(BTreeMap<ClusterName, Remote>);
+pub(crate) struct Remotes {
+    clusters: BTreeMap<ClusterName, Remote>,
+    /// The clusters that publish anything about each service, in order.
+    publishers: BTreeMap<ServiceName, Vec<ClusterName>>,
+}
 
 impl Remotes {
-    pub(crate) fn new(inputs: &Inputs<'_>) -> Self {
+    /// Takes the clusters of new inputs. Returns what has changed.
+    pub(crate) fn update(&mut self, inputs: &Inputs<'_>) -> Vec<RemoteChange> {
         let remote = |(name, input): (&ClusterName, &crate::compile::RemoteInput)| {
             let info = input.contents.get("card").and_then(|content| content.cluster_info()).cloned();
             let info = info.unwrap_or_default();
@@ -90,28 +112,47 @@ impl Remotes {
             };
             (name.clone(), remote)
         };
-        Self(inputs.remote_clusters.iter().map(remote).collect())
+        let clusters = inputs.remote_clusters.iter().map(remote).collect();
+        let changes = self.changes(&clusters);
+        self.clusters = clusters;
+        for RemoteChange { service, cluster, .. } in &changes {
+            let publishes = self.clusters.get(cluster).is_some_and(|one| one.contents.services().contains_key(service));
+            let publishers = self.publishers.entry(service.clone()).or_default();
+            match publishers.binary_search(cluster) {
+                Err(position) if publishes => publishers.insert(position, cluster.clone()),
+                Ok(position) if !publishes => drop(publishers.remove(position)),
+                _ => {}
+            }
+            if publishers.is_empty() {
+                self.publishers.remove(service);
+            }
+        }
+        changes
     }
 
     /// Returns the services that depend on something that differs in `new`.
-    pub(crate) fn changed_services(&self, new: &Self) -> BTreeSet<ServiceName> {
-        let (old, new) = (&self.0, &new.0);
-        let is_same_cluster =
-            |old: &Remote, new: &Remote| Arc::ptr_eq(&old.contents, &new.contents) && old.has_same_properties(new);
-        let mut changed = BTreeSet::new();
-        for cluster in changed_keys(old, new, is_same_cluster) {
-            match (old.get(cluster), new.get(cluster)) {
-                (Some(old), Some(new)) if old.has_same_properties(new) => {
-                    let services = new.contents.services().changes_since(old.contents.services(), is_same);
-                    changed.extend(services.map(|(name, _)| name.clone()));
-                }
-                (old, new) => {
-                    let services = old.into_iter().chain(new).flat_map(|remote| remote.contents.services().keys());
-                    changed.extend(services.cloned());
-                }
+    fn changes(&self, new: &BTreeMap<ClusterName, Remote>) -> Vec<RemoteChange> {
+        let is_same_cluster = |old: &Remote, new: &Remote| {
+            Arc::ptr_eq(&old.contents, &new.contents) && old.has_same_properties(new) && old.has_same_distance(new)
+        };
+        let mut changes = vec![];
+        for cluster in changed_keys(&self.clusters, new, is_same_cluster) {
+            let old = self.clusters.get(cluster);
+            let new = new.get(cluster);
+            let alike = old.zip(new).filter(|(old, new)| old.has_same_properties(new));
+            let change = |service: &ServiceName| RemoteChange {
+                service: service.clone(),
+                cluster: cluster.clone(),
+                is_routine: alike.is_some_and(|(old, new)| old.export(service) == new.export(service)),
+            };
+            if let Some((old, new)) = alike.filter(|(old, new)| old.has_same_distance(new)) {
+                let services = new.contents.services().changes_since(old.contents.services(), is_same);
+                changes.extend(services.map(|(name, _)| change(name)));
+            } else {
+                changes.extend(old.into_iter().chain(new).flat_map(|one| one.contents.services().keys()).map(change));
             }
         }
-        changed
+        changes
     }
 
     /// Returns the exports of a service that this cluster may use.
@@ -125,23 +166,20 @@ impl Remotes {
     pub(crate) fn exports<'a>(&'a self, name: &ServiceName) -> Vec<Exported<'a>> {
         let exported = |(cluster, remote): (&'a ClusterName, &'a Remote)| {
             let contents = remote.contents.services().get(name)?;
-            let export = contents.values().find_map(|content| match content.as_ref() {
-                Content::Export(export) => Some(export),
-                _ => None,
-            })?;
-            Some(Exported { cluster, remote, export, contents })
+            Some(Exported { cluster, remote, export: export_among(contents)?, contents })
         };
-        self.0.iter().filter_map(exported).collect()
+        let publishers = self.publishers.get(name).into_iter().flatten();
+        publishers.filter_map(|cluster| self.clusters.get_key_value(cluster)).filter_map(exported).collect()
     }
 
     /// Returns the region of each cluster; `None` if it has published none.
     pub(crate) fn regions(&self) -> BTreeMap<ClusterName, Option<String>> {
         let region = |remote: &Remote| tiers::region_of(&remote.properties).map(str::to_owned);
-        self.0.iter().map(|(name, remote)| (name.clone(), region(remote))).collect()
+        self.clusters.iter().map(|(name, remote)| (name.clone(), region(remote))).collect()
     }
 
     /// Returns the names of all services that any cluster publishes.
     pub(crate) fn services(&self) -> impl Iterator<Item = &ServiceName> {
-        self.0.values().flat_map(|remote| remote.contents.services().keys())
+        self.publishers.keys()
     }
 }

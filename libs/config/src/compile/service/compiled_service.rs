@@ -21,8 +21,8 @@ pub(crate) type Services = BTreeMap<ServiceName, Box<CompiledService>>;
 /// A compiled service, with what other services and the next compilation need.
 #[derive(Clone, Debug)]
 pub(crate) struct CompiledService {
-    /// `None`: only other clusters have it.
-    pub(crate) draft: Option<Draft>,
+    /// `None`: only other clusters have it. That is true of most services in a fleet, so the draft is boxed.
+    pub(crate) draft: Option<Box<Draft>>,
     pub(crate) is_imported: bool,
     pub(crate) shadow_suffix: ShadowSuffix,
     /// The service, without its routing.

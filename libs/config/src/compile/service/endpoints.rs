@@ -42,8 +42,8 @@ pub(crate) fn build(
     };
     let remote = exports.iter().filter(|exported| !exported.remote.stale).filter_map(|exported| {
         // A cluster may only name identities of its own trust domain.
-        let groups: Vec<_> =
-            exported.summaries().map(|summary| group(summary, &exported.remote.trust_domain)).collect();
+        let mut groups = Vec::with_capacity(exported.summaries().count());
+        groups.extend(exported.summaries().map(|summary| group(summary, &exported.remote.trust_domain)));
         (!groups.is_empty()).then(|| (exported.cluster.clone(), groups))
     });
     let mut endpoints = Endpoints { service: name.clone(), local, remote: remote.collect() };

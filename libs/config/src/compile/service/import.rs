@@ -91,7 +91,9 @@ impl Exports<'_> {
         let exporting = |(cluster, is_ready): (&ClusterName, bool)| {
             let ports = merged.properties.ports.iter().zip(&merged.port_clusters);
             let ports = ports.filter(|(_, clusters)| clusters.contains(cluster)).map(|(port, _)| port.clone());
-            (cluster.clone(), ExportingCluster { ports: ports.collect(), is_ready })
+            let mut exporting = ExportingCluster { ports: Vec::with_capacity(merged.port_clusters.len()), is_ready };
+            exporting.ports.extend(ports);
+            (cluster.clone(), exporting)
         };
         remote.chain(local).map(exporting).collect()
     }
