@@ -8,7 +8,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use isthmus_config::compile::Resources;
-use isthmus_core::{changed_keys::is_same, model::Resource};
+use isthmus_core::{
+    changed_keys::is_same,
+    model::{Endpoints, Resource},
+};
 use isthmus_wire::buckets;
 
 pub use self::{
@@ -80,21 +83,22 @@ impl SnapshotCache {
         let mut removals = vec![];
         for (key, resource) in changes {
             match resource {
-                Some(resource) => upserts.push(self.encode(key, resource)?),
+                Some(resource) => upserts.push((self.encode(key, resource)?, encode_for_gateways(resource)?)),
                 None => removals.push(key),
             }
         }
         let count = (upserts.len() + removals.len()) as u64;
         self.snapshot.version += u64::from(count > 0);
         removals.into_iter().for_each(|key| self.snapshot.remove(key));
-        upserts.into_iter().for_each(|resource| self.snapshot.insert(resource));
+        upserts.into_iter().for_each(|(resource, for_gateways)| self.snapshot.insert(resource, for_gateways));
         self.inputs = inputs.clone();
         Ok(count)
     }
 
     /// Encodes a resource for the next version of the snapshot.
     fn encode(&self, key: &Arc<str>, resource: &Arc<Resource>) -> Result<Arc<VersionedResource>, serde_json::Error> {
-        let json = Bytes::from(serde_json::to_vec(resource)?);
+        // The copy has no spare capacity, of which the encoder leaves up to half.
+        let json = Bytes::copy_from_slice(&serde_json::to_vec(resource)?);
         Ok(Arc::new(VersionedResource {
             key: Arc::clone(key),
             changed_at: self.snapshot.version + 1,
@@ -102,6 +106,17 @@ impl SnapshotCache {
             resource: Arc::clone(resource),
             json,
         }))
+    }
+}
+
+/// Returns the JSON for gateways, if it differs. They serve local endpoints only, so they get no others.
+fn encode_for_gateways(resource: &Resource) -> Result<Option<Bytes>, serde_json::Error> {
+    match resource {
+        Resource::Endpoints(Endpoints { service, local, remote }) if !remote.is_empty() => {
+            let own = Endpoints { service: service.clone(), local: local.clone(), remote: Default::default() };
+            Ok(Some(serde_json::to_vec(&Resource::Endpoints(own))?.into()))
+        }
+        _ => Ok(None),
     }
 }
 

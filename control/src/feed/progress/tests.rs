@@ -101,7 +101,14 @@ fn expected(snapshot: &Snapshot, role: Role) -> BTreeMap<String, u64> {
         Role::NodeAgent => key == "trust" || key.starts_with("node-pod/n1/"),
         Role::NodeProxy => !key.starts_with("node") || key == "node/n1" || key.starts_with("node-pod/n1/"),
     };
-    let all = snapshot.resources().map(|resource| (resource.key.to_string(), resource.version));
+    let version = |resource: &VersionedResource| match &*resource.resource {
+        Resource::Endpoints(all) if role == Role::Gateway => {
+            let local = Resource::Endpoints(Endpoints { remote: BTreeMap::new(), ..all.clone() });
+            buckets::content_version(&serde_json::to_vec(&local).unwrap())
+        }
+        _ => resource.version,
+    };
+    let all = snapshot.resources().map(|resource| (resource.key.to_string(), version(resource)));
     all.filter(|(key, _)| is_for(key)).collect()
 }
 
@@ -123,7 +130,7 @@ fn a_client_that_has_everything_gets_one_empty_message_from_a_restarted_control(
     for (role, is_older) in [(Role::Proxy, false), (Role::Proxy, true), (Role::Gateway, false)] {
         let mut client = Client::new(role, is_older);
         assert!(client.catch_up(snapshot(resources()).snapshot()) >= 500);
-        assert!(client.messages > 1, "each message is small");
+        assert!(client.messages > 1 || role == Role::Gateway, "each message is small");
         let restarted = snapshot(resources());
         client.reconnect(buckets::CONTENT_RUN);
         let part = client.progress.next_part(restarted.snapshot()).unwrap();
@@ -210,6 +217,17 @@ fn a_proxy_gets_the_policies_of_the_mesh_and_of_its_proven_namespace_in_its_firs
         let mut progress = begin(Role::Proxy, &identity("shop", "cart"), hello);
         let first = progress.next_part(cache.snapshot()).unwrap();
         assert_eq!(first.upserts.iter().map(|resource| &*resource.key).collect::<Vec<_>>(), expected);
+    }
+}
+
+#[test]
+fn a_change_of_remote_endpoints_reaches_proxies_and_no_gateway() {
+    for (role, expected) in [(Role::Proxy, 1), (Role::Gateway, 0)] {
+        let mut cache = snapshot(vec![endpoints(0, 1)]);
+        let mut client = Client::new(role, false);
+        client.catch_up(cache.snapshot());
+        cache.replace(vec![endpoints(0, 2)]).unwrap();
+        assert_eq!(client.catch_up(cache.snapshot()), expected);
     }
 }
 

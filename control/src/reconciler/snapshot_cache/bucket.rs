@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use bytes::Bytes;
 use isthmus_wire::buckets;
 
 use super::VersionedResource;
@@ -21,11 +22,38 @@ pub struct Bucket {
 
 #[derive(Clone, Debug, Default)]
 struct Content {
-    resources: BTreeMap<Arc<str>, Arc<VersionedResource>>,
+    resources: BTreeMap<Arc<str>, Forms>,
     /// The last removed keys, each with the snapshot version of its removal, oldest first.
     removals: Vec<(Arc<str>, u64)>,
     /// The snapshot version of the last removal that is no longer in `removals`.
     forgotten: u64,
+}
+
+/// A resource as proxies and as gateways get it. Both are usually the same allocation.
+#[derive(Clone, Debug)]
+struct Forms {
+    whole: Arc<VersionedResource>,
+    for_gateways: Arc<VersionedResource>,
+}
+
+impl Forms {
+    fn new(whole: Arc<VersionedResource>, for_gateways: Option<Bytes>, previous: Option<&Self>) -> Self {
+        let Some(json) = for_gateways else { return Self { for_gateways: Arc::clone(&whole), whole } };
+        let version = buckets::content_version(&json);
+        let unchanged = previous.map(|forms| &forms.for_gateways).filter(|known| known.version == version);
+        let for_gateways = Arc::new(VersionedResource {
+            key: Arc::clone(&whole.key),
+            changed_at: unchanged.unwrap_or(&whole).changed_at,
+            version,
+            resource: Arc::clone(&whole.resource),
+            json,
+        });
+        Self { whole, for_gateways }
+    }
+
+    fn of(&self, audience: Audience) -> &Arc<VersionedResource> {
+        if matches!(audience, Audience::Gateways | Audience::OlderGateways) { &self.for_gateways } else { &self.whole }
+    }
 }
 
 /// What a client has to apply so that it has the bucket.
@@ -121,7 +149,11 @@ impl Bucket {
 
     /// Returns all resources.
     pub fn resources(&self) -> impl Iterator<Item = &Arc<VersionedResource>> {
-        self.content.resources.values()
+        self.forms_for(Audience::Proxies)
+    }
+
+    fn forms_for(&self, audience: Audience) -> impl Iterator<Item = &Arc<VersionedResource>> {
+        self.content.resources.values().map(move |forms| forms.of(audience))
     }
 
     pub(super) fn len(&self) -> usize {
@@ -131,13 +163,13 @@ impl Bucket {
     /// Returns a resource.
     #[must_use]
     pub fn get(&self, key: &str) -> Option<&Arc<VersionedResource>> {
-        self.content.resources.get(key)
+        self.content.resources.get(key).map(|forms| &forms.whole)
     }
 
     /// Returns the whole bucket for these clients.
     #[must_use]
     pub fn whole(&self, audience: Audience) -> Difference {
-        let upserts = self.resources().filter(|resource| audience.gets(&resource.key)).cloned().collect();
+        let upserts = self.forms_for(audience).filter(|resource| audience.gets(&resource.key)).cloned().collect();
         Difference { upserts, removals: vec![], complete: true }
     }
 
@@ -150,7 +182,8 @@ impl Bucket {
         if version < self.content.forgotten {
             return self.whole(audience);
         }
-        let changed = self.resources().filter(|resource| resource.changed_at > version && audience.gets(&resource.key));
+        let changed =
+            self.forms_for(audience).filter(|resource| resource.changed_at > version && audience.gets(&resource.key));
         let removed = self.content.removals.iter().filter(|(key, at)| *at > version && audience.gets(key));
         Difference {
             upserts: changed.cloned().collect(),
@@ -159,32 +192,32 @@ impl Bucket {
         }
     }
 
-    pub(super) fn insert(&mut self, resource: Arc<VersionedResource>) {
+    pub(super) fn insert(&mut self, resource: Arc<VersionedResource>, for_gateways: Option<Bytes>) {
         self.changed_at = resource.changed_at;
         let content = Arc::make_mut(&mut self.content);
         content.removals.retain(|(key, _)| *key != resource.key);
-        let (key, version) = (Arc::clone(&resource.key), resource.version);
-        let replaced = content.resources.insert(Arc::clone(&key), resource);
-        self.update_digests(&key, replaced.map(|old| old.version), Some(version));
+        let key = Arc::clone(&resource.key);
+        let forms = Forms::new(resource, for_gateways, content.resources.get(&key));
+        let replaced = content.resources.insert(Arc::clone(&key), forms.clone());
+        self.update_digests(&key, replaced.as_ref(), Some(&forms));
     }
 
     pub(super) fn remove(&mut self, key: &str, at: u64) {
         let content = Arc::make_mut(&mut self.content);
         let Some(removed) = content.resources.remove(key) else { return };
-        content.removals.push((Arc::clone(&removed.key), at));
+        content.removals.push((Arc::clone(&removed.whole.key), at));
         if content.removals.len() > MAX_REMOVALS {
             content.forgotten = content.removals.remove(0).1;
         }
         self.changed_at = at;
-        self.update_digests(key, Some(removed.version), None);
+        self.update_digests(key, Some(&removed), None);
     }
 
-    fn update_digests(&mut self, key: &str, old: Option<u64>, new: Option<u64>) {
-        let digest_of = |version: Option<u64>| version.map_or(0, |version| buckets::digest_of(key, version));
-        let difference = digest_of(new).wrapping_sub(digest_of(old));
+    fn update_digests(&mut self, key: &str, old: Option<&Forms>, new: Option<&Forms>) {
         for (digest, audience) in self.digests.iter_mut().zip(Audience::ALL) {
             if audience.gets(key) {
-                *digest = digest.wrapping_add(difference);
+                let digest_of = |forms: &Forms| buckets::digest_of(key, forms.of(audience).version);
+                *digest = digest.wrapping_add(new.map_or(0, digest_of)).wrapping_sub(old.map_or(0, digest_of));
             }
         }
     }
@@ -206,13 +239,10 @@ mod tests {
         for at in 2..100 {
             let key: Arc<str> = format!("service/a/s{at}").into();
             let (resource, json) = (resource.resource.clone(), resource.json.clone());
-            bucket.insert(Arc::new(VersionedResource {
-                key: key.clone(),
-                changed_at: at,
-                version: at,
-                resource,
-                json,
-            }));
+            bucket.insert(
+                Arc::new(VersionedResource { key: key.clone(), changed_at: at, version: at, resource, json }),
+                None,
+            );
             bucket.remove(&key, at);
         }
         assert_eq!(bucket.digest(Audience::Proxies), before);

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use isthmus_core::persistent_map::PersistentMap;
 use isthmus_wire::buckets;
 
@@ -64,9 +65,9 @@ impl Snapshot {
         self.len() == 0
     }
 
-    pub(super) fn insert(&mut self, resource: Arc<VersionedResource>) {
+    pub(super) fn insert(&mut self, resource: Arc<VersionedResource>, for_gateways: Option<Bytes>) {
         match buckets::bucket_of(&resource.key).and_then(|index| self.buckets.get_mut(index)) {
-            Some(bucket) => bucket.insert(resource),
+            Some(bucket) => bucket.insert(resource, for_gateways),
             None => drop(self.unbucketed.insert(Arc::clone(&resource.key), resource)),
         }
     }
