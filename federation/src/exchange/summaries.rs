@@ -1,4 +1,7 @@
 //! The latest summary of each cluster, and the parts in which summaries travel.
+//!
+//! Most of a summary is the same as in the previous summary, so the parts leave out the bytes that both begin and end with.
+//! The signature covers the whole content, and so proves that the receiver has restored it correctly.
 
 use std::{collections::BTreeMap, time::Instant};
 
@@ -23,6 +26,8 @@ type Latest = BTreeMap<String, (SignedSummary, Instant)>;
 #[derive(Default)]
 pub struct Summaries {
     latest: watch::Sender<Latest>,
+    /// Announces each summary of the local cluster.
+    pub(crate) published: watch::Sender<()>,
     /// The parts that have arrived so far, by the member that sends them.
     incoming: Mutex<BTreeMap<String, Vec<u8>>>,
 }
@@ -59,10 +64,20 @@ impl Summaries {
         }
         bytes.extend_from_slice(&part.data);
         if part.last {
-            return SignedSummary::decode(bytes.as_slice()).ok();
+            return self.restore(SignedSummary::decode(bytes.as_slice()).ok()?, part);
         }
         incoming.insert(from.to_owned(), bytes);
         None
+    }
+
+    /// Adds the bytes that the sender has left out.
+    fn restore(&self, summary: SignedSummary, part: &SummaryPart) -> Option<SignedSummary> {
+        let latest = self.latest.borrow();
+        let previous: &[u8] = latest.get(&summary.cluster).map_or(&[], |(known, _)| known.content.as_ref());
+        let (prefix, rest) = previous.split_at_checked(usize::try_from(part.same_prefix).ok()?)?;
+        let suffix = rest.get(rest.len().checked_sub(usize::try_from(part.same_suffix).ok()?)?..)?;
+        let content = [prefix, summary.content.as_ref(), suffix].concat().into();
+        Some(SignedSummary { content, ..summary })
     }
 
     /// Returns a reader that begins with the current summaries.
@@ -90,7 +105,8 @@ impl Reader {
         }
     }
 
-    fn take(&mut self, is_wanted: impl Fn(&str) -> bool) -> Option<SignedSummary> {
+    /// Returns a new summary of a wanted cluster, if there is one.
+    pub(crate) fn take(&mut self, is_wanted: impl Fn(&str) -> bool) -> Option<SignedSummary> {
         let latest = self.latest.borrow_and_update();
         let turn = |summary: &SignedSummary| self.returned.get(&summary.cluster).copied();
         let is_new = |summary: &SignedSummary| turn(summary).is_none_or(|(_, version)| version != summary.version);
@@ -101,12 +117,22 @@ impl Reader {
     }
 }
 
-/// Divides a summary into parts.
-pub(crate) fn parts(summary: &SignedSummary) -> Vec<SummaryPart> {
-    let bytes = summary.encode_to_vec();
-    let part = |(index, data): (usize, &[u8])| {
-        let offset = index * PART_SIZE;
-        SummaryPart { offset: offset as u64, data: data.to_vec(), last: offset + data.len() == bytes.len() }
+/// Divides a summary into parts, for a receiver that has confirmed the content `previous`.
+#[must_use]
+pub fn parts(summary: &SignedSummary, previous: &[u8]) -> Vec<SummaryPart> {
+    let content = &summary.content;
+    let prefix = content.iter().zip(previous).take_while(|(new, old)| new == old).count();
+    let from_end = content.iter().rev().zip(previous.iter().rev()).take(content.len().min(previous.len()) - prefix);
+    let suffix = from_end.take_while(|(new, old)| new == old).count();
+    let changed = SignedSummary { content: content.slice(prefix..content.len() - suffix), ..summary.clone() };
+    let bytes = changed.encode_to_vec();
+    let part = |(index, data): (usize, &[u8])| SummaryPart {
+        offset: (index * PART_SIZE) as u64,
+        data: data.to_vec(),
+        last: index * PART_SIZE + data.len() == bytes.len(),
+        wants_receipt: true,
+        same_prefix: prefix as u64,
+        same_suffix: suffix as u64,
     };
     bytes.chunks(PART_SIZE).enumerate().map(part).collect()
 }
@@ -123,11 +149,26 @@ mod tests {
     fn only_complete_summaries_within_the_limit_are_assembled() {
         let summaries = Summaries::default();
         let assemble = |parts: &[SummaryPart]| parts.iter().find_map(|part| summaries.assemble("west", part));
+        let parts = |summary: &SignedSummary| parts(summary, &[]);
         let largest = summary("west", 1, MAX_SUMMARY_SIZE);
         assert_eq!(assemble(&parts(&largest)[..2]), None);
         assert_eq!(assemble(&parts(&largest)), Some(largest.clone()), "it replaces the interrupted one");
         assert_eq!(assemble(&parts(&largest)[1..]), None);
         assert_eq!(assemble(&parts(&summary("west", 1, 2 * MAX_SUMMARY_SIZE))), None);
+    }
+
+    #[test]
+    fn only_the_bytes_that_differ_are_sent_and_nothing_is_restored_without_the_others() {
+        let with = |text: &'static str| SignedSummary { content: text.into(), ..summary("west", 1, 0) };
+        let summaries = Summaries::default();
+        summaries.insert("west", with("aabaa"));
+        for (next, sent) in [("aabaa", ""), ("aaxyaa", "xy"), ("aaa", ""), ("aabaabaa", "baa"), ("x", "x"), ("", "")] {
+            let part = parts(&with(next), b"aabaa").remove(0);
+            assert_eq!(SignedSummary::decode(part.data.as_slice()).unwrap(), with(sent));
+            assert_eq!(summaries.assemble("west", &part), Some(with(next)));
+            assert_eq!(Summaries::default().assemble("west", &part).is_some(), next == sent);
+            assert_eq!(summaries.assemble("west", &SummaryPart { same_suffix: u64::MAX, ..part }), None);
+        }
     }
 
     #[test]

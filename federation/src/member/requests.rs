@@ -143,11 +143,8 @@ impl Member {
                 };
                 Some(Body::ProposeResponse(response))
             }
-            Body::SummaryPart(part) => {
-                self.handle_summary_part(from, &part);
-                Some(Body::SummaryPartReceived(Done {}))
-            }
             Body::Rival(process) => Some(self.answer_rival(process)),
+            Body::SummaryPart(part) => Some(self.handle_summary_part(from, &part)),
             Body::Ping(_) => Some(Body::Pong(Done {})),
             Body::ControlCall(call) => Some(Body::ControlResponse(self.controls.call(from, call).await)),
             _ => None,

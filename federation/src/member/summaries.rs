@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use isthmus_wire::{
     MAX_SUMMARY_SIZE,
-    federation::{SignedSummary, SummaryPart, session_frame::Body},
+    federation::{Done, SignedSummary, SummaryPart, SummaryReceipt, session_frame::Body},
     signing,
 };
 use tokio::task::JoinHandle;
@@ -15,6 +15,8 @@ use crate::exchange::summaries::parts;
 
 /// The time in which a member has to confirm a part.
 const PART_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often a member looks for summaries to relay. To look at each arrival would cost the cube of the clusters.
+const RELAY_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Member {
     /// Stores a summary that came from the cluster `from`, which may be this one.
@@ -29,13 +31,22 @@ impl Member {
         let key = key.ok_or("the summary is not from a member of this mesh")?;
         signing::verify_summary(&summary, &key).map_err(|error| error.to_string())?;
         self.summaries.insert(from, summary);
+        if from == self.cluster() {
+            self.summaries.published.send_replace(());
+        }
         Ok(())
     }
 
-    pub(super) fn handle_summary_part(&self, from: &str, part: &SummaryPart) {
-        let Some(summary) = self.summaries.assemble(from, part) else { return };
-        if let Err(reason) = self.accept_summary(from, summary) {
+    /// Returns the confirmation of the part.
+    pub(super) fn handle_summary_part(&self, from: &str, part: &SummaryPart) -> Body {
+        let result = self.summaries.assemble(from, part).map(|summary| self.accept_summary(from, summary));
+        if let Some(Err(reason)) = &result {
             tracing::debug!(from, reason, "a summary is refused");
+        }
+        if part.wants_receipt {
+            Body::SummaryReceipt(SummaryReceipt { accepted: result == Some(Ok(())) })
+        } else {
+            Body::SummaryPartReceived(Done {})
         }
     }
 }
@@ -57,12 +68,37 @@ pub(super) async fn share_summaries(member: Arc<Member>) {
 async fn send_summaries(member: Arc<Member>, peer: String) {
     let mut reader = member.summaries.reader();
     let is_wanted = |origin: &str| origin == member.cluster() || member.sessions.needs_relay(&peer, origin);
-    while let Some(summary) = reader.next(is_wanted).await {
-        for part in parts(&summary) {
-            let confirmed = member.sessions.call(&peer, Body::SummaryPart(part), PART_TIMEOUT);
-            if !member.sessions.has_exchange(&peer) || confirmed.await.is_err() {
-                return;
-            }
+    let mut published = member.summaries.published.subscribe();
+    let mut confirmed = BTreeMap::<String, SignedSummary>::new();
+    loop {
+        let Some(summary) = reader.take(is_wanted) else {
+            confirmed.retain(|origin, _| is_wanted(origin));
+            let _ = tokio::time::timeout(RELAY_INTERVAL, published.changed()).await;
+            continue;
+        };
+        let previous = confirmed.remove(&summary.cluster).unwrap_or_default().content;
+        let mut has_receipt = send(&member, &peer, parts(&summary, &previous)).await;
+        // The peer has restarted, or has got another summary from a relay.
+        if has_receipt == Some(false) && !previous.is_empty() {
+            has_receipt = send(&member, &peer, parts(&summary, &[])).await;
+        }
+        match has_receipt {
+            Some(true) => drop(confirmed.insert(summary.cluster.clone(), summary)),
+            Some(false) => {}
+            None => return,
         }
     }
+}
+
+/// Returns true if the peer has given a receipt, which earlier releases never do. `None`: it has not confirmed a part.
+async fn send(member: &Member, peer: &str, parts: Vec<SummaryPart>) -> Option<bool> {
+    let mut has_receipt = false;
+    for part in parts {
+        if !member.sessions.has_exchange(peer) {
+            return None;
+        }
+        let response = member.sessions.call(peer, Body::SummaryPart(part), PART_TIMEOUT).await.ok()?;
+        has_receipt = matches!(response, Body::SummaryReceipt(SummaryReceipt { accepted: true }));
+    }
+    Some(has_receipt)
 }

@@ -62,6 +62,7 @@ impl SessionHandle {
             | Body::ProposeResponse(_)
             | Body::RivalResponse(_)
             | Body::SummaryPartReceived(_)
+            | Body::SummaryReceipt(_)
             | Body::ControlResponse(_)
             | Body::RepairResponse(_)
             | Body::Pong(_)) => {
