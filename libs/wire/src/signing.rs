@@ -157,6 +157,24 @@ pub fn are_all_signed(statements: &[(&SignedStatement, &[u8])]) -> bool {
     queued && (statements.is_empty() || verifier.verify(rand::rng()).is_ok())
 }
 
+/// Returns true if the extension of each statement that has one is signed with its key, at a fraction of the cost of
+/// [`verify_extension`]. It follows ZIP 215, and so accepts a few odd signatures more, which only the key's owner can make.
+#[must_use]
+pub fn are_all_extensions_signed(statements: &[(&SignedStatement, &[u8])]) -> bool {
+    let mut verifier = batch::Verifier::new();
+    let mut has_any = false;
+    for (statement, key) in statements {
+        if statement.extension.is_empty() && statement.extension_signature.is_empty() {
+            continue;
+        }
+        let Ok(key) = VerificationKeyBytes::try_from(*key) else { return false };
+        let Ok(signature) = Signature::from_slice(&statement.extension_signature) else { return false };
+        verifier.queue(batch::Item::from((key, signature, &extension_bytes(statement))));
+        has_any = true;
+    }
+    !has_any || verifier.verify(rand::rng()).is_ok()
+}
+
 /// Returns `None` if the key or the signature has a wrong length.
 fn batch_item(statement: &SignedStatement, key: &[u8]) -> Option<batch::Item> {
     let key = VerificationKeyBytes::try_from(key).ok()?;

@@ -5,6 +5,8 @@
 //! disk before others learn it waits for [`StateFile::attempted`].
 
 use std::{
+    fmt,
+    io::{BufWriter, Write as _},
     path::{Path, PathBuf},
     sync::{
         Arc,
@@ -17,7 +19,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::sync::watch;
 
-use super::{DiskError, encode_versioned, write_atomic};
+use super::{DiskError, encode_versioned, write_atomic, write_checked_with};
 
 /// Time until a content that could not be written is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -42,9 +44,20 @@ struct Waiting {
     /// The number of the last content that was handed over.
     number: u64,
     /// The last content, until it is written. An older one is never written after it.
-    latest: Option<Vec<u8>>,
+    latest: Option<Content>,
     /// True while a thread writes.
     is_writing: bool,
+}
+
+type WriteTo = dyn Fn(&Path) -> Result<(), DiskError> + Send;
+
+/// A content, as the function that writes it.
+struct Content(Box<WriteTo>);
+
+impl fmt::Debug for Content {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("Content")
+    }
 }
 
 impl StateFile {
@@ -79,9 +92,26 @@ impl StateFile {
                 return;
             }
         };
+        self.hand_over(Content(Box::new(move |path: &Path| write_atomic(path, &bytes))));
+    }
+
+    /// Does the same with a large body. That thread encodes it while it writes, so the JSON is never in memory.
+    pub fn stream_in_background(&self, version: u32, body: impl Serialize + Send + 'static) {
+        self.hand_over(Content(Box::new(move |path: &Path| {
+            let written = write_checked_with(path, |file| {
+                let mut out = BufWriter::with_capacity(64 << 10, file);
+                write!(out, r#"{{"version":{version},"body":"#)?;
+                serde_json::to_writer(&mut out, &body)?;
+                out.flush()
+            });
+            written.map(drop)
+        })));
+    }
+
+    fn hand_over(&self, content: Content) {
         let mut waiting = self.0.waiting.lock();
         waiting.number += 1;
-        waiting.latest = Some(bytes);
+        waiting.latest = Some(content);
         if waiting.is_writing {
             return;
         }
@@ -113,19 +143,19 @@ impl Shared {
     /// Writes until there is nothing newer.
     fn write_latest(&self) {
         loop {
-            let (number, bytes) = {
+            let (number, content) = {
                 let mut waiting = self.waiting.lock();
-                let Some(bytes) = waiting.latest.take() else {
+                let Some(content) = waiting.latest.take() else {
                     waiting.is_writing = false;
                     return;
                 };
-                (waiting.number, bytes)
+                (waiting.number, content)
             };
-            let is_written = self.log(write_atomic(&self.path, &bytes));
+            let is_written = self.log(content.0(&self.path));
             self.attempted.send_replace(number);
             if !is_written {
                 std::thread::sleep(RETRY_INTERVAL);
-                self.waiting.lock().latest.get_or_insert(bytes);
+                self.waiting.lock().latest.get_or_insert(content);
             }
         }
     }
