@@ -7,7 +7,7 @@ use isthmus_core::name::ClusterName;
 use isthmus_dashboard::{
     Dashboard, Member,
     api::{self, EventKind, Level},
-    summary::{self, ReportedProblem, Status, Summary},
+    summary::{self, ReportedProblem, SharedSummary, Status, Summary},
 };
 use isthmus_runtime::wall_clock::unix_ms;
 use tokio::sync::watch;
@@ -38,6 +38,7 @@ pub(super) struct Collector {
     config: ConfigTracker,
     clocks: Clocks,
     summary: Summary,
+    shared: SharedSummary,
     /// The version of the last summary of each other cluster, and whether it was valid.
     received: BTreeMap<ClusterName, (u64, bool)>,
 }
@@ -61,6 +62,7 @@ impl Collector {
             config,
             clocks: Clocks::default(),
             summary,
+            shared: SharedSummary::default(),
             received,
         }
     }
@@ -90,7 +92,7 @@ impl Collector {
         if let Some(window) = window {
             self.summary.traffic.set(window.traffic);
         }
-        if is_news && let Err(error) = self.exchange.publish(self.summary.encode().into()) {
+        if is_news && let Err(error) = self.exchange.publish(self.shared.update(&self.summary).encode().into()) {
             tracing::warn!(%error, "other clusters do not get the summary of this one");
         }
         self.dashboard.set_summary(&self.cluster, self.summary.clone(), now_ms);

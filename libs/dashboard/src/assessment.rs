@@ -99,6 +99,10 @@ fn is_cut(state: &State, [from, to]: [&ClusterName; 2], peer: &Peer) -> bool {
 }
 
 fn verdict(state: &State, cluster: &ClusterName, is_isolated: bool) -> Verdict {
+    // What the others see matters only without a path from here.
+    if let Some(peer) = state.peer(cluster).filter(|peer| !peer.has_no_path()) {
+        return Verdict { health: peer.health, why: peer.why.clone(), since_ms: peer.since_ms, is_lost: false };
+    }
     let observers = state.reporting().filter(|(observer, _)| *observer != cluster);
     let seen: Vec<_> =
         observers.filter_map(|(name, summary)| Some((name, summary.status.peers.get(cluster)?))).collect();
@@ -118,14 +122,14 @@ fn verdict(state: &State, cluster: &ClusterName, is_isolated: bool) -> Verdict {
     let reached_by = list(reaching.map(|(name, _)| name.as_str()));
     let is_heard = known().any(|(_, peer)| peer.health != Health::Down);
     let (health, why) = match peer.health {
-        _ if peer.has_no_path() && !reached_by.is_empty() => {
+        _ if !reached_by.is_empty() => {
             (Health::Unreachable, format!("no path from {}; it is reached by {reached_by}", state.local))
         }
         Health::Down if is_isolated => (Health::Unreachable, format!("{} hears no other cluster", state.local)),
         Health::Down if is_heard => (Health::Unreachable, "no path, but other clusters get its heartbeats".into()),
         health => (health, peer.why.clone()),
     };
-    let is_lost = peer.has_no_path() && (reached_by.is_empty() || !is_cut(state, [&state.local, cluster], peer));
+    let is_lost = reached_by.is_empty() || !is_cut(state, [&state.local, cluster], peer);
     Verdict { health, why, since_ms: peer.since_ms, is_lost }
 }
 

@@ -104,6 +104,13 @@ impl<'a> Route<'a> {
         self.places().find(|(name, _)| *name == cluster.as_str()).map(|(_, place)| place)
     }
 
+    /// Returns the clusters after the places, each with the index of its tier.
+    pub(crate) fn reserves(self) -> impl Iterator<Item = (&'a str, u32)> {
+        let first = self.entry.places.last().map_or(0, |place| place.tier.saturating_add(1));
+        let names = self.entry.reserves.iter().filter_map(move |index| self.catalog.clusters.get(usize::from(*index)));
+        names.map(String::as_str).zip(first..u32::MAX)
+    }
+
     /// Returns the clusters that requests have left.
     pub(crate) fn left(self) -> impl Iterator<Item = &'a str> {
         self.places().filter(|(_, place)| place.left).map(|(name, _)| name)

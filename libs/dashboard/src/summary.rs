@@ -7,6 +7,7 @@ mod catalog;
 mod declines;
 mod part;
 mod reported;
+mod shared;
 mod status;
 mod traffic;
 
@@ -17,6 +18,7 @@ pub use self::{
     declines::Declines,
     part::{Content, InvalidSummary, Part},
     reported::ReportedProblem,
+    shared::SharedSummary,
     status::{Config, MAX_OBJECTS, MAX_REFUSALS, Peer, Status, Trust, Unconfirmed},
     traffic::{Counts, FlowKey, FlowTable, OTHER, Traffic},
 };

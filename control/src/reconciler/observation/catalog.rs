@@ -2,16 +2,17 @@
 
 use std::{
     borrow::Cow,
-    collections::{BTreeSet, HashSet},
+    collections::{BTreeSet, HashMap},
     sync::{Arc, Weak},
 };
 
+use isthmus_config::compile::ServiceFailover;
 use isthmus_core::{
     model::Resource,
     name::{ClusterName, ServiceName},
     statement::Consumers,
 };
-use isthmus_dashboard::summary::{Catalog, Entry, MAX_SERVICES, RouteState};
+use isthmus_dashboard::summary::{Catalog, Entry, MAX_SERVICES, RouteState, Traffic};
 
 use super::local_endpoints::{Counts, LocalEndpoints};
 use crate::{
@@ -22,8 +23,10 @@ use crate::{
 
 /// The next catalog waits a millisecond for each place in the last one, up to this time.
 const MAX_PAUSE_MS: u64 = 5000;
-/// Reasons that count down, and the choice among too many services, are renewed after this time.
+/// Reasons that count down are renewed after this time.
 const REFRESH_MS: u64 = 15_000;
+/// A service counts as used for this time after a call.
+const USE_MS: u64 = 3_600_000;
 
 #[derive(Debug, Default)]
 pub(super) struct LastCatalog {
@@ -34,10 +37,21 @@ pub(super) struct LastCatalog {
     has_trouble: bool,
     /// The clusters whose path was back. That changes their routes, and no decision.
     waiting: Vec<ClusterName>,
+    /// When each used service was last called.
+    called_at: HashMap<ServiceName, u64>,
+    has_new_calls: bool,
     pub(super) endpoints: LocalEndpoints,
 }
 
 impl LastCatalog {
+    /// Notes the services that were called in a window.
+    pub(super) fn record_calls(&mut self, traffic: &Traffic, now_ms: u64) {
+        self.called_at.retain(|_, at_ms| now_ms.saturating_sub(*at_ms) < USE_MS);
+        for service in traffic.flows().filter_map(|(key, _)| key.service.parse().ok()) {
+            self.has_new_calls |= self.called_at.insert(service, now_ms).is_none();
+        }
+    }
+
     /// Returns the service of which a client is an endpoint with its proven identity, or else its service account.
     pub(super) fn name_of<'a>(&'a self, Client { name, role, identity, .. }: &'a Client) -> Cow<'a, str> {
         match self.endpoints.service_of(name, identity) {
@@ -54,11 +68,10 @@ impl Reconciler {
         let (compiled, snapshot_version) = (Arc::downgrade(&self.compiled), self.snapshot_cache.snapshot().version);
         let has_changed = !last.compiled.ptr_eq(&compiled)
             || last.snapshot_version != snapshot_version
+            || last.has_new_calls
             || !self.health.waiting().eq(&last.waiting);
-        let is_choice =
-            self.compiled.failover_by_service.len() > MAX_SERVICES && !self.observed.measurements.called.is_empty();
         let age = built_at.saturating_sub(last.built_at);
-        if !(has_changed && age >= last.pause_ms || (last.has_trouble || is_choice) && age >= REFRESH_MS) {
+        if !(has_changed && age >= last.pause_ms || last.has_trouble && age >= REFRESH_MS) {
             return None;
         }
         self.observed.catalog.endpoints.update(&self.compiled.resources);
@@ -70,6 +83,8 @@ impl Reconciler {
             pause_ms: MAX_PAUSE_MS.min(catalog.entries.iter().map(|entry| entry.places.len() as u64).sum()),
             has_trouble: catalog.entries.iter().any(|entry| entry.state() != RouteState::Normal),
             waiting: self.health.waiting().cloned().collect(),
+            called_at: std::mem::take(&mut self.observed.catalog.called_at),
+            has_new_calls: false,
             endpoints: std::mem::take(&mut self.observed.catalog.endpoints),
         };
         Some(catalog)
@@ -78,16 +93,17 @@ impl Reconciler {
     fn catalog(&self) -> Catalog {
         let (failover_by_service, proxies) = (&self.compiled.failover_by_service, &BTreeSet::new());
         let inputs = DecisionInputs { at: self.timestamps(), failover_by_service, health: &self.health, proxies };
-        let called = self.observed.measurements.called.iter().filter_map(|name| name.parse().ok());
-        let called: HashSet<ServiceName> = called.collect();
+        let is_called = |name: &ServiceName| self.observed.catalog.called_at.contains_key(name);
+        let is_defined = |of: &ServiceFailover| of.tier_list.clusters().any(|one| one.name == self.settings.cluster);
         let is_local = |name: &ServiceName| self.observed.catalog.endpoints.of_service(name).is_some();
         let mut services: Vec<_> = failover_by_service.iter().collect();
-        services.sort_by_cached_key(|(name, _)| (!called.contains(name), !is_local(name)));
+        services.sort_by_cached_key(|(name, failover)| (!is_called(name), !is_local(name), !is_defined(failover)));
         let omitted = services.iter().skip(MAX_SERVICES).filter(|(name, _)| is_local(name)).count() as u64;
         let mut catalog = Catalog { omitted, ..Catalog::default() };
         let also_served = self.observed.catalog.endpoints.also_served();
         for (name, failover) in services.into_iter().take(MAX_SERVICES) {
             let mut entry = self.entry(name);
+            entry.is_unused = !is_called(name) && !is_local(name) && !is_defined(failover);
             let further = also_served.get(entry.service.as_str()).into_iter().flatten();
             entry.also_served = further.map(|service| (*service).to_owned()).collect();
             self.failover.add_route(&mut catalog, entry, (name, failover), &inputs);

@@ -32,8 +32,6 @@ pub(super) struct Measurements {
     sent_bytes: BTreeMap<ClusterName, f64>,
     /// Of the last window.
     bytes_per_second: BTreeMap<ClusterName, f64>,
-    /// The services that were called in the last window.
-    pub(super) called: Vec<String>,
     /// Of the last window, by service: the part of its requests that each cluster took over after declines.
     spilled: BTreeMap<String, BTreeMap<String, f64>>,
     /// Newest first.
@@ -109,7 +107,7 @@ impl Reconciler {
         measurements.bytes_per_second.values_mut().for_each(|bytes| *bytes = (*bytes * 1e3 / length_ms as f64).round());
         measurements.refused.retain(|refusal| unix_ms.saturating_sub(refusal.at_ms) < REFUSAL_RETENTION_MS);
         let traffic = std::mem::take(&mut measurements.flows).finish(length_ms);
-        measurements.called = traffic.flows().map(|(key, _)| key.service.to_owned()).collect();
+        self.observed.catalog.record_calls(&traffic, now);
         measurements.spilled = spilled_parts(&traffic);
         let soonest = self.clients.connected().filter_map(|(_, client)| client.certificate_expires_ms).min();
         Some(Window {

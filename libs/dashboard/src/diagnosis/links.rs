@@ -24,9 +24,10 @@ const AFTERMATH_MS: u64 = 10_000;
 pub(super) fn symptoms(state: &State) -> Vec<Symptom> {
     let mut symptoms = vec![];
     for (from, summary) in state.reporting() {
-        for (to, peer) in summary.status.peers.iter().filter(|(to, _)| state.names().any(|name| name == *to)) {
+        for (to, peer) in &summary.status.peers {
             let findings = peer.link.findings.iter().filter_map(|finding| of_finding(state, from, to, finding));
             let all = missing_path(to, peer).into_iter().chain(findings).chain(packet_loss(state, to, peer));
+            let all = all.filter(|_| state.names().any(|name| name == to));
             symptoms.extend(all.map(|symptom| symptom.cluster(to.as_str()).seen_from(from.as_str())));
         }
     }

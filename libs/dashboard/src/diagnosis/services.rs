@@ -1,6 +1,6 @@
 //! What the catalogs of the clusters show about a service: endpoints that requests have left, and exports that disagree.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 
 use super::symptom::Symptom;
 use crate::{
@@ -29,7 +29,7 @@ pub(super) fn unhealthy_endpoints(state: &State) -> Vec<Symptom> {
 }
 
 pub(super) fn differing_ports(state: &State) -> Vec<Symptom> {
-    let mut first_exports = BTreeMap::new();
+    let mut first_exports = HashMap::new();
     let mut symptoms = vec![];
     for route in state.routes().filter(|route| !route.entry.ports.is_empty()) {
         let service = route.entry.service.as_str();

@@ -2,7 +2,7 @@
 //! decision for another cluster to repeat it in a simulation.
 
 use isthmus_core::{
-    failover::steering::{ClusterDecision, TierDecision, traffic_split},
+    failover::steering::{ClusterDecision, TierDecision, split_off_reserves, traffic_split},
     failover_policy::{FailoverPolicy, WhenNothingHealthy},
     name::{ClusterName, ServiceName},
 };
@@ -83,6 +83,13 @@ pub struct Entry {
     /// The further services of the pods whose calls are counted under its name. Earlier releases send none.
     #[prost(string, repeated, tag = "16")]
     pub also_served: Vec<String>,
+    /// The clusters that follow the places, one in each tier, as indexes into [`Catalog::clusters`]. They get no requests,
+    /// and their own summaries have their endpoints. Earlier releases list them as places.
+    #[prost(bytes, tag = "17")]
+    pub reserves: Vec<u8>,
+    /// True if the cluster neither has the service nor has called it lately. Earlier releases do not say.
+    #[prost(bool, tag = "18")]
+    pub is_unused: bool,
 }
 
 /// A service level objective.
@@ -173,6 +180,7 @@ impl Catalog {
         (tiers, policy): (&[TierDecision], &FailoverPolicy),
         outlook: impl Fn(&ClusterDecision) -> (Cause, f64),
     ) {
+        let (tiers, reserves) = split_off_plain_reserves(tiers);
         let split = traffic_split(tiers, policy.when_nothing_healthy);
         let is_reduced = tiers.iter().flat_map(|tier| &tier.clusters).any(|decision| decision.share < 1.0);
         let normal = if is_reduced { traffic_split(&all_healthy(tiers), None) } else { Default::default() };
@@ -194,6 +202,9 @@ impl Catalog {
                 left: normal.get(&cluster.name).is_some_and(|normal| normal - traffic > MIN_MOVED),
             });
         }
+        let reserves = reserves.iter().flat_map(|tier| &tier.clusters);
+        entry.reserves =
+            reserves.filter_map(|one| u8::try_from(self.index_of(one.cluster.name.as_str())).ok()).collect();
         entry.healthy_share = policy.leave.healthy_share;
         entry.tries_all = policy.when_nothing_healthy.map(|when| when == WhenNothingHealthy::TryAll);
         entry.set_state(route_state(&entry.places));
@@ -212,6 +223,13 @@ impl Catalog {
     pub(crate) fn name(&self, place: &Place) -> &str {
         self.clusters.get(place.cluster as usize).map_or("", String::as_str)
     }
+}
+
+/// Splits off the last reserves that their names describe, because each is alone in its tier and has no limit.
+fn split_off_plain_reserves(tiers: &[TierDecision]) -> (&[TierDecision], &[TierDecision]) {
+    let is_plain = |tier: &&TierDecision| matches!(tier.clusters.as_slice(), [one] if one.cluster.limit.is_none() && one.cluster.weight > 0);
+    let (_, reserves) = split_off_reserves(tiers);
+    tiers.split_at(tiers.len() - reserves.iter().rev().take_while(is_plain).count())
 }
 
 /// Returns the tiers as they would be without failures and operations.
@@ -246,7 +264,8 @@ impl Content for Catalog {
     }
 
     fn from_bytes(bytes: &[u8]) -> Result<Self, InvalidSummary> {
-        let catalog = Self::decode(bytes)?;
+        let mut catalog = Self::decode(bytes)?;
+        catalog.entries.shrink_to_fit();
         let clusters = catalog.clusters.len();
         require(clusters <= MAX_CLUSTERS && catalog.entries.len() <= MAX_SERVICES, "the size of the catalog")?;
         catalog.clusters.iter().try_for_each(|name| name.parse::<ClusterName>().map(drop))?;
@@ -255,7 +274,10 @@ impl Content for Catalog {
                 && [place.traffic, place.withheld].iter().all(|part| (0.0..=1.0).contains(part))
                 && place.limit.is_none_or(|limit| limit >= 0.0)
         };
-        for entry in &catalog.entries {
+        for entry in &mut catalog.entries {
+            entry.places.shrink_to_fit();
+            let are_known = entry.reserves.iter().all(|index| usize::from(*index) < clusters);
+            require(entry.reserves.len() <= clusters && are_known, "a list of reserves")?;
             entry.service.parse::<ServiceName>()?;
             require(entry.places.len() <= clusters && entry.places.iter().all(is_valid), "a route")?;
             require((0.0..=1.0).contains(&entry.healthy_share) && entry.capacity() >= 0.0, "a service's number")?;

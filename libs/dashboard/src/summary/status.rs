@@ -20,6 +20,8 @@ pub const MAX_OBJECTS: usize = 500;
 pub const MAX_REFUSALS: usize = 50;
 /// The number of clusters that a summary may name.
 pub(super) const MAX_CLUSTERS: usize = 256;
+/// The part of lost packets below which no diagnosis looks at the figure.
+const NOTABLE_LOSS: f64 = 0.01;
 
 /// The proxies of a cluster, and its view of the others.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -67,6 +69,14 @@ pub struct Peer {
 }
 
 impl Peer {
+    /// Removes the measurements that vary while all is well.
+    pub(super) fn clear_figures(&mut self) {
+        self.link.rtt_ms = None;
+        self.link.bytes_per_second = None;
+        self.link.transport_since_ms = None;
+        self.link.loss_ratio.take_if(|ratio| *ratio < NOTABLE_LOSS);
+    }
+
     pub(crate) fn has_no_path(&self) -> bool {
         matches!(self.health, Health::Unreachable | Health::Down)
     }
@@ -96,6 +106,9 @@ impl Content for Status {
     }
 
     fn shrink(&mut self) {
+        if self.peers.values().all(|peer| peer.why.is_empty() && peer.link.findings.is_empty()) {
+            self.peers.values_mut().for_each(Peer::clear_figures);
+        }
         self.gateways.truncate(self.gateways.len() / 2);
         for peer in self.peers.values_mut() {
             peer.why.clear();
@@ -133,7 +146,8 @@ impl Content for Config {
     }
 
     fn from_bytes(bytes: &[u8]) -> Result<Self, InvalidSummary> {
-        let config: Self = serde_json::from_slice(bytes)?;
+        let mut config: Self = serde_json::from_slice(bytes)?;
+        config.objects.shrink_to_fit();
         require(config.objects.len() <= MAX_OBJECTS, "the number of objects")?;
         Ok(config)
     }

@@ -78,3 +78,66 @@ fn a_changed_byte_is_rejected_or_leaves_all_answers_working() {
     }
     assert!((1..300).contains(&accepted), "{accepted}");
 }
+
+#[test]
+fn the_summary_of_the_largest_mesh_is_valid_and_names_every_cluster() {
+    let sample = Sample::new(250, 20);
+    let mut random = fastrand::Rng::with_seed(3);
+    let mut status = sample.status(0);
+    let measured = |(_, mut peer): (_, Peer)| {
+        peer.since_ms += random.u64(..1 << 30);
+        peer.link.since_ms = Some(random.u64(..1 << 40));
+        peer.link.transport_since_ms = Some(random.u64(..1 << 40));
+        peer.link.rtt_ms = Some(random.f64());
+        peer.link.bytes_per_second = Some(random.f64());
+        (format!("production-{:x}", random.u128(..)).parse().unwrap(), peer)
+    };
+    status.peers = status.peers.into_iter().map(measured).collect();
+    let bytes = Summary { status: Part::new(status), ..sample.summary(0) }.encode();
+    let read = Summary::default().decode_next(&bytes).unwrap();
+    assert_eq!((read.status.peers.len(), read.trust.trusted.len()), (249, 250));
+    let entry = &read.catalog.entries[19];
+    assert_eq!((entry.places.len(), entry.reserves.len()), (8, 242));
+}
+
+#[test]
+fn a_large_mesh_gets_trouble_at_once_figures_seldom_and_unused_services_never() {
+    let sample = Sample::new(30, 2);
+    let mut shared = SharedSummary::default();
+    let mut publish = |seconds: u32, loss_ratio: f64| {
+        let mut status = Status { uptime_ms: u64::from(seconds) * 1000, ..sample.status(0) };
+        for peer in status.peers.values_mut() {
+            peer.link.rtt_ms = Some(seconds.into());
+            peer.link.loss_ratio = Some(loss_ratio);
+        }
+        let mut catalog = sample.catalog(0);
+        catalog.entries.resize(300, Entry { is_unused: true, reason: seconds.to_string(), ..Entry::default() });
+        shared
+            .update(&Summary { status: Part::new(status), catalog: Part::new(catalog), ..Summary::default() })
+            .encode()
+    };
+    let first = publish(100, 0.0);
+    assert_eq!(publish(125, 0.001), first);
+    let renewed = publish(130, 0.0);
+    assert_ne!(renewed, first);
+    assert_ne!(publish(131, 0.05), renewed);
+}
+
+#[test]
+fn a_simulation_reaches_the_reserves_of_a_route() {
+    let mut sample = Sample::new(12, 3);
+    for index in 0..12 {
+        let bytes = sample.summary(index).encode();
+        sample.dashboard.receive(&sample.names[index], &bytes, sample.now_ms).unwrap();
+    }
+    sample.dashboard.update(sample.membership.clone(), sample.now_ms);
+    let names = Vec::from_iter(sample.names.iter().map(ToString::to_string));
+    let service = Some(sample.services[2].clone());
+    let drained = Scenario { drained: Some(names[..10].join(",")), service: service.clone(), ..Scenario::default() };
+    let pinned = Scenario { pinned: Some(names[10].clone()), service, ..Scenario::default() };
+    for scenario in [drained, pinned] {
+        let rows = sample.dashboard.simulate(scenario).unwrap().rows;
+        let row = rows.iter().find(|row| row.from == names[0] && row.service == sample.services[2]).unwrap();
+        assert_eq!(row.then.get(&names[10]), Some(&1.0));
+    }
+}

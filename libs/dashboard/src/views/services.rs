@@ -9,7 +9,7 @@ use crate::{
     assessment::Assessment,
     rates::{Load, Rate, round},
     state::{self, State},
-    summary::{Cause, Entry, Summary},
+    summary::{self, Cause, Entry, Summary},
 };
 
 /// Returns all services: those in trouble first, then by requests.
@@ -99,7 +99,11 @@ fn route(from: &ClusterName, Summary { catalog, traffic, .. }: &Summary, service
     for (key, counts) in traffic.flows().filter(|(key, _)| key.service == service) {
         rates.entry(key.cluster).or_default().add(&Rate::new(counts, traffic.per_second()));
     }
-    let places = state::Route { from, catalog, entry }.places().map(|(cluster, place)| Place {
+    let route = state::Route { from, catalog, entry };
+    let used = route.reserves().filter(|(cluster, _)| rates.contains_key(cluster));
+    let used = used.map(|(cluster, tier)| (cluster, summary::Place { tier, ..summary::Place::default() }));
+    let places = route.places().map(|(cluster, place)| (cluster, place.clone())).chain(used);
+    let places = places.map(|(cluster, place)| Place {
         priority: place.tier.saturating_add(1),
         cluster: cluster.to_owned(),
         share: round(place.traffic.into()),

@@ -27,7 +27,7 @@ use crate::{
     error::Error,
     rates::{capacity, round},
     state::{Route, State},
-    summary::{Cause, Place},
+    summary::{Cause, Peer, Place},
     words::clip,
 };
 
@@ -51,7 +51,13 @@ struct Assumptions<'a> {
 pub(crate) fn simulate(state: &State, scenario: Scenario, services: &[Service]) -> Result<Simulation, Error> {
     let assumed = Assumptions::new(state, &scenario)?;
     let calls = Calls::new(state);
-    let forecasts = state.routes().map(|route| assumed.forecast(route, &calls)).collect();
+    let by_name: BTreeMap<_, _> = services.iter().map(|service| (service.service.as_str(), service)).collect();
+    let forecast = |route: Route<'_>| {
+        let service = by_name.get(route.entry.service.as_str());
+        let reserves = service.map(|service| assumed.reserves(state, route, service)).unwrap_or_default();
+        assumed.forecast(route, &reserves, &calls)
+    };
+    let forecasts = state.routes().map(forecast).collect();
     let forecasts = call_chains::follow(forecasts, &assumed.down);
     let mut by_service = BTreeMap::<&str, Vec<_>>::new();
     forecasts.iter().for_each(|forecast| by_service.entry(&forecast.service).or_default().push(forecast));
@@ -125,10 +131,26 @@ impl<'a> Assumptions<'a> {
         self.service.as_ref().is_none_or(|only| only == service)
     }
 
-    fn forecast(&self, route: Route<'_>, calls: &Calls<'_>) -> ServiceForecast {
+    /// Returns the reserves of a route that the scenario may need: the pinned ones, and one for each cluster that is out.
+    fn reserves(&self, state: &State, route: Route<'_>, service: &Service) -> Vec<(&'a ClusterName, Place)> {
+        let usable = |(name, tier): (&str, u32)| {
+            let name = *self.members.get(name)?;
+            let there = service.clusters.get(name.as_str())?;
+            let healthy = there.healthy.filter(|healthy| *healthy > 0)?;
+            let has_path = !state.current(route.from)?.status.peers.get(name).is_some_and(Peer::has_no_path);
+            has_path.then(|| (name, Place { tier, weight: 1, healthy, total: there.total, ..Place::default() }))
+        };
+        let is_pinned = |(name, _): &(&str, u32)| self.pinned.iter().any(|pinned| pinned.as_str() == *name);
+        let others = route.reserves().filter(|one| !is_pinned(one)).filter_map(usable);
+        let pinned = route.reserves().filter(is_pinned).filter_map(usable);
+        others.take(self.down.len() + self.drained.len()).chain(pinned).collect()
+    }
+
+    fn forecast(&self, route: Route<'_>, reserves: &[(&'a ClusterName, Place)], calls: &Calls<'_>) -> ServiceForecast {
         let is_concerned = self.concerns(&route.entry.service);
         let (mut current, mut tiers, mut gone) = (vec![], BTreeMap::<_, Vec<_>>::new(), self.down.clone());
-        for (name, place) in route.places().filter_map(|(name, place)| Some((*self.members.get(name)?, place))) {
+        let places = route.places().filter_map(|(name, place)| Some((*self.members.get(name)?, place)));
+        for (name, place) in places.chain(reserves.iter().map(|(name, place)| (*name, place))) {
             if place.cause() == Cause::Unreachable {
                 gone.insert(name.clone());
             } else if place.traffic > 0.0 || place.healthy > 0 && place.cause() == Cause::None {

@@ -1,10 +1,11 @@
 //! The certificates of all clusters, who accepts them, and who was refused.
 
-use std::cmp::Reverse;
+use std::{cmp::Reverse, collections::BTreeMap};
 
 use crate::{
     api::{Acceptance, OtherCertificate, RefusedConnection, Root, RootRole, Rotation, Trust, TrustDomain},
     state::State,
+    summary::Catalog,
 };
 
 /// The steps of a rotation.
@@ -50,16 +51,27 @@ fn rotation(state: &State, domain: &TrustDomain) -> Option<Rotation> {
 }
 
 fn accepts(state: &State) -> Vec<Acceptance> {
+    let imported: BTreeMap<_, _> =
+        state.last_summaries().map(|(by, last)| (by, services_by_cluster(&last.catalog))).collect();
     let pairs = state.names().flat_map(|by| state.names().map(move |of| (by, of)));
     let rows = pairs.map(|(by, of)| {
         let signer = state.last_summary(of).and_then(|last| root(&last.trust.domain, RootRole::Signing));
         let accepted = state.current(by).zip(signer).map(|(by, signer)| by.trust.trusted.contains(&signer.fingerprint));
-        let services = state.last_summary(by).map_or(0, |last| {
-            let index = last.catalog.clusters.iter().position(|name| name == of.as_str());
-            let places = last.catalog.entries.iter().flat_map(|entry| &entry.places);
-            places.filter(|place| Some(place.cluster as usize) == index && place.total > 0).count()
-        });
+        let services = imported.get(by).and_then(|counts| counts.get(of.as_str())).copied().unwrap_or_default();
         Acceptance { by: by.to_string(), of: of.to_string(), accepted, services }
     });
     rows.collect()
+}
+
+fn services_by_cluster(catalog: &Catalog) -> BTreeMap<&str, usize> {
+    let mut counts = vec![0; catalog.clusters.len()];
+    for entry in &catalog.entries {
+        let places = entry.places.iter().filter(|place| place.total > 0).map(|place| place.cluster as usize);
+        for index in places.chain(entry.reserves.iter().copied().map(usize::from)) {
+            if let Some(count) = counts.get_mut(index) {
+                *count += 1;
+            }
+        }
+    }
+    catalog.clusters.iter().map(String::as_str).zip(counts).collect()
 }

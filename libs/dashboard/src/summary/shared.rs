@@ -1,0 +1,57 @@
+//! The summary of the local cluster as other clusters get it. Only changed bytes travel, so it leaves out the changes
+//! whose number grows with the mesh. A small mesh gets everything.
+
+use super::{Catalog, Part, Peer, Status, Summary};
+
+/// With more unused services than this, other clusters get none of them.
+const MAX_UNUSED: usize = 200;
+/// With up to this many links, each summary has their current figures.
+const FEW_LINKS: usize = 8;
+/// With more links, the figures are renewed after this time for each link.
+const RENEWAL_MS_PER_LINK: u64 = 1000;
+/// Receivers need the exact uptime only shortly after a start.
+const STARTUP_MS: u64 = 25_000;
+
+/// What other clusters get of the local summary.
+#[derive(Debug, Default)]
+pub struct SharedSummary {
+    summary: Summary,
+    /// The catalog from which the shared one was made.
+    source: Part<Catalog>,
+}
+
+impl SharedSummary {
+    /// Follows the local summary, and returns the summary to publish.
+    pub fn update(&mut self, local: &Summary) -> &Summary {
+        if is_outdated(&self.summary.status, &local.status) {
+            self.summary.status = local.status.clone();
+        }
+        if !self.source.is_same(&local.catalog) {
+            self.source = local.catalog.clone();
+            self.summary.catalog = without_unused(&local.catalog);
+        }
+        self.summary.traffic = local.traffic.clone();
+        self.summary.config = local.config.clone();
+        self.summary.trust = local.trust.clone();
+        &self.summary
+    }
+}
+
+fn is_outdated(shared: &Status, local: &Status) -> bool {
+    let without_figures = |status: &Status| {
+        let mut status = Status { uptime_ms: status.uptime_ms.min(STARTUP_MS), ..status.clone() };
+        status.peers.values_mut().for_each(Peer::clear_figures);
+        status
+    };
+    local.peers.len() <= FEW_LINKS
+        || local.uptime_ms.abs_diff(shared.uptime_ms) >= RENEWAL_MS_PER_LINK * local.peers.len() as u64
+        || without_figures(shared) != without_figures(local)
+}
+
+fn without_unused(catalog: &Part<Catalog>) -> Part<Catalog> {
+    if catalog.entries.iter().filter(|entry| entry.is_unused).count() <= MAX_UNUSED {
+        return catalog.clone();
+    }
+    let entries = catalog.entries.iter().filter(|entry| !entry.is_unused).cloned().collect();
+    Part::new(Catalog { entries, clusters: catalog.clusters.clone(), omitted: catalog.omitted })
+}
