@@ -8,24 +8,30 @@ mod files;
 mod saved;
 mod snapshot;
 mod statements;
+mod verified;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_core::{
     name::{ClusterName, MeshDomain},
-    statement::{Content, content_index::service_of_key},
+    statement::{Content, content_index::service_of_key, extension::MAX_EXTENSION_SIZE},
 };
 use isthmus_wire::{
     federation::{MemberRecord, SignedStatement, WatchEvent, watch_event::Event},
-    signing::{MAX_BATCH, are_all_signed, verify_record},
+    signing::{MAX_BATCH, are_all_extensions_signed, are_all_signed, verify_record},
 };
 
-use self::statements::{Applied, ClusterStatements};
 pub use self::{files::StateFiles, saved::SavedState, statements::MAX_STATEMENTS};
+use self::{
+    snapshot::Arriving,
+    statements::{Applied, ClusterStatements},
+};
 use crate::{
     federation::publisher::PublishedVersions,
     metrics::Metrics,
-    remote_clusters::{Membership, Rejected, RemoteClusters, extend, read_verified, verify, version_of},
+    remote_clusters::{
+        InvalidExtension, Membership, Rejected, RemoteClusters, extend, read_verified, verify, version_of,
+    },
 };
 
 /// The effect of events.
@@ -35,12 +41,15 @@ pub struct ApplyEffect {
     pub changed: bool,
     /// Versions that were found under this cluster's name.
     pub published_versions: Vec<PublishedVersions>,
+    /// The statements under this cluster's name, not verified, if a snapshot has ended.
+    pub own_statements: Option<Vec<SignedStatement>>,
 }
 
 impl ApplyEffect {
     fn add(&mut self, other: Self) {
         self.changed |= other.changed;
         self.published_versions.extend(other.published_versions);
+        self.own_statements = other.own_statements.or(self.own_statements.take());
     }
 }
 
@@ -53,8 +62,9 @@ pub struct RemoteState {
     loaded: bool,
     member_records: BTreeMap<ClusterName, MemberRecord>,
     statements: BTreeMap<ClusterName, ClusterStatements>,
-    /// The statements since the whole state was saved. `None`: more than exports and summaries changed.
-    recent: Option<Vec<Arc<SignedStatement>>>,
+    /// The keys that were written since the whole state was saved. `None`: more than exports and summaries changed.
+    recent: Option<BTreeSet<(ClusterName, String)>>,
+    arriving: Option<Arriving>,
 }
 
 impl RemoteState {
@@ -70,11 +80,11 @@ impl RemoteState {
             member_records: BTreeMap::new(),
             statements: BTreeMap::new(),
             recent: None,
+            arriving: None,
         };
-        let Some(saved) = saved else { return state };
-        state.replace_all(saved.to_snapshot(), metrics);
-        (state.revision, state.history) = saved.into_watch_position();
-        state.loaded = true;
+        if let Some(saved) = saved {
+            state.load(saved, metrics);
+        }
         state
     }
 
@@ -136,6 +146,10 @@ impl RemoteState {
                 }
                 Some(Event::Heartbeat(_) | Event::Status(_)) | None => continue,
             }
+            // A watch cannot resume in the middle of a snapshot.
+            if self.arriving.is_some() {
+                continue;
+            }
             self.revision = revision.max(if self.history == history { self.revision } else { 0 });
             self.history = history;
         }
@@ -161,14 +175,28 @@ impl RemoteState {
         }
     }
 
-    /// Verifies statements together. If one has an invalid signature, each is verified by itself.
-    fn verify_batch(&self, batch: &[SignedStatement]) -> Vec<Result<(ClusterName, Content), Rejected>> {
+    /// Returns true if all signatures of these statements and of their extensions are valid.
+    fn is_batch_signed(&self, batch: &[SignedStatement]) -> bool {
         let keyed: Option<Vec<_>> =
             batch.iter().map(|statement| Some((statement, self.signer_of(statement).ok()?.1))).collect();
-        if !keyed.is_some_and(|keyed| are_all_signed(&keyed)) {
-            return batch.iter().map(|statement| self.verify(statement)).collect();
+        keyed.is_some_and(|keyed| are_all_signed(&keyed) && are_all_extensions_signed(&keyed))
+    }
+
+    /// Returns the cluster and the content of a statement, and why the content lacks its extension.
+    fn read(
+        &self,
+        statement: &SignedStatement,
+        is_signed: bool,
+    ) -> Result<(ClusterName, Content, Option<InvalidExtension>), Rejected> {
+        let (cluster, key) = self.signer_of(statement)?;
+        if is_signed && statement.extension.len() <= MAX_EXTENSION_SIZE {
+            let mut content = read_verified(&self.mesh, statement)?;
+            let fault = content.extend(&statement.extension).err().map(InvalidExtension::Malformed);
+            return Ok((cluster, content, fault));
         }
-        batch.iter().map(|statement| Ok((statement.cluster.parse()?, read_verified(&self.mesh, statement)?))).collect()
+        let mut content = verify(&self.mesh, statement, key)?;
+        let fault = extend(&mut content, statement, key).err();
+        Ok((cluster, content, fault))
     }
 
     fn apply_statements(&mut self, statements: Vec<SignedStatement>, metrics: &Metrics) -> ApplyEffect {
@@ -186,22 +214,18 @@ impl RemoteState {
         let mut rest = new.into_iter().peekable();
         while rest.peek().is_some() {
             let batch: Vec<_> = rest.by_ref().take(MAX_BATCH).collect();
-            for (verified, statement) in self.verify_batch(&batch).into_iter().zip(batch) {
-                effect.changed |= self.apply_statement(statement, verified, metrics);
+            let is_signed = self.is_batch_signed(&batch);
+            for statement in batch {
+                effect.changed |= self.apply_statement(statement, is_signed, metrics);
             }
         }
         effect
     }
 
-    /// Applies a statement with the result of its verification. Returns true if it changes [`RemoteClusters`].
-    fn apply_statement(
-        &mut self,
-        mut statement: SignedStatement,
-        verified: Result<(ClusterName, Content), Rejected>,
-        metrics: &Metrics,
-    ) -> bool {
+    /// Applies a statement, and verifies it first unless it `is_signed`. Returns true if it changes [`RemoteClusters`].
+    fn apply_statement(&mut self, mut statement: SignedStatement, is_signed: bool, metrics: &Metrics) -> bool {
         let count = |outcome: &str| metrics.statements_received.with_label_values(&[outcome]).inc();
-        let (cluster, mut content) = match verified {
+        let (cluster, content, invalid_extension) = match self.read(&statement, is_signed) {
             Ok(verified) => verified,
             Err(error) => {
                 tracing::warn!(%error, "rejected a statement");
@@ -209,9 +233,7 @@ impl RemoteState {
                 return false;
             }
         };
-        if let Some(record) = self.member_records.get(&cluster)
-            && let Err(reason) = extend(&mut content, &statement, &record.federation_key)
-        {
+        if let Some(reason) = invalid_extension {
             tracing::warn!(
                 %cluster,
                 key = statement.key,
@@ -224,10 +246,9 @@ impl RemoteState {
             statement.extension_signature = vec![];
         }
         let key = statement.key.clone();
-        let statement = Arc::new(statement);
-        self.add_recent(&statement);
+        self.add_recent(&cluster, &key);
         let statements = self.statements.entry(cluster.clone()).or_default();
-        let applied = statements.apply(statement, content);
+        let applied = statements.apply(statement, &content);
         match applied {
             Applied::Changed | Applied::Unchanged => count("applied"),
             Applied::Stale => count("old"),
@@ -245,13 +266,23 @@ impl RemoteState {
     }
 
     fn has(&self, statement: &SignedStatement) -> bool {
-        let statements = statement.cluster.parse::<ClusterName>().ok().and_then(|name| self.statements.get(&name));
-        statements.is_some_and(|statements| statements.has(statement))
+        let known = self.statements_of(&statement.cluster).and_then(|statements| statements.get(&statement.key));
+        known.is_some_and(|known| known.is_repeated_by(statement))
     }
 
-    fn add_recent(&mut self, statement: &Arc<SignedStatement>) {
+    fn statements_of(&self, cluster: &str) -> Option<&ClusterStatements> {
+        self.statements.get(&cluster.parse::<ClusterName>().ok()?)
+    }
+
+    fn count(&self) -> usize {
+        self.statements.values().map(ClusterStatements::count).sum()
+    }
+
+    fn add_recent(&mut self, cluster: &ClusterName, key: &str) {
         match &mut self.recent {
-            Some(recent) if service_of_key(&statement.key).is_some() => recent.push(Arc::clone(statement)),
+            Some(recent) if service_of_key(key).is_some() => {
+                recent.insert((cluster.clone(), key.to_owned()));
+            }
             _ => self.recent = None,
         }
     }

@@ -6,6 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::StreamExt;
+use isthmus_core::statement::content_index::service_of_key;
 use isthmus_runtime::{backoff::Backoff, drain::Drain};
 use isthmus_wire::{
     federation::{WatchEvent, WatchRequest, member_client::MemberClient, watch_event::Event},
@@ -27,9 +28,10 @@ use crate::{
 
 /// Changes within this time reach the reconciler together.
 const DEBOUNCE: Duration = Duration::from_millis(5);
-/// Minimum time between writes of the state files. After a crash the watch sends again what is missing.
-const PERSIST_INTERVAL: Duration = Duration::from_secs(5);
-/// The largest event, in bytes. A snapshot has the statements of all clusters, and may be as large as one of Raft.
+/// Each compilation looks at all clusters. So while exports and summaries keep changing, the reconciler gets them after
+/// this time for each cluster.
+const PAUSE_PER_CLUSTER: Duration = Duration::from_millis(1);
+/// The largest event, in bytes. A member of an earlier release sends the statements of all clusters in one event.
 const MAX_EVENT_SIZE: usize = 256 << 20;
 
 /// The watch stream of this cluster.
@@ -57,6 +59,12 @@ pub struct WatchStream {
 struct Deadlines {
     reconciler: Option<Instant>,
     disk: Option<Instant>,
+    /// The end of the pause after the last changes that the reconciler got.
+    pause: Option<Instant>,
+}
+
+fn bring_forward(deadline: &mut Option<Instant>, at: Instant) {
+    *deadline = Some(deadline.map_or(at, |earlier| earlier.min(at)));
 }
 
 impl WatchStream {
@@ -86,7 +94,8 @@ impl WatchStream {
 
     async fn session(&mut self, deadlines: &mut Deadlines, backoff: &mut Backoff) -> Result<(), Status> {
         let (revision, history) = self.state.watch_position();
-        let request = WatchRequest { revision, history, ..WatchRequest::default() };
+        self.state.abandon_snapshot();
+        let request = WatchRequest { revision, history, accepts_parts: true, ..WatchRequest::default() };
         let mut client = MemberClient::new(self.channel.clone()).max_decoding_message_size(MAX_EVENT_SIZE);
         let mut events = client.watch(request).await?.into_inner().ready_chunks(MAX_BATCH);
         loop {
@@ -112,21 +121,24 @@ impl WatchStream {
     async fn handle_events(&mut self, events: Vec<WatchEvent>, deadlines: &mut Deadlines) {
         let is_transient = |event: &WatchEvent| matches!(event.event, Some(Event::Status(_) | Event::Heartbeat(_)));
         let (transient, changes): (Vec<_>, Vec<_>) = events.into_iter().partition(is_transient);
-        for change in &changes {
-            // A standby serves proxies too, and must know this cluster's drains before it knows the other clusters.
-            if let Some(Event::Snapshot(snapshot)) = &change.event {
-                self.reconciler.adopt(self.own_statements.to_adopt(&snapshot.statements)).await;
-            }
-        }
         if !changes.is_empty() {
+            let are_of_services = changes.iter().all(|change| {
+                matches!(&change.event, Some(Event::Statement(statement)) if service_of_key(&statement.key).is_some())
+            });
             let effect = self.state.apply(changes, &self.metrics);
+            // A standby serves proxies too, and must know this cluster's drains before it knows the other clusters.
+            if let Some(own) = &effect.own_statements {
+                self.reconciler.adopt(self.own_statements.to_adopt(own)).await;
+            }
             for version in effect.published_versions {
                 let _ = self.published_versions.send(version).await;
             }
             if effect.changed {
-                deadlines.reconciler.get_or_insert_with(|| Instant::now() + DEBOUNCE);
+                let soon = Instant::now() + DEBOUNCE;
+                let pause = deadlines.pause.filter(|end| are_of_services && *end > soon);
+                bring_forward(&mut deadlines.reconciler, pause.unwrap_or(soon));
             }
-            deadlines.disk.get_or_insert_with(|| Instant::now() + PERSIST_INTERVAL);
+            bring_forward(&mut deadlines.disk, Instant::now() + StateFiles::delay(&self.state));
         }
         for event in transient {
             match event.event {
@@ -152,6 +164,8 @@ impl WatchStream {
         let now = Instant::now();
         if deadlines.reconciler.is_some_and(|at| at <= now) {
             deadlines.reconciler = None;
+            let clusters = self.exchange.remote_clusters().memberships.len();
+            deadlines.pause = Some(now + PAUSE_PER_CLUSTER * clusters as u32);
             self.send_remote_clusters().await;
         }
         if deadlines.disk.is_some_and(|at| at <= now) {

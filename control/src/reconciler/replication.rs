@@ -10,13 +10,18 @@ use crate::{
     remote_clusters::RemoteClusters,
 };
 
+/// The most exports of other clusters that a starting replica is handed. More might not fit into the message with the
+/// decisions, and the replica gets them from the federation member anyway.
+const MAX_HANDED_EXPORTS: usize = 10_000;
+
 impl Reconciler {
     /// Returns the state for a replica that starts without its own.
     pub(super) fn replica_state(&self) -> ReplicaState {
+        let exports = |remote: &RemoteClusters| remote.contents.values().map(|one| one.services().len()).sum::<usize>();
         ReplicaState {
             health: self.health.records(),
             failover: self.failover.to_saved(),
-            remote_clusters: self.remote_clusters.clone(),
+            remote_clusters: self.remote_clusters.clone().filter(|remote| exports(remote) <= MAX_HANDED_EXPORTS),
             rollouts: self.rollouts.to_saved(),
         }
     }

@@ -1,68 +1,93 @@
 //! Applies a snapshot of the local member: statements that it lacks are removed.
+//!
+//! A snapshot comes in parts, so that it is never in memory as a whole. The first part has the members, and no part divides
+//! the statements of a cluster. Earlier releases send a single part.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::collections::{BTreeMap, HashSet};
 
-use isthmus_core::statement::Version;
-use isthmus_wire::federation::{SignedStatement, Snapshot};
+use isthmus_wire::federation::{MemberRecord, SignedStatement, Snapshot};
 
 use super::{ApplyEffect, RemoteState};
 use crate::{federation::publisher::PublishedVersions, metrics::Metrics, remote_clusters::version_of};
 
+/// A snapshot whose last part has not arrived.
+pub(super) enum Arriving {
+    /// It is from a member outside any mesh.
+    Ignored,
+    /// It is being applied, and has had these statements of the local cluster.
+    Applied(Vec<SignedStatement>),
+}
+
 impl RemoteState {
+    /// Forgets a snapshot that the end of a watch has interrupted. The next watch begins with a new snapshot.
+    pub fn abandon_snapshot(&mut self) {
+        self.arriving = None;
+    }
+
     pub(super) fn apply_snapshot(&mut self, snapshot: Snapshot, metrics: &Metrics) -> ApplyEffect {
-        let joined = snapshot.members.iter().any(|record| record.cluster == self.local_cluster.as_str());
+        let Snapshot { members, mut statements, more } = snapshot;
+        let mut arriving = self.arriving.take().unwrap_or_else(|| self.begin_snapshot(members));
+        if let Arriving::Applied(own) = &mut arriving {
+            own.extend(statements.extract_if(.., |statement| statement.cluster == self.local_cluster.as_str()));
+            self.replace_statements(statements, metrics);
+        }
+        if more {
+            self.arriving = Some(arriving);
+            return ApplyEffect::default();
+        }
+        let Arriving::Applied(own) = arriving else { return ApplyEffect::default() };
+        let member_versions: BTreeMap<_, _> =
+            own.iter().map(|statement| (statement.key.clone(), version_of(statement))).collect();
+        let mut published_versions = vec![];
+        published_versions.extend(member_versions.values().max().map(|version| PublishedVersions::One(*version)));
+        published_versions.push(PublishedVersions::All(member_versions));
+        self.loaded = true;
+        ApplyEffect { changed: true, published_versions, own_statements: Some(own) }
+    }
+
+    fn begin_snapshot(&mut self, members: Vec<MemberRecord>) -> Arriving {
+        let joined = members.iter().any(|record| record.cluster == self.local_cluster.as_str());
         if !joined && self.loaded && !self.member_records.is_empty() {
             tracing::warn!(
                 "the local federation member is in no mesh; the last statements of other clusters stay in force"
             );
-            return ApplyEffect::default();
+            return Arriving::Ignored;
         }
-        let local_statements =
-            snapshot.statements.iter().filter(|statement| statement.cluster == self.local_cluster.as_str());
-        let member_versions: BTreeMap<_, _> =
-            local_statements.map(|statement| (statement.key.clone(), version_of(statement))).collect();
-        let mut published_versions = vec![];
-        published_versions.extend(member_versions.values().max().map(|version| PublishedVersions::One(*version)));
-        published_versions.push(PublishedVersions::All(member_versions));
-        self.replace_all(snapshot, metrics);
-        self.loaded = true;
-        ApplyEffect { changed: true, published_versions }
+        self.replace_members(members);
+        Arriving::Applied(vec![])
     }
 
-    /// Replaces the state. Statements that the snapshot lacks are removed, unless they are newer than all its
-    /// statements of that cluster.
-    pub(super) fn replace_all(&mut self, snapshot: Snapshot, metrics: &Metrics) {
-        self.member_records.clear();
-        let mut records = snapshot.members;
+    /// Replaces the join entries, and forgets the statements of clusters that are gone or have another key.
+    pub(super) fn replace_members(&mut self, mut records: Vec<MemberRecord>) {
+        let previous = std::mem::take(&mut self.member_records);
         // Issuers come first, so that countersignatures can be checked.
         records.sort_by_key(|record| record.raft_id);
         for record in records {
             self.apply_member_record(record);
         }
-        let mut newest: BTreeMap<String, Version> = BTreeMap::new();
-        let mut present = BTreeSet::new();
-        let mut statements = snapshot.statements;
-        statements.sort_by_key(version_of);
-        for statement in &statements {
-            let version = newest.entry(statement.cluster.clone()).or_default();
-            *version = version_of(statement).max(*version);
-            present.insert((statement.cluster.clone(), statement.key.clone()));
+        self.statements.retain(|cluster, _| {
+            let both = previous.get(cluster).zip(self.member_records.get(cluster));
+            both.is_some_and(|(old, new)| old.federation_key == new.federation_key)
+        });
+    }
+
+    /// Replaces the statements of the clusters that have any among these. A missing statement stays if it is newer than
+    /// all statements that its cluster has here.
+    fn replace_statements(&mut self, statements: Vec<SignedStatement>, metrics: &Metrics) {
+        let mut by_cluster = BTreeMap::<String, Vec<SignedStatement>>::new();
+        for statement in statements {
+            by_cluster.entry(statement.cluster.clone()).or_default().push(statement);
         }
-        self.apply_statements(statements, metrics);
-        for (cluster, statements) in &mut self.statements {
-            let newest = newest.get(cluster.as_str()).copied().unwrap_or_default();
-            let is_removed = |signed: &&Arc<SignedStatement>| {
-                version_of(signed) <= newest && !present.contains(&(cluster.to_string(), signed.key.clone()))
-            };
-            let removed: Vec<_> = statements.signed().filter(is_removed).map(|signed| signed.key.clone()).collect();
-            for key in removed {
-                statements.remove(&key);
+        for (cluster, mut statements) in by_cluster {
+            statements.sort_by_key(version_of);
+            let newest = statements.last().map(version_of).unwrap_or_default();
+            let present: HashSet<_> = statements.iter().map(|statement| statement.key.clone()).collect();
+            self.apply_statements(statements, metrics);
+            let known = self.statements_of(&cluster).into_iter().flat_map(|known| known.keys_up_to(newest));
+            let missing: Vec<_> = known.filter(|key| !present.contains(*key)).map(str::to_owned).collect();
+            for key in missing {
+                self.remove_statement(&cluster, &key);
             }
         }
-        let records = &self.member_records;
-        self.statements.retain(|cluster, _| records.contains_key(cluster));
     }
 }

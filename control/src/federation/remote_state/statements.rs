@@ -1,6 +1,6 @@
 //! The statements of one cluster.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use isthmus_core::statement::{
     Content, Version,
@@ -9,6 +9,7 @@ use isthmus_core::statement::{
 };
 use isthmus_wire::federation::SignedStatement;
 
+use super::verified::Verified;
 use crate::remote_clusters::version_of;
 
 /// The maximum number of statements that are kept of one cluster, including deletions of this epoch. Ten thousand
@@ -31,9 +32,10 @@ pub(super) enum Applied {
 /// The verified statements of one cluster.
 #[derive(Default)]
 pub(super) struct ClusterStatements {
-    latest: LwwMap<Arc<Content>>,
-    /// The statements as they were signed, by key, for the state file.
-    signed: BTreeMap<String, Arc<SignedStatement>>,
+    /// Deletions are values too, because the state file needs them.
+    latest: LwwMap<Arc<Verified>>,
+    /// The statement that began the current epoch.
+    epoch: Option<Arc<Verified>>,
     /// What is in force.
     contents: Arc<ContentIndex>,
     /// True if it was reported that there are too many.
@@ -42,68 +44,57 @@ pub(super) struct ClusterStatements {
 
 impl ClusterStatements {
     /// Applies a verified statement.
-    pub(super) fn apply(&mut self, statement: Arc<SignedStatement>, content: Content) -> Applied {
-        let (key, version) = (statement.key.clone(), version_of(&statement));
+    pub(super) fn apply(&mut self, statement: SignedStatement, content: &Content) -> Applied {
+        let key = statement.key.clone();
+        let version = version_of(&statement);
         let may_be_many = content.service().is_some() || matches!(content, Content::Deleted { .. });
         if may_be_many && self.latest.len() >= MAX_STATEMENTS && self.latest.version(&key).is_none() {
             return Applied::TooMany;
         }
-        let (outcome, has_changed) = match content {
-            Content::Epoch { keys } => {
-                let outcome = self.latest.write(&key, version, Write::Epoch(keys));
-                (outcome, outcome == Outcome::Applied && self.forget_ended())
-            }
-            Content::Deleted { .. } => {
-                let outcome = self.latest.write(&key, version, Write::Delete);
-                (outcome, outcome == Outcome::Applied && Arc::make_mut(&mut self.contents).remove(&key))
-            }
-            content => {
-                let known = self.contents.get(&key).filter(|known| ***known == content).cloned();
-                let is_known = known.is_some();
-                let content = known.unwrap_or_else(|| Arc::new(content));
-                let outcome = if self.is_completed_by(&statement) {
-                    self.latest.complete(&key, version, Arc::clone(&content))
-                } else {
-                    self.latest.write(&key, version, Write::Value(Arc::clone(&content)))
-                };
-                let is_new = outcome == Outcome::Applied && !is_known;
-                (outcome, is_new && Arc::make_mut(&mut self.contents).insert(content))
-            }
-        };
-        if outcome == Outcome::Stale {
-            return Applied::Stale;
+        let known = self.get(&key);
+        let completes = known.is_some_and(|known| known.is_completed_by(&statement));
+        let same = known.map(|known| Arc::clone(&known.content)).filter(|known| **known == *content);
+        let is_new = same.is_none();
+        // Unlike a decoded value, its clone has no spare capacity.
+        let verified = Arc::new(Verified::new(statement, same.unwrap_or_else(|| Arc::new(content.clone()))));
+        if let Content::Epoch { keys } = content {
+            return self.begin_epoch(verified, keys.clone());
         }
-        self.signed.insert(key, statement);
+        let shared = Arc::clone(&verified.content);
+        let outcome = if completes {
+            self.latest.complete(&key, version, verified)
+        } else {
+            self.latest.write(&key, version, Write::Value(verified))
+        };
+        let has_changed = match content {
+            _ if outcome == Outcome::Stale => return Applied::Stale,
+            Content::Deleted { .. } => self.remove_content(&key),
+            _ => is_new && Arc::make_mut(&mut self.contents).insert(shared),
+        };
         if has_changed { Applied::Changed } else { Applied::Unchanged }
     }
 
-    /// Returns true if `statement` is the known one with the extension that an earlier release had dropped. It compares the
-    /// contents too, because a faulty cluster may sign two contents under one version.
-    fn is_completed_by(&self, statement: &SignedStatement) -> bool {
-        self.signed.get(&statement.key).is_some_and(|known| {
-            known.extension.is_empty()
-                && !statement.extension.is_empty()
-                && version_of(known) == version_of(statement)
-                && known.content == statement.content
-        })
+    /// Forgets the keys that a new epoch ends.
+    fn begin_epoch(&mut self, epoch: Arc<Verified>, keys: Vec<String>) -> Applied {
+        let before: Vec<_> = self.latest.iter().map(|(key, ..)| key.to_owned()).collect();
+        if self.latest.write("epoch", epoch.version, Write::Epoch(keys)) == Outcome::Stale {
+            return Applied::Stale;
+        }
+        self.epoch = Some(epoch);
+        let mut has_changed = false;
+        for key in before {
+            has_changed |= self.latest.get(&key).is_none() && self.remove_content(&key);
+        }
+        if has_changed { Applied::Changed } else { Applied::Unchanged }
     }
 
-    /// Forgets the keys that a new epoch ended. Returns true if any of them was in force.
-    fn forget_ended(&mut self) -> bool {
-        let latest = &self.latest;
-        let ended: Vec<_> =
-            self.signed.extract_if(.., |key, _| key != "epoch" && latest.version(key).is_none()).collect();
-        let mut has_changed = false;
-        for (key, _) in ended {
-            has_changed |= self.contents.get(&key).is_some() && Arc::make_mut(&mut self.contents).remove(&key);
-        }
-        has_changed
+    fn remove_content(&mut self, key: &str) -> bool {
+        self.contents.get(key).is_some() && Arc::make_mut(&mut self.contents).remove(key)
     }
 
     /// Removes what is in force under a key, because the local member no longer has it. Returns true if there was any.
     pub(super) fn remove(&mut self, key: &str) -> bool {
-        self.signed.remove(key);
-        let (Some(version), true) = (self.latest.version(key), self.latest.get(key).is_some()) else { return false };
+        let (Some(version), true) = (self.latest.version(key), self.contents.get(key).is_some()) else { return false };
         // The next statement under this key has at least this number, so it is not blocked.
         let deleted_version = Version { number: version.number.saturating_add(1), ..version };
         self.latest.write(key, deleted_version, Write::Delete) == Outcome::Applied
@@ -114,11 +105,20 @@ impl ClusterStatements {
         &self.contents
     }
 
-    pub(super) fn has(&self, statement: &SignedStatement) -> bool {
-        self.signed.get(&statement.key).is_some_and(|known| **known == *statement)
+    pub(super) fn get(&self, key: &str) -> Option<&Arc<Verified>> {
+        if key == "epoch" { self.epoch.as_ref() } else { self.latest.get(key) }
     }
 
-    pub(super) fn signed(&self) -> impl ExactSizeIterator<Item = &Arc<SignedStatement>> {
-        self.signed.values()
+    /// Returns the keys whose statements are not newer than a version.
+    pub(super) fn keys_up_to(&self, newest: Version) -> impl Iterator<Item = &str> {
+        self.latest.iter().filter(move |(_, version, _)| *version <= newest).map(|(key, ..)| key)
+    }
+
+    pub(super) fn all(&self) -> impl Iterator<Item = &Arc<Verified>> {
+        self.epoch.iter().chain(self.latest.iter().map(|(.., verified)| verified))
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.latest.len()
     }
 }

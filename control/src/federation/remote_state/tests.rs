@@ -1,9 +1,7 @@
 //! Forged statements, restarts, ejections and reinstalled clusters.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use isthmus_core::statement::{
-    ClusterInfo, Consumers, Export, ImportRules, TrustBundle, extension::MAX_EXTENSION_SIZE,
-};
+use isthmus_core::statement::{ClusterInfo, Consumers, Export, ImportRules, TrustBundle};
 use isthmus_wire::{
     federation::{Deleted, Snapshot},
     signing::FederationKey,
@@ -299,4 +297,35 @@ fn the_state_of_an_earlier_release_is_used_until_a_snapshot_completes_it() {
     state.apply(snapshot(&[&east, &west], vec![whole]), &metrics());
     assert!(has_details(&state));
     assert_eq!(restarted(state.to_save().encode()).watch_position(), (1, "h".to_owned()));
+}
+
+#[test]
+fn a_snapshot_in_parts_counts_once_it_is_complete_and_may_bring_a_new_key() {
+    let [east, west, reinstalled] = ["east", "west", "west"].map(Cluster::new);
+    let part = |members, statements, more| event(Event::Snapshot(Snapshot { members, statements, more }));
+    let mut state = remote_state();
+    for (cluster, number) in [(&west, 90), (&reinstalled, 1)] {
+        state.abandon_snapshot();
+        let parts = [
+            part(vec![east.record(), cluster.record()], vec![], true),
+            part(vec![], vec![east.sign(1, &cluster_info("own"))], true),
+            part(vec![], vec![cluster.sign(number, &cluster_info(&number.to_string()))], true),
+        ];
+        assert!(!state.apply(parts.concat(), &metrics()).changed);
+        assert!(!state.is_loaded() && state.watch_position().0 == 0);
+    }
+    let effect = state.apply(part(vec![], vec![], false), &metrics());
+    assert!(effect.changed && state.is_loaded());
+    assert_eq!((effect.own_statements.unwrap().len(), region(&state).as_deref()), (1, Some("1")));
+}
+
+#[test]
+fn a_statement_that_this_release_would_encode_differently_is_saved_as_it_was_signed() {
+    let [east, west] = ["east", "west"].map(Cluster::new);
+    let mut statement = west.sign(1, &export_with_details());
+    statement.extension = [br#"{"later":1,"#.as_slice(), &statement.extension[1..]].concat();
+    west.key.sign(&mut statement);
+    let mut state = remote_state();
+    state.apply(snapshot(&[&east, &west], vec![statement.clone()]), &metrics());
+    assert_eq!(state.to_save().encode().statements, [STANDARD.encode(statement.encode_to_vec())]);
 }

@@ -1,0 +1,68 @@
+//! A verified statement, as control keeps it.
+
+use std::sync::Arc;
+
+use isthmus_core::{
+    name::{ClusterName, MeshDomain},
+    statement::{Content, Version, extension::Encoded},
+};
+use isthmus_wire::federation::SignedStatement;
+
+use crate::remote_clusters::version_of;
+
+/// The content of a statement, and what else it takes to write the statement as it was signed.
+pub(super) struct Verified {
+    pub(super) version: Version,
+    pub(super) content: Arc<Content>,
+    signature: Box<[u8]>,
+    extension_signature: Box<[u8]>,
+    /// The signed bytes, if this release encodes the content differently, as it does if it does not know a field.
+    original: Option<Box<Encoded>>,
+}
+
+impl Verified {
+    pub(super) fn new(statement: SignedStatement, content: Arc<Content>) -> Self {
+        let version = version_of(&statement);
+        let signed = Encoded { content: statement.content, extension: statement.extension };
+        let is_reproducible = content.encode().is_ok_and(|encoded| encoded == signed);
+        Self {
+            version,
+            content,
+            signature: statement.signature.as_slice().into(),
+            extension_signature: statement.extension_signature.as_slice().into(),
+            original: (!is_reproducible).then(|| Box::new(signed)),
+        }
+    }
+
+    /// Returns true if a statement has nothing new. With the same signatures, it is either this statement or a forgery.
+    pub(super) fn is_repeated_by(&self, statement: &SignedStatement) -> bool {
+        self.has_same_base(statement) && *self.extension_signature == *statement.extension_signature
+    }
+
+    /// Returns true if a verified statement is this one with the extension that an earlier release had dropped.
+    pub(super) fn is_completed_by(&self, statement: &SignedStatement) -> bool {
+        self.has_same_base(statement) && self.extension_signature.is_empty() && !statement.extension.is_empty()
+    }
+
+    /// The version is not enough, because a faulty cluster may sign two contents under one version.
+    fn has_same_base(&self, statement: &SignedStatement) -> bool {
+        self.version == version_of(statement) && *self.signature == *statement.signature
+    }
+
+    /// Returns the statement as it was signed. [`Self::new`] has seen that it can be encoded.
+    pub(super) fn to_signed(&self, mesh: &MeshDomain, cluster: &ClusterName) -> Option<SignedStatement> {
+        let Encoded { content, extension } =
+            self.original.as_deref().cloned().or_else(|| self.content.encode().ok())?;
+        Some(SignedStatement {
+            mesh: mesh.to_string(),
+            cluster: cluster.to_string(),
+            key: self.content.key(),
+            epoch: self.version.epoch,
+            number: self.version.number,
+            content,
+            signature: self.signature.to_vec(),
+            extension,
+            extension_signature: self.extension_signature.to_vec(),
+        })
+    }
+}
