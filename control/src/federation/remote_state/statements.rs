@@ -1,6 +1,6 @@
 //! The statements of one cluster.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use isthmus_core::statement::{
     Content, Version,
@@ -36,6 +36,8 @@ pub(super) struct ClusterStatements {
     latest: LwwMap<Arc<Verified>>,
     /// The statement that began the current epoch.
     epoch: Option<Arc<Verified>>,
+    /// The keys that the local member has lost. The same statement may return, once another member has repaired the loss.
+    lost: BTreeSet<String>,
     /// What is in force.
     contents: Arc<ContentIndex>,
     /// True if it was reported that there are too many.
@@ -52,7 +54,8 @@ impl ClusterStatements {
             return Applied::TooMany;
         }
         let known = self.get(&key);
-        let completes = known.is_some_and(|known| known.is_completed_by(&statement));
+        let returns = self.lost.contains(&key) && self.latest.version(&key) == Some(version);
+        let completes = returns || known.is_some_and(|known| known.is_completed_by(&statement));
         let same = known.map(|known| Arc::clone(&known.content)).filter(|known| **known == *content);
         let is_new = same.is_none();
         // Unlike a decoded value, its clone has no spare capacity.
@@ -71,6 +74,7 @@ impl ClusterStatements {
             Content::Deleted { .. } => self.remove_content(&key),
             _ => is_new && Arc::make_mut(&mut self.contents).insert(shared),
         };
+        self.lost.remove(&key);
         if has_changed { Applied::Changed } else { Applied::Unchanged }
     }
 
@@ -81,6 +85,7 @@ impl ClusterStatements {
             return Applied::Stale;
         }
         self.epoch = Some(epoch);
+        self.lost.retain(|key| self.latest.get(key).is_some());
         let mut has_changed = false;
         for key in before {
             has_changed |= self.latest.get(&key).is_none() && self.remove_content(&key);
@@ -94,11 +99,7 @@ impl ClusterStatements {
 
     /// Removes what is in force under a key, because the local member no longer has it. Returns true if there was any.
     pub(super) fn remove(&mut self, key: &str) -> bool {
-        let (Some(version), true) = (self.latest.version(key), self.contents.get(key).is_some()) else { return false };
-        // The next statement under this key has at least this number, so it is not blocked.
-        let deleted_version = Version { number: version.number.saturating_add(1), ..version };
-        self.latest.write(key, deleted_version, Write::Delete) == Outcome::Applied
-            && Arc::make_mut(&mut self.contents).remove(key)
+        self.remove_content(key) && self.lost.insert(key.to_owned())
     }
 
     pub(super) fn contents(&self) -> &Arc<ContentIndex> {
@@ -106,7 +107,7 @@ impl ClusterStatements {
     }
 
     pub(super) fn get(&self, key: &str) -> Option<&Arc<Verified>> {
-        if key == "epoch" { self.epoch.as_ref() } else { self.latest.get(key) }
+        if key == "epoch" { self.epoch.as_ref() } else { self.latest.get(key).filter(|_| !self.lost.contains(key)) }
     }
 
     /// Returns the keys whose statements are not newer than a version.
@@ -115,7 +116,8 @@ impl ClusterStatements {
     }
 
     pub(super) fn all(&self) -> impl Iterator<Item = &Arc<Verified>> {
-        self.epoch.iter().chain(self.latest.iter().map(|(.., verified)| verified))
+        let kept = self.latest.iter().filter(|(key, ..)| !self.lost.contains(*key));
+        self.epoch.iter().chain(kept.map(|(.., verified)| verified))
     }
 
     pub(super) fn count(&self) -> usize {

@@ -329,3 +329,16 @@ fn a_statement_that_this_release_would_encode_differently_is_saved_as_it_was_sig
     state.apply(snapshot(&[&east, &west], vec![statement.clone()]), &metrics());
     assert_eq!(state.to_save().encode().statements, [STANDARD.encode(statement.encode_to_vec())]);
 }
+
+#[test]
+fn a_statement_that_the_member_had_lost_returns_but_no_older_one() {
+    let [east, west] = ["east", "west"].map(Cluster::new);
+    let rules = west.sign(3, &Content::ImportRules(ImportRules::default()));
+    let mut state = remote_state();
+    state.apply(snapshot(&[&east, &west], vec![west.sign(2, &cluster_info("a"))]), &metrics());
+    state.apply(snapshot(&[&east, &west], vec![rules]), &metrics());
+    state.apply(event(Event::Statement(west.sign(1, &cluster_info("old")))), &metrics());
+    assert_eq!([region(&state), region(&restarted(state.to_save().encode()))], [None, None]);
+    state.apply(event(Event::Statement(west.sign(2, &cluster_info("a")))), &metrics());
+    assert_eq!(region(&state).as_deref(), Some("a"));
+}
