@@ -51,6 +51,9 @@ impl Member {
         let history = std::cmp::max_by_key(&applied, &identity.membership_history, |history| history.len());
         let invalid = |reason: String| Refusal::new(reason, "let this member join again");
         let mut state = State::from_history(history).map_err(invalid)?;
+        for command in self.ahead.lock().commands() {
+            state.apply(command.clone());
+        }
         for (cluster, key) in self.local_ejections.lock().clone() {
             state.apply(MembershipChange::Eject { cluster, key }.sign(&self.mesh(), self.cluster(), &self.key));
         }
