@@ -59,7 +59,9 @@ struct BootstrapRequest {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct TokenRequest {
+    /// A name, or names and patterns with commas between them.
     cluster: String,
+    max_clusters: Option<u32>,
     #[serde(default = "default_ttl_seconds")]
     ttl_seconds: u64,
 }
@@ -135,8 +137,11 @@ async fn bootstrap(
 async fn join(State(member): State<PendingMember>, Json(request): Json<JoinRequest>) -> Result<Json<Value>, Refusal> {
     let member = ready_member(&member).await?;
     member.set_default_advertise(request.advertise);
-    let reconnected = join::redeem_token(&member, &request.token).await? == join::Redeemed::Reconnected;
-    Ok(Json(json!({ "mesh": member.mesh(), "cluster": member.cluster(), "reconnected": reconnected })))
+    let redeemed = join::redeem_token(&member, &request.token).await?;
+    Ok(Json(json!({
+        "mesh": member.mesh(), "cluster": member.cluster(),
+        "reconnected": redeemed == join::Redeemed::Reconnected, "unchanged": redeemed == join::Redeemed::Unchanged,
+    })))
 }
 
 async fn create_token(
@@ -144,7 +149,8 @@ async fn create_token(
     Json(request): Json<TokenRequest>,
 ) -> Result<Json<Value>, Refusal> {
     let member = ready_member(&member).await?;
-    let token = join::issue_token(&member, &request.cluster, Duration::from_secs(request.ttl_seconds)).await?;
+    let ttl = Duration::from_secs(request.ttl_seconds);
+    let token = join::issue_token_for(&member, &request.cluster.parse()?, request.max_clusters, ttl).await?;
     Ok(Json(json!({ "token": token, "cluster": request.cluster, "ttl_seconds": request.ttl_seconds })))
 }
 
@@ -154,6 +160,7 @@ async fn list_tokens(State(member): State<PendingMember>) -> Result<Json<Value>,
         json!({
             "id": token.id, "cluster": token.cluster, "issuer": token.issuer, "expires_ms": token.expires_ms,
             "state": token.state, "revoked_by": token.revoked_by,
+            "admitted": token.admitted, "max_clusters": token.max_clusters,
         })
     });
     Ok(Json(rows.collect()))
@@ -260,6 +267,7 @@ async fn status(State(member): State<PendingMember>) -> Result<Json<Value>, Refu
         "leader": status.leader, "term": status.term, "quorum": status.quorum,
         "changing": status.joint_consensus, "problems": problems,
         "indispensable": member.check_dispensable().err().map(|refusal| refusal.error),
+        "waiting_for": member.check_in_step().err(),
         "voters": status.voters, "learners": status.learners, "applied": status.applied,
         "sessions": status.sessions, "revision": member.store.revision(), "members": members,
     })))

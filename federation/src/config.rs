@@ -24,6 +24,35 @@ pub struct Config {
     /// that do not know this property from promoting it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub learner: bool,
+    /// How the member starts or joins a mesh without a command.
+    #[serde(default)]
+    pub fleet: Fleet,
+}
+
+/// How a member starts or joins a mesh without a command. By default it waits for a command.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Fleet {
+    /// True if the member starts the mesh, unless its cluster has been in one or finds one at `addresses`.
+    pub bootstrap: bool,
+    /// The file with the join secret or a token. It may appear or change at any time.
+    pub secret: Option<PathBuf>,
+    /// The gateways (`host:port`) of clusters that admit this one. They replace the addresses in a token.
+    pub addresses: Vec<String>,
+    /// The clusters that this member admits if they have the join secret.
+    pub admit: Option<Admit>,
+}
+
+/// The limits of a join secret.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Admit {
+    /// Names, and patterns such as `shop-*`.
+    pub clusters: Vec<String>,
+    /// The number of clusters that the secret admits.
+    pub max_clusters: Option<u32>,
+    /// The time after which it admits no new cluster, as in RFC 3339.
+    pub expires: Option<String>,
 }
 
 /// The timing of Raft among members that are close to each other (docs/architecture/decisions.md, 14). Timeouts grow with the round

@@ -12,7 +12,7 @@ use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use isthmus_base::{
     backoff::Backoff,
-    grpc,
+    grpc::{self, ChannelBinding},
     identity::Identity,
     tls::{
         self, AllowedPeers, KeyExchange,
@@ -60,12 +60,16 @@ pub(crate) struct Connection {
     pub(crate) client: MemberClient<Channel>,
     /// For the other services of the member.
     pub(crate) channel: Channel,
+    /// Identifies the TLS session with the member.
+    pub(crate) binding: ChannelBinding,
     pub(crate) carrier: Carrier,
     /// The address that led to it.
     pub(crate) address: String,
     /// The round trip as QUIC has measured it; zero for TCP.
     round_trip: Duration,
 }
+
+type BoundChannel = (Channel, ChannelBinding);
 
 /// Dials the member of one cluster.
 pub(crate) struct Dialer {
@@ -174,9 +178,16 @@ impl Dialer {
         let mut last_error = io::Error::other("the name has no address");
         while let Some(result) = attempts.next().await {
             match result {
-                Ok((channel, round_trip)) => {
+                Ok(((channel, binding), round_trip)) => {
                     let client = MemberClient::new(channel.clone()).max_decoding_message_size(MAX_MESSAGE_SIZE);
-                    return Ok(Connection { client, channel, carrier, address: address.to_owned(), round_trip });
+                    return Ok(Connection {
+                        client,
+                        channel,
+                        binding,
+                        carrier,
+                        address: address.to_owned(),
+                        round_trip,
+                    });
                 }
                 Err(error) => last_error = error,
             }
@@ -184,7 +195,7 @@ impl Dialer {
         Err(last_error)
     }
 
-    async fn open(&self, carrier: Carrier, address: SocketAddr) -> io::Result<(Channel, Duration)> {
+    async fn open(&self, carrier: Carrier, address: SocketAddr) -> io::Result<(BoundChannel, Duration)> {
         match carrier {
             Carrier::Tcp => {
                 let stream = within(CONNECT_TIMEOUT, "the gateway", tcp::connect(address)).await?;
@@ -198,11 +209,17 @@ impl Dialer {
         }
     }
 
-    async fn handshake(&self, stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) -> io::Result<Channel> {
+    async fn handshake(
+        &self,
+        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    ) -> io::Result<BoundChannel> {
         let name = ServerName::try_from(SERVER_NAME).map_err(io::Error::other)?;
         let handshake = TlsConnector::from(Arc::clone(&self.member_tls)).connect(name, stream);
         match within(HANDSHAKE_TIMEOUT, "the member", handshake).await {
-            Ok(stream) => Ok(grpc::channel_on(stream, self.identity.as_ref())),
+            Ok(stream) => {
+                let binding = ChannelBinding::of(stream.get_ref().1).ok_or(io::ErrorKind::NotConnected)?;
+                Ok((grpc::channel_on(stream, self.identity.as_ref()), binding))
+            }
             Err(error) if matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::NotConnected) => {
                 Err(io::Error::other("the gateway closed the connection, as it does when its member is down"))
             }

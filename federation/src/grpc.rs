@@ -1,6 +1,7 @@
 //! The gRPC service of a member. Other members open sessions and join; the control of the local cluster publishes and
 //! watches.
 
+mod admission;
 mod exchange;
 mod standing;
 

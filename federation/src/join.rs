@@ -1,21 +1,57 @@
 //! How a cluster joins a mesh (docs/architecture/decisions.md, 15): a member issues a token, the new cluster redeems it, and the
 //! issuer adds it to the log.
 
+mod check;
+mod configured_token;
+mod discovery;
+mod fleet;
+mod issue;
 mod issuer;
 mod joiner;
+mod secret;
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
+
+pub use isthmus_base::membership::MAX_CLUSTERS;
+use tokio::time::{Instant, sleep};
 
 pub use self::{
-    issuer::{admit_joiner, check_clock, check_request, issue_token, join_response, member_record},
+    check::check_request,
+    fleet::follow_config,
+    issue::issue_token,
+    issuer::{admit_joiner, check_clock, join_response, member_record},
     joiner::{Redeemed, membership_history, redeem_token},
 };
+pub(crate) use self::{discovery::reveal_token, issue::issue_token_for};
+use crate::{error::Refusal, member::Member, state::State};
 
 /// The header of a join request with the time of the new cluster, in Unix seconds. Older releases do not send it.
 pub const CLOCK_HEADER: &str = "isthmus-clock";
 
 const NEW_TOKEN_REMEDY: &str = "make a new one with `isthmus token create` in a cluster of the mesh";
+/// The words with which an issuer refuses what may be a copy of a cluster.
+const STILL_RUNNING: &str = "is still running with the same key";
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 fn unix_now() -> u64 {
     SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs()
+}
+
+/// Splits the text of another member's refusal into error and remedy.
+fn parse_refusal(text: &str) -> Refusal {
+    let (error, remedy) = text.rsplit_once("; ").unwrap_or((text, ""));
+    Refusal::new(error, remedy)
+}
+
+/// Waits until `find` finds something in the state. A member applies a committed command a moment after the leader.
+async fn wait_for_state<T>(member: &Member, find: impl Fn(&State) -> Option<T>) -> Result<T, Refusal> {
+    let deadline = Instant::now() + member.write_timeout();
+    while Instant::now() < deadline {
+        if let Some(found) = member.with_state(&find)? {
+            return Ok(found);
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+    let error = format!("the change is committed, but {} has not applied it yet", member.cluster());
+    Err(Refusal::new(error, "join again with the same token"))
 }

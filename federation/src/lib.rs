@@ -53,6 +53,6 @@ pub mod token;
 pub mod voters;
 pub mod watcher;
 
-pub use config::{Config, Timing};
+pub use config::{Admit, Config, Fleet, Timing};
 pub use error::{Error, Refusal};
 pub use run::{run, serve};

@@ -122,6 +122,8 @@ pub struct Member {
     local_ejections: Mutex<local_ejection::LocalEjections>,
     /// Allows one bootstrap or join at a time, because the first decides what the member is.
     pub(crate) adoption_lock: tokio::sync::Mutex<()>,
+    /// Lets this member admit one cluster at a time, because concurrent joins would compete for one Raft id.
+    pub(crate) admission_lock: tokio::sync::Mutex<()>,
     /// Allows one change of the Raft voters at a time, because each takes two steps.
     membership_lock: tokio::sync::Mutex<()>,
     raft: tokio::sync::OnceCell<(Raft, StateMachine, MemberIdentity)>,
@@ -171,6 +173,7 @@ impl Member {
             last_introduced_changes: Mutex::default(),
             local_ejections: Mutex::default(),
             adoption_lock: tokio::sync::Mutex::default(),
+            admission_lock: tokio::sync::Mutex::default(),
             membership_lock: tokio::sync::Mutex::default(),
             raft: tokio::sync::OnceCell::new(),
             log_check: OnceLock::new(),

@@ -15,7 +15,8 @@ use isthmus_base::{
 use isthmus_types::ports;
 use isthmus_wire::MEMBER_ALPN;
 use isthmus_wire::federation::{
-    exchange_server::ExchangeServer, member_server::MemberServer, standing_server::StandingServer,
+    admission_server::AdmissionServer, exchange_server::ExchangeServer, member_server::MemberServer,
+    standing_server::StandingServer,
 };
 use tokio::{net::TcpListener, sync::watch};
 use tonic::service::Routes;
@@ -25,6 +26,7 @@ use crate::{
     config::{Config, MAX_MESSAGE_SIZE},
     error::Error,
     grpc::Service,
+    join,
     member::Member,
     metrics::Metrics,
 };
@@ -105,7 +107,9 @@ async fn serve_member(member: Arc<Member>, listener: TcpListener, drain: Drain) 
     let service = MemberServer::new(Service(Arc::clone(&member))).max_decoding_message_size(MAX_MESSAGE_SIZE);
     let routes = Routes::new(service).add_service(ExchangeServer::new(Service(Arc::clone(&member))));
     let routes = routes.add_service(StandingServer::new(Service(Arc::clone(&member))));
+    let routes = routes.add_service(AdmissionServer::new(Service(Arc::clone(&member))));
     tokio::select! {
+        () = join::follow_config(Arc::clone(&member)) => {}
         () = grpc::serve_watched(listener, tls, Some(identity.clone()), grpc::Keepalive::Ping, routes, drain.clone()) => {}
         // Without Raft the member serves no purpose. The process ends with the reason, and is started again.
         reason = raft_stopped(&member) => return Err(Error::Raft(reason)),

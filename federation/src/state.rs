@@ -12,6 +12,7 @@ mod generation;
 mod membership;
 mod plan;
 mod shared;
+mod shared_tokens;
 mod snapshot;
 mod statements;
 mod takeover;
@@ -27,6 +28,7 @@ use isthmus_types::statement::{
 use isthmus_wire::federation::{MemberRecord, SignedStatement};
 use serde::Deserialize;
 
+pub(crate) use self::shared_tokens::SharedToken;
 pub use self::{
     command::{Blob, Command, CommandResponse},
     generation::Generation,
@@ -64,6 +66,7 @@ pub struct State {
     membership_history: Vec<Command>,
     members: BTreeMap<String, MemberRecord>,
     tokens: BTreeMap<String, TokenRecord>,
+    shared_tokens: shared_tokens::SharedTokens,
     /// The federation keys of ejected clusters.
     ejected_keys: BTreeSet<Blob>,
     /// Counts the changes of the operators.
@@ -193,6 +196,7 @@ impl State {
         match applied {
             Ok(changes) => {
                 if !changes.is_empty() {
+                    self.account_for(&command, &changes);
                     self.membership_history.push(command);
                 }
                 (CommandResponse::Applied, changes)

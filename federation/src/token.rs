@@ -11,6 +11,17 @@ pub fn hash_secret(secret: &[u8]) -> Blob {
     Blob(digest::digest(&digest::SHA256, secret).as_ref().to_vec())
 }
 
+/// Returns the hash of a shared token's secret. It differs from every result of [`hash_secret`]. So a member that does not
+/// know the token's limits cannot take it for a single-use token, which may replace a cluster.
+pub(crate) fn hash_shared_secret(secret: &[u8]) -> Blob {
+    Blob(digest::digest(&digest::SHA384, secret).as_ref().to_vec())
+}
+
+/// Returns the id for a new token.
+pub(crate) fn random_id() -> Result<String, Refusal> {
+    Ok(to_hex(&random_bytes(8)?))
+}
+
 /// Returns bytes from the system's secure random source.
 ///
 /// # Errors

@@ -1,67 +1,27 @@
-//! The issuer's side of a join: it creates the token, checks the request and adds the new member to the log.
+//! The issuer's side of a join: it adds the new member to the log.
+//!
+//! The checks and the new Raft id come from the same state, and the log refuses an id that is taken. So a join entry is
+//! applied only if no other cluster has joined since its checks. That keeps every limit exact, also with several issuers
+//! and after a restart.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
-use isthmus_base::trust;
-use isthmus_types::name::ClusterName;
-use isthmus_wire::{
-    federation::{JoinRequest, JoinResponse, MemberRecord},
-    signing,
-};
+use isthmus_base::wall_clock::unix_ms;
+use isthmus_types::statement::Version;
+use isthmus_wire::federation::{JoinRequest, JoinResponse, MemberRecord};
 use prost::Message;
-use rustls_pki_types::CertificateDer;
-use tokio::time::Instant;
 
-use super::{NEW_TOKEN_REMEDY, unix_now};
+use super::{
+    STILL_RUNNING,
+    check::{Claim, check_claim},
+    configured_token, unix_now, wait_for_state,
+};
 use crate::{
     error::Refusal,
     member::Member,
-    raft::state_machine::StateMachine,
     state::{Blob, Command, Generation, MembershipChange, State},
-    token::{self, Token},
+    token,
 };
-
-/// Issues a join token for a cluster, and returns it as text.
-///
-/// # Errors
-/// Fails if this member belongs to no mesh or has no address, if the name is invalid, or if there is no quorum.
-pub async fn issue_token(member: &Member, cluster: &str, ttl: Duration) -> Result<String, Refusal> {
-    if !member.is_joined() {
-        return Err(Refusal::not_joined());
-    }
-    cluster.parse::<ClusterName>().map_err(|error| Refusal::new(error.to_string(), "choose another name"))?;
-    if cluster == member.cluster() {
-        let error = format!("{cluster} is the cluster that issues the token");
-        return Err(Refusal::new(error, "name the cluster that is to join"));
-    }
-    let issuer = member.cluster().to_owned();
-    let record = member.local_record(&issuer, 0);
-    if record.addresses.is_empty() {
-        let error = format!("{issuer} has no address for other clusters, so its token could not be redeemed");
-        let remedy = "expose the gateways of this cluster (on a machine: `isthmus host start --advertise HOST`), or \
-                      create the token in a cluster whose gateways are exposed";
-        return Err(Refusal::new(error, remedy));
-    }
-    let id = token::to_hex(&token::random_bytes(8)?);
-    let secret = token::random_bytes(32)?;
-    let expires = unix_now() + ttl.as_secs();
-    let hash = token::hash_secret(&secret);
-    member
-        .change_membership(MembershipChange::IssueToken { id: id.clone(), cluster: cluster.to_owned(), hash, expires })
-        .await?;
-    let token = Token {
-        mesh: member.mesh(),
-        cluster: cluster.to_owned(),
-        id,
-        secret: Blob(secret),
-        addresses: record.addresses,
-        roots: record.roots.into_iter().map(Blob).collect(),
-        trust_domain: record.trust_domain,
-        issuer,
-        expires,
-    };
-    Ok(token.encode())
-}
 
 /// Compares the clock of a joining cluster with the local one.
 ///
@@ -79,89 +39,102 @@ pub fn check_clock(headers: &tonic::metadata::MetadataMap) -> Result<(), Refusal
 /// Admits a cluster that redeems a token of this member.
 ///
 /// # Errors
-/// Fails if [`check_request`] does, if the token was used already, or if there is no quorum.
+/// Fails if [`super::check_request`] does, or if there is no quorum.
 pub async fn admit_joiner(member: &Arc<Member>, request: JoinRequest) -> Result<JoinResponse, Refusal> {
-    let machine = member.state_machine().ok_or_else(Refusal::not_joined)?;
-    machine.with_state(|state| check_request(state, member.cluster(), &member.mesh(), &request, unix_now()))?;
-    write_join(member, machine, request).await
+    // Only a request with a valid token gets to wait for the lock.
+    check(member, &request)?;
+    if member.with_state(|state| state.shared_token(&request.token_id).is_some_and(|token| token.is_configured))? {
+        configured_token::reconcile(member).await?;
+    }
+    let _guard = member.admission_lock.lock().await;
+    let mut response = write_join(member, &request).await?;
+    // The others may have replaced their roots since they joined, and the new member has to verify them to get the log.
+    for record in response.members.iter_mut().filter(|record| record.cluster != request.cluster) {
+        record.roots = member.store.roots(record);
+    }
+    Ok(response)
 }
 
-/// Checks a join request before anything is written. `now` is in Unix seconds.
-///
-/// # Errors
-/// Fails if the token is unknown, expired, for another cluster or from another issuer, if its secret is wrong, or if
-/// the new cluster has the same certificate authority as a member.
-pub fn check_request(
-    state: &State,
-    local_cluster: &str,
-    mesh: &str,
-    request: &JoinRequest,
-    now: u64,
-) -> Result<(), Refusal> {
-    if request.mesh != mesh {
-        let error = format!("the token is for mesh {:?}, and this member belongs to {:?}", request.mesh, mesh);
-        return Err(Refusal::new(error, "use a token of this mesh"));
-    }
-    let token = state.token(&request.token_id).ok_or_else(|| {
-        Refusal::new(format!("token {} is not known to this mesh", request.token_id), NEW_TOKEN_REMEDY)
-    })?;
-    if token.cluster != request.cluster {
-        let error = format!("the token is for cluster {}, not for {}", token.cluster, request.cluster);
-        return Err(Refusal::new(error, NEW_TOKEN_REMEDY));
-    }
-    if token.issuer != local_cluster {
-        let error = format!("the token was issued by {}, not by {}", token.issuer, local_cluster);
-        return Err(Refusal::new(error, "send the request to the cluster that issued it"));
-    }
-    if token.hash != token::hash_secret(&request.secret) {
-        return Err(Refusal::new("the token's secret is wrong", NEW_TOKEN_REMEDY));
-    }
-    signing::verify_join_request(request).map_err(|error| {
-        Refusal::new(error.to_string(), "sign the request with the federation key that it contains")
-    })?;
-    if token.redeemed_by.is_none() && state.revoked_by(&request.token_id).is_some() {
-        return Err(Refusal::new("the token was revoked", NEW_TOKEN_REMEDY));
-    }
-    if token.expires < now {
-        return Err(Refusal::new("the token has expired", NEW_TOKEN_REMEDY));
-    }
-    if request.trust_domain != format!("{}.{mesh}", request.cluster) || request.cluster == local_cluster {
-        let error = format!("{} is not the trust domain of cluster {}", request.trust_domain, request.cluster);
-        return Err(Refusal::new(error, "configure the new cluster with the domain of this mesh"));
-    }
-    if !request.knows_generations && !Generation::of(state.membership_history()).id.is_empty() {
-        let error = format!(
-            "this federation was restored from a backup, which the release of {} does not know",
-            request.cluster
-        );
-        return Err(Refusal::new(error, "upgrade that cluster first, then join again with the same token"));
-    }
-    if !request.knows_takeovers && state.takeovers().next().is_some() {
-        let error = format!("this mesh has had a takeover, which the release of {} cannot verify", request.cluster);
-        return Err(Refusal::new(error, "upgrade that cluster to 0.4.0 first, then join again with the same token"));
-    }
-    match state.members().find(|member| shares_ca_key(member, request)) {
-        None => Ok(()),
-        Some(member) => {
-            let name = &request.cluster;
-            let cluster = &member.cluster;
-            let error = format!(
-                "{name} and {cluster} have the same certificate authority, so each could issue certificates for the \
-                 other's workloads"
-            );
-            let remedy =
-                "give each cluster an intermediate certificate of its own (Secret cacerts); they may share the root";
-            Err(Refusal::new(error, remedy))
+/// Returns the ground for an admission, and the Raft id that is free in the state that was checked.
+fn check(member: &Member, request: &JoinRequest) -> Result<(Claim, u64), Refusal> {
+    let mesh = member.mesh();
+    member.with_state(|state| {
+        check_claim(state, member.cluster(), &mesh, request, unix_now()).map(|claim| (claim, state.next_raft_id()))
+    })?
+}
+
+async fn write_join(member: &Member, request: &JoinRequest) -> Result<JoinResponse, Refusal> {
+    loop {
+        let (claim, raft_id) = check(member, request)?;
+        let token = match claim {
+            Claim::OwnToken => request.token_id.clone(),
+            Claim::SharedToken => single_use_id(&request.token_id, request),
+            Claim::Member(known) if known.roots == request.roots && !has_run(member, &known)? => {
+                return member.with_state(|state| response(state, known.raft_id));
+            }
+            // It has forgotten its votes and its log, so Raft has to meet it as a new member.
+            Claim::Member(known) => {
+                check_return(member, &known.cluster)?;
+                single_use_id(&format!("rejoin/{}", known.raft_id), request)
+            }
+        };
+        member.check_quorum_without(&request.cluster)?;
+        if member.with_state(|state| state.token(&token).is_none())? {
+            issue_single_use(member, &token, &request.cluster).await?;
+            // The checks now see everything that was committed before, such as a revocation.
+            continue;
+        }
+        let mut record = member_record(request, member.cluster(), raft_id);
+        member.key.countersign_record(&mut record);
+        match member.write(Command::Join { token: token.clone(), record: Blob(record.encode_to_vec()) }).await {
+            Ok(()) => return wait_for_state(member, |state| response_once_redeemed(state, &token, request)).await,
+            // Another cluster was faster. A leader gives its reasons only as text.
+            Err(refusal) if refusal.error.contains(&format!("raft id {raft_id} is taken")) => {
+                wait_for_state(member, |state| (state.next_raft_id() > raft_id).then_some(())).await?;
+            }
+            Err(refusal) => return Err(refusal),
         }
     }
 }
 
-/// Returns true if another cluster signs certificates with a key of the new one.
-fn shares_ca_key(member: &MemberRecord, request: &JoinRequest) -> bool {
-    let der = |root: &Vec<u8>| CertificateDer::from(root.clone());
-    let member_roots: Vec<_> = member.roots.iter().map(der).collect();
-    let is_shared = |root: &Vec<u8>| member_roots.iter().any(|other| trust::same_key(&der(root), other));
-    member.cluster != request.cluster && !member.ejected && request.roots.iter().any(is_shared)
+/// Returns an id that other members cannot guess. A repeated request gets the same id, and so adds nothing to the state.
+fn single_use_id(prefix: &str, request: &JoinRequest) -> String {
+    format!("{prefix}/{:.16}", token::to_hex(&token::hash_secret(&request.proof).0))
+}
+
+async fn issue_single_use(member: &Member, id: &str, cluster: &str) -> Result<(), Refusal> {
+    // No secret has an empty hash, so no request can redeem this token.
+    let change =
+        MembershipChange::IssueToken { id: id.into(), cluster: cluster.into(), hash: Blob(vec![]), expires: 0 };
+    member.change_membership(change).await?;
+    wait_for_state(member, |state| state.token(id).map(drop)).await
+}
+
+/// Returns true if there is any sign that the member of a join entry has used its Raft id.
+fn has_run(member: &Member, record: &MemberRecord) -> Result<bool, Refusal> {
+    let cluster = &record.cluster;
+    let generation = member.with_state(|state| Generation::of(state.membership_history()))?;
+    let peer = member.peers(unix_ms()).into_iter().find(|peer| peer.cluster == *cluster);
+    Ok(record.raft_id < generation.first_raft_id
+        || peer.is_some_and(|peer| peer.connected || peer.applied.is_some())
+        || member.store.highest_version(cluster) != Version::default()
+        || member.status().voters.contains(cluster))
+}
+
+/// Checks that a member that has lost its state may join again without the decision of a person.
+fn check_return(member: &Member, cluster: &str) -> Result<(), Refusal> {
+    let issuer = member.cluster();
+    if member.sessions.is_connected(cluster) {
+        let error = format!("another member of {cluster} {STILL_RUNNING}, so this may be a copy of that cluster");
+        return Err(Refusal::new(error, "remove the copy, or stop the other member and restart this one"));
+    }
+    if member.store.member(issuer).is_none_or(|record| !record.operator) {
+        let error = format!("{cluster} has lost its state, and {issuer} may not admit a known name again");
+        let remedy =
+            format!("add {issuer} with `isthmus cluster operators`, or use a token of an administering cluster");
+        return Err(Refusal::new(error, remedy));
+    }
+    Ok(())
 }
 
 /// Returns the join entry for a request. The issuer has yet to countersign it.
@@ -179,36 +152,25 @@ pub fn member_record(request: &JoinRequest, issuer: &str, raft_id: u64) -> Membe
     }
 }
 
-async fn write_join(member: &Member, machine: &StateMachine, request: JoinRequest) -> Result<JoinResponse, Refusal> {
-    let mut record = member_record(&request, member.cluster(), machine.with_state(State::next_raft_id));
-    member.key.countersign_record(&mut record);
-    let record = Blob(record.encode_to_vec());
-    member.write(Command::Join { token: request.token_id.clone(), record }).await?;
-    // The command is committed. This member may apply it a moment later.
-    let deadline = Instant::now() + member.write_timeout();
-    while Instant::now() < deadline {
-        if let Some(response) = machine.with_state(|state| join_response(state, &request)) {
-            return Ok(response);
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    let error = "the join is committed, but the issuer has not applied it yet";
-    Err(Refusal::new(error, "run `isthmus join` with the same token again"))
-}
-
 /// Returns the response to a join request once the log has the new member. A repeated request with the same key gets
 /// the same response.
 #[must_use]
 pub fn join_response(state: &State, request: &JoinRequest) -> Option<JoinResponse> {
-    let redeemer = state.token(&request.token_id)?.redeemed_by.as_ref()?;
+    response_once_redeemed(state, &request.token_id, request)
+}
+
+fn response_once_redeemed(state: &State, token: &str, request: &JoinRequest) -> Option<JoinResponse> {
+    let redeemer = state.token(token)?.redeemed_by.as_ref()?;
     let member = state.member(&request.cluster)?;
-    if redeemer.0 != request.federation_key || member.federation_key != redeemer.0 {
-        return None;
-    }
+    (redeemer.0 == request.federation_key && member.federation_key == redeemer.0)
+        .then(|| response(state, member.raft_id))
+}
+
+fn response(state: &State, raft_id: u64) -> JoinResponse {
     let history = state.membership_history().iter();
-    Some(JoinResponse {
-        raft_id: member.raft_id,
+    JoinResponse {
+        raft_id,
         members: state.members().cloned().collect(),
         membership_history: history.map(|command| serde_json::to_vec(command).unwrap_or_default()).collect(),
-    })
+    }
 }

@@ -12,17 +12,21 @@ use prost::Message;
 use rustls_pki_types::CertificateDer;
 use tokio::time::{Instant, timeout_at};
 
-use super::{CLOCK_HEADER, NEW_TOKEN_REMEDY, unix_now};
+use super::{CLOCK_HEADER, NEW_TOKEN_REMEDY, POLL_INTERVAL, parse_refusal, unix_now, wait_for_state};
 use crate::{
     dialer::{DialErrors, Dialer},
     error::{Error, Refusal},
     member::{Member, MemberIdentity},
     state::{Blob, Command},
-    token::Token,
+    token::{self, Token},
 };
 
 /// The time to reach the issuer, which may be starting.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(8);
+/// The time for which a request is repeated at an issuer that can be reached. It admits one cluster after the other.
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The time for which a join waits until the new member is in step.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(45);
 /// The words with which TLS refuses a certificate of another certificate authority.
 const UNKNOWN_ROOT: &str = "is signed by no root";
 
@@ -33,53 +37,97 @@ pub enum Redeemed {
     Joined,
     /// The cluster was a member already, and has found the issuer again at the addresses in the token.
     Reconnected,
+    /// The cluster was a member of the token's mesh already.
+    Unchanged,
 }
 
-/// Joins a mesh by redeeming a token.
+/// Joins a mesh by redeeming a token, and waits until this member is in step. It may be repeated.
 ///
 /// # Errors
-/// Fails if the token is malformed, expired, or for another cluster or mesh, or if its issuer refuses it.
+/// Fails if the token is malformed, expired, or for another cluster or mesh, if its issuer refuses it, or if this member
+/// does not get in step.
 pub async fn redeem_token(member: &Arc<Member>, token_text: &str) -> Result<Redeemed, Refusal> {
-    let token = Token::parse(token_text)?;
-    let _guard = member.adoption_lock.lock().await;
-    if member.is_joined() {
-        return reconnect(member, &token).await;
+    let redeemed = redeem(member, &Token::parse(token_text)?).await?;
+    if redeemed == Redeemed::Joined {
+        wait_until_in_step(member).await?;
     }
-    check_token(member, &token)?;
-    let response = send_join_request(member, &token).await?;
-    let members =
-        response.members.iter().map(|record| Blob(with_token_roots(record, &token).encode_to_vec())).collect();
+    Ok(redeemed)
+}
+
+/// Waits until this member has what the others have.
+pub(super) async fn wait_until_in_step(member: &Member) -> Result<(), Refusal> {
+    let deadline = Instant::now() + CATCH_UP_TIMEOUT;
+    let cluster = member.cluster();
+    loop {
+        if member.store.member(cluster).is_none() {
+            let error = format!("{cluster} was ejected from mesh {}", member.mesh());
+            return Err(Refusal::new(error, "to return, it needs a new key and a new token"));
+        }
+        let Err(missing) = member.check_in_step() else { return Ok(()) };
+        if Instant::now() >= deadline {
+            let error = format!("{cluster} was admitted, but is not in step with the mesh: {missing}");
+            return Err(Refusal::new(
+                error,
+                "it keeps trying, and `isthmus federation status` shows whom it cannot reach",
+            ));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Makes this member a member of the token's mesh.
+pub(super) async fn redeem(member: &Arc<Member>, token: &Token) -> Result<Redeemed, Refusal> {
+    let guard = member.adoption_lock.lock().await;
+    if member.is_joined() {
+        drop(guard);
+        return repeat(member, token).await;
+    }
+    check_token(member, token)?;
+    let response = send_join_request(member, token).await?;
+    let members = response.members.iter().map(|record| Blob(with_token_roots(record, token).encode_to_vec())).collect();
     let membership_history = membership_history(&response).map_err(|error| {
         let error = format!("the mesh of {} runs a release that this one does not understand: {error}", token.issuer);
         Refusal::new(error, "install the release of the mesh here, then join again with the same token")
     })?;
-    let identity = MemberIdentity { raft_id: response.raft_id, mesh: token.mesh, members, membership_history };
+    let identity = MemberIdentity { raft_id: response.raft_id, mesh: token.mesh.clone(), members, membership_history };
     let failed = |error: Error| {
         Refusal::new(format!("joined the mesh, but the member cannot start: {error}"), "see the log of the member")
     };
     member.adopt_identity(identity).await.map_err(failed)?;
     // The issuer may have moved since its own join, and its current addresses arrive only on a session.
     if let Some(issuer) = member.store.member(&token.issuer).filter(|issuer| issuer.addresses != token.addresses)
-        && let Err(refusal) = member.store_address_hint(&issuer, token.addresses)
+        && let Err(refusal) = member.store_address_hint(&issuer, token.addresses.clone())
     {
         tracing::warn!(%refusal, "the addresses in the token are not dialled");
     }
     Ok(Redeemed::Joined)
 }
 
-/// Uses only the addresses of a token. The issuer has to show a certificate that this member trusts already.
-async fn reconnect(member: &Member, token: &Token) -> Result<Redeemed, Refusal> {
-    let is_for_this_member = token.mesh == member.mesh() && token.cluster == member.cluster();
-    if is_for_this_member && member.follow_issuer(&token.issuer, &token.addresses).await {
+/// Accepts any token that this mesh has issued for this cluster, and uses only its addresses. The issuer has to show a
+/// certificate there that this member trusts already.
+async fn repeat(member: &Member, token: &Token) -> Result<Redeemed, Refusal> {
+    let refuse = |reason: String| {
+        let remedy = "if another cluster has moved, give its address with `isthmus cluster address NAME HOST:PORT`; to \
+                      join another mesh, move this member's state directory away, or on a machine run `isthmus host leave`";
+        Refusal::new(format!("this member already belongs to mesh {}, and {reason}", member.mesh()), remedy)
+    };
+    if token.mesh != member.mesh() || !token.is_for(member.cluster()) {
+        return Err(refuse(format!("the token is for cluster {} of mesh {}", token.cluster, token.mesh)));
+    }
+    if member.follow_issuer(&token.issuer, &token.addresses).await {
         return Ok(Redeemed::Reconnected);
     }
-    let remedy = "if another cluster has moved, give its address with `isthmus cluster address NAME HOST:PORT`; to join \
-                  another mesh, move this member's state directory away, or on a machine run `isthmus host leave`";
-    Err(Refusal::new(format!("this member already belongs to mesh {}", member.mesh()), remedy))
+    wait_until_in_step(member).await?;
+    let hashes = [token::hash_secret(&token.secret.0), token::hash_shared_secret(&token.secret.0)];
+    // A token that was just created may still be on its way to this member.
+    let known = wait_for_state(member, |state| hashes.contains(state.token_hash(&token.id)?).then_some(())).await;
+    known.map_err(|_| refuse("the token is of another mesh of that name, or is void since a restore".into()))?;
+    Ok(Redeemed::Unchanged)
 }
 
+/// The expiry is left to the issuer, because an expired token still lets a member return that has lost its state.
 fn check_token(member: &Member, token: &Token) -> Result<(), Refusal> {
-    if token.cluster != member.cluster() {
+    if !token.is_for(member.cluster()) {
         let error = format!("the token is for cluster {}, and this is {}", token.cluster, member.cluster());
         return Err(Refusal::new(error, NEW_TOKEN_REMEDY));
     }
@@ -87,13 +135,6 @@ fn check_token(member: &Member, token: &Token) -> Result<(), Refusal> {
     if token.mesh != mesh.as_str() {
         let error = format!("the token is for mesh {}, and this cluster is configured for {mesh}", token.mesh);
         return Err(Refusal::new(error, "set `mesh:` in this cluster's configuration to the domain of the mesh"));
-    }
-    if token.expires < unix_now() {
-        let error = format!(
-            "the token has expired {} s ago, unless a clock is wrong",
-            unix_now().saturating_sub(token.expires)
-        );
-        return Err(Refusal::new(error, NEW_TOKEN_REMEDY));
     }
     Ok(())
 }
@@ -129,15 +170,19 @@ async fn send_join_request(member: &Member, token: &Token) -> Result<JoinRespons
     let addresses = GatewayAddresses::udp_and_tcp(token.addresses.clone());
     let errors = DialErrors::default();
     let request = join_request(member, token);
-    let deadline = Instant::now() + JOIN_TIMEOUT;
+    let started = Instant::now();
+    let mut deadline = started + JOIN_TIMEOUT;
     while let Ok(mut connection) = timeout_at(deadline, dialer.connect(&addresses, &errors)).await {
         let mut request = tonic::Request::new(request.clone());
         request.metadata_mut().insert(CLOCK_HEADER, unix_now().into());
         match connection.client.join(request).await {
             Ok(response) => return Ok(response.into_inner()),
-            Err(status) if status.code() == tonic::Code::FailedPrecondition => return Err(from_status(&status)),
+            Err(status) if status.code() == tonic::Code::FailedPrecondition => {
+                return Err(parse_refusal(status.message()));
+            }
             Err(status) => errors.insert(connection.carrier, &connection.address, grpc::error_chain(&status)),
         }
+        deadline = (Instant::now() + JOIN_TIMEOUT).min(started + QUEUE_TIMEOUT);
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     let addresses = token.addresses.join(", ");
@@ -159,7 +204,7 @@ fn join_request(member: &Member, token: &Token) -> JoinRequest {
     let record = member.local_record("", 0);
     let mut request = JoinRequest {
         mesh: token.mesh.clone(),
-        cluster: token.cluster.clone(),
+        cluster: record.cluster,
         token_id: token.id.clone(),
         secret: token.secret.0.clone(),
         federation_key: record.federation_key,
@@ -172,12 +217,6 @@ fn join_request(member: &Member, token: &Token) -> JoinRequest {
     };
     member.key.sign_join_request(&mut request);
     request
-}
-
-/// Splits the message of a refused request into error and remedy.
-fn from_status(status: &tonic::Status) -> Refusal {
-    let (error, remedy) = status.message().rsplit_once("; ").unwrap_or((status.message(), ""));
-    Refusal::new(error, remedy)
 }
 
 #[cfg(test)]

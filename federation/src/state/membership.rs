@@ -71,6 +71,10 @@ impl MembershipChange {
     /// Signs the change with the key of `cluster`, and returns the command for the log.
     #[must_use]
     pub fn sign(&self, mesh: &str, cluster: &str, key: &FederationKey) -> Command {
+        Command::ChangeMembership { change: Blob(self.signed(mesh, cluster, key).encode_to_vec()) }
+    }
+
+    pub(super) fn signed(&self, mesh: &str, cluster: &str, key: &FederationKey) -> SignedMembershipChange {
         let content = serde_json::to_vec(self).unwrap_or_default();
         let mut signed = SignedMembershipChange {
             mesh: mesh.into(),
@@ -79,7 +83,7 @@ impl MembershipChange {
             ..SignedMembershipChange::default()
         };
         key.sign_membership_change(&mut signed);
-        Command::ChangeMembership { change: Blob(signed.encode_to_vec()) }
+        signed
     }
 
     /// Decodes and verifies a change, and returns it with its author. `key_of` returns the federation key of a member,

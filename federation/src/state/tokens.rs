@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 
 use isthmus_wire::federation::TokenDetails;
 
-use super::{Blob, MembershipChange, State, TokenRecord};
+use super::{Blob, Change, Command, MembershipChange, State, TokenRecord};
 
 const REVOKED: &str = "revoked/";
 
@@ -40,6 +40,24 @@ pub(super) fn parse_revocation(id: &str) -> Option<(&str, &str)> {
 }
 
 impl State {
+    /// Updates the accounts of shared tokens with a command that has changed the membership.
+    pub(super) fn account_for(&mut self, command: &Command, changes: &[Change]) {
+        match (command, changes) {
+            (Command::Join { token, .. }, _) => self.record_use(token),
+            (Command::ChangeMembership { change }, [Change::Token(id)]) => match parse_revocation(id) {
+                Some((revoked, _)) => self.record_revocation(revoked),
+                None => self.record_sharing(id, change),
+            },
+            _ => None,
+        };
+    }
+
+    fn record_revocation(&mut self, id: &str) -> Option<()> {
+        let author = self.revoked_by(id);
+        self.shared_tokens.account_mut(id)?.revoked_by = author;
+        Some(())
+    }
+
     /// Returns true if a member has asked to be ejected. Nobody else can ask in its name.
     pub(crate) fn is_leaving(&self, cluster: &str) -> bool {
         let member = self.member(cluster).filter(|member| !member.ejected);
@@ -50,6 +68,9 @@ impl State {
     /// Returns who revoked a token, and in which cluster.
     #[must_use]
     pub fn revoked_by(&self, id: &str) -> Option<String> {
+        if let Some(author) = self.shared_tokens.account(id).and_then(|account| account.revoked_by.clone()) {
+            return Some(author);
+        }
         let prefix = format!("{REVOKED}{id}/");
         let (entry, revocation) = self.tokens.range(prefix.clone()..).next()?;
         Some(format!("{} in {}", entry.strip_prefix(&prefix)?, revocation.issuer))
@@ -59,16 +80,22 @@ impl State {
     #[must_use]
     pub fn list_tokens(&self, now: u64) -> Vec<TokenDetails> {
         let issued = self.tokens.iter().filter(|(_, token)| !token.hash.0.is_empty());
-        let mut tokens: Vec<_> = issued.map(|(id, token)| self.token_details(id, token, now)).collect();
+        let latest = issued.filter(|(id, _)| self.shared_token(id).is_none_or(|shared| shared.id == **id));
+        let mut tokens: Vec<_> = latest.map(|(id, token)| self.token_details(id, token, now)).collect();
         tokens.sort_by_key(|token| (token.state != "open", Reverse(token.expires_ms)));
         tokens
     }
 
     fn token_details(&self, id: &str, token: &TokenRecord, now: u64) -> TokenDetails {
         let revoked_by = self.revoked_by(id);
+        let shared = self.shared_token(id);
+        let max_clusters = shared.map_or(1, |shared| shared.max_clusters);
+        let admitted = if shared.is_some() { self.admitted_by(id) } else { token.redeemed_by.is_some().into() };
         let state = match (&token.redeemed_by, &revoked_by) {
             (Some(_), _) => "used",
             (None, Some(_)) => "revoked",
+            (None, None) if max_clusters == 0 => "withdrawn",
+            (None, None) if admitted >= max_clusters => "used",
             (None, None) if token.expires < now => "expired",
             (None, None) => "open",
         };
@@ -79,8 +106,8 @@ impl State {
             expires_ms: token.expires.saturating_mul(1000),
             state: state.into(),
             revoked_by: revoked_by.unwrap_or_default(),
-            admitted: token.redeemed_by.is_some().into(),
-            max_clusters: 1,
+            admitted,
+            max_clusters,
         }
     }
 }

@@ -36,6 +36,7 @@ async fn open(state_dir: &Path, key: &[u8]) -> Result<Arc<Member>, Error> {
         federation_key: state_dir.join("federation.key"),
         advertise: vec![],
         learner: false,
+        fleet: Default::default(),
         timing: Timing { heartbeat_ms: 50, election_min_ms: 150, election_max_ms: 300 },
     };
     Member::open(config, identity(), FederationKey::from_pkcs8(key).unwrap(), Drain::new()).await

@@ -3,6 +3,7 @@
 
 mod carriers;
 mod departures;
+mod fleets;
 mod moves;
 mod repair;
 mod takeovers;
@@ -28,10 +29,12 @@ use isthmus_base::{
     tls::{self, AllowedPeers, ClientAuth},
     trust::TrustRoots,
 };
-use isthmus_federation::{Config, Timing, admin, grpc::Service, member::Member};
+use isthmus_federation::{Config, Fleet, Timing, admin, grpc::Service, join::follow_config, member::Member};
 use isthmus_wire::{
     MAX_SUMMARY_SIZE,
-    federation::{SignedSummary, member_server::MemberServer, standing_server::StandingServer},
+    federation::{
+        SignedSummary, admission_server::AdmissionServer, member_server::MemberServer, standing_server::StandingServer,
+    },
     signing::FederationKey,
 };
 use rcgen::{BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, SanType};
@@ -52,6 +55,7 @@ struct Cluster {
     /// What it advertises in place of its own address.
     advertise: Vec<SocketAddr>,
     is_learner: bool,
+    fleet: Fleet,
     state_dir: tempfile::TempDir,
     running: Option<(Runtime, Arc<Member>)>,
 }
@@ -88,6 +92,7 @@ impl Cluster {
             gateway_identity,
             advertise: vec![],
             is_learner: false,
+            fleet: Fleet::default(),
             state_dir: tempfile::tempdir().unwrap(),
             running: None,
         };
@@ -106,6 +111,7 @@ impl Cluster {
             federation_key: self.state_dir.path().join("federation.key"),
             advertise: advertise.iter().map(ToString::to_string).collect(),
             learner: self.is_learner,
+            fleet: self.fleet.clone(),
             timing: Timing { heartbeat_ms: 100, election_min_ms: 400, election_max_ms: 800 },
         }
     }
@@ -119,6 +125,8 @@ impl Cluster {
             let tls = tls::server_config(&self.identity, AllowedPeers::Any, &[ALPN, grpc::ALPN], ClientAuth::Optional);
             let routes = tonic::service::Routes::new(MemberServer::new(Service(Arc::clone(&member))));
             let routes = routes.add_service(StandingServer::new(Service(Arc::clone(&member))));
+            let routes = routes.add_service(AdmissionServer::new(Service(Arc::clone(&member))));
+            tokio::spawn(follow_config(Arc::clone(&member)));
             tokio::spawn(grpc::serve(listen::tcp(self.address).unwrap(), tls, routes, drain));
             member
         });

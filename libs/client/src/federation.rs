@@ -8,7 +8,9 @@ use serde_json::{Value, json};
 
 use crate::admin;
 
-/// A join waits for a Raft leader and for a snapshot.
+/// A join waits for its turn at the issuer, and then until the new member is in step.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(180);
+/// A request may wait for a Raft leader and for a snapshot.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Starts a new mesh with this member as the first one. `advertise` lists the addresses (`host:port`) at which other
@@ -27,7 +29,24 @@ pub async fn bootstrap(member: SocketAddr, advertise: &[String]) -> Result<Value
 /// # Errors
 /// Fails if the member does not respond, has not joined a mesh, or there is no quorum.
 pub async fn create_token(member: SocketAddr, cluster: &str, ttl: Duration) -> Result<String> {
-    let request = json!({ "cluster": cluster, "ttl_seconds": ttl.as_secs() });
+    create_shared_token(member, cluster, None, ttl).await
+}
+
+/// As [`create_token`], for names and patterns such as `eu-west,shop-*`, of which at most `max_clusters` may join.
+///
+/// # Errors
+/// As [`create_token`].
+pub async fn create_shared_token(
+    member: SocketAddr,
+    cluster: &str,
+    max_clusters: Option<u32>,
+    ttl: Duration,
+) -> Result<String> {
+    // Members of earlier releases refuse a key that they do not know.
+    let request = match max_clusters {
+        Some(max) => json!({ "cluster": cluster, "ttl_seconds": ttl.as_secs(), "max_clusters": max }),
+        None => json!({ "cluster": cluster, "ttl_seconds": ttl.as_secs() }),
+    };
     let response = admin::post_json(member, "/tokens", &request, REQUEST_TIMEOUT)
         .await
         .with_context(|| format!("the member at {member} issued no token for {cluster}"))?;
@@ -52,7 +71,7 @@ pub async fn revoke_token(member: SocketAddr, id: &str, author: &str) -> Result<
 /// # Errors
 /// Fails if the member does not respond, or if the token is invalid, unknown, used, expired, or for another cluster.
 pub async fn join(member: SocketAddr, token: &str, advertise: &[String]) -> Result<Value> {
-    admin::post_json(member, "/join", &json!({ "token": token, "advertise": advertise }), REQUEST_TIMEOUT)
+    admin::post_json(member, "/join", &json!({ "token": token, "advertise": advertise }), JOIN_TIMEOUT)
         .await
         .with_context(|| format!("the member at {member} did not join"))
 }

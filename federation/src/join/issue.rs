@@ -1,0 +1,84 @@
+//! Creates join tokens.
+
+use std::time::Duration;
+
+use isthmus_base::membership::{ClusterNames, MAX_CLUSTERS};
+
+use super::unix_now;
+use crate::{
+    error::Refusal,
+    member::Member,
+    state::{Blob, MembershipChange, SharedToken},
+    token::{self, Token},
+};
+
+/// Issues a join token for a cluster, and returns it as text.
+///
+/// # Errors
+/// Fails if this member belongs to no mesh or has no address, if the name is invalid, or if there is no quorum.
+pub async fn issue_token(member: &Member, cluster: &str, ttl: Duration) -> Result<String, Refusal> {
+    issue_token_for(member, &cluster.parse()?, None, ttl).await
+}
+
+/// As [`issue_token`], for at most `max_clusters` of the clusters with these names.
+pub(crate) async fn issue_token_for(
+    member: &Member,
+    names: &ClusterNames,
+    max_clusters: Option<u32>,
+    ttl: Duration,
+) -> Result<String, Refusal> {
+    if !member.is_joined() {
+        return Err(Refusal::not_joined());
+    }
+    let max_clusters = cluster_limit(names, max_clusters)?;
+    let clusters = names.to_string();
+    let issuer = member.cluster();
+    if clusters == issuer {
+        let error = format!("{issuer} is the cluster that issues the token");
+        return Err(Refusal::new(error, "name the cluster that is to join"));
+    }
+    let id = token::random_id()?;
+    let expires = unix_now().saturating_add(ttl.as_secs());
+    let token = Token { secret: Blob(token::random_bytes(32)?), ..without_secret(member, &id, &clusters, expires) };
+    if token.addresses.is_empty() {
+        let error = format!("{issuer} has no address for other clusters, so its token could not be redeemed");
+        let remedy = "expose the gateways of this cluster (on a machine: `isthmus host start --advertise HOST`), or \
+                      create the token in a cluster whose gateways are exposed";
+        return Err(Refusal::new(error, remedy));
+    }
+    if names.capacity() == 1 {
+        let hash = token::hash_secret(&token.secret.0);
+        member.change_membership(MembershipChange::IssueToken { id, cluster: clusters, hash, expires }).await?;
+    } else {
+        let hash = token::hash_shared_secret(&token.secret.0);
+        let shared = SharedToken { id, hash, clusters, max_clusters, expires, is_configured: false };
+        member.write(shared.sign(&token.mesh, issuer, &member.key)).await?;
+    }
+    Ok(token.encode())
+}
+
+/// Returns the number of clusters that a token for these names admits.
+pub(super) fn cluster_limit(names: &ClusterNames, wanted: Option<u32>) -> Result<u32, Refusal> {
+    let wanted = wanted.unwrap_or(MAX_CLUSTERS);
+    if !(1..=MAX_CLUSTERS).contains(&wanted) {
+        let error = format!("a token cannot admit {wanted} clusters");
+        return Err(Refusal::new(error, format!("choose a number from 1 to {MAX_CLUSTERS}")));
+    }
+    Ok(wanted.min(names.capacity()))
+}
+
+/// Returns a token with the current roots and addresses of this member, and with an empty secret.
+pub(super) fn without_secret(member: &Member, id: &str, clusters: &str, expires: u64) -> Token {
+    let record = member.local_record("", 0);
+    Token {
+        mesh: member.mesh(),
+        cluster: clusters.to_owned(),
+        id: id.to_owned(),
+        secret: Blob::default(),
+        addresses: record.addresses,
+        roots: record.roots.into_iter().map(Blob).collect(),
+        trust_domain: record.trust_domain,
+        issuer: record.cluster,
+        expires,
+    }
+}
