@@ -72,6 +72,21 @@ control:
   podLabels: {}
 
 federation:
+  # Starts the mesh without a command. Set it in exactly one cluster.
+  bootstrap: false
+  # The Secret in isthmus-system with which this cluster joins or admits others. Its key `token` has a join token, or at least
+  # 32 random characters that all clusters share. It may be created later.
+  joinSecret: ""
+  # The gateways (HOST:PORT) of up to 16 clusters that admit this one. They replace the addresses in a token.
+  joinAddresses: []
+  # The clusters that may join through this one with the Secret.
+  admit:
+    # Names, and patterns such as shop-*.
+    clusters: []
+    # The number of clusters that one secret admits; 0 for as many as the mesh may have.
+    maxClusters: 0
+    # The time after which no new cluster is admitted, such as 2027-06-30T00:00:00Z; empty for never.
+    expires: ""
   # The volume with the Raft log and the state of the member.
   persistence:
     # If false, the cluster has to be ejected and join again after the pod is replaced. Only for tests.

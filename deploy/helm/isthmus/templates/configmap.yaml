@@ -70,6 +70,9 @@ federation.yaml: |
   # from the command that starts or joins the mesh.
   advertise: {{ include "isthmus.addresses" (dict "root" . "transport" "tcp") }}
   timing: {heartbeat_ms: {{ int .Values.federation.timing.heartbeat }}, election_min_ms: {{ int .Values.federation.timing.electionMin }}, election_max_ms: {{ int .Values.federation.timing.electionMax }}}
+  {{- with include "isthmus.fleet" . }}
+  fleet: {{ . }}
+  {{- end }}
 gateway.yaml: |
   {{- include "isthmus.common" (dict "root" . "enrolled" true) | nindent 2 }}
   control: isthmus-control.isthmus-system.svc:15012

@@ -29,6 +29,9 @@ spec:
             - {name: state, mountPath: /var/lib/isthmus}
             - {name: tmp, mountPath: /tmp}
             - {name: federation-key, mountPath: /var/run/isthmus/federation, readOnly: true}
+            {{- if .Values.federation.joinSecret }}
+            - {name: join, mountPath: /var/run/isthmus/join, readOnly: true}
+            {{- end }}
             {{- include "isthmus.identityMounts" . | nindent 12 }}
       volumes:
         - name: configuration
@@ -38,6 +41,11 @@ spec:
         # Control creates it. The pod waits until then.
         - name: federation-key
           secret: {secretName: isthmus-federation-key, defaultMode: 288} # 0440
+        {{- with .Values.federation.joinSecret }}
+        # The pod starts without it, and the member reports that it waits.
+        - name: join
+          secret: {secretName: {{ quote . }}, optional: true, defaultMode: 288} # 0440
+        {{- end }}
         {{- include "isthmus.identityVolumes" . | nindent 8 }}
         {{- if not .Values.federation.persistence.enabled }}
         - name: state
