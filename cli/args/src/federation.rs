@@ -3,6 +3,7 @@
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand};
+use isthmus_base::membership::{ClusterNames, MAX_CLUSTERS};
 use isthmus_core::name::ClusterName;
 use isthmus_output::OutputArgs;
 
@@ -25,10 +26,14 @@ pub enum FederationCommand {
     Token(TokenCommand),
     /// Join this cluster to a mesh, with a token from `isthmus token create`.
     ///
-    /// On Kubernetes, it first installs the mesh if the cluster does not have it.
+    /// On Kubernetes, it first installs the mesh if the cluster does not have it. It succeeds once the cluster is in
+    /// step with the mesh. Repeating it changes nothing.
     Join {
         /// Use this token; - reads it from standard input.
         token: String,
+        /// The name of this cluster, if the token is for several and the mesh is not installed yet.
+        #[arg(long, value_name = "NAME")]
+        cluster: Option<ClusterName>,
         #[command(flatten)]
         install: JoinInstallArgs,
         #[command(flatten)]
@@ -38,11 +43,14 @@ pub enum FederationCommand {
 
 #[derive(Debug, Subcommand)]
 pub enum TokenCommand {
-    /// Create a token with which one cluster can join the mesh once, and print it.
+    /// Create a token with which one cluster or several can join the mesh, and print it.
     Create {
-        /// Choose the name of the cluster that will join.
-        #[arg(long, value_name = "NAME")]
-        cluster: ClusterName,
+        /// The cluster that will join, or names and patterns such as 'eu-west,shop-*'; can be repeated.
+        #[arg(long, value_name = "NAME", required = true)]
+        cluster: Vec<ClusterNames>,
+        /// The number of clusters that the token admits [default: all that --cluster names].
+        #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_CLUSTERS)))]
+        max_clusters: Option<u32>,
         /// Let the token expire after this time, such as 30s, 15m, 1h or 7d.
         #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = parse_simple_duration)]
         ttl: Duration,
@@ -56,7 +64,7 @@ pub enum TokenCommand {
         #[command(flatten)]
         output: OutputArgs,
     },
-    /// Revoke a token that no cluster has used yet.
+    /// Revoke a token, so that it admits no further cluster.
     Revoke {
         /// Choose the token by its id from `isthmus token list`, or give the token itself; - reads it from standard input.
         token: String,

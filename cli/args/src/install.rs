@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use clap::{Args, Subcommand};
 use isthmus_chart::settings::Setting;
 use isthmus_core::name::{ClusterName, MeshDomain};
-use isthmus_output::{OutputArgs, OutputFormat};
+use isthmus_output::OutputArgs;
 
 use super::duration::parse_simple_duration;
 
@@ -86,17 +86,18 @@ pub struct JoinInstallArgs {
     /// Set a value of the Helm chart for the installation, such as gateway.replicas=3; can be repeated.
     #[arg(long, value_name = "KEY=VALUE")]
     pub set: Vec<Setting>,
+    #[command(flatten)]
+    pub output: OutputArgs,
 }
 
 impl JoinInstallArgs {
-    /// Returns true if any option is given.
+    /// Returns true if any option for the installation is given.
     pub fn is_set(&self) -> bool {
         self.no_install || self.image.is_some() || !self.set.is_empty()
     }
 
     /// Returns the options for `install`.
     pub fn into_rollout(self) -> RolloutArgs {
-        let output = OutputArgs { output: OutputFormat::Table };
         RolloutArgs {
             image: self.image,
             values: vec![],
@@ -104,7 +105,7 @@ impl JoinInstallArgs {
             wait: JOIN_INSTALL_TIMEOUT,
             no_wait: false,
             dry_run: false,
-            output,
+            output: self.output,
         }
     }
 }

@@ -5,14 +5,12 @@ use std::net::SocketAddr;
 use anyhow::Result;
 use isthmus_access::target::MeshTarget;
 use isthmus_args::{FederationCommand, MemberSelector, TokenCommand};
-use isthmus_base::membership::Token;
 use isthmus_client::{admin, federation};
 use isthmus_core::name::ClusterName;
-use isthmus_install::install;
 use isthmus_output::{stderr, stdout, table::field};
 use serde_json::Value;
 
-use crate::tokens;
+use crate::{join, tokens};
 
 /// Runs `isthmus bootstrap`, `token` or `join`.
 pub async fn run(target: &MeshTarget, command: FederationCommand) -> Result<()> {
@@ -27,10 +25,11 @@ pub async fn run(target: &MeshTarget, command: FederationCommand) -> Result<()> 
             }
             stdout::write_line("mesh started; `isthmus token create --cluster NAME` lets another cluster join");
         }
-        FederationCommand::Token(TokenCommand::Create { cluster, ttl, selector }) => {
+        FederationCommand::Token(TokenCommand::Create { cluster, max_clusters, ttl, selector }) => {
             let member = target.live_member_address(&selector).await?;
             bootstrap_if_needed(target, member).await?;
-            stdout::write_line(federation::create_token(member, cluster.as_str(), ttl).await?);
+            let names: Vec<_> = cluster.iter().map(ToString::to_string).collect();
+            stdout::write_line(federation::create_shared_token(member, &names.join(","), max_clusters, ttl).await?);
         }
         FederationCommand::Token(TokenCommand::List { selector, output }) => {
             tokens::list(target.live_member_address(&selector).await?, output).await?;
@@ -38,21 +37,12 @@ pub async fn run(target: &MeshTarget, command: FederationCommand) -> Result<()> 
         FederationCommand::Token(TokenCommand::Revoke { token, selector }) => {
             tokens::revoke(target.live_member_address(&selector).await?, token).await?;
         }
-        FederationCommand::Join { token, install, selector } => {
-            let token = if token == "-" { std::io::read_to_string(std::io::stdin())? } else { token };
-            let parsed = Token::parse(&token).map_err(|error| anyhow::anyhow!("{error}"))?;
-            let names = (parsed.cluster.as_str(), parsed.mesh.as_str());
-            install::install_before_join(target, &selector, names, install).await?;
-            let member = target.member_address(&selector, Some(&parsed.cluster)).await?;
-            let response = federation::join(member, token.trim(), &target.gateway_addresses().await?).await?;
-            let Token { cluster, mesh, issuer, .. } = &parsed;
-            if response.get("reconnected") == Some(&Value::Bool(true)) {
-                stdout::write_line(format_args!(
-                    "{cluster} is a member of mesh {mesh} already, and has reached {issuer} at the address in the token"
-                ));
-            } else {
-                stdout::write_line(format_args!("{cluster} joined mesh {mesh}"));
-            }
+        FederationCommand::Join { token, cluster, install, selector } => {
+            let output = install.output;
+            let token = tokens::read(&token)?;
+            let member = join::prepare(target, &selector, &token, cluster.as_ref(), install).await?;
+            let response = join::with_progress(member, &token, &target.gateway_addresses().await?).await?;
+            join::print(&response, &token, output);
         }
     }
     Ok(())

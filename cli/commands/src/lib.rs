@@ -8,7 +8,7 @@
 //! | `inspect` | reads the state of a mesh |
 //! | `dashboard` | `dashboard`, `top` and `edges` |
 //! | `failover` | `failover`, `service`, `cluster drain` and `undrain` |
-//! | `federation`, `tokens` | `bootstrap`, `token`, `join`, and the other commands of `cluster` |
+//! | `federation`, `tokens`, `join` | `bootstrap`, `token`, `join`, and the other commands of `cluster` |
 //! | `address` | `cluster address` |
 //! | `members` | `federation status`, `backup` and `restore` |
 //! | `rollout` | `rollout status` and `skip` |
@@ -28,6 +28,7 @@ mod federation;
 mod host;
 mod inject;
 mod inspect;
+mod join;
 mod local;
 mod members;
 mod node;

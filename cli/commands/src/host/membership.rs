@@ -13,9 +13,10 @@ use isthmus_localmesh::{
     state::StateDir,
     supervisor::{Event, Supervisor},
 };
+use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
-use crate::{local::isthmus_binary, shutdown::ShutdownSignal};
+use crate::{join, local::isthmus_binary, shutdown::ShutdownSignal};
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
@@ -52,12 +53,21 @@ async fn create_locked(state: &StateDir, plan: &Plan, token: Option<&Token>, sto
     let mut events = supervisor.events();
     let result = tokio::select! {
         result = enter(cluster, token) => result,
+        // From here on the keys have to stay. The cluster catches up once its gateway runs too.
+        () = admitted(cluster), if token.is_some() => Ok(()),
         Ok(Event::Exited { process, reason, .. }) = events.recv() => Err(anyhow!("{} ended: {reason}", process.name)),
         () = stop.received() => Err(anyhow!("interrupted")),
     };
     let result = result.and_then(|()| state.record_plan(plan));
     supervisor.stop().await;
     result.map(drop)
+}
+
+async fn admitted(cluster: &ClusterPlan) {
+    let is_joined = |status: Value| status.get("joined") == Some(&Value::Bool(true));
+    while !federation::status(federation_admin_address(cluster)).await.is_ok_and(is_joined) {
+        sleep(POLL_INTERVAL).await;
+    }
 }
 
 /// Joins the token's mesh, or starts a new one. A cluster that is a member already takes only the token's addresses.
@@ -70,7 +80,7 @@ pub async fn enter(cluster: &ClusterPlan, token: Option<&Token>) -> Result<()> {
     };
     timeout(START_TIMEOUT, started).await.context("the federation member does not start")?;
     match token {
-        Some(token) => federation::join(member, &token.encode(), &[])
+        Some(token) => join::with_progress(member, token, &[])
             .await
             .map(drop)
             .map_err(|error| anyhow!("{} has not joined mesh {}: {}", cluster.name, token.mesh, error.root_cause())),

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use isthmus_args::HostStartArgs;
 use isthmus_base::membership::Token;
 use isthmus_core::name::ClusterName;
@@ -11,22 +11,17 @@ use isthmus_localmesh::{
     plan::{ClusterPlan, MESH_DOMAIN, Plan, Tuning, host::HostPlan},
 };
 
+use crate::join;
+
 /// Far from the numbers of `isthmus up`, which can then run on the same machine.
 const DEFAULT_NUMBER: u8 = 250;
 
 /// Returns the plan of a new cluster.
 pub fn new_plan(args: &HostStartArgs, token: Option<&Token>) -> Result<Plan> {
     let name: ClusterName = match token {
-        Some(token) => token.cluster.parse()?,
+        Some(token) => join::cluster_name(token, args.cluster.as_ref())?,
         None => args.cluster.clone().context("give a token with --join, or start a new mesh with --cluster NAME")?,
     };
-    if let Some(wanted) = &args.cluster {
-        ensure!(
-            *wanted == name,
-            "the token is for cluster {name}, not for {wanted}; leave out --cluster, or make a token with `isthmus \
-             token create --cluster {wanted}`"
-        );
-    }
     let mesh = match &args.mesh {
         Some(mesh) => mesh.clone(),
         None => token.map_or(MESH_DOMAIN, |token| &token.mesh).parse()?,
@@ -53,7 +48,8 @@ pub fn new_plan(args: &HostStartArgs, token: Option<&Token>) -> Result<Plan> {
 pub fn changed_plan(plan: &Plan, args: &HostStartArgs, token: Option<&Token>) -> Result<Plan> {
     let (cluster, host) = plan.host_cluster()?;
     ensure_same("name", &cluster.name, args.cluster.as_ref())?;
-    ensure_same("name", cluster.name.as_str(), token.map(|token| token.cluster.as_str()))?;
+    let foreign = token.filter(|token| !token.is_for(cluster.name.as_str()));
+    ensure_same("name", cluster.name.as_str(), foreign.map(|token| token.cluster.as_str()))?;
     ensure_same("mesh", &plan.mesh, args.mesh.as_ref())?;
     ensure_same("mesh", plan.mesh.as_str(), token.map(|token| token.mesh.as_str()))?;
     ensure_same("region", &cluster.region, args.region.as_ref())?;

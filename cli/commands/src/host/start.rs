@@ -1,10 +1,9 @@
 //! `isthmus host start`: creates this machine's cluster or changes it, and makes sure that it runs.
 
-use std::{io::Read, os::unix::fs::MetadataExt, time::Duration};
+use std::{os::unix::fs::MetadataExt, time::Duration};
 
 use anyhow::{Context, Result, bail};
 use isthmus_args::HostStartArgs;
-use isthmus_base::membership::Token;
 use isthmus_localmesh::{
     command_socket::{MeshCommand, send_command},
     mesh::wait_for_free_addresses,
@@ -16,16 +15,14 @@ use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
 use super::{membership, service::Service, settings};
-use crate::shutdown::ShutdownSignal;
+use crate::{shutdown::ShutdownSignal, tokens};
 
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Twice the length of the longest token.
-const MAX_INPUT_BYTES: u64 = 128 * 1024;
 
 /// Runs `isthmus host start`.
 pub async fn run(state: &StateDir, args: &HostStartArgs) -> Result<()> {
-    let token = args.join.as_deref().map(read_token).transpose()?;
+    let token = args.join.as_deref().map(tokens::read).transpose()?;
     let token = token.as_ref();
     let service = Service::detect(state);
     service.check()?;
@@ -42,24 +39,19 @@ pub async fn run(state: &StateDir, args: &HostStartArgs) -> Result<()> {
         membership::create(state, &plan, token, &mut stop).await?;
     }
     let plan = state.host_plan()?;
-    let (cluster, host) = plan.host_cluster()?;
+    let (cluster, _) = plan.host_cluster()?;
     service.start(state).context("the cluster is a member, but does not run; repeat `isthmus host start`")?;
-    if token.is_some_and(|token| Some(&token.id) != host.token_id.as_ref()) {
-        membership::enter(cluster, token).await?;
-    }
+    let ready = async {
+        if token.is_some() {
+            membership::enter(cluster, token).await?;
+        }
+        wait_until_ready(state, service).await
+    };
     tokio::select! {
-        ready = wait_until_ready(state, service) => ready?,
+        ready = ready => ready?,
         () = stop.received() => bail!("interrupted; the cluster keeps starting, as `isthmus status` shows"),
     }
     print(state, &plan, service, args.output)
-}
-
-fn read_token(argument: &str) -> Result<Token> {
-    let text = match argument {
-        "-" => std::io::read_to_string(std::io::stdin().take(MAX_INPUT_BYTES)).context("cannot read the token")?,
-        token => token.to_owned(),
-    };
-    Ok(Token::parse(text.trim_start_matches('\u{feff}'))?)
 }
 
 /// Stops the cluster and stores the plan, if that differs from the stored one.
