@@ -25,6 +25,7 @@ from stories import (
     dashboard,
     exposure,
     faults,
+    fleet,
     forged_tokens,
     forward_proxy,
     gitops,
@@ -72,6 +73,8 @@ AMBIENT: list[Callable[[Mesh], None]] = [
 ]
 WITH_TWO_CLUSTERS = [install.install, install.join, *AMBIENT]
 STORIES: list[Callable[[Mesh], None]] = [
+    fleet.fleet,
+    fleet.fleet_first_lost,
     install.install,
     install.join,
     install.bookinfo,
