@@ -5,7 +5,9 @@ use isthmus_core::{
     name::{ClusterName, MeshDomain},
     statement::Content,
 };
-use isthmus_wire::federation::{SignedStatement, WatchRequest, member_client::MemberClient, watch_event::Event};
+use isthmus_wire::federation::{
+    SignedStatement, Snapshot, WatchRequest, member_client::MemberClient, watch_event::Event,
+};
 use tonic::{Status, transport::Channel};
 
 use crate::remote_clusters::{extend, verify};
@@ -26,14 +28,14 @@ pub struct OwnStatements {
 
 impl OwnStatements {
     /// Asks the local member for them. It answers once it has caught up with the other members.
-    pub(super) async fn fetch(self, channel: Channel) -> Result<Vec<SignedStatement>, Status> {
+    pub(super) async fn fetch(self, channel: Channel) -> Result<Snapshot, Status> {
         let mut client = MemberClient::new(channel).max_decoding_message_size(MAX_SNAPSHOT_SIZE);
         let mut events =
             client.watch(WatchRequest { own_statements: true, ..WatchRequest::default() }).await?.into_inner();
         while let Some(event) = events.message().await? {
             if let Some(Event::Snapshot(mut snapshot)) = event.event {
                 snapshot.statements.retain(|statement| statement.cluster == self.cluster.as_str());
-                return Ok(snapshot.statements);
+                return Ok(snapshot);
             }
         }
         Err(Status::unavailable("the member has ended the watch before its snapshot"))

@@ -17,7 +17,7 @@ use isthmus_runtime::{
     grpc,
 };
 use isthmus_wire::federation::{
-    PublishResponse, SignedStatement, member_client::MemberClient, publish_response::Outcome,
+    PublishResponse, SignedStatement, Snapshot, member_client::MemberClient, publish_response::Outcome,
 };
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -96,12 +96,12 @@ struct Session {
     /// True once the member has responded, and so has said whether it keeps extensions.
     has_responded: bool,
     /// The request for this cluster's statements, until they are adopted.
-    adoption: Option<BoxFuture<'static, Result<Vec<SignedStatement>, Status>>>,
+    adoption: Option<BoxFuture<'static, Result<Snapshot, Status>>>,
 }
 
 /// What a session receives from the member.
 enum Received {
-    OwnStatements(Vec<SignedStatement>),
+    OwnStatements(Snapshot),
     Response(PublishResponse),
 }
 
@@ -159,7 +159,7 @@ impl PublishStream {
                 },
                 received = receive(&mut session) => match received {
                     Ok(Some(Received::OwnStatements(held))) => {
-                        if !self.reconciler.adopt(self.publisher.own_statements().to_adopt(&held)).await {
+                        if !self.reconciler.adopt(self.publisher.own_statements().to_adopt(&held.statements)).await {
                             return;
                         }
                         self.finish_adoption(&held, &mut role, &mut session);
@@ -216,12 +216,13 @@ impl PublishStream {
     }
 
     /// Takes the contents with what was adopted, and makes sure that they replace all that the member holds.
-    fn finish_adoption(&mut self, held: &[SignedStatement], role: &mut ActiveRole, session: &mut Option<Session>) {
+    fn finish_adoption(&mut self, held: &Snapshot, role: &mut ActiveRole, session: &mut Option<Session>) {
         self.publish();
         let versions: BTreeMap<_, _> =
-            held.iter().map(|statement| (statement.key.clone(), version_of(statement))).collect();
+            held.statements.iter().map(|statement| (statement.key.clone(), version_of(statement))).collect();
         self.observe_versions(PublishedVersions::All(versions), role, session);
-        self.publisher.supersede(held);
+        self.publisher.supersede(&held.statements);
+        self.publisher.keep_settled(held);
         if let Some(session) = session {
             session.adoption = None;
             session.last_sent = 0;

@@ -8,7 +8,10 @@
 //! Only the active replica of control publishes. A standby follows the epochs under the cluster's name, so that it
 //! starts above them when it becomes active.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use isthmus_core::{
     changed_keys::is_same,
@@ -22,7 +25,7 @@ use isthmus_core::{
     },
 };
 use isthmus_wire::{
-    federation::{PublishResponse, SignedStatement, publish_response::Outcome},
+    federation::{PublishResponse, SignedStatement, Snapshot, publish_response::Outcome},
     signing::FederationKey,
 };
 
@@ -235,13 +238,12 @@ impl Publisher {
                 self.contents.as_ref().is_some_and(|contents| !contents.contains_key(key)) && key != EPOCH_KEY;
             let member_has_it = member_versions.get(key).is_some_and(|version| *version >= version_of(statement));
             (!member_has_it && (!is_deleted || member_versions.contains_key(key)))
-                .then(|| (statement.number, key.clone()))
+                .then(|| (version_of(statement), key.clone()))
         };
         let missing: BTreeMap<_, _> = self.signed.iter().filter_map(if_missing).collect();
-        self.pending.extend(missing.clone());
-        let is_of_older_epoch =
-            |key: &String| self.signed.get(key).is_some_and(|signed| signed.epoch < self.version.epoch);
-        if missing.values().any(is_of_older_epoch) {
+        let current = missing.iter().filter(|(version, _)| version.epoch == self.version.epoch);
+        self.pending.extend(current.map(|(version, key)| (version.number, key.clone())));
+        if missing.keys().any(|version| version.epoch < self.version.epoch) {
             // The member accepts no statement of an older epoch. The others are signed again too, to keep their order.
             let contents = self.contents.clone().unwrap_or_default();
             self.enqueue_keys(&contents, missing.values().filter(|key| *key != EPOCH_KEY));
@@ -262,6 +264,21 @@ impl Publisher {
         let highest = held.iter().filter(|held| !is_replaced(held)).map(|held| held.epoch).max();
         if let Some(epoch) = highest.filter(|_| self.active) {
             self.start_epoch_above(epoch);
+        }
+    }
+
+    /// Takes over the exports and summaries of earlier epochs that the federation has settled, in place of equal ones that
+    /// wait to be sent. They stay valid, because this epoch lists their keys. So a restart costs the mesh a few statements.
+    pub fn keep_settled(&mut self, held: &Snapshot) {
+        let settled: BTreeSet<_> = held.settled_keys.iter().filter(|key| service_of_key(key).is_some()).collect();
+        for old in held.statements.iter().filter(|old| old.epoch < self.version.epoch && settled.contains(&old.key)) {
+            let Some(new) = self.signed.get_mut(&old.key) else { continue };
+            if new.content == old.content
+                && new.extension == old.extension
+                && self.pending.remove(&new.number).is_some()
+            {
+                new.clone_from(old);
+            }
         }
     }
 
@@ -341,7 +358,8 @@ impl Publisher {
     }
 
     fn remove_pending(&mut self, key: &str) {
-        if let Some(statement) = self.signed.get(key) {
+        // A statement of an earlier run is never pending, but may have the number of one that is.
+        if let Some(statement) = self.signed.get(key).filter(|statement| statement.epoch == self.version.epoch) {
             self.pending.remove(&statement.number);
         }
         self.rejected.remove(key);

@@ -5,7 +5,7 @@
 
 use std::{sync::atomic::Ordering, time::Duration};
 
-use isthmus_wire::federation::{Snapshot, WatchEvent, watch_event::Event};
+use isthmus_wire::federation::{SignedStatement, Snapshot, WatchEvent, watch_event::Event};
 use tokio::time::{Instant, sleep};
 
 use super::Member;
@@ -26,11 +26,24 @@ impl Member {
         }
         let own = self.store.by_version(self.cluster());
         let in_force = own.iter().filter(|(_, statement)| !statement.is_deletion);
-        let statements = in_force.filter_map(|(_, statement)| statement.decode()).collect();
+        let statements: Vec<_> = in_force.filter_map(|(_, statement)| statement.decode()).collect();
+        let settled_keys = self.settled_keys(&statements);
         WatchEvent {
-            event: Some(Event::Snapshot(Snapshot { statements, ..Snapshot::default() })),
+            event: Some(Event::Snapshot(Snapshot { statements, settled_keys, ..Snapshot::default() })),
             ..WatchEvent::default()
         }
+    }
+
+    /// Returns the keys of the statements that a restarted control need not publish again.
+    fn settled_keys(&self, statements: &[SignedStatement]) -> Vec<String> {
+        // A member that has not answered may have a later version, which only a new signature would replace.
+        let has_answered = |peer: &str| self.sessions.repairs(peer) && self.has_compared_with(peer);
+        if !self.store.clusters().iter().all(|cluster| cluster == self.cluster() || has_answered(cluster)) {
+            return vec![];
+        }
+        let is_logged =
+            |statement: &&SignedStatement| self.with_state(|state| state.contains(statement)).unwrap_or(false);
+        statements.iter().filter(is_logged).map(|statement| statement.key.clone()).collect()
     }
 
     async fn wait_for_own_statements(&self) {

@@ -112,7 +112,7 @@ impl Missed {
             Self::Snapshot(Frozen { revision, history, members, statements }) => {
                 let in_force = statements.values().flatten().filter(|statement| !statement.is_deletion);
                 let statements = in_force.filter_map(|statement| statement.decode()).collect();
-                let snapshot = Snapshot { statements, members, more: false };
+                let snapshot = Snapshot { statements, members, ..Snapshot::default() };
                 vec![WatchEvent { revision, history, event: Some(Event::Snapshot(snapshot)) }]
             }
         }
@@ -152,11 +152,11 @@ impl Frozen {
     /// its own keys with those in the snapshot, so it gets no deletion of its own.
     pub(crate) fn into_parts(self, local_cluster: String) -> impl Iterator<Item = WatchEvent> + Send {
         let Self { revision, history, members, statements } = self;
-        let first = Snapshot { statements: vec![], members, more: true };
+        let first = Snapshot { members, more: true, ..Snapshot::default() };
         let clusters = statements.into_iter().map(move |(cluster, statements)| {
             let needed = statements.iter().filter(|statement| !statement.is_deletion || cluster != local_cluster);
             let statements = needed.filter_map(|statement| statement.decode()).collect();
-            Snapshot { statements, members: vec![], more: true }
+            Snapshot { statements, more: true, ..Snapshot::default() }
         });
         once(first).chain(clusters).chain([Snapshot::default()]).map(move |part| WatchEvent {
             // A watcher whose stream breaks between two parts must not resume.

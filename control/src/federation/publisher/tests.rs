@@ -314,3 +314,27 @@ fn a_publisher_that_has_chosen_the_epoch_of_its_predecessor_starts_a_higher_one(
     publisher.supersede(&outbox(&predecessor));
     assert_eq!(publisher.epoch(), 2);
 }
+
+#[test]
+fn a_restart_publishes_only_the_exports_that_have_changed_or_are_not_settled() {
+    let exports = |all: &[(&str, u32)]| {
+        contents(all.iter().map(|(name, capacity)| {
+            let json = format!(r#"{{"kind":"export","service":"shop/{name}","ports":[],"capacity":{capacity}}}"#);
+            serde_json::from_str::<Content>(&json).unwrap()
+        }))
+    };
+    let mut first = publisher(0);
+    first.publish(exports(&[("b", 1), ("c", 1), ("d", 1), ("e", 1)]));
+    let settled_keys = ["b", "c", "e"].map(|name| format!("export/shop/{name}")).into();
+    let held = Snapshot { statements: outbox(&first), settled_keys, ..Snapshot::default() };
+    let mut second = publisher(1);
+    let waiting = |publisher: &Publisher| keys(&outbox(publisher)).join(" ").replace("export/shop/", "");
+    second.publish(exports(&[("a", 1), ("b", 1), ("c", 2), ("d", 1), ("e", 1)]));
+    second.keep_settled(&held);
+    assert_eq!(waiting(&second), "epoch a c d");
+    second.publish(exports(&[("a", 1), ("b", 2), ("c", 2), ("d", 1), ("e", 1)]));
+    assert_eq!(waiting(&second), "epoch a c d b", "the old number of b is that of a");
+    second.resync(&BTreeMap::new());
+    assert_eq!(waiting(&second), "epoch a b c d e");
+    assert!(outbox(&second).iter().all(|statement| statement.epoch == 2));
+}

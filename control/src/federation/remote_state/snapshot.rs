@@ -25,7 +25,7 @@ impl RemoteState {
     }
 
     pub(super) fn apply_snapshot(&mut self, snapshot: Snapshot, metrics: &Metrics) -> ApplyEffect {
-        let Snapshot { members, mut statements, more } = snapshot;
+        let Snapshot { members, mut statements, more, .. } = snapshot;
         let mut arriving = self.arriving.take().unwrap_or_else(|| self.begin_snapshot(members));
         if let Arriving::Applied(own) = &mut arriving {
             own.extend(statements.extract_if(.., |statement| statement.cluster == self.local_cluster.as_str()));

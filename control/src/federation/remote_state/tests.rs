@@ -60,7 +60,7 @@ fn event(event: Event) -> [WatchEvent; 1] {
 
 fn snapshot(clusters: &[&Cluster], statements: Vec<SignedStatement>) -> [WatchEvent; 1] {
     let members = clusters.iter().map(|cluster| cluster.record()).collect();
-    event(Event::Snapshot(Snapshot { statements, members, more: false }))
+    event(Event::Snapshot(Snapshot { statements, members, ..Snapshot::default() }))
 }
 
 fn remote_state() -> RemoteState {
@@ -302,7 +302,9 @@ fn the_state_of_an_earlier_release_is_used_until_a_snapshot_completes_it() {
 #[test]
 fn a_snapshot_in_parts_counts_once_it_is_complete_and_may_bring_a_new_key() {
     let [east, west, reinstalled] = ["east", "west", "west"].map(Cluster::new);
-    let part = |members, statements, more| event(Event::Snapshot(Snapshot { members, statements, more }));
+    let part = |members, statements, more| {
+        event(Event::Snapshot(Snapshot { members, statements, more, ..Snapshot::default() }))
+    };
     let mut state = remote_state();
     for (cluster, number) in [(&west, 90), (&reinstalled, 1)] {
         state.abandon_snapshot();
