@@ -14,7 +14,8 @@
 //!
 //! `--baseline BINARY` measures a second build of Isthmus in the same rounds, to see what a change costs.
 //!
-//! The example `feed` measures something else: control and a sidecar in a mesh with many services.
+//! The example `feed` measures something else: control and a sidecar in a mesh with many services. The example `fleet`
+//! measures a cluster in a mesh with many clusters.
 //!
 //! | module, from the bottom up | purpose |
 //! | --- | --- |

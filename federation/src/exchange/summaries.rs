@@ -35,7 +35,7 @@ pub struct Summaries {
 impl Summaries {
     /// Stores a verified summary that the member of `from` delivered. A relayed one needs a higher version. One from its
     /// own cluster always counts, because the clock there may have been set back.
-    pub(crate) fn insert(&self, from: &str, summary: SignedSummary) {
+    pub fn insert(&self, from: &str, summary: SignedSummary) {
         self.latest.send_if_modified(|latest| {
             let is_newer = latest.get(&summary.cluster).is_none_or(|(known, _)| known.version < summary.version);
             let counts = is_newer || from == summary.cluster;
@@ -56,7 +56,7 @@ impl Summaries {
     }
 
     /// Adds a part, and returns the summary if it is complete. A gap or too many bytes discard the summary.
-    pub(crate) fn assemble(&self, from: &str, part: &SummaryPart) -> Option<SignedSummary> {
+    pub fn assemble(&self, from: &str, part: &SummaryPart) -> Option<SignedSummary> {
         let mut incoming = self.incoming.lock();
         let mut bytes = incoming.remove(from).filter(|_| part.offset > 0).unwrap_or_default();
         if part.offset != bytes.len() as u64 || bytes.len() + part.data.len() > MAX_ENCODED_SIZE {
