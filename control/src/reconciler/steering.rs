@@ -148,15 +148,14 @@ impl Reconciler {
         self.committed_among(&self.publisher_status.published_operations)
     }
 
-    /// Returns what the member has accepted, up to the last version that it reports as committed.
+    /// Returns what the member has accepted, up to the last version that another cluster has stored too.
     fn committed_among<T: Clone>(&self, accepted: &[(T, Version)]) -> Vec<T> {
         let status = &self.federation_status;
-        // A single voter commits by itself. Nothing is replicated while it reaches none of the other clusters.
-        let has_others = self.remote_clusters.as_ref().is_some_and(|remote| !remote.memberships.is_empty());
-        if has_others && status.sessions.is_empty() {
-            return vec![];
-        }
-        let committed = Version { epoch: status.committed_epoch, number: status.committed_number };
+        // A single voter commits by itself, which replicates nothing. Members before 0.4.0 do not tell the two apart.
+        let committed = match status.replicated_epoch {
+            Some(epoch) => Version { epoch, number: status.replicated_number },
+            None => Version { epoch: status.committed_epoch, number: status.committed_number },
+        };
         accepted.iter().filter(|(_, version)| *version <= committed).map(|(item, _)| item.clone()).collect()
     }
 
