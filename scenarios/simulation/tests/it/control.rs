@@ -1,0 +1,203 @@
+//! The part of control that takes part in the federation: the reconciler, and its two streams to the member.
+
+use std::{collections::BTreeSet, path::Path, sync::Arc, time::Duration};
+
+use base64::{Engine, engine::general_purpose::STANDARD};
+use futures_util::FutureExt;
+use isthmus_config::compile::LocalCluster;
+use isthmus_control::{
+    federation::{
+        exchange::Exchange,
+        publish_stream::{self, PublishStream},
+        publisher::Publisher,
+        remote_state::{self, RemoteState},
+        watch_stream::WatchStream,
+    },
+    metrics::Metrics,
+    objects::{self, SourceSnapshot},
+    reconciler::{Handle, Input, LocalSettings, Outputs, QUEUE_CAPACITY, Reconciler, StateFiles},
+};
+use isthmus_core::{name::SpiffeId, statement::GatewayAddresses};
+use isthmus_kubernetes::leader::LeaderStatus;
+use isthmus_runtime::{
+    disk::StateFile, drain::Drain, grpc, identity::Identity, readiness::Readiness, tls::AllowedPeers,
+};
+use isthmus_wire::{federation::LocalRoots, signing::FederationKey};
+use tokio::sync::{mpsc, watch};
+
+use crate::{authority::MESH, bug::Bug, network::Addresses, process::Process};
+
+/// What control starts with.
+pub struct Setup<'a> {
+    pub cluster: &'a str,
+    pub state_dir: &'a Path,
+    pub addresses: Addresses,
+    pub identity: Identity,
+    pub key: FederationKey,
+    pub bug: Option<Bug>,
+}
+
+pub struct Control {
+    pub process: Process,
+    pub reconciler: Handle,
+    pub identity: Identity,
+    files: Vec<StateFile>,
+}
+
+impl Control {
+    pub fn start(setup: Setup<'_>) -> Self {
+        let process = Process::new(setup.cluster);
+        let identity = setup.identity.clone();
+        let files = state_files(setup.state_dir);
+        let awaited = vec![files.failover.clone(), files.address_indexes.clone()];
+        let reconciler = process.enter(|| start_tasks(setup, files));
+        Self { process, reconciler, identity, files: awaited }
+    }
+
+    pub fn tick(&self) {
+        self.process.tick();
+        // Threads write these files in real time, and no virtual time may pass meanwhile.
+        while self.files.iter().any(|file| file.attempted().now_or_never().is_none()) {
+            std::thread::yield_now();
+        }
+    }
+
+    /// Replaces the objects by these services of the namespace `shop`, and their exports.
+    pub fn export(&self, services: &BTreeSet<String>) {
+        let parse = |name: &String| {
+            let metadata = format!("metadata: {{name: {name}, namespace: shop}}");
+            let text = format!(
+                "{{apiVersion: v1, kind: Service, {metadata}, spec: {{selector: {{app: a}}, ports: [{{port: 80}}]}}}}\n---\n\
+                 {{apiVersion: multicluster.x-k8s.io/v1alpha1, kind: ServiceExport, {metadata}}}"
+            );
+            (name.clone(), Arc::new(objects::parse(name, &text).unwrap()))
+        };
+        let objects = Arc::new(services.iter().map(parse).collect());
+        self.send(Input::Sources(SourceSnapshot { loaded: true, objects, ..SourceSnapshot::default() }));
+    }
+
+    pub fn publish_roots(&self) {
+        self.send(Input::CaRoots(encoded_roots(&self.identity)));
+    }
+
+    fn send(&self, input: Input) {
+        let reconciler = self.reconciler.clone();
+        self.process.spawn(async move { reconciler.send(input).await });
+    }
+}
+
+fn encoded_roots(identity: &Identity) -> Vec<String> {
+    identity.local_roots().iter().map(|root| STANDARD.encode(root)).collect()
+}
+
+fn state_files(directory: &Path) -> StateFiles {
+    let file = |name: &str| StateFile::new(directory.join(name), "the state of control");
+    StateFiles {
+        registrations: file("registrations.json"),
+        health: file("decisions.json"),
+        address_indexes: file("indexes.json"),
+        gone_services: file("gone-services.json"),
+        failover: file("failover.json"),
+        known_addresses: file("known-addresses.json"),
+        export_times: file("export-times.json"),
+        rollouts: file("rollouts.json"),
+    }
+}
+
+fn settings(setup: &Setup<'_>) -> LocalSettings {
+    let core = LocalCluster {
+        mesh: MESH.parse().unwrap(),
+        cluster: setup.cluster.parse().unwrap(),
+        region: "here".into(),
+        zones: vec!["zone".into()],
+        nodes: Default::default(),
+        gateways: vec![],
+        advertised_gateways: GatewayAddresses::udp_and_tcp(vec![setup.addresses.gateway.to_string()]),
+        federation_member: None,
+        roots: encoded_roots(&setup.identity),
+        revocation_lists: vec![],
+        commit: String::new(),
+        mesh_config: Default::default(),
+        istio: None,
+    };
+    LocalSettings { core, dns_for: None }
+}
+
+/// Connects the tasks as `control::run` does.
+fn start_tasks(setup: Setup<'_>, files: StateFiles) -> Handle {
+    let settings = settings(&setup);
+    let metrics = Metrics::new(&prometheus::Registry::new()).unwrap();
+    let (input_sender, inputs) = mpsc::channel(QUEUE_CAPACITY);
+    let (versions_sender, published_versions) = mpsc::channel(QUEUE_CAPACITY);
+    let outputs = Outputs {
+        snapshots: Default::default(),
+        contents: Default::default(),
+        heartbeat: Default::default(),
+        compiled: Default::default(),
+        active_state: Default::default(),
+        ready: Readiness::new().require("model"),
+    };
+    let handle = Handle::new(input_sender, outputs.snapshots.subscribe());
+    let member = SpiffeId::system(setup.identity.spiffe().trust_domain(), "federation").unwrap();
+    let channel = grpc::channel(&setup.identity, setup.addresses.member, AllowedPeers::only(member));
+    let exchange = Exchange::new(channel.clone());
+
+    let file = StateFile::new(setup.state_dir.join("epoch.json"), "the epoch");
+    let saved = publish_stream::load_epoch(file.path()).unwrap();
+    let publisher = Publisher::new(settings.mesh.clone(), settings.cluster.clone(), setup.key, saved.epoch);
+    let (remote_files, heard) = remote_state::StateFiles::open(setup.state_dir.join("heard.json")).unwrap();
+    let watch_stream = WatchStream {
+        state: RemoteState::new(settings.mesh.clone(), settings.cluster.clone(), heard, &metrics),
+        files: remote_files,
+        channel: channel.clone(),
+        published_versions: versions_sender,
+        own_statements: publisher.own_statements(),
+        exchange: exchange.clone(),
+        reconciler: handle.clone(),
+        metrics: metrics.clone(),
+    };
+    let publish_stream = PublishStream {
+        publisher,
+        file,
+        saved,
+        leader_status: watch::channel(LeaderStatus::Leader).1,
+        channel,
+        contents: outputs.contents.subscribe(),
+        heartbeat: outputs.heartbeat.subscribe(),
+        published_versions,
+        exchange: exchange.clone(),
+        reconciler: handle.clone(),
+        metrics: metrics.clone(),
+    };
+    let reconciler = Reconciler::open(settings, files, outputs, metrics).unwrap();
+    tokio::spawn(reconciler.run(with_bug(inputs, setup.bug), Drain::new()));
+    tokio::spawn(watch_stream.run(Drain::new()));
+    tokio::spawn(publish_stream.run(Drain::new()));
+    tokio::spawn(send_roots(exchange, setup.identity));
+    handle
+}
+
+async fn send_roots(exchange: Exchange, identity: Identity) {
+    loop {
+        let roots = identity.local_roots().iter().map(|root| root.to_vec()).collect();
+        let _ = exchange.client().sync_trust(LocalRoots { roots }).await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+}
+
+/// Returns the inputs as a reconciler with this bug sees them.
+fn with_bug(mut inputs: mpsc::Receiver<Input>, bug: Option<Bug>) -> mpsc::Receiver<Input> {
+    let Some(bug) = bug else { return inputs };
+    let (sender, changed) = mpsc::channel(QUEUE_CAPACITY);
+    tokio::spawn(async move {
+        while let Some(mut input) = inputs.recv().await {
+            match (&mut input, bug) {
+                (Input::OwnStatements(published, _), Bug::NothingAdopted) => published.clear(),
+                (Input::CaRoots(_), Bug::RootsNotPublished) => continue,
+                _ => {}
+            }
+            let _ = sender.send(input).await;
+        }
+    });
+    changed
+}

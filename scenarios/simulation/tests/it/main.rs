@@ -1,0 +1,103 @@
+//! A seeded simulation of a mesh's administration, in virtual time.
+//!
+//! Each cluster runs the real federation member, with its sessions, TLS and files, and the real reconciler of control with
+//! its two streams to that member. Each [`process`] has a paused clock, and one thread advances all of them in turn. The
+//! [`network`] and the certificate [`authority`] are simulated.
+//!
+//! The seed chooses [`steps`]: faults, changes, and disasters that an [`administrator`] mends as the manual says. Then all
+//! faults end, and the [`invariants`] must hold. A seed fixes these choices, but not keys or the order of tasks, so a
+//! failure may need several runs. The simulation in `federation` repeats exactly, and covers Raft and the disk.
+//!
+//! ```text
+//! ISTHMUS_SEEDS=200 cargo test -p isthmus-simulation every_seed
+//! ISTHMUS_SEED=17 RUST_LOG=isthmus=info cargo test -p isthmus-simulation every_seed
+//! ```
+
+#![allow(
+    clippy::expect_used,
+    clippy::indexing_slicing,
+    clippy::panic,
+    clippy::unwrap_used,
+    reason = "a test that fails says so by a panic"
+)]
+
+mod administrator;
+mod authority;
+mod bug;
+mod cluster;
+mod control;
+mod invariants;
+mod mesh;
+mod network;
+mod process;
+mod steps;
+
+use tracing_subscriber::EnvFilter;
+
+use crate::{
+    bug::Bug,
+    invariants::{Invariant, Outcome},
+    mesh::Mesh,
+    steps::Step,
+};
+
+/// The number of seeds in a default run. The nightly workflow tries more.
+const SEEDS: u64 = 2;
+const STEPS: usize = 30;
+
+fn env_number(name: &str) -> Option<u64> {
+    std::env::var(name).ok().map(|value| value.parse().unwrap_or_else(|_| panic!("{name} is not a number: {value}")))
+}
+
+fn run(seed: u64) -> Outcome {
+    let mut mesh = Mesh::new(seed, None);
+    mesh.found(2 + seed as usize % 3)?;
+    for _ in 0..STEPS {
+        let step = Step::random(&mut mesh.random);
+        let at = mesh.pick(&mesh.active());
+        mesh.take(step, at)?;
+    }
+    mesh.settle()
+}
+
+#[test]
+fn every_invariant_holds_for_every_seed() {
+    let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("off"));
+    tracing_subscriber::fmt().with_env_filter(filter).without_time().with_ansi(false).with_test_writer().init();
+    let seeds = env_number("ISTHMUS_SEED").map_or(0..env_number("ISTHMUS_SEEDS").unwrap_or(SEEDS), |one| one..one + 1);
+    for seed in seeds {
+        if let Err(violation) = run(seed) {
+            panic!(
+                "seed {seed}: {:?} is violated: {}\nreplay: ISTHMUS_SEED={seed} cargo test -p isthmus-simulation every_seed",
+                violation.invariant, violation.reason
+            );
+        }
+    }
+}
+
+/// Asserts that steps in the second of two clusters violate an invariant with a bug, and none without it.
+fn assert_detected(bug: Bug, steps: &[Step], invariant: Invariant) {
+    let violation = |bug| {
+        let mut mesh = Mesh::new(0, bug);
+        mesh.found(2).unwrap();
+        steps.iter().try_for_each(|step| mesh.take(*step, 1)).and_then(|()| mesh.settle())
+    };
+    violation(None).unwrap();
+    assert_eq!(violation(Some(bug)).unwrap_err().invariant, invariant);
+}
+
+#[test]
+fn a_control_that_adopts_nothing_loses_an_acknowledged_operation() {
+    let steps = [Step::StartOperation, Step::LoseControlFiles];
+    assert_detected(Bug::NothingAdopted, &steps, Invariant::NothingAcknowledgedIsLost);
+}
+
+#[test]
+fn a_root_that_is_not_published_keeps_members_from_agreeing() {
+    assert_detected(Bug::RootsNotPublished, &[Step::RotateRoot], Invariant::MembersAgree);
+}
+
+#[test]
+fn a_member_that_forgets_an_ejection_lets_the_cluster_return() {
+    assert_detected(Bug::EjectionForgotten, &[Step::Eject], Invariant::NothingEjectedReturns);
+}
