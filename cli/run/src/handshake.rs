@@ -1,4 +1,4 @@
-//! The request that the relay gets as its argument, and the one line that it prints in reply. Both are JSON.
+//! The task that the relay gets as its argument, and the one line that it prints in reply. Both are JSON.
 
 use std::path::PathBuf;
 
@@ -8,9 +8,23 @@ use isthmus_localmesh::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::namespace::NamespacePaths;
+use crate::{namespace::NamespacePaths, processes::Descendants};
 
 #[derive(Serialize, Deserialize)]
+pub(crate) enum Task {
+    Serve(Request),
+    End(Orphan),
+}
+
+/// A program whose relay was killed.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Orphan {
+    pub(crate) name: String,
+    pub(crate) pid: i32,
+    pub(crate) descendants: Descendants,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Request {
     pub(crate) state_dir: PathBuf,
     pub(crate) lease: LeaseRequest,

@@ -21,7 +21,7 @@ use isthmus_output::stderr;
 
 use crate::{
     environment,
-    handshake::{Reply, Request},
+    handshake::{Reply, Request, Task},
 };
 
 /// The exit codes of shells for a program that is missing, and for a program that cannot be executed.
@@ -114,7 +114,7 @@ fn start_relay(request: &Request) -> Result<Reply> {
     let mut shell = Command::new("/bin/sh")
         .args(["-c", r#""$0" run-relay "$1" &"#])
         .arg(std::env::current_exe().context("cannot find the path of this program")?)
-        .arg(serde_json::to_string(request)?)
+        .arg(serde_json::to_string(&Task::Serve(request.clone()))?)
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .spawn()

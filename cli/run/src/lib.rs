@@ -13,6 +13,7 @@
 //! | `outbound` | the program's connections, datagrams and DNS queries |
 //! | `environment` | the program's variables |
 //! | `processes` | ends what the program has started |
+//! | `watchdog` | ends the program if the relay is killed |
 
 mod environment;
 mod handshake;
@@ -22,5 +23,6 @@ mod namespace;
 mod outbound;
 mod processes;
 mod relay;
+mod watchdog;
 
 pub use self::{launch::launch, relay::relay};

@@ -146,6 +146,10 @@ impl NamespacePaths {
         std::env::set_current_dir(directory)
     }
 
+    pub(crate) fn open_network(&self) -> io::Result<File> {
+        File::open(&self.network)
+    }
+
     pub(crate) fn network_id(&self) -> io::Result<PathBuf> {
         fs::read_link(&self.network)
     }

@@ -3,6 +3,7 @@
 use std::{fs, io, os::fd::OwnedFd, path::PathBuf, time::Duration};
 
 use rustix::process::{Pid, PidfdFlags, Signal, kill_process, pidfd_open, pidfd_send_signal};
+use serde::{Deserialize, Serialize};
 use tokio::{
     io::{Interest, unix::AsyncFd},
     time::{Instant, sleep, timeout},
@@ -36,14 +37,21 @@ impl Program {
     }
 }
 
-/// What all processes that the program has started have in common, even daemons that have left its session.
-pub(crate) enum Descendants {
+/// The marks of the processes that the program has started, even of daemons that have left its session. One mark is
+/// enough, because a process may clear its environment, or create a network namespace as a sandbox does.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Descendants {
     /// The target of their link `/proc/PID/ns/net`.
-    InNetwork(PathBuf),
-    WithVariable(Variable),
+    network: Option<PathBuf>,
+    /// An entry of their environment.
+    variable: String,
 }
 
 impl Descendants {
+    pub(crate) fn new(network: Option<PathBuf>, (name, value): Variable) -> Self {
+        Self { network, variable: format!("{name}={value}") }
+    }
+
     pub(crate) async fn end(&self) {
         let started = Instant::now();
         let mut remaining = self.find();
@@ -65,14 +73,9 @@ impl Descendants {
     }
 
     fn contains(&self, pid: i32) -> bool {
-        match self {
-            Self::InNetwork(id) => fs::read_link(format!("/proc/{pid}/ns/net")).is_ok_and(|link| link == *id),
-            Self::WithVariable((name, value)) => {
-                let wanted = format!("{name}={value}");
-                let variables = fs::read(format!("/proc/{pid}/environ"));
-                variables.is_ok_and(|all| all.split(|byte| *byte == 0).any(|variable| variable == wanted.as_bytes()))
-            }
-        }
+        let is_in = |id: &PathBuf| fs::read_link(format!("/proc/{pid}/ns/net")).is_ok_and(|link| link == *id);
+        let has_variable = |all: Vec<u8>| all.split(|byte| *byte == 0).any(|entry| entry == self.variable.as_bytes());
+        self.network.as_ref().is_some_and(is_in) || fs::read(format!("/proc/{pid}/environ")).is_ok_and(has_variable)
     }
 }
 

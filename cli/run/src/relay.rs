@@ -9,11 +9,12 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::{
     environment,
-    handshake::{Reply, Request},
+    handshake::{Orphan, Reply, Request, Task},
     inbound,
-    namespace::{Capture, Namespace, ProgramNetwork},
+    namespace::{Capture, Namespace, NamespacePaths, ProgramNetwork},
     outbound::Outbound,
     processes::{Descendants, Program},
+    watchdog::{self, Watchdog},
 };
 
 /// The time in which the last bytes of an ended program must reach their destinations.
@@ -24,7 +25,14 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 /// # Errors
 /// Fails if the request is invalid. All later errors are sent as the reply.
 pub fn relay(request: &str) -> Result<()> {
-    let request: Request = serde_json::from_str(request).context("only `isthmus run` starts the relay")?;
+    let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let request = match serde_json::from_str::<Task>(request).context("only `isthmus run` starts the relay")? {
+        Task::Serve(request) => request,
+        Task::End(orphan) => {
+            runtime()?.block_on(watchdog::end(&orphan));
+            return Ok(());
+        }
+    };
     // In a session of its own, the relay gets none of the signals of the program's terminal.
     let _ = rustix::process::setsid();
     isthmus_runtime::open_files::raise_limit();
@@ -32,8 +40,7 @@ pub fn relay(request: &str) -> Result<()> {
         Ok(namespace) => namespace,
         Err(error) => return reply(&Reply::NoNamespaces(format!("{error:#}"))),
     };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(serve(&request, namespace)).or_else(|error| reply(&Reply::Failed(format!("{error:#}"))))
+    runtime()?.block_on(serve(&request, namespace)).or_else(|error| reply(&Reply::Failed(format!("{error:#}"))))
 }
 
 fn reply(reply: &Reply) -> Result<()> {
@@ -52,10 +59,8 @@ async fn serve(request: &Request, namespace: Option<(Namespace, Capture)>) -> Re
     let workload = lease.workload.clone();
     let (namespace, capture) = namespace.unzip();
     let paths = namespace.as_ref().map(|namespace| namespace.paths.clone());
-    let descendants = match &paths {
-        Some(paths) => Descendants::InNetwork(paths.network_id()?),
-        None => Descendants::WithVariable(environment::marker(&workload, request.pid)),
-    };
+    let network_id = paths.as_ref().map(NamespacePaths::network_id).transpose()?;
+    let descendants = Descendants::new(network_id, environment::marker(&workload, request.pid));
     let network = Arc::new(namespace.map_or(ProgramNetwork::Machine, ProgramNetwork::Own));
     inbound::start(&state.application_socket(workload.address), Arc::clone(&network), workload.address)?;
     let outbound = Outbound::new(&workload);
@@ -65,6 +70,8 @@ async fn serve(request: &Request, namespace: Option<(Namespace, Capture)>) -> Re
     if let Some(capture) = capture {
         outbound.capture(capture, &state, &workload)?;
     }
+    let orphan = Orphan { name: workload.name.clone(), pid: request.pid, descendants: descendants.clone() };
+    let watchdog = Watchdog::start(orphan, paths.as_ref().map(NamespacePaths::open_network).transpose()?)?;
     reply(&Reply::Ready { workload: Box::new(workload.clone()), namespaces: paths })?;
 
     let can_publish = async {
@@ -84,6 +91,7 @@ async fn serve(request: &Request, namespace: Option<(Namespace, Capture)>) -> Re
         program.end().await;
     }
     descendants.end().await;
+    watchdog.cancel();
     let _ = tokio::time::timeout(FLUSH_TIMEOUT, outbound.flushed()).await;
     Ok(())
 }

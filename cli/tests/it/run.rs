@@ -8,7 +8,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, kill_process};
 
 use crate::support::{RunningCommand, TestMesh, config, eventually};
 
@@ -126,7 +126,7 @@ fn the_command_is_the_program_and_leaves_nothing_behind() {
     assert_eq!(run(&mesh, "sh -c 'kill -USR1 $$'").status().unwrap().signal(), Some(Signal::USR1.as_raw()));
     assert_eq!(run(&mesh, "./missing").status().unwrap().code(), Some(127));
 
-    let daemon = "--name shop --port 80 sh -c 'setsid sleep 600 & echo started; wait'";
+    let daemon = "--name shop --port 80 sh -c 'setsid unshare -rn sh -c \"echo started; sleep 600\" & wait'";
     let [first, second] = ["", "--no-namespaces"].map(|mode| start(run(&mesh, &format!("{mode} {daemon}")), "started"));
     for copy in [first, second] {
         assert!(config(&mesh.state(), "us-east").join("workload.shop.default.yaml").exists());
@@ -134,6 +134,10 @@ fn the_command_is_the_program_and_leaves_nothing_behind() {
         // The output stays open until the daemon and the relay have ended.
         copy.wait();
     }
+    let orphan = start(run(&mesh, daemon), "started");
+    let relay = succeed(shell(&mesh, "pgrep --newest -f \"run-rela[y].*$ISTHMUS_STATE_DIR\""));
+    kill_process(Pid::from_raw(relay.trim().parse().unwrap()).unwrap(), Signal::KILL).unwrap();
+    assert!(orphan.wait().1.contains("because its relay was killed"));
     wait_until_nothing_is_left(&mesh);
 }
 
