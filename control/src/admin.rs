@@ -20,7 +20,7 @@ use crate::{
     api::{CaStatus, CancelRequest, Cancelled, Rows, Scenario, SkipRequest, Skipped, StartRequest, Started},
     author::Authors,
     commit::{cancel_and_commit, start_and_commit},
-    reconciler::Handle,
+    reconciler::{Handle, Input},
 };
 
 /// Returns the routes under `/api`.
@@ -30,6 +30,7 @@ pub(crate) fn router(reconciler: Handle, authors: Authors) -> Router {
         .route("/api/services", get(|State(reconciler): State<Handle>| rows(reconciler, |rows| rows.services)))
         .route("/api/endpoints", get(endpoints))
         .route("/api/proxies", get(|State(reconciler): State<Handle>| rows(reconciler, |rows| rows.clients)))
+        .route("/api/proxies/{name}/forget", post(forget_proxy))
         .route("/api/config", get(|State(reconciler): State<Handle>| rows(reconciler, |rows| rows.config)))
         .route("/api/dns", get(|State(reconciler): State<Handle>| rows(reconciler, |rows| rows.dns)))
         .route("/api/failover", get(|State(reconciler): State<Handle>| rows(reconciler, |rows| rows.failover)))
@@ -65,6 +66,12 @@ async fn endpoints(State(reconciler): State<Handle>, Query(query): Query<Endpoin
         rows.endpoints.into_iter().filter(|row| is_wanted(&row.service)).collect::<Vec<_>>()
     })
     .await
+}
+
+/// On a host, this says what the deletion of a pod says on Kubernetes: nothing has to wait for the sidecar any more.
+async fn forget_proxy(State(reconciler): State<Handle>, Path(name): Path<String>) -> Json<()> {
+    reconciler.send_local(Input::ForgetProxy(name)).await;
+    Json(())
 }
 
 /// Names of clusters, separated by commas.

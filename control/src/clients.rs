@@ -69,7 +69,7 @@ pub struct Client {
     pub trust: Option<Arc<TrustReport>>,
     #[serde(skip)]
     stream: u64,
-    /// True for an ambient pod whose stream has withdrawn its registration.
+    /// True for an ambient pod whose stream has withdrawn its registration, and for a sidecar that has ended for good.
     #[serde(skip)]
     has_left: bool,
     #[serde(skip)]
@@ -167,6 +167,17 @@ impl Clients {
         let client = self.by_stream(stream)?;
         client.has_left = true;
         Some(&client.name)
+    }
+
+    /// Removes a sidecar that has ended for good. If its stream still seems open, it is removed with that stream.
+    pub fn forget_proxy(&mut self, name: &str) {
+        let is_gone = |client: &mut Client| {
+            client.has_left |= client.role == Role::Proxy && client.name == name;
+            client.has_left && !client.connected
+        };
+        for (_, client) in self.by_name.extract_if(.., |_, client| is_gone(client)) {
+            self.streams.remove(&client.stream);
+        }
     }
 
     /// Records the roots and the issuer that a client reports.
@@ -290,6 +301,21 @@ mod tests {
         clients.disconnect(2, 5);
         clients.tick(RETENTION_MS * 2);
         assert!(clients.iter().next().is_none() && clients.by_stream(2).is_none() && clients.streams.is_empty());
+    }
+
+    #[test]
+    fn a_forgotten_sidecar_is_listed_only_while_its_stream_is_open() {
+        let mut clients = Clients::default();
+        for (stream, name) in [(1, "closed"), (2, "open"), (3, "missing")] {
+            clients.connect(stream, Role::Proxy, name, "spiffe://east.mesh.test/ns/shop/sa/a".parse().unwrap(), None);
+        }
+        clients.disconnect(1, 0);
+        clients.disconnect(3, 0);
+        clients.forget_proxy("closed");
+        clients.forget_proxy("open");
+        assert_eq!(clients.iter().count(), 2);
+        clients.disconnect(2, 0);
+        assert_eq!(Vec::from_iter(clients.iter().map(|client| client.name.as_str())), ["missing"]);
     }
 
     #[test]

@@ -161,6 +161,11 @@ impl Registry {
         self.remove_disconnected(|entry| !exists(&entry.workload));
     }
 
+    /// Removes a workload unless it is connected. Returns true if this changes an endpoint.
+    pub fn forget(&mut self, name: &str) -> bool {
+        self.remove_disconnected(|entry| entry.workload.workload.as_str() == name)
+    }
+
     /// Returns true if it has removed any workload.
     fn remove_disconnected(&mut self, is_gone: impl Fn(&Entry) -> bool) -> bool {
         let gone: Vec<_> = self.disconnected.extract_if(.., |id| self.entries.get(id).is_some_and(&is_gone)).collect();
@@ -262,6 +267,16 @@ mod tests {
         ] {
             assert!(matches!(check(&id("shop", "a"), &invalid), Err(RegistrationError::InvalidField { .. })));
         }
+    }
+
+    #[test]
+    fn only_a_disconnected_workload_is_forgotten() {
+        let mut registry = Registry::default();
+        registry.register(1, check(&id("shop", "a"), &registration("a-1", "shop")).unwrap()).unwrap();
+        assert!(!registry.forget("a-1"));
+        registry.disconnected(1, 0);
+        assert!(!registry.forget("a-2") && registry.forget("a-1"));
+        assert_eq!(registry.missing().count(), 0);
     }
 
     #[test]

@@ -99,6 +99,16 @@ impl Mesh {
         Ok((Arc::new(mesh), mode))
     }
 
+    /// Stops all processes, and deletes the command socket and the files of programs.
+    ///
+    /// # Errors
+    /// Fails if the files of a program cannot be deleted.
+    pub async fn stop(&self) -> Result<()> {
+        self.supervisor.stop().await;
+        let _ = std::fs::remove_file(self.state.socket());
+        self.workloads().delete_ended()
+    }
+
     /// Returns the workloads that are added to the plan while the mesh runs.
     #[must_use]
     pub fn workloads(&self) -> Workloads<'_> {

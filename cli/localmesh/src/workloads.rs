@@ -10,6 +10,7 @@ use anyhow::{Context, Result, bail, ensure};
 use isthmus_client::admin;
 use isthmus_core::{name::ClusterName, ports};
 use parking_lot::Mutex;
+use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use self::registry::Registry;
@@ -27,6 +28,8 @@ use crate::{
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
 /// A user waits for the sidecar, so it is asked often.
 const READY_INTERVAL: Duration = Duration::from_millis(5);
+/// The time between two attempts to tell control of an ended sidecar.
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What a mesh remembers of its added workloads.
 #[derive(Default)]
@@ -47,8 +50,8 @@ impl Workloads<'_> {
         let (stored, ended): (Vec<_>, Vec<_>) =
             self.state.added_workloads()?.into_iter().partition(|workload| workload.kind == WorkloadKind::Stored);
         for workload in ended {
-            files::remove_service(self.state, &workload.spec)?;
-            files::remove_sidecar(self.state, &workload)?;
+            self.delete_files(&workload)?;
+            self.report_end(&workload);
         }
         for workload in stored {
             self.start_sidecar(&workload)?;
@@ -56,6 +59,11 @@ impl Workloads<'_> {
             registry.insert(workload);
         }
         self.record(&registry)
+    }
+
+    /// Deletes the files of the programs of a stopped mesh. Their names stay recorded, so that the next start tells control.
+    pub(crate) fn delete_ended(&self) -> Result<()> {
+        self.added.0.lock().ending_with_mesh().try_for_each(|workload| self.delete_files(workload))
     }
 
     /// Returns all added workloads.
@@ -97,8 +105,27 @@ impl Workloads<'_> {
         let withdrawn = self.withdraw(&workload);
         self.supervisor.remove(cluster, name).await;
         let deleted = files::remove_sidecar(self.state, &workload);
+        self.report_end(&workload);
         self.added.0.lock().finish_removal(&workload);
         withdrawn.and(deleted)
+    }
+
+    fn delete_files(&self, workload: &AddedWorkload) -> Result<()> {
+        files::remove_service(self.state, &workload.spec)?;
+        files::remove_sidecar(self.state, workload)
+    }
+
+    /// Tells control, as soon as it runs, that a sidecar will not return. Control would otherwise list the sidecar, and a
+    /// rotation of the root would wait for it.
+    fn report_end(&self, workload: &AddedWorkload) {
+        let Some(cluster) = self.plan.cluster(workload.spec.cluster.as_str()) else { return };
+        let control = SocketAddr::new(cluster.addresses().control(), ports::ADMIN);
+        let path = format!("/api/proxies/{}/forget", workload.name);
+        tokio::spawn(async move {
+            while admin::post_json(control, &path, &Value::Null, REPORT_INTERVAL).await.is_err() {
+                sleep(REPORT_INTERVAL).await;
+            }
+        });
     }
 
     async fn keep_if(&self, outcome: Result<()>, workload: AddedWorkload) -> Result<AddedWorkload> {

@@ -83,6 +83,7 @@ fn a_call_survives_the_loss_of_either_serving_cluster() {
         assert!(server.wait().1.contains("ending shop, because the mesh has stopped"));
     }
     mesh.wait_until_stopped();
+    wait_until_nothing_is_left(&mesh);
 }
 
 #[test]
@@ -138,6 +139,10 @@ fn the_command_is_the_program_and_leaves_nothing_behind() {
     let relay = succeed(shell(&mesh, "pgrep --newest -f \"run-rela[y].*$ISTHMUS_STATE_DIR\""));
     kill_process(Pid::from_raw(relay.trim().parse().unwrap()).unwrap(), Signal::KILL).unwrap();
     assert!(orphan.wait().1.contains("because its relay was killed"));
+    eventually("no sidecar is listed", || {
+        let listed = mesh.run_ok(&["proxy-status", "-o", "json"]);
+        if listed.contains("/ns/default/") { Err(listed) } else { Ok(()) }
+    });
     wait_until_nothing_is_left(&mesh);
 }
 

@@ -118,6 +118,7 @@ impl Reconciler {
                 let _ = reply.send(self.register(stream, *workload));
             }
             Input::Unregister { stream } => self.unregister(stream),
+            Input::ForgetProxy(name) => self.forget_proxy(&name),
             Input::RegistrationRejected { stream, reason } => {
                 self.metrics.registrations_refused.inc();
                 self.clients.set_registration(stream, "", Some(reason));
@@ -148,6 +149,13 @@ impl Reconciler {
         // A stream has no client once its node proxy has opened a newer one for the pod.
         let Some(id) = self.clients.set_left(stream).and_then(|name| name.parse().ok()) else { return };
         if self.registry.unregister(stream, &id, now) {
+            self.schedule_compile();
+        }
+    }
+
+    fn forget_proxy(&mut self, name: &str) {
+        self.clients.forget_proxy(name);
+        if self.registry.forget(name) {
             self.schedule_compile();
         }
     }

@@ -91,6 +91,8 @@ pub enum Input {
         /// The stream.
         stream: u64,
     },
+    /// The sidecar with this name has ended for good.
+    ForgetProxy(String),
     /// A registration was rejected before it reached the reconciler.
     RegistrationRejected {
         /// The stream.

@@ -31,7 +31,5 @@ pub async fn run(state: &StateDir) -> Result<()> {
         () = stop.received() => {}
         () = down.notified() => {}
     }
-    mesh.supervisor.stop().await;
-    let _ = std::fs::remove_file(state.socket());
-    Ok(())
+    mesh.stop().await
 }

@@ -106,9 +106,7 @@ async fn foreground(state: &StateDir, plan: Plan, file: MeshFile, up: &UpArgs) -
     };
     restarts.abort();
     stdout::write_line("stopping the mesh");
-    mesh.supervisor.stop().await;
-    let _ = std::fs::remove_file(state.socket());
-    result
+    result.and(mesh.stop().await)
 }
 
 /// Returns the status of the mesh once all clusters see each other as healthy, or after [`SETTLE_TIMEOUT`].

@@ -27,6 +27,11 @@ impl Registry {
         self.active.iter()
     }
 
+    /// Returns the workloads that the next start of the mesh does not bring back.
+    pub(super) fn ending_with_mesh(&self) -> impl Iterator<Item = &AddedWorkload> {
+        self.active().filter(|workload| workload.kind == WorkloadKind::Program).chain(&self.draining)
+    }
+
     pub(super) fn insert(&mut self, workload: AddedWorkload) {
         self.active.push(workload);
     }
