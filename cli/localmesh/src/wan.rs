@@ -19,6 +19,7 @@
 //! | module | purpose |
 //! | --- | --- |
 //! | [`settings`] | settings of a link, and changes to them |
+//! | `firewall` | keeps other users from the sidecars |
 //! | [`link`] | pure: delivers or drops each packet |
 //! | [`loss_model`] | pure: random loss, of single packets or in bursts |
 //! | [`rate_limiter`] | pure: a rate with a queue |
@@ -31,6 +32,7 @@
 //! | [`network`] | the whole network of a plan |
 
 pub mod counts;
+mod firewall;
 pub mod link;
 pub mod links;
 pub mod loss_model;

@@ -177,6 +177,20 @@ fn the_drill_of_the_example_passes_on_the_emulated_network() {
 }
 
 #[test]
+fn other_users_cannot_use_a_sidecar_of_the_emulated_network() {
+    let mesh = TestMesh::new(21);
+    succeed(shell(&mesh, "env SUDO_UID=1000 isthmus up --detach --clusters 1 --first-number 21 --emulate-wan"));
+    let call = "curl -fsS -x 241.21.11.1:15080 reviews.bookinfo.svc.clusterset.local:9080/reviews/0";
+    succeed(shell(&mesh, &format!("setpriv --reuid 1000 {call}")));
+    let refused = shell(&mesh, &format!("setpriv --reuid 65534 {call}")).output().unwrap();
+    assert!(refused.stderr.starts_with(b"curl: (7)"), "{refused:?}");
+    succeed(shell(&mesh, "setpriv --reuid 65534 curl -fsS 241.21.11.1:15021/healthz"));
+    mesh.run_ok(&["down"]);
+    mesh.wait_until_stopped();
+    assert!(!succeed(shell(&mesh, "nft list tables")).lines().any(|line| line.ends_with("isth-21")));
+}
+
+#[test]
 fn a_mesh_file_does_not_start_with_a_failing_server_or_an_invalid_policy() {
     let mesh = TestMesh::new(19);
     assert!(mesh.run_err(&["run", "true"]).contains("isthmus up"));

@@ -77,6 +77,9 @@ async fn foreground(state: &StateDir, plan: Plan, file: MeshFile, up: &UpArgs) -
     let open_files = isthmus_runtime::open_files::raise_limit();
     stdout::write_line(format_args!("  each process may open {open_files} files"));
     let (mesh, start_mode) = Mesh::spawn_with(plan, file, state.clone(), isthmus_binary()?)?;
+    if let Some(error) = mesh.network.as_ref().and_then(|network| network.firewall_error.as_ref()) {
+        stdout::write_line(format_args!("warning: every user of this machine can use the sidecars: {error:#}"));
+    }
     if start_mode == StartMode::Resumed {
         stdout::write_line(format_args!(
             "continuing the mesh of an earlier run in {}; delete that directory for a new one",

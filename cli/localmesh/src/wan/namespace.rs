@@ -19,7 +19,7 @@ use rustix::{
 };
 use tappers::{Interface, linux::Tun};
 
-use super::{links::LinkEnd, settings::DEVICE_MTU};
+use super::{firewall, links::LinkEnd, settings::DEVICE_MTU};
 use crate::plan::process::namespace_name;
 
 /// Directory of the lock files.
@@ -78,6 +78,10 @@ impl Namespace {
         run_ip(&["-batch", "-"], &outside)
     }
 
+    pub(super) fn refuse_other_users(&self) -> Result<()> {
+        firewall::install(&host_device_name(self.number))
+    }
+
     /// Its name.
     #[must_use]
     pub fn name(&self) -> &str {
@@ -118,6 +122,7 @@ fn host_device_name(number: u8) -> String {
 fn remove(name: &str, number: u8) {
     // The veth pair disappears with the namespace, but only after the last process in it has ended.
     let _ = run_ip(&["link", "del", &host_device_name(number)], "");
+    firewall::remove(&host_device_name(number));
     if Path::new(NAMESPACE_DIR).join(name).exists() {
         let _ = run_ip(&["netns", "del", name], "");
     }

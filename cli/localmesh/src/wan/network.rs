@@ -23,6 +23,8 @@ pub const DEFAULT_SEED: u64 = 0x15_7411;
 pub struct EmulatedNetwork {
     /// Its links, which can be read and changed.
     pub links: Arc<Links>,
+    /// The reason why all users of the machine can use its sidecars. The emulation itself needs no nftables.
+    pub firewall_error: Option<anyhow::Error>,
     // Dropped before the namespaces, whose devices it reads.
     _router: Router,
     namespaces: Vec<Namespace>,
@@ -68,13 +70,14 @@ impl EmulatedNetwork {
         }
         namespace::remove_stale();
         let namespaces = ends.iter().map(Namespace::create).collect::<Result<Vec<_>>>()?;
+        let firewall_error = namespaces.iter().try_for_each(Namespace::refuse_other_users).err();
         let open_device = |(end, namespace): (&LinkEnd, &Namespace)| {
             Ok(ClusterDevice { cluster_number: end.number, tun: namespace.open_tun()? })
         };
         let devices = ends.iter().zip(&namespaces).map(open_device).collect::<Result<Vec<_>>>()?;
         let links = Arc::new(Links::new(seed, ends, initial_settings));
         let router = Router::start(devices, Arc::clone(&links), public_ports).context("the router does not start")?;
-        Ok(Self { links, _router: router, namespaces })
+        Ok(Self { links, firewall_error, _router: router, namespaces })
     }
 
     /// Names of its namespaces, in the order of the clusters.
