@@ -106,9 +106,11 @@ fn connections_behave_as_without_the_mesh() {
 }
 
 #[test]
-fn names_resolve_where_nsswitch_stops_before_dns() {
+fn names_resolve_in_their_short_forms_and_where_nsswitch_stops_before_dns() {
     let mesh = start_mesh(20, "1");
     let _server = start(run(&mesh, "--name shop --port 80 python3 -u -m http.server 80"), "Serving HTTP");
+    // The final dots keep the search domains of the machine out of the test.
+    succeed(run(&mesh, "curl -fsS --fail-early --retry 5 shop. shop.default. shop.default.svc."));
     std::fs::write(mesh.state().join("nsswitch"), "hosts: files [NOTFOUND=return] dns\n").unwrap();
     let mount = "mount --bind $ISTHMUS_STATE_DIR/nsswitch /etc/nsswitch.conf";
     let lookup = format!("{AS_ORDINARY_USER} isthmus run getent ahostsv4 shop.default.svc.cluster.local");

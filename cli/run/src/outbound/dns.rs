@@ -8,7 +8,10 @@ use std::{
 };
 
 use anyhow::Result;
-use hickory_proto::op::{Message, ResponseCode};
+use hickory_proto::{
+    op::{Message, ResponseCode},
+    rr::Name,
+};
 use isthmus_core::{name::ServiceName, ports};
 use isthmus_localmesh::{
     collector,
@@ -64,15 +67,40 @@ impl Resolver {
         let name = name.trim_end_matches('.');
         let is_in = |domain: &&str| name.strip_suffix(domain).is_some_and(|rest| rest.ends_with('.'));
         let response = if zone::domains().iter().any(is_in) {
-            if Instant::now() < self.startup_ends {
-                let _ = timeout_at(self.startup_ends, self.wait_for_server(name)).await;
-            }
-            exchange(query, self.sidecar).await
+            self.ask_mesh(query, name).await
+        } else if let Some(response) = self.answer_short_name(&message, name).await {
+            Ok(response)
         } else {
             self.ask_outside(query, to).await
         };
         // Without any response, the program would wait for its timeout.
         response.ok().or_else(|| server_failure(message))
+    }
+
+    async fn ask_mesh(&self, query: &[u8], host: &str) -> io::Result<Vec<u8>> {
+        if Instant::now() < self.startup_ends {
+            let _ = timeout_at(self.startup_ends, self.wait_for_server(host)).await;
+        }
+        exchange(query, self.sidecar).await
+    }
+
+    /// Does what the search domains of a pod do. `None`: the cluster has no Service with this short name.
+    async fn answer_short_name(&self, query: &Message, name: &str) -> Option<Vec<u8>> {
+        let host = service_of_short_name(name, self.own_service.namespace())?.cluster_host();
+        let full = Name::from_ascii(format!("{host}.")).ok()?;
+        let mut expanded = query.clone();
+        let short = std::mem::replace(&mut expanded.queries.first_mut()?.name, full.clone());
+        let expanded = expanded.to_vec().ok()?;
+        let mut response = Message::from_vec(&self.ask_mesh(&expanded, &host).await.ok()?).ok()?;
+        if response.response_code != ResponseCode::NoError {
+            return None;
+        }
+        response.queries.clone_from(&query.queries);
+        response.authorities.clear();
+        for record in response.answers.iter_mut().filter(|record| record.name == full) {
+            record.name.clone_from(&short);
+        }
+        response.to_vec().ok()
     }
 
     async fn ask_outside(&self, query: &[u8], to: SocketAddr) -> io::Result<Vec<u8>> {
@@ -103,6 +131,11 @@ impl Resolver {
         // The sidecar learns of an endpoint a moment after its control plane.
         sleep(POLL_INTERVAL).await;
     }
+}
+
+fn service_of_short_name(name: &str, own_namespace: &str) -> Option<ServiceName> {
+    let (service, rest) = name.split_once('.').unwrap_or((name, own_namespace));
+    ServiceName::new(rest.strip_suffix(".svc").unwrap_or(rest), service).ok()
 }
 
 async fn exchange(query: &[u8], server: SocketAddr) -> io::Result<Vec<u8>> {
