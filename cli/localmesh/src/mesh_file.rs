@@ -13,7 +13,6 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, ensure};
-use isthmus_runtime::config::parse_yaml;
 use serde_saphyr::Spanned;
 
 use self::format::{ClusterEntry, Document, ProgramEntry};
@@ -55,7 +54,7 @@ impl MeshFile {
     /// # Errors
     /// Fails with the first mistake and its line.
     pub fn load(path: &Path) -> Result<Self> {
-        let document: Document = parse_yaml(path, &read_text(path)?)?;
+        let document = Document::parse(path, &read_text(path)?)?;
         let mut file = Self { directory: std::path::absolute(path)?, ..Self::default() };
         file.directory.pop();
         file.add(&document).map_err(|Mistake { line, reason }| anyhow!("{}:{line}: {reason:#}", path.display()))?;

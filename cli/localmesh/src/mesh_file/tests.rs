@@ -32,6 +32,7 @@ fn copies_are_spread_over_zones_and_commands_stay_as_written() {
     assert_eq!(file.programs[0].command[2..], ["serve ${PORT}", "1.50"]);
     assert_eq!(file.plan(7).unwrap().clusters[1].number, 8);
     assert!(file.plan(253).is_err());
+    assert!(load(&VALID.replace("{PORT: 8000}", "")).unwrap().programs[0].environment.is_empty());
 }
 
 #[test]
@@ -44,6 +45,10 @@ fn each_mistake_is_reported_with_its_line() {
         ("[sh, -c", "[./missing, -c", 6, "no program"),
         ("[sh, -c", "[sh -c", 6, "in PATH"),
         ("[east]", "[north]", 7, "only east, west"),
+        ("[east]", "east", 7, "a list such as [a, b] at column"),
+        ("{PORT: 8000}", "[PORT=8000]", 10, "`name: value`"),
+        ("{PORT: 8000}", "{PORT: null}", 10, "for an empty one"),
+        (VALID, "", 1, "`clusters`"),
         ("replicas: 3", "replicas: 0", 8, "1 to 20"),
         ("replicas: 3", "copies: 3", 8, "unknown field"),
         ("[8000,", "[80000,", 9, "1 to 65535"),
