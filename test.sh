@@ -7,7 +7,7 @@ cd "$(dirname "$0")"
 . .ci/tools.sh
 
 debian_commands gcc:gcc make:make cmake:cmake python3:python3 curl:curl dig:dnsutils openssl:openssl wrk:wrk h2load:nghttp2-client \
-    ip:iproute2 nft:nftables iptables-legacy-restore:iptables xz:xz-utils {nsenter,setpriv,unshare}:util-linux
+    ip:iproute2 nft:nftables iptables-legacy-restore:iptables xz:xz-utils pgrep:procps {nsenter,setpriv,unshare}:util-linux
 # Debian has what makes a virtual environment apart from python3.
 python3 -c 'import ensurepip, venv' 2>/dev/null || debian_packages python3-venv
 tool cargo-nextest 0.9.148

@@ -88,7 +88,11 @@ fn a_call_survives_the_loss_of_either_serving_cluster() {
 
 #[test]
 fn connections_behave_as_without_the_mesh() {
-    let mesh = start_mesh(13, "1");
+    let mesh = TestMesh::new(13);
+    let hosts = mesh.state().with_file_name("hosts");
+    std::fs::write(&hosts, "127.0.0.1 localhost git.invalid\n").unwrap();
+    let up = "isthmus up --detach --no-workloads --clusters 1 --first-number 13";
+    succeed(shell(&mesh, &format!("unshare --mount sh -c 'mount --bind {} /etc/hosts && {up}'", hosts.display())));
     let mut machine =
         start(shell(&mesh, "setpriv --pdeathsig KILL python3 network.py serve machine 0.0.0.0 0"), "listening");
     let port = last_word(&machine);
@@ -97,6 +101,14 @@ fn connections_behave_as_without_the_mesh() {
     let closed_port = closed.local_addr().unwrap().port();
     succeed(run(&mesh, &format!("python3 network.py check-machine machine localhost {port} {closed_port}")));
     machine.wait_for_line("got 5000000");
+    let entry = "apiVersion: networking.istio.io/v1\nkind: ServiceEntry\nmetadata: {name: git, namespace: default}\n\
+                 spec: {hosts: [git.invalid], resolution: DNS, ports: [{number: 443, name: tls, protocol: TLS}]}";
+    std::fs::write(config(&mesh.state(), "us-east").join("git.yaml"), entry).unwrap();
+    eventually("the host of the ServiceEntry has an address of the sidecar", || {
+        let found = String::from_utf8(run(&mesh, "getent ahostsv4 git.invalid.").output().unwrap().stdout).unwrap();
+        if found.starts_with("127.13.") { Ok(()) } else { Err(found) }
+    });
+    succeed(run(&mesh, &format!("python3 network.py call machine git.invalid. {port}")));
     // Each service has the port that the server of the machine holds on all addresses.
     for (name, host) in [("any", "0.0.0.0"), ("loopback", "127.0.0.1"), ("six", "::")] {
         let serve = format!("--name {name} --port {port}/tcp python3 network.py serve {name} {host} {port}");

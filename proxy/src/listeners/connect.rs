@@ -23,7 +23,7 @@ use tokio::net::TcpStream;
 use super::{frontends, serve_client, serve_outbound_http, silent};
 use crate::{
     outbound::{
-        ClientEntry, block_connect, is_mesh_host, pod, refuse_connect,
+        ClientEntry, block_connect, dns, is_mesh_host, pod, refuse_connect,
         stream::{ServiceConnection, awaits_server_name},
     },
     protocol::{
@@ -47,6 +47,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Serves a CONNECT request.
 pub(super) async fn serve(worker: Rc<Worker>, downstream: Rc<Downstream>, request: Request) -> Response {
     let target = String::from_utf8_lossy(request.head.target.as_bytes()).into_owned();
+    let target = undeclared_port_of_host(&worker, &target).unwrap_or(target);
     let refuse = |flag, detail: &str| refuse_connect(&worker, &request.head, &downstream, flag, detail);
     let (host, port) = split_authority(&target);
     let Some(port) = port else {
@@ -104,6 +105,18 @@ fn address_of_service(worker: &Worker, target: &str) -> Option<SocketAddr> {
     let config = &worker.shared.config;
     let own = service_address::on_workload(config.common.address, index.into())?;
     (config.capture.is_none() && own == *address.ip()).then_some(address.into())
+}
+
+/// Returns `host:port` if the target is the address of a ServiceEntry's host, with a port that the entry lacks. DNS has
+/// hidden the real address, so an entry for HTTPS would otherwise cut the application off from SSH at the same host.
+fn undeclared_port_of_host(worker: &Worker, target: &str) -> Option<String> {
+    let address = address_of_service(worker, target)?;
+    let snapshot = worker.shared.snapshot.load();
+    if snapshot.frontends.get(&(address, PortProtocol::Tcp)).is_some() {
+        return None;
+    }
+    let host = dns::external_host_at(&snapshot, worker.shared.config.common.address, address.ip())?;
+    Some(format!("{host}:{}", address.port()))
 }
 
 /// Opens a connection to one pod, and returns the response: 200 with the tunnel, or the reason why there is none.

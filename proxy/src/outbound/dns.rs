@@ -132,6 +132,13 @@ fn addresses(mode: AnswerMode, snapshot: &Snapshot, host: &ExternalHost) -> Vec<
     }
 }
 
+/// Returns the host of a ServiceEntry for which the sidecar of a workload without capture answers with this address.
+pub(crate) fn external_host_at(snapshot: &Snapshot, workload: IpAddr, address: IpAddr) -> Option<String> {
+    let mode = AnswerMode::SidecarListeners(workload);
+    let host = snapshot.external_hosts.iter().find(|host| addresses(mode, snapshot, host).contains(&address))?;
+    Some(host.host.clone())
+}
+
 /// The services of the snapshot in force.
 struct CurrentServices(Arc<Shared>);
 

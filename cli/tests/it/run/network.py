@@ -74,6 +74,8 @@ def check_machine(name: str, host: str, port: int, closed_port: int) -> None:
 def main(action: str, name: str, host: str, *ports: str) -> None:
     if action == "check-machine":
         check_machine(name, host, *map(int, ports))
+    elif action == "call":
+        assert call(host, int(ports[0]), b"!") == name.encode() + b"!"
     else:
         {"serve": serve, "check": check}[action](name, host, int(ports[0]))
 
