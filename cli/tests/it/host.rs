@@ -130,6 +130,10 @@ fn a_refused_token_leaves_nothing_and_an_accepted_one_may_be_repeated() {
         assert_refused(&other, &format!("host start --number 30 --join {options}"), reason);
         assert!(!other.state().exists() && other.processes().is_empty(), "{reason}");
     }
+    std::fs::create_dir_all(other.state().join("logs")).unwrap();
+    std::fs::write(other.state().join("lock"), "of another program").unwrap();
+    assert_refused(&other, &format!("host start --number 30 --join {token}"), "is not empty");
+    assert!(other.state().join("logs").exists());
 
     ok(&hub, "host stop");
     assert_refused(&office, "host leave", "add --force");

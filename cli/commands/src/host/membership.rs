@@ -23,8 +23,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 /// Creates the cluster's state, and joins the token's mesh or starts a new one. A failure leaves no files.
 pub async fn create(state: &StateDir, plan: &Plan, token: Option<&Token>, stop: &mut ShutdownSignal) -> Result<()> {
+    // `isthmus host leave` deletes the whole directory, and the lock accepts any directory that has a file of its name.
+    let mut entries = fs::read_dir(state.path()).into_iter().flatten().flatten();
+    ensure!(
+        entries.all(|entry| entry.file_name() == "lock"),
+        "{} is not empty and has no cluster; move it away, or name a new directory with --state-dir",
+        state.path().display()
+    );
     let _lock = state.lock()?;
-    // The cleanup below must not take keys or configuration that were here before.
+    // The cleanup below must not take keys or configuration of a start that had the lock just before.
     ensure!(
         !state.path().join("clusters").exists(),
         "{} has the files of an earlier cluster, or of a start that was killed; move that directory away",
