@@ -65,6 +65,7 @@ struct Version {
 
 /// A change of the state.
 #[derive(Clone, Debug)]
+#[expect(clippy::large_enum_variant, reason = "nearly all events are changes")]
 pub enum StateEvent {
     /// A command made this change.
     Changed(Change),
