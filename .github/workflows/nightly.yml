@@ -22,6 +22,7 @@ jobs:
     env:
       K8S_STATE: /var/lib/testbed
       ISTHMUS_SEEDS: 1000
+      ISTHMUS_ADMIN_SEEDS: 40
       ISTHMUS_RELEASES: /var/cache/isthmus-releases
     steps:
       - uses: actions/checkout@v5

@@ -9,7 +9,7 @@
 //! failure may need several runs. The simulation in `federation` repeats exactly, and covers Raft and the disk.
 //!
 //! ```text
-//! ISTHMUS_SEEDS=200 cargo test -p isthmus-simulation every_seed
+//! ISTHMUS_ADMIN_SEEDS=200 cargo test -p isthmus-simulation every_seed
 //! ISTHMUS_SEED=17 RUST_LOG=isthmus=info cargo test -p isthmus-simulation every_seed
 //! ```
 
@@ -64,7 +64,8 @@ fn run(seed: u64) -> Outcome {
 fn every_invariant_holds_for_every_seed() {
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("off"));
     tracing_subscriber::fmt().with_env_filter(filter).without_time().with_ansi(false).with_test_writer().init();
-    let seeds = env_number("ISTHMUS_SEED").map_or(0..env_number("ISTHMUS_SEEDS").unwrap_or(SEEDS), |one| one..one + 1);
+    let seeds =
+        env_number("ISTHMUS_SEED").map_or(0..env_number("ISTHMUS_ADMIN_SEEDS").unwrap_or(SEEDS), |one| one..one + 1);
     for seed in seeds {
         if let Err(violation) = run(seed) {
             panic!(
