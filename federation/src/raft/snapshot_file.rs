@@ -5,8 +5,13 @@
 
 use std::{io, sync::Arc};
 
+use isthmus_base::disk::checksum;
 use openraft::alias::{LogIdOf, SnapshotMetaOf, StoredMembershipOf};
-use redb::{Database, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition, WriteTransaction};
+use parking_lot::Mutex;
+use redb::{
+    Database, ReadTransaction, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition,
+    WriteTransaction,
+};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -25,7 +30,12 @@ const CHUNK_BYTES: usize = 65_000;
 
 /// The file. Clones share it.
 #[derive(Clone)]
-pub(super) struct SnapshotFile(Arc<Database>);
+pub(super) struct SnapshotFile {
+    database: Arc<Database>,
+    /// The checksums of the last two snapshots, because a read may overlap a write. redb verifies its own checksums
+    /// only when the file is opened, and a member may send the snapshot to another one weeks later.
+    checksums: Arc<Mutex<Option<[u64; 2]>>>,
+}
 
 /// The position of a stored snapshot. The state is left out, because parsing it would verify everything in it again.
 #[derive(Deserialize)]
@@ -69,12 +79,29 @@ fn put(transaction: &WriteTransaction, bytes: Option<&[u8]>) -> io::Result<()> {
 
 impl SnapshotFile {
     pub(super) fn new(database: Database) -> Self {
-        Self(Arc::new(database))
+        Self { database: Arc::new(database), checksums: Arc::default() }
     }
 
     /// Returns the stored snapshot.
     pub(super) fn read(&self) -> Result<Option<Vec<u8>>, redb::Error> {
-        let transaction = self.0.begin_read()?;
+        let transaction = self.database.begin_read()?;
+        let known = *self.checksums.lock();
+        let Some(bytes) = Self::read_unverified(&transaction)? else { return Ok(None) };
+        match known {
+            None => self.remember(&bytes),
+            Some(known) if known.contains(&checksum(&bytes)) => {}
+            Some(_) => return Err(redb::Error::Corrupted("the snapshot does not match its checksum".into())),
+        }
+        Ok(Some(bytes))
+    }
+
+    fn remember(&self, bytes: &[u8]) {
+        let new = checksum(bytes);
+        let mut known = self.checksums.lock();
+        *known = Some([known.map_or(new, |[_, last]| last), new]);
+    }
+
+    fn read_unverified(transaction: &ReadTransaction) -> Result<Option<Vec<u8>>, redb::Error> {
         match transaction.open_table(CHUNKS) {
             Ok(chunks) => {
                 let mut bytes = Vec::with_capacity(chunks.len()? as usize * CHUNK_BYTES);
@@ -95,14 +122,15 @@ impl SnapshotFile {
 
     /// Replaces the stored snapshot by any other one, or by none.
     pub(super) fn replace(&self, bytes: Option<&[u8]>) -> io::Result<()> {
-        let transaction = self.0.begin_write().map_err(io_error)?;
+        let transaction = self.database.begin_write().map_err(io_error)?;
         put(&transaction, bytes)?;
-        commit(&self.0, transaction).map_err(io_error)
+        self.remember(bytes.unwrap_or_default());
+        commit(&self.database, transaction).map_err(io_error)
     }
 
     /// Joins the chunks of a large snapshot, so that earlier releases can open the file.
     pub(super) fn join_chunks(&self) -> io::Result<()> {
-        let transaction = self.0.begin_write().map_err(io_error)?;
+        let transaction = self.database.begin_write().map_err(io_error)?;
         if transaction.delete_table(CHUNKS).map_err(io_error)?
             && let Some(bytes) = self.read().map_err(io_error)?
         {
@@ -111,7 +139,7 @@ impl SnapshotFile {
                 .map_err(io_error)?
                 .insert("snapshot", bytes.as_slice())
                 .map_err(io_error)?;
-            commit(&self.0, transaction).map_err(io_error)?;
+            commit(&self.database, transaction).map_err(io_error)?;
         }
         Ok(())
     }
@@ -119,7 +147,7 @@ impl SnapshotFile {
     /// Stores a snapshot unless the stored one is newer.
     pub(super) fn write(&self, bytes: &[u8]) -> io::Result<()> {
         let last = position(bytes)?.last;
-        let transaction = self.0.begin_write().map_err(io_error)?;
+        let transaction = self.database.begin_write().map_err(io_error)?;
         {
             let table = transaction.open_table(SNAPSHOT).map_err(io_error)?;
             let stored = table.get("snapshot").map_err(io_error)?.map(|value| position(value.value())).transpose()?;
@@ -128,7 +156,8 @@ impl SnapshotFile {
             }
         }
         put(&transaction, Some(bytes))?;
-        commit(&self.0, transaction).map_err(io_error)
+        self.remember(bytes);
+        commit(&self.database, transaction).map_err(io_error)
     }
 }
 
@@ -148,7 +177,18 @@ mod tests {
         }
         let last = file.read().unwrap().unwrap();
         file.join_chunks().unwrap();
-        let table = file.0.begin_read().unwrap().open_table(SNAPSHOT).unwrap();
+        let table = file.database.begin_read().unwrap().open_table(SNAPSHOT).unwrap();
         assert!(table.get("snapshot").unwrap().unwrap().value() == last, "earlier releases read this value");
+    }
+
+    #[test]
+    fn a_snapshot_that_changes_while_the_file_is_open_is_not_returned() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = SnapshotFile::new(Database::create(folder.path().join("state.redb")).unwrap());
+        file.replace(Some(b"eject".as_slice())).unwrap();
+        let transaction = file.database.begin_write().unwrap();
+        put(&transaction, Some(b"Eject".as_slice())).unwrap();
+        transaction.commit().unwrap();
+        assert!(matches!(file.read(), Err(redb::Error::Corrupted(_))));
     }
 }
