@@ -34,6 +34,8 @@ impl StateFiles {
     /// Fails if a file exists and cannot be read. A damaged file is set aside.
     pub fn open(path: PathBuf) -> Result<(Self, Option<SavedState>), DiskError> {
         let changes = StateFile::new(path.with_extension("changes.json"), "the latest statements of other clusters");
+        // Without the second file, the first may have a root that was retired since. So damage sets both aside.
+        disk::or_set_aside(&path, disk::load_versioned::<serde::de::IgnoredAny>(changes.path(), DISK_VERSION))?;
         let mut saved: Option<SavedState> = disk::load_cache(&path, DISK_VERSION)?;
         if let (Some(saved), Some(changes)) = (&mut saved, disk::load_cache(changes.path(), DISK_VERSION)?) {
             saved.append(changes);
