@@ -21,6 +21,7 @@ use crate::{
     error::Refusal,
     join,
     member::{EjectionStatus, Member, TakeoverProgress, TakeoverRequest},
+    problems::Kind,
     state::MembershipChange,
 };
 
@@ -240,6 +241,8 @@ async fn status(State(member): State<PendingMember>) -> Result<Json<Value>, Refu
     let member = ready_member(&member).await?;
     let status = member.status();
     let peers = member.peers(unix_ms());
+    let mut differences = member.problems.list();
+    differences.retain(|problem| problem.kind == Kind::Diverged.name());
     let members: Vec<_> = member
         .store
         .members()
@@ -247,7 +250,11 @@ async fn status(State(member): State<PendingMember>) -> Result<Json<Value>, Refu
         .map(|record| {
             // An ejected member has no details.
             let peer = peers.iter().find(|peer| peer.cluster == record.cluster).cloned();
-            let peer = peer.unwrap_or_else(|| PeerDetails { addresses: record.addresses, ..PeerDetails::default() });
+            let mut peer =
+                peer.unwrap_or_else(|| PeerDetails { addresses: record.addresses, ..PeerDetails::default() });
+            if let Some(found) = differences.iter().find(|found| found.cluster == record.cluster) {
+                peer.problem = format!("{}; {}", found.text, found.remedy);
+            }
             let text = |text: String| Some(text).filter(|text| !text.is_empty());
             json!({
                 "cluster": record.cluster, "trust_domain": record.trust_domain, "addresses": peer.addresses,
