@@ -135,10 +135,14 @@ async fn bootstrap(
     Ok(Json(json!({ "mesh": member.mesh(), "cluster": member.cluster() })))
 }
 
-async fn join(State(member): State<PendingMember>, Json(request): Json<JoinRequest>) -> Result<Json<Value>, Refusal> {
-    let member = ready_member(&member).await?;
+async fn join(State(pending): State<PendingMember>, Json(request): Json<JoinRequest>) -> Result<Json<Value>, Refusal> {
+    let member = ready_member(&pending).await?;
     member.set_default_advertise(request.advertise);
     let redeemed = join::redeem_token(&member, &request.token).await?;
+    if member.is_superseded() {
+        let successor = ready_member(&pending).await?;
+        join::wait_until_in_step(&successor).await?;
+    }
     Ok(Json(json!({
         "mesh": member.mesh(), "cluster": member.cluster(),
         "reconnected": redeemed == join::Redeemed::Reconnected, "unchanged": redeemed == join::Redeemed::Unchanged,

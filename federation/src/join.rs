@@ -15,6 +15,7 @@ use std::time::{Duration, SystemTime};
 pub use isthmus_base::membership::MAX_CLUSTERS;
 use tokio::time::{Instant, sleep};
 
+pub(crate) use self::joiner::wait_until_in_step;
 pub use self::{
     check::check_request,
     fleet::follow_config,

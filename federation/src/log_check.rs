@@ -197,8 +197,8 @@ impl LogCheck {
         }
         format!(
             "{restored} has restored the federation from a backup, and {earlier} still belongs to the one before; so they \
-             do not replicate with each other: if {earlier} is to follow {restored}, stop its federation server, move its \
-             state directory away, start it, and use a token of {restored}"
+             do not replicate with each other: if {earlier} is to follow {restored}, run `isthmus join` there with a \
+             new token of {restored}"
         )
     }
 
@@ -225,8 +225,8 @@ impl LogCheck {
         let Some(loss) = self.log.find_loss(earlier, applied)? else { return Ok(()) };
         let reason = format!(
             "the Raft log of {cluster} is an older copy, for example from a backup: {loss}; so that no write is lost, \
-             {cluster} takes part in no votes and no replication until it joins again: stop its federation server, move \
-             its state directory away, start it, and use a token of an operator"
+             {cluster} takes part in no votes and no replication until it joins again: run `isthmus join` there with a \
+             new token of an operator"
         );
         tracing::error!(noticed_by = from, "{reason}");
         self.log.set_meta(EXCLUDED, &reason)?;

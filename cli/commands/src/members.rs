@@ -57,10 +57,7 @@ pub async fn run(target: &MeshTarget, command: MembersCommand) -> Result<()> {
                 let next = if waiting.is_empty() {
                     String::new()
                 } else {
-                    format!(
-                        "; these clusters have to join again, each with a token and an empty state directory: {}",
-                        waiting.join(", ")
-                    )
+                    format!("; these clusters have to join again, each with a new token: {}", waiting.join(", "))
                 };
                 format!("{} has restored mesh {}{next}", field(row, "cluster"), field(row, "mesh"))
             })

@@ -48,14 +48,15 @@ pub enum Redeemed {
 /// does not get in step.
 pub async fn redeem_token(member: &Arc<Member>, token_text: &str) -> Result<Redeemed, Refusal> {
     let redeemed = redeem(member, &Token::parse(token_text)?).await?;
-    if redeemed == Redeemed::Joined {
+    // The caller waits for the successor of a member that has joined again.
+    if redeemed == Redeemed::Joined && !member.is_superseded() {
         wait_until_in_step(member).await?;
     }
     Ok(redeemed)
 }
 
 /// Waits until this member has what the others have.
-pub(super) async fn wait_until_in_step(member: &Member) -> Result<(), Refusal> {
+pub(crate) async fn wait_until_in_step(member: &Member) -> Result<(), Refusal> {
     let deadline = Instant::now() + CATCH_UP_TIMEOUT;
     let cluster = member.cluster();
     loop {
@@ -78,7 +79,7 @@ pub(super) async fn wait_until_in_step(member: &Member) -> Result<(), Refusal> {
 /// Makes this member a member of the token's mesh.
 pub(super) async fn redeem(member: &Arc<Member>, token: &Token) -> Result<Redeemed, Refusal> {
     let guard = member.adoption_lock.lock().await;
-    if member.is_joined() {
+    if member.is_joined() && !member.needs_log_of(&token.issuer) {
         drop(guard);
         return repeat(member, token).await;
     }
@@ -93,6 +94,9 @@ pub(super) async fn redeem(member: &Arc<Member>, token: &Token) -> Result<Redeem
     let failed = |error: Error| {
         Refusal::new(format!("joined the mesh, but the member cannot start: {error}"), "see the log of the member")
     };
+    if member.is_joined() {
+        return member.replace_log(identity, None).map(|()| Redeemed::Joined);
+    }
     member.adopt_identity(identity).await.map_err(failed)?;
     // The issuer may have moved since its own join, and its current addresses arrive only on a session.
     if let Some(issuer) = member.store.member(&token.issuer).filter(|issuer| issuer.addresses != token.addresses)

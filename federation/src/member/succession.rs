@@ -69,6 +69,15 @@ impl Member {
         state
     }
 
+    /// Returns true if a token of `issuer` gives this member a new log: its own is an older copy, or the issuer has gone
+    /// on to another generation. Only an operator counts, because a pipeline may repeat a join without any decision.
+    pub(crate) fn needs_log_of(&self, issuer: &str) -> bool {
+        let first_raft_id = self.generation().first_raft_id;
+        self.store.member(issuer).is_some_and(|record| record.operator && record.raft_id >= first_raft_id)
+            && (self.local_exclusion().is_some() || self.is_of_other_generation(issuer))
+            && !self.is_copy()
+    }
+
     /// Ends this member in favour of one with a new identity and a new log. With a `first` state, that log begins with
     /// it, and the successor is the only voter. The caller holds the adoption lock.
     ///
