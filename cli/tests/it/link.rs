@@ -25,6 +25,10 @@ const LIST: &[&str] = &["link", "list", "-o", "json"];
 fn respond(stream: &UnixStream, links: &Links) {
     let mut line = String::new();
     BufReader::new(stream).read_line(&mut line).unwrap();
+    // Commands connect without a request to see whether the mesh runs.
+    if line.is_empty() {
+        return;
+    }
     let result = match serde_json::from_str(&line).unwrap() {
         MeshCommand::Links => Ok(serde_json::to_value(links.rows()).unwrap()),
         MeshCommand::Link { scope, change } => {
