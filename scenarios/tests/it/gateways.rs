@@ -190,6 +190,7 @@ async fn one_dies(mesh: &RunningMesh, cluster: &str, side: &str) {
 
 async fn one_is_restarted(mesh: &RunningMesh, cluster: &str, side: &str) {
     let scenario = format!("a gateway of {side} is restarted");
+    wait_for_sidecars(mesh, cluster).await;
     let open_streams = async || metric_sum(mesh, cluster, "gateway-2", "isthmus_gateway_streams_open").await;
     let connections = OpenConnections::open(mesh.client_proxy("us-west"), open_streams).await;
     let traffic = Traffic::start(mesh).await;
@@ -277,6 +278,18 @@ async fn wait_for_all_tunnels(mesh: &RunningMesh, cluster: &str) {
     }
 }
 
+/// Waits until the sidecars know that the second gateway is back. They look for it only once a second.
+async fn wait_for_sidecars(mesh: &RunningMesh, cluster: &str) {
+    let subscribers = |gateway| metric_sum(mesh, cluster, gateway, "isthmus_gateway_notice_subscribers");
+    eventually("both gateways have all sidecars", TIMEOUT, || async {
+        let first = subscribers("gateway").await;
+        let second = subscribers("gateway-2").await;
+        anyhow::ensure!(first > 0 && first == second, "{first} and {second}");
+        Ok(())
+    })
+    .await;
+}
+
 /// Number of streams that a cluster's gateways saw closed by the drain of a peer.
 async fn streams_closed_at_drain(mesh: &RunningMesh, cluster: &str) -> usize {
     let mut sum = 0;
@@ -289,8 +302,7 @@ async fn streams_closed_at_drain(mesh: &RunningMesh, cluster: &str) -> usize {
 /// Returns the sum of all series of a metric of one process.
 async fn metric_sum(mesh: &RunningMesh, cluster: &str, process: &str, metric: &str) -> usize {
     let metrics = mesh.metrics(cluster, process).await;
-    let prefix = format!("{metric}{{");
-    let series = metrics.lines().filter(|line| line.starts_with(&prefix));
+    let series = metrics.lines().filter(|line| line.split(['{', ' ']).next() == Some(metric));
     series.filter_map(|line| line.rsplit_once(' ')?.1.parse::<usize>().ok()).sum()
 }
 
