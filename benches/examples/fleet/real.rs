@@ -68,6 +68,7 @@ impl Cluster {
             exported(&format!("{owner}-{:08x}", number.wrapping_mul(0x9e37_79b9)), "app")
         };
         fs::write(config_dir.join("services.yaml"), (0..services).map(service).collect::<String>())?;
+        fs::create_dir_all(state.access_log(&cluster.name, "app").parent().context("the log has no directory")?)?;
         let mut processes = Vec::new();
         for process in plan.processes() {
             let mut config = process_config::build(&plan, &state, &process).context("the process is not planned")?;
