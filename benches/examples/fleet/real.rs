@@ -4,7 +4,7 @@ use std::{
     cell::RefCell,
     collections::BTreeMap,
     fs,
-    net::{IpAddr, SocketAddr},
+    net::{IpAddr, SocketAddr, TcpListener},
     path::{Path, PathBuf},
     process::Command,
     time::Duration,
@@ -18,7 +18,10 @@ use isthmus_federation::{Timing, backup, state::State};
 use isthmus_localmesh::{
     address_plan::NetworkMode,
     config_files::{self, process_config},
-    plan::{ClusterPlan, MESH_DOMAIN, Plan, Tuning, WorkloadPlan, process::Role},
+    plan::{
+        ClusterPlan, MESH_DOMAIN, Plan, Tuning, WorkloadPlan,
+        process::{APPLICATION_PORT, Role},
+    },
     state::StateDir,
 };
 use isthmus_runtime::parent_death::PARENT_PID_VAR;
@@ -74,6 +77,11 @@ impl Cluster {
             let mut config = process_config::build(&plan, &state, &process).context("the process is not planned")?;
             if let Some(config) = config.as_object_mut().filter(|_| process.role == Role::Gateway) {
                 config.insert("workers".into(), workers.into());
+            }
+            if let Some(config) = config.as_object_mut().filter(|_| process.role == Role::Proxy) {
+                config.insert("probe".into(), APPLICATION_PORT.into());
+                let application = TcpListener::bind((process.address, APPLICATION_PORT))?;
+                std::thread::spawn(move || application.incoming().for_each(drop));
             }
             fs::write(directory.join(format!("{}.yaml", process.role.subcommand())), config.to_string())?;
             processes.push(start_process(binary, &directory, process.role)?);
@@ -205,7 +213,7 @@ fn plan(name: &str, number: u8) -> Result<ClusterPlan> {
 
 fn exported(name: &str, app: &str) -> String {
     let metadata = format!("metadata: {{name: {name}, namespace: bench}}");
-    let spec = format!("spec: {{selector: {{app: {app}}}, ports: [{{name: http, port: 9080}}]}}");
+    let spec = format!("spec: {{selector: {{app: {app}}}, ports: [{{name: http, port: {APPLICATION_PORT}}}]}}");
     format!(
         "---\napiVersion: v1\nkind: Service\n{metadata}\n{spec}\n\
          ---\napiVersion: multicluster.x-k8s.io/v1alpha1\nkind: ServiceExport\n{metadata}\n"
