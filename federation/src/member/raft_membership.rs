@@ -41,6 +41,7 @@ pub(super) async fn reconcile_membership(member: Arc<Member>) {
         if !raft.is_leader() || member.local_exclusion().is_some() {
             continue;
         }
+        resume_replication(raft, &member).await;
         let first_id = member.generation().first_raft_id;
         let members = member.store.members().into_iter();
         let members = members.filter(|record| !record.ejected && record.raft_id >= first_id);
@@ -52,6 +53,21 @@ pub(super) async fn reconcile_membership(member: Arc<Member>) {
         if let Err(error) = apply_next_step(raft, &desired, &member, &last_connected, &caught_up).await {
             tracing::debug!(error, "the Raft membership is not changed yet");
         }
+    }
+}
+
+/// Ends the long pause in the replication to learners that had no session and have one now.
+async fn resume_replication(raft: &Raft, member: &Member) {
+    let config = Arc::clone(&raft_metrics(raft).membership_config);
+    let connected: Vec<u64> = config
+        .membership()
+        .nodes()
+        .filter_map(|(id, node)| member.replicates_with(&node.cluster).then_some(*id))
+        .collect();
+    // An empty list would mean all members.
+    if !connected.is_empty() {
+        // It fails only if Raft has stopped, which ends the member.
+        let _ = raft.trigger().reset_backoff(connected).await;
     }
 }
 

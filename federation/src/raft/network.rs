@@ -7,7 +7,7 @@ use openraft::{
     OptionalSend, Raft,
     alias::{LogIdOf, SnapshotMetaOf, SnapshotOf, VoteOf},
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
-    network::{RPCOption, RaftNetworkFactory, v2::RaftNetworkV2},
+    network::{Backoff, RPCOption, RaftNetworkFactory, v2::RaftNetworkV2},
     raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse},
     storage::RaftStateMachine,
     type_config::TypeConfigExt,
@@ -22,6 +22,11 @@ use crate::{config::Timing, session::CallError, state::Blob};
 
 /// The time that a member has to install a snapshot, or to store a part of it.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(30);
+/// The pause after a failed append.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// The same for a learner without a session, because each attempt reads and encodes a part of the log. The leader ends
+/// this pause when the learner is back.
+const ABSENT_RETRY_DELAY: Duration = Duration::from_secs(30);
 /// The slowest link on which Raft works, in bytes a second: 1 Mbit/s. A call has so much more time the larger it is.
 const MIN_BANDWIDTH: u64 = 125_000;
 /// A learner gets one in this many equal heartbeats. It starts no election, so it needs them only after a restart.
@@ -225,6 +230,16 @@ impl<C: MeshTypeConfig, S: Transport> RaftNetworkV2<C> for Client<S> {
             self.accepted = Some((heartbeat, 0));
         }
         Ok(response)
+    }
+
+    fn backoff(&self) -> Option<Backoff> {
+        let transport = self.transport.clone();
+        let cluster = self.cluster.clone();
+        let target = self.target;
+        Some(Backoff::new(std::iter::repeat_with(move || {
+            let is_absent = transport.is_learner(target) && !transport.can_call(&cluster);
+            if is_absent { ABSENT_RETRY_DELAY } else { RETRY_DELAY }
+        })))
     }
 
     async fn vote(&mut self, rpc: VoteRequest<C>, _option: RPCOption) -> Result<VoteResponse<C>, RPCError<C>> {
