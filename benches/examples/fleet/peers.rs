@@ -61,8 +61,9 @@ impl Peers {
         let mut sessions = Vec::new();
         for index in 2..clusters {
             let peer = Arc::new(Peer::start(index, clusters, directory, gateways.workers.first())?);
-            let token = federation::create_token(leader.member(), &peer.name, COMMIT_TIMEOUT).await?;
-            shared.store.update_member(MESH_DOMAIN, peer.join(Token::parse(&token)?).await?);
+            let token =
+                retry(async || federation::create_token(leader.member(), &peer.name, COMMIT_TIMEOUT).await).await?;
+            shared.store.update_member(MESH_DOMAIN, retry(async || peer.join(Token::parse(&token)?).await).await?);
             peer.meet(record)?;
             let (proposals, batches) = mpsc::unbounded_channel();
             let is_reader = all.is_empty();
@@ -170,6 +171,17 @@ impl Peers {
         sleep_until(began + Duration::from_secs(seconds.into())).await;
         self.wait_until_committed().await
     }
+}
+
+/// Repeats a write a few times, because it may time out on a busy machine.
+async fn retry<T>(write: impl AsyncFn() -> Result<T>) -> Result<T> {
+    for _ in 0..5 {
+        if let Ok(result) = write().await {
+            return Ok(result);
+        }
+        sleep(Duration::from_secs(1)).await;
+    }
+    write().await
 }
 
 /// Starts a task without which the figures would be wrong.
