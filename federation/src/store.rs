@@ -71,6 +71,8 @@ struct Inner {
     members: BTreeMap<String, MemberRecord>,
     /// Join entries that are newer than those in this member's log.
     members_ahead: BTreeMap<String, MemberRecord>,
+    /// The roots that this member was given when it joined, by Raft id. They may be newer than those of a join entry.
+    roots_at_join: BTreeMap<u64, Vec<Vec<u8>>>,
     statements: BTreeMap<String, ClusterStatements>,
     cards: BTreeMap<String, Card>,
     /// The version of each cluster's latest heartbeat. A relayed heartbeat may arrive several times.
@@ -392,7 +394,14 @@ impl StatementStore {
     #[must_use]
     pub fn roots(&self, record: &MemberRecord) -> Vec<Vec<u8>> {
         let bundle = self.statement(&record.cluster, BUNDLE_KEY);
-        bundle.and_then(|bundle| roots_from_bundle(&bundle, record)).unwrap_or_else(|| record.roots.clone())
+        let published = bundle.and_then(|bundle| roots_from_bundle(&bundle, record));
+        published
+            .unwrap_or_else(|| self.inner.lock().roots_at_join.get(&record.raft_id).unwrap_or(&record.roots).clone())
+    }
+
+    /// Trusts these roots of a member until its bundle arrives.
+    pub(crate) fn set_roots_at_join(&self, raft_id: u64, roots: Vec<Vec<u8>>) {
+        self.inner.lock().roots_at_join.insert(raft_id, roots);
     }
 
     /// Returns the entries of a cluster's latest trust bundle, among which are its revocation lists.

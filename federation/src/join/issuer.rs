@@ -47,12 +47,7 @@ pub async fn admit_joiner(member: &Arc<Member>, request: JoinRequest) -> Result<
         configured_token::reconcile(member).await?;
     }
     let _guard = member.admission_lock.lock().await;
-    let mut response = write_join(member, &request).await?;
-    // The others may have replaced their roots since they joined, and the new member has to verify them to get the log.
-    for record in response.members.iter_mut().filter(|record| record.cluster != request.cluster) {
-        record.roots = member.store.roots(record);
-    }
-    Ok(response)
+    write_join(member, &request).await
 }
 
 /// Returns the ground for an admission, and the Raft id that is free in the state that was checked.

@@ -116,8 +116,15 @@ impl Member {
         let raft = Raft::new(identity.raft_id, config, network, log, machine.clone()).await;
         let raft = raft.map_err(|error| Error::Raft(error.to_string()))?;
         tokio::spawn(raft::timers::run(raft.clone(), self.config.timing, transport));
+        let at_join = State::from_history(&identity.membership_history).ok();
         for encoded in &identity.members {
-            if let Ok(record) = MemberRecord::decode(encoded.0.as_slice()) {
+            if let Ok(mut record) = MemberRecord::decode(encoded.0.as_slice()) {
+                // The issuer's entry also has the roots of the token. Control accepts an entry only as it was signed.
+                let signed = at_join.as_ref().and_then(|state| state.member(&record.cluster));
+                if let Some(signed) = signed.filter(|signed| signed.roots != record.roots) {
+                    let given = std::mem::replace(&mut record.roots, signed.roots.clone());
+                    self.store.set_roots_at_join(record.raft_id, given);
+                }
                 self.store.update_member(&identity.mesh, record);
             }
         }
