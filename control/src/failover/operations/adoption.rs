@@ -47,7 +47,9 @@ impl Operations {
         });
         for operation in orphans.collect::<Vec<_>>() {
             let is_moot = matches!(operation.action, Action::Drill { .. }) || lost.contains(operation.action.cluster());
-            if !is_moot && self.find_local(&operation.name).is_none_or(|own| own.ended.is_some()) {
+            // A control with files from before the takeover finds that it has inherited and ended the operation already.
+            let is_earlier = |own: &Operation| own.ended.is_some() && own.created_ms < operation.created_ms;
+            if !is_moot && self.find_local(&operation.name).is_none_or(is_earlier) {
                 self.add(operation);
             }
         }

@@ -131,3 +131,14 @@ fn an_end_without_the_origin_outlives_the_files_and_is_dropped_after_the_origin_
         assert!(control.operations.ends().cancellations.is_empty());
     }
 }
+
+#[test]
+fn an_inherited_operation_that_has_ended_is_not_inherited_again() {
+    let mut control = VirtualControl::new();
+    control.receive("us", drain(0, 300));
+    control.refresh(true);
+    control.operations.inherit(&[name("us")], control.at.now);
+    assert!(control.operations.cancel("drain-eu", cancelled_by("bob", "")));
+    control.operations.inherit(&[name("us")], control.at.now);
+    assert!(control.operations.find_local("drain-eu").unwrap().ended.is_some());
+}
