@@ -125,6 +125,8 @@ impl Mesh {
     /// Loses clusters for good. After the takeover one of them returns, and tries to eject a survivor.
     pub fn lose_clusters(&mut self, lost: &[usize]) -> Outcome {
         self.keep_a_copy(lost)?;
+        // The new operator continues some of these operations, as far as its control knows them.
+        self.promises.retain(|_, promise| !matches!(promise, Promise::InForce { origin, .. } if lost.contains(origin)));
         for at in lost {
             self.clusters[*at].kill();
             self.record_ejection(*at);
@@ -143,6 +145,17 @@ impl Mesh {
         let request = json!({ option: self.names(absent), "operators": self.names(&[operator]) });
         self.log(format_args!("  takeover {request}"));
         self.record_operators(vec![operator]);
+        // The command shows the survivors before it asks. A member that has missed a join lists too few.
+        let mut preview = request.clone();
+        preview["dry_run"] = true.into();
+        let mut names = self.names(&survivors);
+        names.sort();
+        for at in &survivors {
+            self.insist(|mesh| {
+                let plan = mesh.post(*at, "/takeover", &preview)?;
+                if plan["survivors"] == json!(names) { Ok(()) } else { Err(format!("other survivors: {plan}")) }
+            })?;
+        }
         self.insist(|mesh| {
             let answers: Vec<_> = survivors.iter().map(|at| mesh.post(*at, "/takeover", &request)).collect();
             let answers = answers.into_iter().collect::<Result<Vec<_>, _>>()?;

@@ -23,6 +23,9 @@ use crate::{
     process::Process,
 };
 
+/// The services that clusters export. Every cluster always exports the first.
+pub const SERVICES: [&str; 4] = ["cart", "orders", "search", "stock"];
+
 /// A state directory, in memory if possible.
 pub struct Volume(TempDir);
 
@@ -81,7 +84,7 @@ impl Cluster {
             older_member_files: Volume::empty(),
             older_control_files: Volume::empty(),
             authority: Authority::generate(),
-            exports: ["cart".to_owned()].into(),
+            exports: [SERVICES[0].to_owned()].into(),
             key: federation_key::load_or_create(&key_file).unwrap().public(),
             is_ejected: false,
             key_file,

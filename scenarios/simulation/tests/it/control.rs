@@ -41,6 +41,7 @@ pub struct Control {
     pub process: Process,
     pub reconciler: Handle,
     pub identity: Identity,
+    pub exchange: Exchange,
     files: Vec<StateFile>,
 }
 
@@ -50,8 +51,8 @@ impl Control {
         let identity = setup.identity.clone();
         let files = state_files(setup.state_dir);
         let awaited = vec![files.failover.clone(), files.address_indexes.clone()];
-        let reconciler = process.enter(|| start_tasks(setup, files));
-        Self { process, reconciler, identity, files: awaited }
+        let (reconciler, exchange) = process.enter(|| start_tasks(setup, files));
+        Self { process, reconciler, identity, exchange, files: awaited }
     }
 
     pub fn tick(&self) {
@@ -124,7 +125,7 @@ fn settings(setup: &Setup<'_>) -> LocalSettings {
 }
 
 /// Connects the tasks as `control::run` does.
-fn start_tasks(setup: Setup<'_>, files: StateFiles) -> Handle {
+fn start_tasks(setup: Setup<'_>, files: StateFiles) -> (Handle, Exchange) {
     let settings = settings(&setup);
     let metrics = Metrics::new(&prometheus::Registry::new()).unwrap();
     let (input_sender, inputs) = mpsc::channel(QUEUE_CAPACITY);
@@ -173,8 +174,8 @@ fn start_tasks(setup: Setup<'_>, files: StateFiles) -> Handle {
     tokio::spawn(reconciler.run(with_bug(inputs, setup.bug), Drain::new()));
     tokio::spawn(watch_stream.run(Drain::new()));
     tokio::spawn(publish_stream.run(Drain::new()));
-    tokio::spawn(send_roots(exchange, setup.identity));
-    handle
+    tokio::spawn(send_roots(exchange.clone(), setup.identity));
+    (handle, exchange)
 }
 
 async fn send_roots(exchange: Exchange, identity: Identity) {

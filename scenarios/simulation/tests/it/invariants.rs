@@ -2,7 +2,12 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use crate::mesh::{Mesh, Promise};
+use isthmus_core::name::ClusterName;
+
+use crate::{
+    cluster::SERVICES,
+    mesh::{Mesh, Promise},
+};
 
 /// The time in which a mesh without faults has to converge, or to accept a command.
 pub const PATIENCE: Duration = Duration::from_secs(45);
@@ -114,11 +119,12 @@ impl Mesh {
                 format!("{operation} is {promise:?}, but {name} has {in_force:?}")
             })?;
         }
-        let statements = self.clusters[at].open_member().unwrap().store.statements();
-        for cluster in self.clusters.iter().filter(|cluster| !cluster.is_ejected) {
-            let keys = statements.iter().filter(|one| one.cluster == cluster.name).map(|one| &one.key);
-            let exports: BTreeSet<_> =
-                keys.filter_map(|key| key.strip_prefix("export/shop/")).map(String::from).collect();
+        let known = self.clusters[at].control.as_ref().unwrap().exchange.remote_clusters();
+        for cluster in self.others(&[at]).into_iter().map(|other| &self.clusters[other]) {
+            let contents =
+                known.contents.get(&cluster.name.parse::<ClusterName>().unwrap()).cloned().unwrap_or_default();
+            let is_exported = |service: &&str| contents.get(&format!("export/shop/{service}")).is_some();
+            let exports: BTreeSet<_> = SERVICES.into_iter().filter(is_exported).map(String::from).collect();
             kept.require(exports == cluster.exports, || format!("{name} has {exports:?} of {}", cluster.name))?;
         }
         Ok(())

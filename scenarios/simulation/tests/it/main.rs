@@ -76,6 +76,17 @@ fn every_invariant_holds_for_every_seed() {
     }
 }
 
+#[test]
+fn a_new_cluster_gets_the_exports_of_an_issuer_that_has_rotated_its_root() {
+    let mut mesh = Mesh::new(0, None);
+    mesh.found(2).unwrap();
+    mesh.take(Step::RotateRoot, 1).unwrap();
+    // The new member does not reach the leader at first, so it gets the statements before the log.
+    mesh.network.cut(2, 0);
+    mesh.take(Step::Join, 1).unwrap();
+    mesh.settle().unwrap();
+}
+
 /// Asserts that steps in the second of two clusters violate an invariant with a bug, and none without it.
 fn assert_detected(bug: Bug, steps: &[Step], invariant: Invariant) {
     let violation = |bug| {

@@ -7,7 +7,7 @@ use isthmus_core::statement::operation::Action;
 
 use crate::{
     authority::Authority,
-    cluster::Volume,
+    cluster::{SERVICES, Volume},
     invariants::Outcome,
     mesh::{Mesh, Promise},
 };
@@ -90,7 +90,7 @@ impl Mesh {
             Step::KillControl => cluster.control = None,
             Step::Heal => self.heal(),
             Step::ChangeExports => {
-                let service = format!("service-{}", self.random.u8(..3));
+                let service = SERVICES[1 + usize::from(self.random.u8(..3))].to_owned();
                 if !cluster.exports.remove(&service) {
                     cluster.exports.insert(service);
                 }
