@@ -103,5 +103,5 @@ fn a_token_leads_to_an_issuer_that_has_moved() {
     let join = || west.post("/join", &json!({ "token": token["token"] }));
     assert_eq!(join().unwrap()["reconnected"], true);
     assert_eq!(west.status()["sessions"], json!(["us-east"]));
-    assert!(join().unwrap_err().contains("isthmus cluster address"));
+    assert_eq!(join().unwrap()["unchanged"], true);
 }

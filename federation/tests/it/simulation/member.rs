@@ -285,7 +285,10 @@ impl Member {
     /// Admits a cluster that redeems a token of this member.
     async fn admit_joiner(&self, request: JoinRequest) -> Result<JoinResponse, Refusal> {
         let refused = |error: String| Refusal { error, remedy: String::new() };
-        self.state_machine.with_state(|state| join::check_request(state, self.cluster(), MESH, &request, 0))?;
+        let checked =
+            self.state_machine.with_state(|state| join::check_request(state, self.cluster(), MESH, &request, 0));
+        // An issuer that is behind does not know that a token is used, so the log has to refuse it too.
+        checked.or_else(|refusal| if refusal.error.contains("used already") { Ok(()) } else { Err(refusal) })?;
         let next_id = self.state_machine.with_state(|state| state.next_raft_id());
         let join = fixtures::join(&request, self.cluster(), &self.key, next_id);
         self.write(&join).await.map_err(refused)?;
