@@ -24,8 +24,20 @@ impl Member {
     pub async fn bootstrap(self: &Arc<Self>) -> Result<(), Refusal> {
         if !self.is_joined() {
             self.check_had_no_mesh()?;
+            self.check_joins_no_mesh()?;
         }
         self.force_bootstrap().await
+    }
+
+    /// Checks that the configuration does not tell this member to join a mesh.
+    fn check_joins_no_mesh(&self) -> Result<(), Refusal> {
+        let fleet = &self.config.fleet;
+        let expects_token = fleet.secret.is_some() && fleet.admit.is_none();
+        if !fleet.bootstrap && (expects_token || !fleet.addresses.is_empty()) {
+            let error = format!("{} is configured to join a mesh, and has not joined it yet", self.cluster());
+            return Err(Refusal::new(error, "`isthmus status` says what it waits for"));
+        }
+        Ok(())
     }
 
     /// Checks that control has not recorded other members for this federation key.

@@ -84,6 +84,7 @@ fn a_secret_joins_clusters_in_any_order_and_again_after_a_lost_disk() {
         ..Fleet::default()
     });
     shop.wait_for_problem("does not exist yet");
+    assert!(shop.post("/bootstrap", &json!({})).unwrap_err().contains("configured to join"));
     std::fs::write(file("shop"), SECRET).unwrap();
     shop.wait_for_problem("belongs to no mesh yet");
 
