@@ -2,7 +2,7 @@
 
 use std::{io::Read, net::SocketAddr};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use isthmus_base::membership::Token;
 use isthmus_client::{admin, federation};
 use isthmus_output::{
@@ -58,5 +58,9 @@ fn read_text(argument: &str) -> Result<String> {
     }
     let mut bytes = vec![];
     std::io::stdin().take(Token::MAX_TEXT_SIZE as u64 + 1).read_to_end(&mut bytes).context("cannot read the token")?;
+    ensure!(
+        !bytes.trim_ascii().is_empty(),
+        "standard input is empty, so there is no token; has `isthmus token create` failed?"
+    );
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }

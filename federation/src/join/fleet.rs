@@ -41,7 +41,9 @@ pub fn follow_config(member: Arc<Member>) -> BoxFuture<'static, ()> {
 
 fn report(member: &Member, what: &str, refusal: Option<Refusal>) {
     let cluster = member.cluster();
-    match refusal {
+    // The member reports a lost state by itself.
+    let is_new = |refusal: &Refusal| member.problems.list().iter().all(|problem| problem.text != refusal.error);
+    match refusal.filter(is_new) {
         Some(Refusal { error, remedy }) => {
             member.problems.raise(
                 Kind::JoinFailing,

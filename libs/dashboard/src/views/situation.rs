@@ -92,7 +92,7 @@ fn first_problem(problems: &[Problem], level: Level) -> Option<String> {
         _ if level == Level::Notice => None,
         ProblemKind::TakenOver => sentence(&clusters, IS, "no longer in the mesh"),
         ProblemKind::LostMesh => sentence(&clusters, HAS, "lost the state of the federation"),
-        ProblemKind::JoinFailing => sentence(&clusters, HAS, "not joined the mesh"),
+        ProblemKind::JoinFailing => sentence(&clusters, HAS, "a problem with joins"),
         ProblemKind::Copied => sentence(&clusters, IS, "running twice"),
         ProblemKind::Diverged => Some("The members of the federation disagree.".into()),
         ProblemKind::WrongClock => {
