@@ -79,7 +79,7 @@ fn describe(result: &Value, force: bool) -> String {
     for (label, key) in [
         ("survivors", "/survivors"),
         ("operators", "/operators"),
-        ("ejected", "/lost"),
+        (if phase == "done" { "ejected" } else { "to eject" }, "/lost"),
         ("to join again", "/lost_state"),
     ] {
         let names: Vec<_> = list_at(result, key).iter().map(format_value).collect();
@@ -90,7 +90,7 @@ fn describe(result: &Value, force: bool) -> String {
     }
     if !list_at(result, "/lost").is_empty() {
         let fate = if force { "end".to_owned() } else { format!("go on in {}", text_at(result, "/founder")) };
-        lines.push(format!("drains, pins and evacuations that an ejected cluster has started {fate}"));
+        lines.push(format!("drains, pins and evacuations that a lost cluster has started {fate}"));
     }
     let ending = list_at(result, "/ending");
     if !ending.is_empty() {

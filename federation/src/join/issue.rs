@@ -28,6 +28,7 @@ pub(crate) async fn issue_token_for(
     ttl: Duration,
 ) -> Result<String, Refusal> {
     if !member.is_joined() {
+        member.check_had_no_mesh()?;
         return Err(Refusal::not_joined());
     }
     let max_clusters = cluster_limit(names, max_clusters)?;

@@ -41,7 +41,7 @@ impl Member {
     }
 
     /// Checks that control has not recorded other members for this federation key.
-    pub(super) fn check_had_no_mesh(&self) -> Result<(), Refusal> {
+    pub(crate) fn check_had_no_mesh(&self) -> Result<(), Refusal> {
         let cluster = self.cluster();
         let file = self.config.federation_key.with_file_name(KnownMembers::FILE);
         let others = match disk::load_versioned::<KnownMembers>(file, KnownMembers::VERSION) {

@@ -77,8 +77,10 @@ impl Member {
             Verdict::Ejected => format!("{cluster} was ejected from the mesh"),
             Verdict::Replaced => format!("another installation has replaced this one as {cluster}"),
         };
-        let remedy = "if the administrators of the other clusters confirm that, remove this installation with `isthmus \
-                      uninstall` or `isthmus host leave --force`, and join with a new token";
+        let remedy = format!(
+            "if the administrators of the other clusters confirm that, remove this installation with `isthmus \
+             uninstall` or `isthmus host leave --force`, and join with a new token; otherwise eject {witness}"
+        );
         Some(Refusal::new(format!("{witness} says that {what}"), remedy))
     }
 }
