@@ -17,7 +17,9 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    api::{CaStatus, CancelRequest, Cancelled, Rows, Scenario, SkipRequest, Skipped, StartRequest, Started},
+    api::{
+        CaStatus, CancelRequest, Cancelled, LargeTable, Rows, Scenario, SkipRequest, Skipped, StartRequest, Started,
+    },
     author::Authors,
     commit::{cancel_and_commit, start_and_commit},
     reconciler::{Handle, Input},
@@ -27,13 +29,22 @@ use crate::{
 pub(crate) fn router(reconciler: Handle, authors: Authors) -> Router {
     Router::new()
         .route("/api/clusters", get(|State(reconciler): State<Handle>| rows(reconciler, |rows| rows.clusters)))
-        .route("/api/services", get(|State(reconciler): State<Handle>| rows(reconciler, |rows| rows.services)))
+        .route(
+            "/api/services",
+            get(|State(reconciler): State<Handle>| table(reconciler, Some(LargeTable::Services), |rows| rows.services)),
+        )
         .route("/api/endpoints", get(endpoints))
         .route("/api/proxies", get(|State(reconciler): State<Handle>| rows(reconciler, |rows| rows.clients)))
         .route("/api/proxies/{name}/forget", post(forget_proxy))
         .route("/api/config", get(|State(reconciler): State<Handle>| rows(reconciler, |rows| rows.config)))
-        .route("/api/dns", get(|State(reconciler): State<Handle>| rows(reconciler, |rows| rows.dns)))
-        .route("/api/failover", get(|State(reconciler): State<Handle>| rows(reconciler, |rows| rows.failover)))
+        .route(
+            "/api/dns",
+            get(|State(reconciler): State<Handle>| table(reconciler, Some(LargeTable::Dns), |rows| rows.dns)),
+        )
+        .route(
+            "/api/failover",
+            get(|State(reconciler): State<Handle>| table(reconciler, Some(LargeTable::Failover), |rows| rows.failover)),
+        )
         .route("/api/history", get(|State(reconciler): State<Handle>| rows(reconciler, |rows| rows.history)))
         .route("/api/simulate", get(simulate))
         .route(
@@ -61,11 +72,7 @@ struct EndpointsQuery {
 }
 
 async fn endpoints(State(reconciler): State<Handle>, Query(query): Query<EndpointsQuery>) -> Response {
-    rows(reconciler, |rows| {
-        let is_wanted = |service: &str| query.service.as_deref().is_none_or(|wanted| wanted == service);
-        rows.endpoints.into_iter().filter(|row| is_wanted(&row.service)).collect::<Vec<_>>()
-    })
-    .await
+    table(reconciler, Some(LargeTable::Endpoints(query.service)), |rows| rows.endpoints).await
 }
 
 /// On a host, this says what the deletion of a pod says on Kubernetes: nothing has to wait for the sidecar any more.
@@ -146,7 +153,11 @@ async fn skip_in_rollouts(
 }
 
 async fn rows<T: Serialize>(reconciler: Handle, pick: impl FnOnce(Rows) -> T) -> Response {
-    match reconciler.rows().await {
+    table(reconciler, None, pick).await
+}
+
+async fn table<T: Serialize>(reconciler: Handle, large: Option<LargeTable>, pick: impl FnOnce(Rows) -> T) -> Response {
+    match reconciler.tables(large).await {
         Some(rows) => Json(pick(rows)).into_response(),
         None => (StatusCode::SERVICE_UNAVAILABLE, "this control is stopping").into_response(),
     }

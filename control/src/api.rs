@@ -10,6 +10,6 @@ pub use isthmus_api::{
 };
 
 pub use self::{
-    rows::{ClusterRow, ConfigRow, DnsRow, EndpointRow, PathRow, RequestOutcomes, Rows, ServiceRow},
+    rows::{ClusterRow, ConfigRow, DnsRow, EndpointRow, LargeTable, PathRow, RequestOutcomes, Rows, ServiceRow},
     status::{CaStatus, PublisherStatus},
 };

@@ -12,6 +12,24 @@ use crate::{
     objects::Diagnostic,
 };
 
+/// A table of [`Rows`] that has rows for each service. In a large mesh it takes tens of megabytes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LargeTable {
+    /// [`Rows::services`].
+    Services,
+    /// [`Rows::endpoints`], of one `namespace/name` or of all services.
+    Endpoints(Option<String>),
+    /// [`Rows::dns`].
+    Dns,
+    /// [`Rows::failover`].
+    Failover,
+}
+
+impl LargeTable {
+    /// All of them.
+    pub const ALL: [Self; 4] = [Self::Services, Self::Endpoints(None), Self::Dns, Self::Failover];
+}
+
 /// All rows of a control plane.
 #[derive(Clone, Debug, Default)]
 pub struct Rows {

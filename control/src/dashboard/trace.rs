@@ -92,7 +92,7 @@ pub(super) async fn run(reconciler: &Handle, request: &TraceRequest) -> Result<O
         Refusal::new(StatusCode::GATEWAY_TIMEOUT, format!("{} had no response within {TRACE_TIMEOUT:?}", sidecar.name))
     })?;
     if steps.iter().any(hops::Step::is_failed_gateway)
-        && let Some(rows) = reconciler.rows().await
+        && let Some(rows) = reconciler.tables(None).await
     {
         rows.clusters.iter().for_each(|row| hops::add_path_error(&mut steps, &row.name, &row.path_error));
     }

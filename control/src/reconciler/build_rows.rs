@@ -11,38 +11,49 @@ use isthmus_core::{
 
 use super::Reconciler;
 use crate::{
-    api::{ClusterRow, ConfigRow, DnsRow, EndpointRow, RequestOutcomes, Rows, ServiceRow},
+    api::{ClusterRow, ConfigRow, DnsRow, EndpointRow, LargeTable, RequestOutcomes, Rows, ServiceRow},
     objects::is_rejected,
 };
 
 impl Reconciler {
-    pub(super) fn rows(&self) -> Rows {
+    /// Returns the small tables, and these large ones.
+    pub(super) fn rows(&self, large: &[LargeTable]) -> Rows {
         let now = Duration::from_millis(self.now_ms());
-        let regions = self.remote_clusters().map(|cluster| (&cluster.name, cluster.region.as_str())).collect();
-        Rows {
+        let mut rows = Rows {
             clusters: self.cluster_rows(),
-            services: self.compiled.services().map(|service| self.service_row(service)).collect(),
-            endpoints: self
-                .compiled
-                .resources
-                .values()
-                .map(AsRef::as_ref)
-                .filter_map(as_endpoints)
-                .flat_map(|endpoints| self.endpoint_rows(endpoints, &regions))
-                .collect(),
             clients: self.clients.rows(),
             config: self.config_rows(),
-            dns: self
-                .compiled
-                .services()
-                .filter(|service| service.clusterset)
-                .map(|service| self.dns_row(service))
-                .collect(),
-            failover: self.with_spilled(self.failover.rows(&self.compiled.failover_by_service, &self.health, now)),
             operations: self.failover.operation_rows(now),
             history: self.failover.history.iter().cloned().collect(),
             publisher: self.publisher_status.clone(),
+            ..Rows::default()
+        };
+        for table in large {
+            let services = self.compiled.services();
+            match table {
+                LargeTable::Services => rows.services = services.map(|service| self.service_row(service)).collect(),
+                LargeTable::Endpoints(only) => rows.endpoints = self.endpoint_table(only.as_deref()),
+                LargeTable::Dns => {
+                    rows.dns = services.filter(|one| one.clusterset).map(|one| self.dns_row(one)).collect()
+                }
+                LargeTable::Failover => {
+                    let failover = self.failover.rows(&self.compiled.failover_by_service, &self.health, now);
+                    rows.failover = self.with_spilled(failover);
+                }
+            }
         }
+        rows
+    }
+
+    fn endpoint_table(&self, only: Option<&str>) -> Vec<EndpointRow> {
+        const PREFIX: &str = "endpoints/";
+        let regions = self.remote_clusters().map(|cluster| (&cluster.name, cluster.region.as_str())).collect();
+        let all = self.compiled.resources.with_prefix(PREFIX);
+        let wanted = all.filter(|(key, _)| only.is_none() || key.strip_prefix(PREFIX) == only);
+        wanted
+            .filter_map(|(_, resource)| as_endpoints(resource))
+            .flat_map(|all| self.endpoint_rows(all, &regions))
+            .collect()
     }
 
     fn remote_clusters(&self) -> impl Iterator<Item = &RemoteCluster> {

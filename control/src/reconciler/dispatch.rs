@@ -1,6 +1,6 @@
 //! Handles each input of the reconciler.
 
-use crate::{clients::Role, health::Via, reconciler::Input, registry::RegisteredWorkload};
+use crate::{api::LargeTable, clients::Role, health::Via, reconciler::Input, registry::RegisteredWorkload};
 
 use super::Reconciler;
 
@@ -70,8 +70,9 @@ impl Reconciler {
             }
             Input::ListOperators(reply) => drop(reply.send(self.effective_operators())),
             Input::ListRows(reply) => {
-                let _ = reply.send(self.rows());
+                let _ = reply.send(self.rows(&LargeTable::ALL));
             }
+            Input::ListTables(large, reply) => drop(reply.send(self.rows(large.as_slice()))),
             Input::Observe(reply) => drop(reply.send(self.observe())),
             Input::StartOperation(request, reply) => {
                 let started = self.start_operation(request);

@@ -16,7 +16,10 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::{EventHub, Input, Observation, ReplicaState, snapshot_cache::Snapshot};
 use crate::{
-    api::{CancelRequest, Cancelled, Rows, Scenario, ServiceForecast, SkipRequest, Skipped, StartRequest, Started},
+    api::{
+        CancelRequest, Cancelled, LargeTable, Rows, Scenario, ServiceForecast, SkipRequest, Skipped, StartRequest,
+        Started,
+    },
     registry::RegisteredWorkload,
     tracers::Tracers,
 };
@@ -201,6 +204,13 @@ impl Handle {
     pub async fn rows(&self) -> Option<Rows> {
         let (reply, response) = oneshot::channel();
         self.send(Input::ListRows(reply)).await;
+        response.await.ok()
+    }
+
+    /// Does the same, but leaves the large tables empty, except this one.
+    pub async fn tables(&self, large: Option<LargeTable>) -> Option<Rows> {
+        let (reply, response) = oneshot::channel();
+        self.send(Input::ListTables(large, reply)).await;
         response.await.ok()
     }
 }

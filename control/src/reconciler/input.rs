@@ -19,8 +19,8 @@ use tokio::sync::oneshot;
 use super::{observation::Observation, settings::ResolvedAddresses};
 use crate::{
     api::{
-        CancelRequest, Cancelled, PublisherStatus, Rows, Scenario, ServiceForecast, SkipRequest, Skipped, StartRequest,
-        Started,
+        CancelRequest, Cancelled, LargeTable, PublisherStatus, Rows, Scenario, ServiceForecast, SkipRequest, Skipped,
+        StartRequest, Started,
     },
     clients::Role,
     failover::{self, ActiveState},
@@ -138,6 +138,8 @@ pub enum Input {
     ReadGauges(oneshot::Sender<Gauges>),
     /// A request for all rows.
     ListRows(oneshot::Sender<Rows>),
+    /// A request for the small tables, and at most one large table.
+    ListTables(Option<LargeTable>, oneshot::Sender<Rows>),
     /// A request for the dashboard's view of this cluster.
     Observe(oneshot::Sender<Option<Observation>>),
     /// A request for the operators of this cluster.
