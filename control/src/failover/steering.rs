@@ -127,6 +127,7 @@ impl TrafficSteering {
         let is_known =
             state.tiers.iter().flat_map(|tier| &tier.clusters).any(|decision| decision.cluster.name == cluster);
         if is_known {
+            state.expand();
             self.unsettled.insert(service);
             // Sidecars of earlier releases report only attempts, which then stand for their requests.
             if let failed @ 1.. = report.calls.as_ref().map_or(errors, |calls| calls.failed) {
@@ -277,6 +278,7 @@ impl TrafficSteering {
                 continue;
             };
             let state = self.services.entry(service.clone()).or_default();
+            state.expand();
             if state.was_settled {
                 state.steering.keep(last);
             }
@@ -291,6 +293,7 @@ impl TrafficSteering {
             }
             let after = state.to_saved();
             state.is_unused = after.is_normal() && state.windows.is_empty() && !is_in(&self.local_cluster);
+            state.compact();
             if before != after {
                 self.schedule_save(before.is_normal() && after.is_normal());
             }

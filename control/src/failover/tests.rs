@@ -358,3 +358,16 @@ fn a_reserve_needs_no_ramp_until_it_gets_requests_or_the_clusters_before_it_fail
     assert_eq!(are_reserves(&control), [false; 3]);
     assert_eq!(control.failover.steering.active_cluster(&service()).unwrap().0, name("north"));
 }
+
+#[test]
+fn a_cluster_of_a_service_that_nobody_has_called_waits_after_a_failure_too() {
+    let healthy = service_failover(&[&[("west", 1)], &[("north", 1)]], None, "{}");
+    let mut failed = healthy.clone();
+    Arc::make_mut(&mut failed.tier_list).tiers[0].clusters[0].healthy = 0;
+    let mut control = VirtualControl::new();
+    let shares = [&healthy, &failed, &healthy].map(|tiers| {
+        control.run_without_requests(tiers);
+        control.failover.steering.tiers(&service())[0].share
+    });
+    assert_eq!(shares, [1.0, 0.0, 0.0]);
+}

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use isthmus_config::compile::ServiceFailover;
 use isthmus_core::{
     failover::{
-        steering::{SavedState, Signals, Steering, TierDecision, traffic_split},
+        steering::{SavedState, Signals, Steering, TierDecision, split_off_reserves, traffic_split},
         window::Window,
     },
     model::ClusterHealth,
@@ -63,6 +63,22 @@ impl ServiceSteering {
     pub(super) fn is_settled(&self, now: Duration) -> bool {
         let has_limit = self.tiers.iter().flat_map(|tier| &tier.clusters).any(|one| one.cluster.limit.is_some());
         !has_limit && self.windows.values().all(|window| window.is_silent(now)) && self.steering.is_settled()
+    }
+
+    /// Drops the state of an unused service that is settled. It says no more than that all clusters have their full share.
+    pub(super) fn compact(&mut self) {
+        if self.is_unused && self.was_settled {
+            self.steering = Steering::default();
+        }
+    }
+
+    /// Restores the state that [`Self::compact`] has dropped.
+    pub(super) fn expand(&mut self) {
+        if std::mem::take(&mut self.is_unused) && self.was_settled {
+            let (near, _) = split_off_reserves(&self.tiers);
+            let shares = near.iter().flat_map(|tier| &tier.clusters).map(|one| (one.cluster.name.clone(), one.share));
+            self.steering = Steering::from_saved(&shares.collect(), BTreeMap::new());
+        }
     }
 
     pub(super) fn to_saved(&self) -> Saved {

@@ -1,10 +1,13 @@
 //! The summary of the local cluster as other clusters get it. Only changed bytes travel, so it leaves out the changes
 //! whose number grows with the mesh. A small mesh gets everything.
 
-use super::{Catalog, Part, Peer, Status, Summary};
+use super::{Catalog, Config, Part, Peer, Status, Summary};
+use crate::api::ConfigObject;
 
 /// With more unused services than this, other clusters get none of them.
 const MAX_UNUSED: usize = 200;
+/// If the other clusters would together keep more ServiceExports without a fault than this, they get none of them.
+const MAX_EXPORT_COPIES: usize = 5000;
 /// With up to this many links, each summary has their current figures.
 const FEW_LINKS: usize = 8;
 /// With more links, the figures are renewed after this time for each link.
@@ -31,9 +34,19 @@ impl SharedSummary {
             self.summary.catalog = without_unused(&local.catalog);
         }
         self.summary.traffic = local.traffic.clone();
-        self.summary.config = local.config.clone();
+        self.update_config(&local.config, local.status.peers.len());
         self.summary.trust = local.trust.clone();
         &self.summary
+    }
+
+    fn update_config(&mut self, local: &Part<Config>, receivers: usize) {
+        let is_plain = |object: &&ConfigObject| object.kind == "ServiceExport" && object.faults.is_empty();
+        if local.objects.iter().filter(is_plain).count() * receivers <= MAX_EXPORT_COPIES {
+            self.summary.config = local.clone();
+        } else {
+            let objects = local.objects.iter().filter(|object| !is_plain(object)).cloned().collect();
+            self.summary.config.set(Config { objects, authors: local.authors.clone() });
+        }
     }
 }
 
