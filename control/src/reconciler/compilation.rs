@@ -2,6 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
+use isthmus_config::compile::finding::NO_ADDRESS;
+
 use super::{Reconciler, STARTUP_GRACE, STARTUP_TIMEOUT, finding_log, unix_ms};
 use crate::{
     failover::Failover,
@@ -126,7 +128,11 @@ impl Reconciler {
     fn log_diagnostics(&self, compiled: &Compiled) {
         // Both lists are in order.
         let is_known = |diagnostic: &&Diagnostic| self.compiled.diagnostics.binary_search(diagnostic).is_ok();
-        finding_log::log(compiled.diagnostics.iter().filter(|one| !is_known(one)));
+        // A lack of addresses is one problem, although it concerns other services after each change in the mesh.
+        let lacks_address = |diagnostic: &Diagnostic| diagnostic.reason.contains(NO_ADDRESS);
+        let mut is_lack_logged = self.compiled.diagnostics.iter().any(lacks_address);
+        let new = compiled.diagnostics.iter().filter(|one| !is_known(one));
+        finding_log::log(new.filter(|one| !lacks_address(one) || !std::mem::replace(&mut is_lack_logged, true)));
         let in_files: usize =
             self.sources.iter().flat_map(|sources| sources.invalid.iter()).map(|(_, _, errors)| errors.len()).sum();
         self.metrics.diagnostics.set(i64::try_from(in_files + compiled.diagnostics.len()).unwrap_or(i64::MAX));

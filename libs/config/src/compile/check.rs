@@ -10,7 +10,7 @@ use isthmus_core::{name::ServiceName, service_address};
 use super::{
     FailoverByService, Finding,
     context::Context,
-    finding::Kind,
+    finding::{Kind, NO_ADDRESS},
     inputs::{local_objects::LocalObjects, workloads::Workloads},
     misplaced,
     service::{
@@ -78,7 +78,7 @@ pub(super) fn missing_addresses(workloads: &Workloads, services: &Services, inde
         let (file, position) =
             defined.map_or((format!("ServiceImport/{name}"), None), |draft| draft.defined_at.clone());
         let reason = format!(
-            "{name} has no address, so its name does not resolve: other services have all {count}. Remove services; the \
+            "{name} {NO_ADDRESS}: other services have all {count}. Remove services; the \
              address of one that is gone is free after an hour. Clients with an HTTP proxy setting reach it meanwhile"
         );
         Finding { file, position, line: 0, field: "metadata.name".into(), kind: Kind::Invalid, reason }

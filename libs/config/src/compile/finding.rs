@@ -3,6 +3,9 @@
 use isthmus_core::mcs::merge::ConflictKind;
 use serde::{Deserialize, Serialize};
 
+/// What the finding says of a service for which a machine has no address left.
+pub const NO_ADDRESS: &str = "has no address, so its name does not resolve";
+
 /// The kind of a finding.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
