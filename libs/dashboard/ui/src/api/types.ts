@@ -54,10 +54,17 @@ export type LinkState = "up" | "lost" | "unknown";
 export type ProblemKind =
   | "addressChanged"
   | "diskFull"
+  | "takenOver"
+  | "lostMesh"
+  | "joinFailing"
+  | "copied"
+  | "wrongClock"
+  | "authorityExpired"
   | "reinstalled"
   | "noGateway"
   | "degraded"
   | "noPath"
+  | "certificatesExpiring"
   | "stalledStreams"
   | "flapping"
   | "cannotDial"
@@ -70,6 +77,7 @@ export type ProblemKind =
   | "roundTripRose"
   | "congested"
   | "notReplicating"
+  | "diverged"
   | "noQuorum"
   | "hanging"
   | "overloaded"
@@ -77,6 +85,8 @@ export type ProblemKind =
   | "slow"
   | "unhealthy"
   | "portsDiffer"
+  | "authorityExpiring"
+  | "singleVoter"
   | "other";
 /**
  * What an operation does.
