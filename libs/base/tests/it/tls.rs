@@ -149,7 +149,10 @@ fn validity_and_usage_of_a_certificate_are_checked() {
     assert!(text.contains("expired") && text.contains("clock"), "{text}");
     let ahead = east.sign(&[EAST], |params| params.not_before = OffsetDateTime::now_utc() + hour / 7);
     tls::verify_chain(&roots, &[ahead.0], SystemTime::now()).expect("the issuer's clock may be some minutes ahead");
-    let early = east.sign(&[EAST], |params| params.not_before = OffsetDateTime::now_utc() + hour / 5);
+    let early = east.sign(&[EAST], |params| {
+        params.not_before = OffsetDateTime::now_utc() + hour / 5;
+        params.not_after = params.not_before + hour;
+    });
     let text = refused(&roots, early.0).to_string();
     assert!(text.contains("not valid yet") && text.contains("clock"), "{text}");
     let unused = east.sign(&[EAST], |params| params.extended_key_usages.clear());
