@@ -8,6 +8,7 @@ use std::{
 use isthmus_core::{
     changed_keys::{changed_keys, is_same},
     clusterset_ip,
+    failover_policy::Constraints,
     model::{ALL_CALLERS, Resource, Splits, TerminatingEndpoints, UnmeshedEndpoints, caller_routing_key},
     name::{ClusterName, Locality, ServiceName},
     service_address,
@@ -131,10 +132,13 @@ impl Compilation {
             self.drained_zones.clone(),
             self.context.as_ref(),
         );
-        let has_new_context = !self.context.as_ref().is_some_and(|previous| previous.is_same(&context));
-        if has_new_context {
+        let has_new_rules = !self.context.as_ref().is_some_and(|previous| previous.has_same_rules(&context));
+        let has_new_clusters = !self.context.as_ref().is_some_and(|previous| previous.has_same_clusters(&context));
+        if has_new_rules {
             let all = self.services.keys().chain(self.objects.services()).chain(self.remotes.services());
             outdated.extend(all.cloned().collect::<Vec<_>>());
+        } else if has_new_clusters {
+            outdated.extend(self.services_naming_clusters().cloned());
         }
         self.update_waypoints(&context, &mut outdated);
         self.compile_services(inputs, &context, &mut outdated);
@@ -149,11 +153,22 @@ impl Compilation {
         self.compile_istio(inputs.local_cluster, &changes);
         self.compile_nodes(inputs.local_cluster);
         self.compile_shared(inputs, &context, telemetry);
-        let policies_outdated =
-            shared || has_new_context || failover != self.compiled.failover || contents != self.compiled.contents;
+        let policies_outdated = shared
+            || has_new_rules
+            || has_new_clusters
+            || failover != self.compiled.failover
+            || contents != self.compiled.contents;
         self.collect_findings(inputs, &context, policies_outdated, telemetry_findings);
         self.context = Some(context);
         self
+    }
+
+    /// Returns the services that may depend on a cluster that does not export them: through local objects, or through
+    /// constraints on transit.
+    fn services_naming_clusters(&self) -> impl Iterator<Item = &ServiceName> {
+        let constrained =
+            self.compiled.failover.iter().filter(|(_, one)| one.policy.constraints != Constraints::default());
+        constrained.map(|(name, _)| name).chain(self.objects.services())
     }
 
     fn collect_findings(

@@ -1,4 +1,4 @@
-//! What the compilation of every service depends on. If it changes, all services are compiled again.
+//! What the compilation of every service depends on. If more than its clusters change, all services are compiled again.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -79,20 +79,21 @@ impl Context {
         Importer { cluster: &self.local_cluster, rules: &self.import_rules }
     }
 
-    pub(crate) fn is_same(&self, other: &Self) -> bool {
+    pub(crate) fn has_same_clusters(&self, other: &Self) -> bool {
+        self.regions == other.regions && self.members == other.members && self.remote_regions == other.remote_regions
+    }
+
+    pub(crate) fn has_same_rules(&self, other: &Self) -> bool {
         self.local_cluster == other.local_cluster
             && self.import_rules == other.import_rules
             && self.global_namespaces == other.global_namespaces
             && self.distributing_namespaces == other.distributing_namespaces
-            && self.regions == other.regions
             && self.shadow_suffix == other.shadow_suffix
             && self.cluster_proxy == other.cluster_proxy
             && self.roots == other.roots
             && self.gateway_names == other.gateway_names
             && self.zones == other.zones
             && self.drained_zones == other.drained_zones
-            && self.members == other.members
-            && self.remote_regions == other.remote_regions
             && is_same(&self.wildcards, &other.wildcards)
             && Arc::ptr_eq(&self.policies, &other.policies)
     }
