@@ -128,6 +128,12 @@ impl Observer {
         self.answer(|dashboard| dashboard.services().to_vec()).await
     }
 
+    /// Returns the same as JSON, without a copy of the list.
+    pub(crate) async fn services_json(&self) -> Result<String, Error> {
+        let json = self.answer(|dashboard| serde_json::to_string(dashboard.services())).await?;
+        json.map_err(|error| Error::Unavailable(format!("the services cannot be encoded: {error}")))
+    }
+
     /// Answers `GET services/{namespace}/{name}`.
     pub async fn service(&self, name: String, range: Range) -> Result<ServiceDetail, Error> {
         let name = self.answer(move |dashboard| dashboard.service(&name).map(|_| name)).await??;

@@ -23,6 +23,10 @@ const TOPICS: [&str; 3] = ["mesh", "services", "events"];
 const MAX_STREAMS: usize = 64;
 /// A stream ends after this time. The browser opens the next one, for which its permission is checked again.
 const LIFETIME: Duration = Duration::from_secs(300);
+/// A larger topic is renewed less often than every second.
+const BYTES_PER_SECOND: usize = 1 << 20;
+/// The most seconds that are skipped for that reason. After 5 s, a page says that its data is late.
+const MAX_PAUSE_SECONDS: u64 = 2;
 
 type Sender = mpsc::Sender<Result<Bytes, Infallible>>;
 
@@ -97,10 +101,12 @@ impl Streams {
 impl Topic {
     async fn event(&self, observer: &Observer, version: u64) -> Option<Bytes> {
         let mut latest = self.latest.lock().await;
-        if latest.as_ref().is_none_or(|(known, _)| *known < version) {
+        if latest.as_ref().is_none_or(|(known, event)| {
+            *known + ((event.len() / BYTES_PER_SECOND) as u64).min(MAX_PAUSE_SECONDS) < version
+        }) {
             let json = match self.name {
                 "mesh" => serde_json::to_string(&observer.mesh(Range::Hour).await.ok()?),
-                "services" => serde_json::to_string(&observer.services().await.ok()?),
+                "services" => Ok(observer.services_json().await.ok()?),
                 _ => serde_json::to_string(&observer.events(0).await.ok()?),
             };
             *latest = Some((version, format!("event: {}\ndata: {}\n\n", self.name, json.ok()?).into()));

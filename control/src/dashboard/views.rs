@@ -3,6 +3,7 @@
 use axum::{
     Json, Router,
     extract::{Path, Query, State, rejection::QueryRejection},
+    response::IntoResponse,
     routing::get,
 };
 use isthmus_dashboard::{
@@ -35,7 +36,7 @@ pub(super) fn routes(observer: Observer) -> Router {
     };
     Router::new()
         .route("/mesh", get(async |mesh: Mesh, query: Parsed<Series>| json(mesh.mesh(query?.range).await)))
-        .route("/services", get(async |mesh: Mesh| json(mesh.services().await)))
+        .route("/services", get(services))
         .route("/services/{*name}", get(service))
         .route("/graph", get(async |mesh: Mesh| json(mesh.graph().await)))
         .route("/events", get(async |mesh: Mesh, query: Parsed<Events>| json(mesh.events(query?.since_ms).await)))
@@ -46,6 +47,10 @@ pub(super) fn routes(observer: Observer) -> Router {
         .route("/federation", get(async |mesh: Mesh| json(mesh.federation().await)))
         .route("/config", get(async |mesh: Mesh| json(mesh.config().await)))
         .with_state(observer)
+}
+
+async fn services(mesh: Mesh) -> Result<impl IntoResponse, Refusal> {
+    Ok(([("content-type", "application/json")], mesh.services_json().await?))
 }
 
 fn json<T>(answer: Result<T, Error>) -> Result<Json<T>, Refusal> {

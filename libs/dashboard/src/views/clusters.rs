@@ -1,10 +1,13 @@
 //! The clusters, the links between them, and the requests on those.
 
+use std::collections::BTreeMap;
+
 use isthmus_core::statement::operation::Action;
 
 use crate::{
     api::{
-        AdminState, Cluster, EndpointCount, Gateway, Health, Link, Observation, ProxyCount, Service, Signals, Traffic,
+        AdminState, Cluster, EndpointCount, Gateway, Health, Link, Observation, ProxyCount, Service, ServiceInCluster,
+        Signals, Traffic,
     },
     assessment::{Assessment, Verdict},
     rates::{capacity, round},
@@ -32,13 +35,19 @@ pub(crate) fn west_to_east(region: &str) -> (usize, u8) {
 }
 
 pub(crate) fn clusters(state: &State, assessment: &Assessment, services: &[Service]) -> Vec<Cluster> {
-    let row = |member: &Member| Some(cluster(state, member, assessment.clusters.get(&member.name)?, services));
+    let mut by_cluster = BTreeMap::<&str, Vec<&ServiceInCluster>>::new();
+    for (cluster, there) in services.iter().flat_map(|service| &service.clusters) {
+        by_cluster.entry(cluster.as_str()).or_default().push(there);
+    }
+    let row = |member: &Member| {
+        let own = by_cluster.get(member.name.as_str()).map(Vec::as_slice).unwrap_or_default();
+        Some(cluster(state, member, assessment.clusters.get(&member.name)?, own))
+    };
     state.membership.members.iter().filter_map(row).collect()
 }
 
-fn cluster(state: &State, member: &Member, verdict: &Verdict, services: &[Service]) -> Cluster {
+fn cluster(state: &State, member: &Member, verdict: &Verdict, own: &[&ServiceInCluster]) -> Cluster {
     let (name, reporting) = (member.name.as_str(), state.current(&member.name).is_some());
-    let own: Vec<_> = services.iter().filter_map(|service| service.clusters.get(name)).collect();
     let healthy = own.iter().filter_map(|service| service.healthy).reduce(u32::saturating_add);
     let proxies = state.last_summary(&member.name).map(|last| last.status.proxies.clone()).unwrap_or_default();
     let (admin, remaining) = admin_state(state, member);
