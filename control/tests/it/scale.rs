@@ -68,6 +68,9 @@ struct Control {
     compiler: Compiler,
     compiled: Compiled,
     snapshots: SnapshotCache,
+    now_ms: u64,
+    /// True if the other clusters count as idle reserves.
+    are_idle: bool,
 }
 
 impl Control {
@@ -96,6 +99,8 @@ impl Control {
             compiler: Compiler::default(),
             compiled: Compiled::default(),
             snapshots: SnapshotCache::default(),
+            now_ms: 0,
+            are_idle: false,
         }
     }
 
@@ -104,7 +109,7 @@ impl Control {
         let topology: Arc<Topology> = self.sources.topology.take().unwrap_or_default();
         self.sources.topology = Some(Arc::new(topology.next(&self.cache, SYSTEM_NAMESPACE)));
         self.registry.tick(0);
-        self.compiled = self.compiler.compile(&CompileInputs {
+        let inputs = CompileInputs {
             settings: &self.settings,
             sources: &self.sources,
             workloads: self.registry.endpoints(),
@@ -114,8 +119,9 @@ impl Control {
             policies_first_seen: &BTreeMap::new(),
             exports_first_seen: &BTreeMap::new(),
             pins: &BTreeMap::new(),
-            now_ms: 0,
-        });
+            now_ms: self.now_ms,
+        };
+        self.compiled = self.compiler.compile_postponing(&inputs, &|_, _| self.are_idle);
         let resources = SnapshotInputs { compiled: self.compiled.resources.clone(), ..SnapshotInputs::default() };
         self.snapshots.update(&resources).unwrap()
     }
@@ -247,6 +253,41 @@ fn the_change_of_a_pod_concerns_only_its_service_however_many_others_there_are()
     assert!(alone.iter().all(|[here, there, ..]| *here == 1 && *there <= 1), "{alone:?}");
     assert_eq!(counts(30, 1), alone);
     assert_eq!(counts(30, 30), alone);
+}
+
+#[test]
+fn the_endpoints_of_an_idle_reserve_wait_unless_clients_call_single_pods() {
+    let mut mesh = Mesh::new(Shape { sets: 1, pods: 3, namespaces: 1 });
+    mesh.importer.are_idle = true;
+    let mut is_ready = true;
+    let mut toggle = |mesh: &mut Mesh| {
+        is_ready = !is_ready;
+        let pod = mesh.pod(0, 0, is_ready);
+        mesh.apply(vec![pod]).counts[1]
+    };
+    assert_eq!(toggle(&mut mesh), 1, "the service is headless");
+    let text = "{apiVersion: v1, kind: Service, metadata: {name: s0, namespace: n0}, \
+                 spec: {selector: {app: db}, ports: [{port: 2380}]}}\n---\n\
+                {apiVersion: multicluster.x-k8s.io/v1alpha1, kind: ServiceExport, metadata: {name: s0, namespace: n0}}";
+    let files: Files = [("s0.yaml".to_owned(), Arc::new(objects::parse("set.yaml", text).unwrap()))].into();
+    mesh.change(|exporter| exporter.sources.objects = Arc::new(files));
+    assert_eq!(toggle(&mut mesh), 0);
+    assert!(!mesh.importer.compiler.is_postponed_due(9999, &|_, _| true));
+    mesh.importer.now_ms = 10_000;
+    assert!(mesh.importer.compile() > 0);
+    assert_eq!(toggle(&mut mesh), 0);
+    mesh.importer.are_idle = false;
+    assert!(mesh.importer.compile() > 0);
+}
+
+#[test]
+fn a_join_compiles_no_import_of_another_cluster() {
+    let Mesh { mut importer, .. } = Mesh::new(Shape { sets: 3, pods: 1, namespaces: 1 });
+    let trust_domain = "north.mesh.test".parse().unwrap();
+    let membership = Membership { trust_domain, roots: vec![], key: vec![], addresses: vec![], operator: false };
+    importer.remote_clusters.memberships.insert("north".parse().unwrap(), membership);
+    importer.compile();
+    assert_eq!(importer.compiler.compiled_services(), 0);
 }
 
 #[test]
