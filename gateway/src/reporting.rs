@@ -15,7 +15,12 @@ use isthmus_runtime::{
 use tokio::{sync::mpsc, time::MissedTickBehavior};
 
 use crate::{
-    context::Context, metrics::gauge_value, path::State, probes::Pace, transport::Transport, tunnels::PathDetails,
+    context::Context,
+    metrics::gauge_value,
+    path::{State, TunnelHealth},
+    probes::Pace,
+    transport::Transport,
+    tunnels::{Connectivity, ConnectivityMap, PathDetails},
 };
 
 /// How often the paths are updated, besides each time a tunnel changes. A silent tunnel is noticed late by twice this
@@ -57,6 +62,7 @@ pub async fn report(context: Context, mut heartbeats: mpsc::Receiver<Bytes>, sen
     let mut interval = tokio::time::interval(REPORT_INTERVAL);
     interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut connectivity = context.tunnels.connectivity();
+    let mut last_seen = ConnectivityMap::default();
     let mut reported_bytes = BTreeMap::new();
     let mut transports = BTreeMap::new();
     loop {
@@ -68,7 +74,12 @@ pub async fn report(context: Context, mut heartbeats: mpsc::Receiver<Bytes>, sen
                 update_stream_metrics(&context);
                 context.budget.next_period();
             }
-            Ok(()) = connectivity.changed() => drop(connectivity.borrow_and_update()),
+            Ok(()) = connectivity.changed() => {
+                let before = std::mem::replace(&mut last_seen, connectivity.borrow_and_update().clone());
+                if !is_urgent(&before, &last_seen) {
+                    continue;
+                }
+            }
             Some(heartbeat) = receive_after(next_batch, &mut heartbeats) => {
                 next_batch = Instant::now() + HEARTBEAT_BATCH_INTERVAL;
                 let mut batch = vec![heartbeat.to_vec()];
@@ -86,6 +97,17 @@ pub async fn report(context: Context, mut heartbeats: mpsc::Receiver<Bytes>, sen
             ..Report::default()
         });
     }
+}
+
+/// Returns false if only round trips and late answers differ. Among many clusters they do so all the time, and each report
+/// has all paths.
+fn is_urgent(before: &ConnectivityMap, after: &ConnectivityMap) -> bool {
+    fn tunnels(of: &Connectivity) -> impl Iterator<Item = (&String, TunnelHealth)> {
+        of.tunnels.iter().map(|(id, health)| (id, TunnelHealth::Overdue.max(*health)))
+    }
+    let mut pairs = before.values().zip(after.values());
+    before.keys().ne(after.keys())
+        || pairs.any(|(old, new)| old.path.state != new.path.state || tunnels(old).ne(tunnels(new)))
 }
 
 async fn receive_after(start: Instant, heartbeats: &mut mpsc::Receiver<Bytes>) -> Option<Bytes> {

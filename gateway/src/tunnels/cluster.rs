@@ -289,7 +289,7 @@ impl ClusterTunnels {
     }
 
     fn probe(&self, now: Instant) -> Pace {
-        let alert = self.tunnels.iter().map(Monitor::alert_pace).max().unwrap_or(Pace::Idle);
+        let alert = self.tunnels.iter().map(|monitor| monitor.alert_pace(self.is_unused())).max().unwrap_or(Pace::Idle);
         // The next stream may take any carrier, so all of them are watched while one is in use.
         let in_use =
             self.carriers().map(|monitor| monitor.own_pace(now).min(Pace::Regular)).max().unwrap_or(Pace::Idle);

@@ -227,11 +227,12 @@ impl Monitor {
     }
 
     /// Returns how often the other tunnels to the cluster need probes, because they may share the trouble of this one or
-    /// have to take its streams.
-    pub(super) fn alert_pace(&self) -> Pace {
+    /// have to take its streams. The round trip of an unused cluster can wait for the probes of the next seconds.
+    pub(super) fn alert_pace(&self, is_cluster_unused: bool) -> Pace {
+        let needs_rtt = self.is_rtt_unsettled && !is_cluster_unused;
         if self.health == TunnelHealth::Overdue {
             Pace::Eager
-        } else if self.health == TunnelHealth::Suspect || self.is_rtt_unsettled || self.hung_up_at.is_some() {
+        } else if self.health == TunnelHealth::Suspect || needs_rtt || self.hung_up_at.is_some() {
             Pace::Regular
         } else {
             Pace::Idle
