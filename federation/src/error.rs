@@ -12,8 +12,8 @@ pub enum Error {
     #[error(
         "{} is damaged and is not used: {reason}; move this member's state directory away (on Kubernetes, delete its \
          volume and its pod) and join again with a token; if the other clusters have no quorum or no operator without this \
-         one, first run `isthmus federation take-over --lost-state THIS` in each of them; an older copy of the file would \
-         lack what this member has acknowledged",
+         one, first run `isthmus federation take-over --lost-state THIS` in each of them; in a mesh of one cluster, \
+         run `isthmus bootstrap` instead; an older copy of the file would lack what this member has acknowledged",
         path.display()
     )]
     Damaged {

@@ -88,7 +88,7 @@ fn without_backup(path: &Path) -> &'static str {
         // Without `signing.json` alone, the first root would sign again, even if it was retired.
         _ => {
             "the cluster needs a new root: move the CA's whole directory away (on Kubernetes, delete Secret isthmus-ca), \
-             and restart all processes of the cluster with new enrolments"
+             and restart all processes of the cluster with new enrolments, which `isthmus up` and `host start` write"
         }
     }
 }
