@@ -11,6 +11,8 @@ use crate::{
 
 /// A gateway that restarts is back within this time.
 const GATEWAY_RESTART_MS: u64 = 5000;
+/// The summaries of a cluster that has returned arrive within this time.
+const SUMMARY_DELAY_MS: u64 = 15_000;
 /// How Linux describes `ENOSPC` and `EDQUOT`.
 const DISK_FULL_ERRORS: [&str; 2] = ["No space left on device", "Disk quota exceeded"];
 
@@ -27,6 +29,7 @@ pub(super) fn symptoms(state: &State, assessment: &Assessment) -> Vec<Symptom> {
         match (member_error, verdict) {
             (Some(error), _) => symptoms.push(stopped_member(name, error)),
             (None, Some(verdict)) => symptoms.push(degraded(name, format!("{name}: {}", verdict.why))),
+            (None, None) if status.is_none() => symptoms.extend(stopped_reporting(state, member)),
             (None, None) => {}
         }
         if let Some(status) = status {
@@ -46,6 +49,20 @@ fn stopped_member(cluster: &str, error: &str) -> Symptom {
         degraded(cluster, format!("the federation member of {cluster} has stopped: {error}"))
     };
     symptom.instance("member".into()).after_ms(0)
+}
+
+/// A control plane that waits for its configuration sends heartbeats, and so looks healthy, but it sends no summary.
+fn stopped_reporting(state: &State, member: &Member) -> Option<Symptom> {
+    let name = member.name.as_str();
+    let peer = state.peer(&member.name)?;
+    let has_session =
+        state.membership.federation.as_ref()?.members.iter().any(|one| one.cluster == name && one.connected);
+    let could_report = has_session && peer.health == Health::Healthy && peer.link.findings.is_empty();
+    // Early releases never send a summary.
+    (could_report && state.last_summary(&member.name).is_some()).then(|| {
+        let text = format!("control in {name} sends heartbeats but has stopped reporting; it is probably not ready");
+        degraded(name, text).instance("summary".into()).after_ms(SUMMARY_DELAY_MS)
+    })
 }
 
 fn full_disk(cluster: &str, text: String) -> Symptom {

@@ -312,3 +312,16 @@ fn what_another_cluster_reports_is_listed_with_its_source_and_cannot_claim_any_k
     assert_eq!(copied.problems[0].seen_from, ["us-east-1"]);
     assert_eq!(kinds(&reporting(ProblemKind::AuthorityExpired)), [ProblemKind::Degraded]);
 }
+
+#[test]
+fn a_control_plane_with_heartbeats_and_without_summaries_is_not_healthy() {
+    let mut sample = Sample::new(2, 3);
+    run(&mut sample, 1, unchanged);
+    for _ in 0..7 {
+        sample.now_ms += 5000;
+        let summary = sample.summary(WEST);
+        sample.dashboard.set_summary(&sample.names[WEST], summary, sample.now_ms);
+        sample.dashboard.update(sample.membership.clone(), sample.now_ms);
+    }
+    assert_eq!(kinds(&sample.dashboard.mesh(None).summary), [ProblemKind::Degraded]);
+}
