@@ -22,6 +22,13 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Runs `isthmus federation take-over`.
 pub async fn run(target: &MeshTarget, args: TakeOverArgs) -> Result<()> {
     let member = target.live_member_address(&args.selector).await?;
+    let status = federation::status(member).await?;
+    // The status of a member has this key since the release that has takeovers.
+    ensure!(
+        status.get("indispensable").is_some(),
+        "{} runs a release before 0.4.0, which cannot take over; upgrade it, which needs no quorum",
+        text_at(&status, "/cluster")
+    );
     let result =
         if args.withdraw { federation::withdraw_takeover(member).await? } else { agree(member, &args).await? };
     stdout::write_line(if args.output.is_table() {
