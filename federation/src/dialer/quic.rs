@@ -3,6 +3,8 @@
 //! The member shows the gateway no certificate. It opens one stream, which the gateway passes to its own member like a
 //! TCP connection. Gateways of earlier releases refuse the handshake.
 
+mod socket;
+
 use std::{
     io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
@@ -12,10 +14,12 @@ use std::{
 
 use isthmus_base::tls;
 use quinn::{
-    ClientConfig, ConnectionError, Endpoint, RecvStream, SendStream, TransportConfig, VarInt,
-    crypto::rustls::QuicClientConfig,
+    ClientConfig, ConnectionError, Endpoint, EndpointConfig, RecvStream, SendStream, TokioRuntime, TransportConfig,
+    VarInt, crypto::rustls::QuicClientConfig,
 };
-use tokio::io::Join;
+use tokio::{io::Join, net::UdpSocket};
+
+use self::socket::Socket;
 
 /// The round trip that is assumed before the first measurement. A lost first packet is repeated after 0.3 s.
 const INITIAL_RTT: Duration = Duration::from_millis(100);
@@ -30,7 +34,8 @@ pub(super) async fn connect(
     let mut config = ClientConfig::new(Arc::new(QuicClientConfig::try_from(tls).map_err(io::Error::other)?));
     config.transport_config(Arc::new(transport_config()));
     let any: IpAddr = if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let endpoint = Endpoint::client(SocketAddr::new(any, 0))?;
+    let socket = Arc::new(Socket(UdpSocket::bind(SocketAddr::new(any, 0)).await?));
+    let endpoint = Endpoint::new_with_abstract_socket(EndpointConfig::default(), None, socket, Arc::new(TokioRuntime))?;
     let connecting = endpoint.connect_with(config, address, server_name).map_err(io::Error::other)?;
     let connection = connecting.await.map_err(explain)?;
     let (send, receive) = connection.open_bi().await.map_err(explain)?;
