@@ -1,6 +1,7 @@
 //! The path of statements: published by the local control or changed in the log, then stored, sent on and trusted.
 
 use isthmus_base::{trust::TrustRoots, trust_report};
+use isthmus_types::statement::REVOCATION_LIST_PREFIX;
 use isthmus_wire::federation::{MemberTrust, SignedStatement};
 use rustls_pki_types::CertificateDer;
 use tokio::time::Instant;
@@ -117,8 +118,20 @@ impl Member {
 
     /// Updates the trusted roots if the statement is a trust bundle, or begins an epoch, which may delete one.
     pub(super) fn update_trust_from(&self, statement: &SignedStatement) {
-        if statement.key == BUNDLE_KEY || statement.key == "epoch" {
+        if (statement.key == BUNDLE_KEY || statement.key == "epoch") && !self.has_current_roots(&statement.cluster) {
             self.update_trust();
         }
+    }
+
+    /// Returns true if exactly the roots of another cluster are trusted, and it has no revocation lists. A new member gets
+    /// the bundles of all clusters, and would otherwise parse all roots for each bundle.
+    fn has_current_roots(&self, cluster: &str) -> bool {
+        let Some(record) = self.store.member(cluster).filter(|_| cluster != self.cluster()) else { return false };
+        let Ok(domain) = record.trust_domain.parse() else { return false };
+        let trust = self.identity.trust();
+        let roots: Vec<_> = self.store.roots(&record).into_iter().map(CertificateDer::from).collect();
+        let has_lists =
+            self.store.bundle_entries(cluster).iter().any(|entry| entry.starts_with(REVOCATION_LIST_PREFIX));
+        !has_lists && trust.revocation_lists(&domain).is_empty() && trust.roots(&domain) == roots.as_slice()
     }
 }
