@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import re
 import shutil
 import subprocess
 import tempfile
@@ -144,7 +145,18 @@ def membership(mesh: Mesh, office: Machine) -> Iterator[None]:
 
 def query(mesh: Mesh, caller: str) -> bool:
     server = f"host=orders-db.{SHOP}.svc.clusterset.local user=postgres connect_timeout=5"
-    return mesh.first.exec(SHOP, caller, "psql", "sh", "-c", f"psql '{server}' -Atc 'select 6 * 7'; true").strip() == "42"
+    return mesh.first.exec(SHOP, caller, "psql", "psql", server, "-Atc", "select 6 * 7").strip() == "42"
+
+
+def is_refused(mesh: Mesh, caller: str) -> bool:
+    """Returns true if the connection is closed. A timeout or an unknown name would not show that a policy applies."""
+    try:
+        query(mesh, caller)
+    except Failed as failed:
+        if not re.search("closed the connection|reset by peer", str(failed)):
+            raise
+        return True
+    return False
 
 
 def database(mesh: Mesh, office: Machine) -> None:
@@ -158,7 +170,7 @@ def database(mesh: Mesh, office: Machine) -> None:
         "spec": {"selector": {"matchLabels": {"app": "orders-db"}}, "rules": [{"from": [{"source": source}]}]},
     }
     (office.state / "clusters/office/config/policy.yaml").write_text(json.dumps(policy))
-    eventually("only the named pod calls it", lambda: not query(mesh, "intruder") and query(mesh, "billing"))
+    eventually("only the named pod calls it", lambda: is_refused(mesh, "intruder") and query(mesh, "billing"))
 
 
 def reviews(office: Machine) -> str:
@@ -174,7 +186,10 @@ def failover(mesh: Mesh, office: Machine) -> None:
     replicas = {it["metadata"]["name"]: it["spec"]["replicas"] for it in deployments if "reviews" in it["metadata"]["name"]}
     cluster.scale(SHOP, 0, "deployment", *replicas)
     try:
+        deadline = time.monotonic() + 180
         while cluster.pods(SHOP, "app=reviews"):
+            if time.monotonic() > deadline:
+                raise Failed(f"the pods of reviews in {serving} do not end")
             reviews(office)
         reviews(office)
     finally:
