@@ -158,7 +158,7 @@ fn explain_failure(
     if let Some(silent) = listed.unreachable.iter().find(|control| control.cluster == *origin) {
         return anyhow!(
             "the {description} was started in {origin}, and control there does not answer ({}). {refusal:#}, or wait \
-             until it expires in {expires_in}. If {origin} is lost for good, its ejection ends its operations",
+             until it expires in {expires_in}. If all operators are lost, use `isthmus federation take-over`",
             silent.reason
         );
     }
