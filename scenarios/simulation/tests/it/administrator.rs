@@ -1,6 +1,6 @@
 //! Changes the membership and recovers from disasters, with the requests that the commands of the manual send.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::{
     cluster::Volume,
@@ -145,23 +145,24 @@ impl Mesh {
         let request = json!({ option: self.names(absent), "operators": self.names(&[operator]) });
         self.log(format_args!("  takeover {request}"));
         self.record_operators(vec![operator]);
-        // The command shows the survivors before it asks. A member that has missed a join lists too few.
-        let mut preview = request.clone();
-        preview["dry_run"] = true.into();
-        let mut names = self.names(&survivors);
-        names.sort();
-        for at in &survivors {
-            self.insist(|mesh| {
-                let plan = mesh.post(*at, "/takeover", &preview)?;
-                if plan["survivors"] == json!(names) { Ok(()) } else { Err(format!("other survivors: {plan}")) }
-            })?;
-        }
+        self.insist(|mesh| mesh.preview_takeover(&survivors, request.clone()))?;
         self.insist(|mesh| {
             let answers: Vec<_> = survivors.iter().map(|at| mesh.post(*at, "/takeover", &request)).collect();
             let answers = answers.into_iter().collect::<Result<Vec<_>, _>>()?;
             let waiting = answers.iter().find(|progress| progress["phase"] != "done");
             waiting.map_or(Ok(()), |one| Err(format!("{} is {}: {}", one["cluster"], one["phase"], one["waiting_for"])))
         })
+    }
+
+    /// Checks that each survivor waits for one that knows all survivors. Members that have missed a join would otherwise
+    /// take over without the new cluster.
+    fn preview_takeover(&mut self, survivors: &[usize], mut request: Value) -> Result<(), String> {
+        request["dry_run"] = true.into();
+        let plans = survivors.iter().map(|at| self.post(*at, "/takeover", &request)).collect::<Result<Vec<_>, _>>()?;
+        let lists = |plan: &Value, other: &Value| plan["survivors"].as_array().unwrap().contains(&other["cluster"]);
+        let informed: Vec<_> = plans.iter().filter(|plan| plans.iter().all(|other| lists(plan, other))).collect();
+        let behind = plans.iter().find(|plan| !informed.iter().any(|other| lists(plan, other)));
+        behind.map_or(Ok(()), |plan| Err(format!("too few survivors: {plan}")))
     }
 
     /// All members lose their disks, and a backup is restored. If the backup is current, all controls lose their files too.
