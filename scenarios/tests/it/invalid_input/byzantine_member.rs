@@ -101,12 +101,14 @@ impl<'a> ByzantineMember<'a> {
         claimed_cluster: &str,
         frames: Vec<SessionFrame>,
     ) -> Result<(Streaming<SessionFrame>, tokio::sync::mpsc::Sender<SessionFrame>), Status> {
+        let status = isthmus_client::federation::status(self.test.mesh.member(to)).await.unwrap();
+        let record = status["members"].as_array().unwrap().iter().find(|record| record["cluster"] == self.cluster);
         let hello = SessionHello {
             wire_min: 1,
             wire_max: 1,
             mesh: "mesh.local".into(),
             cluster: claimed_cluster.into(),
-            raft_id: 1,
+            raft_id: record.unwrap()["raft_id"].as_u64().unwrap(),
             applies: vec![1],
             ..SessionHello::default()
         };
