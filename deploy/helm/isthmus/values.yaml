@@ -89,7 +89,7 @@ federation:
     expires: ""
   # The volume with the Raft log and the state of the member.
   persistence:
-    # If false, the cluster has to be ejected and join again after the pod is replaced. Only for tests.
+    # If false, the cluster has to join again after the pod is replaced. Only for tests.
     enabled: true
     size: 1Gi
     # Empty for the cluster's default class; "-" for none, with volumes that you create yourself.
