@@ -56,7 +56,7 @@ struct Options {
     #[arg(long, default_value_t = 2)]
     workers: u32,
     /// The length of each measurement in seconds.
-    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=3_600))]
+    #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=3_600))]
     seconds: u32,
     /// Afterwards keep the mesh running in this state until Ctrl-C, for profiling.
     #[arg(long, value_parser = ["rest", "changes"])]
