@@ -32,7 +32,7 @@ use crate::{
     federation::{
         active::ActiveRole,
         exchange::Exchange,
-        publisher::{PublishedVersions, Publisher},
+        publisher::{BUNDLE_KEY, PublishedVersions, Publisher},
     },
     metrics::Metrics,
     reconciler::{Handle, Input, compiler::Contents},
@@ -148,6 +148,7 @@ impl PublishStream {
                     match opened {
                         Ok(opened) => {
                             tracing::info!("connected to the local federation member");
+                            self.publisher.resend_bundle();
                             let fetch = self.publisher.own_statements().fetch(self.channel.clone());
                             session = Some(Session { adoption: Some(Box::pin(fetch)), ..opened });
                         }
@@ -315,7 +316,7 @@ impl PublishStream {
         let Some(session) = session.as_mut().filter(|_| self.may_send(true)) else { return };
         for statement in self.publisher.outbox_after(session.last_sent) {
             // The member may need the current roots to catch up. All else could replace what is not adopted yet.
-            if session.adoption.is_some() && statement.key != "bundle" {
+            if session.adoption.is_some() && statement.key != BUNDLE_KEY {
                 continue;
             }
             let queued = IN_FLIGHT.saturating_sub(session.out.capacity());

@@ -34,6 +34,8 @@ use crate::{reconciler::compiler::Contents, remote_clusters::version_of};
 
 /// The key of the statement that begins an epoch and lists all keys.
 const EPOCH_KEY: &str = "epoch";
+/// The key of the trust bundle.
+pub(super) const BUNDLE_KEY: &str = "bundle";
 /// The beginning of the keys of operations.
 const OPERATION_KEYS: &str = "verb/";
 /// The key of the cluster info, which carries the drains of zones.
@@ -249,6 +251,18 @@ impl Publisher {
             self.enqueue_keys(&contents, missing.values().filter(|key| *key != EPOCH_KEY));
         }
         !missing.is_empty()
+    }
+
+    /// Sends the trust bundle again. A member that has lost its files needs it to be trusted by the other members, and
+    /// cannot say what else it lacks before that.
+    pub fn resend_bundle(&mut self) {
+        let Some(bundle) = self.signed.get(BUNDLE_KEY) else { return };
+        if bundle.epoch == self.version.epoch {
+            self.pending.insert(bundle.number, bundle.key.clone());
+        } else {
+            // The member accepts no statement of an older epoch.
+            self.start_epoch_above(self.version.epoch);
+        }
     }
 
     /// Starts a higher epoch if the member has statements of another writer that those of this epoch would not replace.

@@ -87,6 +87,15 @@ fn a_new_cluster_gets_the_exports_of_an_issuer_that_has_rotated_its_root() {
     mesh.settle().unwrap();
 }
 
+#[test]
+fn a_cluster_that_has_rotated_its_root_since_the_backup_joins_the_restored_federation() {
+    let mut mesh = Mesh::new(0, None);
+    mesh.found(2).unwrap();
+    for step in [Step::BackUp, Step::RotateRoot, Step::Restore] {
+        mesh.take(step, 1).unwrap();
+    }
+}
+
 /// Asserts that steps in the second of two clusters violate an invariant with a bug, and none without it.
 fn assert_detected(bug: Bug, steps: &[Step], invariant: Invariant) {
     let violation = |bug| {
