@@ -2,7 +2,8 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use isthmus_core::name::ClusterName;
+use isthmus_core::{name::ClusterName, statement::Content};
+use isthmus_wire::federation::SignedStatement;
 
 use crate::{
     cluster::SERVICES,
@@ -114,10 +115,15 @@ impl Mesh {
         let in_force: BTreeSet<_> = self.operations(at).into_iter().map(|row| row.reason).collect();
         let name = &self.clusters[at].name;
         kept.require(self.knows_membership(at), || format!("{name} has other members or operators"))?;
+        // Each control remembers operations that a restored federation still lacks, so the member is asked too.
+        let statements = self.clusters[at].open_member().unwrap().store.statements();
+        let stored: BTreeSet<_> = statements.iter().flat_map(operations_in_force).collect();
         for (operation, promise) in &self.promises {
-            kept.require(in_force.contains(operation) == matches!(promise, Promise::InForce { .. }), || {
-                format!("{operation} is {promise:?}, but {name} has {in_force:?}")
-            })?;
+            let is_promised = matches!(promise, Promise::InForce { .. });
+            kept.require(
+                in_force.contains(operation) == is_promised && stored.contains(operation) == is_promised,
+                || format!("{operation} is {promise:?}, but {name} applies {in_force:?} and stores {stored:?}"),
+            )?;
         }
         let known = self.clusters[at].control.as_ref().unwrap().exchange.remote_clusters();
         for cluster in self.others(&[at]).into_iter().map(|other| &self.clusters[other]) {
@@ -129,4 +135,11 @@ impl Mesh {
         }
         Ok(())
     }
+}
+
+/// Returns the reasons of the operations in a statement that have not ended.
+fn operations_in_force(statement: &SignedStatement) -> Vec<String> {
+    let mut content = Content::decode(&statement.content).unwrap();
+    content.extend(&statement.extension).unwrap();
+    content.operations().iter().filter(|one| one.ended.is_none()).map(|one| one.reason.clone()).collect()
 }
