@@ -186,7 +186,7 @@ fn last_log_line(log: &Path) -> String {
     };
     let tail = read().unwrap_or_default();
     let line = tail.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or_default();
-    if line.is_empty() { String::new() } else { format!(": {}", line.chars().take(400).collect::<String>()) }
+    if line.is_empty() { String::new() } else { format!(": {}", line.chars().take(800).collect::<String>()) }
 }
 
 #[cfg(test)]
