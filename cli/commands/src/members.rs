@@ -3,11 +3,11 @@
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use isthmus_access::target::MeshTarget;
+use isthmus_access::{json::list_at, target::MeshTarget};
 use isthmus_args::MembersCommand;
 use isthmus_client::federation;
 use isthmus_output::{
-    OutputArgs, stdout,
+    OutputArgs, stderr, stdout,
     table::{self, Column, field},
 };
 use isthmus_runtime::disk;
@@ -32,6 +32,9 @@ pub async fn run(target: &MeshTarget, command: MembersCommand) -> Result<()> {
     match command {
         MembersCommand::Status { selector, output } => {
             let status = federation::status(target.live_member_address(&selector).await?).await?;
+            for problem in list_at(&status, "/problems") {
+                stderr::write_line(format!("! {}; {}", field(problem, "text"), field(problem, "remedy")));
+            }
             table::print(&rows(&status), output, &COLUMNS)
         }
         MembersCommand::Backup { file, selector, output } => {
