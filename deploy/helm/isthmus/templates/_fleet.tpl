@@ -10,14 +10,14 @@ releases refuse the key. */ -}}
 {{- fail "federation.admit has limits but admits nobody; list names or patterns in federation.admit.clusters" }}
 {{- end }}
 {{- $fleet := dict }}
-{{- if $values.bootstrap }}{{ $_ := set $fleet "bootstrap" true }}{{ end }}
-{{- if $values.joinSecret }}{{ $_ := set $fleet "secret" "/var/run/isthmus/join/token" }}{{ end }}
-{{- with $values.joinAddresses }}{{ $_ := set $fleet "addresses" . }}{{ end }}
+{{- if $values.bootstrap }}{{ $fleet = set $fleet "bootstrap" true }}{{ end }}
+{{- if $values.joinSecret }}{{ $fleet = set $fleet "secret" "/var/run/isthmus/join/token" }}{{ end }}
+{{- with $values.joinAddresses }}{{ $fleet = set $fleet "addresses" . }}{{ end }}
 {{- if $admit.clusters }}
 {{- $limits := dict "clusters" $admit.clusters }}
-{{- with $admit.maxClusters }}{{ $_ := set $limits "max_clusters" (int .) }}{{ end }}
-{{- with $admit.expires }}{{ $_ := set $limits "expires" . }}{{ end }}
-{{- $_ := set $fleet "admit" $limits }}
+{{- with $admit.maxClusters }}{{ $limits = set $limits "max_clusters" (int .) }}{{ end }}
+{{- with $admit.expires }}{{ $limits = set $limits "expires" . }}{{ end }}
+{{- $fleet = set $fleet "admit" $limits }}
 {{- end }}
 {{- with $fleet }}{{ toJson . }}{{ end }}
 {{- end }}
