@@ -219,9 +219,13 @@ impl Member {
     pub(super) fn check_for_reused_epoch(&self, statement: &SignedStatement) {
         let own = self.store.statement(self.cluster(), &statement.key);
         if own.is_some_and(|own| version_of(&own) <= version_of(statement) && own.content != statement.content) {
-            let mut reused = self.repairs.reused_epoch.lock();
-            *reused = (*reused).max(Some(statement.epoch));
+            self.note_reused_epoch(statement.epoch);
         }
+    }
+
+    pub(super) fn note_reused_epoch(&self, epoch: u64) {
+        let mut reused = self.repairs.reused_epoch.lock();
+        *reused = (*reused).max(Some(epoch));
     }
 
     /// Returns an epoch above which control has to publish, or other members would keep what they have.

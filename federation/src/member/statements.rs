@@ -25,6 +25,13 @@ impl Member {
             }
             self.update_trust_from(&statement);
         }
+        // Control compares its other statements once this member has reached a peer, and that may need the new roots.
+        if ingested == Ingested::Stale
+            && statement.key == BUNDLE_KEY
+            && self.store.statement(self.cluster(), BUNDLE_KEY).is_some_and(|held| held.content != statement.content)
+        {
+            self.note_reused_epoch(statement.epoch);
+        }
         // A restarted member may get its own statement back from another member before control publishes it again. The
         // store then knows it, and the log may not.
         if ingested != Ingested::Refused {
