@@ -287,7 +287,9 @@ impl Publisher {
         let settled: BTreeSet<_> = held.settled_keys.iter().filter(|key| service_of_key(key).is_some()).collect();
         for old in held.statements.iter().filter(|old| old.epoch < self.version.epoch && settled.contains(&old.key)) {
             let Some(new) = self.signed.get_mut(&old.key) else { continue };
-            if new.content == old.content
+            // A statement that was taken over on an earlier stream may have the number of another one that waits.
+            if new.epoch == self.version.epoch
+                && new.content == old.content
                 && new.extension == old.extension
                 && self.pending.remove(&new.number).is_some()
             {

@@ -332,6 +332,8 @@ fn a_restart_publishes_only_the_exports_that_have_changed_or_are_not_settled() {
     second.publish(exports(&[("a", 1), ("b", 1), ("c", 2), ("d", 1), ("e", 1)]));
     second.keep_settled(&held);
     assert_eq!(waiting(&second), "epoch a c d");
+    second.keep_settled(&held);
+    assert_eq!(waiting(&second), "epoch a c d", "the next stream drops nothing that waits");
     second.publish(exports(&[("a", 1), ("b", 2), ("c", 2), ("d", 1), ("e", 1)]));
     assert_eq!(waiting(&second), "epoch a c d b", "the old number of b is that of a");
     second.resync(&BTreeMap::new());
