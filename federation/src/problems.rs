@@ -57,6 +57,11 @@ impl Problems {
         }
     }
 
+    /// Returns a problem if it is raised.
+    pub(crate) fn get(&self, kind: Kind, cluster: &str) -> Option<Refusal> {
+        self.0.lock().get(&(kind, cluster.to_owned())).cloned()
+    }
+
     /// Ends a problem, if it was raised.
     pub fn clear(&self, kind: Kind, cluster: &str) {
         if self.0.lock().remove(&(kind, cluster.to_owned())).is_some() {

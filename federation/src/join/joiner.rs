@@ -65,6 +65,7 @@ pub(crate) async fn wait_until_in_step(member: &Member) -> Result<(), Refusal> {
             return Err(Refusal::new(error, "to return, it needs a new key and a new token"));
         }
         let Err(missing) = member.check_in_step() else { return Ok(()) };
+        member.check_not_dismissed()?;
         if Instant::now() >= deadline {
             let error = format!("{cluster} was admitted, but is not in step with the mesh: {missing}");
             return Err(Refusal::new(

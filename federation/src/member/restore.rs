@@ -40,6 +40,7 @@ impl Member {
     pub(crate) async fn restore(self: &Arc<Self>, file: &[u8]) -> Result<Vec<String>, Refusal> {
         let _guard = self.adoption_lock.lock().await;
         self.check_is_original()?;
+        self.check_starts_no_second_mesh()?;
         if self.reaches_majority() {
             let error = format!("this member already belongs to mesh {}, which has a quorum", self.mesh());
             return Err(Refusal::new(error, "no restore is needed"));

@@ -1,5 +1,5 @@
 //! Tells a cluster that the mesh has gone on without it. The other clusters refuse its certificates, so it asks them
-//! without one. It only reports the answer, because a compromised member may lie.
+//! without one. A compromised member may lie, so the answer changes no state, and an administrator can overrule it.
 
 use std::{sync::Arc, time::Duration};
 
@@ -66,6 +66,21 @@ impl Member {
             StandingClient::new(connection.channel.clone()).ask(request).await
         };
         Some(timeout(ASK_TIMEOUT, ask).await.ok()?.ok()?.into_inner())
+    }
+
+    /// Checks that no other member says that the mesh has gone on without this cluster.
+    pub(crate) fn check_not_dismissed(&self) -> Result<(), Refusal> {
+        self.problems.get(Kind::TakenOver, self.cluster()).map_or(Ok(()), Err)
+    }
+
+    /// Checks that a new generation would not run beside a mesh that has gone on without this cluster.
+    pub(super) fn check_starts_no_second_mesh(&self) -> Result<(), Refusal> {
+        self.check_not_dismissed().map_err(|Refusal { error, remedy }| {
+            Refusal::new(
+                format!("{error}, so this would start a second mesh"),
+                format!("{remedy}, or go on without it by `isthmus federation take-over --force --lost NAME`"),
+            )
+        })
     }
 
     /// Returns the problem of this cluster if `witness` says that it is no member any more.

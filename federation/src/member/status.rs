@@ -6,7 +6,7 @@ use isthmus_wire::federation::FederationStatus;
 use openraft::Membership;
 
 use super::{Member, raft_metrics};
-use crate::{error::Refusal, problems::Kind, raft::Node, state::version_of};
+use crate::{error::Refusal, raft::Node, state::version_of};
 
 /// The voters of one set: cluster, and true if it is reachable.
 type VoterSet = Vec<(String, bool)>;
@@ -124,8 +124,8 @@ impl Member {
     /// Returns the reason why a command could not be written.
     pub(super) fn write_failure(&self) -> Refusal {
         // No voter would help a cluster that the others have ejected.
-        if let Some(problem) = self.problems.list().into_iter().find(|problem| problem.kind == Kind::TakenOver.name()) {
-            return Refusal::new(problem.text, problem.remedy);
+        if let Err(dismissal) = self.check_not_dismissed() {
+            return dismissal;
         }
         let Some(raft) = self.raft() else { return Refusal::not_joined() };
         let metrics = raft_metrics(raft);

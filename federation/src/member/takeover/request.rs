@@ -80,6 +80,9 @@ impl Member {
         let own = state.agree(&plan, self.local_record(self.cluster(), 0), &self.key).map_err(wrong)?;
         let consent = Consent { plan: plan.clone(), expires_ms: unix_ms() + CONSENT_LIFETIME_MS, force: request.force };
         self.check_is_original()?;
+        if !request.force {
+            self.check_starts_no_second_mesh()?;
+        }
         self.check_absent(&consent)?;
         self.check_releases(&plan)?;
         let agreements = self.current_agreements();

@@ -74,6 +74,18 @@ fn two_survivors_take_over_once_both_agree_and_the_lost_cluster_is_told() {
     east.start();
     eventually("us-east is told", || east.problems(), contains("taken over"));
     assert_eq!(south.member("us-east", "ejected"), true);
+
+    let mut reverse = json!({ "lost": ["us-west", "ap-south"], "dry_run": true });
+    assert!(east.post("/takeover", &reverse).unwrap_err().contains("second mesh"));
+    reverse["force"] = true.into();
+    assert_eq!(east.post("/takeover", &reverse).unwrap()["phase"], "planned", "the witness may lie");
+    let (_, backup) = east.request("GET", "/backup", vec![]);
+    let (_, refusal) = east.request("POST", "/restore", backup);
+    assert!(String::from_utf8(refusal).unwrap().contains("second mesh"));
+    let token = west.post("/tokens", &json!({ "cluster": "us-east" })).unwrap();
+    let refusal = east.post("/join", &json!({ "token": token["token"] })).unwrap_err();
+    assert!(refusal.contains("taken over"), "{refusal}");
+
     Cluster::start_new("us-east", [127, 48, 31, 4]).join(&west);
 }
 
