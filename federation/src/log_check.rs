@@ -226,7 +226,8 @@ impl LogCheck {
         let reason = format!(
             "the Raft log of {cluster} is an older copy, for example from a backup: {loss}; so that no write is lost, \
              {cluster} takes part in no votes and no replication until it joins again: run `isthmus join` there with a \
-             new token of an operator"
+             new token of an operator. If the others have no quorum or no operator, first run `isthmus federation \
+             take-over --lost-state {cluster}` in each of them"
         );
         tracing::error!(noticed_by = from, "{reason}");
         self.log.set_meta(EXCLUDED, &reason)?;

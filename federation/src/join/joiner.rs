@@ -119,6 +119,16 @@ async fn repeat(member: &Member, token: &Token) -> Result<Redeemed, Refusal> {
     if token.mesh != member.mesh() || !token.is_for(member.cluster()) {
         return Err(refuse(format!("the token is for cluster {} of mesh {}", token.cluster, token.mesh)));
     }
+    if member.is_left_behind_by(&token.issuer) {
+        let issuer = &token.issuer;
+        return Err(Refusal::new(
+            format!("this member would have to give up its log, in which {issuer} is not an operator"),
+            format!(
+                "use a token of an operator. If {issuer} has become one since, as in a takeover, give this member an \
+                 empty state directory (on Kubernetes, delete its volume and its pod), and join with the same token"
+            ),
+        ));
+    }
     if member.follow_issuer(&token.issuer, &token.addresses).await {
         return Ok(Redeemed::Reconnected);
     }

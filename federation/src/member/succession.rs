@@ -69,11 +69,16 @@ impl Member {
         state
     }
 
-    /// Returns true if a token of `issuer` gives this member a new log: its own is an older copy, or the issuer has gone
-    /// on to another generation. Only an operator counts, because a pipeline may repeat a join without any decision.
+    /// Returns true if a token of `issuer` gives this member a new log. Only an operator counts, because a pipeline may
+    /// repeat a join without any decision.
     pub(crate) fn needs_log_of(&self, issuer: &str) -> bool {
+        self.is_left_behind_by(issuer) && self.store.member(issuer).is_some_and(|record| record.operator)
+    }
+
+    /// Returns true if this member's log is an older copy, or if `issuer` has gone on to another generation.
+    pub(crate) fn is_left_behind_by(&self, issuer: &str) -> bool {
         let first_raft_id = self.generation().first_raft_id;
-        self.store.member(issuer).is_some_and(|record| record.operator && record.raft_id >= first_raft_id)
+        self.store.member(issuer).is_some_and(|record| record.raft_id >= first_raft_id)
             && (self.local_exclusion().is_some() || self.is_of_other_generation(issuer))
             && !self.is_copy()
     }

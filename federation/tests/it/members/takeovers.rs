@@ -106,6 +106,22 @@ fn the_only_voter_loses_its_volume_starts_no_second_mesh_and_returns_with_its_ke
 }
 
 #[test]
+fn a_member_that_does_not_know_the_new_operator_says_how_it_can_join() {
+    let [mut east, mut west] = mesh(38, ["us-east", "us-west"]);
+    east.kill();
+    west.agree(&json!({ "lost_state": ["us-east"] }));
+    west.change_log();
+    east.start();
+    eventually("us-east notices", || east.member("us-west", "excluded"), contains("takeover"));
+    let token = west.post("/tokens", &json!({ "cluster": "us-east" })).unwrap();
+    let request = json!({ "token": token["token"] });
+    let refusal = east.post("/join", &request).unwrap_err();
+    assert!(refusal.contains("empty state directory"), "{refusal}");
+    east.lose_disk();
+    east.post("/join", &request).unwrap();
+}
+
+#[test]
 fn a_voter_that_the_quorum_needs_is_neither_ejected_nor_replaced() {
     let [east, west, mut south] = mesh(33, ["us-east", "us-west", "ap-south"]);
     let token = east.post("/tokens", &json!({ "cluster": "us-west" })).unwrap();
