@@ -40,13 +40,19 @@ impl Member {
         Ok(())
     }
 
+    /// Returns the other members as control has last recorded them for this federation key.
+    pub(crate) fn recorded_members(&self) -> Result<Option<Vec<String>>, disk::DiskError> {
+        let file = self.config.federation_key.with_file_name(KnownMembers::FILE);
+        let known = disk::load_versioned::<KnownMembers>(file, KnownMembers::VERSION)?;
+        Ok(known.filter(|known| known.key.0 == self.key.public()).map(|known| known.clusters))
+    }
+
     /// Checks that control has not recorded other members for this federation key.
     pub(crate) fn check_had_no_mesh(&self) -> Result<(), Refusal> {
         let cluster = self.cluster();
-        let file = self.config.federation_key.with_file_name(KnownMembers::FILE);
-        let others = match disk::load_versioned::<KnownMembers>(file, KnownMembers::VERSION) {
-            Ok(Some(known)) if known.key.0 == self.key.public() => known.clusters.join(", "),
-            Ok(_) => return Ok(()),
+        let others = match self.recorded_members() {
+            Ok(Some(clusters)) => clusters.join(", "),
+            Ok(None) => return Ok(()),
             // A damaged file still shows that there was a mesh.
             Err(_) => "other clusters".to_owned(),
         };

@@ -39,6 +39,13 @@ impl Cluster {
         self.start();
     }
 
+    /// Records the other members beside the key, as control does.
+    fn record_members(&self, clusters: &[&str]) {
+        let key = Blob(FederationKey::from_pkcs8(&self.key).unwrap().public());
+        let known = KnownMembers { key, clusters: clusters.iter().copied().map(String::from).collect() };
+        disk::store_versioned(self.state_dir.path().join(KnownMembers::FILE), KnownMembers::VERSION, &known).unwrap();
+    }
+
     fn problems(&self) -> Value {
         self.status()["problems"].to_string().into()
     }
@@ -93,9 +100,7 @@ fn two_survivors_take_over_once_both_agree_and_the_lost_cluster_is_told() {
 fn the_only_voter_loses_its_volume_starts_no_second_mesh_and_returns_with_its_key() {
     let [mut east, mut west] = mesh(32, ["us-east", "us-west"]);
     east.lose_disk();
-    let key = Blob(FederationKey::from_pkcs8(&east.key).unwrap().public());
-    let known = KnownMembers { key, clusters: vec!["us-west".into()] };
-    disk::store_versioned(east.state_dir.path().join(KnownMembers::FILE), KnownMembers::VERSION, &known).unwrap();
+    east.record_members(&["us-west"]);
     let refusal = east.post("/bootstrap", &json!({})).unwrap_err();
     assert!(refusal.contains("take-over --lost-state us-east"), "{refusal}");
 
@@ -119,6 +124,16 @@ fn a_member_that_does_not_know_the_new_operator_says_how_it_can_join() {
     assert!(refusal.contains("empty state directory"), "{refusal}");
     east.lose_disk();
     east.post("/join", &request).unwrap();
+}
+
+#[test]
+fn a_restore_names_the_members_that_control_has_seen_leave() {
+    let [mut east, _west, _south] = mesh(39, ["us-east", "us-west", "ap-south"]);
+    let (_, backup) = east.request("GET", "/backup", vec![]);
+    east.lose_disk();
+    east.record_members(&["us-west"]);
+    let (_, restored) = east.request("POST", "/restore", backup);
+    assert_eq!(serde_json::from_slice::<Value>(&restored).unwrap()["revived"], json!(["ap-south"]));
 }
 
 #[test]
