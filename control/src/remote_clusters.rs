@@ -43,6 +43,8 @@ pub struct RemoteClusters {
     pub operators: Vec<ClusterName>,
     /// The federation keys of the lost clusters whose operations the local cluster continues.
     pub heir_of: Vec<Vec<u8>>,
+    /// The federation keys of the ejected clusters whose names no other cluster has taken.
+    pub ejected_keys: Vec<Vec<u8>>,
     /// The content of each cluster's statements.
     pub contents: BTreeMap<ClusterName, Arc<ContentIndex>>,
 }

@@ -237,12 +237,8 @@ async fn create_backup(State(member): State<PendingMember>) -> Result<Vec<u8>, R
 
 async fn restore_backup(State(member): State<PendingMember>, file: Bytes) -> Result<Json<Value>, Refusal> {
     let member = ready_member(&member).await?;
-    // Control rewrites its record after the restore. The record may be older than the backup, so it ejects nobody.
-    let recorded = member.recorded_members().ok().flatten();
     let waiting = member.restore(&file).await?;
-    let revived: Vec<_> =
-        waiting.iter().filter(|cluster| recorded.as_ref().is_some_and(|known| !known.contains(cluster))).collect();
-    Ok(Json(json!({ "mesh": member.mesh(), "cluster": member.cluster(), "waiting": waiting, "revived": revived })))
+    Ok(Json(json!({ "mesh": member.mesh(), "cluster": member.cluster(), "waiting": waiting })))
 }
 
 async fn status(State(member): State<PendingMember>) -> Result<Json<Value>, Refusal> {

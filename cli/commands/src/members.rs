@@ -54,12 +54,6 @@ pub async fn run(target: &MeshTarget, command: MembersCommand) -> Result<()> {
         MembersCommand::Restore { file, selector, output, .. } => {
             let backup = std::fs::read(&file).with_context(|| format!("cannot read {}", file.display()))?;
             let restored = federation::restore(target.member_address(&selector, None).await?, backup).await?;
-            for cluster in list_at(&restored, "/revived").iter().filter_map(Value::as_str) {
-                stderr::write_line(format!(
-                    "! the backup makes {cluster} a trusted member, although this cluster no longer knew it as one; if \
-                     it was ejected after the backup, run `isthmus cluster eject {cluster}` now"
-                ));
-            }
             print(&restored, output, |row| {
                 let waiting = row.get("waiting").and_then(Value::as_array).into_iter().flatten();
                 let waiting: Vec<_> = waiting.map(table::format_value).collect();

@@ -1,7 +1,7 @@
 //! Records beside the federation key that the cluster belongs to a mesh with other clusters. A member that has lost its
-//! state finds the record there, and refuses to start a second mesh.
+//! state finds the record there, and refuses to start a second mesh or to restore an ejected cluster.
 
-use std::{error::Error, path::PathBuf, time::Duration};
+use std::{error::Error, path::PathBuf, sync::Arc, time::Duration};
 
 use isthmus_kubernetes::shared_secret::{Entries, SharedSecret};
 use isthmus_runtime::{
@@ -13,8 +13,11 @@ use isthmus_runtime::{
 use tokio::time::sleep;
 
 use super::exchange::Exchange;
+use crate::remote_clusters::RemoteClusters;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+/// So many keys take a fifth of the megabyte that a Secret may have.
+const MAX_EJECTED_KEYS: usize = 4096;
 
 /// Where the federation key is kept.
 pub struct KeyStore {
@@ -29,15 +32,22 @@ impl KeyStore {
     pub async fn record_members(self, exchange: Exchange, drain: Drain) {
         let mut remote = exchange.remote_clusters.subscribe();
         remote.mark_changed();
-        let mut recorded = vec![];
+        let mut recorded = RemoteClusters::default();
         while let Some(Ok(())) = drain.unless_draining(remote.changed()).await {
-            let clusters: Vec<_> = remote.borrow_and_update().memberships.keys().map(ToString::to_string).collect();
-            // The list is empty just when the record is needed: after control and the member have lost their files.
-            if clusters.is_empty() || clusters == recorded {
+            let current = Arc::clone(&remote.borrow_and_update());
+            // Both are empty just when the record is needed: after control and the member have lost their files.
+            let is_empty = current.memberships.is_empty() && current.ejected_keys.is_empty();
+            if is_empty
+                || (current.memberships.keys().eq(recorded.memberships.keys())
+                    && current.ejected_keys == recorded.ejected_keys)
+            {
                 continue;
             }
-            match self.write(clusters.clone()).await {
-                Ok(()) => recorded = clusters,
+            match self.write(&current).await {
+                Ok(()) => {
+                    recorded.memberships.clone_from(&current.memberships);
+                    recorded.ejected_keys.clone_from(&current.ejected_keys);
+                }
                 Err(error) => {
                     tracing::warn!(%error, "the members of the mesh are not recorded beside the federation key");
                     drain.unless_draining(sleep(RETRY_INTERVAL)).await;
@@ -47,16 +57,48 @@ impl KeyStore {
         }
     }
 
-    async fn write(&self, clusters: Vec<String>) -> Result<(), Box<dyn Error + Send + Sync>> {
+    async fn write(&self, remote: &RemoteClusters) -> Result<(), Box<dyn Error + Send + Sync>> {
         let key = Blob(federation_key::load_or_create(&self.file)?.public());
         let path = self.file.with_file_name(KnownMembers::FILE);
-        let bytes = disk::encode_versioned(&path, KnownMembers::VERSION, &KnownMembers { key, clusters })?;
-        let Some(secret) = &self.secret else { return Ok(disk::write_atomic(&path, &bytes)?) };
+        let update = |stored: Option<&Vec<u8>>| {
+            let earlier = stored.and_then(|bytes| disk::parse_versioned(&path, KnownMembers::VERSION, bytes).ok());
+            disk::encode_versioned(&path, KnownMembers::VERSION, &updated(earlier, key.clone(), remote))
+        };
+        let Some(secret) = &self.secret else {
+            return Ok(disk::write_atomic(&path, &update(disk::read(&path)?.as_ref())?)?);
+        };
         loop {
             let current = secret.fetch().await?.ok_or("the Secret of the key does not exist")?;
-            if secret.write(Some(&current), Entries::from([(KnownMembers::FILE.to_owned(), bytes.clone())])).await? {
+            let bytes = update(current.entries.get(KnownMembers::FILE))?;
+            if secret.write(Some(&current), Entries::from([(KnownMembers::FILE.to_owned(), bytes)])).await? {
                 return Ok(());
             }
         }
+    }
+}
+
+/// Returns the next record. It keeps earlier ejections, which the member no longer lists once their names are used again.
+fn updated(earlier: Option<KnownMembers>, key: Blob, remote: &RemoteClusters) -> KnownMembers {
+    let mut ejected_keys = earlier.filter(|known| known.key == key).map(|known| known.ejected_keys).unwrap_or_default();
+    // An ejection without a quorum ends if the log later refuses it.
+    let is_member = |key: &Blob| remote.memberships.values().any(|member| member.key == key.0);
+    ejected_keys.retain(|key| !is_member(key) && !remote.ejected_keys.contains(&key.0));
+    ejected_keys.extend(remote.ejected_keys.iter().cloned().map(Blob));
+    ejected_keys.drain(..ejected_keys.len().saturating_sub(MAX_EJECTED_KEYS));
+    KnownMembers { key, clusters: remote.memberships.keys().map(ToString::to_string).collect(), ejected_keys }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_ejection_stays_recorded_once_when_the_member_no_longer_lists_it() {
+        let mut known = None;
+        for ejected_keys in [vec![vec![1]], vec![vec![1], vec![2]], vec![vec![2]]] {
+            let remote = RemoteClusters { ejected_keys, ..RemoteClusters::default() };
+            known = Some(updated(known, Blob(vec![0]), &remote));
+        }
+        assert_eq!(known.unwrap().ejected_keys, [Blob(vec![1]), Blob(vec![2])]);
     }
 }

@@ -121,9 +121,11 @@ impl RemoteState {
         let operators = operators.map(|(name, _)| name.clone()).collect();
         let own = self.member_records.get(&self.local_cluster).filter(|record| record.issuer == record.cluster);
         let heir_of = own.map(|record| record.heir_of.clone()).unwrap_or_default();
+        let ejected = self.member_records.values().filter(|record| record.ejected);
         RemoteClusters {
             operators,
             heir_of,
+            ejected_keys: ejected.map(|record| record.federation_key.clone()).collect(),
             contents: memberships.keys().filter_map(contents_of).collect(),
             memberships,
         }

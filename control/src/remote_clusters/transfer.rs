@@ -71,6 +71,7 @@ impl Transfer {
         let contents = self.contents.into_iter().map(|(cluster, by_key)| (cluster, Arc::new(by_key.into())));
         Ok(RemoteClusters {
             heir_of: vec![],
+            ejected_keys: vec![],
             memberships: self.members,
             operators: self.operators,
             contents: contents.collect(),

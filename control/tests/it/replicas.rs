@@ -206,6 +206,7 @@ async fn a_replica_without_a_member_gets_remote_clusters_from_its_peer() {
         memberships: [("west".parse().unwrap(), west)].into(),
         operators: vec![],
         heir_of: vec![],
+        ejected_keys: vec![],
         contents: [("west".parse().unwrap(), Arc::new([Arc::new(cluster_info)].into_iter().collect()))].into(),
     };
     first.reconciler.send(Input::RemoteClusters(Arc::new(remote_clusters))).await;

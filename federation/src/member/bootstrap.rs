@@ -41,18 +41,18 @@ impl Member {
     }
 
     /// Returns the other members as control has last recorded them for this federation key.
-    pub(crate) fn recorded_members(&self) -> Result<Option<Vec<String>>, disk::DiskError> {
+    pub(super) fn recorded_members(&self) -> Result<Option<KnownMembers>, disk::DiskError> {
         let file = self.config.federation_key.with_file_name(KnownMembers::FILE);
         let known = disk::load_versioned::<KnownMembers>(file, KnownMembers::VERSION)?;
-        Ok(known.filter(|known| known.key.0 == self.key.public()).map(|known| known.clusters))
+        Ok(known.filter(|known| known.key.0 == self.key.public()))
     }
 
     /// Checks that control has not recorded other members for this federation key.
     pub(crate) fn check_had_no_mesh(&self) -> Result<(), Refusal> {
         let cluster = self.cluster();
         let others = match self.recorded_members() {
-            Ok(Some(clusters)) => clusters.join(", "),
-            Ok(None) => return Ok(()),
+            Ok(Some(known)) if !known.clusters.is_empty() => known.clusters.join(", "),
+            Ok(_) => return Ok(()),
             // A damaged file still shows that there was a mesh.
             Err(_) => "other clusters".to_owned(),
         };

@@ -13,7 +13,7 @@ use crate::{
     backup,
     error::Refusal,
     session::SessionHandle,
-    state::{Blob, Command, State},
+    state::{Blob, Command, MembershipChange, State},
     store::StatementStore,
     token,
 };
@@ -54,17 +54,25 @@ impl Member {
             state = known.merged_with(state.membership_history()).unwrap_or(known);
             state.apply(Command::Statements { statements });
         }
-        self.check_no_operator_objects(&state).await?;
+        let ejected_keys = self.recorded_ejections()?;
         let members = state.members().filter(|member| !member.ejected && member.cluster != self.cluster());
-        let waiting: Vec<_> = members.map(|member| member.cluster.clone()).collect();
+        let (ejected, staying): (Vec<_>, Vec<_>) =
+            members.cloned().partition(|member| ejected_keys.iter().any(|key| key.0 == member.federation_key));
+        self.check_no_operator_objects(&state, &staying).await?;
+        let waiting: Vec<_> = staying.into_iter().map(|member| member.cluster).collect();
         let failed =
             |error: String| Refusal::new(format!("the backup is not restored: {error}"), "see the log of the member");
         if state.member(self.cluster()).is_some_and(|member| member.operator) {
             // Earlier releases can join a generation that an operator has begun.
             let generation = token::to_hex(&token::random_bytes(8)?);
             state.begin_generation(record, generation, &self.key).map_err(failed)?;
+            for member in ejected {
+                let ejection = MembershipChange::Eject { cluster: member.cluster, key: Blob(member.federation_key) };
+                state.apply(ejection.sign(state.mesh(), self.cluster(), &self.key));
+            }
         } else {
-            let plan = state.plan_takeover(&[], &waiting, &[]).map_err(failed)?;
+            let lost: Vec<_> = ejected.into_iter().map(|member| member.cluster).collect();
+            let plan = state.plan_takeover(&lost, &waiting, &[]).map_err(failed)?;
             let agreement = state.agree(&plan, record, &self.key).map_err(failed)?;
             state.take_over(plan, vec![agreement], &self.key).map_err(failed)?;
         }
@@ -78,12 +86,21 @@ impl Member {
         Ok(waiting)
     }
 
+    /// Returns the keys whose ejection control has seen, which may have been after the backup.
+    fn recorded_ejections(&self) -> Result<Vec<Blob>, Refusal> {
+        let known = self.recorded_members().map_err(|error| {
+            let remedy = "remove that file, restore, and repeat the ejections that followed the backup";
+            Refusal::new(format!("the record of ejections cannot be read: {error}"), remedy)
+        })?;
+        Ok(known.map(|known| known.ejected_keys).unwrap_or_default())
+    }
+
     /// Checks that no other operator goes on with the mesh, which a restore would split.
-    async fn check_no_operator_objects(&self, state: &State) -> Result<(), Refusal> {
+    async fn check_no_operator_objects(&self, state: &State, others: &[MemberRecord]) -> Result<(), Refusal> {
         let store = StatementStore::default();
         store.load_state(state);
         let mut questions = vec![];
-        for record in state.members().filter(|member| member.operator && member.cluster != self.cluster()) {
+        for record in others.iter().filter(|member| member.operator) {
             let mut addresses = store.gateway_addresses(&record.cluster).gateways;
             addresses.tcp.extend_from_slice(&record.addresses);
             let roots = store.roots(record);

@@ -18,6 +18,8 @@ pub struct KnownMembers {
     pub key: Blob,
     /// The names of the clusters.
     pub clusters: Vec<String>,
+    /// The federation keys that were ejected, the latest last. A restore of an older backup ejects them again.
+    pub ejected_keys: Vec<Blob>,
 }
 
 impl KnownMembers {

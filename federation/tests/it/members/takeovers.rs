@@ -40,9 +40,13 @@ impl Cluster {
     }
 
     /// Records the other members beside the key, as control does.
-    fn record_members(&self, clusters: &[&str]) {
-        let key = Blob(FederationKey::from_pkcs8(&self.key).unwrap().public());
-        let known = KnownMembers { key, clusters: clusters.iter().copied().map(String::from).collect() };
+    fn record_members(&self, clusters: &[&str], ejected: &[&Self]) {
+        let key_of = |cluster: &Self| Blob(FederationKey::from_pkcs8(&cluster.key).unwrap().public());
+        let known = KnownMembers {
+            key: key_of(self),
+            clusters: clusters.iter().copied().map(String::from).collect(),
+            ejected_keys: ejected.iter().copied().map(key_of).collect(),
+        };
         disk::store_versioned(self.state_dir.path().join(KnownMembers::FILE), KnownMembers::VERSION, &known).unwrap();
     }
 
@@ -100,7 +104,7 @@ fn two_survivors_take_over_once_both_agree_and_the_lost_cluster_is_told() {
 fn the_only_voter_loses_its_volume_starts_no_second_mesh_and_returns_with_its_key() {
     let [mut east, mut west] = mesh(32, ["us-east", "us-west"]);
     east.lose_disk();
-    east.record_members(&["us-west"]);
+    east.record_members(&["us-west"], &[]);
     let refusal = east.post("/bootstrap", &json!({})).unwrap_err();
     assert!(refusal.contains("take-over --lost-state us-east"), "{refusal}");
 
@@ -127,13 +131,14 @@ fn a_member_that_does_not_know_the_new_operator_says_how_it_can_join() {
 }
 
 #[test]
-fn a_restore_names_the_members_that_control_has_seen_leave() {
-    let [mut east, _west, _south] = mesh(39, ["us-east", "us-west", "ap-south"]);
+fn a_restore_repeats_the_ejections_that_control_has_recorded() {
+    let [mut east, _west, south] = mesh(39, ["us-east", "us-west", "ap-south"]);
     let (_, backup) = east.request("GET", "/backup", vec![]);
     east.lose_disk();
-    east.record_members(&["us-west"]);
+    east.record_members(&["us-west"], &[&south]);
     let (_, restored) = east.request("POST", "/restore", backup);
-    assert_eq!(serde_json::from_slice::<Value>(&restored).unwrap()["revived"], json!(["ap-south"]));
+    assert_eq!(serde_json::from_slice::<Value>(&restored).unwrap()["waiting"], json!(["us-west"]));
+    assert_eq!(east.member("ap-south", "ejected"), true);
 }
 
 #[test]
