@@ -55,8 +55,8 @@ struct Options {
     /// The workers of each real gateway.
     #[arg(long, default_value_t = 2)]
     workers: u32,
-    /// The length of each measurement in seconds.
-    #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=3_600))]
+    /// The length of each measurement in seconds. A shorter one misses work that is done only twice a minute.
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=3_600))]
     seconds: u32,
     /// Afterwards keep the mesh running in this state until Ctrl-C, for profiling.
     #[arg(long, value_parser = ["rest", "changes"])]

@@ -99,7 +99,7 @@ impl Compilation {
         !self.postponed.due(now_ms, is_idle).is_empty()
     }
 
-    /// Compiles new inputs, but lets changes of the endpoints in idle clusters wait for up to 10 s.
+    /// Compiles new inputs, but lets changes of the endpoints in idle clusters wait for up to 30 s.
     #[must_use]
     pub fn next_postponing(mut self, inputs: &Inputs<'_>, is_idle: IsIdle<'_>) -> Self {
         let (failover, contents) = (self.compiled.failover.clone(), self.compiled.contents.clone());
