@@ -314,10 +314,13 @@ impl<'a> Startup<'a> {
 
 /// Applies the compiled trust bundles to the TLS identity of this process.
 async fn follow_trust_roots(mut snapshots: watch::Receiver<Option<Arc<Snapshot>>>, identity: Identity) {
+    let mut applied = None;
     while snapshots.changed().await.is_ok() {
         let snapshot = snapshots.borrow_and_update().clone();
         let Some(snapshot) = snapshot else { continue };
-        if let Some(Resource::TrustBundles(trust)) = snapshot.get("trust").map(|entry| entry.resource.as_ref()) {
+        let Some(entry) = snapshot.get("trust").filter(|entry| applied != Some(entry.version)) else { continue };
+        applied = Some(entry.version);
+        if let Resource::TrustBundles(trust) = entry.resource.as_ref() {
             identity.set_trust(TrustRoots::from_model(trust));
         }
     }
