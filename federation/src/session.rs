@@ -8,7 +8,7 @@ mod handle;
 mod round_trip;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -71,7 +71,7 @@ impl Session {
 struct Peer {
     sessions: Vec<Session>,
     /// The clusters from which the peer receives directly. `None` until it has sent them.
-    reachable: Option<BTreeSet<String>>,
+    reachable: Option<HashSet<String>>,
     /// True if its release has [`crate::exchange`].
     has_exchange: bool,
     round_trip: RoundTrip,
