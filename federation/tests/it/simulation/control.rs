@@ -34,6 +34,11 @@ impl ControlState {
         self.contents.values().filter(|(content, _)| is_active(content)).map(|(_, statement)| statement)
     }
 
+    /// Returns true if this run of the member has been given all statements and deletions.
+    pub fn has_published_to(&self, member: &Arc<Member>) -> bool {
+        self.published_to.as_ref().is_some_and(|earlier| Arc::ptr_eq(earlier, member))
+    }
+
     fn publish(&mut self, member: &Member, content: Content) {
         self.version.number += 1;
         let statement = fixtures::statement(member.cluster(), &content, self.version, &member.key);
@@ -74,7 +79,7 @@ pub async fn publish_statements(mesh: Arc<SimulatedMesh>, at: usize) {
         if control.version.epoch == 0 || !mesh.is_healed() && mesh.random_below(12) == 0 {
             control.start_epoch(&member);
         }
-        if !control.published_to.as_ref().is_some_and(|earlier| Arc::ptr_eq(earlier, &member)) {
+        if !control.has_published_to(&member) {
             control.contents.values().for_each(|(_, statement)| member.publish(statement));
             control.published_to = Some(Arc::clone(&member));
         }

@@ -153,6 +153,7 @@ fn has_converged(mesh: &SimulatedMesh, watchers: &[Arc<Mutex<WatcherState>>]) ->
         && members.len() == active.len()
         && members.iter().all(|(at, member)| {
             member.is_up()
+                && mesh.clusters[*at].control.lock().has_published_to(member)
                 && applied(member) == applied(first)
                 && member.pending_statements.lock().is_empty()
                 && member.state_machine.with_state(|other| *other == state)
