@@ -135,6 +135,7 @@ async fn eject(mesh: &RunningMesh) -> Shape {
     let (member, mut shape) = (mesh.member("us-east"), Shape::default());
     shape.add("federation POST /eject", &post(member, "/eject", &json!({ "cluster": "eu-west" })).await);
     mesh.kill("us-west", &["federation"]).await;
-    shape.add("federation POST /eject", &post(member, "/eject", &json!({ "cluster": "us-west" })).await);
+    let last_voter = json!({ "cluster": "us-west", "force": true });
+    shape.add("federation POST /eject", &post(member, "/eject", &last_voter).await);
     shape
 }

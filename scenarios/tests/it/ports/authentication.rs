@@ -18,6 +18,10 @@ use crate::{
     support::{RunningMesh, binary, eventually},
 };
 
+/// These methods serve clusters whose certificates the mesh does not trust. They check a token or the signature of a
+/// federation key instead, and have tests of their own.
+const OPEN_METHODS: [&str; 3] = ["Member/Join", "Member/Introduce", "Standing/Ask"];
+
 /// Returns the paths of all gRPC methods of the mesh, so that a new one is checked too.
 fn grpc_methods() -> Vec<String> {
     let mut methods = vec![];
@@ -56,8 +60,7 @@ pub async fn every_grpc_method_refuses_anonymous_callers(mesh: &RunningMesh) {
     let addresses = cluster.addresses();
     for (address, port) in [(addresses.control(), ports::CONTROL), (addresses.federation(), ports::FEDERATION)] {
         let mut refused = 0;
-        // Join has tests of its own, with each kind of invalid token.
-        for method in grpc_methods().iter().filter(|method| !method.ends_with("/Join")) {
+        for method in grpc_methods().iter().filter(|method| !OPEN_METHODS.iter().any(|open| method.ends_with(open))) {
             match call(grpc::channel_with(config.clone(), SocketAddr::new(address, port)), method).await {
                 Code::Unauthenticated | Code::PermissionDenied => refused += 1,
                 code => assert_eq!(code, Code::Unimplemented, "{method} on port {port}"),
