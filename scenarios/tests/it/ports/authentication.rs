@@ -18,8 +18,8 @@ use crate::{
     support::{RunningMesh, binary, eventually},
 };
 
-/// These methods serve clusters whose certificates the mesh does not trust. They check a token or the signature of a
-/// federation key instead, and have tests of their own.
+/// These methods serve clusters whose certificates the mesh does not trust. They check a token or a signature
+/// instead, or only say whether a given key is a member's. Each has tests of its own.
 const OPEN_METHODS: [&str; 3] = ["Member/Join", "Member/Introduce", "Standing/Ask"];
 
 /// Returns the paths of all gRPC methods of the mesh, so that a new one is checked too.
