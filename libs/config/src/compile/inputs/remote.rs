@@ -36,8 +36,14 @@ impl Remote {
         tiers::rtt_step(self.rtt_us) == tiers::rtt_step(other.rtt_us)
     }
 
-    fn export(&self, service: &ServiceName) -> Option<&Export> {
-        export_among(self.contents.services().get(service)?)
+    /// Returns the export of a service if it has endpoints. Repair may bring the export before its endpoints, and their
+    /// first arrival is no routine change.
+    fn served_export(&self, service: &ServiceName) -> Option<&Export> {
+        export_among(self.contents.services().get(service).filter(|contents| contents.len() > 1)?)
+    }
+
+    fn has_same_export(&self, other: &Self, service: &ServiceName) -> bool {
+        self.served_export(service).is_some_and(|export| other.served_export(service) == Some(export))
     }
 }
 
@@ -143,7 +149,7 @@ impl Remotes {
             let change = |service: &ServiceName| RemoteChange {
                 service: service.clone(),
                 cluster: cluster.clone(),
-                is_routine: alike.is_some_and(|(old, new)| old.export(service) == new.export(service)),
+                is_routine: alike.is_some_and(|(old, new)| old.has_same_export(new, service)),
             };
             if let Some((old, new)) = alike.filter(|(old, new)| old.has_same_distance(new)) {
                 let services = new.contents.services().changes_since(old.contents.services(), is_same);
