@@ -152,17 +152,7 @@ impl Reconciler {
             .unwrap_or_default();
         self.refresh_operations();
         self.schedule_compile();
-        self.persist();
-        self.send_active_state();
-        Ok(Cancelled {
-            name: name.to_owned(),
-            uncommitted: true,
-            quorum: self.has_quorum(),
-            still_active_in,
-            ends_in_seconds,
-            origin: None,
-            ignored_by: BTreeMap::new(),
-        })
+        Ok(self.store_cancellation(name, still_active_in, ends_in_seconds))
     }
 
     /// Cancels an operation of another cluster, which need not be running.
@@ -215,17 +205,23 @@ impl Reconciler {
         }
         tracing::info!(operation = name, %origin, author, reason, "an operator has cancelled an operation");
         self.refresh_operations();
+        let cancelled = self.store_cancellation(name, still_active_in, ends_in_seconds);
+        Ok(Cancelled { origin: Some(origin), ignored_by, ..cancelled })
+    }
+
+    /// Saves the operations after a cancellation, sends them to the other replicas, and returns the response.
+    fn store_cancellation(&mut self, name: &str, still_active_in: Vec<ClusterName>, ends_in_seconds: u64) -> Cancelled {
         self.persist();
         self.send_active_state();
-        Ok(Cancelled {
+        Cancelled {
             name: name.to_owned(),
             uncommitted: true,
             quorum: self.has_quorum(),
             still_active_in,
             ends_in_seconds,
-            origin: Some(origin),
-            ignored_by,
-        })
+            origin: None,
+            ignored_by: BTreeMap::new(),
+        }
     }
 
     /// Returns the reason why an operation cannot be cancelled here.
