@@ -26,7 +26,7 @@ struct Stored {
 
 impl Member {
     /// Calls `read` with the committed membership history. A new member knows more of it than its log has.
-    fn with_history<T>(&self, read: impl FnOnce(&[Command]) -> T) -> T {
+    pub(super) fn with_history<T>(&self, read: impl FnOnce(&[Command]) -> T) -> T {
         let Some((_, machine, identity)) = self.raft.get() else { return read(&[]) };
         let at_join = identity.membership_history.as_slice();
         machine.with_state(|state| {

@@ -46,11 +46,10 @@ impl Member {
 
     /// Returns the membership as far as this member knows it, also while its log is still behind its own join.
     pub(super) fn known_membership(&self) -> Result<State, Refusal> {
-        let (_, machine, identity) = self.raft.get().ok_or_else(Refusal::not_joined)?;
-        let applied = machine.with_state(|state| state.membership_history().to_vec());
-        let history = std::cmp::max_by_key(&applied, &identity.membership_history, |history| history.len());
+        self.raft().ok_or_else(Refusal::not_joined)?;
+        let history = self.with_history(<[Command]>::to_vec);
         let invalid = |reason: String| Refusal::new(reason, "let this member join again");
-        let mut state = State::from_history(history).map_err(invalid)?;
+        let mut state = State::from_history(&history).map_err(invalid)?;
         for command in self.ahead.lock().commands() {
             state.apply(command.clone());
         }
