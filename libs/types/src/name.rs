@@ -2,12 +2,14 @@
 
 pub mod cluster_domain;
 mod spiffe;
+mod text;
 
 use std::{fmt, str::FromStr};
 
 use serde::{Deserialize, Serialize};
 
 pub use self::spiffe::{SYSTEM_NAMESPACE, SpiffeId, TOKEN_AUDIENCE};
+use self::text::Text;
 
 /// The ending of the names that reach every exporting cluster.
 const CLUSTERSET_SUFFIX: &str = ".svc.clusterset.local";
@@ -55,7 +57,7 @@ macro_rules! text_name {
         $(#[$doc])*
         #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         #[serde(try_from = "String", into = "String")]
-        pub struct $name(std::sync::Arc<str>);
+        pub struct $name(Text);
 
         impl $name {
             /// Returns the name as text.
@@ -79,7 +81,7 @@ macro_rules! text_name {
         }
         impl From<$name> for String {
             fn from(name: $name) -> Self {
-                name.0.as_ref().to_owned()
+                name.as_str().to_owned()
             }
         }
         impl fmt::Display for $name {
@@ -155,7 +157,7 @@ impl ClusterName {
 #[serde(try_from = "String", into = "String")]
 pub struct ServiceName {
     /// Namespace and name with a NUL between them, so that it sorts by namespace first.
-    text: std::sync::Arc<str>,
+    text: Text,
     namespace_length: usize,
 }
 

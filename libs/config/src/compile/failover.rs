@@ -30,7 +30,7 @@ use super::{
 use crate::resource::{Body, Object};
 
 /// The tiers of a service, and the policies that apply to it.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default)]
 pub struct ServiceFailover {
     /// The tiers.
     pub tier_list: Arc<TierList>,
@@ -44,6 +44,19 @@ pub struct ServiceFailover {
     pub objectives: Vec<Objective>,
     /// Its locality setting, if it has one.
     pub locality: Option<Arc<ServiceLocality>>,
+}
+
+/// Compares shared parts by pointer first. After a change of one service, its neighbours in the map are compared too.
+impl PartialEq for ServiceFailover {
+    fn eq(&self, other: &Self) -> bool {
+        let Self { tier_list, policy, policies, local_limit, objectives, locality } = self;
+        is_same(tier_list, &other.tier_list)
+            && is_same(policy, &other.policy)
+            && *policies == other.policies
+            && *local_limit == other.local_limit
+            && *objectives == other.objectives
+            && *locality == other.locality
+    }
 }
 
 impl ServiceFailover {

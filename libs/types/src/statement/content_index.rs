@@ -12,7 +12,7 @@ use crate::{changed_keys::is_same, name::ServiceName, persistent_map::Persistent
 pub type ServiceContents = BTreeMap<String, Arc<Content>>;
 
 /// The contents of one cluster's statements. As JSON it is a map from key to content.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(from = "BTreeMap<String, Arc<Content>>", into = "BTreeMap<String, Arc<Content>>")]
 pub struct ContentIndex {
     services: PersistentMap<ServiceName, Arc<ServiceContents>>,
@@ -76,6 +76,13 @@ pub fn service_of_key(key: &str) -> Option<ServiceName> {
     let rest = key.strip_prefix("export/").or_else(|| key.strip_prefix("summary/"))?;
     let mut parts = rest.splitn(3, '/');
     ServiceName::new(parts.next()?, parts.next()?).ok()
+}
+
+impl PartialEq for ContentIndex {
+    fn eq(&self, other: &Self) -> bool {
+        let Self { services, others } = self;
+        services.changes_since(&other.services, is_same).next().is_none() && *others == other.others
+    }
 }
 
 impl FromIterator<Arc<Content>> for ContentIndex {
