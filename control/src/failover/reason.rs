@@ -6,7 +6,7 @@ use isthmus_config::compile::ServiceFailover;
 use isthmus_core::{
     failover::{
         steering::{ClusterDecision, TierDecision},
-        tiers::Tier,
+        tiers::{Tier, TierList},
     },
     failover_policy::FailoverPolicy,
     name::ClusterName,
@@ -19,18 +19,22 @@ pub(super) struct PolicySnapshot {
     policy: Arc<FailoverPolicy>,
     /// The policy's name; `None`: the default policy.
     policy_name: Option<String>,
-    /// The clusters of each tier.
-    order: Vec<Vec<ClusterName>>,
+    tier_list: Arc<TierList>,
 }
 
 impl PolicySnapshot {
     pub(super) fn new(service_failover: &ServiceFailover) -> Self {
-        let names = |tier: &Tier| tier.clusters.iter().map(|cluster| cluster.name.clone()).collect();
         Self {
             policy: Arc::clone(&service_failover.policy),
             policy_name: service_failover.policies.first().cloned(),
-            order: service_failover.tier_list.tiers.iter().map(names).collect(),
+            tier_list: Arc::clone(&service_failover.tier_list),
         }
+    }
+
+    /// Returns the clusters of each tier.
+    fn order(&self) -> Vec<Vec<ClusterName>> {
+        let names = |tier: &Tier| tier.clusters.iter().map(|cluster| cluster.name.clone()).collect();
+        self.tier_list.tiers.iter().map(names).collect()
     }
 
     /// Describes how the policy has changed; `None` if it has not.
@@ -113,7 +117,7 @@ impl TrafficMove<'_> {
         if is_degraded(source) && to_index >= from_index {
             return source.reason.clone();
         }
-        if to_index < from_index && self.before.is_some_and(|before| before.order != self.now.order) {
+        if to_index < from_index && self.before.is_some_and(|before| before.order() != self.now.order()) {
             return format!("the order of clusters changed: {} comes before {from} now", target.cluster.name);
         }
         if to_index == from_index {

@@ -1,6 +1,6 @@
 //! SPIFFE identities of workloads and of the mesh's components.
 
-use std::{fmt, str::FromStr};
+use std::{fmt, str::FromStr, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
@@ -9,10 +9,15 @@ use super::{InvalidName, TrustDomain, check_domain, check_label, invalid};
 /// `spiffe://<trust-domain>/ns/<namespace>/sa/<service account>` (SPIFFE ID specification; Istio's path form).
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub struct SpiffeId {
+pub struct SpiffeId(Arc<Parts>);
+
+/// The parts are behind one pointer, because each group of endpoints has a set of identities, and the smallest set has
+/// room for eleven.
+#[derive(PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct Parts {
     trust_domain: TrustDomain,
-    namespace: std::sync::Arc<str>,
-    service_account: std::sync::Arc<str>,
+    namespace: Box<str>,
+    service_account: Box<str>,
 }
 
 /// The namespace of the mesh's own components. It is part of the identities by which they know each other.
@@ -31,7 +36,7 @@ impl SpiffeId {
     /// Returns true if this is the identity of that component (`control`, `federation` or `gateway`) of its cluster.
     #[must_use]
     pub fn is_system(&self, component: &str) -> bool {
-        &*self.namespace == SYSTEM_NAMESPACE && &*self.service_account == component
+        self.namespace() == SYSTEM_NAMESPACE && self.service_account() == component
     }
     /// Makes an identity of its parts.
     ///
@@ -40,22 +45,22 @@ impl SpiffeId {
     pub fn new(trust_domain: TrustDomain, namespace: &str, service_account: &str) -> Result<Self, InvalidName> {
         check_label("a namespace", namespace)?;
         check_domain("a service account", service_account)?;
-        Ok(Self { trust_domain, namespace: namespace.into(), service_account: service_account.into() })
+        Ok(Self(Arc::new(Parts { trust_domain, namespace: namespace.into(), service_account: service_account.into() })))
     }
     /// The trust domain.
     #[must_use]
     pub fn trust_domain(&self) -> &TrustDomain {
-        &self.trust_domain
+        &self.0.trust_domain
     }
     /// The namespace.
     #[must_use]
     pub fn namespace(&self) -> &str {
-        &self.namespace
+        &self.0.namespace
     }
     /// The service account.
     #[must_use]
     pub fn service_account(&self) -> &str {
-        &self.service_account
+        &self.0.service_account
     }
 }
 
@@ -86,7 +91,7 @@ impl From<SpiffeId> for String {
 }
 impl fmt::Display for SpiffeId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "spiffe://{}/ns/{}/sa/{}", self.trust_domain, self.namespace, self.service_account)
+        write!(f, "spiffe://{}/ns/{}/sa/{}", self.trust_domain(), self.namespace(), self.service_account())
     }
 }
 impl fmt::Debug for SpiffeId {
