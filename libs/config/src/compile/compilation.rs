@@ -295,7 +295,7 @@ impl Compilation {
         let (mut names_changed, mut clusterset) = (false, vec![]);
         for name in outdated.iter().cloned() {
             let draft = sources.draft(&name);
-            let is_imported = !remotes.accepted_exports(&name, context.importer()).is_empty();
+            let is_imported = remotes.is_imported(&name, context.importer());
             let is_in_clusterset = is_imported || draft.as_ref().is_some_and(|draft| draft.exported.is_some());
             let known = self.services.get(&name);
             clusterset.push((name.clone(), is_in_clusterset));

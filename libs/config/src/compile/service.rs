@@ -77,7 +77,7 @@ pub(super) struct Sources<'a> {
 impl<'a> Sources<'a> {
     pub(super) fn draft(&self, name: &ServiceName) -> Option<Draft> {
         let in_global_namespace = self.context.global_namespaces.contains(name.namespace());
-        let is_imported = || !self.remotes.accepted_exports(name, self.context.importer()).is_empty();
+        let is_imported = || self.remotes.is_imported(name, self.context.importer());
         let imported = LazyCell::new(|| self.imported_properties(name).unwrap_or_default());
         let for_import = || {
             let has_wildcards = self.objects.wildcards_for(name, &[]).next().is_some();

@@ -7,7 +7,7 @@ use isthmus_core::{
     failover::tiers,
     name::{ClusterName, ServiceName, TrustDomain},
     statement::{
-        Content, Export, ImportRules, Summary,
+        ClusterInfo, Content, Export, ImportRules, Summary,
         content_index::{ContentIndex, ServiceContents},
     },
 };
@@ -45,6 +45,10 @@ impl Remote {
     fn has_same_export(&self, other: &Self, service: &ServiceName) -> bool {
         self.served_export(service).is_some_and(|export| other.served_export(service) == Some(export))
     }
+}
+
+fn cluster_info(contents: &ContentIndex) -> Option<&ClusterInfo> {
+    contents.get("card")?.cluster_info()
 }
 
 fn export_among(contents: &ServiceContents) -> Option<&Export> {
@@ -100,20 +104,31 @@ impl<'a> Exported<'a> {
 pub(crate) struct Remotes {
     clusters: BTreeMap<ClusterName, Remote>,
     /// The clusters that publish anything about each service, in order.
-    publishers: BTreeMap<ServiceName, Vec<ClusterName>>,
+    publishers: BTreeMap<ServiceName, Vec<Publisher>>,
+}
+
+/// What one cluster publishes about a service.
+#[derive(Clone, Debug)]
+struct Publisher {
+    cluster: ClusterName,
+    contents: Arc<ServiceContents>,
 }
 
 impl Remotes {
     /// Takes the clusters of new inputs. Returns what has changed.
     pub(crate) fn update(&mut self, inputs: &Inputs<'_>) -> Vec<RemoteChange> {
         let remote = |(name, input): (&ClusterName, &crate::compile::RemoteInput)| {
-            let info = input.contents.get("card").and_then(|content| content.cluster_info()).cloned();
-            let info = info.unwrap_or_default();
+            let known =
+                self.clusters.get(name).filter(|known| cluster_info(&known.contents) == cluster_info(&input.contents));
+            let read_properties = || {
+                let info = cluster_info(&input.contents).cloned().unwrap_or_default();
+                tiers::properties(name, &info.region, &info.properties)
+            };
             let remote = Remote {
                 trust_domain: input.trust_domain.clone(),
                 stale: input.stale,
                 rtt_us: input.rtt_us,
-                properties: tiers::properties(name, &info.region, &info.properties),
+                properties: known.map_or_else(read_properties, |known| Arc::clone(&known.properties)),
                 contents: Arc::clone(&input.contents),
             };
             (name.clone(), remote)
@@ -122,12 +137,15 @@ impl Remotes {
         let changes = self.changes(&clusters);
         self.clusters = clusters;
         for RemoteChange { service, cluster, .. } in &changes {
-            let publishes = self.clusters.get(cluster).is_some_and(|one| one.contents.services().contains_key(service));
-            let publishers = self.publishers.entry(service.clone()).or_default();
-            match publishers.binary_search(cluster) {
-                Err(position) if publishes => publishers.insert(position, cluster.clone()),
-                Ok(position) if !publishes => drop(publishers.remove(position)),
-                _ => {}
+            let contents = self.clusters.get(cluster).and_then(|one| one.contents.services().get(service));
+            // Most services have one publisher.
+            let publishers = self.publishers.entry(service.clone()).or_insert_with(|| Vec::with_capacity(1));
+            let position = publishers.partition_point(|one| one.cluster < *cluster);
+            if publishers.get(position).is_some_and(|one| one.cluster == *cluster) {
+                publishers.remove(position);
+            }
+            if let Some(contents) = contents {
+                publishers.insert(position, Publisher { cluster: cluster.clone(), contents: Arc::clone(contents) });
             }
             if publishers.is_empty() {
                 self.publishers.remove(service);
@@ -163,19 +181,19 @@ impl Remotes {
 
     /// Returns the exports of a service that this cluster may use.
     pub(crate) fn accepted_exports<'a>(&'a self, name: &ServiceName, importer: Importer<'_>) -> Vec<Exported<'a>> {
-        let mut exports = self.exports(name);
-        exports.retain(|exported| exported.is_accepted(importer));
-        exports
+        self.exports(name).filter(|exported| exported.is_accepted(importer)).collect()
+    }
+
+    /// Returns true if this cluster may use any export of a service.
+    pub(crate) fn is_imported(&self, name: &ServiceName, importer: Importer<'_>) -> bool {
+        self.exports(name).any(|exported| exported.is_accepted(importer))
     }
 
     /// Returns all exports of a service, whomever they are for.
-    pub(crate) fn exports<'a>(&'a self, name: &ServiceName) -> Vec<Exported<'a>> {
-        let exported = |(cluster, remote): (&'a ClusterName, &'a Remote)| {
-            let contents = remote.contents.services().get(name)?;
-            Some(Exported { cluster, remote, export: export_among(contents)?, contents })
-        };
-        let publishers = self.publishers.get(name).into_iter().flatten();
-        publishers.filter_map(|cluster| self.clusters.get_key_value(cluster)).filter_map(exported).collect()
+    pub(crate) fn exports<'a>(&'a self, name: &ServiceName) -> impl Iterator<Item = Exported<'a>> + use<'a> {
+        self.publishers.get(name).into_iter().flatten().filter_map(move |Publisher { cluster, contents }| {
+            Some(Exported { cluster, remote: self.clusters.get(cluster)?, export: export_among(contents)?, contents })
+        })
     }
 
     /// Returns the region of each cluster; `None` if it has published none.

@@ -49,6 +49,12 @@ impl ClusterSet {
         let local = draft.and_then(|draft| set.export(name, draft, sources, endpoints));
         let exports = Exports { local_cluster: &sources.context.local_cluster, local: local.as_ref(), remote };
         let Some(merged) = exports.merge() else { return set };
+        if let Some(draft) = draft.filter(|_| local.is_some()) {
+            for conflict in import::conflicts_of(exports, &merged, sources.remotes.exports(name).collect()) {
+                let kind = Kind::ExportConflict(conflict.kind);
+                set.findings.extend(draft.export_locations.iter().map(|at| at.finding(kind, conflict.message.clone())));
+            }
+        }
         let objects = sources.objects.of_service(name);
         let import = exports.import(&merged, endpoints, addresses.clusterset_ip, objects);
         let local_ports = draft.filter(|draft| draft.defined).map(|draft| draft.ports.as_slice());
@@ -64,14 +70,10 @@ impl ClusterSet {
         sources: Sources<'_>,
         endpoints: &Endpoints,
     ) -> Option<LocalExport> {
-        let Sources { inputs, context, objects, remotes, .. } = sources;
+        let Sources { inputs, context, objects, .. } = sources;
         let candidates = sources.candidates(name.namespace());
         let exporter = Exporter::new(name, draft, objects.of_service(name), &candidates)?;
         let mut export = exporter.build(&endpoints.local, inputs, context.cluster_proxy.as_ref(), &mut self.findings);
-        for conflict in import::conflicts_of(&export, &context.local_cluster, remotes.exports(name)) {
-            let kind = Kind::ExportConflict(conflict.kind);
-            self.findings.extend(draft.export_locations.iter().map(|at| at.finding(kind, conflict.message.clone())));
-        }
         self.contents = summaries::export_contents(name, draft, &export);
         self.resources.extend(export.udp_targets.take().map(Resource::UdpTargets));
         let served = std::mem::take(&mut export.served);

@@ -196,11 +196,9 @@ fn proxy_services(objects: &[Located]) -> impl Iterator<Item = &ProxyService> {
 
 /// Returns the conflicts that the local export has in any cluster. `all` has the exports of the other clusters, also
 /// those that this cluster does not import: a third cluster may import both.
-pub(crate) fn conflicts_of(
-    local: &LocalExport,
-    local_cluster: &ClusterName,
-    mut all: Vec<Exported<'_>>,
-) -> Vec<Conflict> {
+/// `merged` is the result of the `imported` exports.
+pub(crate) fn conflicts_of(imported: Exports<'_>, merged: &Merged, mut all: Vec<Exported<'_>>) -> Vec<Conflict> {
+    let Exports { local_cluster, local: Some(local), remote } = imported else { return vec![] };
     all.retain(|other| match (&local.consumers, &other.export.consumers) {
         (Consumers::Clusters(own), theirs) => {
             // An exporter imports its own export.
@@ -208,6 +206,9 @@ pub(crate) fn conflicts_of(
         }
         (Consumers::All, _) => true,
     });
+    if all.iter().map(|one| one.cluster).eq(remote.iter().map(|one| one.cluster)) {
+        return merged.conflicts.clone();
+    }
     let exports = Exports { local_cluster, local: Some(local), remote: &all };
     exports.merge().map(|merged| merged.conflicts).unwrap_or_default()
 }
