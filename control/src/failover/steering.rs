@@ -4,7 +4,7 @@
 mod service;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, HashMap},
     mem::{replace, take},
     time::Duration,
 };
@@ -16,7 +16,7 @@ use isthmus_core::{
     failover::{
         STABLE_TIME,
         drill::RequestCounts,
-        steering::{SavedState, Signals, Steering, TierDecision, split_off_reserves},
+        steering::{SavedState, Signals, Steering, TierDecision},
         window::{GROUPS, LATENCY_BUCKETS, RequestStats, Window, agreed},
     },
     model::ClusterHealth,
@@ -49,7 +49,7 @@ pub struct AssumedState {
 #[derive(Debug)]
 pub struct TrafficSteering {
     local_cluster: ClusterName,
-    services: BTreeMap<ServiceName, Box<ServiceSteering>>,
+    services: HashMap<ServiceName, Box<ServiceSteering>>,
     /// The health of the remote clusters at the last decision.
     cluster_health: Vec<(ClusterName, bool, ClusterHealth, String)>,
     /// What the operations did at the last decision.
@@ -102,9 +102,7 @@ impl TrafficSteering {
     #[must_use]
     pub fn is_idle_reserve(&self, service: &ServiceName, cluster: &ClusterName) -> bool {
         let Some(state) = self.services.get(service) else { return false };
-        let (near, reserves) = split_off_reserves(&state.tiers);
-        !reserves.is_empty()
-            && near.iter().flat_map(|tier| &tier.clusters).all(|one| one.cluster.name != *cluster)
+        state.before_reserves.as_ref().is_some_and(|clusters| !clusters.contains(cluster))
             && state.windows.get(cluster).is_none_or(|window| window.is_silent(self.decided_at))
     }
 

@@ -46,6 +46,8 @@ pub(super) struct ServiceSteering {
     pub(super) refused_requests: Window,
     /// The last decision.
     pub(super) tiers: Vec<TierDecision>,
+    /// The clusters that come before the reserves in that decision; `None` if it has no reserves.
+    pub(super) before_reserves: Option<Vec<ClusterName>>,
     /// The cluster that gets most requests, and since when.
     pub(super) active_cluster: Option<(ClusterName, Duration)>,
     /// The policy at the last decision.
@@ -112,6 +114,9 @@ impl ServiceSteering {
                 window: windows.get(cluster).unwrap_or(&no_requests),
             }
         });
+        let (near, reserves) = split_off_reserves(&self.tiers);
+        let near = near.iter().flat_map(|tier| &tier.clusters).map(|one| one.cluster.name.clone());
+        self.before_reserves = (!reserves.is_empty()).then(|| near.collect());
         self.windows.retain(|cluster, _| clusters().any(|name| name == cluster));
         self.failed_requests.retain(|_, window| !window.is_silent(now));
     }
