@@ -152,6 +152,12 @@ impl HealthTracker {
         is_newer
     }
 
+    /// Returns true if the last heartbeat of a cluster has this version.
+    #[must_use]
+    pub fn has_heartbeat(&self, cluster: &ClusterName, version: Version) -> bool {
+        self.clusters.get(cluster).is_some_and(|one| one.heartbeat.via.is_some() && one.heartbeat.version == version)
+    }
+
     /// Forgets the version of a cluster's last heartbeat. A cluster that joined again with another key starts with
     /// lower versions.
     pub fn reset_version(&mut self, cluster: &ClusterName) {

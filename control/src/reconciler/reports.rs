@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use isthmus_core::statement::Content;
+use isthmus_core::{name::ClusterName, statement::Content};
 use isthmus_wire::{federation::SignedStatement, feed::Report};
 use prost::Message as _;
 
@@ -42,13 +42,13 @@ impl Reconciler {
     /// Verifies a heartbeat that arrived through a tunnel, and handles it. Those from the federation member are
     /// verified already.
     fn verify_heartbeat(&mut self, heartbeat: &SignedStatement) {
-        let key = heartbeat
-            .cluster
-            .parse()
-            .ok()
-            .and_then(|name| Some(self.remote_clusters.as_ref()?.memberships.get(&name)?.key.clone()));
-        let Some(key) = key else { return };
-        match remote_clusters::verify(&self.settings.mesh, heartbeat, &key) {
+        let Ok(cluster) = heartbeat.cluster.parse::<ClusterName>() else { return };
+        // The member and each gateway bring the same heartbeat. A further copy has no effect, whoever has signed it.
+        if self.health.has_heartbeat(&cluster, remote_clusters::version_of(heartbeat)) {
+            return;
+        }
+        let Some(member) = self.remote_clusters.as_ref().and_then(|all| all.memberships.get(&cluster)) else { return };
+        match remote_clusters::verify(&self.settings.mesh, heartbeat, &member.key) {
             Ok(_) => self.handle_heartbeat(heartbeat, Via::Tunnel),
             Err(error) => {
                 self.metrics.statements_received.with_label_values(&["forged"]).inc();
