@@ -1,4 +1,4 @@
-//! What the reconciler tells [`crate::observe`] every second. Only the catalog takes a walk over all services, and it is
+//! What the reconciler tells [`crate::observe`] every second. Only the catalog takes a walk over many services, and it is
 //! built only after a change.
 
 mod calls;

@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, Weak},
 };
 
-use isthmus_config::compile::ServiceFailover;
+use isthmus_config::compile::{FailoverByService, ServiceFailover};
 use isthmus_core::{
     model::Resource,
     name::{ClusterName, ServiceName},
@@ -41,9 +41,25 @@ pub(super) struct LastCatalog {
     called_at: HashMap<ServiceName, u64>,
     has_new_calls: bool,
     pub(super) endpoints: LocalEndpoints,
+    services: FailoverByService,
+    /// The services that have the local cluster in their tiers.
+    defined: BTreeSet<ServiceName>,
+    /// The clusters of the catalog. They keep their indexes, so that an unchanged entry keeps its bytes.
+    clusters: Vec<ClusterName>,
 }
 
 impl LastCatalog {
+    fn follow(&mut self, services: &FailoverByService, local_cluster: &ClusterName) {
+        let previous = std::mem::replace(&mut self.services, services.clone());
+        for (name, failover) in services.changes_since(&previous, ServiceFailover::eq) {
+            if failover.is_some_and(|of| of.tier_list.clusters().any(|one| one.name == *local_cluster)) {
+                self.defined.insert(name.clone());
+            } else {
+                self.defined.remove(name);
+            }
+        }
+    }
+
     /// Notes the services that were called in a window.
     pub(super) fn record_calls(&mut self, traffic: &Traffic, now_ms: u64) {
         self.called_at.retain(|_, at_ms| now_ms.saturating_sub(*at_ms) < USE_MS);
@@ -75,6 +91,7 @@ impl Reconciler {
             return None;
         }
         self.observed.catalog.endpoints.update(&self.compiled.resources);
+        self.observed.catalog.follow(&self.compiled.failover_by_service, &self.settings.cluster);
         let catalog = self.catalog();
         self.observed.catalog = LastCatalog {
             compiled,
@@ -83,9 +100,9 @@ impl Reconciler {
             pause_ms: MAX_PAUSE_MS.min(catalog.entries.iter().map(|entry| entry.places.len() as u64).sum()),
             has_trouble: catalog.entries.iter().any(|entry| entry.state() != RouteState::Normal),
             waiting: self.health.waiting().cloned().collect(),
-            called_at: std::mem::take(&mut self.observed.catalog.called_at),
             has_new_calls: false,
-            endpoints: std::mem::take(&mut self.observed.catalog.endpoints),
+            clusters: catalog.clusters.iter().filter_map(|name| name.parse().ok()).collect(),
+            ..std::mem::take(&mut self.observed.catalog)
         };
         Some(catalog)
     }
@@ -93,17 +110,24 @@ impl Reconciler {
     fn catalog(&self) -> Catalog {
         let (failover_by_service, proxies) = (&self.compiled.failover_by_service, &BTreeSet::new());
         let inputs = DecisionInputs { at: self.timestamps(), failover_by_service, health: &self.health, proxies };
-        let is_called = |name: &ServiceName| self.observed.catalog.called_at.contains_key(name);
-        let is_defined = |of: &ServiceFailover| of.tier_list.clusters().any(|one| one.name == self.settings.cluster);
-        let is_local = |name: &ServiceName| self.observed.catalog.endpoints.of_service(name).is_some();
-        let mut services: Vec<_> = failover_by_service.iter().collect();
-        services.sort_by_cached_key(|(name, failover)| (!is_called(name), !is_local(name), !is_defined(failover)));
+        let LastCatalog { called_at, endpoints, defined, clusters, .. } = &self.observed.catalog;
+        let is_local = |name: &ServiceName| endpoints.of_service(name).is_some();
+        let used: BTreeSet<_> = called_at.keys().chain(endpoints.services()).chain(defined).collect();
+        let mut services: Vec<_> =
+            used.iter().filter_map(|&name| Some((name, failover_by_service.get(name)?))).collect();
+        services
+            .sort_by_cached_key(|&(name, _)| (!called_at.contains_key(name), !is_local(name), !defined.contains(name)));
         let omitted = services.iter().skip(MAX_SERVICES).filter(|(name, _)| is_local(name)).count() as u64;
-        let mut catalog = Catalog { omitted, ..Catalog::default() };
-        let also_served = self.observed.catalog.endpoints.also_served();
-        for (name, failover) in services.into_iter().take(MAX_SERVICES) {
+        let unused = failover_by_service.iter().filter(|(name, _)| !used.contains(name));
+        let is_member = |name: &&ClusterName| {
+            **name == self.settings.cluster || self.resource(&format!("cluster/{name}")).is_some()
+        };
+        let clusters = clusters.iter().filter(is_member).map(ToString::to_string).collect();
+        let mut catalog = Catalog { clusters, omitted, entries: vec![] };
+        let also_served = endpoints.also_served();
+        for (name, failover) in services.into_iter().chain(unused).take(MAX_SERVICES) {
             let mut entry = self.entry(name);
-            entry.is_unused = !is_called(name) && !is_local(name) && !is_defined(failover);
+            entry.is_unused = !used.contains(&name);
             let further = also_served.get(entry.service.as_str()).into_iter().flatten();
             entry.also_served = further.map(|service| (*service).to_owned()).collect();
             self.failover.add_route(&mut catalog, entry, (name, failover), &inputs);

@@ -53,6 +53,11 @@ impl LocalEndpoints {
         }
     }
 
+    /// Returns the services that have local endpoints, in no order.
+    pub(super) fn services(&self) -> impl Iterator<Item = &ServiceName> {
+        self.by_service.keys()
+    }
+
     /// Returns the endpoints of a service. `None`: it has none in the local cluster.
     pub(super) fn of_service(&self, service: &ServiceName) -> Option<&Counts> {
         self.by_service.get(service)
