@@ -3,7 +3,11 @@
 mod answers;
 mod baseline;
 
-use std::{cell::OnceCell, collections::BTreeSet, sync::Arc};
+use std::{
+    cell::OnceCell,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use isthmus_core::name::ClusterName;
 
@@ -19,7 +23,7 @@ use crate::{
     rates::Rates,
     series::{self, Record, Recorder, Series},
     state::{Membership, Received, State},
-    summary::{InvalidSummary, Summary},
+    summary::{CatalogReader, Entry, InvalidSummary, RouteState, Summary},
     views::clusters::west_to_east,
 };
 
@@ -79,21 +83,45 @@ impl Dashboard {
     /// # Errors
     /// Fails if it is invalid. The last one stays, and ages.
     pub fn receive(&mut self, cluster: &ClusterName, bytes: &[u8], at_ms: u64) -> Result<(), InvalidSummary> {
-        let summary = self.state.last_summary(cluster).cloned().unwrap_or_default().decode_next(bytes)?;
-        self.set_summary(cluster, summary, at_ms);
+        let Some(received) = self.state.received.get_mut(cluster) else {
+            self.set_summary(cluster, Summary::default().decode_next(bytes)?, at_ms);
+            return Ok(());
+        };
+        let traffic = received.summary.traffic.clone();
+        let services = received.summary.catalog.entries.len();
+        let replaced = received.summary.advance(bytes, &mut received.reader)?;
+        received.at_ms = at_ms;
+        self.news.traffic |= !traffic.is_same(&received.summary.traffic);
+        if let Some(replaced) = replaced {
+            self.follow_catalog(cluster, &replaced, services);
+        }
         Ok(())
     }
 
     /// Takes the summary of a cluster.
     pub fn set_summary(&mut self, cluster: &ClusterName, summary: Summary, at_ms: u64) {
-        let last = self.state.last_summary(cluster).cloned().unwrap_or_default();
-        if !last.catalog.is_same(&summary.catalog) {
-            self.services.take();
-            self.news.catalog = true;
+        let received = self.state.received.entry(cluster.clone()).or_default();
+        let last = std::mem::replace(&mut received.summary, summary);
+        received.at_ms = at_ms;
+        self.news.traffic |= !last.traffic.is_same(&received.summary.traffic);
+        if !last.catalog.is_same(&received.summary.catalog) {
+            received.reader = CatalogReader::default();
+            self.follow_catalog(cluster, &last.catalog.entries, last.catalog.entries.len());
         }
-        self.news.traffic |= !last.traffic.is_same(&summary.traffic);
-        self.rollouts.compare(cluster, [&last, &summary], at_ms, &mut self.journal);
-        self.state.received.insert(cluster.clone(), Received { summary, at_ms });
+    }
+
+    /// Notes what is new in the catalog of a cluster. The last catalog had `count` entries, and all but the `replaced`
+    /// entries are still there.
+    fn follow_catalog(&mut self, cluster: &ClusterName, replaced: &[Entry], count: usize) {
+        let Some(Received { summary, at_ms, disturbed, .. }) = self.state.received.get_mut(cluster) else { return };
+        let entries = &summary.catalog.entries;
+        let abnormal = entries.iter().enumerate().filter(|(_, entry)| entry.state() != RouteState::Normal);
+        *disturbed = abnormal.map(|(position, _)| position).collect();
+        let old: BTreeMap<&str, &Entry> = replaced.iter().map(|entry| (entry.service.as_str(), entry)).collect();
+        let keeps_ports = |new: &&Entry| old.get(new.service.as_str()).is_some_and(|old| old.ports == new.ports);
+        self.news.exports |= entries.len() != count || entries.iter().filter(keeps_ports).count() != replaced.len();
+        self.rollouts.compare(cluster, &old, summary, *at_ms, &mut self.journal);
+        self.services.take();
     }
 
     /// Records moments. One whose key is known is ignored.
@@ -160,7 +188,9 @@ impl Dashboard {
     fn update_rates(&mut self) -> Vec<Record> {
         let (step, state) = (series::last_step(self.state.now_ms), &mut self.state);
         let reporting: BTreeSet<_> = state.reporting().map(|(name, _)| name.as_str()).collect();
-        if step == self.step && reporting.iter().eq(state.rates.pairs.keys()) {
+        let has_same_clusters = reporting.iter().eq(state.rates.pairs.keys());
+        self.news.exports |= !has_same_clusters;
+        if step == self.step && has_same_clusters {
             return vec![];
         }
         let members: Vec<_> = state.names().map(ClusterName::as_str).collect();

@@ -48,8 +48,8 @@ pub(crate) struct News {
     pub(crate) step: bool,
     /// The traffic of some cluster.
     pub(crate) traffic: bool,
-    /// The catalog of some cluster.
-    pub(crate) catalog: bool,
+    /// The services of some cluster, their ports, or the clusters that report.
+    pub(crate) exports: bool,
 }
 
 /// The problems of the mesh, and what it takes to find the next ones.
@@ -75,7 +75,7 @@ impl Diagnosis {
         if news.traffic || news.step {
             self.examine_requests(state, news.step);
         }
-        if news.catalog || news.step && !self.of_exports.is_empty() {
+        if news.exports {
             self.of_exports = services::differing_ports(state);
         }
         let mut symptoms = clusters::symptoms(state, assessment);

@@ -11,7 +11,7 @@ use crate::{
     budgets::Budgets,
     decline_finding::Finding,
     rates::Rates,
-    summary::{Catalog, Entry, Peer, Place, RouteState, Summary},
+    summary::{Catalog, CatalogReader, Entry, Peer, Place, Summary},
 };
 
 /// A cluster does not report once its summary is this old. One is sent at least every 5 s.
@@ -66,10 +66,13 @@ pub struct RunningOperation {
     pub aborted: Option<String>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Received {
     pub(crate) summary: Summary,
     pub(crate) at_ms: u64,
+    pub(crate) reader: CatalogReader,
+    /// The positions of the entries in the catalog whose routes are not normal.
+    pub(crate) disturbed: Vec<usize>,
 }
 
 #[derive(Debug)]
@@ -172,7 +175,11 @@ impl State {
     }
 
     pub(crate) fn disturbed_routes(&self) -> impl Iterator<Item = Route<'_>> {
-        self.routes().filter(|route| route.entry.state() != RouteState::Normal)
+        self.reporting().flat_map(move |(from, summary)| {
+            let catalog = &*summary.catalog;
+            let positions = self.received.get(from).into_iter().flat_map(|received| &received.disturbed);
+            positions.filter_map(move |position| Some(Route { from, catalog, entry: catalog.entries.get(*position)? }))
+        })
     }
 
     /// Returns the clusters that ignore the operations of `origin`.

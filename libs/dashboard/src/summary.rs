@@ -4,7 +4,9 @@
 //! changed, and a receiver decodes it only when its bytes differ. Each has a limit, to which the sender cuts it.
 
 mod catalog;
+mod catalog_reader;
 mod declines;
+mod encoded_catalog;
 mod part;
 mod reported;
 mod shared;
@@ -13,6 +15,7 @@ mod traffic;
 
 use prost::Message;
 
+pub(crate) use self::catalog_reader::CatalogReader;
 pub use self::{
     catalog::{Catalog, Cause, Entry, MAX_SERVICES, Place, RouteState, Target},
     declines::Declines,
@@ -63,17 +66,31 @@ impl Summary {
     /// # Errors
     /// Fails if a part is missing, malformed or beyond its limits.
     pub fn decode_next(&self, bytes: &[u8]) -> Result<Self, InvalidSummary> {
+        let mut next = self.clone();
+        next.advance(bytes, &mut CatalogReader::default())?;
+        Ok(next)
+    }
+
+    /// Becomes the next summary of the same cluster, unless that is invalid. If the catalog differs, returns its old
+    /// entries that have changed or are gone. The `reader` is new, or has read the current catalog.
+    pub(crate) fn advance(
+        &mut self,
+        bytes: &[u8],
+        reader: &mut CatalogReader,
+    ) -> Result<Option<Vec<Entry>>, InvalidSummary> {
         let envelope = Envelope::decode(bytes)?;
         let [status, traffic, catalog, config, trust, ..] = envelope.parts.as_slice() else {
             return Err(InvalidSummary::Limit("the number of parts"));
         };
-        Ok(Self {
-            status: self.status.decode_next(status)?,
-            traffic: self.traffic.decode_next(traffic)?,
-            catalog: self.catalog.decode_next(catalog)?,
-            config: self.config.decode_next(config)?,
-            trust: self.trust.decode_next(trust)?,
-        })
+        let status = self.status.decode_next(status)?;
+        let traffic = self.traffic.decode_next(traffic)?;
+        let config = self.config.decode_next(config)?;
+        let trust = self.trust.decode_next(trust)?;
+        // The catalog changes in place, so it is the last part that may fail.
+        let differs = catalog.as_slice() != self.catalog.bytes();
+        let replaced = differs.then(|| reader.read(&mut self.catalog, catalog)).transpose()?;
+        *self = Self { status, traffic, catalog: self.catalog.clone(), config, trust };
+        Ok(replaced)
     }
 }
 

@@ -38,25 +38,28 @@ struct Rollout {
 }
 
 impl Rollouts {
-    /// Begins and ends the deployments that two successive summaries of a cluster show.
+    /// Begins and ends the deployments that a cluster's new summary shows. `old` has the entries that it has replaced.
     pub(crate) fn compare(
         &mut self,
         cluster: &ClusterName,
-        summaries: [&Summary; 2],
+        old: &BTreeMap<&str, &Entry>,
+        new: &Summary,
         at_ms: u64,
         journal: &mut Journal,
     ) {
-        let [old, new] = summaries;
-        if old.catalog.is_same(&new.catalog) || new.status.uptime_ms < STARTUP_MS {
+        if new.status.uptime_ms < STARTUP_MS {
             return;
         }
-        let [old, new] = summaries
-            .map(|summary| BTreeMap::from_iter(summary.catalog.entries.iter().map(|entry| (&entry.service, entry))));
+        let entries = &new.catalog.entries;
         self.0.retain_mut(|rollout| {
-            let entries = [&old, &new].map(|entries| entries.get(&rollout.service).copied());
-            rollout.cluster != *cluster || rollout.follow(entries, at_ms, journal)
+            if rollout.cluster != *cluster {
+                return true;
+            }
+            let now = entries.iter().find(|entry| entry.service == rollout.service);
+            let before = old.get(rollout.service.as_str()).copied().or(now);
+            rollout.follow([before, now], at_ms, journal)
         });
-        let known = new.values().filter_map(|entry| Some((*entry, &old.get(&entry.service)?.versions)));
+        let known = entries.iter().filter_map(|entry| Some((entry, &old.get(entry.service.as_str())?.versions)));
         let added = known.flat_map(|(entry, before)| {
             let versions = entry.versions.iter().filter(|version| !before.contains(version));
             versions.map(move |version| (entry, before.clone(), version.clone()))
@@ -132,7 +135,8 @@ mod tests {
                 catalog: Part::new(Catalog { entries, ..Catalog::default() }),
                 ..Summary::default()
             };
-            rollouts.compare(&"east".parse().unwrap(), [&last, &summary], now_ms, &mut journal);
+            let old = last.catalog.entries.iter().map(|entry| (entry.service.as_str(), entry)).collect();
+            rollouts.compare(&"east".parse().unwrap(), &old, &summary, now_ms, &mut journal);
             let conditions = rollouts.conditions(now_ms, &mut journal);
             journal.set_conditions(conditions, true, now_ms);
             last = summary;

@@ -4,14 +4,8 @@
 use isthmus_core::{
     failover::steering::{ClusterDecision, TierDecision, split_off_reserves, traffic_split},
     failover_policy::{FailoverPolicy, WhenNothingHealthy},
-    name::{ClusterName, ServiceName},
 };
 use prost::{Enumeration, Message};
-
-use super::{
-    part::{Content, InvalidSummary, require},
-    status::MAX_CLUSTERS,
-};
 
 /// The number of services in a summary.
 pub const MAX_SERVICES: usize = 2000;
@@ -254,46 +248,6 @@ fn route_state(places: &[Place]) -> RouteState {
         _ => RouteState::Normal,
     };
     places.iter().map(state).max().unwrap_or_default()
-}
-
-impl Content for Catalog {
-    const MAX_SIZE: usize = 88 << 10;
-
-    fn to_bytes(&self) -> Vec<u8> {
-        self.encode_to_vec()
-    }
-
-    fn from_bytes(bytes: &[u8]) -> Result<Self, InvalidSummary> {
-        let mut catalog = Self::decode(bytes)?;
-        catalog.entries.shrink_to_fit();
-        let clusters = catalog.clusters.len();
-        require(clusters <= MAX_CLUSTERS && catalog.entries.len() <= MAX_SERVICES, "the size of the catalog")?;
-        catalog.clusters.iter().try_for_each(|name| name.parse::<ClusterName>().map(drop))?;
-        let is_valid = |place: &Place| {
-            (place.cluster as usize) < clusters
-                && [place.traffic, place.withheld].iter().all(|part| (0.0..=1.0).contains(part))
-                && place.limit.is_none_or(|limit| limit >= 0.0)
-        };
-        for entry in &mut catalog.entries {
-            entry.places.shrink_to_fit();
-            let are_known = entry.reserves.iter().all(|index| usize::from(*index) < clusters);
-            require(entry.reserves.len() <= clusters && are_known, "a list of reserves")?;
-            entry.service.parse::<ServiceName>()?;
-            require(entry.places.len() <= clusters && entry.places.iter().all(is_valid), "a route")?;
-            require((0.0..=1.0).contains(&entry.healthy_share) && entry.capacity() >= 0.0, "a service's number")?;
-            let kinds = entry.objectives.iter().map(|target| target.threshold_ms.is_some());
-            let are_percentages = entry.objectives.iter().all(|target| (0.0..100.0).contains(&target.percent));
-            require(are_percentages && kinds.is_sorted_by(|a, b| a < b), "an objective")?;
-            require(entry.versions.len() <= Entry::MAX_VERSIONS, "the number of versions")?;
-            require(entry.ports.len() <= Entry::MAX_PORTS, "the number of ports")?;
-            require(entry.also_served.len() <= Entry::MAX_ALSO_SERVED, "the number of services of a pod")?;
-        }
-        Ok(catalog)
-    }
-
-    fn shrink(&mut self) {
-        self.omitted += self.entries.drain(self.entries.len() / 2..).filter(|entry| entry.total > 0).count() as u64;
-    }
 }
 
 impl Entry {

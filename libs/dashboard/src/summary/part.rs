@@ -97,11 +97,27 @@ impl<T: Content> Part<T> {
         if bytes.is_empty() {
             return Ok(Self::default());
         }
-        let mut plain = vec![];
-        DeflateDecoder::new(bytes).take(MAX_PLAIN_SIZE as u64 + 1).read_to_end(&mut plain)?;
-        require(plain.len() <= MAX_PLAIN_SIZE, "the size of a part")?;
-        Ok(Self(Arc::new((T::from_bytes(&plain)?, bytes.to_vec()))))
+        Ok(Self::decoded(T::from_bytes(&decompress(bytes)?)?, bytes.to_vec()))
     }
+
+    /// Joins a content with the bytes from which it was decoded.
+    pub(super) fn decoded(content: T, bytes: Vec<u8>) -> Self {
+        Self(Arc::new((content, bytes)))
+    }
+
+    pub(super) fn into_content(self) -> T
+    where
+        T: Clone,
+    {
+        Arc::unwrap_or_clone(self.0).0
+    }
+}
+
+pub(super) fn decompress(bytes: &[u8]) -> Result<Vec<u8>, InvalidSummary> {
+    let mut plain = vec![];
+    DeflateDecoder::new(bytes).take(MAX_PLAIN_SIZE as u64 + 1).read_to_end(&mut plain)?;
+    require(plain.len() <= MAX_PLAIN_SIZE, "the size of a part")?;
+    Ok(plain)
 }
 
 impl<T> Deref for Part<T> {
