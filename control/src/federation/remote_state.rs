@@ -62,7 +62,7 @@ pub struct RemoteState {
     loaded: bool,
     member_records: BTreeMap<ClusterName, MemberRecord>,
     statements: BTreeMap<ClusterName, ClusterStatements>,
-    /// The keys that were written since the whole state was saved. `None`: more than exports and summaries changed.
+    /// The keys that were written since the current segment began. `None`: more than exports and summaries changed.
     recent: Option<BTreeSet<(ClusterName, String)>>,
     arriving: Option<Arriving>,
 }

@@ -1,19 +1,23 @@
-//! Keeps [`RemoteState`] on disk. One file has all of it. In a large mesh a second one has the exports and summaries that
-//! arrived since, so that a change of one service does not write all others. Older releases read the first one alone, and
-//! get the rest from their federation member.
+//! Keeps [`RemoteState`] on disk. The main file has all of it. In a large mesh a chain of segments has the exports and
+//! summaries that arrived since, so that a change of one service does not write all others. Each segment names the watch
+//! position that it continues. A reader that lacks a segment, as an older release does, gets the rest from its member.
 
-use std::{path::PathBuf, time::Duration};
+use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
 use isthmus_runtime::disk::{self, DiskError, StateFile};
 
 use super::{RemoteState, SavedState};
 
-/// Format version of both files.
+/// Format version of all files.
 const DISK_VERSION: u32 = 1;
-/// The second file has at most one statement for this many in the first.
+/// A segment has at most one statement for this many in the main file.
 const STATEMENTS_PER_CHANGE: usize = 8;
-/// With fewer statements there is no second file.
+/// With fewer statements there are no segments.
 const FEW_STATEMENTS: usize = 128;
+/// A segment is written anew until it has one statement for this many. Then the next segment begins.
+const STATEMENTS_PER_FULL_SEGMENT: usize = 32;
+/// After this many segments the main file is written anew, because a start has to verify them all.
+const SEGMENTS: usize = 8;
 /// The least time between writes. After a crash the watch sends again what is missing.
 const MIN_DELAY: Duration = Duration::from_secs(5);
 /// For each statement of the mesh, how long exports and summaries may wait for the disk: 30 s with 60,000.
@@ -22,25 +26,36 @@ const DELAY_PER_STATEMENT: Duration = Duration::from_micros(500);
 /// The state files.
 pub struct StateFiles {
     all: StateFile,
-    changes: StateFile,
-    /// The watch position of the first file, once this process has written it.
+    segments: Vec<StateFile>,
+    /// The number of full segments.
+    full: usize,
+    /// The watch position at which the next segment begins, once this process has written the main file.
     written_at: Option<(u64, String)>,
 }
 
 impl StateFiles {
-    /// Opens the files, of which `path` is the first. Returns the state of an earlier run too, if there is any.
+    /// Opens the files, of which `path` is the main file. Returns the state of an earlier run too, if there is any.
     ///
     /// # Errors
     /// Fails if a file exists and cannot be read. A damaged file is set aside.
     pub fn open(path: PathBuf) -> Result<(Self, Option<SavedState>), DiskError> {
-        let changes = StateFile::new(path.with_extension("changes.json"), "the latest statements of other clusters");
-        // Without the second file, the first may have a root that was retired since. So damage sets both aside.
-        disk::or_set_aside(&path, disk::load_versioned::<serde::de::IgnoredAny>(changes.path(), DISK_VERSION))?;
-        let mut saved: Option<SavedState> = disk::load_cache(&path, DISK_VERSION)?;
-        if let (Some(saved), Some(changes)) = (&mut saved, disk::load_cache(changes.path(), DISK_VERSION)?) {
-            saved.append(changes);
+        let segment = |index: usize| {
+            let extension = if index == 0 { "changes.json".to_owned() } else { format!("changes.{index}.json") };
+            StateFile::new(path.with_extension(extension), "the latest statements of other clusters")
+        };
+        let segments: Vec<_> = (0..SEGMENTS).map(segment).collect();
+        // Without a segment, the main file may have a root that was retired since. So damage sets both aside.
+        for segment in &segments {
+            disk::or_set_aside(&path, disk::load_versioned::<serde::de::IgnoredAny>(segment.path(), DISK_VERSION))?;
         }
-        Ok((Self { all: StateFile::new(path, "the statements of other clusters"), changes, written_at: None }, saved))
+        let mut saved: Option<SavedState> = disk::load_cache(&path, DISK_VERSION)?;
+        for segment in &segments {
+            if let (Some(saved), Some(changes)) = (&mut saved, disk::load_cache(segment.path(), DISK_VERSION)?) {
+                saved.append(changes);
+            }
+        }
+        let all = StateFile::new(path, "the statements of other clusters");
+        Ok((Self { all, segments, full: 0, written_at: None }, saved))
     }
 
     /// Returns how long the unsaved changes of a state may wait.
@@ -53,28 +68,40 @@ impl StateFiles {
     /// Writes what changed. It does not wait for the disk, because the caller also receives heartbeats.
     pub async fn save(&mut self, state: &mut RemoteState) {
         let count = state.count();
-        match (&self.written_at, &state.recent) {
-            (Some(base), Some(recent)) if count >= FEW_STATEMENTS && recent.len() < count / STATEMENTS_PER_CHANGE => {
-                self.changes.stream_in_background(DISK_VERSION, state.changes_to_save(base.clone()));
+        let recent = state.recent.as_ref().map(BTreeSet::len);
+        let recent = recent.filter(|recent| count >= FEW_STATEMENTS && *recent < count / STATEMENTS_PER_CHANGE);
+        match (self.segments.get(self.full), self.written_at.clone(), recent) {
+            (Some(segment), Some(base), Some(recent)) => {
+                segment.stream_in_background(DISK_VERSION, state.changes_to_save(base));
+                if recent >= count / STATEMENTS_PER_FULL_SEGMENT {
+                    self.begin_segment(self.full + 1, state);
+                }
             }
             _ => self.save_all(state).await,
         }
     }
 
-    /// Writes everything to the first file.
+    /// Writes everything to the main file.
     pub async fn save_all(&mut self, state: &mut RemoteState) {
         // The next run would take the file for all that there is to know.
         if !state.is_loaded() {
             return;
         }
-        self.written_at = Some(state.watch_position());
-        state.recent = Some(Default::default());
+        self.begin_segment(0, state);
         self.all.stream_in_background(DISK_VERSION, state.to_save());
     }
 
-    /// Waits until both files are on disk, or could not be written.
+    fn begin_segment(&mut self, index: usize, state: &mut RemoteState) {
+        self.full = index;
+        self.written_at = Some(state.watch_position());
+        state.recent = Some(BTreeSet::new());
+    }
+
+    /// Waits until all files are on disk, or could not be written.
     pub async fn attempted(&self) {
         self.all.attempted().await;
-        self.changes.attempted().await;
+        for segment in &self.segments {
+            segment.attempted().await;
+        }
     }
 }

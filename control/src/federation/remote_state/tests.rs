@@ -219,7 +219,14 @@ async fn a_change_among_many_exports_is_saved_alone_and_an_ejection_with_everyth
     assert_eq!(apply(2, event(Event::Statement(export(200)))).await, first);
     let deletion = west.sign(201, &Content::Deleted { key: "export/shop/s1".into() });
     assert_eq!(apply(3, event(Event::Statement(deletion))).await, first);
-    assert_ne!(apply(4, event(Event::Member(MemberRecord { ejected: true, ..west.record() }))).await, first);
+    // Six statements fill a segment, so revision 49 fills the last segment.
+    let mut main = first.clone();
+    for revision in 4..58 {
+        let deletion = west.sign(200 + revision, &Content::Deleted { key: format!("export/shop/s{revision}") });
+        main = apply(revision, event(Event::Statement(deletion))).await;
+        assert_eq!(main == first, revision < 50, "{revision}");
+    }
+    assert_ne!(apply(58, event(Event::Member(MemberRecord { ejected: true, ..west.record() }))).await, main);
 }
 
 fn export_with_details() -> Content {
