@@ -206,8 +206,8 @@ async fn a_change_among_many_exports_is_saved_alone_and_an_ejection_with_everyth
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("heard.json");
     let (mut files, mut state) = (StateFiles::open(path.clone()).unwrap().0, remote_state());
-    let mut apply = async |revision, [event]: [WatchEvent; 1]| {
-        state.apply([WatchEvent { revision, ..event }], &metrics);
+    let mut apply = async |revision, events: Vec<WatchEvent>| {
+        state.apply(events.into_iter().map(|event| WatchEvent { revision, ..event }), &metrics);
         files.save(&mut state).await;
         files.attempted().await;
         let saved = StateFiles::open(path.clone()).unwrap().1;
@@ -215,18 +215,19 @@ async fn a_change_among_many_exports_is_saved_alone_and_an_ejection_with_everyth
         assert_eq!((restarted.remote_clusters(), restarted.revision), (state.remote_clusters(), revision));
         std::fs::read(&path).unwrap()
     };
-    let first = apply(1, snapshot(&[&east, &west], (1..200).map(export).collect())).await;
-    assert_eq!(apply(2, event(Event::Statement(export(200)))).await, first);
-    let deletion = west.sign(201, &Content::Deleted { key: "export/shop/s1".into() });
-    assert_eq!(apply(3, event(Event::Statement(deletion))).await, first);
-    // Six statements fill a segment, so revision 49 fills the last segment.
+    let deletion = |number: u64| {
+        event(Event::Statement(west.sign(200 + number, &Content::Deleted { key: format!("export/shop/s{number}") })))
+    };
+    let first = apply(1, snapshot(&[&east, &west], (1..200).map(export).collect()).to_vec()).await;
+    assert_eq!(apply(2, event(Event::Statement(export(200))).to_vec()).await, first);
+    // Six statements fill a segment. After eight segments the main file is replaced, and the chain begins again.
     let mut main = first.clone();
-    for revision in 4..58 {
-        let deletion = west.sign(200 + revision, &Content::Deleted { key: format!("export/shop/s{revision}") });
-        main = apply(revision, event(Event::Statement(deletion))).await;
-        assert_eq!(main == first, revision < 50, "{revision}");
+    for revision in 3..13_u64 {
+        main = apply(revision, (6 * revision..6 * revision + 6).flat_map(deletion).collect()).await;
+        assert_eq!(main == first, revision < 11, "{revision}");
     }
-    assert_ne!(apply(58, event(Event::Member(MemberRecord { ejected: true, ..west.record() }))).await, main);
+    let ejection = event(Event::Member(MemberRecord { ejected: true, ..west.record() }));
+    assert_ne!(apply(13, ejection.to_vec()).await, main);
 }
 
 fn export_with_details() -> Content {
