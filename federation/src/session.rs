@@ -190,7 +190,12 @@ impl Sessions {
 
     /// Multiplies a time by the number of connected members. Work at that interval does not grow with the mesh.
     pub(crate) fn per_peer(&self, time: Duration) -> Duration {
-        time.saturating_mul(u32::try_from(self.peers.lock().len()).unwrap_or(u32::MAX))
+        time.saturating_mul(self.peer_count())
+    }
+
+    /// Returns the number of connected members.
+    pub(crate) fn peer_count(&self) -> u32 {
+        u32::try_from(self.peers.lock().len()).unwrap_or(u32::MAX)
     }
 
     /// Sends a statement once few frames wait for the member of a cluster, unless the session ends before.

@@ -27,8 +27,6 @@ use crate::{
     session::{Session, Shared},
 };
 
-/// The longest time for which a member keeps changes of endpoints from the log, in seconds.
-const MAX_DEFERRAL: u32 = 60;
 /// The time in which the leader has to commit all proposals.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -45,6 +43,13 @@ struct Publisher {
     peer: Arc<Peer>,
     unlogged: RefCell<Vec<SignedStatement>>,
     proposals: mpsc::UnboundedSender<Vec<SignedStatement>>,
+}
+
+impl Publisher {
+    /// Returns the second of each interval in which the peer writes to the log.
+    fn turn(&self, interval: u32) -> u32 {
+        (self.peer.phase * f64::from(interval)) as u32
+    }
 }
 
 impl Peers {
@@ -127,22 +132,30 @@ impl Peers {
         self.changes.get()
     }
 
-    /// Returns the seconds between two writes of a peer to the log, as a member of the measured release spaces them.
+    /// Returns how many waiting changes a member of the measured release writes to the log, `seconds` after its last write.
+    fn changes_due(&self, waiting: usize, seconds: u32) -> usize {
+        if !self.shared.defers_endpoints.load(Ordering::Relaxed) {
+            return waiting;
+        }
+        batch::changes_due(waiting, self.all.len() as u32 + 1, Duration::from_secs(seconds.into()))
+    }
+
+    /// Returns the seconds between two writes of a peer that changes one endpoint a second.
     fn log_interval(&self) -> u32 {
-        let others = self.all.len() as u32 + 1;
-        if self.shared.defers_endpoints.load(Ordering::Relaxed) { others.min(MAX_DEFERRAL) } else { 1 }
+        let mut seconds = 1_u32;
+        while self.changes_due(batch::MIN_CHANGES.min(seconds as usize), seconds) == 0 {
+            seconds += 1;
+        }
+        seconds
     }
 
-    /// Returns the second of each interval in which a peer writes to the log.
-    fn turn(&self, peer: &Peer) -> u32 {
-        (peer.phase * f64::from(self.log_interval())) as u32
-    }
-
-    /// Gives the peers whose turn comes within `seconds` the changes that they would have collected by now. So a short
-    /// measurement sees as many writes to the log as the steady state has.
+    /// Gives the peers whose turn comes within `seconds` the earlier changes that they will write. So a short measurement
+    /// sees as many writes to the log as the steady state has.
     pub fn warm_up(&self, seconds: u32) -> Result<()> {
-        for publisher in self.all.iter().filter(|publisher| self.turn(&publisher.peer) < seconds) {
-            (self.turn(&publisher.peer) + 1..self.log_interval()).try_for_each(|_| self.add_endpoint(publisher))?;
+        let interval = self.log_interval();
+        let written = self.changes_due(batch::MIN_CHANGES.min(interval as usize), interval) as u32;
+        for publisher in self.all.iter().filter(|publisher| publisher.turn(interval) < seconds) {
+            (publisher.turn(interval) + 1..written).try_for_each(|_| self.add_endpoint(publisher))?;
         }
         Ok(())
     }
@@ -150,7 +163,9 @@ impl Peers {
     fn add_endpoint(&self, publisher: &Publisher) -> Result<()> {
         let statement = publisher.peer.add_endpoint()?;
         self.shared.store.ingest(&statement);
-        publisher.unlogged.borrow_mut().push(statement);
+        let mut unlogged = publisher.unlogged.borrow_mut();
+        unlogged.retain(|earlier| earlier.key != statement.key);
+        unlogged.push(statement);
         self.changes.set(self.changes.get() + 1);
         Ok(())
     }
@@ -158,13 +173,16 @@ impl Peers {
     /// Lets each peer and each real cluster change one endpoint a second.
     pub async fn change_endpoints(&self, real: &[&Cluster], seconds: u32) -> Result<()> {
         let began = Instant::now();
+        let interval = self.log_interval();
         for second in 0..seconds {
             real.iter().try_for_each(|cluster| cluster.change_endpoint(second.is_multiple_of(2)))?;
             for publisher in &self.all {
                 sleep_until(began + Duration::from_secs_f64(f64::from(second) + publisher.peer.phase)).await;
                 self.add_endpoint(publisher)?;
-                if second % self.log_interval() == self.turn(&publisher.peer) {
-                    self.propose(publisher, publisher.unlogged.take())?;
+                if second % interval == publisher.turn(interval) {
+                    let mut unlogged = publisher.unlogged.borrow_mut();
+                    let due = self.changes_due(unlogged.len(), interval);
+                    self.propose(publisher, unlogged.drain(..due).collect())?;
                 }
             }
         }

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use isthmus_wire::federation::SignedStatement;
 use prost::Message;
 use tokio::{sync::mpsc, time::Instant};
 
@@ -24,14 +25,11 @@ use crate::{
     batch,
     config::BATCH_INTERVAL,
     raft::state_machine::StateEvent,
-    state::{Blob, Command, State},
+    state::{Blob, Command, State, version_of},
 };
 
 /// Control publishes a heartbeat every second. After this time without one, other members need another sign of life.
 const HEARTBEAT_OVERDUE: Duration = Duration::from_millis(1100);
-/// Changes of endpoints wait this long for the log for each peer, so that all clusters together write one entry in this time.
-const COALESCE_PER_PEER: Duration = Duration::from_secs(1);
-const MAX_COALESCE: Duration = Duration::from_secs(60);
 
 pub(super) fn spawn(member: &Arc<Member>, events: mpsc::UnboundedReceiver<StateEvent>) {
     tokio::spawn(handle_state_events(Arc::clone(member), events));
@@ -68,11 +66,31 @@ async fn propose_local_ejections(member: Arc<Member>) {
 async fn propose_batches(member: Arc<Member>) {
     let mut written_at = Instant::now();
     while member.drain.unless_draining(tokio::time::sleep(BATCH_INTERVAL)).await.is_some() {
-        let is_due = written_at.elapsed() >= member.sessions.per_peer(COALESCE_PER_PEER).min(MAX_COALESCE);
-        if is_due || !can_all_wait(&member) {
+        if can_all_wait(&member) {
+            let waiting = member.pending_statements.lock().len();
+            let due = batch::changes_due(waiting, member.sessions.peer_count(), written_at.elapsed());
+            if due == 0 {
+                continue;
+            }
+            propose_oldest(&member, due).await;
+        } else {
             while !member.drain.is_draining() && propose_batch(&member).await {}
-            written_at = Instant::now();
         }
+        written_at = Instant::now();
+    }
+}
+
+/// Writes the oldest waiting statements. What the log lacks of a cluster is then newer than all that the log has.
+async fn propose_oldest(member: &Member, count: usize) {
+    let mut oldest: Vec<_> = member.pending_statements.lock().values().cloned().collect();
+    oldest.sort_by_key(version_of);
+    oldest.truncate(count);
+    while !member.drain.is_draining() {
+        let batch = batch::next(&oldest);
+        if !write_batch(member, &batch).await {
+            return;
+        }
+        oldest.drain(..batch.len());
     }
 }
 
@@ -89,6 +107,12 @@ fn can_all_wait(member: &Member) -> bool {
 async fn propose_batch(member: &Member) -> bool {
     let waiting = member.pending_statements.lock().len();
     let batch = batch::next(member.pending_statements.lock().values());
+    // Statements that were published meanwhile wait for their turn, or a busy cluster would write without a pause.
+    write_batch(member, &batch).await && batch.len() < waiting
+}
+
+/// Returns true if the batch has statements and is committed.
+async fn write_batch(member: &Member, batch: &[SignedStatement]) -> bool {
     // A batch that got into the log before the entry that starts the mesh would be skipped: it is from no member.
     if batch.is_empty() || member.with_state(|state| state.mesh().is_empty()).unwrap_or(true) {
         return false;
@@ -98,11 +122,10 @@ async fn propose_batch(member: &Member) -> bool {
         tracing::debug!(%refusal, count = batch.len(), "statements are not committed yet");
         return false;
     }
-    for statement in &batch {
+    for statement in batch {
         member.remove_pending(statement);
     }
-    // Statements that were published meanwhile wait for their turn, or a busy cluster would write without a pause.
-    batch.len() < waiting
+    true
 }
 
 /// Tells other members from which clusters this one receives, whenever that changes. They also get a sign of life every
