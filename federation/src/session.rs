@@ -45,6 +45,8 @@ const BUSY_QUEUE: usize = 32;
 const REPAIR_VERSION: u32 = 3;
 
 type PendingCalls = Arc<Mutex<HashMap<u64, oneshot::Sender<Body>>>>;
+/// For each cluster, the peers that receive nothing directly from it.
+type RelayTargets = HashMap<String, Vec<String>>;
 
 #[derive(Clone)]
 struct Session {
@@ -85,6 +87,16 @@ impl Peer {
         self.sessions.iter().max_by_key(|session| (*session.last_received.lock(), session.id))
     }
 
+    /// Sends a frame, unless too much waits already.
+    fn send(&self, body: &Body) {
+        let extension_size = if let Body::Delta(statement) = body { statement.extension.len() } else { 0 };
+        if let Some(session) = self.most_recent()
+            && session.queued().saturating_mul(extension_size) <= MAX_QUEUED_EXTENSION_BYTES
+        {
+            let _ = session.outgoing.try_send(SessionFrame { id: 0, body: Some(body.clone()) });
+        }
+    }
+
     fn is_alive(&self) -> bool {
         self.sessions.iter().any(|session| session.last_received.lock().elapsed() < SILENCE_TIMEOUT)
     }
@@ -102,6 +114,8 @@ impl Peer {
 #[derive(Clone)]
 pub struct Sessions {
     peers: Arc<Mutex<BTreeMap<String, Peer>>>,
+    /// Caches [`Sessions::relay_targets`] until a peer reports its reachability or leaves. `peers` is locked first.
+    relay_targets: Arc<Mutex<RelayTargets>>,
     next_id: Arc<AtomicU64>,
     changed: watch::Sender<u64>,
     /// The Raft ids of the learners, while this member leads.
@@ -112,6 +126,7 @@ impl Default for Sessions {
     fn default() -> Self {
         Self {
             peers: Arc::default(),
+            relay_targets: Arc::default(),
             next_id: Arc::default(),
             changed: watch::Sender::new(0),
             learners: Arc::default(),
@@ -147,6 +162,7 @@ impl Sessions {
         for session in self.peers.lock().remove(cluster).unwrap_or_default().sessions {
             session.close.notify_one();
         }
+        self.relay_targets.lock().clear();
         self.changed.send_modify(|count| *count += 1);
     }
 
@@ -214,6 +230,18 @@ impl Sessions {
         cluster != origin && self.peers.lock().get(cluster).is_some_and(|peer| !peer.reaches(origin))
     }
 
+    /// Returns the clusters whose members receive nothing directly from the member of `origin`. Every statement and
+    /// heartbeat asks for them, and there usually are none.
+    pub(crate) fn relay_targets(&self, origin: &str) -> Vec<String> {
+        let peers = self.peers.lock();
+        let mut cache = self.relay_targets.lock();
+        let targets = cache.entry(origin.to_owned()).or_insert_with(|| {
+            let cut_off = peers.iter().filter(|(cluster, peer)| cluster.as_str() != origin && !peer.reaches(origin));
+            cut_off.map(|(cluster, _)| cluster.clone()).collect()
+        });
+        targets.clone()
+    }
+
     /// Returns the time since something arrived from the member of a cluster, if there is a session with it.
     pub(crate) fn silence(&self, cluster: &str) -> Option<Duration> {
         Some(self.peers.lock().get(cluster)?.most_recent()?.last_received.lock().elapsed())
@@ -231,19 +259,21 @@ impl Sessions {
 
     /// Sends a frame to the member of a cluster, if it is connected.
     pub(crate) fn send_to(&self, cluster: &str, body: &Body) {
-        self.send_all(|peer, _| peer == cluster, body);
+        if let Some(peer) = self.peers.lock().get(cluster) {
+            peer.send(body);
+        }
     }
 
     /// Sends a statement to every connected member.
     pub(crate) fn broadcast(&self, statement: &SignedStatement) {
-        self.send_all(|_, _| true, &Body::Delta(statement.clone()));
+        self.send_all(&Body::Delta(statement.clone()));
     }
 
     /// Sends a new statement, received from `from`, to the members that cannot reach its cluster.
     pub(crate) fn relay(&self, from: &str, statement: &SignedStatement) {
-        let origin = &statement.cluster;
-        let needs_it = |cluster: &str, peer: &Peer| cluster != from && cluster != origin && !peer.reaches(origin);
-        self.send_all(needs_it, &Body::Delta(statement.clone()));
+        for cluster in self.relay_targets(&statement.cluster).iter().filter(|cluster| cluster.as_str() != from) {
+            self.send_to(cluster, &Body::Delta(statement.clone()));
+        }
     }
 
     /// Tells the connected members from which clusters this one receives directly, unless they were told this very list.
@@ -265,18 +295,11 @@ impl Sessions {
 
     /// Tells every connected member the state of this one's log.
     pub(crate) fn send_log_state(&self, state: LogState) {
-        self.send_all(|_, _| true, &Body::Log(state));
+        self.send_all(&Body::Log(state));
     }
 
-    fn send_all(&self, filter: impl Fn(&str, &Peer) -> bool, body: &Body) {
-        let extension_size = if let Body::Delta(statement) = body { statement.extension.len() } else { 0 };
-        for (_, peer) in self.peers.lock().iter().filter(|(cluster, peer)| filter(cluster, peer)) {
-            if let Some(session) = peer.most_recent()
-                && session.queued().saturating_mul(extension_size) <= MAX_QUEUED_EXTENSION_BYTES
-            {
-                let _ = session.outgoing.try_send(SessionFrame { id: 0, body: Some(body.clone()) });
-            }
-        }
+    fn send_all(&self, body: &Body) {
+        self.peers.lock().values().for_each(|peer| peer.send(body));
     }
 }
 
@@ -357,5 +380,19 @@ mod tests {
         drop(second);
         sessions.relay("from", &statement);
         assert!(first_frames.try_recv().is_ok(), "the first session is the only one left");
+    }
+
+    #[test]
+    fn relaying_follows_each_change_of_reachability_at_once() {
+        let sessions = Sessions::default();
+        let (pending, _frames) = sessions.prepare("west");
+        let handle = pending.open(Carrier::Tcp, 2);
+        assert!(sessions.relay_targets("origin").is_empty());
+        for (reached, targets) in [("local", 1), ("origin", 0), ("local", 1)] {
+            assert!(handle.handle_frame(reachability(&[reached])).is_none());
+            assert_eq!(sessions.relay_targets("origin").len(), targets);
+        }
+        drop(handle);
+        assert!(sessions.relay_targets("origin").is_empty());
     }
 }

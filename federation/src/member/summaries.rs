@@ -8,9 +8,9 @@ use isthmus_wire::{
     federation::{Done, SignedSummary, SummaryPart, SummaryReceipt, session_frame::Body},
     signing,
 };
-use tokio::task::JoinHandle;
+use tokio::{sync::Notify, task::JoinHandle};
 
-use super::{Member, intervals::STATUS_INTERVAL};
+use super::Member;
 use crate::exchange::summaries::parts;
 
 /// The time in which a member has to confirm a part.
@@ -51,21 +51,35 @@ impl Member {
     }
 }
 
+/// The task that sends summaries to one member.
+struct Sender {
+    task: JoinHandle<()>,
+    /// Tells the task to look for summaries to relay.
+    relay: Arc<Notify>,
+}
+
 /// Keeps one task for each member that accepts summaries, so that a slow one delays no other.
 pub(super) async fn share_summaries(member: Arc<Member>) {
-    let mut senders = BTreeMap::<String, JoinHandle<()>>::new();
-    while member.drain.unless_draining(tokio::time::sleep(STATUS_INTERVAL)).await.is_some() {
+    let mut senders = BTreeMap::<String, Sender>::new();
+    while member.drain.unless_draining(tokio::time::sleep(RELAY_INTERVAL)).await.is_some() {
         member.summaries.retain(|cluster| member.store.federation_key(cluster).is_some());
-        senders.retain(|_, task| !task.is_finished());
+        senders.retain(|_, sender| !sender.task.is_finished());
         for peer in member.sessions.live_clusters().into_iter().filter(|peer| member.sessions.has_exchange(peer)) {
-            senders.entry(peer.clone()).or_insert_with(|| tokio::spawn(send_summaries(Arc::clone(&member), peer)));
+            senders.entry(peer.clone()).or_insert_with(|| {
+                let relay = Arc::new(Notify::new());
+                Sender { task: tokio::spawn(send_summaries(Arc::clone(&member), peer, Arc::clone(&relay))), relay }
+            });
+        }
+        for origin in member.store.clusters() {
+            let targets = member.sessions.relay_targets(&origin);
+            targets.iter().filter_map(|peer| senders.get(peer)).for_each(|sender| sender.relay.notify_one());
         }
     }
-    senders.values().for_each(JoinHandle::abort);
+    senders.values().for_each(|sender| sender.task.abort());
 }
 
 /// Sends summaries to one member until it fails to confirm a part.
-async fn send_summaries(member: Arc<Member>, peer: String) {
+async fn send_summaries(member: Arc<Member>, peer: String, relay: Arc<Notify>) {
     let mut reader = member.summaries.reader();
     let is_wanted = |origin: &str| origin == member.cluster() || member.sessions.needs_relay(&peer, origin);
     let mut published = member.summaries.published.subscribe();
@@ -73,7 +87,10 @@ async fn send_summaries(member: Arc<Member>, peer: String) {
     loop {
         let Some(summary) = reader.take(is_wanted) else {
             confirmed.retain(|origin, _| is_wanted(origin));
-            let _ = tokio::time::timeout(RELAY_INTERVAL, published.changed()).await;
+            tokio::select! {
+                _ = published.changed() => {}
+                () = relay.notified() => {}
+            }
             continue;
         };
         let previous = confirmed.remove(&summary.cluster).unwrap_or_default().content;

@@ -45,6 +45,7 @@ impl Drop for SessionHandle {
             peer.told = None;
             if peer.sessions.is_empty() {
                 peers.remove(&self.cluster);
+                self.sessions.relay_targets.lock().clear();
             }
         }
         drop(peers);
@@ -78,6 +79,7 @@ impl SessionHandle {
                 if let Some(peer) = self.sessions.peers.lock().get_mut(&self.cluster) {
                     peer.has_exchange = reachability.has_exchange;
                     peer.reachable = Some(reachability.clusters.into_iter().collect());
+                    self.sessions.relay_targets.lock().clear();
                 }
                 None
             }
