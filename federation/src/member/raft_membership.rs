@@ -21,9 +21,9 @@ type LastConnected = BTreeMap<String, Instant>;
 
 fn update_last_connected(member: &Member, last_connected: &mut LastConnected) {
     let now = Instant::now();
-    for record in member.store.members() {
-        let last = last_connected.entry(record.cluster.clone()).or_insert(now);
-        if member.replicates_with(&record.cluster) {
+    for cluster in member.store.clusters() {
+        let last = last_connected.entry(cluster.clone()).or_insert(now);
+        if member.replicates_with(&cluster) {
             *last = now;
         }
     }
