@@ -12,6 +12,7 @@
 //! does the same for changes of the membership. Nothing here has sockets or a clock.
 
 mod ahead;
+mod claims;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,6 +24,7 @@ use isthmus_wire::federation::{Fetch, OriginDigest, RepairRequest, RepairRespons
 use prost::Message;
 
 pub use self::ahead::Ahead;
+pub(crate) use self::claims::Claims;
 use crate::{
     state::{Hash, version_of},
     store::StatementStore,

@@ -16,11 +16,11 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::Member;
+use super::{Member, intervals::POLL_INTERVAL};
 use crate::{
     error::Refusal,
     problems::Kind,
-    repair::{self, Pull},
+    repair::{self, Claims, Pull},
     state::version_of,
     store::{BUNDLE_KEY, CLUSTER_INFO_KEY, Delivery, Ingested},
 };
@@ -33,16 +33,13 @@ const INTERVAL_PER_PEER: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The time for a response. The largest page takes 10 s at 1 Mbit/s.
 const CALL_TIMEOUT: Duration = Duration::from_secs(15);
-/// If a peer has delivered nothing new of an origin for this long, other peers are asked too.
-const CLAIM_TIMEOUT: Duration = Duration::from_secs(2);
 /// A difference is reported once it has stayed the same for this long.
 const REPORT_AFTER: Duration = Duration::from_secs(20);
 
 /// What the rounds with all peers share.
 #[derive(Default)]
 pub(super) struct Repairs {
-    /// The peer from which each origin is being fetched, and its last progress.
-    claims: Mutex<BTreeMap<String, (String, Instant)>>,
+    claims: Mutex<Claims>,
     /// The peers with which a whole round has ended since the start.
     compared: Mutex<BTreeSet<String>>,
     /// The highest epoch in which an earlier installation of the local cluster has signed other statements.
@@ -53,13 +50,11 @@ pub(super) struct Repairs {
 
 impl Repairs {
     fn claim(&self, origin: &str, peer: &str) -> bool {
-        let mut claims = self.claims.lock();
-        let is_free =
-            claims.get(origin).is_none_or(|(holder, since)| holder == peer || since.elapsed() >= CLAIM_TIMEOUT);
-        if is_free {
-            claims.insert(origin.to_owned(), (peer.to_owned(), Instant::now()));
-        }
-        is_free
+        self.claims.lock().claim(origin, peer, Instant::now())
+    }
+
+    fn has_room(&self) -> bool {
+        self.claims.lock().has_room(Instant::now())
     }
 }
 
@@ -98,7 +93,7 @@ async fn repair_with(member: Arc<Member>, peer: String) {
         Rounds { member: &member, peer: &peer, pull: Pull::default(), start: Instant::now(), differs_at: None };
     loop {
         let is_whole = rounds.run().await.is_some() && !rounds.pull.has_left_out();
-        member.repairs.claims.lock().retain(|_, (holder, _)| *holder != peer);
+        member.repairs.claims.lock().release(&peer);
         if is_whole {
             member.repairs.compared.lock().insert(peer.clone());
         }
@@ -112,6 +107,10 @@ async fn repair_with(member: Arc<Member>, peer: String) {
             _ => member.sessions.per_peer(INTERVAL_PER_PEER).max(MIN_INTERVAL),
         };
         sleep(interval.mul_f64(0.5 + fastrand::f64())).await;
+        // A comparison would fetch nothing now, and would take the origins that wait their turn for lasting differences.
+        while !member.repairs.has_room() {
+            sleep(POLL_INTERVAL).await;
+        }
     }
 }
 
