@@ -45,8 +45,8 @@ async fn agree(member: SocketAddr, args: &TakeOverArgs) -> Result<Value> {
         "lost": args.lost, "lost_state": args.lost_state, "operators": args.operators, "force": args.force,
         "dry_run": args.dry_run,
     });
-    let began = Instant::now();
     let mut progress = federation::take_over(member, &request).await?;
+    let began = Instant::now();
     // Afterwards the member no longer has these statements.
     let ending = Value::from(list_at(&progress, "/ending").to_vec());
     let mut is_starting = false;

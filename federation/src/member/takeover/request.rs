@@ -1,6 +1,6 @@
 //! What an administrator asks for with `isthmus federation take-over`, and how far it has come.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use isthmus_base::wall_clock::unix_ms;
 use isthmus_wire::federation::session_frame::Body;
@@ -16,6 +16,9 @@ use crate::{
 
 /// The time in which the other survivors have to agree. Their administrators may be in other time zones.
 const CONSENT_LIFETIME_MS: u64 = 24 * 3600 * 1000;
+/// The time after its start in which running members find this one. They dial at least every 6 s, and then introduce
+/// themselves.
+const DISCOVERY_TIME: Duration = Duration::from_secs(10);
 
 /// An administrator's agreement. Repeating it only renews it.
 #[derive(Default, Deserialize)]
@@ -63,6 +66,9 @@ impl Member {
     /// # Errors
     /// Fails if a name is wrong, a lost cluster is connected, or a survivor runs a release without takeovers.
     pub(crate) async fn agree_to_takeover(&self, request: &TakeoverRequest) -> Result<TakeoverProgress, Refusal> {
+        if self.may_have_missed_joins(request)? {
+            tokio::time::sleep_until(self.opened_at + DISCOVERY_TIME).await;
+        }
         let _guard = self.adoption_lock.lock().await;
         let state = self.merged_membership()?;
         if let Some(plan) = self.carried_out(&state, request) {
@@ -120,6 +126,17 @@ impl Member {
             self.sessions.send_to(&cluster, &Body::Agreement(vec![]));
         }
         Ok(had_agreed)
+    }
+
+    /// Returns true if this member has just started, and the absent clusters may have admitted others while it was down.
+    /// A plan without those survivors would split the mesh.
+    fn may_have_missed_joins(&self, request: &TakeoverRequest) -> Result<bool, Refusal> {
+        let is_unheard = |cluster: &String| {
+            cluster != self.cluster() && self.store.member(cluster).is_some() && !self.has_compared_with(cluster)
+        };
+        Ok(self.opened_at.elapsed() < DISCOVERY_TIME
+            && request.lost.iter().chain(&request.lost_state).any(is_unheard)
+            && self.carried_out(&self.merged_membership()?, request).is_none())
     }
 
     /// Returns the last takeover if the request asks for it, and none of its absent clusters has joined since.

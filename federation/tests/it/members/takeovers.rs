@@ -179,3 +179,16 @@ fn a_replaced_installation_is_cut_off_even_if_its_successor_has_the_same_authori
     eventually("the earlier one is told", || west.problems(), contains("has replaced this one"));
     assert_eq!(west.status()["sessions"], json!([]));
 }
+
+#[test]
+fn a_survivor_that_has_just_started_waits_for_a_cluster_whose_join_it_has_missed() {
+    let [mut east, mut west] = mesh(40, ["us-east", "us-west"]);
+    west.kill();
+    let south = Cluster::start_new("ap-south", [127, 48, 40, 3]);
+    south.join(&east);
+    east.kill();
+    west.start();
+    let progress = west.post("/takeover", &json!({ "lost": ["us-east"] })).unwrap();
+    assert_eq!(progress["waiting_for"][0]["cluster"], "ap-south");
+    assert!(!west.is_superseded());
+}
