@@ -269,6 +269,12 @@ impl Sessions {
         self.send_all(&Body::Delta(statement.clone()));
     }
 
+    /// Sends a statement to the connected members whose release has no [`crate::repair`].
+    pub(crate) fn send_to_older(&self, statement: &SignedStatement) {
+        let body = Body::Delta(statement.clone());
+        self.peers.lock().values().filter(|peer| !peer.repairs()).for_each(|peer| peer.send(&body));
+    }
+
     /// Sends a new statement, received from `from`, to the members that cannot reach its cluster.
     pub(crate) fn relay(&self, from: &str, statement: &SignedStatement) {
         for cluster in self.relay_targets(&statement.cluster).iter().filter(|cluster| cluster.as_str() != from) {

@@ -122,9 +122,8 @@ impl Member {
         let bundle = extension::stripped(bundle);
         if bundle.cluster != self.cluster() && self.store.ingest(&bundle) == Ingested::Applied {
             tracing::info!(cluster = bundle.cluster, "learned the current roots of a member without a session");
-            // Members of earlier releases neither pull nor answer introductions.
             self.sessions.relay(&bundle.cluster, &bundle);
-            self.update_trust();
+            self.update_trust_from(&bundle);
         }
     }
 }

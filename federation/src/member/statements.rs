@@ -127,6 +127,10 @@ impl Member {
     pub(super) fn update_trust_from(&self, statement: &SignedStatement) {
         if (statement.key == BUNDLE_KEY || statement.key == "epoch") && !self.has_current_roots(&statement.cluster) {
             self.update_trust();
+            // Members of earlier releases neither pull nor answer introductions, and get no log without the leader's roots.
+            if statement.key == BUNDLE_KEY && statement.cluster != self.cluster() {
+                self.sessions.send_to_older(statement);
+            }
         }
     }
 

@@ -1,11 +1,18 @@
 //! Members repair each other without a leader, also if neither trusts the certificate of the other.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
+use futures_util::{StreamExt, stream};
+use isthmus_base::{
+    grpc,
+    tls::{self, AllowedPeers},
+};
 use isthmus_types::statement::{Content, TrustBundle};
-use isthmus_wire::federation::SignedStatement;
+use isthmus_wire::federation::{
+    SessionFrame, SessionHello, SignedStatement, member_client::MemberClient, session_frame::Body,
+};
 use serde_json::json;
 
-use crate::members::{Cluster, eventually, identities};
+use crate::members::{ALPN, Cluster, LIMIT, eventually, identities};
 
 /// Starts a member with a new root. Only its own store has the bundle.
 fn start_with_new_root(cluster: &mut Cluster) {
@@ -65,4 +72,44 @@ fn a_member_learns_of_joins_and_ejections_from_a_cluster_that_it_has_never_met()
     west.kill();
     west.start();
     assert_eq!(west.member("eu-north", "ejected"), true);
+}
+
+#[test]
+fn a_member_of_an_earlier_release_is_sent_the_new_roots_of_a_leader_that_it_cannot_verify() {
+    let mut east = Cluster::start_new("us-east", [127, 48, 23, 1]);
+    let west = Cluster::start_new("us-west", [127, 48, 23, 2]);
+    let mut older = Cluster::start_new("ap-south", [127, 48, 23, 3]);
+    east.post("/bootstrap", &json!({})).unwrap();
+    west.join(&east);
+    older.join(&west);
+    older.kill();
+    east.kill();
+    eventually("us-west is alone", || west.status(), |status| status["sessions"] == json!([]));
+
+    let (runtime, member) = west.running.as_ref().unwrap();
+    let hello = SessionHello {
+        wire_min: 1,
+        wire_max: 2,
+        mesh: "mesh.local".into(),
+        cluster: older.name.into(),
+        raft_id: member.store.member(older.name).unwrap().raft_id,
+        applies: vec![1],
+        ..SessionHello::default()
+    };
+    // The roots change during the first session, and before the second.
+    for is_first in [true, false] {
+        let (_client, mut frames) = runtime.block_on(async {
+            let config = tls::client_config(&older.identity, AllowedPeers::Any, &[ALPN]);
+            let mut client = MemberClient::new(grpc::channel_with(config, west.address));
+            let first = SessionFrame { id: 0, body: Some(Body::Hello(hello.clone())) };
+            let frames = client.session(stream::iter([first]).chain(stream::pending())).await.unwrap().into_inner();
+            (client, frames)
+        });
+        if is_first {
+            start_with_new_root(&mut east);
+        }
+        let is_bundle = |frame: SessionFrame| matches!(frame.body, Some(Body::Delta(sent)) if sent.cluster == "us-east" && sent.key == "bundle");
+        let bundle = async { while !is_bundle(frames.message().await.unwrap().unwrap()) {} };
+        runtime.block_on(async { tokio::time::timeout(LIMIT, bundle).await }).expect("the bundle arrives");
+    }
 }
