@@ -422,4 +422,47 @@ mod tests {
             assert_eq!(names(earlier), [method::SNAPSHOT_PART, method::SNAPSHOT]);
         }
     }
+
+    /// The sessions of a leader whose only learner has the Raft id 2.
+    #[derive(Clone, Default)]
+    struct FakeSessions {
+        is_connected: Arc<Mutex<bool>>,
+    }
+
+    impl Transport for FakeSessions {
+        async fn call(&self, cluster: &str, _: &str, _: Vec<u8>, _: Duration) -> Result<Vec<u8>, CallError> {
+            Err(CallError::NoSession(cluster.into()))
+        }
+
+        fn round_trip(&self, _cluster: &str) -> Option<Duration> {
+            None
+        }
+
+        fn can_call(&self, _cluster: &str) -> bool {
+            *self.is_connected.lock()
+        }
+
+        fn is_learner(&self, id: u64) -> bool {
+            id == 2
+        }
+    }
+
+    #[test]
+    fn only_a_learner_without_a_session_gets_the_long_retry_delay() {
+        let sessions = FakeSessions::default();
+        let [mut learner, mut voter] = [2, 3].map(|target| {
+            let client = Client {
+                transport: sessions.clone(),
+                timing: Timing::default(),
+                target,
+                cluster: "west".into(),
+                accepted: None,
+            };
+            RaftNetworkV2::<TypeConfig>::backoff(&client).unwrap()
+        });
+        assert_eq!(learner.next(), Some(ABSENT_RETRY_DELAY));
+        assert_eq!(voter.next(), Some(RETRY_DELAY));
+        *sessions.is_connected.lock() = true;
+        assert_eq!(learner.next(), Some(RETRY_DELAY));
+    }
 }

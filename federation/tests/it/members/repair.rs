@@ -1,5 +1,7 @@
 //! Members repair each other without a leader, also if neither trusts the certificate of the other.
 
+use std::time::{Duration, Instant};
+
 use base64::{Engine, engine::general_purpose::STANDARD};
 use futures_util::{StreamExt, stream};
 use isthmus_base::{
@@ -112,4 +114,22 @@ fn a_member_of_an_earlier_release_is_sent_the_new_roots_of_a_leader_that_it_cann
         let bundle = async { while !is_bundle(frames.message().await.unwrap().unwrap()) {} };
         runtime.block_on(async { tokio::time::timeout(LIMIT, bundle).await }).expect("the bundle arrives");
     }
+}
+
+#[test]
+fn a_learner_that_returns_gets_the_log_without_waiting_for_the_retry_delay() {
+    let east = Cluster::start_new("us-east", [127, 48, 24, 1]);
+    let mut west = Cluster::start_new("us-west", [127, 48, 24, 2]);
+    east.post("/bootstrap", &json!({})).unwrap();
+    west.join(&east);
+    west.kill();
+    eventually("us-east is alone", || east.status(), |status| status["sessions"] == json!([]));
+    for cluster in ["ap-south", "eu-north", "eu-west"] {
+        east.post("/tokens", &json!({ "cluster": cluster })).unwrap();
+    }
+    let applied = east.status()["applied"].as_u64();
+    let returned = Instant::now();
+    west.start();
+    eventually("us-west has the entries", || west.status()["applied"].as_u64(), |index| *index >= applied);
+    assert!(returned.elapsed() < Duration::from_secs(20), "the leader has paused for its 30 s");
 }
