@@ -5,10 +5,12 @@
 //! | `settings` | pure: the plan, from the options and the token |
 //! | `membership` | starts or joins a mesh, before anything is installed |
 //! | `service` | runs the cluster under systemd, or in the background |
+//! | `readiness` | waits until the cluster works, or says why it will not |
 //! | `start`, `serve`, `leave` | the commands of these names |
 
 mod leave;
 mod membership;
+mod readiness;
 mod serve;
 mod service;
 mod settings;

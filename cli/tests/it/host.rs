@@ -157,3 +157,20 @@ fn a_machine_votes_only_on_request_and_leaves_by_itself() {
     assert!(!office.state().exists());
     eventually("office is ejected", || has_roles(&["leader", "learner"]));
 }
+
+#[test]
+fn a_start_names_a_damaged_or_lost_state_and_a_new_token_mends_it() {
+    let hub = start_mesh(34);
+    let office = join(&hub, "office", 35, "");
+    let member = office.state().join("clusters/office/federation");
+    ok(&office, "host stop");
+    std::fs::write(member.join("log.redb"), "").unwrap();
+    assert_refused(&office, "host start", "log.redb is damaged");
+    let join_again = format!("host start --join {}", ok(&hub, "token create --cluster office"));
+    assert_refused(&office, &join_again, "log.redb is damaged");
+
+    ok(&office, "host stop");
+    std::fs::remove_dir_all(member).unwrap();
+    assert_refused(&office, "host start", "has lost its state");
+    ok(&office, &join_again);
+}

@@ -8,7 +8,7 @@ use isthmus_localmesh::{mesh::federation_admin_address, plan::ClusterPlan, state
 use isthmus_output::{stderr, stdout};
 use serde_json::Value;
 
-use super::{service::Service, start::wait_until_ready};
+use super::{readiness::wait_until_ready, service::Service};
 
 /// Runs `isthmus host leave`.
 pub async fn run(state: &StateDir, force: bool) -> Result<()> {
@@ -40,7 +40,7 @@ pub async fn run(state: &StateDir, force: bool) -> Result<()> {
 async fn tell_mesh(state: &StateDir, service: Service, cluster: &ClusterPlan) -> Result<bool> {
     if !state.is_running() {
         service.start(state)?;
-        wait_until_ready(state, service).await?;
+        wait_until_ready(state, service, cluster).await?;
     }
     let response = federation::leave(federation_admin_address(cluster)).await?;
     Ok(response.get("confirmed") == Some(&Value::Bool(true)))

@@ -1,24 +1,15 @@
 //! `isthmus host start`: creates this machine's cluster or changes it, and makes sure that it runs.
 
-use std::{os::unix::fs::MetadataExt, time::Duration};
+use std::os::unix::fs::MetadataExt;
 
 use anyhow::{Context, Result, bail};
 use isthmus_args::HostStartArgs;
-use isthmus_localmesh::{
-    command_socket::{MeshCommand, send_command},
-    mesh::wait_for_free_addresses,
-    plan::Plan,
-    state::StateDir,
-};
+use isthmus_localmesh::{mesh::wait_for_free_addresses, plan::Plan, state::StateDir};
 use isthmus_output::{OutputArgs, stderr, stdout};
-use serde_json::{Value, json};
-use tokio::time::{sleep, timeout};
+use serde_json::json;
 
-use super::{membership, service::Service, settings};
+use super::{membership, readiness, service::Service, settings};
 use crate::{shutdown::ShutdownSignal, tokens};
-
-const READY_TIMEOUT: Duration = Duration::from_secs(60);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Runs `isthmus host start`.
 pub async fn run(state: &StateDir, args: &HostStartArgs) -> Result<()> {
@@ -43,9 +34,12 @@ pub async fn run(state: &StateDir, args: &HostStartArgs) -> Result<()> {
     service.start(state).context("the cluster is a member, but does not run; repeat `isthmus host start`")?;
     let ready = async {
         if token.is_some() {
-            membership::enter(cluster, token).await?;
+            tokio::select! {
+                entered = membership::enter(cluster, token) => entered?,
+                error = readiness::crash_loop(state) => return Err(error),
+            }
         }
-        wait_until_ready(state, service).await
+        readiness::wait_until_ready(state, service, cluster).await
     };
     tokio::select! {
         ready = ready => ready?,
@@ -69,20 +63,6 @@ async fn change(state: &StateDir, service: Service, plan: &Plan) -> Result<()> {
     // The service has a user of its own, which has to read what root has written.
     let directory = std::fs::metadata(state.path())?;
     Ok(std::os::unix::fs::lchown(state.path().join("mesh.json"), Some(directory.uid()), None)?)
-}
-
-/// Waits until control, the federation member and the gateway are ready.
-pub async fn wait_until_ready(state: &StateDir, service: Service) -> Result<()> {
-    let is_ready = |status: Value| status.get("answered_ms").is_some_and(Value::is_u64);
-    let ready = async {
-        while !send_command(state, &MeshCommand::Status).await.is_ok_and(is_ready) {
-            sleep(POLL_INTERVAL).await;
-        }
-    };
-    timeout(READY_TIMEOUT, ready).await.ok().with_context(|| {
-        let seconds = READY_TIMEOUT.as_secs();
-        format!("the cluster is not ready after {seconds} s; see `isthmus status` and {}", service.log(state))
-    })
 }
 
 fn print(state: &StateDir, plan: &Plan, service: Service, output: OutputArgs) -> Result<()> {
