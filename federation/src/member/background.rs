@@ -98,7 +98,12 @@ async fn propose_oldest(member: &Member, count: usize) {
 fn can_all_wait(member: &Member) -> bool {
     let all_can_wait = |state: &State| {
         let pending = member.pending_statements.lock();
-        pending.keys().all(|(cluster, key)| key.starts_with("summary/") && state.has_key(cluster, key))
+        let logged = state.highest_version(member.cluster());
+        pending.iter().all(|((cluster, key), statement)| {
+            // After an interrupted write, an operation in the log counts as committed only once the gaps before it close.
+            let is_gap = cluster == member.cluster() && version_of(statement) < logged;
+            !is_gap && key.starts_with("summary/") && state.has_key(cluster, key)
+        })
     };
     member.sessions.all_repair() && member.with_state(all_can_wait).unwrap_or(false)
 }
