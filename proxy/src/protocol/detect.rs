@@ -19,6 +19,8 @@ const METHODS: [&[u8]; 9] =
 const PREFACE: &[u8] = b"PRI * HTTP/2.0";
 /// How long bytes wait for the rest of a line that may be a request with an unusual method.
 const LINE_TIMEOUT: Duration = Duration::from_millis(300);
+/// An unfinished line with a usual method is left to the HTTP server and its limits once it has more bytes than this.
+const MAX_UNCLEAR_LINE: usize = 1024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Detected {
@@ -45,7 +47,10 @@ fn classify(bytes: &[u8]) -> Beginning {
     let start = bytes.iter().position(|byte| !is_blank(*byte)).unwrap_or(bytes.len());
     let line = bytes.get(start..).unwrap_or_default();
     let mut prefixes = METHODS.iter().copied().chain([PREFACE]);
-    if prefixes.clone().any(|prefix| line.starts_with(prefix)) {
+    if let Some(rest) = METHODS.iter().find_map(|method| line.strip_prefix(*method)) {
+        return classify_after_method(line, rest);
+    }
+    if line.starts_with(PREFACE) {
         return Beginning::Http;
     }
     match RequestLine::default().read(line) {
@@ -55,6 +60,28 @@ fn classify(bytes: &[u8]) -> Beginning {
         None if prefixes.any(|prefix| prefix.starts_with(line)) => Beginning::Short,
         None if has_method_and_path(line) => Beginning::Unclear,
         None => Beginning::Opaque,
+    }
+}
+
+/// Classifies a line with a usual method by the `rest` behind that method. NATS, Redis, RTSP and SIP use the same words.
+fn classify_after_method(line: &[u8], rest: &[u8]) -> Beginning {
+    let rest = rest.trim_ascii_start();
+    // A malformed request counts as HTTP, because a lenient server would read its fields, which no policy has seen.
+    let has_path = [&b"/"[..], b"http://", b"https://"].iter().any(|start| rest.starts_with(start));
+    if has_path || RequestLine::default().read(line) == Some(true) {
+        return Beginning::Http;
+    }
+    let first_line = line.split(|byte| *byte == b'\n').next().unwrap_or_default();
+    if first_line.windows(6).any(|word| word.eq_ignore_ascii_case(b" HTTP/")) {
+        Beginning::Http
+    } else if first_line.len() < line.len() || rest.starts_with(b"{") {
+        Beginning::Opaque
+    } else if line.len() > MAX_UNCLEAR_LINE {
+        Beginning::Http
+    } else if rest.is_empty() {
+        Beginning::Short
+    } else {
+        Beginning::Unclear
     }
 }
 
@@ -121,9 +148,18 @@ mod tests {
     fn http_is_detected_from_as_few_bytes_as_possible() {
         for (bytes, expected) in [
             (&b"GET / HTTP/1.1"[..], Beginning::Http),
-            (b"GET ", Beginning::Http),
+            (b"GET /", Beginning::Http),
+            (b"GET ", Beginning::Short),
+            (b"CONNECT db:5432", Beginning::Unclear),
+            (b"CONNECT db:5432 HTTP/1.1", Beginning::Http),
+            (b"OPTIONS * HTTP/1.1\r\n", Beginning::Http),
+            (b"GET a b HTTP/1.1\r\n", Beginning::Http),
+            (b"CONNECT {\"verbose\":false", Beginning::Opaque),
+            (b"GET key\r\n", Beginning::Opaque),
+            (b"OPTIONS * RTSP/1.0\r\n", Beginning::Opaque),
+            (b"OPTIONS sip:a@b SIP/2.0\r\n", Beginning::Opaque),
             (b"PRI * HTTP/2.0\r\n\r\nSM", Beginning::Http),
-            (b"\r\n\r\nGET ", Beginning::Http),
+            (b"\r\n\r\nGET /", Beginning::Http),
             (b"PROPFIND /a HTTP/1.1\r\n", Beginning::Http),
             (b"", Beginning::Short),
             (b"P", Beginning::Short),
@@ -149,7 +185,7 @@ mod tests {
         #[test]
         fn arbitrary_bytes_cause_no_panic_and_are_kept(sent in proptest::collection::vec(0u8.., 0..64), real in 0usize..10) {
             let prefixes: Vec<&[u8]> = METHODS.iter().copied().chain([PREFACE]).collect();
-            for (sent, is_http) in [(sent.clone(), false), ([prefixes[real], sent.as_slice()].concat(), true)] {
+            for (sent, is_http) in [(sent.clone(), false), ([prefixes[real], b"/".as_slice(), sent.as_slice()].concat(), true)] {
                 let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
                 let (detected, rest) = runtime.block_on(async {
                     let mut stream = Rewind::new(sent.as_slice());
