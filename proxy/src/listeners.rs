@@ -23,7 +23,7 @@ use isthmus_core::{
 use isthmus_http::{Method, Refusal, Request, Response, Service, Transport};
 use isthmus_runtime::{
     drain::Drain,
-    listen,
+    keepalive, listen,
     slots::Slots,
     tls::{self, AllowedPeers, ClientAuth},
 };
@@ -144,6 +144,7 @@ where
     F: Fn(Rc<Worker>, TcpStream) -> W + 'static,
     W: Future<Output = ()> + 'static,
 {
+    keepalive::enable(&listener);
     let worker = Rc::clone(worker);
     tokio::task::spawn_local(async move {
         loop {

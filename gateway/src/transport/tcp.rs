@@ -5,6 +5,7 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
+use isthmus_runtime::keepalive;
 use isthmus_wire::MAX_SEGMENT_SIZE;
 use socket2::SockRef;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
@@ -59,5 +60,6 @@ pub fn prepare_local(tcp: &TcpStream) -> io::Result<()> {
     let socket = SockRef::from(tcp);
     socket.set_tcp_notsent_lowat(MAX_UNSENT)?;
     socket.set_recv_buffer_size(LOCAL_RECEIVE_BUFFER)?;
+    keepalive::enable(tcp);
     tcp.set_nodelay(true)
 }

@@ -11,6 +11,7 @@ use std::{
 
 use isthmus_core::{request::response_flag::ResponseFlag, statement::Protocol};
 use isthmus_http::{Rewind, Transport};
+use isthmus_runtime::keepalive;
 use tokio::{io::AsyncWriteExt, net::TcpStream};
 
 use super::{Application, Caller, port_tls, proxy_http};
@@ -142,6 +143,12 @@ impl Server {
         let began = Instant::now();
         let stream =
             application_socket::connect(&worker.shared.config, worker.shared.network(), application.dial).await;
+        // Only the cluster proxy serves applications on other machines.
+        if worker.shared.config.cluster_proxy
+            && let Ok(stream) = &stream
+        {
+            keepalive::enable(stream);
+        }
         Self { began, stream: stream.map(Rewind::new) }
     }
 }

@@ -18,6 +18,7 @@ use isthmus_http::{ReadAhead, batching::TLS_SEND_BUFFER};
 use isthmus_runtime::{
     gateway_credential,
     identity::Identity,
+    keepalive,
     network::Network,
     tls::{self, AllowedPeers},
 };
@@ -225,6 +226,7 @@ impl Connector {
         let config = self.config(&BTreeSet::from([workload.identity.clone()]), InnerProtocol::Tcp);
         let name = ServerName::try_from(format!("{port}{WORKLOAD_DOMAIN}")).map_err(io::Error::other)?;
         let stream = own_address::connect(&self.network, self.own_address, workload.address).await?;
+        keepalive::enable(&stream);
         stream.set_nodelay(true)?;
         Ok(self.exchange_metadata(TlsConnector::from(config).connect(name, ReadAhead::new(stream)).await?))
     }

@@ -67,10 +67,12 @@ pub(crate) fn http2_options(settings: Option<&ConnectionPool>) -> http2::Options
     })
 }
 
-/// Turns TCP keepalive on if the settings have it. Its values are brought into the ranges that Linux takes.
+/// Turns TCP keepalive on, by default as for all hops of the mesh. The values of the settings are brought
+/// into the ranges that Linux takes.
 pub(crate) fn set_keepalive(stream: &impl Transport, settings: Option<&ConnectionPool>) {
     let wanted = settings.and_then(|settings| settings.tcp_keepalive);
-    let Some((TcpKeepalive { probes, time, interval }, tcp)) = wanted.zip(stream.tcp()) else { return };
+    let Some(tcp) = stream.tcp() else { return };
+    let Some(TcpKeepalive { probes, time, interval }) = wanted else { return isthmus_runtime::keepalive::enable(tcp) };
     let in_range = |time: Duration| Duration::from_secs(time.as_secs().clamp(1, 32_767));
     let mut keepalive = socket2::TcpKeepalive::new();
     if let Some(probes) = probes {
