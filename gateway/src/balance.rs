@@ -11,6 +11,7 @@ use isthmus_core::{
     hash::rendezvous,
     model::{Endpoint, EndpointState, HashTableKind},
     name::EndpointId,
+    request::balance::CONNECTION_TOLERANCE,
 };
 
 /// What the header of a stream requires of an endpoint.
@@ -32,6 +33,8 @@ pub struct Requirements {
     pub hash_table: Option<TableRequest>,
     /// If true, unready endpoints are used when no other matches.
     pub include_unready: bool,
+    /// True for the TCP connection of a client. Loads within [`CONNECTION_TOLERANCE`] of the least load are then a tie.
+    pub is_opaque: bool,
 }
 
 /// What the header of a stream says about the hash table.
@@ -97,6 +100,13 @@ pub fn rank<'a>(
             ((!endpoint.state.is_usable(), avoided, is_not_ready, load, random()), endpoint)
         })
         .collect();
+    if requirements.is_opaque
+        && let Some((_, _, _, (_, least), _)) = keyed.iter().map(|(key, _)| *key).min()
+    {
+        for ((_, _, _, (_, open), _), _) in &mut keyed {
+            *open = open.saturating_sub(least + CONNECTION_TOLERANCE as usize);
+        }
+    }
     keyed.sort_by_key(|(key, _)| *key);
     keyed.into_iter().map(|(_, endpoint)| endpoint).collect()
 }
@@ -131,6 +141,13 @@ mod tests {
     fn ranked_ids(requirements: &Requirements, open: impl Fn(&EndpointId) -> usize) -> Vec<String> {
         let endpoints = endpoints();
         rank(&endpoints, requirements, open, || 0).iter().map(|endpoint| endpoint.id.to_string()).collect()
+    }
+
+    #[test]
+    fn a_few_more_connections_do_not_keep_a_tcp_connection_from_an_endpoint() {
+        let opaque = Requirements { is_opaque: true, ..Requirements::default() };
+        assert_eq!(ranked_ids(&opaque, |id| if id.as_str() == "a" { 21 } else { 20 }), ["a", "b", "c"]);
+        assert_eq!(ranked_ids(&opaque, |id| if id.as_str() == "a" { 40 } else { 20 }), ["b", "a", "c"]);
     }
 
     #[test]

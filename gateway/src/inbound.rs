@@ -197,5 +197,6 @@ fn requirements(header: &Header) -> Result<Requirements, Refuse> {
         affinity: header.affinity,
         hash_table: hash_table.map_err(|detail| refuse(Reason::Forbidden, &detail))?,
         include_unready: header.include_unready,
+        is_opaque: header.opaque,
     })
 }

@@ -7,6 +7,10 @@ use crate::model::Warmup;
 /// 2^64 divided by the golden ratio. Its multiples cover a range evenly at any length.
 const GOLDEN_STEP: u64 = 0x9E37_79B9_7F4A_7C15;
 
+/// How many more TCP connections than another endpoint an endpoint may have, and still be as likely to get the next one.
+/// PostgreSQL and MySQL cancel a query over a second connection, which needs a chance to reach the busy server.
+pub const CONNECTION_TOLERANCE: u32 = 8;
+
 /// How one request picks its endpoint.
 #[derive(Clone, Copy, Debug)]
 pub enum Choice {
@@ -69,6 +73,16 @@ pub fn pick(len: usize, load: impl Fn(usize) -> Load, random: u64) -> Option<usi
     }
 }
 
+/// As [`pick`], for a TCP connection. The first draw stands unless it is busier by more than [`CONNECTION_TOLERANCE`].
+#[must_use]
+pub fn pick_for_connection(len: usize, load: impl Fn(usize) -> Load, random: u64) -> Option<usize> {
+    let first = Choice::Random(random).pick(len, &load)?;
+    let less_busy = pick(len, &load, random)?;
+    let mut tolerated = load(first);
+    tolerated.active_requests = tolerated.active_requests.saturating_sub(CONNECTION_TOLERANCE);
+    Some(if busier(tolerated, load(less_busy)) { less_busy } else { first })
+}
+
 /// Maps a 32-bit random number to a candidate by weight, leaving out `excluded`.
 fn draw(len: usize, load: &impl Fn(usize) -> Load, total: u64, random: u64, excluded: Option<usize>) -> usize {
     let others = || (0..len).filter(|index| Some(*index) != excluded);
@@ -97,6 +111,16 @@ fn busier(a: Load, b: Load) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_connection_avoids_only_an_endpoint_that_is_much_busier() {
+        let mut random = fastrand::Rng::with_seed(7);
+        for (open, expected) in [(1, 250..350), (CONNECTION_TOLERANCE + 1, 0..1)] {
+            let load = |index: usize| Load { weight: 1, active_requests: if index == 0 { open } else { 0 } };
+            let at_busy = (0..900).filter(|_| pick_for_connection(3, load, random.u64(..)) == Some(0)).count();
+            assert!(expected.contains(&at_busy), "{at_busy} with {open} open");
+        }
+    }
 
     fn thousand(weights: &[u32]) -> Vec<usize> {
         let mut random = fastrand::Rng::with_seed(7);

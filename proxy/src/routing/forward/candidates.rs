@@ -10,7 +10,7 @@ use isthmus_core::{
     hash::mix,
     model::Algorithm,
     request::{
-        balance::Choice,
+        balance::{self, Choice},
         hash_table::HashTable,
         priority::{FailedParts, Parts, Priority, PriorityList, health_share},
     },
@@ -126,6 +126,15 @@ impl Candidates<'_> {
 
     /// Picks a local endpoint, and returns its index. `None` means that all are tried or ejected.
     pub(crate) fn pick_local(&self, tried: &TriedUpstreams) -> Option<usize> {
+        self.pick::<false>(tried)
+    }
+
+    /// As [`Self::pick_local`], for a TCP connection.
+    pub(super) fn pick_local_for_connection(&self, tried: &TriedUpstreams) -> Option<usize> {
+        self.pick::<true>(tried)
+    }
+
+    fn pick<const IS_CONNECTION: bool>(&self, tried: &TriedUpstreams) -> Option<usize> {
         let eligible = self.eligible(tried)?;
         let Target { state, policy, .. } = self.target;
         let load = |position: usize| {
@@ -134,7 +143,15 @@ impl Candidates<'_> {
             let warmup = policy.load_balancer.warmup.as_ref();
             endpoint.map(|(endpoint, stats)| stats.load(endpoint.weight, warmup)).unwrap_or_default()
         };
-        self.determined(&eligible).or_else(|| eligible.get(self.choice().pick(eligible.len(), load)?).copied())
+        self.determined(&eligible).or_else(|| {
+            let position = match self.choice() {
+                Choice::LeastRequest(random) if IS_CONNECTION => {
+                    balance::pick_for_connection(eligible.len(), load, random)
+                }
+                choice => choice.pick(eligible.len(), load),
+            };
+            eligible.get(position?).copied()
+        })
     }
 
     /// Returns the endpoints that are neither ejected nor tried, or else the next best ones, in ascending order.

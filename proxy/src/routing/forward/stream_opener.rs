@@ -196,6 +196,7 @@ impl StreamOpener {
         header.avoid.extend(self.remote_endpoints.ejected_ids(&self.key.cluster));
         header.deadline_ms = u32::try_from(answer_timeout.as_millis()).unwrap_or(u32::MAX);
         header.last_resort = is_last_resort;
+        header.opaque = inner == InnerProtocol::Tcp;
         header.hash_table = self.hash_table(worker);
         let target = TunnelTarget { gateway, header, identities: &self.identities, inner, answer_timeout, rtt };
         // The sidecar of a part's endpoint offers the part's own service, and not the one that the gateways are asked for.

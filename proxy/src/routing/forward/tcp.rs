@@ -219,7 +219,7 @@ async fn open_local(
     let mut tried = TriedUpstreams::default();
     let mut result = None;
     while !matches!(result, Some(Ok(_)))
-        && let Some(index) = candidates.pick_local(&tried)
+        && let Some(index) = candidates.pick_local_for_connection(&tried)
     {
         tried.local.push(index);
         result = Some(open_direct(worker, candidates.target, index, opening).await);
