@@ -184,6 +184,7 @@ fn identify(
     let id_for_admission = admission::caller_id(&id);
     let mut peer = Peer::new(Some(preface), Some(id), assumed);
     peer.knows_offers = knows_offers;
+    peer.confirmation = stream.confirmation();
     let application = RefCell::new(application);
     let service = match called {
         Called::Service(service) => Some(service),

@@ -107,7 +107,8 @@ async fn proxy_tcp(
     let Some(permit) = security::admit_tcp(worker, arrival, &record).await else {
         return worker.telemetry.borrow_mut().record_denied(record);
     };
-    let mut connection = ServiceConnection::by_routes(worker, routes, None, port, downstream, OpenWhen::Accepted).await;
+    let mut connection =
+        ServiceConnection::by_routes(worker, routes, None, port, downstream, OpenWhen::Confirmed).await;
     connection.record.details.decisions = record.details.decisions;
     connection.proxy_until(worker, client, permit.terminated()).await;
 }

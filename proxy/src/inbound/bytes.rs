@@ -12,7 +12,10 @@ use std::{
 use isthmus_core::{request::response_flag::ResponseFlag, statement::Protocol};
 use isthmus_http::{Rewind, Transport};
 use isthmus_runtime::keepalive;
-use tokio::{io::AsyncWriteExt, net::TcpStream};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+};
 
 use super::{Application, Caller, port_tls, proxy_http};
 use crate::{
@@ -28,6 +31,8 @@ use crate::{
 
 /// How long a client may be silent at an undeclared port whose policies may allow it only requests.
 const RESTRICTED_FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a denied connection stays open for the client's sidecar to read the denial.
+const DENIAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Serves a client whose sidecar, if it has any, is not one of this mesh. It gets a reset if the port does not accept it.
 pub(super) async fn serve_stream<S>(worker: Rc<Worker>, caller: Caller, client: S, first_bytes_timeout: Duration)
@@ -99,6 +104,14 @@ where
 async fn confirm(client: &mut impl Transport) {
     // The next read reports a failure too.
     let _ = client.flush().await;
+}
+
+/// Tells the sidecar of a client that a policy denies its connection, so that it does not blame this endpoint.
+async fn deny(caller: &Caller, client: &mut impl Transport) {
+    if caller.peer.confirmation.deny() && client.flush().await.is_ok() {
+        // Closing with unread bytes would send a reset, which can overtake the denial.
+        let _ = tokio::time::timeout(DENIAL_TIMEOUT, client.read_u8()).await;
+    }
 }
 
 /// Serves a client that has sent no request yet. If the protocol is undecided, whoever speaks first decides.
@@ -185,6 +198,7 @@ where
     let mut record = caller.record(worker, application);
     let Some(permit) = security::admit_tcp(worker, caller.arrival(application), &record).await else {
         worker.telemetry.borrow_mut().record_denied(record);
+        deny(caller, client).await;
         return Ending::Refused;
     };
     let server = match server {

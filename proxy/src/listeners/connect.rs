@@ -128,7 +128,7 @@ async fn connect_to_pod(
     upload: Body,
 ) -> Response {
     let called = Called { state: &pod.state, scope: HostScope::ClusterSet };
-    let connection = ServiceConnection::open_confirmed(&worker, called, pod.port, Rc::clone(&downstream)).await;
+    let connection = ServiceConnection::open(&worker, called, pod.port, Rc::clone(&downstream)).await;
     if let Some((flag, detail)) = connection.failure() {
         let response = text_error(flag, format!("{target}: {detail} ({})", flag.as_str()));
         connection.record_failure(&worker);
@@ -199,7 +199,7 @@ impl CalledService {
         if is_routed_later {
             return None;
         }
-        Some(ServiceConnection::open_confirmed(worker, Called { state, scope: *scope }, *port, Rc::clone(client)).await)
+        Some(ServiceConnection::open(worker, Called { state, scope: *scope }, *port, Rc::clone(client)).await)
     }
 
     async fn serve(self, connection: Option<ServiceConnection>, mut tunnel: Tunnel) {

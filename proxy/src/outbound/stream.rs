@@ -40,17 +40,6 @@ pub(crate) struct ServiceConnection {
 impl ServiceConnection {
     /// Opens a connection for a client that called a service. If no route matches, it goes to that service.
     pub(crate) async fn open(worker: &Rc<Worker>, called: Called<'_>, port: u16, client: Rc<Downstream>) -> Self {
-        Self::by_routes(worker, &called.state.service.stream_routes, Some(called), port, client, OpenWhen::Accepted)
-            .await
-    }
-
-    /// As [`Self::open`], but waits until the connection stands, for a client that is told whether it does.
-    pub(crate) async fn open_confirmed(
-        worker: &Rc<Worker>,
-        called: Called<'_>,
-        port: u16,
-        client: Rc<Downstream>,
-    ) -> Self {
         Self::by_routes(worker, &called.state.service.stream_routes, Some(called), port, client, OpenWhen::Confirmed)
             .await
     }
@@ -226,7 +215,7 @@ where
     let host = &state.destination_service(HostScope::Cluster).host;
     let hops = HopRecorder::default();
     let service = Target::new(state, HostScope::Cluster, None, target.port, &hops);
-    let opened = open_direct(worker, &service, target.endpoint, Opening { host, when: OpenWhen::Accepted }).await;
+    let opened = open_direct(worker, &service, target.endpoint, Opening { host, when: OpenWhen::Confirmed }).await;
     // The connection has bypassed the priorities, so it is counted for the local cluster here. A call counts when it is
     // dropped.
     let local = state.upstream_clusters.iter().find(|upstream| upstream.cluster == worker.shared.config.common.cluster);
@@ -234,7 +223,9 @@ where
     call.cluster = local.map(Arc::as_ref);
     call.set_failed(opened.is_err());
     drop(call);
-    let opened = opened.map_err(|detail| (ResponseFlag::UpstreamConnectionFailure, detail));
+    let opened = opened
+        .and_then(OpenedStream::unless_denied)
+        .map_err(|detail| (ResponseFlag::UpstreamConnectionFailure, detail));
     let record =
         new_record(worker, Some(Called { state, scope: HostScope::Cluster }), target.port, worker.downstream(client));
     ServiceConnection { opened, began, record }.proxy(worker, client).await;

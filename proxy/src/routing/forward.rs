@@ -26,6 +26,7 @@ mod affinity;
 mod attempt_error;
 mod attempts;
 mod candidates;
+pub(crate) mod confirmation;
 mod connect;
 mod debug_log;
 mod external;

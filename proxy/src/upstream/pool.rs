@@ -30,7 +30,7 @@ use crate::{
         external::Server,
         inner_protocol::knows_offers,
         lifetime::{Usage, max_idle},
-        preface::ReceivedPreface,
+        preface::{Confirmation, ReceivedPreface},
     },
 };
 
@@ -53,12 +53,27 @@ pub(crate) struct Peer {
     pub(crate) usage: Usage,
     /// True if it is a proxy that makes and declines offers.
     pub(crate) knows_offers: bool,
+    /// What the peer waits for, if it is the client of a TCP connection.
+    pub(crate) confirmation: Confirmation,
+    /// True if the peer is a server whose policies have denied the TCP connection.
+    pub(crate) has_denied: bool,
 }
 
 impl Peer {
     pub(crate) fn new(preface: Option<ReceivedPreface>, identity: Option<SpiffeId>, assumed: Metadata) -> Self {
         let (labels, assumed_labels, upstream, usage) = Default::default();
-        Self { preface, identity, assumed, labels, assumed_labels, upstream, usage, knows_offers: false }
+        Self {
+            preface,
+            identity,
+            assumed,
+            labels,
+            assumed_labels,
+            upstream,
+            usage,
+            knows_offers: false,
+            confirmation: Confirmation::default(),
+            has_denied: false,
+        }
     }
 
     /// Adds what the handshake of an inner connection says.

@@ -7,14 +7,17 @@
 use std::{
     io::{self, IoSlice},
     pin::Pin,
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, Weak},
     task::{Context, Poll, ready},
 };
 
 use bytes::{Buf, Bytes, BytesMut};
 use isthmus_http::{ReadAhead, TlsParameters, Transport};
 use isthmus_runtime::tls::{TrustWatch, explain_alert};
-use isthmus_wire::frame::{self, Kind};
+use isthmus_wire::{
+    frame::{self, Kind},
+    tunnel::{OpenResponse, Reason, Refuse, open_response::Outcome},
+};
 use rustls::CommonState;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
@@ -29,6 +32,27 @@ pub(crate) type ReceivedPreface = Arc<OnceLock<Bytes>>;
 /// Decides by the received frame whether the stream may be used.
 type Validate = fn(&Bytes) -> io::Result<()>;
 
+/// Lets a server send a denial in place of the metadata that would confirm a TCP connection. Clients before 0.4.0 take
+/// that frame for a broken connection.
+#[derive(Default)]
+pub(crate) struct Confirmation(Weak<OnceLock<Bytes>>);
+
+impl Confirmation {
+    /// Makes the next flush send the denial. Returns false if no client waits for a confirmation.
+    pub(crate) fn deny(&self) -> bool {
+        let Some(replacement) = self.0.upgrade() else { return false };
+        let refuse = Refuse { reason: Reason::Forbidden.into(), ..Refuse::default() };
+        let denial = frame::encode(Kind::OpenResponse, &OpenResponse { outcome: Some(Outcome::Refuse(refuse)) });
+        denial.is_ok_and(|denial| replacement.set(denial).is_ok())
+    }
+}
+
+/// Returns true if the first read of a client has failed because the server has sent a denial.
+pub(crate) fn is_denial(error: &io::Error) -> bool {
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<frame::FrameError>());
+    matches!(cause, Some(frame::FrameError::UnexpectedKind { got: Kind::OpenResponse, .. }))
+}
+
 pub(crate) struct PrefacedStream<S> {
     stream: S,
     /// Bytes to send before any others: the frame, and the caller's first bytes.
@@ -42,6 +66,8 @@ pub(crate) struct PrefacedStream<S> {
     trust: TrustWatch,
     /// True if a read sends the frame too. Otherwise it waits for a write or a flush.
     sends_on_read: bool,
+    /// Takes the place of the outgoing frame, if it is set before that frame is sent.
+    replacement: Option<Arc<OnceLock<Bytes>>>,
 }
 
 impl<S> PrefacedStream<S> {
@@ -57,6 +83,7 @@ impl<S> PrefacedStream<S> {
             buffer: BytesMut::new(),
             trust: TrustWatch::default(),
             sends_on_read: expected == Kind::Metadata,
+            replacement: None,
         };
         (stream_with_preface, received)
     }
@@ -68,7 +95,12 @@ impl<S> PrefacedStream<S> {
 
     /// Keeps the outgoing frame back until the first write or flush.
     pub(crate) fn until_flushed(self) -> Self {
-        Self { sends_on_read: false, ..self }
+        Self { sends_on_read: false, replacement: Some(Arc::default()), ..self }
+    }
+
+    /// Returns the handle of a frame that is kept back.
+    pub(crate) fn confirmation(&self) -> Confirmation {
+        Confirmation(self.replacement.as_ref().map(Arc::downgrade).unwrap_or_default())
     }
 
     /// Makes the stream fail once its server is no longer trusted.
@@ -84,6 +116,11 @@ impl<S> PrefacedStream<S> {
 impl<S: AsyncWrite + Unpin> PrefacedStream<S> {
     fn poll_write_preface(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.outgoing.is_empty() {
+            if let Some(replacement) = self.replacement.take()
+                && let Some(frame) = replacement.get()
+            {
+                self.outgoing = frame.clone().into();
+            }
             let written = ready!(Pin::new(&mut self.stream).poll_write(cx, &self.outgoing))?;
             if written == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
@@ -273,6 +310,22 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_client_tells_a_denial_from_a_connection_that_only_ends() {
+        for is_denied in [true, false] {
+            let (client, server) = tokio::io::duplex(64);
+            let metadata = frame::encode(Kind::Metadata, &Probe { sequence: 1 }).unwrap();
+            let (mut client, _) = PrefacedStream::new(client, Bytes::new(), Kind::Metadata, |_| Ok(()));
+            let mut server = PrefacedStream::new(server, metadata, Kind::Metadata, |_| Ok(())).0.until_flushed();
+            if is_denied {
+                assert!(server.confirmation().deny());
+                server.flush().await.unwrap();
+            }
+            drop(server);
+            assert_eq!(is_denial(&client.read_u8().await.unwrap_err()), is_denied);
+        }
+    }
 
     #[tokio::test]
     async fn prefaces_are_exchanged_and_not_seen_by_readers() {

@@ -21,6 +21,7 @@ mod jwt;
 mod metrics;
 mod offers;
 mod rate_limits;
+mod refused_connections;
 mod retries;
 mod routed_names;
 mod routes;

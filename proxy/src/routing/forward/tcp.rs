@@ -1,11 +1,8 @@
 //! Opens a TCP stream to a service by priority and endpoint, as requests are forwarded.
 
 use std::{
-    future::poll_fn,
-    pin::pin,
     rc::Rc,
     sync::Arc,
-    task::Poll,
     time::{Duration, Instant},
 };
 
@@ -23,7 +20,7 @@ use crate::{
     protocol::response::Guard,
     routing::forward::{
         ALL_EJECTED, Affinity, Candidates, Connecting, PriorityOrder, RateLimited, Silence, StreamOpener, Target,
-        TriedUpstreams, candidates::choose_part, debug_log, no_usable_endpoint, server_of,
+        TriedUpstreams, candidates::choose_part, confirmation, debug_log, no_usable_endpoint, server_of,
         wait_for_path::path_recovers,
     },
     snapshot::Priorities,
@@ -33,13 +30,12 @@ use crate::{
         connect::ConnectError,
         inner_protocol::InnerProtocol,
         lifetime::expiring,
+        path::PathState,
         pool::{Peer, remote::Protocol},
     },
     worker::Worker,
 };
 
-/// Limit for the sidecar of an endpoint to check its policies and to connect to its application.
-const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(10);
 /// Endpoints of one remote cluster that may refuse a stream before the next priority gets it.
 const MAX_REMOTE_ENDPOINTS: usize = 3;
 
@@ -70,25 +66,21 @@ pub(crate) struct OpenedStream {
 }
 
 impl OpenedStream {
-    /// Waits for the metadata of the endpoint's sidecar, if `when` asks for it. A sidecar that refuses the stream
-    /// closes it without. What a server sends first stays in the stream.
+    /// Waits for the answer of the endpoint's sidecar, if `when` asks for it.
     async fn confirmed(mut self, when: OpenWhen) -> Result<Self, String> {
-        if when == OpenWhen::Accepted || !self.peer.owes_metadata() {
-            return Ok(self);
+        if when == OpenWhen::Confirmed {
+            let waited = confirmation::wait(&mut self.stream, &mut self.peer).await;
+            waited.map_err(|reason| format!("{} {reason}", self.upstream))?;
         }
-        let waiting = poll_fn(|context| {
-            let polled = pin!(self.stream.fill()).poll(context);
-            if self.peer.is_known() { Poll::Ready(true) } else { polled.map(|_| false) }
-        });
-        let waited = tokio::time::timeout(CONFIRMATION_TIMEOUT, waiting).await;
-        let endpoint = &self.upstream;
-        match waited {
-            Ok(true) => Ok(self),
-            Ok(false) => Err(format!(
-                "{endpoint} refuses the connection: its application does not listen, or a policy denies the client"
-            )),
-            Err(_) => Err(format!("{endpoint} did not reach its application within {CONFIRMATION_TIMEOUT:?}")),
+        Ok(self)
+    }
+
+    /// Turns a denial into the client's error. Up to here it has counted as an answer, as a response with 403 does.
+    pub(crate) fn unless_denied(self) -> Result<Self, String> {
+        if self.peer.has_denied {
+            return Err(format!("{} refuses the connection: a policy denies the client", self.upstream));
         }
+        Ok(self)
     }
 }
 
@@ -120,7 +112,7 @@ pub(crate) async fn open(
             opened = Box::pin(try_priorities(worker, &target, choice, hash, opening, &mut call)).await;
         }
     }
-    let opened = opened?;
+    let opened = opened?.unless_denied().map_err(|detail| (ResponseFlag::UpstreamConnectionFailure, detail))?;
     Ok(OpenedStream { guard: Some(Box::new((opened.guard, permit))), ..opened })
 }
 
@@ -221,6 +213,9 @@ async fn open_local(
     while !matches!(result, Some(Ok(_)))
         && let Some(index) = candidates.pick_local_for_connection(&tried)
     {
+        if result.is_some() {
+            count_retried(worker, candidates.target, &worker.shared.config.common.cluster);
+        }
         tried.local.push(index);
         result = Some(open_direct(worker, candidates.target, index, opening).await);
     }
@@ -240,14 +235,27 @@ pub(crate) async fn open_direct(
     let server = server_of(worker, target, endpoint, None);
     let connected =
         Connecting::new(worker, target, endpoint, opening.host).with_server(server).connect(InnerProtocol::Tcp).await;
-    target.observe(stats, None, if connected.is_ok() { RequestResult::Success } else { RequestResult::NoResponse });
-    let result = if connected.is_ok() { "connected" } else { "not connected" };
     let upstream = super::connect::upstream_name(target, endpoint, stats);
+    let opened = match connected {
+        Ok((stream, peer)) => {
+            let stream = Rewind::new(expiring(stream, target.policy.connection_pool.as_deref()));
+            let upstream = Arc::clone(&upstream);
+            let opened = OpenedStream { stream, peer, upstream, guard: Some(Box::new(guard)) };
+            opened.confirmed(opening.when).await
+        }
+        Err(detail) => Err(detail),
+    };
+    target.observe(stats, None, if opened.is_ok() { RequestResult::Success } else { RequestResult::NoResponse });
+    let result = if opened.is_ok() { "connected" } else { "not connected" };
     debug_log::attempt_with_result(target, &worker.shared.config.common.cluster, &upstream, result);
-    let (stream, peer) = connected?;
-    let stream = Rewind::new(expiring(stream, target.policy.connection_pool.as_deref()));
-    let opened = OpenedStream { stream, peer, upstream, guard: Some(Box::new(guard)) };
-    opened.confirmed(opening.when).await
+    opened
+}
+
+/// Counts a failed attempt that another attempt in the same priority follows. The priority counts only its last attempt.
+fn count_retried(worker: &Worker, target: &Target<'_>, cluster: &ClusterName) {
+    if let Some(upstream) = target.state.upstream_clusters.iter().find(|upstream| upstream.cluster == *cluster) {
+        upstream.record_attempt(worker.number, true, Duration::ZERO);
+    }
 }
 
 /// Opens a stream to a part of a remote cluster's split, or to the whole priority if it has no part that accepts it.
@@ -291,8 +299,18 @@ async fn open_remote(
     loop {
         let opened = open_through_gateway(worker, candidates, cluster, order, opening.host, refusing.clone()).await?;
         refusing.push(opened.upstream.to_string());
-        match opened.confirmed(opening.when).await {
-            Err(_) if refusing.len() < MAX_REMOTE_ENDPOINTS.min(candidates.priority.usable as usize) => {}
+        let target = candidates.target;
+        let stats = target.state.remote_endpoints.stats_of(cluster, &opened.upstream);
+        let confirmed = opened.confirmed(opening.when).await;
+        // A silent tunnel says nothing about the endpoint.
+        if worker.shared.path_state(cluster) < PathState::Overdue {
+            let result = if confirmed.is_ok() { RequestResult::Success } else { RequestResult::NoResponse };
+            target.observe(&stats, Some(cluster), result);
+        }
+        match confirmed {
+            Err(_) if refusing.len() < MAX_REMOTE_ENDPOINTS.min(candidates.priority.usable as usize) => {
+                count_retried(worker, target, cluster);
+            }
             confirmed => return confirmed.map_err(ConnectError::Unconfirmed),
         }
     }
