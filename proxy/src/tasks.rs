@@ -6,5 +6,6 @@ pub(crate) mod control_client;
 pub(crate) mod description;
 pub(crate) mod export;
 pub(crate) mod gateway_client;
+mod pod_probes;
 pub(crate) mod trace;
 pub(crate) mod workload_api;

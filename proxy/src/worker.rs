@@ -5,6 +5,7 @@ pub(crate) mod admissions;
 pub(crate) mod filters;
 pub(crate) mod in_flight;
 pub(crate) mod istio;
+pub(crate) mod pod_health;
 pub(crate) mod policies;
 mod readiness;
 pub(crate) mod script_programs;
@@ -38,6 +39,7 @@ use self::{
     filters::{Filters, Tokens},
     in_flight::InFlight,
     istio::{Coexistence, certificate::Renewal},
+    pod_health::PodHealth,
     policies::Policies,
     readiness::EndpointReadiness,
     script_programs::Programs,
@@ -77,6 +79,7 @@ pub(crate) struct Shared {
     /// Those of the configuration, until the annotations of an ambient pod change.
     pub(crate) captured_ports: ArcSwap<Option<CapturedPorts>>,
     pub(crate) replaced: Replaced,
+    pub(crate) pod_health: PodHealth,
     pub(crate) admissions: Admissions,
     pub(crate) filters: Filters,
     pub(crate) policies: Policies,
@@ -135,6 +138,7 @@ impl Shared {
             snapshot: ArcSwap::from_pointee(Snapshot::empty(config.common.clone(), config.workers)),
             captured_ports: ArcSwap::from_pointee(config.captured_ports.clone()),
             replaced: Replaced::default(),
+            pod_health: PodHealth::default(),
             admissions: Admissions::default(),
             filters: Filters::new(labels.clone()),
             policies: Policies::new(labels.clone()),

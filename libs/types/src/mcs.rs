@@ -174,6 +174,9 @@ pub struct ExportedPod {
     pub hostname: Option<Hostname>,
     /// Its addresses in its own cluster, at most one of each family.
     pub addresses: Vec<IpAddr>,
+    /// True if it is listed only because its Service has `publishNotReadyAddresses`. Since 0.4.0.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unready: bool,
 }
 
 impl ExportedPod {
@@ -259,7 +262,12 @@ mod tests {
 
     fn pod(hostname: Option<&str>, address: &str) -> ExportedPod {
         let hostname = hostname.map(|name| name.parse().unwrap());
-        ExportedPod { id: "db-0.shop".parse().unwrap(), hostname, addresses: vec![address.parse().unwrap()] }
+        ExportedPod {
+            id: "db-0.shop".parse().unwrap(),
+            hostname,
+            addresses: vec![address.parse().unwrap()],
+            unready: false,
+        }
     }
 
     #[test]

@@ -56,8 +56,16 @@ pub(super) async fn serve(worker: Rc<Worker>, downstream: Rc<Downstream>, reques
     if let Some(address) = address_of_service(&worker, &target) {
         let address = (address, PortProtocol::Tcp);
         // It is never dialled, because a server of this machine may listen on that port of all addresses.
-        if worker.shared.snapshot.load().frontends.get(&address).is_none() {
+        let Some(frontend) = worker.shared.snapshot.load().frontends.get(&address).cloned() else {
             return refuse(ResponseFlag::NoRouteFound, "no service has this address and port");
+        };
+        // `isthmus run` turns an error into a refused connection, after which a client tries its next host.
+        if let Some(name) = &frontend.pod {
+            let pod = worker.shared.snapshot.load().pod_port(&frontend.service, name, PortProtocol::Tcp, frontend.port);
+            return match pod {
+                Ok(pod) => Box::pin(connect_to_pod(worker, pod, &target, downstream, request.body)).await,
+                Err((flag, detail)) => refuse(flag, &detail),
+            };
         }
         let (tunnel, response) = Tunnel::open(request.body);
         tokio::task::spawn_local(downstream.carry(async move {

@@ -1,5 +1,6 @@
 //! The listeners for single ports of services and pods: on loopback addresses for the sidecar of a host, and on the ports
-//! that control assigns for the cluster proxy. They follow the snapshot.
+//! that control assigns for the cluster proxy. They follow the snapshot. The listener of a pod that is down is closed, so
+//! that the kernel refuses its clients.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,6 +29,7 @@ use crate::{
 pub(super) async fn follow(worker: &Rc<Worker>, users: Rc<ApplicationUsers>, drain: &Drain) {
     let mut listeners = Listeners::new(worker, users);
     let mut changes = worker.shared.changes();
+    let mut findings = worker.shared.pod_health.findings.subscribe();
     let mut followed = Frontends::default();
     loop {
         let snapshot = worker.shared.snapshot.load_full();
@@ -35,11 +37,18 @@ pub(super) async fn follow(worker: &Rc<Worker>, users: Rc<ApplicationUsers>, dra
         for (address, frontend) in snapshot.frontends.changes_since(&followed, |_, _| true) {
             listeners.set(*address, frontend.is_some());
         }
+        listeners.close_down_pods(&snapshot.frontends);
         listeners.open_missing();
         followed = snapshot.frontends.clone();
         worker.shared.listening.send_modify(|generation| *generation = snapshot.generation.max(*generation));
         drop(snapshot);
-        if !matches!(drain.unless_draining(changes.changed()).await, Some(Ok(()))) {
+        let changed = async {
+            tokio::select! {
+                changed = changes.changed() => changed,
+                changed = findings.changed() => changed,
+            }
+        };
+        if !matches!(drain.unless_draining(changed).await, Some(Ok(()))) {
             return;
         }
     }
@@ -54,6 +63,8 @@ struct Listeners {
     missing: BTreeSet<ListenAddress>,
     /// Those of `missing` whose error is in the log.
     reported: BTreeSet<ListenAddress>,
+    /// The addresses that are closed because their pods are down.
+    down: BTreeSet<ListenAddress>,
 }
 
 impl Listeners {
@@ -65,6 +76,7 @@ impl Listeners {
             open: BTreeMap::new(),
             missing: BTreeSet::new(),
             reported: BTreeSet::new(),
+            down: BTreeSet::new(),
         }
     }
 
@@ -75,7 +87,28 @@ impl Listeners {
         }
         self.missing.remove(&address);
         self.reported.remove(&address);
+        self.down.remove(&address);
         self.open.remove(&address).into_iter().flatten().for_each(|task| task.abort());
+    }
+
+    /// Closes the listeners of pods that are down. The listeners of pods that are back become missing.
+    fn close_down_pods(&mut self, frontends: &Frontends) {
+        self.missing.append(&mut self.down);
+        let health = &self.worker.shared.pod_health;
+        if health.findings.borrow().values().all(|findings| findings.down.is_empty()) {
+            return;
+        }
+        let is_down = |address: &ListenAddress| match frontends.get(address).map(|frontend| &**frontend) {
+            Some(Frontend { service, port, pod: Some(pod) }) if address.1 == PortProtocol::Tcp => {
+                health.is_down(service, pod, *port)
+            }
+            _ => false,
+        };
+        let down: BTreeSet<_> = self.open.keys().chain(&self.missing).copied().filter(is_down).collect();
+        for address in &down {
+            self.set(*address, false);
+        }
+        self.down = down;
     }
 
     fn open_missing(&mut self) {

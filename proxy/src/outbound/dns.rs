@@ -19,12 +19,12 @@ use isthmus_core::{
     service_address,
 };
 use isthmus_runtime::{
-    dns::{self, Fetch, Host, HostTable, PodLookup, Services, Upstream, Zone},
+    dns::{self, Fetch, Host, HostTable, PodLookup, Services, Target, Upstream, Zone},
     drain::Drain,
 };
 use tokio::net::{TcpListener, UdpSocket};
 
-use crate::{outbound::subscription::fetch_pods, snapshot::Snapshot, worker::Shared};
+use crate::{clock::now, outbound::subscription::fetch_pods, snapshot::Snapshot, worker::Shared};
 
 /// Serves DNS until the process closes. If the port is in use, the sidecar works without DNS, and applications can use
 /// the explicit proxy.
@@ -144,7 +144,11 @@ struct CurrentServices(Arc<Shared>);
 
 impl Services for CurrentServices {
     fn host(&self, service: &ServiceName, scope: HostScope) -> Option<Host> {
-        self.0.snapshot.load().resolve_service(service, scope)
+        let mut host = self.0.snapshot.load().resolve_service(service, scope)?;
+        if let Target::Pods(pods) = &mut host.target {
+            pods.retain(|pod| !self.0.pod_health.is_hidden(service, &pod.name));
+        }
+        Some(host)
     }
 
     fn has_namespace(&self, namespace: &str, scope: HostScope) -> bool {
@@ -153,6 +157,9 @@ impl Services for CurrentServices {
     }
 
     fn pod(&self, service: &ServiceName, name: &PodName) -> PodLookup {
+        if self.0.pod_health.is_hidden(service, name) {
+            return PodLookup::Missing;
+        }
         self.0.snapshot.load().resolve_pod(service, name)
     }
 
@@ -161,7 +168,27 @@ impl Services for CurrentServices {
     }
 
     fn fetch(&self, service: &ServiceName) -> Option<Fetch> {
-        Some(Box::pin(fetch_pods(&self.0, service)?))
+        let fetching = fetch_pods(&self.0, service);
+        if fetching.is_none() {
+            let snapshot = self.0.snapshot.load();
+            if !snapshot.is_headless(service) || snapshot.lacks_pods(service) {
+                return None;
+            }
+            if self.0.pod_health.is_probed(service) {
+                self.0.pod_health.record_lookup(service, now());
+                return None;
+            }
+        }
+        let shared = Arc::clone(&self.0);
+        let service = service.clone();
+        Some(Box::pin(async move {
+            if let Some(fetching) = fetching {
+                fetching.await;
+            }
+            // The first connection of a new client must not meet a pod that is down either.
+            shared.pod_health.record_lookup(&service, now());
+            shared.pod_health.until_probed(&service).await;
+        }))
     }
 }
 
@@ -211,7 +238,7 @@ mod tests {
             [HostScope::Cluster, HostScope::ClusterSet]
                 .map(|scope| Some(snapshot.resolve_service(&name, scope)?.target))
         };
-        let at = |octets: [u8; 4]| Some(dns::Target::Addresses(vec![octets.into()]));
+        let at = |octets: [u8; 4]| Some(Target::Addresses(vec![octets.into()]));
         assert_eq!(addresses(Addressing::Listeners, "details"), [None, at([127, 2, 11, 16])]);
         assert_eq!(addresses(Addressing::Listeners, "ratings"), [at([127, 2, 11, 17]), None]);
         assert_eq!(addresses(Addressing::Captured, "details"), [None, at([242, 0, 0, 1])]);

@@ -11,6 +11,7 @@ use isthmus_http::Transport;
 
 use super::stream::ServiceConnection;
 use crate::{
+    clock::now,
     outbound::subscription::fetch_pods,
     routing::route::destination::{Called, Unroutable},
     snapshot::PodPort,
@@ -38,8 +39,11 @@ pub(crate) async fn proxy(
     let called = worker.shared.snapshot.load().pod_port(service, pod, PortProtocol::Tcp, port);
     let scope = HostScope::ClusterSet;
     let connection = match called {
-        Ok(PodPort { state, port }) => {
-            ServiceConnection::open(worker, Called { state: &state, scope }, port, downstream).await
+        Ok(PodPort { state, port: service_port }) => {
+            let connection =
+                ServiceConnection::open(worker, Called { state: &state, scope }, service_port, downstream).await;
+            worker.shared.pod_health.record_connection(service, pod, port, connection.failure().is_some(), now());
+            connection
         }
         Err(reason) => {
             let whole = worker.shared.snapshot.load().service(service);

@@ -123,11 +123,11 @@ impl Snapshot {
         address.map(|address| self.in_families(address, Some(import))).unwrap_or_default()
     }
 
-    fn is_own(&self, pod: &Pod) -> bool {
+    pub(crate) fn is_own(&self, pod: &Pod) -> bool {
         pod.name.cluster == self.context.common.cluster && pod.id.as_str() == self.context.common.name
     }
 
-    fn is_reachable(&self, pod: &Pod) -> bool {
+    pub(crate) fn is_reachable(&self, pod: &Pod) -> bool {
         let health = self.context.clusters.get(&pod.name.cluster).map(|cluster| cluster.health);
         !matches!(health, Some(ClusterHealth::Down | ClusterHealth::PathDown))
     }

@@ -2,7 +2,7 @@
 //! connections and flows take their usual way. It has no routes and no failover, because the client has chosen the pod.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, OnceLock},
 };
 
@@ -61,6 +61,13 @@ impl Snapshot {
         self.is_headless(service) && self.entry(service).is_some_and(|entry| entry.inputs.get(Kind::Pods).is_none())
     }
 
+    /// Returns up to `limit` of the TCP ports on which the pods of an import listen.
+    pub(crate) fn tcp_ports_of_pods(&self, service: &ServiceName, limit: usize) -> BTreeSet<u16> {
+        let import = self.summary(service).and_then(|service| service.import.as_deref());
+        let ports = import.into_iter().flat_map(|import| import.ports_of(PortProtocol::Tcp));
+        ports.map(|one| one.port.pod_port()).take(limit).collect()
+    }
+
     /// Returns true if the addresses of pods work only once the proxy listens on them.
     pub(crate) fn listens_for_pods(&self) -> bool {
         self.context.addressing == super::Addressing::Listeners
@@ -100,6 +107,11 @@ impl Snapshot {
 }
 
 impl ServiceState {
+    /// Returns the pods of a headless import, once they are fetched.
+    pub(crate) fn headless_pods(&self) -> &[Pod] {
+        self.pods.as_ref().map(|pods| pods.all.pods.as_slice()).unwrap_or_default()
+    }
+
     fn of_pod(&self, pod: &Pod, context: &Context) -> Self {
         let cluster = &pod.name.cluster;
         let mut endpoints = Endpoints { service: self.service.name.clone(), local: vec![], remote: BTreeMap::new() };

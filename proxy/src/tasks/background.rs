@@ -8,7 +8,7 @@ use crate::{
     clock::now,
     security::{self, jwks},
     tasks::{
-        export,
+        export, pod_probes,
         trace::{self, TraceReceiver},
     },
     telemetry::outputs::Exports,
@@ -21,7 +21,7 @@ const DRAINING_PATH_GRACE: Duration = Duration::from_secs(1);
 /// How often each worker drops connections that the other side closed, or that idled for too long.
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The first worker of a workload also answers `isthmus trace`, sends to collectors and fetches JWT keys.
+/// The first worker of a workload also answers `isthmus trace`, sends to collectors, probes pods and fetches JWT keys.
 pub(crate) struct Duties {
     pub(crate) traces: TraceReceiver,
     pub(crate) exports: Exports,
@@ -32,6 +32,7 @@ pub(crate) struct Duties {
 pub(crate) fn spawn(worker: &Rc<Worker>, duties: Option<Duties>) {
     if let Some(Duties { traces, exports, keys }) = duties {
         tokio::task::spawn_local(keys.serve(Rc::clone(worker)));
+        tokio::task::spawn_local(pod_probes::run(Rc::clone(worker)));
         tokio::task::spawn_local(export::serve(Rc::clone(worker), exports));
         tokio::task::spawn_local(trace::serve(Rc::clone(worker), traces));
     }

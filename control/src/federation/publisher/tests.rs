@@ -215,7 +215,12 @@ fn ended_keys_are_forgotten_once_they_outnumber_those_in_force() {
 }
 
 fn pod(id: &str) -> ExportedPod {
-    ExportedPod { id: id.parse().unwrap(), hostname: None, addresses: vec!["10.0.0.1".parse().unwrap()] }
+    ExportedPod {
+        id: id.parse().unwrap(),
+        hostname: None,
+        unready: false,
+        addresses: vec!["10.0.0.1".parse().unwrap()],
+    }
 }
 
 fn summary(zone: &str, pods: Vec<ExportedPod>) -> Content {

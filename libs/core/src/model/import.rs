@@ -115,6 +115,9 @@ pub struct Pod {
     /// True if its name has a hostname, which stays when the pod is replaced. Otherwise it is made of an address.
     #[serde(default, skip_serializing_if = "is_default")]
     pub has_hostname: bool,
+    /// True if it is listed only because its Service has `publishNotReadyAddresses`. Since 0.4.0.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub unready: bool,
     /// Its id as an endpoint in its cluster.
     pub id: EndpointId,
     /// Its addresses in its cluster. Another cluster may use the same addresses.

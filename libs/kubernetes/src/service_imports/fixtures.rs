@@ -56,6 +56,7 @@ pub(super) fn headless(pods: u16) -> ServiceImport {
     let pod = |number: u16| Pod {
         name: format!("db-{number}.west").parse().unwrap(),
         has_hostname: true,
+        unready: false,
         id: format!("db-{number}.shop").parse().unwrap(),
         addresses: vec![address(&format!("10.1.{}.{}", number / 256, number % 256))],
         proxy_ips: vec![],

@@ -270,7 +270,9 @@ impl<'a> Exporter<'a> {
             addresses.retain(|address| family_rank(address).is_some());
             addresses.sort_by_key(family_rank);
         }
-        ExportedPod { id: endpoint.id.clone(), hostname: self.hostname(endpoint), addresses }
+        let unready = self.service_spec.publish_not_ready_addresses
+            && self.workload(endpoint).is_some_and(|workload| !workload.state.is_usable());
+        ExportedPod { id: endpoint.id.clone(), hostname: self.hostname(endpoint), addresses, unready }
     }
 
     fn hostname(&self, endpoint: &Endpoint) -> Option<Hostname> {

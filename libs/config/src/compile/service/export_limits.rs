@@ -130,7 +130,12 @@ pub(super) fn remote_pod(pod: &ExportedPod) -> Option<ExportedPod> {
     let mut families = HashSet::new();
     let possible = pod.addresses.iter().copied().filter(|address| is_pod_address(*address));
     let addresses: Vec<_> = possible.filter(|address| families.insert(IpFamily::of(*address))).collect();
-    (!addresses.is_empty()).then(|| ExportedPod { id: pod.id.clone(), hostname: pod.hostname.clone(), addresses })
+    (!addresses.is_empty()).then(|| ExportedPod {
+        id: pod.id.clone(),
+        hostname: pod.hostname.clone(),
+        addresses,
+        unready: pod.unready,
+    })
 }
 
 /// The cluster's DNS answers with these addresses, so another cluster must not lead clients to a link-local service or to

@@ -117,6 +117,7 @@ impl Exports<'_> {
         let pod = |(name, pod): (PodName, ExportedPod)| Pod {
             proxy_ips: proxy_ips(Some(&name)),
             has_hostname: pod.hostname.is_some(),
+            unready: pod.unready,
             id: pod.id,
             addresses: pod.addresses,
             name,
