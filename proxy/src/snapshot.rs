@@ -100,6 +100,9 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FailoverDecision {
     pub(crate) when_nothing_healthy: Option<WhenNothingHealthy>,
+    /// True if a pin or a policy has chosen the first tier, and not its distance.
+    pub(crate) is_ordered: bool,
+    pub(crate) is_pinned: bool,
 }
 
 /// A service with everything that its requests need.

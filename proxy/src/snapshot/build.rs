@@ -6,6 +6,7 @@ use std::{
 };
 
 use isthmus_core::{
+    failover::tiers::{PINNED_TIER, is_by_distance},
     mcs::PortProtocol,
     model::{Endpoints, Failover, Import, Pods, Service, SpillRules, Splits, Subset, TrafficPolicy, UdpTargets},
     name::{ClusterName, HostScope},
@@ -75,7 +76,11 @@ impl Context {
             destination_services: retained.destination_services.clone(),
             upstream_clusters: retained.upstream_clusters.all(),
             refused: Arc::clone(&retained.refused),
-            decision: failover.map(|failover| FailoverDecision { when_nothing_healthy: failover.when_nothing_healthy }),
+            decision: failover.map(|failover| FailoverDecision {
+                when_nothing_healthy: failover.when_nothing_healthy,
+                is_ordered: failover.tiers.first().is_some_and(|tier| !is_by_distance(&tier.name)),
+                is_pinned: failover.tiers.first().is_some_and(|tier| tier.name == PINNED_TIER),
+            }),
             service,
             endpoints,
             all_endpoints,

@@ -62,6 +62,8 @@ pub(crate) struct PriorityOrder<'a> {
     pub(super) turn: Turn,
     /// True if an overdue acknowledgement is a reason to use another priority. Otherwise the path has to be suspect.
     pub(super) moves_when_overdue: bool,
+    /// True if only a lost path is a reason to use a priority that gets no traffic otherwise.
+    avoids_standby: bool,
 }
 
 impl<'a> PriorityOrder<'a> {
@@ -75,7 +77,14 @@ impl<'a> PriorityOrder<'a> {
             postponed: vec![],
             turn: Turn::First,
             moves_when_overdue: hash.is_none(),
+            avoids_standby: false,
         }
+    }
+
+    /// A TCP connection stays where it is opened, long after a short outage has ended. So it waits for the cluster that an
+    /// operator has put first.
+    pub(super) fn for_connection(self, target: &Target<'_>) -> Self {
+        Self { avoids_standby: target.state.decision.is_some_and(|decision| decision.is_ordered), ..self }
     }
 
     /// Returns an order with the same priorities left, which can be changed without changing this one.
@@ -160,7 +169,9 @@ impl<'a> PriorityOrder<'a> {
 
     /// Returns the remaining priorities that are local, or in another cluster whose path is up.
     fn reachable_besides(&self, cluster: &ClusterName) -> impl Iterator<Item = (usize, &'a Priority)> {
-        let priorities = self.remaining().filter_map(|index| Some((index, self.list.priorities().get(index)?)));
+        let avoids_standby = self.avoids_standby && self.shared.has_last_resort(cluster);
+        let allowed = self.remaining().filter(move |index| !avoids_standby || self.list.traffic(*index) > 0.0);
+        let priorities = allowed.filter_map(|index| Some((index, self.list.priorities().get(index)?)));
         priorities.filter(move |(_, priority)| match &priority.scope {
             Scope::Remote(other) => other != cluster && self.shared.path_state(other) == PathState::Up,
             _ => true,

@@ -127,8 +127,10 @@ async fn try_priorities<'a>(
     let mut last_error = None;
     let mut rate_limited = RateLimited::default();
     let list = &priorities.list;
-    let mut order = PriorityOrder::new(&worker.shared, list, chosen, hash);
+    let mut order = PriorityOrder::new(&worker.shared, list, chosen, hash).for_connection(target);
     let mut has_waited = false;
+    let is_pinned = target.state.decision.is_some_and(|decision| decision.is_pinned);
+    let mut refused_by: Option<&ClusterName> = None;
     loop {
         let Some(index) = order.advance() else {
             // As a request does, a connection waits once for a path, which may be missing only between two gateways'
@@ -136,7 +138,7 @@ async fn try_priorities<'a>(
             if std::mem::replace(&mut has_waited, true) || !path_recovers(worker, list).await {
                 break;
             }
-            order = PriorityOrder::new(&worker.shared, list, chosen, hash);
+            order = PriorityOrder::new(&worker.shared, list, chosen, hash).for_connection(target);
             continue;
         };
         // A connection that has only met a rate limit must not spill into a cluster that was failed over.
@@ -144,6 +146,10 @@ async fn try_priorities<'a>(
             continue;
         }
         let Some((priority, upstream)) = priorities.get(index) else { continue };
+        // A server that restarts must not leave the pools of its clients at a standby. Control decides when a pin gives way.
+        if is_pinned && list.traffic(index) <= 0.0 && refused_by.is_some_and(|cluster| *cluster != upstream.cluster) {
+            continue;
+        }
         // A connection counts as one request, which ends when the connection is open.
         let attempt = match upstream.start_attempt(worker.number) {
             Ok(attempt) => attempt,
@@ -181,6 +187,7 @@ async fn try_priorities<'a>(
         if silence != Some(Silence::Overdue) {
             attempt.finish(opened.is_err());
         }
+        refused_by = silence.is_none().then_some(&upstream.cluster);
         call.cluster = Some(upstream);
         call.set_failed(opened.is_err());
         match opened {

@@ -178,7 +178,14 @@ async fn new_requests_and_connections_avoid_an_overdue_path_until_it_recovers() 
     })
     .await;
     assert_eq!(answer(mesh.send("POST")).await, "north");
-    assert_eq!(exchange(&mut mesh.open_tcp().await).await, "north");
+    // A connection stays with a cluster that a pin or a policy has put first.
+    let [east, west, north] = &mesh.clusters;
+    for (name, expected) in [("pinned", "west"), ("tier 1", "west"), ("nearest", "north")] {
+        let mut first = tier(west, 1.0, None);
+        first.name = name.into();
+        east.fake_control.apply(&[&failover_decision(vec![first, tier(north, 1.0, None)], None)], vec![]).await;
+        assert_eq!(exchange(&mut mesh.open_tcp().await).await, expected, "{name}");
+    }
     mesh.gateway.send_update("west", "first", State::Up);
     mesh.wait_until_served_by("west").await;
 }
