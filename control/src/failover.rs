@@ -10,9 +10,11 @@
 
 mod callers;
 mod catalog;
+mod connection_rules;
 pub mod demand;
 pub mod history;
 pub mod limits;
+pub mod open_connections;
 pub mod operations;
 mod reason;
 pub mod rows;
@@ -31,7 +33,7 @@ use std::{
 use isthmus_config::compile::{FailoverByService, Resources};
 use isthmus_core::{
     failover::steering::SavedState,
-    model::{self, Drained, Resource, SpillRules},
+    model::{self, ConnectionRules, Drained, Resource, SpillRules},
     name::{ClusterName, ServiceName},
     statement::{ClusterInfo, Content, Heartbeat, operation::Operation},
 };
@@ -43,6 +45,7 @@ use self::{
     demand::Demand,
     history::History,
     limits::Limits,
+    open_connections::OpenConnections,
     operations::Operations,
     steering::{ByServiceAndCluster, TrafficSteering},
 };
@@ -125,6 +128,8 @@ pub struct Failover {
     pub demand: Demand,
     /// The operations in force.
     pub operations: Operations,
+    /// The open connections of the local proxies.
+    pub connections: OpenConnections,
     /// Recent events.
     pub history: History,
     policies_first_seen: BTreeMap<String, u64>,
@@ -144,6 +149,7 @@ impl Failover {
             limits: Limits::from_saved(local_cluster.clone(), saved.limits),
             demand: Demand::new(local_cluster.clone()),
             operations: Operations::from_saved(local_cluster.clone(), saved.operations),
+            connections: OpenConnections::default(),
             history: History::from_saved(saved.history),
             policies_first_seen: saved.policies_first_seen,
             resources: Resources::default(),
@@ -237,6 +243,7 @@ impl Failover {
 
     /// Decides the shares of all services.
     pub fn decide(&mut self, inputs: &DecisionInputs<'_>) {
+        self.connections.expire(inputs.at.now);
         let decided = self.steering.decide(inputs, &self.operations, &mut self.history);
         self.update_resources(&decided, inputs);
     }
@@ -254,6 +261,7 @@ impl Failover {
             let key = format!("failover/{service}");
             let Some(service_failover) = inputs.failover_by_service.get(service) else {
                 self.resources.remove(key.as_str());
+                self.resources.remove(ConnectionRules::key(service).as_str());
                 self.resources.remove(SpillRules::key(service).as_str());
                 continue;
             };
@@ -265,6 +273,8 @@ impl Failover {
             });
             let is_draining = |cluster: &ClusterName| self.operations.remaining_share(now, service, cluster).0 < 1.0;
             let rules = spill_rules::of_service(service, &service_failover.policy, tiers, is_draining);
+            let closing = connection_rules::of_service(service, service_failover, tiers, &self.operations, now);
+            self.set_resource(&ConnectionRules::key(service), closing.map(Resource::ConnectionRules));
             self.set_resource(&key, Some(resource));
             self.set_resource(&SpillRules::key(service), rules.map(Resource::SpillRules));
         }

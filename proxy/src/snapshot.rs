@@ -54,7 +54,7 @@ use std::{
 
 use isthmus_core::{
     failover_policy::WhenNothingHealthy,
-    model::{Drained, Endpoints, Mesh, Resource, Service, SidecarScope, UdpTargets, Workload},
+    model::{ConnectionRules, Drained, Endpoints, Mesh, Resource, Service, SidecarScope, UdpTargets, Workload},
     name::{EndpointId, HostScope, ServiceName},
     request::{external_hosts::ExternalHosts, route::RouteTable, spill::Experience},
 };
@@ -250,6 +250,14 @@ impl Snapshot {
         match inputs::parse(self.others.get(Drained::KEY)) {
             Some(Resource::Drained(drained)) => drained,
             _ => Drained::default(),
+        }
+    }
+
+    /// Returns which open connections to a service are closed.
+    pub(crate) fn connection_rules(&self, name: &ServiceName) -> Option<ConnectionRules> {
+        match inputs::parse(self.entry(name)?.inputs.get(inputs::Kind::ConnectionRules))? {
+            Resource::ConnectionRules(rules) => Some(rules),
+            _ => None,
         }
     }
 

@@ -5,6 +5,7 @@ pub(crate) mod admissions;
 pub(crate) mod filters;
 pub(crate) mod in_flight;
 pub(crate) mod istio;
+pub(crate) mod open_connections;
 pub(crate) mod pod_health;
 pub(crate) mod policies;
 mod readiness;
@@ -39,6 +40,7 @@ use self::{
     filters::{Filters, Tokens},
     in_flight::InFlight,
     istio::{Coexistence, certificate::Renewal},
+    open_connections::{OpenConnections, OpenCounts},
     pod_health::PodHealth,
     policies::Policies,
     readiness::EndpointReadiness,
@@ -99,6 +101,8 @@ pub(crate) struct Shared {
     /// The labels of destinations outside the mesh.
     pub(crate) passthrough: Arc<DestinationService>,
     pub(crate) load_stats: Mutex<BTreeMap<ClusterName, LoadStats>>,
+    /// The open outbound connections, by the index of their worker.
+    pub(crate) open_counts: Mutex<BTreeMap<usize, OpenCounts>>,
     pub(crate) refusals: RefusalLog,
     /// Tells when the workload drains and when it ends.
     pub(crate) drain: Drain,
@@ -156,6 +160,7 @@ impl Shared {
             no_upstream: "".into(),
             passthrough: Arc::new(DestinationService::passthrough()),
             load_stats: Mutex::default(),
+            open_counts: Mutex::default(),
             refusals: RefusalLog::default(),
             drain,
             in_flight: InFlight::default(),
@@ -277,6 +282,7 @@ pub(crate) struct Worker {
     pub(crate) shared: Arc<Shared>,
     pub(crate) pools: Pools,
     pub(crate) remote_pool: RemotePool,
+    pub(crate) open_connections: Rc<OpenConnections>,
     pub(crate) telemetry: RefCell<Telemetry>,
     /// It is made for the first script, so that a proxy without scripts has nothing of Lua.
     programs: OnceCell<Rc<Programs>>,
@@ -290,6 +296,7 @@ impl Worker {
             shared,
             pools: Pools::default(),
             remote_pool: RemotePool::default(),
+            open_connections: Rc::default(),
             telemetry: RefCell::new(telemetry),
             programs: OnceCell::new(),
         })

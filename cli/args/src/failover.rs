@@ -114,7 +114,7 @@ pub enum FailoverCommand {
     /// Test the failure of a cluster: drain it at once, watch error rates, and print a report.
     ///
     /// Traffic returns when error rates rise, at Ctrl-C, after --for, or with `isthmus cluster undrain`.
-    /// Exits with 1 if the drill was aborted, or more requests failed than before.
+    /// Exits with 1 if the drill was aborted, more requests failed than before, or connections stayed in the cluster.
     Drill {
         /// Choose the cluster.
         #[arg(add = complete_cluster())]
@@ -122,6 +122,9 @@ pub enum FailoverCommand {
         /// Let the drill expire after this time, such as 30s, 5m or 1h, even if this command was killed.
         #[arg(long = "for", value_name = "DURATION", default_value = "5m", value_parser = parse_duration)]
         duration: Duration,
+        /// Close open connections and streams gradually once the traffic has moved, so that their clients reconnect.
+        #[arg(long)]
+        close_connections: bool,
         /// Record this reason in the history.
         #[arg(long, default_value = "", hide_default_value = true)]
         reason: String,
@@ -154,6 +157,9 @@ pub struct OperationArgs {
     /// Let it expire after this time, such as 90s, 2m30s, 2h or 1d, at most 30d [default: 24h].
     #[arg(long = "for", value_name = "DURATION", value_parser = parse_duration)]
     pub duration: Option<Duration>,
+    /// Close open connections and streams gradually once the traffic has moved, so that their clients reconnect.
+    #[arg(long)]
+    pub close_connections: bool,
     #[command(flatten)]
     pub change: ChangeArgs,
 }

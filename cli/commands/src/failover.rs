@@ -43,8 +43,8 @@ pub async fn run(target: &MeshTarget, command: FailoverCommand) -> Result<()> {
             let request = simulate::SimulationRequest { down: &down, drained: &drained, fail_on_loss };
             simulate::run(target, request, &query).await
         }
-        FailoverCommand::Drill { cluster, duration, reason, query } => {
-            drill::run(target, drill::DrillRequest { cluster, duration, reason }, &query).await
+        FailoverCommand::Drill { cluster, duration, close_connections, reason, query } => {
+            drill::run(target, drill::DrillRequest { cluster, duration, close_connections, reason }, &query).await
         }
     }
 }

@@ -40,5 +40,5 @@ pub(super) fn start_request(request: OperationRequest, author: String) -> Result
         }
     };
     let duration = for_ms.map(Duration::from_millis).or((kind == OperationKind::Drill).then_some(DEFAULT_DRILL));
-    Ok(StartRequest { action, duration, author, reason: reason.unwrap_or_default() })
+    Ok(StartRequest { action, duration, author, reason: reason.unwrap_or_default(), close_connections: false })
 }

@@ -35,7 +35,11 @@ impl Failover {
         health: &HealthTracker,
         now: Duration,
     ) -> Vec<FailoverRow> {
-        let row = |(service, service_failover)| self.row(service, service_failover, health, now);
+        let mut open = self.connections.totals();
+        let row = |(service, service_failover): (&ServiceName, &ServiceFailover)| FailoverRow {
+            open_connections: open.remove(service).unwrap_or_default(),
+            ..self.row(service, service_failover, health, now)
+        };
         failover_by_service.iter().map(row).collect()
     }
 
@@ -70,6 +74,7 @@ impl Failover {
             spill: Some(service_failover.policy.effective_spill()),
             when_full: service_failover.policy.when_full,
             clusters,
+            open_connections: BTreeMap::new(),
             excluded: service_failover.tier_list.excluded.clone(),
             notes: tiers
                 .iter()
@@ -142,7 +147,14 @@ impl Failover {
     /// Returns a row for each operation in force, whether it applies here or not.
     #[must_use]
     pub fn operation_rows(&self, now: Duration) -> Vec<OperationRow> {
-        self.operations.list(now).map(|active| operation_row(&active)).collect()
+        let open = self.connections.totals();
+        let row = |active: ActiveOperation<'_>| {
+            let action = &active.operation.action;
+            let counts = open.iter().filter(|(service, _)| action.affects(service)).flat_map(|(_, counts)| counts);
+            let left = counts.filter(|(cluster, _)| action.leaves(cluster));
+            operation_row(&active, left.map(|(_, count)| u64::from(count.open)).sum())
+        };
+        self.operations.list(now).map(row).collect()
     }
 }
 
@@ -164,7 +176,7 @@ fn unknown_capacity_note(
     ))
 }
 
-fn operation_row(active: &ActiveOperation<'_>) -> OperationRow {
+fn operation_row(active: &ActiveOperation<'_>, open_connections: u64) -> OperationRow {
     let operation = active.operation;
     let kind = match operation.action {
         Action::Drain { .. } => "drain",
@@ -188,6 +200,8 @@ fn operation_row(active: &ActiveOperation<'_>) -> OperationRow {
         elapsed_seconds: active.elapsed.as_secs(),
         duration: duration::format_duration(operation.duration),
         remaining: if has_effect { operation.action.remaining_share(active.elapsed) } else { 1.0 },
+        open_connections,
+        closes_connections: operation.close_connections,
         applies_here: active.applies_here,
         uncommitted: active.uncommitted,
         aborted: active.aborted.map(ToOwned::to_owned),

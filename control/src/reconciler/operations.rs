@@ -49,7 +49,10 @@ impl Reconciler {
     /// federation's log when there is a quorum.
     pub(super) fn start_operation(&mut self, request: StartRequest) -> Result<Started, String> {
         self.ensure_active()?;
-        let StartRequest { action, duration, author, reason } = request;
+        let StartRequest { action, duration, author, reason, close_connections } = request;
+        if close_connections && action.zone().is_some() {
+            return Err("the drain of a zone cannot close connections; drain the whole cluster instead".into());
+        }
         self.check_target(&action)?;
         let (elapsed, ended) = Default::default();
         let operation = Operation {
@@ -61,6 +64,7 @@ impl Reconciler {
             created_ms: unix_ms(),
             elapsed,
             ended,
+            close_connections,
         };
         operation.validate().map_err(|error| error.to_string())?;
         let (others, not_applied_to) = self.partition_by_effect(&operation.action);

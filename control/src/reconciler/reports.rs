@@ -24,6 +24,14 @@ impl Reconciler {
             let (identity, now) = (client.identity.to_string(), Duration::from_millis(now));
             let caller = Caller { identity: &identity, proxy: &client.name };
             report.services.iter().for_each(|load| self.failover.record_load(caller, load, now));
+            if let Some(open) = &report.open {
+                let services = &self.compiled.failover_by_service;
+                self.failover.connections.record(stream, &open.counts, now, |service, cluster| {
+                    services.get(service).map(|failover| &failover.tier_list).is_some_and(|list| {
+                        list.excluded.contains_key(cluster) || list.clusters().any(|one| one.name == *cluster)
+                    })
+                });
+            }
         }
         let Some(gateway) = self.gateway_streams.get(&stream).filter(|_| role == Role::Gateway).cloned() else {
             return;

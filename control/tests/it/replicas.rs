@@ -36,7 +36,7 @@ use setup::{Cluster, Replica, SERVICE};
 
 fn drain_request() -> StartRequest {
     let action = Action::Drain { cluster: east(), over: Duration::ZERO };
-    StartRequest { action, duration: None, author: "test".into(), reason: String::new() }
+    StartRequest { action, duration: None, author: "test".into(), reason: String::new(), close_connections: false }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use isthmus_core::{
+    failover::connections::OpenCount,
     failover_policy::{Spill, WhenFull},
     name::ClusterName,
 };
@@ -44,6 +45,9 @@ pub struct FailoverRow {
     pub clusters: Vec<TierClusterRow>,
     /// Clusters that the policy excludes, with the reason.
     pub excluded: BTreeMap<ClusterName, String>,
+    /// The open connections of the importer's clients, by the cluster that serves them. Earlier releases do not tell them.
+    #[serde(default)]
+    pub open_connections: BTreeMap<ClusterName, OpenCount>,
     /// Parts of the policy that have no effect.
     #[serde(default)]
     pub notes: Vec<String>,
@@ -133,6 +137,12 @@ pub struct OperationRow {
     /// The share that it leaves the cluster here, 0 to 1.
     #[serde(rename = "leaves")]
     pub remaining: f64,
+    /// The connections of local clients that are still open where it moves traffic from.
+    #[serde(default)]
+    pub open_connections: u64,
+    /// True if it closes them.
+    #[serde(default)]
+    pub closes_connections: bool,
     /// True if it applies to the cluster that responds.
     #[serde(rename = "binds")]
     pub applies_here: bool,

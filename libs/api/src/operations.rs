@@ -24,6 +24,9 @@ pub struct StartRequest {
     /// The reason, for people.
     #[serde(default)]
     pub reason: String,
+    /// True if open connections are closed once the traffic has moved. Releases before 0.4.0 refuse that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub close_connections: bool,
 }
 
 /// The response to a [`StartRequest`].

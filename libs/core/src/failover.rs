@@ -27,11 +27,13 @@
 //! | [`load_forecast`] | predicts each cluster's load when limits apply |
 //! | [`service_forecast`] | combines the forecasts of all importing clusters for a service |
 //! | [`call_chains`] | moves the calls of a service with its requests in a forecast |
+//! | [`connections`] | when an open connection follows the traffic to another cluster |
 //! | [`drill`] | stops a drill that does harm |
 
 pub mod breaker;
 pub mod call_chains;
 mod comparison;
+pub mod connections;
 pub mod drill;
 pub mod failure_detector;
 pub mod load_forecast;

@@ -34,7 +34,9 @@ use serde::{Deserialize, Serialize};
 pub use self::{
     endpoints::{Endpoint, EndpointState, Endpoints, Group, Reach, TerminatingEndpoints},
     external::{ExternalService, HostDefinition, UnmeshedEndpoints},
-    failover::{Drained, Failover, FailoverCluster, FailoverTier, ProxyQuotas, SpillRules, TransitExclusion},
+    failover::{
+        ConnectionRules, Drained, Failover, FailoverCluster, FailoverTier, ProxyQuotas, SpillRules, TransitExclusion,
+    },
     import::{Import, ImportPort, Pod, Pods, UdpTarget, UdpTargets},
     node_pod::NodePod,
     route::*,
@@ -97,6 +99,8 @@ pub enum Resource {
     SpillRules(SpillRules),
     /// The operations that have taken all traffic off the local cluster. There is at most one.
     Drained(Drained),
+    /// Which open connections to a service are closed.
+    ConnectionRules(ConnectionRules),
     /// The clusters that must not give transit to the connections to a service. Only gateways of version 2 get it.
     TransitExclusion(TransitExclusion),
     /// The location of a node of the local cluster, for the sidecars on it.
@@ -175,6 +179,7 @@ impl Resource {
             Self::Failover(failover) => format!("failover/{}", failover.service),
             Self::SpillRules(rules) => SpillRules::key(&rules.service),
             Self::Drained(_) => Drained::KEY.into(),
+            Self::ConnectionRules(rules) => ConnectionRules::key(&rules.service),
             Self::TransitExclusion(exclusion) => format!("transit/{}", exclusion.service),
             Self::Node(node) => format!("node/{}", node.name),
             Self::NodePod(pod) => pod.key(),

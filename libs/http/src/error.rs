@@ -56,6 +56,11 @@ impl BodyError {
         Self { detail: detail.to_string(), reason: None, client_left: false }
     }
 
+    /// Returns the error of a response that is given up on the side of its client. The server is not to blame.
+    pub fn abandoned(detail: impl ToString) -> Self {
+        Self { client_left: true, ..Self::new(detail) }
+    }
+
     /// Returns true if its HTTP/2 stream was reset with a reason, which the next hop gets too. Otherwise something broke,
     /// such as its connection.
     #[must_use]

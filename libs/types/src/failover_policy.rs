@@ -26,6 +26,8 @@ use crate::{duration, name::ClusterName};
 
 /// The maximum number of tiers (KEP-5939: `MaxItems=16`).
 const MAX_TIERS: usize = 16;
+/// The maximum of `connections.closeOver`.
+const MAX_CLOSE_OVER: Duration = Duration::from_secs(24 * 3600);
 /// The time for which path and heartbeats must hold before traffic returns.
 pub const STABLE_TIME: Duration = Duration::from_secs(3);
 /// The length of the ramp along which traffic returns. `isthmus_core::failover::ramp::curve` is its shape.
@@ -59,6 +61,18 @@ pub struct FailoverPolicy {
     /// What to do if all pods decline a request. By default, it goes to its first choice and waits there.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub when_full: Option<WhenFull>,
+    /// Makes open connections follow a drain or a failback. It travels in the extension too.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub connections: Option<Connections>,
+}
+
+/// What happens to the open connections to a cluster that traffic has left.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct Connections {
+    /// The time within which proxies close them.
+    #[serde(with = "duration::text")]
+    pub close_over: Duration,
 }
 
 /// A policy with its metadata, as its cluster publishes it.
@@ -155,6 +169,9 @@ impl FailoverPolicy {
                 .extend(tier.validation_error().map(|(field, reason)| (format!("spec.tiers[{index}]{field}"), reason)));
         }
         errors.extend(self.leave.validation_errors());
+        if self.connections.is_some_and(|connections| connections.close_over > MAX_CLOSE_OVER) {
+            errors.push(("spec.connections.closeOver".into(), "the maximum is 24h".into()));
+        }
         for (index, cap) in self.caps.iter().enumerate() {
             errors.extend(cap.validation_error().map(|reason| (format!("spec.caps[{index}]"), reason)));
         }

@@ -235,7 +235,7 @@ async fn copy(
         record.source = caller.peer.labels();
         application.set_called_host(record, &caller.peer.metadata().unwrap_or_default().called_host);
     };
-    let copying = copy_and_record(worker, record, &caller.peer, set_labels, client, &mut server);
+    let copying = copy_and_record(worker, record, &caller.peer, set_labels, |_| (), client, &mut server);
     if permit.unless_terminated(pin!(copying)).await.is_some() {
         return Ending::Closed;
     }

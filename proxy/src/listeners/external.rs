@@ -177,7 +177,7 @@ async fn pass_to_workload(
             record.mutual_tls = peer.identity().is_some();
             record.details.upstream.clone_from(&peer.upstream);
             let set_labels = |record: &mut Record| record.destination = peer.labels();
-            if !copy_and_record(worker, &mut record, &peer, set_labels, &mut client, &mut server).await {
+            if !copy_and_record(worker, &mut record, &peer, set_labels, |_| (), &mut client, &mut server).await {
                 record.flag = Some(ResponseFlag::UpstreamConnectionTermination);
             }
         }

@@ -1,7 +1,7 @@
 //! TCP connections of clients: selects their route, opens a stream to its destination, copies the bytes and records
 //! them.
 
-use std::{net::SocketAddr, rc::Rc, sync::Arc, time::Instant};
+use std::{future::poll_fn, net::SocketAddr, rc::Rc, sync::Arc, task::Poll, time::Instant};
 
 use isthmus_core::{
     model::{StreamRoute, port_protocol},
@@ -27,7 +27,7 @@ use crate::{
     snapshot::ServiceState,
     telemetry::{Record, Reporter, details::Downstream},
     upstream::cluster::Call,
-    worker::Worker,
+    worker::{Worker, open_connections::Placement},
 };
 
 /// A connection to a service, or the reason why there is none.
@@ -125,17 +125,24 @@ impl ServiceConnection {
             client.reset();
             return self.record_failure(worker);
         };
-        let OpenedStream { mut stream, peer, upstream, guard } = opened;
+        let OpenedStream { mut stream, peer, upstream, guard, open } = opened;
         record.upstream = upstream;
         record.details.upstream.clone_from(&peer.upstream);
         let set_labels = |record: &mut Record| record.destination = peer.labels();
+        let on_bytes = |is_from_client| open.iter().for_each(|open| open.touch(is_from_client));
+        let closed = poll_fn(|context| open.as_ref().map_or(Poll::Pending, |open| open.poll_closed(context)));
         tokio::select! {
             biased;
             _ = end => {
                 client.reset();
                 stream.reset();
             }
-            is_complete = copy_and_record(worker, &mut record, &peer, set_labels, client, &mut stream) => {
+            reason = closed => {
+                client.reset();
+                stream.reset();
+                record.details.failure = Some(reason.into());
+            }
+            is_complete = copy_and_record(worker, &mut record, &peer, set_labels, on_bytes, client, &mut stream) => {
                 record.flag = (!is_complete).then_some(ResponseFlag::UpstreamConnectionTermination);
             }
         }
@@ -223,8 +230,10 @@ where
     call.cluster = local.map(Arc::as_ref);
     call.set_failed(opened.is_err());
     drop(call);
+    let placement = Placement { is_to_pod: true, ..service.placement(&worker.shared.config.common.cluster) };
     let opened = opened
         .and_then(OpenedStream::unless_denied)
+        .map(|opened| OpenedStream { open: Some(worker.open_connections.register(placement)), ..opened })
         .map_err(|detail| (ResponseFlag::UpstreamConnectionFailure, detail));
     let record =
         new_record(worker, Some(Called { state, scope: HostScope::Cluster }), target.port, worker.downstream(client));

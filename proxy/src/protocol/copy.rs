@@ -91,12 +91,14 @@ pub(crate) async fn copy_until_idle(
 
 /// Copies both ways and records that the connection was opened. That happens once the peer has sent its metadata, or at
 /// the end at the latest, so that a connection is counted as opened and closed under the same labels. `set_labels` puts
-/// the peer's labels into the record. Returns true if both sides closed without an error.
+/// the peer's labels into the record. `on_bytes` learns of passing bytes, and whether they are the client's.
+/// Returns true if both sides closed without an error.
 pub(crate) async fn copy_and_record<A, B>(
     worker: &Worker,
     record: &mut Record,
     peer: &Peer,
     set_labels: impl Fn(&mut Record),
+    on_bytes: impl Fn(bool),
     client: &mut A,
     server: &mut B,
 ) -> bool
@@ -111,7 +113,8 @@ where
         }
     };
     let timer = idle_timer(worker, record);
-    let on_progress = |received, sent| {
+    let on_progress = |received: u64, sent| {
+        on_bytes(received > 0);
         open_once(record, peer.is_known());
         record.add_bytes(received, sent);
     };

@@ -117,6 +117,7 @@ pub(crate) async fn forward(worker: &Rc<Worker>, target: &Target<'_>, request: R
             ControlFlow::Continue(newer) => Box::pin(attempts.resume(newer)).await,
         }
     });
+    let attempting = pin!(tally.unless_closed(attempting));
     let mut outcome = request.exchange.watch(attempting, || tally.give_up()).await;
     tally.finish(&mut outcome);
     // The request counts against the circuit breaker until its response body has passed.

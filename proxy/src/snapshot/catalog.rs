@@ -126,7 +126,7 @@ impl CatalogBuilder {
         let known = |name: &ServiceName| self.entry(name).map(|entry| entry.inputs.clone()).unwrap_or_default();
         let (inputs, parsed) = staged.services.entry(name).or_insert_with_key(|name| (known(name), Parsed::default()));
         let has_changed = inputs.set(kind, &key, new.as_ref().map(|(_, body)| body.clone()));
-        let is_decision = matches!(kind, Kind::Failover | Kind::SpillRules);
+        let is_decision = matches!(kind, Kind::Failover | Kind::SpillRules | Kind::ConnectionRules);
         staged.is_new_generation |= has_changed && !is_decision;
         if let Some((resource, body)) = new.filter(|_| !is_decision) {
             parsed.add(body, resource);
@@ -145,6 +145,7 @@ impl CatalogBuilder {
             "external" => (Kind::External, name),
             "failover" => (Kind::Failover, name),
             "spill" => (Kind::SpillRules, name),
+            "connections" => (Kind::ConnectionRules, name),
             "import" => (Kind::Import, name),
             "pods" => (Kind::Pods, name),
             "split" => (Kind::Splits, name),

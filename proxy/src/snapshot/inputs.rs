@@ -39,6 +39,7 @@ pub(super) enum Kind {
     Terminating,
     Failover,
     SpillRules,
+    ConnectionRules,
     /// The routes, subsets and policy for callers in one namespace, if those of the service do not apply. A node proxy has one
     /// such resource for each namespace.
     CallerRouting,

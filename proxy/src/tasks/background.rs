@@ -8,7 +8,7 @@ use crate::{
     clock::now,
     security::{self, jwks},
     tasks::{
-        export, pod_probes,
+        export, open_connections, pod_probes,
         trace::{self, TraceReceiver},
     },
     telemetry::outputs::Exports,
@@ -38,6 +38,7 @@ pub(crate) fn spawn(worker: &Rc<Worker>, duties: Option<Duties>) {
     }
     tokio::task::spawn_local(remove_unusable_connections(Rc::clone(worker)));
     tokio::task::spawn_local(retire_connections(Rc::clone(worker)));
+    tokio::task::spawn_local(open_connections::review(Rc::clone(worker)));
     tokio::task::spawn_local(security::review_on_changes(Rc::clone(worker)));
 }
 

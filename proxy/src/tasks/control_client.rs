@@ -161,6 +161,7 @@ pub(crate) fn registration(config: &Config, state: &str) -> Registration {
 
 /// Sends load reports until the drain: the results of requests by cluster, and by service and cluster.
 pub(crate) async fn report(shared: Arc<Shared>, metrics: Metrics, reporter: Reporter, drain: Drain) {
+    tokio::spawn(super::open_connections::report(Arc::clone(&shared), reporter.clone()));
     let mut skipped = 0;
     while drain.unless_draining(tokio::time::sleep(REPORT_INTERVAL)).await.is_some() {
         let load_stats = std::mem::take(&mut *shared.load_stats.lock());

@@ -38,6 +38,10 @@ pub struct ActiveOperation {
     /// The share that it leaves its cluster or zone at the moment, from 0 to 1.
     #[serde(rename = "leaves")]
     pub remaining: f64,
+    /// The connections that are still open where it moves traffic from. It is not complete while there are any.
+    pub open_connections: u64,
+    /// True if it closes them.
+    pub closes_connections: bool,
     /// True until it is in the Raft log.
     #[serde(rename = "local")]
     pub uncommitted: bool,
@@ -64,6 +68,7 @@ pub fn merge(responses: &[(String, Vec<OperationRow>)]) -> Vec<ActiveOperation> 
         if row.origin == *cluster {
             operation.expires_in_seconds = seconds_left(row);
         }
+        operation.open_connections = operation.open_connections.saturating_add(row.open_connections);
         operation.uncommitted |= row.uncommitted;
         if row.applies_here {
             operation.applies_to.push(cluster.clone());
@@ -93,6 +98,8 @@ impl ActiveOperation {
             started_at_ms: row.at_ms,
             expires_in_seconds: seconds_left(row),
             remaining: 1.0,
+            open_connections: 0,
+            closes_connections: row.closes_connections,
             uncommitted: false,
             applies_to: vec![],
             not_applied_to: vec![],
@@ -139,6 +146,11 @@ pub fn describe(operation: &ActiveOperation) -> String {
     if operation.remaining < 1.0 {
         line.push_str(&format!("; remaining share {:.0} %", operation.remaining * 100.0));
     }
+    if operation.open_connections > 0 {
+        let remedy =
+            if operation.closes_connections { "" } else { " (to move them, repeat it with --close-connections)" };
+        line.push_str(&format!("; not complete, open connections: {}{remedy}", operation.open_connections));
+    }
     for (cluster, reason) in &operation.aborted_by {
         line.push_str(&format!("; stopped in {cluster}: {reason}"));
     }
@@ -172,6 +184,8 @@ pub mod tests {
             applies_here: applies,
             uncommitted: false,
             aborted: None,
+            open_connections: 0,
+            closes_connections: false,
         }
     }
 

@@ -44,12 +44,14 @@ pub struct DrillRequest {
     pub cluster: ClusterName,
     /// The duration of the drill.
     pub duration: Duration,
+    /// True if open connections are closed.
+    pub close_connections: bool,
     /// The reason, for the history.
     pub reason: String,
 }
 
 /// # Errors
-/// If the drill cannot be started, is stopped early, or makes more requests fail than before.
+/// If the drill cannot be started, is stopped early, makes more requests fail than before, or leaves connections open.
 pub async fn run(target: &MeshTarget, request: DrillRequest, query: &QueryArgs) -> Result<()> {
     // Signals are handled from the start: the process must not end between starting the drill and cancelling it.
     let mut shutdown = ShutdownSignal::listen()?;
@@ -63,6 +65,7 @@ pub async fn run(target: &MeshTarget, request: DrillRequest, query: &QueryArgs) 
         duration: Some(request.duration),
         author: operations::current_user(),
         reason: request.reason.clone(),
+        close_connections: request.close_connections,
     };
     let (control, started) = operations::send_to_first(&controls, &start).await?;
     let prints_progress = query.output.is_table();
@@ -91,6 +94,11 @@ pub async fn run(target: &MeshTarget, request: DrillRequest, query: &QueryArgs) 
         (None, Some(increases)) => {
             bail!("more requests failed during the drill of {} than before: {increases}", report.cluster)
         }
+        (None, None) if report.has_left_connections() => bail!(
+            "connections to {} stayed open, so the drill has not tested their clients; run it for 30s or longer with \
+             --close-connections",
+            report.cluster
+        ),
         (None, None) => Ok(()),
     }
 }

@@ -32,10 +32,10 @@ use super::{
 
 /// Starts an operation, and prints where it applies and how it ends.
 pub async fn start(target: &MeshTarget, action: Action, operation: OperationArgs) -> Result<()> {
-    let OperationArgs { duration, change: ChangeArgs { reason, selector, output } } = operation;
+    let OperationArgs { duration, close_connections, change: ChangeArgs { reason, selector, output } } = operation;
     let controls =
         in_preference_order(target, ControlPlanes::select(target, &selector).await?, &selector, action.cluster()).await;
-    let request = StartRequest { action, duration, author: current_user(), reason };
+    let request = StartRequest { action, duration, author: current_user(), reason, close_connections };
     let (control, started) = send_to_first(&controls, &request).await?;
     let all_controls = ControlPlanes::all(target, &selector).await?;
     let unreachable = match all_controls.query::<Vec<OperationRow>>("/api/verbs").await {
@@ -113,7 +113,10 @@ fn render(operations: &[ActiveOperation]) -> String {
             format!("{}{uncommitted}", operation.origin_cluster),
             or_dash(operation.applies_to.join(",")),
             or_dash(operation.not_applied_to.join(",")),
-            format!("{:.0} %", operation.remaining * 100.0),
+            match operation.open_connections {
+                0 => format!("{:.0} %", operation.remaining * 100.0),
+                open => format!("{:.0} %, {open} open", operation.remaining * 100.0),
+            },
             time_format::format_duration(operation.expires_in_seconds),
             operation.cancel_command.clone(),
         ]

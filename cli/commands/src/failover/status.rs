@@ -95,10 +95,37 @@ fn render(status: &FailoverStatus, with_clusters: bool) -> String {
     let headings = ["SERVICE", "IMPORTER", "IN USE", "TIER", "SINCE", "POLICY", "REASON", "CHANGES WHEN"];
     text.push_str(&table::render_rows(&headings, status.rows.iter().map(service_row)));
     text.push('\n');
-    for row in status.rows.iter().filter(|_| with_clusters) {
-        text.push_str(&cluster_table(row));
+    for row in &status.rows {
+        if with_clusters {
+            text.push_str(&cluster_table(row));
+        }
+        text.extend(connections_left_behind(row));
     }
     text
+}
+
+/// Warns of the open connections to each cluster that gets no new ones.
+fn connections_left_behind(row: &FailoverRow) -> impl Iterator<Item = String> {
+    row.open_connections.iter().filter_map(move |(cluster, count)| {
+        let is_used = row.clusters.iter().any(|one| one.cluster == cluster.as_str() && one.traffic > 0.0);
+        let left = count.open.saturating_sub(count.to_pods);
+        (left > 0 && !is_used).then(|| {
+            format!(
+                "! {} from {}: {cluster} gets no new connections, but has {left} open; `connections.closeOver` in a \
+                 FailoverPolicy moves them\n",
+                row.service, row.importer
+            )
+        })
+    })
+}
+
+fn open_connections(row: &FailoverRow) -> Option<String> {
+    let counts = row.open_connections.iter().map(|(cluster, count)| match count.to_pods {
+        0 => format!("{cluster} {}", count.open),
+        to_pods => format!("{cluster} {} ({to_pods} to single pods, which cannot move)", count.open),
+    });
+    let counts: Vec<_> = counts.collect();
+    (!counts.is_empty()).then(|| format!("open connections: {}\n", counts.join(", ")))
 }
 
 fn service_row(row: &FailoverRow) -> Vec<String> {
@@ -139,6 +166,7 @@ fn cluster_table(row: &FailoverRow) -> String {
     ];
     let table = table::render_rows(&headings, row.clusters.iter().map(cluster_row));
     let mut text = format!("\n{} from {}\n{table}\n", row.service, row.importer);
+    text.extend(open_connections(row));
     text.extend(row.clusters.iter().filter(|cluster| cluster.rate_limited_per_second > 0.0).map(rate_limit_warning));
     if let Some(shares) = shares(&row.spilled) {
         text.push_str(&format!(
@@ -274,6 +302,7 @@ pub mod tests {
             policies: vec![],
             clusters,
             excluded: [("mars".parse().unwrap(), "region mars is not allowed".to_owned())].into(),
+            open_connections: BTreeMap::new(),
             notes: vec!["the capacity of eu is unknown".into()],
             refused_per_second: 0.0,
             spilled: BTreeMap::new(),
@@ -321,6 +350,15 @@ pub mod tests {
         assert!(text.starts_with("! shop/cart is overloaded [2J\n    add replicas\n\nSERVICE"), "{text}");
         assert!(text.contains("  eu serves 24 % and ap 3 % after declines; the path is up"), "{text}");
         assert!(text.contains("\n! eu serves 24 % and ap 3 % of the requests, which their first choice"), "{text}");
+    }
+
+    #[test]
+    fn connections_to_a_cluster_without_traffic_get_a_warning() {
+        let mut row = sample_row("shop/db", "us", vec![sample_cluster("us", 1.0), sample_cluster("eu", 0.0)]);
+        row.open_connections = serde_json::from_str(r#"{"us": {"open": 2}, "eu": {"open": 9}}"#).unwrap();
+        assert!(cluster_table(&row).contains("open connections: eu 9, us 2\n"));
+        let warnings: Vec<_> = connections_left_behind(&row).collect();
+        assert!(matches!(&warnings[..], [only] if only.contains("eu gets no new connections, but has 9 open")));
     }
 
     #[test]

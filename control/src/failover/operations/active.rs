@@ -96,6 +96,12 @@ impl Operations {
         drained
     }
 
+    /// Returns the operations that close the open connections to a service.
+    pub fn closing_connections(&self, now: Duration, service: &ServiceName) -> impl Iterator<Item = &Operation> {
+        let operations = self.effective(now).map(|active| active.operation);
+        operations.filter(move |operation| operation.close_connections && operation.action.affects(service))
+    }
+
     /// Returns the clusters to which each service is pinned.
     #[must_use]
     pub fn pins(&self, now: Duration) -> BTreeMap<ServiceName, Vec<ClusterName>> {

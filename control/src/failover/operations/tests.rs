@@ -29,6 +29,7 @@ fn drain(over_seconds: u64, duration_seconds: u64) -> Operation {
         created_ms: 1,
         elapsed,
         ended,
+        close_connections: false,
     }
 }
 

@@ -110,6 +110,7 @@ impl VirtualControl {
             created_ms: 0,
             elapsed,
             ended,
+            close_connections: false,
         };
         self.failover.operations.add(operation);
     }

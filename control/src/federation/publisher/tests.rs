@@ -45,8 +45,17 @@ fn an_operation_is_listed_with_its_version_once_the_member_accepted_it() {
     let action = Action::Drain { cluster: "east".parse().unwrap(), over: Duration::ZERO };
     let (author, reason, elapsed, ended) = Default::default();
     let duration = Duration::from_secs(60);
-    let mut operation =
-        Operation { name: action.operation_name(), action, duration, author, reason, created_ms: 1, elapsed, ended };
+    let mut operation = Operation {
+        name: action.operation_name(),
+        action,
+        duration,
+        author,
+        reason,
+        created_ms: 1,
+        elapsed,
+        ended,
+        close_connections: false,
+    };
     let mut publisher = publisher(6);
     publisher.publish(contents([cluster_info("r"), Content::Operation(operation.clone())]));
     assert_eq!(publisher.published_operations(), []);

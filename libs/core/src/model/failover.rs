@@ -1,10 +1,14 @@
 //! The failover decision for a service, as control sends it to proxies.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    duration,
     failover_policy::{Spill, WhenFull, WhenNothingHealthy},
     name::{ClusterName, ServiceName},
 };
@@ -44,6 +48,31 @@ impl SpillRules {
     #[must_use]
     pub fn key(service: &ServiceName) -> String {
         format!("spill/{service}")
+    }
+}
+
+/// Which open connections to a service proxies close. Most services have no such rules.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ConnectionRules {
+    /// The service.
+    pub service: ServiceName,
+    /// The clusters that the policy rules out. Their connections are closed at once.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub forbidden: BTreeSet<ClusterName>,
+    /// The clusters whose connections a proxy closes gradually, if it would open all new ones in other clusters.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub movable: BTreeSet<ClusterName>,
+    /// The time within which it does that.
+    #[serde(with = "duration::text")]
+    pub close_over: Duration,
+}
+
+impl ConnectionRules {
+    /// Returns the key in the feed.
+    #[must_use]
+    pub fn key(service: &ServiceName) -> String {
+        format!("connections/{service}")
     }
 }
 

@@ -46,6 +46,7 @@ fn remainder<'a>(old: &Resource, endpoints_of: impl Fn(&ServiceName) -> Option<&
         Resource::TrustBundles(_) | Resource::Cluster(_) => Remainder::All,
         // The policy or operation may be that of an operator, which this control plane does not know yet.
         Resource::TransitExclusion(_) | Resource::SpillRules(_) | Resource::Drained(_) => Remainder::All,
+        Resource::ConnectionRules(_) => Remainder::All,
         // These follow from the exports of all clusters.
         Resource::Import(_) | Resource::Pods(_) | Resource::ClusterProxyListeners(_) => Remainder::All,
         Resource::Service(Service { name: service, .. }) | Resource::Failover(Failover { service, .. }) => {
@@ -142,6 +143,7 @@ fn merge(new: Resource, old: &Resource) -> Resource {
             new,
             Resource::Cluster(_)
             | Resource::Drained(_)
+            | Resource::ConnectionRules(_)
             | Resource::CallerRouting(_)
             | Resource::ClusterProxyListeners(_)
             | Resource::Mesh(_)

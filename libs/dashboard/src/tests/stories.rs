@@ -158,6 +158,7 @@ fn a_drain_a_deployment_and_an_edit_are_one_event_each() {
         created_ms: sample.now_ms,
         elapsed,
         ended: None,
+        close_connections: false,
     };
     sample.membership.operations.push(RunningOperation {
         origin,

@@ -15,7 +15,7 @@ use super::{
     operation_ends::{Cancellation, MAX_CANCELLATIONS, OperationEnds},
 };
 use crate::{
-    failover_policy::{Spill, WhenFull},
+    failover_policy::{Connections, Spill, WhenFull},
     mcs::{ExportDetails, ExportedPod},
 };
 
@@ -56,6 +56,12 @@ struct Extension {
     /// [`super::ClusterInfo::operation_ends`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     operation_ends: Option<Box<OperationEnds>>,
+    /// [`crate::failover_policy::FailoverPolicy::connections`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    connections: Option<Connections>,
+    /// [`Operation::close_connections`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    close_connections: bool,
 }
 
 #[derive(Deserialize)]
@@ -81,10 +87,18 @@ impl Content {
                 let extension = Extension { pods: std::mem::take(&mut base.pods), ..empty };
                 (Self::Summary(base), extension)
             }
-            Self::FailoverPolicy(policy) if policy.spec.spill.is_some() || policy.spec.when_full.is_some() => {
+            Self::FailoverPolicy(policy)
+                if policy.spec.spill.is_some()
+                    || policy.spec.when_full.is_some()
+                    || policy.spec.connections.is_some() =>
+            {
                 let mut base = policy.clone();
-                let extension =
-                    Extension { spill: base.spec.spill.take(), when_full: base.spec.when_full.take(), ..empty };
+                let extension = Extension {
+                    spill: base.spec.spill.take(),
+                    when_full: base.spec.when_full.take(),
+                    connections: base.spec.connections.take(),
+                    ..empty
+                };
                 (Self::FailoverPolicy(base), extension)
             }
             Self::ClusterInfo(info) if info.zone_drains.is_some() || info.operation_ends.is_some() => {
@@ -95,6 +109,10 @@ impl Content {
                     ..empty
                 };
                 (Self::ClusterInfo(base), extension)
+            }
+            Self::Operation(operation) if operation.close_connections => {
+                let base = Operation { close_connections: false, ..operation.clone() };
+                (Self::Operation(base), Extension { close_connections: true, ..empty })
             }
             _ => return Ok(Encoded { content: serde_json::to_vec(self)?, extension: vec![] }),
         };
@@ -129,7 +147,9 @@ impl Content {
             Self::FailoverPolicy(policy) => {
                 policy.spec.spill = extension.spill;
                 policy.spec.when_full = extension.when_full;
+                policy.spec.connections = extension.connections;
             }
+            Self::Operation(operation) => operation.close_connections = extension.close_connections,
             Self::ClusterInfo(info) => {
                 info.zone_drains = extension.zone_drains;
                 // Other operations are statements of their own, which earlier releases follow too.
@@ -155,7 +175,8 @@ fn names_extension_field(content: &Content, json: &[u8]) -> serde_json::Result<b
         Content::Summary(_) => (&["pods"], 8),
         Content::ClusterInfo(_) => (&["zoneDrains", "operationEnds"], 5),
         Content::FailoverPolicy(_) => return Ok(policy_names_extension_field(&serde_json::from_slice(json)?)),
-        Content::Operation(operation) => return Ok(operation.action.zone().is_some()),
+        Content::Operation(operation) if operation.action.zone().is_some() => return Ok(true),
+        Content::Operation(_) => (&["closeConnections"], 9),
         _ => return Ok(false),
     };
     // Serde also reads a struct from the array of its fields.
@@ -170,7 +191,7 @@ fn names_extension_field(content: &Content, json: &[u8]) -> serde_json::Result<b
 fn policy_names_extension_field(policy: &Value) -> bool {
     // The positions are those of `spec` in the statement, and of `spill` in the `spec`.
     match policy.get("spec").or_else(|| policy.get(4)) {
-        Some(Value::Object(spec)) => spec.contains_key("spill") || spec.contains_key("whenFull"),
+        Some(Value::Object(spec)) => ["spill", "whenFull", "connections"].iter().any(|name| spec.contains_key(*name)),
         Some(Value::Array(spec)) => spec.len() > 7,
         _ => false,
     }
@@ -214,6 +235,7 @@ mod tests {
     fn earlier_releases_read_a_policy_without_spill_and_when_full() {
         let base = r#"{"kind":"failoverPolicy","namespace":"shop","name":"p","createdMs":7,"spec":{}}"#;
         assert_travels_beside(base, r#"{"version":1,"spill":"Tier"}"#);
+        assert_travels_beside(base, r#"{"version":1,"connections":{"closeOver":"5s"}}"#);
         assert_travels_beside(base, r#"{"version":1,"whenFull":"Fail"}"#);
         assert!(Content::decode(base.replace("{}", r#"{"spill":null}"#).as_bytes()).is_err());
     }

@@ -93,6 +93,9 @@ pub struct Operation {
     /// Set when it has ended. That is published for a while, so that all clusters receive it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended: Option<Ended>,
+    /// True if open connections are closed once the traffic has moved. It travels in the extension of a statement.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub close_connections: bool,
 }
 
 /// How an operation ended.
@@ -216,6 +219,16 @@ impl Action {
         }
     }
 
+    /// Returns true if it moves traffic out of this cluster as a whole.
+    #[must_use]
+    pub fn leaves(&self, cluster: &ClusterName) -> bool {
+        match self {
+            Self::Pin { cluster: pinned, .. } => pinned != cluster,
+            Self::DrainZone { .. } => false,
+            _ => self.cluster() == cluster,
+        }
+    }
+
     /// Returns true if it applies to this service.
     #[must_use]
     pub fn affects(&self, name: &ServiceName) -> bool {
@@ -276,6 +289,7 @@ mod tests {
             created_ms: 7,
             elapsed: Duration::ZERO,
             ended: None,
+            close_connections: false,
         }
     }
 

@@ -3,7 +3,10 @@
 
 use std::{
     cell::{Cell, RefCell},
+    future::poll_fn,
+    pin::Pin,
     sync::Arc,
+    task::Poll,
     time::Duration,
 };
 
@@ -16,7 +19,7 @@ use isthmus_core::{
         route_latency::{RouteClass, Wait},
     },
 };
-use isthmus_http::Method;
+use isthmus_http::{Body, Method, body::Length};
 
 use super::{HopRecorder, Outcome, OutgoingRequest, Target, attempt_error::AttemptError};
 use crate::{
@@ -26,8 +29,11 @@ use crate::{
         response::{OnEnd, ending_of, grpc_status_of, may_fail_later},
     },
     upstream::{cluster::UpstreamCluster, endpoint_stats::EndpointStats, path::PathState},
-    worker::Worker,
+    worker::{Worker, open_connections::OpenConnection},
 };
+
+/// A response of a known length up to this many bytes ends by itself, and is no open connection.
+const MAX_SHORT_BODY: u64 = 1 << 20;
 
 /// The counts of one request. If it is dropped before [`Tally::finish`], the request was cancelled or has timed out.
 pub(super) struct Tally<'a> {
@@ -186,6 +192,33 @@ impl<'a> Tally<'a> {
         }
     }
 
+    /// Waits for the attempts. An upload is an open connection meanwhile, because a gRPC client may stream for hours before
+    /// it gets the head of a response.
+    pub(super) fn unless_closed(
+        &self,
+        mut attempts: Pin<&mut impl Future<Output = Outcome>>,
+    ) -> impl Future<Output = Outcome> {
+        let mut registered: Option<OpenConnection> = None;
+        poll_fn(move |context| {
+            let polled = attempts.as_mut().poll(context);
+            if polled.is_ready() || self.target.upload.is_none_or(|upload| upload.is_complete()) {
+                registered = None;
+                return polled;
+            }
+            let last = self.last.borrow();
+            let Some(cluster) = last.as_ref().map(|last| &last.cluster.cluster) else { return Poll::Pending };
+            registered.take_if(|open| open.cluster() != cluster);
+            let open =
+                registered.get_or_insert_with(|| self.worker.open_connections.register(self.target.placement(cluster)));
+            open.touch(true);
+            open.poll_closed(context).map(|reason| {
+                // The cluster has not failed.
+                self.is_counted.set(true);
+                Outcome::failed(ResponseFlag::UpstreamConnectionTermination, reason.into())
+            })
+        })
+    }
+
     /// Counts the outcome that the client gets.
     pub(super) fn finish(&self, outcome: &mut Outcome) {
         let ending = match &outcome.response {
@@ -210,6 +243,14 @@ impl<'a> Tally<'a> {
             if let Some(spill) = &*self.spill.borrow() {
                 experience.spilled(!spill.has_returned && ending == Ending::Success, now);
             }
+        }
+        if let Ok(response) = &mut outcome.response
+            && response.body.is_stream()
+            && !matches!(response.body.length(), Length::Exact(..=MAX_SHORT_BODY))
+            && let Some(last) = &last
+        {
+            let body = std::mem::replace(&mut response.body, Body::empty());
+            response.body = self.worker.open_connections.track(body, self.target.placement(&last.cluster.cluster));
         }
         if let Some(last) = last.filter(|last| last.is_undecided) {
             outcome.on_end = self.count_at_end(last);

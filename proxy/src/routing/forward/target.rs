@@ -25,6 +25,7 @@ use crate::{
             remote::{Protocol, RemotePoolKey},
         },
     },
+    worker::open_connections::Placement,
 };
 
 static NO_RETRIES: Retries = {
@@ -168,6 +169,18 @@ impl<'a> Target<'a> {
     /// Returns the port that other clusters are asked for.
     pub(super) fn remote_port(&self) -> u16 {
         self.state.whole.as_ref().map_or(self.port, |whole| whole.port)
+    }
+
+    /// Describes an open connection that this cluster serves. A part of a rollout fails over with its whole service.
+    pub(crate) fn placement(&self, cluster: &ClusterName) -> Placement {
+        Placement {
+            service: self.remote_service().clone(),
+            cluster: cluster.clone(),
+            scope: self.scope,
+            subset: self.subset.map(Box::from),
+            port: self.remote_port(),
+            is_to_pod: self.state.pinned.is_some(),
+        }
     }
 
     /// Returns the key under which its connections to a cluster are pooled.

@@ -33,7 +33,7 @@ use crate::{
         path::PathState,
         pool::{Peer, remote::Protocol},
     },
-    worker::Worker,
+    worker::{Worker, open_connections::OpenConnection},
 };
 
 /// Endpoints of one remote cluster that may refuse a stream before the next priority gets it.
@@ -63,6 +63,8 @@ pub(crate) struct OpenedStream {
     pub(crate) upstream: Arc<str>,
     /// Counts as an open request of the endpoint.
     pub(crate) guard: Guard,
+    /// Counts as an open connection of its cluster. It is set once the attempts are over.
+    pub(crate) open: Option<OpenConnection>,
 }
 
 impl OpenedStream {
@@ -113,7 +115,8 @@ pub(crate) async fn open(
         }
     }
     let opened = opened?.unless_denied().map_err(|detail| (ResponseFlag::UpstreamConnectionFailure, detail))?;
-    Ok(OpenedStream { guard: Some(Box::new((opened.guard, permit))), ..opened })
+    let open = call.cluster.map(|upstream| worker.open_connections.register(target.placement(&upstream.cluster)));
+    Ok(OpenedStream { guard: Some(Box::new((opened.guard, permit))), open, ..opened })
 }
 
 async fn try_priorities<'a>(
@@ -247,7 +250,7 @@ pub(crate) async fn open_direct(
         Ok((stream, peer)) => {
             let stream = Rewind::new(expiring(stream, target.policy.connection_pool.as_deref()));
             let upstream = Arc::clone(&upstream);
-            let opened = OpenedStream { stream, peer, upstream, guard: Some(Box::new(guard)) };
+            let opened = OpenedStream { stream, peer, upstream, guard: Some(Box::new(guard)), open: None };
             opened.confirmed(opening.when).await
         }
         Err(detail) => Err(detail),
@@ -345,5 +348,5 @@ async fn open_through_gateway(
     let (stream, peer, accept, _) = opened?;
     debug_log::attempt_with_result(target, cluster, &accept.endpoint_id, "connected");
     let stream = expiring(Box::new(worker.shared.connector.name_host(stream, host)), key.settings.as_deref());
-    Ok(OpenedStream { stream: Rewind::new(stream), peer, upstream: accept.endpoint_id.into(), guard: None })
+    Ok(OpenedStream { stream: Rewind::new(stream), peer, upstream: accept.endpoint_id.into(), guard: None, open: None })
 }

@@ -145,7 +145,8 @@ impl Mesh {
         let duration = (self.random.u8(..6) == 0).then_some(Duration::from_secs(3));
         let in_force = Promise::InForce { origin: at, name: action.operation_name() };
         let reason = format!("{} at {:?}", action.operation_name(), self.now);
-        let request = StartRequest { action, duration, author: "ann".into(), reason: reason.clone() };
+        let request =
+            StartRequest { action, duration, author: "ann".into(), reason: reason.clone(), close_connections: false };
         let replicated = self.ask(at, |control| async move {
             let started = control.start_operation(request).await?;
             Ok::<_, String>(control.wait_committed(started.name, COMMIT_TIMEOUT).await)

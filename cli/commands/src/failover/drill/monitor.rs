@@ -6,11 +6,14 @@ use std::{
 };
 
 use isthmus_api::{FailoverRow, RATE_WINDOW, TierClusterRow};
-use isthmus_core::{failover::drill, name::ClusterName};
+use isthmus_core::{
+    failover::{connections::OpenCount, drill},
+    name::ClusterName,
+};
 
 use super::{
     rates::{RequestRate, importer_rate, rate_limited, service_rate},
-    report::{DrillEnd, ErrorIncrease, ImporterReport, Report, ServiceMove},
+    report::{DrillEnd, ErrorIncrease, ImporterReport, OpenConnections, Report, ServiceMove},
 };
 use crate::failover::control_planes::UnreachableControl;
 
@@ -26,6 +29,8 @@ struct ServiceTraffic {
     /// The time after which it no longer did.
     moved_after: Option<Duration>,
     current: BTreeMap<String, f64>,
+    /// The connections to the drilled cluster at the last query.
+    open: Option<OpenCount>,
     rate_before: RequestRate,
     /// The number of requests since the start: the sum of each rate times the time since the previous query.
     requests: f64,
@@ -139,6 +144,8 @@ impl DrillMonitor {
             service.requests += rate.requests * seconds;
             service.failed += rate.failed * seconds;
             service.current = traffic_split(row);
+            let open = row.open_connections.iter().find(|(cluster, _)| cluster.as_str() == self.cluster);
+            service.open = open.map(|(_, count)| *count);
             match (service.used_drilled_cluster, service.current.contains_key(&self.cluster)) {
                 (true, false) => drop(service.moved_after.get_or_insert(elapsed)),
                 // It returned, because no other cluster could serve it.
@@ -180,6 +187,7 @@ impl DrillMonitor {
     /// Returns the report at the end of the drill.
     pub fn into_report(self, origin_cluster: &str, elapsed: Duration, end: DrillEnd) -> Report {
         let error_increases = self.error_increases();
+        let open_connections = self.open_connections();
         let importers = self.importers.into_iter().map(|(importer, traffic)| traffic.into_report(importer)).collect();
         Report {
             cluster: self.cluster,
@@ -189,7 +197,21 @@ impl DrillMonitor {
             importers,
             error_increases,
             unreachable: self.unreachable,
+            open_connections,
         }
+    }
+
+    /// Returns the connections to the drilled cluster that were open at the last query.
+    pub fn open_connections(&self) -> Vec<OpenConnections> {
+        let mut all = vec![];
+        for (importer, traffic) in &self.importers {
+            for (name, service) in &traffic.services {
+                let Some(count) = service.open else { continue };
+                let service_moved = !service.current.contains_key(&self.cluster);
+                all.push(OpenConnections { importer: importer.clone(), service: name.clone(), count, service_moved });
+            }
+        }
+        all
     }
 
     fn error_increases(&self) -> Vec<ErrorIncrease> {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use isthmus_core::failover::connections::OpenCount;
 use serde::Serialize;
 
 /// How a drill ended.
@@ -60,6 +61,21 @@ pub struct Report {
     /// Control planes that did not answer at least one query, with the last error.
     #[serde(rename = "silent")]
     pub unreachable: BTreeMap<String, String>,
+    /// The connections to the drilled cluster that were open at the end.
+    pub open_connections: Vec<OpenConnections>,
+}
+
+/// The open connections from one cluster to a service in the drilled cluster.
+#[derive(Clone, Debug, Serialize)]
+pub struct OpenConnections {
+    /// The importing cluster.
+    pub importer: String,
+    /// The service, as `namespace/name`.
+    pub service: String,
+    /// Their number.
+    pub count: OpenCount,
+    /// True if new connections go to other clusters.
+    pub service_moved: bool,
 }
 
 /// A service whose error rate rose.
@@ -130,6 +146,12 @@ impl ErrorIncrease {
 }
 
 impl Report {
+    /// Returns true if the drill has run to its end, and connections have stayed that could have moved.
+    pub fn has_left_connections(&self) -> bool {
+        self.end == DrillEnd::Completed
+            && self.open_connections.iter().any(|left| left.service_moved && left.count.open > left.count.to_pods)
+    }
+
     /// Describes all services whose error rate rose. `None` if there are none.
     pub fn describe_error_increases(&self) -> Option<String> {
         let increases: Vec<_> = self.error_increases.iter().map(ErrorIncrease::describe).collect();

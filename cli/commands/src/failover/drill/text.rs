@@ -46,7 +46,9 @@ pub fn progress(elapsed: Duration, monitor: &DrillMonitor) -> String {
         let moved = if total == 0 { String::new() } else { format!("{moved}/{total} services moved, ") };
         format!("{importer} {moved}{rate:.1} req/s, {:.1} % fail", error_ratio * 100.0)
     };
-    format!("{:>4} s  {}\n", elapsed.as_secs(), monitor.progress().map(describe).collect::<Vec<_>>().join("   "))
+    let open: u64 = monitor.open_connections().iter().map(|left| u64::from(left.count.open)).sum();
+    let open = if open == 0 { String::new() } else { format!("   open connections: {open}") };
+    format!("{:>4} s  {}{open}\n", elapsed.as_secs(), monitor.progress().map(describe).collect::<Vec<_>>().join("   "))
 }
 
 /// Renders the report: tables of importing clusters and services, and warnings.
@@ -64,6 +66,12 @@ pub fn report(report: &Report) -> String {
     text.push_str(&table::render_rows(&headings, rows));
     text.push('\n');
     text.push_str(&service_table(report));
+    for left in &report.open_connections {
+        text.push_str(&format!(
+            "! open connections from {} to {} in {}: {}\n",
+            left.importer, left.service, report.cluster, left.count.open
+        ));
+    }
     for increase in &report.error_increases {
         text.push_str(&format!("! more requests failed than before: {}\n", increase.describe()));
     }

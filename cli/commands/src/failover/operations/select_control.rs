@@ -139,7 +139,13 @@ mod tests {
 
     fn drain_request() -> StartRequest {
         let action = Action::Drain { cluster: name("us"), over: Duration::ZERO };
-        StartRequest { action, duration: None, author: "ann@laptop".into(), reason: String::new() }
+        StartRequest {
+            action,
+            duration: None,
+            author: "ann@laptop".into(),
+            reason: String::new(),
+            close_connections: false,
+        }
     }
 
     async fn listen() -> (TcpListener, std::net::SocketAddr) {

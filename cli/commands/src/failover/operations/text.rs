@@ -142,6 +142,7 @@ mod tests {
             duration: Some(Duration::from_secs(7200)),
             author: "ann@laptop".into(),
             reason: "kernel".into(),
+            close_connections: false,
         }
     }
 

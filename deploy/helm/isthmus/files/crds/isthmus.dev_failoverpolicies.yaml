@@ -417,6 +417,19 @@ spec:
                       maxLength: 32
                       example: 1m
                       x-kubernetes-validations: *duration
+                connections:
+                  type: object
+                  description: >-
+                    Makes open connections and streams follow a drain, a pin or a failback.
+                    Without it they stay where they are.
+                  required: [closeOver]
+                  properties:
+                    closeOver:
+                      type: string
+                      description: The time within which they are closed, at most 24h.
+                      maxLength: 32
+                      example: 30s
+                      x-kubernetes-validations: *duration
                 constraints:
                   type: object
                   description: >-

@@ -1,0 +1,54 @@
+//! Makes a streamed response an open connection. The bytes of a WebSocket are such a response too.
+
+use std::{
+    rc::Rc,
+    task::{Context, Poll},
+};
+
+use isthmus_http::{
+    Body, BodyError,
+    body::{Polled, Stream},
+};
+
+use super::{OpenConnection, OpenConnections, Placement};
+
+/// A body that ends within this many frames and never waits is not registered, as most unary gRPC responses.
+const FREE_FRAMES: u8 = 4;
+
+impl OpenConnections {
+    /// Returns a body that counts as an open connection, and breaks when that is closed.
+    pub(crate) fn track(self: &Rc<Self>, body: Body, placement: Placement) -> Body {
+        let unregistered = Some((Rc::clone(self), placement));
+        body.map_stream(|stream| Box::new(Tracked { stream, unregistered, frames: 0, open: None }))
+    }
+}
+
+struct Tracked {
+    stream: Box<dyn Stream>,
+    unregistered: Option<(Rc<OpenConnections>, Placement)>,
+    frames: u8,
+    open: Option<OpenConnection>,
+}
+
+impl Stream for Tracked {
+    fn poll_frame(&mut self, context: &mut Context<'_>) -> Polled {
+        let polled = self.stream.poll_frame(context);
+        self.frames = self.frames.saturating_add(1);
+        let may_be_long = polled.is_pending() || self.frames > FREE_FRAMES;
+        if let Some((all, placement)) = self.unregistered.take_if(|_| may_be_long) {
+            self.open = Some(all.register(placement));
+        }
+        let Some(open) = &self.open else { return polled };
+        if let Poll::Ready(reason) = open.poll_closed(context) {
+            return Poll::Ready(Some(Err(BodyError::abandoned(reason))));
+        }
+        if polled.is_ready() {
+            open.touch(false);
+        }
+        polled
+    }
+
+    fn is_ended(&self) -> bool {
+        self.stream.is_ended()
+    }
+}

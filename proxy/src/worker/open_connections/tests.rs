@@ -1,0 +1,62 @@
+//! Reviews of open connections, in virtual time.
+
+use isthmus_http::{
+    Body,
+    body::{Length, Polled, Stream},
+};
+
+use super::*;
+
+const MOVE: Verdict = Verdict::Move(Duration::from_secs(20));
+
+fn placement() -> Placement {
+    let service = "shop/db".parse().unwrap();
+    let cluster = "east".parse().unwrap();
+    Placement { service, cluster, scope: HostScope::ClusterSet, subset: None, port: 5432, is_to_pod: false }
+}
+
+fn review(all: &OpenConnections, second: u64, verdict: Verdict) -> u32 {
+    all.review(Duration::from_secs(second), |_| verdict).counts.values().map(|count| count.open).sum()
+}
+
+fn is_closed(open: &OpenConnection) -> bool {
+    open.poll_closed(&Context::from_waker(Waker::noop())).is_ready()
+}
+
+#[test]
+fn a_connection_counts_after_a_second_and_until_it_ends() {
+    let all = Rc::<OpenConnections>::default();
+    let open = all.register(placement());
+    assert_eq!([0, 1].map(|second| review(&all, second, Verdict::Stay)), [0, 1]);
+    drop(open);
+    assert_eq!(review(&all, 2, Verdict::Stay), 0);
+}
+
+#[test]
+fn a_running_query_is_awaited_and_a_cancelled_drain_closes_nothing() {
+    let all = Rc::<OpenConnections>::default();
+    let open = all.register(placement());
+    open.touch(true);
+    for (second, verdict) in [(0, MOVE), (1, MOVE), (10, MOVE), (30, Verdict::Stay), (40, MOVE), (49, MOVE)] {
+        review(&all, second, verdict);
+        assert!(!is_closed(&open), "{second}");
+    }
+    review(&all, 60, MOVE);
+    assert!(is_closed(&open));
+}
+
+#[test]
+fn a_silent_stream_to_a_forbidden_cluster_breaks_without_blame_for_its_server() {
+    struct Silent;
+    impl Stream for Silent {
+        fn poll_frame(&mut self, _: &mut Context<'_>) -> Polled {
+            Poll::Pending
+        }
+    }
+    let all = Rc::<OpenConnections>::default();
+    let mut body = all.track(Body::from_stream(Length::Unknown, Box::new(Silent)), placement());
+    let mut context = Context::from_waker(Waker::noop());
+    assert!(body.poll_frame(&mut context).is_pending());
+    review(&all, 0, Verdict::Forbidden);
+    assert!(matches!(body.poll_frame(&mut context), Poll::Ready(Some(Err(error))) if error.is_caused_by_client()));
+}
