@@ -18,7 +18,7 @@ use isthmus_core::{
 use isthmus_dashboard::{
     Member, Membership, RunningOperation,
     api::{Health, Link, LinkState, ProxyCount, RefusedConnection},
-    summary::{Catalog, Peer, Status, Traffic},
+    summary::{Catalog, OpenConnections, Peer, Status, Traffic},
 };
 
 use self::{calls::Calls, catalog::LastCatalog, measurements::Measurements};
@@ -66,6 +66,8 @@ pub(super) struct Observed {
     measurements: Measurements,
     catalog: LastCatalog,
     calls: Calls,
+    /// Those at the end of the last window, so that changing counts cause no further summaries.
+    open_connections: OpenConnections,
     peers: BTreeMap<ClusterName, Peer>,
     /// The number of the next event of the history.
     next_event: u64,
@@ -79,6 +81,7 @@ impl Reconciler {
         let window = self.end_window(at.unix_ms);
         if let Some(window) = &window {
             self.observed.calls = Calls::new(&window.traffic);
+            self.observed.open_connections = self.open_connections(at.now);
         }
         let peers = rows.iter().filter(|(_, row)| !row.is_local);
         self.observed.peers = peers.map(|(name, row)| (name.clone(), self.peer(name, row, at.unix_ms))).collect();
@@ -158,9 +161,18 @@ impl Reconciler {
             gateways: connected(Role::Gateway).map(|gateway| gateway.name.clone()).collect(),
             peers: self.observed.peers.clone(),
             former_addresses: self.known_addresses.former(&self.settings.advertised_gateways),
+            open_connections: self.observed.open_connections.clone(),
             // The collector knows the state of the disk and of the member.
             ..Status::default()
         }
+    }
+
+    fn open_connections(&self, now: Duration) -> OpenConnections {
+        let counts = self.failover.connections.totals().into_iter().flat_map(|(service, clusters)| {
+            clusters.into_iter().map(move |(cluster, count)| (cluster, service.to_string(), count.open))
+        });
+        let actions: Vec<_> = self.failover.operations.list(now).map(|active| &active.operation.action).collect();
+        OpenConnections::new(counts.collect(), &actions)
     }
 
     fn running_operations(&self, now: Duration) -> Vec<RunningOperation> {

@@ -5,6 +5,7 @@
 
 mod catalog;
 mod catalog_reader;
+mod connections;
 mod declines;
 mod encoded_catalog;
 mod part;
@@ -18,6 +19,7 @@ use prost::Message;
 pub(crate) use self::catalog_reader::CatalogReader;
 pub use self::{
     catalog::{Catalog, Cause, Entry, MAX_SERVICES, Place, RouteState, Target},
+    connections::OpenConnections,
     declines::Declines,
     part::{Content, InvalidSummary, Part},
     reported::ReportedProblem,

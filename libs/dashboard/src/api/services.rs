@@ -182,6 +182,9 @@ pub struct Place {
     /// Those of them that another cluster had declined. `share` is before declines.
     #[serde(default)]
     pub spilled_rps: f64,
+    /// The connections and long streams that are open there.
+    #[serde(default)]
+    pub open_connections: u32,
     /// The policy's limit on requests from all other clusters.
     pub limit_rps: Option<f64>,
     /// The 99th percentile of their latency.

@@ -6,6 +6,7 @@ use isthmus_core::{failover_policy::FailoverPolicy, hash::fnv1a, name::ClusterNa
 use serde::{Deserialize, Serialize};
 
 use super::{
+    connections::OpenConnections,
     part::{Content, InvalidSummary, require},
     reported::ReportedProblem,
 };
@@ -47,6 +48,9 @@ pub struct Status {
     /// What its federation member reports, and the wrong clocks that it sees. Releases before 0.4.0 skip it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<ReportedProblem>,
+    /// The open connections of its clients. Releases before 0.4.0 skip them.
+    #[serde(skip_serializing_if = "OpenConnections::is_empty")]
+    pub open_connections: OpenConnections,
 }
 
 /// A cluster as another one sees it.
@@ -109,6 +113,7 @@ impl Content for Status {
         if self.peers.values().all(|peer| peer.why.is_empty() && peer.link.findings.is_empty()) {
             self.peers.values_mut().for_each(Peer::clear_figures);
         }
+        self.open_connections.shrink();
         self.gateways.truncate(self.gateways.len() / 2);
         for peer in self.peers.values_mut() {
             peer.why.clear();

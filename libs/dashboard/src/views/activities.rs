@@ -17,6 +17,9 @@ use crate::{
     words::list,
 };
 
+/// The progress of an operation that has moved all traffic except open connections.
+const ALMOST_COMPLETE: f64 = 0.99;
+
 pub(crate) fn activities(state: &State, assessment: &Assessment, journal: &Journal) -> Vec<Activity> {
     let mut by_cluster = BTreeMap::<(&str, bool), Vec<Route<'_>>>::new();
     for route in state.disturbed_routes() {
@@ -128,7 +131,7 @@ fn operation(state: &State, running: &RunningOperation, routes: &[Route<'_>]) ->
         }
         _ => effect(routes.iter().filter(|route| service.as_ref().is_none_or(|name| *name == route.entry.service))),
     };
-    Activity {
+    let activity = Activity {
         id: operation.name.clone(),
         kind,
         title: title(action),
@@ -146,7 +149,27 @@ fn operation(state: &State, running: &RunningOperation, routes: &[Route<'_>]) ->
         detail: exceptions(state, running),
         next: "When it expires or is cancelled, traffic goes where the policies prefer.".into(),
         ..effect
+    };
+    with_open_connections(activity, state, action)
+}
+
+/// An operation is not complete while connections remain, and nobody knows when they end.
+fn with_open_connections(mut activity: Activity, state: &State, action: &Action) -> Activity {
+    let left: Vec<_> =
+        state.reporting().flat_map(|(_, summary)| summary.status.open_connections.left_by(action)).collect();
+    let open: u64 = left.iter().map(|(_, open)| u64::from(*open)).sum();
+    if open == 0 {
+        return activity;
     }
+    let services = list(left.iter().map(|(service, _)| *service));
+    let subject = if open == 1 { "1 connection is".to_owned() } else { format!("{open} connections are") };
+    activity.detail =
+        format!("It is not complete: {subject} still open, to {services}. {}", activity.detail).trim_end().to_owned();
+    if activity.progress >= 1.0 {
+        activity.progress = ALMOST_COMPLETE;
+        activity.done_ms = None;
+    }
+    activity
 }
 
 /// Says which clients do not follow an operation.

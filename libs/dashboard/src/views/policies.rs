@@ -31,6 +31,8 @@ pub(crate) fn describe(
     PublishedPolicy { namespace, name, spec, .. }: &PublishedPolicy,
 ) -> Policy {
     let limits: Vec<_> = spec.caps.iter().map(limit).collect();
+    let close_over = spec.connections.map(|connections| format_duration(connections.close_over));
+    let closing = close_over.map(|over| format!("; connections follow within {over}")).unwrap_or_default();
     let when_nothing = match spec.when_nothing_healthy {
         Some(WhenNothingHealthy::Fail) => "refuse at once",
         Some(WhenNothingHealthy::TryAll) => "try any endpoint",
@@ -43,7 +45,7 @@ pub(crate) fn describe(
         leaves_when: triggers(&spec.leave),
         limits: if limits.is_empty() { "none".into() } else { limits.join("; ") },
         failback: format!(
-            "after {}, over {}",
+            "after {}, over {}{closing}",
             format_duration(spec.failback.after),
             format_duration(spec.failback.ramp)
         ),

@@ -93,14 +93,16 @@ pub(crate) fn routes(state: &State, service: &str) -> Vec<Route> {
     routes.collect()
 }
 
-fn route(from: &ClusterName, Summary { catalog, traffic, .. }: &Summary, service: &str) -> Option<Route> {
+fn route(from: &ClusterName, Summary { catalog, traffic, status, .. }: &Summary, service: &str) -> Option<Route> {
     let entry = catalog.entries.iter().find(|entry| entry.service == service)?;
     let mut rates = BTreeMap::<&str, Rate>::new();
     for (key, counts) in traffic.flows().filter(|(key, _)| key.service == service) {
         rates.entry(key.cluster).or_default().add(&Rate::new(counts, traffic.per_second()));
     }
     let route = state::Route { from, catalog, entry };
-    let used = route.reserves().filter(|(cluster, _)| rates.contains_key(cluster));
+    let used = route
+        .reserves()
+        .filter(|(cluster, _)| rates.contains_key(cluster) || status.open_connections.count(cluster, service) > 0);
     let used = used.map(|(cluster, tier)| (cluster, summary::Place { tier, ..summary::Place::default() }));
     let places = route.places().map(|(cluster, place)| (cluster, place.clone())).chain(used);
     let places = places.map(|(cluster, place)| Place {
@@ -109,6 +111,7 @@ fn route(from: &ClusterName, Summary { catalog, traffic, .. }: &Summary, service
         share: round(place.traffic.into()),
         rps: rates.get(cluster).map_or(0.0, |rate| round(rate.all)),
         spilled_rps: rates.get(cluster).map_or(0.0, |rate| round(rate.spilled)),
+        open_connections: status.open_connections.count(cluster, service),
         limit_rps: place.limit.map(|limit| round(limit.into())),
         p99_ms: rates.get(cluster).and_then(|rate| rate.quantile(0.99)),
         unreachable: place.cause() == Cause::Unreachable,

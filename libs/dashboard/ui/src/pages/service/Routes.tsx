@@ -9,7 +9,7 @@ import { millis, number, percent, plural, rate, sentence } from "../../model/for
 import { clusterColour } from "../../model/mesh";
 import { withMeasuredShares } from "../../model/routes";
 
-/** Clusters after these are listed only if they get requests. */
+/** Clusters after these are listed only if they get requests or have open connections. */
 const FIRST_PLACES = 4;
 
 interface Props {
@@ -36,6 +36,7 @@ function Destination({ place, mesh, service }: Props & { place: Place }) {
           `${number(here?.healthy)}/${number(here?.total)} healthy`
         )}
         {place.spilled_rps > 0 && `, takes ${rate(place.spilled_rps)} that others declined`}
+        {place.open_connections > 0 && `, ${plural(place.open_connections, "open connection")}`}
         {place.limit_rps !== null && `, at most ${rate(place.limit_rps)}`}
         {place.p99_ms !== null && `, p99 ${millis(place.p99_ms)}`}
       </small>
@@ -44,7 +45,9 @@ function Destination({ place, mesh, service }: Props & { place: Place }) {
 }
 
 function RouteCard({ route, ...props }: Props & { route: Route }) {
-  const places = withMeasuredShares(route).filter((place, index) => index < FIRST_PLACES || place.share > 0);
+  const places = withMeasuredShares(route).filter(
+    (place, index) => index < FIRST_PLACES || place.share > 0 || place.open_connections > 0,
+  );
   const others = route.places.length - places.length;
   return (
     <article class="route">
