@@ -2,9 +2,11 @@
 //!
 //! A policy that the last valid version of any file has stays as it is there. A new one takes effect if it is valid
 //! itself, and otherwise denies what it selects.
+//!
+//! The constraints of FailoverPolicies are kept too, and those of an edit are added to the last valid version.
 
 use std::{
-    collections::{BTreeMap, HashSet},
+    collections::{BTreeMap, HashMap, HashSet},
     sync::Arc,
 };
 
@@ -55,13 +57,14 @@ impl RejectedPolicies {
         let in_force: HashSet<_> = active.values().flat_map(|objects| policies(objects)).map(identity).collect();
         for (file, (_, current)) in self.with_policies() {
             let last_valid = active.get(file).cloned().unwrap_or_default();
-            let written: HashSet<_> = policies(current).map(identity).collect();
-            let vanished = policies(&last_valid).filter(|old| !written.contains(&identity(old)));
+            let written: HashMap<_, _> = policies(current).map(|policy| (identity(policy), policy)).collect();
+            let vanished = policies(&last_valid).filter(|old| !written.contains_key(&identity(old)));
             let damaged: HashSet<_> = vanished.flat_map(names_after_damage).collect();
             let is_new =
                 |policy: &&Arc<Object>| !in_force.contains(&identity(policy)) && !is_damaged_version(policy, &damaged);
             let new = current.iter().filter(is_new).cloned();
-            let mut objects: Vec<_> = last_valid.at_current_lines().chain(new).collect();
+            let kept = last_valid.at_current_lines().map(|object| with_edited_constraints(object, &written));
+            let mut objects: Vec<_> = kept.chain(new).collect();
             objects.sort_by_key(|object| object.line);
             active.insert(file.clone(), Arc::new(objects.into_iter().collect()));
         }
@@ -69,7 +72,20 @@ impl RejectedPolicies {
 }
 
 fn policies(objects: &Objects) -> impl Iterator<Item = &Object> {
-    objects.iter().map(AsRef::as_ref).filter(|object| matches!(object.body, Body::Security(_)))
+    objects
+        .iter()
+        .map(AsRef::as_ref)
+        .filter(|object| matches!(object.body, Body::Security(_) | Body::FailoverPolicy(_)))
+}
+
+/// Tightens the constraints of a FailoverPolicy by those of its rejected version. `written` is by identity.
+fn with_edited_constraints(mut object: Arc<Object>, written: &HashMap<String, &Object>) -> Arc<Object> {
+    if let Some(Body::FailoverPolicy(edit)) = written.get(&identity(&object)).map(|edit| &edit.body)
+        && let Body::FailoverPolicy(policy) = &mut Arc::make_mut(&mut object).body
+    {
+        policy.constraints.tighten(&edit.constraints);
+    }
+    object
 }
 
 /// Returns the kinds and names that a policy may have after a fault has taken its namespace or its name.
@@ -79,6 +95,10 @@ fn names_after_damage(policy: &Object) -> [(&str, &str); 2] {
 
 /// Returns true if a policy is invalid and has one of the [`names_after_damage`] of earlier policies.
 fn is_damaged_version(policy: &Object, names: &HashSet<(&str, &str)>) -> bool {
+    // What is read of an invalid FailoverPolicy looks valid.
+    if matches!(policy.body, Body::FailoverPolicy(_)) {
+        return names.contains(&(policy.body.kind(), policy.metadata.name.as_str()));
+    }
     matches!(policy.body, Body::Security(SecuritySpec::Invalid(kind, _)) if names.contains(&(kind, policy.metadata.name.as_str())))
 }
 
@@ -110,9 +130,31 @@ mod tests {
         }
         let describe = |object: &Arc<Object>| match &object.body {
             Body::Security(SecuritySpec::Authorization(spec)) => format!("{} {:?}", object.metadata.name, spec.action),
+            Body::FailoverPolicy(spec) => serde_json::to_string(&spec.constraints).unwrap(),
             _ => format!("{} invalid", object.metadata.name),
         };
         RejectedPolicies::default().active(&files, recover_policies)[FILE].iter().map(describe).collect()
+    }
+
+    #[test]
+    fn the_constraints_of_a_rejected_failover_policy_hold() {
+        let policy = |fields: &str| {
+            format!(
+                "apiVersion: isthmus.dev/v1alpha1\nkind: FailoverPolicy\nmetadata: {{name: db}}\nspec:\n  {fields}\n---\n"
+            )
+        };
+        let never_east = [r#"{"never":["east"]}"#];
+        let valid = policy("constraints: {never: [east]}");
+        assert_eq!(after(&[valid.clone() + BAD_SERVICE]), never_east);
+        for fields in
+            ["constraints: {never: east}", "constraint: {never: [east]}", "constraints: {never: [east]}\n  tiers: ["]
+        {
+            assert_eq!(after(&[policy(fields)]), never_east, "{fields}");
+            assert_eq!(after(&[policy("spill: Tier"), policy(fields)]), never_east, "{fields}");
+        }
+        let unreadable = policy("constraints: {outside: [eu]}");
+        assert!(after(&[&unreadable])[0].contains("its constraints are invalid"));
+        assert_eq!(after(&[valid, unreadable]), never_east);
     }
 
     #[test]

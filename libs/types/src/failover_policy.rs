@@ -121,6 +121,28 @@ pub struct Constraints {
     pub never: Vec<ClusterName>,
 }
 
+impl Constraints {
+    /// Returns what stands for constraints that cannot be read. No cluster has this region, and the status shows it as the
+    /// reason.
+    #[must_use]
+    pub fn unreadable() -> Self {
+        Self { regions: vec!["none, because its constraints are invalid".into()], never: vec![] }
+    }
+
+    /// Adds the restrictions of a rejected edit. Regions that have nothing in common with those in force are ignored,
+    /// because both together would allow no cluster.
+    pub fn tighten(&mut self, edit: &Self) {
+        if self.regions.iter().any(|region| edit.regions.contains(region)) {
+            self.regions.retain(|region| edit.regions.contains(region));
+        } else if self.regions.is_empty() && (self.never.is_empty() || *edit != Self::unreadable()) {
+            self.regions.clone_from(&edit.regions);
+        }
+        self.never.extend(edit.never.iter().cloned());
+        self.never.sort();
+        self.never.dedup();
+    }
+}
+
 /// What to do if no tier has a healthy endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum WhenNothingHealthy {

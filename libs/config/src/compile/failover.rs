@@ -235,8 +235,8 @@ impl Sources {
         }
     }
 
-    /// Returns all policies. The local ones have been validated. A policy that would be invalid in its own cluster is
-    /// ignored here too.
+    /// Returns all policies. The local ones have been validated. Of a remote policy that is invalid here, as one of
+    /// another release may be, only the constraints apply.
     fn read(&self, local_cluster: &ClusterName) -> Vec<Written> {
         let written = |cluster: &ClusterName, policy: PublishedPolicy| Written {
             cluster: cluster.clone(),
@@ -252,6 +252,11 @@ impl Sources {
         let remote = self.remote.iter().filter_map(|(cluster, Shared(content))| match content.as_ref() {
             Content::FailoverPolicy(policy) if policy.spec.validation_errors(&policy.namespace).is_empty() => {
                 Some(written(cluster, policy.as_ref().clone()))
+            }
+            Content::FailoverPolicy(policy) if policy.spec.constraints != Constraints::default() => {
+                let FailoverPolicy { services, constraints, .. } = policy.spec.clone();
+                let spec = FailoverPolicy { services, constraints, ..FailoverPolicy::default() };
+                Some(written(cluster, PublishedPolicy { spec, ..policy.as_ref().clone() }))
             }
             _ => None,
         });

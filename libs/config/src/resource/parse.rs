@@ -10,6 +10,7 @@ mod document;
 mod fault;
 mod field_lines;
 mod ignored;
+mod invalid_constraints;
 mod invalid_policy;
 mod kinds;
 mod measure;

@@ -50,11 +50,11 @@ pub(super) fn from_text(DocumentText { line, text }: DocumentText<'_>, default_n
 }
 
 /// Returns the field with this name, also if it is misspelt.
-fn field<'a>(mapping: &'a Node<'a>, name: &str) -> Option<&'a Node<'a>> {
+pub(super) fn field<'a>(mapping: &'a Node<'a>, name: &str) -> Option<&'a Node<'a>> {
     mapping.get(name).or_else(|| mapping.children().iter().find(|field| nearest(&field.key, [name]).is_some()))
 }
 
-fn texts(mapping: &Node<'_>) -> BTreeMap<String, String> {
+pub(super) fn texts(mapping: &Node<'_>) -> BTreeMap<String, String> {
     mapping.children().iter().filter_map(|field| Some((field.key.to_string(), field.text()?.to_owned()))).collect()
 }
 
@@ -79,7 +79,7 @@ fn target(node: &Node<'_>) -> Option<TargetRef> {
 }
 
 /// Returns each word that follows the word `key`, outside of comments.
-fn words_after<'a>(key: &'a str, text: &'a str) -> impl Iterator<Item = &'a str> {
+pub(super) fn words_after<'a>(key: &'a str, text: &'a str) -> impl Iterator<Item = &'a str> {
     let lines = text.lines().filter_map(|line| line.split('#').next());
     let words = lines.flat_map(|line| line.split(|c: char| !c.is_ascii_alphanumeric() && !"-./".contains(c)));
     let words = words.filter(|word| !word.is_empty());
@@ -87,7 +87,7 @@ fn words_after<'a>(key: &'a str, text: &'a str) -> impl Iterator<Item = &'a str>
 }
 
 /// Parses the first line that begins with `key`, together with the lines that are indented below it.
-fn block<'a>(key: &str, text: &'a str) -> Option<Node<'a>> {
+pub(super) fn block<'a>(key: &str, text: &'a str) -> Option<Node<'a>> {
     let begins = |line: &str| line.trim_start().strip_prefix(key).is_some_and(|rest| rest.starts_with(':'));
     let start: usize = text.split_inclusive('\n').take_while(|line| !begins(line)).map(str::len).sum();
     let mut lines = text.get(start..)?.split_inclusive('\n');

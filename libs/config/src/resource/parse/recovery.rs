@@ -1,9 +1,10 @@
-//! Finds the security policies of a file that is refused, so that a fault or a limit never opens what they protect.
+//! Finds the security policies and the failover constraints of a file that is refused, so that a fault or a limit never
+//! opens what they protect.
 
 use std::collections::HashSet;
 
 use super::{
-    DEFAULT_NAMESPACE, Document, invalid_policy, items,
+    DEFAULT_NAMESPACE, Document, invalid_constraints, invalid_policy, items,
     measure::{self, FileBudget},
     node::Node,
     spelling::shorten,
@@ -23,7 +24,8 @@ const MAX_KEPT_BYTES: usize = 512;
 
 /// Returns the security policies of a file that is refused: the valid ones as they are written, and each other one as
 /// [`SecuritySpec::Invalid`]. Policies beyond the limit of a file count as invalid. `text` may be that of an
-/// [`Undecodable`](super::Undecodable) file.
+/// [`Undecodable`](super::Undecodable) file. FailoverPolicies with constraints are returned too, the invalid ones with
+/// nothing but these.
 #[must_use]
 pub fn recover_policies(text: &str) -> Vec<Object> {
     // A file that is too large gets no more than the largest valid one.
@@ -34,7 +36,8 @@ pub fn recover_policies(text: &str) -> Vec<Object> {
             Some(Ok(root)) => items(document.line, &root).into_iter().for_each(|(line, item)| recovery.add(line, item)),
             Some(Err(_)) | None => {
                 for item in text::split_items(document) {
-                    let Some(invalid) = invalid_policy::from_text(item, DEFAULT_NAMESPACE) else { continue };
+                    let invalid = invalid_policy::from_text(item, DEFAULT_NAMESPACE);
+                    let Some(invalid) = invalid.or_else(|| invalid_constraints::from_text(item)) else { continue };
                     recovery.add_reduced(invalid);
                 }
             }
@@ -43,14 +46,17 @@ pub fn recover_policies(text: &str) -> Vec<Object> {
     recovery.policies
 }
 
-/// Returns the documents of a text that may be security policies, at their lines. Only they matter of a file that is too
+/// Returns the documents of a text that may be such policies, at their lines. Only they matter of a file that is too
 /// large.
 #[must_use]
 pub fn policy_documents(text: &str) -> String {
     let mut kept = String::new();
     let mut lines = 0;
     for document in text::split(text) {
-        if ["security.istio.io", "Authoriz", "Authentic"].iter().any(|word| document.text.contains(word)) {
+        if ["security.istio.io", "Authoriz", "Authentic", "FailoverPolicy"]
+            .iter()
+            .any(|word| document.text.contains(word))
+        {
             let start = kept.len();
             let skipped = document.line.saturating_sub(lines + 2);
             kept.extend((0..skipped).map(|_| '\n'));
@@ -70,7 +76,8 @@ struct Recovery {
 
 impl Recovery {
     fn add(&mut self, line: u64, item: &Node<'_>) {
-        let Some(invalid) = invalid_policy::from_tree(line, item, DEFAULT_NAMESPACE) else { return };
+        let invalid = invalid_policy::from_tree(line, item, DEFAULT_NAMESPACE);
+        let Some(invalid) = invalid.or_else(|| invalid_constraints::from_tree(line, item)) else { return };
         let size = measure::size(item);
         if self.budget.charge(Cost { bytes: size, pattern_bytes: 0 }, size).is_some() {
             return self.add_reduced(invalid);
@@ -80,7 +87,7 @@ impl Recovery {
         }
         let Some(read) = Document::read("", line, item, DEFAULT_NAMESPACE).validated("").into_result() else { return };
         let object = read.unwrap_or(invalid);
-        self.policies.extend(matches!(object.body, Body::Security(_)).then_some(object));
+        self.policies.extend(matches!(object.body, Body::Security(_) | Body::FailoverPolicy(_)).then_some(object));
     }
 
     /// Adds an invalid policy whose size is not counted, with as little of its text as a denial needs.
