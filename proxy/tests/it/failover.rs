@@ -3,6 +3,7 @@
 //! All tests use the clusters 160 to 162, each with workload indexes of its own.
 
 mod debug_log;
+mod open_connections;
 mod retries;
 mod spilling;
 

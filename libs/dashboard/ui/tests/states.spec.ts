@@ -97,7 +97,7 @@ test("the page of an overloaded service has the problem, and the measured shares
     summary: { ...mesh.summary, problems: [{ ...problem, ...NO_DECLINES, kind: "overloaded", level: "warning" }] },
   }));
   await page.route(`**/api/v1/services/${service}?*`, async (route) => {
-    const place = { priority: 1, limit_rps: null, p99_ms: null, unreachable: false };
+    const place = { priority: 1, limit_rps: null, p99_ms: null, unreachable: false, open_connections: 0 };
     const places = [
       { ...place, cluster: "us-east", share: 1, rps: 76, spilled_rps: 0 },
       { ...place, cluster: "us-west", share: 0, rps: 24, spilled_rps: 24 },

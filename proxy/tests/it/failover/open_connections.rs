@@ -1,0 +1,31 @@
+//! Sidecars close the open connections that the rules of control name.
+
+use isthmus_core::model::ConnectionRules;
+
+use super::*;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_tcp_connection_is_closed_once_the_traffic_has_left_its_cluster() {
+    let mesh = TestMesh::new(35, None).await;
+    let client = mesh.client(vec![tier(&mesh.west, 1.0, None)]);
+    let to = service_address::on_workload(client.address, 16).unwrap();
+    let mut tcp = eventually("a connection to west", || async {
+        let mut tcp = TcpStream::connect((to, PORT)).await.map_err(|error| error.to_string())?;
+        tcp.write_all(b"\x00\x01\r\n\r\n").await.map_err(|error| error.to_string())?;
+        tcp.read_u8().await.map_err(|error| error.to_string())?;
+        Ok::<_, String>(tcp)
+    })
+    .await;
+    let control = &mesh.east.fake_control;
+    eventually("the feed", || async { (control.streams() == 1).then_some(()).ok_or("none".to_owned()) }).await;
+    let rules = Resource::ConnectionRules(ConnectionRules {
+        service: DETAILS.parse().unwrap(),
+        forbidden: [].into(),
+        movable: ["west".parse().unwrap()].into(),
+        close_over: Duration::ZERO,
+    });
+    let drained = failover_decision(vec![tier(&mesh.west, 0.0, None), tier(&mesh.north, 1.0, None)], None);
+    control.apply(&[&rules, &drained], vec![]).await;
+    let end = tokio::time::timeout(Duration::from_secs(20), tcp.read_to_end(&mut vec![])).await;
+    assert_eq!(end.expect("it is closed").unwrap_err().kind(), std::io::ErrorKind::ConnectionReset);
+}
