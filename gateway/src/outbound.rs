@@ -37,6 +37,8 @@ use crate::{
 
 /// The time that a refused client has to read the reason.
 const REFUSAL_READ_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time in which proxies close their connections to a forbidden cluster themselves. Those before 0.4.0 never do.
+const FORBIDDEN_GRACE: Duration = Duration::from_secs(2);
 
 /// Accepts connections until it is dropped. During a drain they are refused with that reason.
 pub async fn accept_all(context: Context, listener: TcpListener) {
@@ -179,10 +181,24 @@ async fn forward(
     let tunnel = opened.stream.tunnel.clone();
     let open = context.metrics.open_streams.with_label_values(&["out", tunnel.info.cluster.as_str()]);
     open.inc();
-    let forbidden = async {
+    let transit_forbidden = async {
         let Some(via) = tunnel.info.via() else { return std::future::pending().await };
         context.snapshots.transit_forbidden(&service, via).await;
         std::io::Error::other(format!("the constraints of the policy for {service} now rule out transit through {via}"))
+    };
+    let destination_forbidden = async {
+        let cluster = &tunnel.info.cluster;
+        context.snapshots.destination_forbidden(&service, cluster).await;
+        tokio::time::sleep(FORBIDDEN_GRACE).await;
+        // The constraint may have been lifted meanwhile.
+        context.snapshots.destination_forbidden(&service, cluster).await;
+        std::io::Error::other(format!("the constraints of the policy for {service} now rule out {cluster}"))
+    };
+    let forbidden = async {
+        tokio::select! {
+            error = transit_forbidden => error,
+            error = destination_forbidden => error,
+        }
     };
     if let Err(error) = pipe::run(tcp, opened.stream, opened.answer, forbidden).await {
         context.record_broken_stream("out", &tunnel, &error);

@@ -155,6 +155,13 @@ impl SnapshotStore {
         while self.current().exports(service, from) && changes.changed().await.is_ok() {}
     }
 
+    /// Ends when the constraints of a service rule out the cluster that serves it.
+    pub async fn destination_forbidden(&self, service: &ServiceName, cluster: &ClusterName) {
+        let mut changes = self.0.permission_changes.subscribe();
+        let is_allowed = || self.current().transit_exclusions.get(service).is_none_or(|all| !all.contains(cluster));
+        while is_allowed() && changes.changed().await.is_ok() {}
+    }
+
     /// Ends when connections to a service must not pass through the cluster `via`.
     pub async fn transit_forbidden(&self, service: &ServiceName, via: &ClusterName) {
         let mut changes = self.0.permission_changes.subscribe();

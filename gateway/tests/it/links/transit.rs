@@ -136,6 +136,15 @@ async fn an_export_to_the_hub_is_none_to_the_cluster_behind_it_and_sidecars_cann
 }
 
 #[tokio::test]
+async fn a_constraint_that_rules_out_the_destination_ends_open_streams() {
+    let mesh = Mesh::with_transit().await;
+    let open = mesh.connect().await;
+    let clusters = ["west".parse().unwrap()].into();
+    mesh.east_gateway.apply([Resource::TransitExclusion(TransitExclusion { service: service(), clusters })]);
+    tokio::join!(expect_reset(open.client), expect_reset(open.server));
+}
+
+#[tokio::test]
 async fn a_constraint_that_rules_out_the_hub_ends_open_streams_and_refuses_new_ones() {
     let mesh = Mesh::with_transit().await;
     let open = mesh.connect().await;
