@@ -32,7 +32,7 @@ pub(crate) fn build(
     candidates: &Candidates<'_>,
     exports: &[Exported<'_>],
 ) -> Endpoints {
-    let local = match draft.filter(|draft| draft.defined) {
+    let mut local = match draft.filter(|draft| draft.defined) {
         None => vec![],
         // Only EndpointSlices name the endpoints of a Service without a selector.
         Some(draft) if draft.selector.is_empty() => {
@@ -40,6 +40,12 @@ pub(crate) fn build(
         }
         Some(draft) => select(candidates, draft),
     };
+    if draft.is_some_and(|draft| draft.headless && draft.publish_not_ready) {
+        // A member hands over to its peers while it terminates. As in Kubernetes, it keeps its name until it is gone.
+        for endpoint in local.iter_mut().filter(|endpoint| !endpoint.state.is_usable()) {
+            endpoint.state = EndpointState::Ready;
+        }
+    }
     let remote = exports.iter().filter(|exported| !exported.remote.stale).filter_map(|exported| {
         // A cluster may only name identities of its own trust domain.
         let mut groups = Vec::with_capacity(exported.summaries().count());

@@ -246,6 +246,11 @@ impl<'a> Exporter<'a> {
         if !self.service_spec.is_headless() {
             return BTreeMap::new();
         }
+        if self.service_spec.ports.is_empty() {
+            let reason = "its Service lists no ports, so other clusters resolve the names of its pods but cannot \
+                          connect to them; list the ports that the pods call each other at";
+            findings.push(self.export.finding(Kind::NotExported, "metadata.name", reason.into()));
+        }
         let has_address = |endpoint: &&Endpoint| matches!(endpoint.reach, Reach::Sidecar | Reach::Address);
         let ready = endpoints.iter().filter(|endpoint| endpoint.state.is_usable()).filter(has_address);
         if ready.clone().count() > MAX_PODS {

@@ -132,3 +132,16 @@ fn pods_beyond_the_limit_are_reported_and_get_no_name() {
     assert!(not_exported(&west.compile()).contains("more than 1000 ready pods"));
     assert_eq!(import(&importer(&[&west]).compile()).pods.len(), MAX_PODS);
 }
+
+#[test]
+fn a_terminating_pod_keeps_its_name_only_if_the_service_publishes_unready_pods() {
+    let publishing = format!("publishNotReadyAddresses: true, {HEADLESS}");
+    for state in [EndpointState::Terminating, EndpointState::Draining] {
+        for (spec, expected) in [(HEADLESS, vec!["db-0.west"]), (&publishing, vec!["db-0.west", "db-1.west"])] {
+            let mut west = stateful_set("west", spec);
+            west.workloads[1].state = state;
+            assert_eq!(pod_names(&west.compile()), expected);
+            assert_eq!(pod_names(&importer(&[&west]).compile()), expected);
+        }
+    }
+}
