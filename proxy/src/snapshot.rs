@@ -34,6 +34,7 @@ mod pod_addresses;
 mod pods;
 mod priorities;
 mod replaced;
+mod reverse;
 mod routed_names;
 mod scope;
 mod services;

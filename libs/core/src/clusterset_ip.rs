@@ -42,6 +42,12 @@ pub fn is_virtual(address: IpAddr) -> bool {
     }
 }
 
+/// Returns true for an address in [`POD_CIDR`], and for its IPv6 form.
+#[must_use]
+pub fn is_of_pod(address: IpAddr) -> bool {
+    matches!(to_ipv4(address), IpAddr::V4(address) if address.octets()[0] == POD_CIDR.0.octets()[0])
+}
+
 /// Returns the addresses in [`POD_CIDR`] that a pod may have, the preferred address first. They are hashes of its name,
 /// so a pod keeps its address when it moves, and all sidecars agree on it unless two names collide.
 pub fn pod_candidates(service: &ServiceName, pod: &PodName) -> impl Iterator<Item = Ipv4Addr> + use<> {

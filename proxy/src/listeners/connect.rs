@@ -10,6 +10,7 @@ use std::{
 };
 
 use isthmus_core::{
+    clusterset_ip,
     mcs::PortProtocol,
     model::port_protocol,
     name::HostScope,
@@ -48,6 +49,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) async fn serve(worker: Rc<Worker>, downstream: Rc<Downstream>, request: Request) -> Response {
     let target = String::from_utf8_lossy(request.head.target.as_bytes()).into_owned();
     let target = undeclared_port_of_host(&worker, &target).unwrap_or(target);
+    let target = pod::authority_of(&worker, &target).await.unwrap_or(target);
     let refuse = |flag, detail: &str| refuse_connect(&worker, &request.head, &downstream, flag, detail);
     let (host, port) = split_authority(&target);
     let Some(port) = port else {
@@ -84,6 +86,9 @@ pub(super) async fn serve(worker: Rc<Worker>, downstream: Rc<Downstream>, reques
         let snapshot = worker.shared.snapshot.load();
         if is_mesh_host(host) {
             return refuse(ResponseFlag::NoRouteFound, &snapshot.why_unknown(host));
+        }
+        if host.parse().is_ok_and(clusterset_ip::is_of_pod) {
+            return refuse(ResponseFlag::NoRouteFound, "no pod has this address");
         }
         if let Some(reason) = snapshot.refusal_of_unknown() {
             return block_connect(&worker, &request, downstream, &reason);

@@ -93,6 +93,7 @@ pub(super) async fn serve_outbound(worker: Rc<Worker>, client: TcpStream) {
         // The client connected to the sidecar itself. Passing that through would redirect it here in a loop.
         return refuse(&worker, &client, "outbound", RefusalReason::Loop);
     }
+    let to = pod::effective_destination(&worker, to).await;
     let destination = worker.shared.snapshot.load().resolve(to);
     match destination {
         Destination::Service(state, scope) => {

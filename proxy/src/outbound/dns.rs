@@ -24,7 +24,12 @@ use isthmus_runtime::{
 };
 use tokio::net::{TcpListener, UdpSocket};
 
-use crate::{clock::now, outbound::subscription::fetch_pods, snapshot::Snapshot, worker::Shared};
+use crate::{
+    clock::now,
+    outbound::subscription::{fetch_pod_at, fetch_pods},
+    snapshot::Snapshot,
+    worker::Shared,
+};
 
 /// Serves DNS until the process closes. If the port is in use, the sidecar works without DNS, and applications can use
 /// the explicit proxy.
@@ -161,6 +166,18 @@ impl Services for CurrentServices {
             return PodLookup::Missing;
         }
         self.0.snapshot.load().resolve_pod(service, name)
+    }
+
+    fn virtual_pod(&self, service: &ServiceName, name: &PodName) -> PodLookup {
+        self.0.snapshot.load().resolve_virtual_pod(service, name)
+    }
+
+    fn host_at(&self, address: IpAddr) -> Option<String> {
+        self.0.snapshot.load().host_at(address)
+    }
+
+    fn fetch_at(&self, address: IpAddr) -> Option<Fetch> {
+        fetch_pod_at(&self.0, address)
     }
 
     fn external_name(&self, service: &ServiceName) -> Option<String> {

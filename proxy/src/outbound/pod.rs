@@ -1,9 +1,10 @@
 //! Calls to one pod of a headless import. A connection is passed on unread, as one to the address of a local pod is. The
 //! pod's own sidecar still applies its policies to each request.
 
-use std::rc::Rc;
+use std::{net::SocketAddr, rc::Rc};
 
 use isthmus_core::{
+    clusterset_ip,
     mcs::{PodName, PortProtocol},
     name::{HostScope, ServiceName},
 };
@@ -12,7 +13,7 @@ use isthmus_http::Transport;
 use super::stream::ServiceConnection;
 use crate::{
     clock::now,
-    outbound::subscription::fetch_pods,
+    outbound::subscription::{fetch_pod_at, fetch_pods},
     routing::route::destination::{Called, Unroutable},
     snapshot::PodPort,
     worker::Worker,
@@ -25,6 +26,23 @@ pub(crate) async fn by_host(worker: &Worker, host: &str, port: u16) -> Option<Re
         fetching.await;
     }
     Some(worker.shared.snapshot.load().pod_port(&service, &pod, PortProtocol::Tcp, port))
+}
+
+/// Returns `host:port` if the target of a CONNECT is the virtual address of a pod.
+pub(crate) async fn authority_of(worker: &Worker, target: &str) -> Option<String> {
+    let to = target.parse::<SocketAddr>().ok().filter(|to| clusterset_ip::is_of_pod(to.ip()))?;
+    if let Some(fetching) = fetch_pod_at(&worker.shared, to.ip()) {
+        fetching.await;
+    }
+    Some(format!("{}:{}", worker.shared.snapshot.load().host_at(to.ip())?, to.port()))
+}
+
+/// Returns the address by which a captured connection is served, once the pod behind a virtual address is known.
+pub(crate) async fn effective_destination(worker: &Worker, to: SocketAddr) -> SocketAddr {
+    if let Some(fetching) = fetch_pod_at(&worker.shared, to.ip()) {
+        fetching.await;
+    }
+    worker.shared.snapshot.load().unlisted_port(to).unwrap_or(to)
 }
 
 /// Proxies a connection that a client has made to a port at the address of a pod.

@@ -1,14 +1,19 @@
 //! Fetches the pods of a headless import when the application first needs them. Control sends them on request only, so a
 //! sidecar does not grow with the StatefulSets that it never calls.
 
-use std::{sync::Arc, time::Duration};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
-use isthmus_core::{model::Pods, name::ServiceName};
+use futures_util::future::join_all;
+use isthmus_core::{clusterset_ip, model::Pods, name::ServiceName};
+use isthmus_runtime::dns::Fetch;
 
 use crate::worker::Shared;
 
 /// How long a client waits for the pods. Resolvers give up on a query after 2.5 s or more.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
+/// The most imports that are searched for an address, in the workload's namespace and outside it. It leaves half of a
+/// sidecar's subscriptions to lookups of names.
+const MAX_SEARCHED: usize = 1024;
 
 /// Asks control for the pods of a service if they are missing. The future ends when their addresses can be used, or when
 /// control has not answered in time. `None`: there is nothing to wait for.
@@ -29,6 +34,31 @@ pub(crate) fn fetch_pods(
     Some(async move {
         let _ = tokio::time::timeout(FETCH_TIMEOUT, until_usable(&shared, &service)).await;
     })
+}
+
+/// Fetches the pods among which an unknown virtual address may be. The application has it from a peer, as in Redis Cluster,
+/// or from before a restart of its proxy. `None`: there is nothing to wait for.
+pub(crate) fn fetch_pod_at(shared: &Arc<Shared>, address: IpAddr) -> Option<Fetch> {
+    let is_unknown = move |shared: &Shared| shared.snapshot.load().pod_with_address(address).is_none();
+    if !clusterset_ip::is_of_pod(address) || !is_unknown(shared) {
+        return None;
+    }
+    // The address is a hash, which does not tell the import. Peers usually share a namespace, which spares the others.
+    let snapshot = shared.snapshot.load();
+    let headless = snapshot.summaries().map(|(name, _)| name).filter(|name| snapshot.is_headless(name)).cloned();
+    let (near, far): (Vec<_>, Vec<_>) = headless.partition(|name| name.namespace() == shared.config.namespace);
+    let shared = Arc::clone(shared);
+    Some(Box::pin(async move {
+        for services in [near, far] {
+            if is_unknown(&shared) {
+                fetch_all(&shared, &services).await;
+            }
+        }
+    }))
+}
+
+fn fetch_all(shared: &Arc<Shared>, services: &[ServiceName]) -> impl Future<Output = Vec<()>> + Send + use<> {
+    join_all(services.iter().take(MAX_SEARCHED).filter_map(|service| fetch_pods(shared, service)))
 }
 
 fn has_pods(shared: &Shared, service: &ServiceName) -> bool {

@@ -237,3 +237,38 @@ fn on_a_host_a_pod_has_listeners_and_gives_its_address_up_to_a_service() {
     assert_eq!(called(&snapshot, first, 8080), None);
     assert_eq!(called(&snapshot, pod_ips(&snapshot, "db-0.north")[0], 80).unwrap(), r#"shop/db Some("db-0.north")"#);
 }
+
+#[test]
+fn the_addresses_of_services_and_pods_lead_back_to_their_names() {
+    for addressing in [Addressing::Captured, Addressing::Listeners] {
+        let snapshot = Proxy::new(addressing).apply([]);
+        let Target::Addresses(addresses) = target(&snapshot) else { panic!("it is not headless") };
+        assert_eq!(snapshot.host_at(addresses[0]).unwrap(), "db.shop.svc.clusterset.local");
+        assert_eq!(snapshot.host_at([10, 96, 0, 7].into()), None);
+        let snapshot = Proxy::headless(addressing).apply([]);
+        let address = pod_ips(&snapshot, "db-0.north")[0];
+        assert_eq!(snapshot.host_at(address).unwrap(), "db-0.north.db.shop.svc.clusterset.local");
+    }
+}
+
+#[test]
+fn a_pod_finds_the_address_that_all_other_workloads_have_for_it() {
+    let own: PodName = format!("db-9.{}", local()).parse().unwrap();
+    let shared = IpAddr::V4(clusterset_ip::pod_candidates(&db(), &own).next().unwrap());
+    for addressing in [Addressing::Captured, Addressing::Listeners] {
+        let snapshot = Proxy::headless(addressing).apply([pods(vec![pod(&own.to_string(), "10.0.0.9")])]);
+        let PodLookup::Found(found, _) = snapshot.resolve_virtual_pod(&db(), &own) else { panic!("it is listed") };
+        assert_eq!(found.addresses, [shared]);
+        assert_eq!(snapshot.host_at(shared), Some(own.host(&db())));
+    }
+}
+
+#[test]
+fn a_port_that_the_service_does_not_list_is_reached_only_in_the_local_cluster() {
+    let snapshot = Proxy::headless(Addressing::Captured).apply([]);
+    let real = |name: &str, port| snapshot.unlisted_port(SocketAddr::new(pod_ips(&snapshot, name)[0], port));
+    let here = format!("db-0.{}", local());
+    assert_eq!(real(&here, 4369), Some(SocketAddr::from(([10, 0, 0, 1], 4369))));
+    assert_eq!(real(&here, 8080), None);
+    assert_eq!(real("db-0.north", 4369), None, "a local pod has the same address");
+}

@@ -54,6 +54,20 @@ impl Snapshot {
         found().unwrap_or(PodLookup::Missing)
     }
 
+    /// Returns the address that leads to a pod from every workload. Members that exchange addresses announce it.
+    pub(crate) fn resolve_virtual_pod(&self, service: &ServiceName, name: &PodName) -> PodLookup {
+        let mut lookup = self.resolve_pod(service, name);
+        if let PodLookup::Found(pod, _) = &mut lookup {
+            let address = if self.listens_for_pods() {
+                clusterset_ip::pod_candidates(service, name).next().map(IpAddr::V4)
+            } else {
+                self.pod_addresses.of(service, name)
+            };
+            pod.addresses = address.map(|address| self.in_families(address, None)).unwrap_or_default();
+        }
+        lookup
+    }
+
     /// Returns the host that an ExternalName Service stands for.
     pub(crate) fn external_name(&self, service: &ServiceName) -> Option<String> {
         self.external(service)?.alias_of.clone()

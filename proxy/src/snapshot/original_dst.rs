@@ -93,7 +93,7 @@ impl Snapshot {
     }
 
     /// Returns the service with this cluster IP or ClusterSet IP. Of several, the first by name.
-    fn service_at(&self, address: IpAddr) -> Option<(&ServiceName, HostScope)> {
+    pub(super) fn service_at(&self, address: IpAddr) -> Option<(&ServiceName, HostScope)> {
         let found =
             [&self.addresses, &self.externals.addresses].into_iter().filter_map(|index| index.service_at(address));
         found.min_by_key(|(name, _)| *name)

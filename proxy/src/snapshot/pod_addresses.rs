@@ -49,6 +49,12 @@ impl PodAddresses {
         self.owners.get(&address)?.as_ref()
     }
 
+    /// Returns the pod whose preferred virtual address this is. It passes over all pods, of which a host has few.
+    pub(super) fn preferring(&self, address: IpAddr) -> Option<&(ServiceName, PodName)> {
+        let mut pods = self.owners.iter().filter_map(|(_, owner)| owner.as_ref());
+        pods.find(|(service, pod)| pod_candidates(service, pod).next().map(IpAddr::V4) == Some(address))
+    }
+
     /// Returns the address of a pod. `None`: a host has no address left.
     pub(super) fn of(&self, service: &ServiceName, pod: &PodName) -> Option<IpAddr> {
         self.by_service.get(service)?.assigned.get(pod).copied()

@@ -3,7 +3,7 @@
 
 use std::{io, net::IpAddr};
 
-use isthmus_core::{ports, service_address};
+use isthmus_core::{clusterset_ip, ports, service_address};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -20,7 +20,7 @@ impl Sidecar {
     pub(super) fn serves(self, address: IpAddr) -> bool {
         let IpAddr::V4(address) = address else { return false };
         let [.., index] = address.octets();
-        service_address::on_workload(self.0, index.into()) == Some(address)
+        service_address::on_workload(self.0, index.into()) == Some(address) || clusterset_ip::is_of_pod(address.into())
     }
 
     /// Opens a connection to `host:port`.

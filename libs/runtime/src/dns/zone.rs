@@ -5,6 +5,9 @@
 //! | `SERVICE` | A, AAAA and SRV of the service or, if it is headless, of all its pods |
 //! | `HOSTNAME.CLUSTER.SERVICE` | A, AAAA and SRV of one pod of a headless service |
 //! | `_PORT._PROTOCOL.` before either | SRV of that port |
+//! | `virtual.HOSTNAME.CLUSTER.SERVICE` | A and AAAA that all workloads share for that pod, including the pod itself |
+//!
+//! The addresses that the zone gives out have PTR records.
 //!
 //! Before the table exists, the answer is SERVFAIL and not NXDOMAIN, because resolvers would cache that the name does not
 //! exist.
@@ -24,6 +27,7 @@ use hickory_proto::{
     rr::{Name, Record, RecordType},
 };
 use isthmus_core::{
+    clusterset_ip,
     mcs::PodName,
     name::{HostScope, ServiceName, cluster_domain},
 };
@@ -126,7 +130,10 @@ impl HostTable {
 
     /// Begins to fetch what the answer for a name needs. `None`: the table has it.
     pub(super) fn fetch(&self, name: &Name) -> Option<Fetch> {
-        self.services.fetch(&self.import_of(name)?)
+        match reversed_address(name) {
+            Some(address) => self.services.fetch_at(address),
+            None => self.services.fetch(&self.import_of(name)?),
+        }
     }
 
     /// Returns the nameserver to which a query for this name is passed on. `None`: the table answers.
@@ -139,7 +146,7 @@ impl HostTable {
         let text = to_text(name);
         let text = self.alias_target(&text).unwrap_or(text);
         let host = QueriedName::new(&text).host;
-        let of_pod = || PodName::from_host(host).map(|(_, service)| service);
+        let of_pod = || PodName::from_host(host).or_else(|| virtual_pod_name(host)).map(|(_, service)| service);
         ServiceName::from_clusterset_host(host).or_else(of_pod)
     }
 
@@ -170,10 +177,20 @@ impl HostTable {
         Some((service, host))
     }
 
+    fn pod(&self, host: &str) -> Option<(ServiceName, PodLookup)> {
+        if let Some((pod, service)) = virtual_pod_name(host) {
+            let lookup = self.services.virtual_pod(&service, &pod);
+            return Some((service, lookup));
+        }
+        let (pod, service) = PodName::from_host(host)?;
+        let lookup = self.services.pod(&service, &pod);
+        Some((service, lookup))
+    }
+
     fn node(&self, name: &Name, text: &str, record_type: RecordType) -> Node {
         let queried = QueriedName::new(text);
-        let found = match PodName::from_host(queried.host) {
-            Some((pod, service)) => match self.services.pod(&service, &pod) {
+        let found = match self.pod(queried.host) {
+            Some((service, lookup)) => match lookup {
                 PodLookup::Found(pod, ports) => Some((service, Host { target: Target::Pods(vec![pod]), ports })),
                 PodLookup::Missing => None,
                 PodLookup::Unknown => return Node::Unknown,
@@ -238,6 +255,16 @@ impl HostTable {
         }
     }
 
+    /// Answers a reverse lookup. `None`: the address does not belong to the mesh.
+    fn answer_reverse(&self, name: &Name, record_type: RecordType) -> Option<Answer> {
+        let address = reversed_address(name)?;
+        let Some(host) = self.services.host_at(address) else {
+            return clusterset_ip::is_virtual(address).then(|| response(ResponseCode::NXDomain, vec![], vec![]));
+        };
+        let record = records::ptr(name, &host).filter(|_| record_type == RecordType::PTR);
+        Some(response(ResponseCode::NoError, Vec::from_iter(record), vec![]))
+    }
+
     /// Answers a query for an ExternalName Service that leads into the clusterset.
     fn answer_alias(&self, name: &Name, text: &str, record_type: RecordType) -> Option<Answer> {
         let target = self.alias_target(text)?;
@@ -271,11 +298,24 @@ pub fn answer(hosts: Option<&HostTable>, domains: &[&'static str], name: &Name, 
     if let Some(records) = hosts.and_then(|table| table.external_records(name, &text, record_type)) {
         return response(ResponseCode::NoError, records, vec![]);
     }
+    if let Some(answer) = hosts.and_then(|table| table.answer_reverse(name, record_type)) {
+        return answer;
+    }
     match (domains.iter().find(|domain| is_in(&text, domain)), hosts) {
         (Some(domain), Some(table)) => table.answer(domain, name, &text, record_type),
         (Some(_), None) => response(ResponseCode::ServFail, vec![], vec![]),
         (None, _) => hosts.and_then(|table| table.answer_alias(name, &text, record_type)).unwrap_or(Answer::OutOfZone),
     }
+}
+
+/// Returns the address that a name in `in-addr.arpa` or `ip6.arpa` stands for.
+fn reversed_address(name: &Name) -> Option<IpAddr> {
+    let network = name.parse_arpa_name().ok()?;
+    (network.prefix_len() == network.max_prefix_len()).then(|| network.addr())
+}
+
+fn virtual_pod_name(host: &str) -> Option<(PodName, ServiceName)> {
+    PodName::from_host(host.strip_prefix("virtual.")?)
 }
 
 fn to_text(name: &Name) -> String {

@@ -111,6 +111,21 @@ pub trait Services: Send + Sync + 'static {
         pods.into_iter().find(|pod| pod.name == *name).map_or(PodLookup::Missing, |pod| PodLookup::Found(pod, ports))
     }
 
+    /// Looks up a pod with the addresses that lead to it from every workload of the mesh.
+    fn virtual_pod(&self, _service: &ServiceName, _name: &PodName) -> PodLookup {
+        PodLookup::Missing
+    }
+
+    /// Returns the host name for which the zone has given out an address.
+    fn host_at(&self, _address: IpAddr) -> Option<String> {
+        None
+    }
+
+    /// As [`Self::fetch`], for the import to which an address may belong.
+    fn fetch_at(&self, _address: IpAddr) -> Option<Fetch> {
+        None
+    }
+
     /// Returns the `externalName` of an ExternalName Service, if the zone is to follow it.
     fn external_name(&self, _service: &ServiceName) -> Option<String> {
         None

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, net::IpAddr, str::FromStr};
 
 use hickory_proto::rr::{
     Name, RData, Record, RecordType,
-    rdata::{A, AAAA, CNAME, SOA, SRV, TXT},
+    rdata::{A, AAAA, CNAME, PTR, SOA, SRV, TXT},
 };
 
 use super::Port;
@@ -50,6 +50,10 @@ pub(super) fn srv<'a>(name: &Name, target: &str, ports: impl Iterator<Item = &'a
 
 pub(super) fn cname(name: &Name, target: Name) -> Record {
     Record::from_rdata(name.clone(), SERVICE_TTL, RData::CNAME(CNAME(target)))
+}
+
+pub(super) fn ptr(name: &Name, host: &str) -> Option<Record> {
+    Some(Record::from_rdata(name.clone(), SERVICE_TTL, RData::PTR(PTR(absolute(host)?))))
 }
 
 pub(super) fn schema_version(name: &Name) -> Record {

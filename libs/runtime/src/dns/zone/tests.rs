@@ -185,3 +185,43 @@ fn an_external_name_is_followed_only_into_the_clusterset() {
     assert_eq!(ask("dangling").unwrap().0, ResponseCode::NXDomain);
     assert_eq!([ask("outside"), ask("circle")], [None, None]);
 }
+
+/// Knows only the virtual address of one pod.
+struct OneMember;
+
+const MEMBER: &str = "db-0.west.db.shop.svc.clusterset.local";
+const MEMBER_ADDRESS: [u8; 4] = [243, 1, 2, 3];
+
+impl Services for OneMember {
+    fn host(&self, _: &ServiceName, _: HostScope) -> Option<Host> {
+        None
+    }
+
+    fn has_namespace(&self, _: &str, _: HostScope) -> bool {
+        false
+    }
+
+    fn virtual_pod(&self, _: &ServiceName, name: &PodName) -> PodLookup {
+        PodLookup::Found(PodHost { name: name.clone(), addresses: vec![MEMBER_ADDRESS.into()] }, vec![])
+    }
+
+    fn host_at(&self, address: IpAddr) -> Option<String> {
+        (address == IpAddr::from(MEMBER_ADDRESS)).then(|| MEMBER.to_owned())
+    }
+}
+
+#[test]
+fn a_virtual_address_is_found_by_name_and_its_name_by_the_address() {
+    let table = HostTable::new(OneMember);
+    let ask = |name: &str, kind| answer(Some(&table), &domains(), &Name::from_str(name).unwrap(), kind);
+    let data = |answer: Answer| match answer {
+        Answer::Response { records, .. } => records[0].data.to_string(),
+        Answer::OutOfZone => panic!("it belongs to the mesh"),
+    };
+    assert_eq!(data(ask(&format!("virtual.{MEMBER}."), RecordType::A)), "243.1.2.3");
+    assert_eq!(data(ask("3.2.1.243.in-addr.arpa.", RecordType::PTR)), format!("{MEMBER}."));
+    let unassigned = ask("4.2.1.243.in-addr.arpa.", RecordType::PTR);
+    assert!(matches!(unassigned, Answer::Response { code: ResponseCode::NXDomain, .. }));
+    assert_eq!(ask("3.2.1.10.in-addr.arpa.", RecordType::PTR), Answer::OutOfZone);
+    assert_eq!(ask("243.in-addr.arpa.", RecordType::PTR), Answer::OutOfZone);
+}

@@ -1,0 +1,50 @@
+//! Finds the service or pod behind an address that the sidecar's DNS gives out.
+
+use std::net::{IpAddr, SocketAddr};
+
+use isthmus_core::{
+    clusterset_ip,
+    mcs::{PodName, PortProtocol},
+    name::{HostScope, ServiceName},
+};
+
+use super::{Snapshot, frontends::address_on_host};
+
+impl Snapshot {
+    /// Returns the host name of an address, for a reverse lookup.
+    pub(crate) fn host_at(&self, address: IpAddr) -> Option<String> {
+        if let Some((service, pod)) = self.pod_with_address(address) {
+            return Some(pod.host(service));
+        }
+        if !self.listens_for_pods() {
+            // The cluster's own DNS has the names of cluster IPs.
+            let (name, scope) = self.service_at(clusterset_ip::to_ipv4(address))?;
+            return (scope == HostScope::ClusterSet).then(|| name.clusterset_host());
+        }
+        let mut services = self.summaries().filter(|(_, service)| service.external.is_none());
+        let (name, service) = services.find(|(_, service)| address_on_host(&self.context, service) == Some(address))?;
+        Some(if service.clusterset { name.clusterset_host() } else { name.cluster_host() })
+    }
+
+    /// Returns the pod at an address, among the imports whose pods have been fetched.
+    pub(crate) fn pod_with_address(&self, address: IpAddr) -> Option<&(ServiceName, PodName)> {
+        let address = clusterset_ip::to_ipv4(address);
+        if self.listens_for_pods() && clusterset_ip::is_of_pod(address) {
+            return self.pod_addresses.preferring(address);
+        }
+        self.pod_addresses.owner(address)
+    }
+
+    /// Returns the real address for a port of a local pod that its Service does not list. As under its name in
+    /// `cluster.local`, such a pod is reachable at every port. Other clusters reach only the ports that are exported.
+    pub(crate) fn unlisted_port(&self, to: SocketAddr) -> Option<SocketAddr> {
+        let (service, name) = self.pod_with_address(to.ip())?;
+        let listed = self.summary(service)?.import.as_ref()?.port_at_pod(PortProtocol::Tcp, to.port());
+        if name.cluster != self.context.common.cluster || listed.is_some_and(|port| port.leads_to(&name.cluster)) {
+            return None;
+        }
+        let state = self.service(service)?;
+        let pods = state.pods.as_ref().filter(|pods| pods.allows(&name.cluster, &self.context))?;
+        Some(SocketAddr::new(*pods.all.get(name)?.addresses.first()?, to.port()))
+    }
+}
