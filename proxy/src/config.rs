@@ -100,6 +100,9 @@ pub struct Config {
     /// A Unix socket that hands out connections to the application, which then needs no address in the sidecar's network.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub application_socket: Option<PathBuf>,
+    /// If true, a captured application sees its callers at the pod's address instead of a loopback address.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub call_from_pod_address: bool,
     /// If false, the sidecar of a host takes no port for each service, and serves their addresses only through CONNECT.
     /// That rules UDP out, whose senders cannot be told apart by user. None: true.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -25,6 +25,7 @@
 //! | `injection` | the injection webhook, and sidecars that are missing or outdated |
 //! | `istio_objects` | objects of root namespaces, unsupported kinds, and labels of nodes |
 //! | `sidecar_startup` | sidecars that do not start |
+//! | `loopback` | applications that see their callers at a loopback address |
 //! | `node_agent` | pods that wait for the node agent, nodes without one, and its CNI plugin |
 //! | `ambient` | ambient pods that are not enrolled, and the proxies of their nodes |
 //! | `problems` | what `isthmus status` finds in the federation, in clocks, and in the certificates of all clusters |
@@ -46,6 +47,7 @@ mod finding;
 mod host;
 mod injection;
 mod istio_objects;
+mod loopback;
 mod mesh_status;
 pub mod network_policies;
 mod node_agent;
@@ -119,6 +121,7 @@ async fn kubernetes_findings(target: &MeshTarget) -> Result<Vec<Finding>> {
             findings.extend(certificates::findings(&installed.certificates, clock::now()));
             findings.extend(injection::findings(installed, &facts.environment));
             findings.extend(sidecar_startup::findings(&installed.pods));
+            findings.extend(loopback::finding(&installed.pods));
             findings.extend(mesh_status::findings(&installed.status, &injection::pod_names(&installed.pods)));
             findings.extend(problems::findings(&installed.status, true));
         }

@@ -13,11 +13,18 @@ use std::{
 use anyhow::{Context, Result};
 use isthmus_runtime::packet_socket::{Connection, Listener};
 use rustix::{fs::Mode, process::umask};
-use tokio::{net::TcpStream, time::sleep};
+use socket2::SockRef;
+use tokio::{
+    net::{TcpSocket, TcpStream},
+    time::sleep,
+};
 
 use crate::namespace::ProgramNetwork;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+/// The program sees its callers at these addresses, because many servers trust loopback. No host has them (RFC 7600, RFC 6666).
+const CALLER_V4: Ipv4Addr = Ipv4Addr::new(192, 0, 0, 8);
+const CALLER_V6: Ipv6Addr = Ipv6Addr::new(0x100, 0, 0, 0, 0, 0, 0, 8);
 
 /// Serves the sidecar's `application_socket` in the background.
 pub(crate) fn start(path: &Path, network: Arc<ProgramNetwork>, workload: IpAddr) -> Result<()> {
@@ -60,11 +67,27 @@ async fn connect(network: &ProgramNetwork, workload: IpAddr, port: u16) -> io::R
     for address in [workload, Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()] {
         let address = SocketAddr::new(address, port);
         // The kernel may choose a closed port as the source too, and then connects the socket to itself.
-        if let Ok(stream) = network.tcp_socket(address).await?.connect(address).await
+        if let Ok(stream) = caller_socket(network, address).await?.connect(address).await
             && stream.local_addr()? != address
         {
             return Ok(stream);
         }
     }
     Err(io::ErrorKind::ConnectionRefused.into())
+}
+
+async fn caller_socket(network: &ProgramNetwork, to: SocketAddr) -> io::Result<TcpSocket> {
+    let socket = network.tcp_socket(to).await?;
+    // Only in the program's own namespace are all addresses local.
+    if matches!(network, ProgramNetwork::Machine) {
+        return Ok(socket);
+    }
+    if to.is_ipv4() {
+        socket.bind((CALLER_V4, 0).into())?;
+    } else {
+        // Unlike IPv4, IPv6 does not let a local route suffice for binding.
+        SockRef::from(&socket).set_freebind_v6(true)?;
+        socket.bind((CALLER_V6, 0).into())?;
+    }
+    Ok(socket)
 }

@@ -15,6 +15,8 @@ use serde::{Deserialize, Serialize};
 
 pub use self::list::{Cidr, InterfaceName, InvalidList, Item, List, Port, Selection, UnixId};
 
+/// The annotation that makes a sidecar call its application from the pod's address, and not from loopback.
+pub const CALL_FROM_POD_ADDRESS: &str = "isthmus.dev/callFromPodAddress";
 /// The user and group of a sidecar. With TPROXY, also the mark of packets that it sends with a client's address.
 pub const SIDECAR_ID: u32 = 1337;
 /// The source address of a sidecar's IPv4 connections to its application.

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, fmt, net::IpAddr, path::PathBuf, str::FromStr, time::Duration};
 
 use isthmus_core::{
-    interception::InterceptionMode,
+    interception::{CALL_FROM_POD_ADDRESS, InterceptionMode},
     model::{CapturedPorts, ingress::Topology, istio},
     name::{self, Locality, TrustDomain},
 };
@@ -120,6 +120,9 @@ pub fn parse_config(
     let captured_ports = inputs.optional::<InboundPorts>("ISTHMUS_CAPTURED_PORTS");
     let automatic_addresses = inputs.optional("ISTHMUS_AUTOMATIC_ADDRESSES");
     let cluster_proxy = inputs.optional("ISTHMUS_CLUSTER_PROXY").unwrap_or(false);
+    // A mistyped value must not remove the protection.
+    let call_from_pod_address =
+        inputs.parse_pairs(ANNOTATIONS_PATH).get(CALL_FROM_POD_ADDRESS).is_some_and(|value| value != "false");
     let is_sidecar = ingress.is_none() && !cluster_proxy;
     let parts = (common, address, control, enrolment, namespace, account);
     match parts {
@@ -149,6 +152,7 @@ pub fn parse_config(
                 drain_deadline_seconds: drain.unwrap_or(DRAIN_DEADLINE_SECONDS),
                 application_users: vec![],
                 application_socket: None,
+                call_from_pod_address,
                 service_listeners: None,
                 workload_api_socket: environment.get("ISTHMUS_WORKLOAD_API_SOCKET").map(PathBuf::from),
                 application_metrics,

@@ -64,6 +64,8 @@ impl Application {
         // Replies from a loopback address cannot be routed to the client's.
         let dial =
             Dial::application(to, worker.shared.application_source(), Some(client).filter(|_| !to.ip().is_loopback()));
+        let config = &worker.shared.config;
+        let dial = if config.call_from_pod_address { dial.without_loopback(config.application) } else { dial };
         let protocol = declared_protocol(&worker.shared.snapshot.load(), &table, address, to.port());
         // A listener of the Sidecar object decides for its own port.
         let translates_grpc_web =

@@ -76,6 +76,7 @@ impl Config {
             drain_deadline_seconds: u32::MAX,
             application_users: vec![],
             application_socket: None,
+            call_from_pod_address: false,
             service_listeners: None,
             workload_api_socket: None,
             application_metrics: None,

@@ -18,6 +18,8 @@ pub(crate) enum SourceAddress {
     Any,
     /// The sidecar's own loopback address.
     Sidecar,
+    /// An address of the pod itself.
+    Pod(IpAddr),
     /// The address of the client. The rules of traffic capture route the replies back to the sidecar.
     Client(IpAddr),
 }
@@ -49,6 +51,15 @@ impl Dial {
         Self { to, source }
     }
 
+    /// Replaces a loopback source, which many servers trust. The sidecar's IPv6 address is none.
+    pub(crate) fn without_loopback(self, pod: IpAddr) -> Self {
+        if self.source != SourceAddress::Sidecar || self.to.is_ipv6() {
+            return self;
+        }
+        let source = if self.to.ip().is_loopback() { pod } else { self.to.ip() };
+        Self { source: SourceAddress::Pod(source), ..self }
+    }
+
     /// Connects.
     pub(crate) async fn connect(self, network: &Network) -> io::Result<TcpStream> {
         let stream = match self.source {
@@ -56,6 +67,10 @@ impl Dial {
             SourceAddress::Client(client) => {
                 let socket = network.transparent_socket(self.to).await?;
                 self.connect_from(socket, client).await
+            }
+            SourceAddress::Pod(pod) => {
+                let socket = network.tcp_socket(self.to).await?;
+                self.connect_from(socket, pod).await
             }
             SourceAddress::Sidecar => {
                 let source =
@@ -112,6 +127,18 @@ mod tests {
         assert_eq!(from(to, Some(InterceptionMode::Tproxy), client), SourceAddress::Client([10, 0, 0, 1].into()));
         assert_eq!(from(six, Some(InterceptionMode::Tproxy), client), SourceAddress::Sidecar);
         assert_eq!(from(to, Some(InterceptionMode::Tproxy), Some([127, 0, 0, 1].into())), SourceAddress::Sidecar);
+    }
+
+    #[test]
+    fn the_pods_address_replaces_only_a_loopback_source() {
+        let pod = IpAddr::from([10, 0, 0, 2]);
+        let client = IpAddr::from([10, 0, 0, 1]);
+        let from = |to: &str, mode| {
+            Dial::application(to.parse().unwrap(), Some(mode), Some(client)).without_loopback(pod).source
+        };
+        assert_eq!(from("10.0.0.2:80", InterceptionMode::Redirect), SourceAddress::Pod(pod));
+        assert_eq!(from("127.0.0.1:80", InterceptionMode::Redirect), SourceAddress::Pod(pod));
+        assert_eq!(from("10.0.0.2:80", InterceptionMode::Tproxy), SourceAddress::Client(client));
     }
 
     #[tokio::test]

@@ -171,6 +171,7 @@ impl Cluster {
             access_log: AccessLog { format: Format::Off, path: None },
             application_users: vec![],
             application_socket: None,
+            call_from_pod_address: false,
             service_listeners: None,
             workload_api_socket: None,
             application_metrics: None,
