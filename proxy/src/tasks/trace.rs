@@ -1,5 +1,7 @@
 //! Serves `isthmus trace` and the dashboard: sends a real request the way every request goes, and returns its steps.
 
+mod connection;
+
 use std::{
     rc::Rc,
     time::{Duration, Instant},
@@ -11,6 +13,7 @@ use axum::{
     routing::get,
 };
 use isthmus_core::{
+    model::port_protocol,
     name::HostScope,
     request::priority::{Priority, PriorityList},
     service_address,
@@ -26,7 +29,7 @@ use tokio::sync::{
 use crate::{
     routing::{
         forward::{Hop, HopRecorder, format_rate, is_failed_over},
-        route::route_request,
+        route::{destination::Called, route_request},
     },
     snapshot::ServiceState,
     worker::Worker,
@@ -122,6 +125,10 @@ async fn trace(worker: &Rc<Worker>, TraceRequest { host, port, path }: &TraceReq
     hops.push(Hop::new("name", host.clone(), service_address(worker, &state)).with_duration_since(began));
     let began = Instant::now();
     hops.push(priorities_hop(&state, scope).with_duration_since(began));
+    if connection::is_opaque(port_protocol(&state.service, *port), *port, path) {
+        hops.extend(connection::trace(worker, Called { state: &state, scope }, host, *port).await);
+        return hops;
+    }
     if path.contains(|letter: char| letter.is_whitespace() || letter.is_control()) {
         let error = "the path has a space or a control character";
         hops.push(Hop::new("request", format!("http://{host}:{port}{path}"), "").with_error(error));

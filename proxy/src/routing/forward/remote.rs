@@ -75,7 +75,7 @@ impl<'a> RemoteAttempt<'a> {
                 // Nothing was sent yet, so the request can still leave a silent connection for another priority.
                 let leaves = connection.is_silent().then(|| order.reason_to_leave(cluster, connection.path.state()));
                 let Some(reason) = leaves.flatten() else {
-                    target.hops.record(|| gateway_hop(cluster, &connection).with_duration_since(began));
+                    target.hops.record(|| gateway_hop(cluster, &connection.accept).with_duration_since(began));
                     tried.remote.push(Arc::clone(&connection.endpoint_stats));
                     let guard = connection.start_request();
                     let connected_at = target.hops.is_enabled().then(Instant::now);
@@ -215,8 +215,7 @@ fn connect_flag(error: &ConnectError) -> ResponseFlag {
     }
 }
 
-fn gateway_hop(cluster: &ClusterName, connection: &RemoteConnection) -> Hop {
-    let accept = &connection.accept;
+pub(super) fn gateway_hop(cluster: &ClusterName, accept: &Accept) -> Hop {
     let rtt = Duration::from_micros(accept.rtt_us);
     Hop::new(
         "gateway",

@@ -346,6 +346,7 @@ async fn open_through_gateway(
         opened => opened,
     };
     let (stream, peer, accept, _) = opened?;
+    target.hops.record(|| super::remote::gateway_hop(cluster, &accept).with_duration_since(began));
     debug_log::attempt_with_result(target, cluster, &accept.endpoint_id, "connected");
     let stream = expiring(Box::new(worker.shared.connector.name_host(stream, host)), key.settings.as_deref());
     Ok(OpenedStream { stream: Rewind::new(stream), peer, upstream: accept.endpoint_id.into(), guard: None, open: None })
