@@ -2,7 +2,7 @@
 //! `isthmus expose` and `forward`.
 
 use std::{
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     time::{Duration, Instant},
 };
 
@@ -111,5 +111,12 @@ async fn workload_findings(plan: &Plan, workload: &AddedWorkload) -> Vec<Finding
         ),
         None => None,
     });
+    let address = workload.spec.sidecar.get("application").and_then(|address| address.as_str()?.parse::<IpAddr>().ok());
+    if workload.spec.export && address.is_some_and(|address| address.is_loopback()) {
+        findings.push(
+            Finding::note(&subject, "its server sees the callers of all clusters at a loopback address")
+                .remedy("if the server trusts loopback, expose it with --address and another address of this machine"),
+        );
+    }
     findings
 }

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, num::NonZeroU16, str::FromStr};
 
 use isthmus_core::{
     duration,
-    interception::{InterceptionMode, OptionalMode},
+    interception::{CALL_FROM_POD_ADDRESS, InterceptionMode, OptionalMode},
     model::{CapturedPorts, ingress::Topology, node_pod},
 };
 use serde_json::Value;
@@ -133,6 +133,8 @@ impl Settings {
                  it needs the Pod Security level privileged"
             ));
         }
+        // The sidecar reads this annotation itself, so it is only checked here.
+        annotations.read_named::<Bool>(CALL_FROM_POD_ADDRESS);
         annotations.report_unread();
         if annotations.errors.is_empty() { Ok((settings, annotations.warnings)) } else { Err(annotations.errors) }
     }
