@@ -104,7 +104,7 @@ pub enum Command {
     /// Send a request to a service, and show every hop with its duration and identity.
     ///
     /// A short name stands for the svc.clusterset.local name if the service has one. Exits with 1 if there is no
-    /// response, or a 5xx.
+    /// response, or a 5xx. At a TCP or TLS port, it only opens a connection.
     Trace(TraceArgs),
     #[command(flatten)]
     Federation(FederationCommand),
