@@ -30,7 +30,7 @@ def etcd(mesh: Mesh) -> None:
     """the guide runs as typed: one etcd in three clusters takes writes while a cluster is cut off, whose member then catches up"""
     mesh.need_clusterset()
     require_fault_command(mesh)
-    *guide, clean_up = steps(GUIDE.read_text())
+    *guide, clean_up = steps(GUIDE.read_text().partition("## Run etcd in three clusters")[2])
     everywhere = [Namespace(mesh, DATABASES, cluster) for cluster in mesh.clusters]
     setup.in_parallel(Namespace.delete, everywhere)
     for cluster in mesh.clusters:
