@@ -1,0 +1,133 @@
+"""PostgreSQL changes its primary: as the guide shows it, under load, and with Patroni."""
+
+import itertools
+import json
+import os
+
+from guide import Guide, run_commands, steps
+from kube import ROOT, Failed, eventually, run
+from local_mesh import (
+    CLUSTERS,
+    DOMAIN,
+    EAST,
+    EUROPE,
+    PROGRAMS,
+    PYTHON,
+    WEST,
+    Mesh,
+    Program,
+    member,
+    members,
+    require,
+    single_active,
+)
+
+EXAMPLE = ROOT / "deploy/examples/databases/postgres"
+SERVICE = f"pg.{DOMAIN}"
+# The rows that each writer inserts at a primary before the story goes on.
+ROWS = 300
+
+
+def guide(mesh: Mesh) -> None:
+    """the commands of the guide run as typed, and print what it shows"""
+    require("pg_config", "psql")
+    page = Guide("traffic/databases.md", mesh.environment)
+    page.check_excerpts(EXAMPLE.parent)
+    for step in steps(page.sections["Switch PostgreSQL over"]):
+        run_commands(step, mesh.environment)
+
+
+def under_load(mesh: Mesh) -> None:
+    """a planned switchover with asynchronous replication loses no acknowledged write"""
+    require("pg_config", "psql")
+    mesh.isthmus("up", "--detach", "-f", EXAMPLE / "mesh.yaml")
+    writers = start_writers(mesh)
+    times = mesh.folder / "promotion"
+    note_time = f"date +%s.%N >>{times}"
+    promote = f"{note_time} && isthmus run --cluster {WEST} -- {EXAMPLE}/promote {EAST} {WEST} && {note_time}"
+    mesh.isthmus("switchover", "pg.default", "--to", WEST, "--promote", promote)
+    expect_writes(mesh, writers, WEST)
+    expect_no_loss(mesh, writers)
+    began, ended = map(float, times.read_text().split())
+    pause = max(map(longest_pause, writers))
+    print(f"   writes pause for {pause:.2f} s, of which {pause - (ended - began):.2f} s are outside the promotion")
+
+
+def patroni(mesh: Mesh) -> None:
+    """writers follow a switchover of Patroni, and its failover after a crash, and no acknowledged write is lost"""
+    require("pg_config", "psql", "patroni", "etcd")
+    mesh.up([single_active("pg", "FollowReadiness"), *members("pg", 5432, 8008)])
+    urls = ["--listen-client-urls=http://0.0.0.0:2379", f"--advertise-client-urls=http://etcd.{DOMAIN}:2379"]
+    mesh.start(EUROPE, "etcd", ["etcd", *urls], [2379])
+    start_patroni(mesh, EAST)
+    writers = start_writers(mesh)
+    west = start_patroni(mesh, WEST)
+    control = ["patronictl", "-c", str(mesh.folder / f"patroni-{EAST}.yaml")]
+
+    def has_standby() -> bool:
+        return "Sync Standby" in mesh.call(EUROPE, *control, "list")
+
+    eventually(f"{WEST} is a synchronous standby", has_standby, pause=2)
+    mesh.call(EUROPE, *control, "switchover", "--candidate", WEST, "--force")
+    expect_writes(mesh, writers, WEST)
+    eventually(f"{EAST} is a synchronous standby", has_standby, pause=2)
+    west.kill()
+    expect_writes(mesh, writers, EAST)
+    expect_no_loss(mesh, writers)
+
+
+def start_patroni(mesh: Mesh, cluster: str) -> Program:
+    config = {
+        "scope": "pg",
+        "name": cluster,
+        "etcd3": {"hosts": f"etcd.{DOMAIN}:2379", "use_proxies": True},
+        "restapi": {"listen": "0.0.0.0:8008", "connect_address": f"{member('pg', cluster)}:8008"},
+        "bootstrap": {"dcs": {"ttl": 20, "loop_wait": 2, "retry_timeout": 5, "synchronous_mode": True}},
+        "postgresql": {
+            "listen": "0.0.0.0:5432",
+            "connect_address": f"{member('pg', cluster)}:5432",
+            "bin_dir": run(["pg_config", "--bindir"]).strip(),
+            "data_dir": str(mesh.folder / f"postgres-{cluster}"),
+            "pgpass": str(mesh.folder / f"pgpass-{cluster}"),
+            "pg_hba": ["host all,replication all all trust"],
+            "authentication": {"superuser": {"username": "postgres"}, "replication": {"username": "replicator"}},
+            "parameters": {"unix_socket_directories": "."},
+            "basebackup": {"checkpoint": "fast"},
+        },
+        # By default, Patroni would arm the watchdog of this machine.
+        "watchdog": {"mode": "off"},
+    }
+    file = mesh.write(f"patroni-{cluster}.yaml", json.dumps(config))
+    # PostgreSQL refuses to run as root.
+    user = ["unshare", "--map-user=65534"] if os.getuid() == 0 else []
+    return mesh.start(cluster, "pg", [PYTHON, PROGRAMS / "primary_port.py", *user, "patroni", file], [8009, 5432])
+
+
+def sql(mesh: Mesh, host: str, statement: str) -> str:
+    return mesh.call(EUROPE, "psql", "-h", host, "-U", "postgres", "-XAtc", statement)
+
+
+def start_writers(mesh: Mesh) -> list[Program]:
+    eventually("the primary answers", lambda: sql(mesh, SERVICE, "create table if not exists writes (key text)"))
+    writers = [mesh.start(cluster, "writer", [PYTHON, PROGRAMS / "inserts.py", SERVICE]) for cluster in CLUSTERS]
+    expect_writes(mesh, writers, EAST)
+    return writers
+
+
+def expect_writes(mesh: Mesh, writers: list[Program], cluster: str) -> None:
+    address = eventually(f"{cluster} answers", lambda: sql(mesh, member("pg", cluster), "select inet_server_addr()"))
+    for writer in writers:
+        what = f"{writer.output.stem} writes in {cluster}"
+        eventually(what, lambda: [line.split()[1] for line in writer.lines()[-ROWS:]] == [address] * ROWS)
+
+
+def expect_no_loss(mesh: Mesh, writers: list[Program]) -> None:
+    acknowledged = {line.split()[0] for writer in writers for line in writer.lines()}
+    if lost := acknowledged - set(sql(mesh, SERVICE, "select key from writes").split()):
+        raise Failed(f"{len(lost)} of {len(acknowledged)} acknowledged writes are lost")
+    print(f"   the primary has all {len(acknowledged)} acknowledged writes")
+
+
+def longest_pause(writer: Program) -> float:
+    times = [float(line.split()[2]) for line in writer.lines()]
+    return max(later - earlier for earlier, later in itertools.pairwise(times))

@@ -1,0 +1,68 @@
+"""Switches a service from cluster to cluster while processes are killed and links are cut."""
+
+import os
+import random
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+from kube import Failed, Skipped, eventually
+from local_mesh import CLUSTERS, DOMAIN, EAST, PROGRAMS, PYTHON, Mesh, Program, single_active
+
+SWITCHOVERS = 50
+LEDGER = [PYTHON, str(PROGRAMS / "ledger.py")]
+
+
+def switchovers(mesh: Mesh) -> None:
+    """in 50 switchovers among kills and cuts, none forced, only the promoted cluster acknowledges writes"""
+    if os.getuid() != 0:
+        raise Skipped("needs root, to cut links")
+    mesh.up([single_active("ledger", "Manual")], "--emulate-wan")
+    active = EAST
+    promoted = mesh.write("promoted", active)
+    for cluster in CLUSTERS:
+        mesh.start(cluster, "ledger", [*LEDGER, "serve", promoted], [7000])
+    writers = [mesh.start(cluster, "writer", [*LEDGER, "write", f"ledger.{DOMAIN}"]) for cluster in CLUSTERS]
+    expect_writes(writers, active)
+
+    def switch(to: str) -> bool:
+        promote = f"echo {to} >{promoted}.new && mv {promoted}.new {promoted}"
+        mesh.isthmus("switchover", "ledger.default", "--to", to, "--promote", promote)
+        return True
+
+    for number in range(1, SWITCHOVERS + 1):
+        active = random.choice([cluster for cluster in CLUSTERS if cluster != active])
+        fault, repair = random_fault()
+        print(f"   {number}: to {active}, with {fault}", flush=True)
+        with ThreadPoolExecutor(1) as pool:
+            injecting = pool.submit(inject, mesh, fault, repair, random.uniform(0, 1), random.uniform(0.5, 6))
+            # Half of the faults begin before the command. A command that a fault has ended is resumed.
+            time.sleep(0.5)
+            eventually(f"the switchover to {active}", lambda: switch(active))
+            injecting.result()
+        expect_writes(writers, active)
+
+
+def random_fault() -> tuple[str, str]:
+    """Returns the command that causes a fault, and the command that ends it."""
+    one, other = random.sample(CLUSTERS, 2)
+    if random.random() < 0.4:
+        return f"link cut {one} {random.choice(['', other, f'{other} --one-way'])}", "link heal"
+    process = random.choice(["", "control", "federation", "gateway", "ledger.sidecar", "writer.sidecar"])
+    victim = f"{one} --only {process}" if process else one
+    return f"cluster kill {victim}", f"cluster start {victim}"
+
+
+def inject(mesh: Mesh, fault: str, repair: str, delay: float, seconds: float) -> None:
+    time.sleep(delay)
+    mesh.isthmus(*fault.split())
+    time.sleep(seconds)
+    mesh.isthmus(*repair.split())
+
+
+def expect_writes(writers: list[Program], active: str) -> None:
+    try:
+        # Each writer has two threads, and each thread prints where it writes now.
+        eventually(f"all write in {active}", lambda: all(writer.lines()[-2:] == [active] * 2 for writer in writers), 90)
+    finally:
+        if stale := [f"{one.output.stem}: {line}" for one in writers for line in one.lines() if "STALE" in line]:
+            raise Failed(f"a cluster that was not promoted has acknowledged writes: {stale}")
