@@ -46,11 +46,17 @@ impl Outbound {
     }
 
     /// Serves the captured packets in the background.
-    pub(crate) fn capture(&self, capture: Capture, state: &StateDir, workload: &AddedWorkload) -> Result<()> {
+    pub(crate) fn capture(
+        &self,
+        capture: Capture,
+        network: Arc<ProgramNetwork>,
+        state: &StateDir,
+        workload: &AddedWorkload,
+    ) -> Result<()> {
         let injector = Arc::new(capture.injector);
         let resolver = Arc::new(Resolver::new(state, workload)?);
         let connections =
-            Connections::new(self.sidecar, Arc::clone(&resolver), Arc::clone(&injector), self.streams.clone());
+            Connections::new(self.sidecar, network, Arc::clone(&resolver), Arc::clone(&injector), self.streams.clone());
         for listener in capture.listeners {
             tokio::spawn(Arc::clone(&connections).accept(TcpListener::from_std(listener)?));
         }

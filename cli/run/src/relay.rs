@@ -68,7 +68,7 @@ async fn serve(request: &Request, namespace: Option<(Namespace, Capture)>) -> Re
         outbound.forward(&network, forward).await?;
     }
     if let Some(capture) = capture {
-        outbound.capture(capture, &state, &workload)?;
+        outbound.capture(capture, Arc::clone(&network), &state, &workload)?;
     }
     let orphan = Orphan { name: workload.name.clone(), pid: request.pid, descendants: descendants.clone() };
     let watchdog = Watchdog::start(orphan, paths.as_ref().map(NamespacePaths::open_network).transpose()?)?;

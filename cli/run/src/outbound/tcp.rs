@@ -17,7 +17,7 @@ use super::{
     sidecar::Sidecar,
     stream::{Streams, reset_on_close},
 };
-use crate::namespace::Injector;
+use crate::namespace::{Injector, ProgramNetwork};
 
 /// The most connections that are being opened. Further SYNs are dropped, and TCP repeats them.
 const MAX_OPENING: usize = 4096;
@@ -27,6 +27,7 @@ const ACCEPT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The connections of one program.
 pub(super) struct Connections {
     sidecar: Sidecar,
+    network: Arc<ProgramNetwork>,
     resolver: Arc<Resolver>,
     injector: Arc<Injector>,
     streams: Streams,
@@ -36,11 +37,12 @@ pub(super) struct Connections {
 impl Connections {
     pub(super) fn new(
         sidecar: Sidecar,
+        network: Arc<ProgramNetwork>,
         resolver: Arc<Resolver>,
         injector: Arc<Injector>,
         streams: Streams,
     ) -> Arc<Self> {
-        Arc::new(Self { sidecar, resolver, injector, streams, opening: Mutex::default() })
+        Arc::new(Self { sidecar, network, resolver, injector, streams, opening: Mutex::default() })
     }
 
     /// Begins to open a connection, unless the SYN is a repetition.
@@ -82,6 +84,12 @@ impl Connections {
     async fn connect(&self, to: SocketAddr) -> io::Result<TcpStream> {
         if self.sidecar.serves(to.ip()) {
             return self.sidecar.connect(&to.to_string()).await;
+        }
+        // A member's own name resolves to the address that the program shares with its sidecar.
+        if to.ip() == self.sidecar.0
+            && let Ok(stream) = self.network.tcp_socket(to).await?.connect(to).await
+        {
+            return Ok(stream);
         }
         if let Some(nameserver) = self.resolver.replacement(to)
             && let Ok(stream) = TcpStream::connect(nameserver).await
