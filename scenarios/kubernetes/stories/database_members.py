@@ -1,6 +1,7 @@
 """What databases need of the mesh, with sidecars and in ambient mode. The web server of busybox stands for a member."""
 
-from kube import Json, eventually
+from guide import contexts
+from kube import Json, eventually, run
 from mesh import Mesh
 
 from stories.ambient_setup import AMBIENT, AmbientNamespace, ambient_namespace, with_sidecar
@@ -50,7 +51,9 @@ def switch_over(own: AmbientNamespace, remote: AmbientNamespace, mode: str) -> N
         return {served_by(side, mode, host(own, mode)) for side in [own, remote]}
 
     own.expect(f"{mode}: all clients reach the active cluster", servers, {own.cluster.name})
-    own.mesh.isthmus(own.cluster, "switchover", f"{mode}.{own.name}", "--to", remote.cluster.name, "--promote", "true")
+    command = [own.mesh.isthmus.binary, "switchover", f"{mode}.{own.name}", "--to", remote.cluster.name]
+    with contexts(own.mesh) as environment:
+        run([*command, "--context", own.cluster.name, "--context", remote.cluster.name], environment=environment)
     own.expect(f"{mode}: all clients follow the switchover", servers, {remote.cluster.name})
 
 
