@@ -7,6 +7,7 @@ mod history;
 mod operations;
 mod rollouts;
 mod simulation;
+mod switchover;
 mod trust;
 
 pub use self::{
@@ -15,5 +16,6 @@ pub use self::{
     operations::{CancelRequest, Cancelled, LOGIN_REQUIRED, StartRequest, Started},
     rollouts::{SkipRequest, Skipped},
     simulation::{RampingShare, Scenario, ServiceForecast},
+    switchover::{SwitchoverRequest, SwitchoverRow},
     trust::{Blocker, RootRow, RotateRequest, RotationStatus, TrustRow},
 };

@@ -13,6 +13,7 @@
 //! | [`workload_name`] | the workload behind a pod |
 //! | [`clusterset_ip`] | the addresses of services in the whole mesh |
 //! | [`rollout`] | a release in waves |
+//! | [`single_active`] | one cluster at a time serves a service |
 //! | [`ext_authz`] | the settings of external authorizers |
 //! | [`telemetry`] | what sidecars report about requests: Telemetry objects, CEL, log formats, trace headers |
 //! | [`policy_attribute`] | what an AuthorizationPolicy can test, and the patterns of its values |
@@ -42,6 +43,7 @@ pub mod policy_attribute;
 pub mod re2;
 pub mod request;
 pub mod rollout;
+pub mod single_active;
 pub mod telemetry;
 pub mod workload_name;
 

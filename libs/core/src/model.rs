@@ -9,6 +9,7 @@ pub mod credential;
 mod endpoints;
 mod external;
 mod failover;
+mod fences;
 pub mod filter;
 mod import;
 pub mod ingress;
@@ -37,6 +38,7 @@ pub use self::{
     failover::{
         ConnectionRules, Drained, Failover, FailoverCluster, FailoverTier, ProxyQuotas, SpillRules, TransitExclusion,
     },
+    fences::{Fence, Fences},
     import::{Import, ImportPort, Pod, Pods, UdpTarget, UdpTargets},
     node_pod::NodePod,
     route::*,
@@ -103,6 +105,8 @@ pub enum Resource {
     ConnectionRules(ConnectionRules),
     /// The clusters that must not give transit to the connections to a service. Only gateways of version 2 get it.
     TransitExclusion(TransitExclusion),
+    /// The active cluster of each single-active service. There is at most one.
+    Fences(Fences),
     /// The location of a node of the local cluster, for the sidecars on it.
     Node(Node),
     /// A pod whose traffic the agent of its node captures. Only that agent gets it.
@@ -181,6 +185,7 @@ impl Resource {
             Self::Drained(_) => Drained::KEY.into(),
             Self::ConnectionRules(rules) => ConnectionRules::key(&rules.service),
             Self::TransitExclusion(exclusion) => format!("transit/{}", exclusion.service),
+            Self::Fences(_) => Fences::KEY.into(),
             Self::Node(node) => format!("node/{}", node.name),
             Self::NodePod(pod) => pod.key(),
             Self::Telemetry(telemetry) => Telemetry::key(telemetry.namespace.as_deref()),

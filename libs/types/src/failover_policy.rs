@@ -8,6 +8,7 @@ mod burn_rate;
 mod cap;
 mod published_spec;
 mod service_selector;
+mod single_active;
 mod tier;
 mod triggers;
 
@@ -19,6 +20,7 @@ pub use self::{
     burn_rate::BurnRate,
     cap::Cap,
     service_selector::ServiceSelector,
+    single_active::{SingleActive, SwitchMode},
     tier::TierSpec,
     triggers::{ErrorRate, Latency, MAX_LATENCY, MAX_WINDOW, Triggers},
 };
@@ -61,6 +63,9 @@ pub struct FailoverPolicy {
     /// What to do if all pods decline a request. By default, it goes to its first choice and waits there.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub when_full: Option<WhenFull>,
+    /// Lets one cluster at a time serve the services. It travels in the extension too.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub single_active: Option<SingleActive>,
     /// Makes open connections follow a drain or a failback. It travels in the extension too.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub connections: Option<Connections>,
@@ -189,6 +194,16 @@ impl FailoverPolicy {
         for (index, tier) in self.tiers.iter().enumerate() {
             errors
                 .extend(tier.validation_error().map(|(field, reason)| (format!("spec.tiers[{index}]{field}"), reason)));
+        }
+        if let Some(SingleActive { initial_cluster, .. }) = &self.single_active {
+            if self.services.names.is_empty() {
+                let reason = "it closes services in all clusters but one, so list them in spec.services.names";
+                errors.push(("spec.singleActive".into(), reason.into()));
+            }
+            if self.constraints.never.contains(initial_cluster) {
+                let reason = format!("constraints.never excludes {initial_cluster}; name another cluster");
+                errors.push(("spec.singleActive.initialCluster".into(), reason));
+            }
         }
         errors.extend(self.leave.validation_errors());
         if self.connections.is_some_and(|connections| connections.close_over > MAX_CLOSE_OVER) {

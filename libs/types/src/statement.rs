@@ -6,6 +6,7 @@ pub mod extension;
 pub mod lww_map;
 pub mod operation;
 pub mod operation_ends;
+pub mod single_active;
 
 use std::collections::BTreeMap;
 
@@ -154,6 +155,9 @@ pub struct ClusterInfo {
     /// that the origin of an operation publishes.
     #[serde(default, rename = "operationEnds", skip_serializing_if = "Option::is_none")]
     pub operation_ends: Option<Box<OperationEnds>>,
+    /// Its views of the single-active services that it may serve. They travel in the [`extension`] too.
+    #[serde(default, rename = "singleActive", skip_serializing_if = "BTreeMap::is_empty")]
+    pub single_active: BTreeMap<ServiceName, single_active::View>,
 }
 
 impl ClusterInfo {

@@ -64,6 +64,7 @@ pub(super) fn cluster_contents(inputs: &Inputs<'_>, objects: &LocalObjects, rule
         // Control adds its operations when it publishes.
         zone_drains: None,
         operation_ends: None,
+        single_active: Default::default(),
     };
     let trust_domain = local_cluster.cluster.trust_domain(&local_cluster.mesh);
     let mut contents = vec![Content::ClusterInfo(cluster_info)];

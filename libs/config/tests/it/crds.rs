@@ -17,8 +17,8 @@ use isthmus_config::resource::{
 };
 use isthmus_core::{
     failover_policy::{
-        BurnRate, Cap, Constraints, ErrorRate, Failback, FailoverPolicy, Latency, ServiceSelector, Spill, TierSpec,
-        Triggers, WhenFull, WhenNothingHealthy,
+        BurnRate, Cap, Constraints, ErrorRate, Failback, FailoverPolicy, Latency, ServiceSelector, SingleActive, Spill,
+        SwitchMode, TierSpec, Triggers, WhenFull, WhenNothingHealthy,
     },
     selector::{LabelSelector, Operator, PropertySelector, Requirement},
 };
@@ -47,6 +47,8 @@ fn failover_policy() -> Known {
         ("spec.failback", fields::<Failback>()),
         ("spec.constraints", fields::<Constraints>()),
         ("spec.spill", fields::<Spill>()),
+        ("spec.singleActive", fields::<SingleActive>()),
+        ("spec.singleActive.mode", fields::<SwitchMode>()),
         ("spec.whenFull", fields::<WhenFull>()),
         ("spec.whenNothingHealthy", fields::<WhenNothingHealthy>()),
     ]

@@ -43,7 +43,7 @@ enum Remainder {
 fn remainder<'a>(old: &Resource, endpoints_of: impl Fn(&ServiceName) -> Option<&'a Endpoints>) -> Remainder {
     let imported = |service| endpoints_of(service).filter(|endpoints| !endpoints.remote.is_empty());
     match old {
-        Resource::TrustBundles(_) | Resource::Cluster(_) => Remainder::All,
+        Resource::TrustBundles(_) | Resource::Cluster(_) | Resource::Fences(_) => Remainder::All,
         // The policy or operation may be that of an operator, which this control plane does not know yet.
         Resource::TransitExclusion(_) | Resource::SpillRules(_) | Resource::Drained(_) => Remainder::All,
         Resource::ConnectionRules(_) => Remainder::All,
@@ -125,6 +125,8 @@ fn merge(new: Resource, old: &Resource) -> Resource {
         }
         // The local export alone says neither which export is the oldest, nor which pods the other clusters have.
         (Resource::Import(_), Resource::Import(_)) | (Resource::Pods(_), Resource::Pods(_)) => old.clone(),
+        // This control plane cannot know of the last switchover.
+        (_, Resource::Fences(_)) => old.clone(),
         // One key has one kind, so only a service that no cluster exports gets here.
         (
             new,

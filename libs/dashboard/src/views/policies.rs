@@ -57,6 +57,7 @@ pub(crate) fn describe(
 
 fn when_declined(spec: &FailoverPolicy) -> String {
     let spill = match spec.effective_spill() {
+        Spill::Mesh | Spill::Tier if spec.single_active.is_some() => "spill within the active cluster",
         Spill::Mesh => "spill to any cluster",
         Spill::Tier => "spill within the tier",
         Spill::Never => "never spill",

@@ -13,10 +13,12 @@ use super::{
     Content,
     operation::Operation,
     operation_ends::{Cancellation, MAX_CANCELLATIONS, OperationEnds},
+    single_active::View,
 };
 use crate::{
-    failover_policy::{Connections, Spill, WhenFull},
+    failover_policy::{Connections, SingleActive, Spill, WhenFull},
     mcs::{ExportDetails, ExportedPod},
+    name::ServiceName,
 };
 
 /// The version of the extensions that this release writes. New fields need no new version, because readers skip them.
@@ -56,6 +58,12 @@ struct Extension {
     /// [`super::ClusterInfo::operation_ends`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     operation_ends: Option<Box<OperationEnds>>,
+    /// [`crate::failover_policy::FailoverPolicy::single_active`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    single_active: Option<SingleActive>,
+    /// [`super::ClusterInfo::single_active`].
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    single_active_views: BTreeMap<ServiceName, View>,
     /// [`crate::failover_policy::FailoverPolicy::connections`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     connections: Option<Connections>,
@@ -90,22 +98,27 @@ impl Content {
             Self::FailoverPolicy(policy)
                 if policy.spec.spill.is_some()
                     || policy.spec.when_full.is_some()
+                    || policy.spec.single_active.is_some()
                     || policy.spec.connections.is_some() =>
             {
                 let mut base = policy.clone();
                 let extension = Extension {
                     spill: base.spec.spill.take(),
                     when_full: base.spec.when_full.take(),
+                    single_active: base.spec.single_active.take(),
                     connections: base.spec.connections.take(),
                     ..empty
                 };
                 (Self::FailoverPolicy(base), extension)
             }
-            Self::ClusterInfo(info) if info.zone_drains.is_some() || info.operation_ends.is_some() => {
+            Self::ClusterInfo(info)
+                if info.zone_drains.is_some() || info.operation_ends.is_some() || !info.single_active.is_empty() =>
+            {
                 let mut base = info.clone();
                 let extension = Extension {
                     zone_drains: base.zone_drains.take(),
                     operation_ends: base.operation_ends.take(),
+                    single_active_views: std::mem::take(&mut base.single_active),
                     ..empty
                 };
                 (Self::ClusterInfo(base), extension)
@@ -147,6 +160,7 @@ impl Content {
             Self::FailoverPolicy(policy) => {
                 policy.spec.spill = extension.spill;
                 policy.spec.when_full = extension.when_full;
+                policy.spec.single_active = extension.single_active;
                 policy.spec.connections = extension.connections;
             }
             Self::Operation(operation) => operation.close_connections = extension.close_connections,
@@ -155,6 +169,7 @@ impl Content {
                 // Other operations are statements of their own, which earlier releases follow too.
                 info.zone_drains.iter_mut().for_each(|all| all.retain(|one| one.action.zone().is_some()));
                 info.operation_ends = extension.operation_ends;
+                info.single_active = extension.single_active_views;
                 if let Some(ends) = &mut info.operation_ends {
                     ends.cancellations.truncate(MAX_CANCELLATIONS);
                     ends.cancellations.retain(Cancellation::is_valid);
@@ -173,7 +188,7 @@ fn names_extension_field(content: &Content, json: &[u8]) -> serde_json::Result<b
     let (names, position): (&[&str], usize) = match content {
         Content::Export(_) => (&["details"], 6),
         Content::Summary(_) => (&["pods"], 8),
-        Content::ClusterInfo(_) => (&["zoneDrains", "operationEnds"], 5),
+        Content::ClusterInfo(_) => (&["zoneDrains", "operationEnds", "singleActive"], 5),
         Content::FailoverPolicy(_) => return Ok(policy_names_extension_field(&serde_json::from_slice(json)?)),
         Content::Operation(operation) if operation.action.zone().is_some() => return Ok(true),
         Content::Operation(_) => (&["closeConnections"], 9),
@@ -191,7 +206,9 @@ fn names_extension_field(content: &Content, json: &[u8]) -> serde_json::Result<b
 fn policy_names_extension_field(policy: &Value) -> bool {
     // The positions are those of `spec` in the statement, and of `spill` in the `spec`.
     match policy.get("spec").or_else(|| policy.get(4)) {
-        Some(Value::Object(spec)) => ["spill", "whenFull", "connections"].iter().any(|name| spec.contains_key(*name)),
+        Some(Value::Object(spec)) => {
+            ["spill", "whenFull", "singleActive", "connections"].iter().any(|name| spec.contains_key(*name))
+        }
         Some(Value::Array(spec)) => spec.len() > 7,
         _ => false,
     }
@@ -229,6 +246,23 @@ mod tests {
         assert_eq!(content.encode().unwrap(), Encoded { extension: extension.into(), ..plain });
         assert!(Content::decode(&serde_json::to_vec(&content).unwrap()).is_err());
         content
+    }
+
+    #[test]
+    fn single_active_travels_only_in_the_extension() {
+        let policy =
+            r#"{"namespace":"shop","name":"db","createdMs":1,"spec":{"singleActive":{"initialCluster":"east"}}}"#;
+        let record = crate::statement::single_active::Record::initial("east".parse().unwrap());
+        let view = View { record, challenge: u64::MAX, answers: BTreeMap::new() };
+        let single_active = [("shop/db".parse().unwrap(), view)].into();
+        let info = crate::statement::ClusterInfo { single_active, ..Default::default() };
+        for content in [Content::FailoverPolicy(serde_json::from_str(policy).unwrap()), Content::ClusterInfo(info)] {
+            assert!(Content::decode(&serde_json::to_vec(&content).unwrap()).is_err());
+            let encoded = content.encode().unwrap();
+            let mut received = Content::decode(&encoded.content).unwrap();
+            received.extend(&encoded.extension).unwrap();
+            assert_eq!(received, content);
+        }
     }
 
     #[test]

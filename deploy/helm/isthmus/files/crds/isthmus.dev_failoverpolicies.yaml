@@ -466,6 +466,22 @@ spec:
                     allows every cluster, Tier the tier of its first choice, and Never turns
                     spilling off. The default is Mesh, or Tier if the policy lists tiers.
                   enum: [Mesh, Tier, Never]
+                singleActive:
+                  type: object
+                  description: >-
+                    Lets one cluster at a time serve the services in services.names. The other
+                    clusters refuse their connections.
+                  required: [initialCluster]
+                  properties:
+                    initialCluster:
+                      type: string
+                      description: The cluster that serves until the first switchover.
+                    mode:
+                      type: string
+                      description: >-
+                        With Manual, the default, only isthmus switchover changes the active cluster.
+                        With FollowReadiness, the only cluster with ready endpoints becomes active.
+                      enum: [Manual, FollowReadiness]
                 whenFull:
                   type: string
                   description: >-

@@ -1,0 +1,46 @@
+//! The requests and responses of `/api/switchovers`.
+
+use isthmus_core::{
+    failover_policy::SwitchMode,
+    name::{ClusterName, ServiceName},
+    single_active::Command,
+    statement::single_active::{Record, Term},
+};
+use serde::{Deserialize, Serialize};
+
+/// A single-active service, as one cluster sees it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct SwitchoverRow {
+    /// The service.
+    pub service: ServiceName,
+    /// The cluster that answers.
+    pub cluster: ClusterName,
+    /// What starts a switchover.
+    pub mode: SwitchMode,
+    /// The active cluster, and what it does.
+    pub record: Record,
+    /// True if the other clusters have answered this cluster since its control plane started.
+    pub confirmed: bool,
+    /// True if this cluster lets its proxies accept connections.
+    pub serving: bool,
+    /// What is wrong or awaited, as sentences.
+    pub problems: Vec<String>,
+}
+
+/// Asks for one step of a switchover.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct SwitchoverRequest {
+    /// The service.
+    pub service: ServiceName,
+    /// The step.
+    pub command: Command,
+    /// The term that the operator has seen. The step is refused in any other term.
+    pub term: Term,
+    /// Who asks.
+    #[serde(default)]
+    pub author: String,
+    /// The reason, for the history.
+    #[serde(default)]
+    pub reason: String,
+}
