@@ -1,5 +1,6 @@
 //! The `/api/*` routes of control's admin port. They return JSON for the CLI and the dashboard.
 
+mod switchovers;
 pub(crate) mod trust;
 
 use std::{collections::BTreeSet, sync::Arc};
@@ -54,6 +55,7 @@ pub(crate) fn router(reconciler: Handle, authors: Authors) -> Router {
         .route("/api/verbs/{name}", delete(cancel_operation))
         .route("/api/rollouts", get(rollouts))
         .route("/api/rollouts/skips", post(skip_in_rollouts))
+        .route("/api/switchovers", get(switchovers::list).post(switchovers::step))
         .route("/api/speaker", get(|State(reconciler): State<Handle>| rows(reconciler, |rows| rows.publisher)))
         .layer(Extension(authors))
         .with_state(reconciler)

@@ -221,6 +221,14 @@ impl Clients {
         self.by_name.values().filter(|client| client.connected).map(|client| (client.stream, client))
     }
 
+    /// Returns the open streams of a workload. An ambient pod has one for each node proxy that serves it.
+    pub(crate) fn streams_of(&self, name: &str, identity: &SpiffeId) -> Vec<u64> {
+        let first: ClientKey = (Role::Proxy, identity.namespace().to_owned(), name.to_owned(), None);
+        let clients = self.by_name.range(first..).map(|(_, client)| client);
+        let named = clients.take_while(|client| client.role == Role::Proxy && client.name == name);
+        named.filter(|client| client.connected && client.identity == *identity).map(|client| client.stream).collect()
+    }
+
     /// Returns all clients, including disconnected ones. Of several streams for one ambient pod, it returns the newest of
     /// those that serve it.
     pub fn iter(&self) -> impl Iterator<Item = &Client> {

@@ -19,6 +19,7 @@ pub mod operations;
 mod reason;
 pub mod rows;
 pub mod simulation;
+pub mod single_active;
 mod spill_rules;
 pub mod steering;
 pub mod traffic;
@@ -47,6 +48,7 @@ use self::{
     limits::Limits,
     open_connections::OpenConnections,
     operations::Operations,
+    single_active::SingleActiveServices,
     steering::{ByServiceAndCluster, TrafficSteering},
 };
 use crate::{api::Event, health::HealthTracker, remote_clusters::RemoteClusters};
@@ -65,6 +67,8 @@ pub struct SavedFailover {
     history: Vec<Event>,
     #[serde(rename = "born")]
     policies_first_seen: BTreeMap<String, u64>,
+    #[serde(rename = "singleActive", skip_serializing_if = "BTreeMap::is_empty")]
+    single_active: BTreeMap<ServiceName, single_active::Saved>,
 }
 
 /// The state that the active replica keeps for the cluster and sends to the other replicas.
@@ -80,6 +84,9 @@ pub struct ActiveState {
     /// The state of the rollouts. Earlier releases do not send it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rollouts: Option<std::sync::Arc<crate::rollouts::SavedRollouts>>,
+    /// The state of the single-active services.
+    #[serde(rename = "singleActive", skip_serializing_if = "model::is_default")]
+    pub single_active: single_active::Replicated,
 }
 
 /// The time by two clocks: the monotonic one for decisions, the wall clock for people.
@@ -132,6 +139,7 @@ pub struct Failover {
     pub connections: OpenConnections,
     /// Recent events.
     pub history: History,
+    pub(crate) single_active: SingleActiveServices,
     policies_first_seen: BTreeMap<String, u64>,
     /// The last decisions as resources for the feed.
     resources: Resources,
@@ -151,6 +159,7 @@ impl Failover {
             operations: Operations::from_saved(local_cluster.clone(), saved.operations),
             connections: OpenConnections::default(),
             history: History::from_saved(saved.history),
+            single_active: SingleActiveServices::from_saved(saved.single_active),
             policies_first_seen: saved.policies_first_seen,
             resources: Resources::default(),
             local_cluster,
@@ -166,6 +175,7 @@ impl Failover {
         let is_saved = !self.steering.take_unsaved()
             && self.operations.to_saved() == saved.operations
             && self.limits.to_saved() == saved.limits
+            && *self.single_active.saved() == saved.single_active
             && self.policies_first_seen == saved.policies_first_seen
             && self.history.iter().eq(&saved.history);
         (!is_saved).then(|| self.to_saved())
@@ -185,6 +195,7 @@ impl Failover {
             operations: self.operations.to_saved(),
             limits: self.limits.to_saved(),
             history: self.history.iter().cloned().collect(),
+            single_active: self.single_active.saved().clone(),
             policies_first_seen: self.policies_first_seen.clone(),
         }
     }
@@ -196,17 +207,18 @@ impl Failover {
             operations: self.operations.to_saved(),
             policies_first_seen: self.policies_first_seen.clone(),
             rollouts: None,
+            single_active: self.single_active.replicated(),
         }
     }
 
     /// Applies the state of the active replica. Returns true if it changes anything.
     pub fn apply_active_state(&mut self, active_state: ActiveState) -> bool {
-        let ActiveState { operations, policies_first_seen, .. } = active_state;
+        let ActiveState { operations, policies_first_seen, single_active, .. } = active_state;
         let mut merged = self.policies_first_seen.clone();
         merged.extend(policies_first_seen);
         let has_changed = merged != self.policies_first_seen;
         self.policies_first_seen = merged;
-        self.operations.merge_saved(operations) | has_changed
+        self.operations.merge_saved(operations) | self.single_active.follow_replica(single_active) | has_changed
     }
 
     /// Records `unix_ms` as the first time of each policy that is new, forgets deleted ones, and returns all first

@@ -27,6 +27,7 @@ mod replication;
 mod reports;
 mod rollouts;
 mod settings;
+mod single_active;
 pub mod snapshot_cache;
 mod steering;
 mod zone_drains;

@@ -102,7 +102,11 @@ async fn serve_inner(
     pod: Option<EndpointId>,
 ) {
     let accepted = handshake(&worker, acceptor, &handshake_slots, stream).await;
-    match accepted.and_then(|stream| identify(&worker, stream, pod)) {
+    let identified = accepted.and_then(|stream| identify(&worker, stream, pod));
+    if let Ok((_, Caller { service: Some(called), .. }, _)) = &identified {
+        worker.shared.gates.until_open(&called.service).await;
+    }
+    match identified {
         Ok((InnerProtocol::Tcp, caller, stream)) if port_tls::is_required(&worker, &caller) => {
             Box::pin(serve_tls(worker, caller, stream)).await;
         }

@@ -27,6 +27,7 @@ mod trailers;
 
 use std::rc::Rc;
 
+use isthmus_core::single_active::Access;
 use isthmus_http::Request;
 
 pub(crate) use self::{
@@ -50,6 +51,9 @@ use crate::{telemetry::Record, worker::Worker};
 /// Admits a connection that carries requests, by its certificate and the mTLS mode.
 pub(crate) fn admit_http_connection(worker: &Rc<Worker>, arrival: Arrival) -> Result<Permit, Reason> {
     let passed = Passed::new(arrival.check_peer(worker)?);
+    if arrival.client.pass_gate(worker) != Access::Open {
+        return Err(Reason::NotActive);
+    }
     Ok(Permit::new(worker, arrival, Subject::HttpConnection, passed, Rc::default()))
 }
 
@@ -86,6 +90,11 @@ pub(crate) async fn admit_tcp(worker: &Rc<Worker>, arrival: Arrival, record: &Re
     if passed.policies.engines().any(|engine| !engine.is_empty()) || arrival.refuses_tcp(&passed.policies) {
         let checks = Checks { worker, arrival: &arrival, report: Some(&report) };
         Box::pin(checks.tcp(&mut passed)).await.map_err(|details| report.denial(&details)).ok()?;
+    }
+    // This comes last, because the gate may close while an authorizer is asked.
+    if arrival.client.pass_gate(worker) != Access::Open {
+        report.denial(Reason::NotActive.details());
+        return None;
     }
     let decisions = report.decisions;
     Some(Permit::new(worker, arrival, Subject::Tcp, passed, decisions))

@@ -3,6 +3,7 @@
 
 pub(crate) mod admissions;
 pub(crate) mod filters;
+pub(crate) mod gates;
 pub(crate) mod in_flight;
 pub(crate) mod istio;
 pub(crate) mod open_connections;
@@ -38,6 +39,7 @@ use tokio::sync::watch;
 use self::{
     admissions::Admissions,
     filters::{Filters, Tokens},
+    gates::Gates,
     in_flight::InFlight,
     istio::{Coexistence, certificate::Renewal},
     open_connections::{OpenConnections, OpenCounts},
@@ -85,6 +87,7 @@ pub(crate) struct Shared {
     pub(crate) admissions: Admissions,
     pub(crate) filters: Filters,
     pub(crate) policies: Policies,
+    pub(crate) gates: Gates,
     pub(crate) tokens: Tokens,
     pub(crate) connector: Connector,
     pub(crate) credentials: Credentials,
@@ -146,6 +149,7 @@ impl Shared {
             admissions: Admissions::default(),
             filters: Filters::new(labels.clone()),
             policies: Policies::new(labels.clone()),
+            gates: Gates::default(),
             tokens: Tokens::new(connector.identity().clone(), config.control.clone()),
             credentials: Credentials::new(connector.network.is_of_pod()),
             istio: Coexistence::new(&config),

@@ -64,6 +64,7 @@ impl Reconciler {
         }
         let timer = self.metrics.compile_seconds.start_timer();
         let compiled = self.compile_inputs();
+        let compiled = self.with_single_active(compiled);
         self.health.set_stale_after(compiled.stale_after);
         timer.observe_duration();
         self.log_diagnostics(&compiled);

@@ -58,6 +58,9 @@ impl Reconciler {
             }
             Input::WatchClosed => self.is_watching = false,
             Input::PublisherStatus(status) => {
+                if status.active != self.publisher_status.active {
+                    self.review_single_active();
+                }
                 self.publisher_status = status;
                 self.update_committed();
                 self.send_active_state();
@@ -86,6 +89,11 @@ impl Reconciler {
             Input::SkipInRollouts(request, reply) => {
                 let skipped = self.skip_in_rollouts(&request);
                 self.respond_when_saved(reply, skipped);
+            }
+            Input::ListSwitchovers(reply) => drop(reply.send(self.failover.single_active.rows())),
+            Input::SwitchOver(request, reply) => {
+                let record = self.switch_over(request);
+                self.respond_when_saved(reply, record);
             }
             Input::AwaitCommit(name, reply) => {
                 self.commit_waiters.push((name, reply));
@@ -168,6 +176,7 @@ impl Reconciler {
             self.schedule_compile();
         }
         self.clients.disconnect(stream, now);
+        self.review_single_active();
         if let Some(gateway) = self.gateway_streams.remove(&stream)
             && !self.gateway_streams.values().any(|other| *other == gateway)
         {

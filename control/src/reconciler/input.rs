@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use isthmus_api::{SwitchoverRequest, SwitchoverRow};
 use isthmus_core::{
     model::istio,
     name::{ClusterName, SpiffeId},
     rollout::ServiceReport,
-    statement::Content,
+    statement::{Content, single_active::Record},
 };
 use isthmus_runtime::metrics::Gauges;
 use isthmus_wire::{
@@ -154,6 +155,10 @@ pub enum Input {
     ListRollouts(oneshot::Sender<Vec<Arc<ServiceReport>>>),
     /// An operator lets rollouts go on without a cluster.
     SkipInRollouts(SkipRequest, oneshot::Sender<Result<Vec<Skipped>, String>>),
+    /// A request for the single-active services.
+    ListSwitchovers(oneshot::Sender<Vec<SwitchoverRow>>),
+    /// An operator takes a step of a switchover.
+    SwitchOver(SwitchoverRequest, oneshot::Sender<Result<Record, String>>),
     /// A request to predict traffic in a scenario.
     Simulate(Scenario, oneshot::Sender<Vec<ServiceForecast>>),
 }

@@ -13,6 +13,7 @@ impl Reconciler {
     /// Records a report. Loads of services count only from proxies, paths and heartbeats only from gateways.
     pub(super) fn handle_report(&mut self, stream: u64, role: Role, report: Report) {
         self.measure(stream, &report);
+        self.record_fences(stream, &report.fences);
         if let Some(trust) = &report.trust {
             self.clients.set_trust(stream, trust);
         }

@@ -136,6 +136,7 @@ fn is_selectable(resource: &Resource) -> bool {
         resource,
         Resource::Security(_)
             | Resource::Filters(_)
+            | Resource::Fences(_)
             | Resource::Telemetry(_)
             | Resource::IngressSettings(_)
             | Resource::IstioSettings(_)

@@ -46,6 +46,8 @@ pub(crate) enum Reason {
     Untrusted,
     /// It lacks the TLS that a Sidecar object demands at its port.
     WithoutTls,
+    /// It is for a single-active service that this cluster may not serve now.
+    NotActive,
 }
 
 impl Reason {
@@ -56,6 +58,7 @@ impl Reason {
             Self::Plaintext => "plaintext",
             Self::Untrusted => "untrusted",
             Self::WithoutTls => "without_tls",
+            Self::NotActive => "not_active",
         }
     }
 
@@ -66,6 +69,7 @@ impl Reason {
             Self::Plaintext => "peer_authentication_requires_mtls",
             Self::Untrusted => "peer_certificate_not_trusted",
             Self::WithoutTls => "sidecar_listener_requires_tls",
+            Self::NotActive => "cluster_not_active",
         }
     }
 }

@@ -11,11 +11,13 @@ use std::{
     time::Duration,
 };
 
+use isthmus_core::single_active::Access;
 use isthmus_http::{Body, Exchange, Request, RequestHead};
 
 use super::{
     arrival::Arrival,
     checks::{Checks, Passed},
+    denial::Reason,
 };
 use crate::{
     protocol::response::unknown_peer,
@@ -155,6 +157,7 @@ fn bare_record(worker: &Worker, head: &Rc<RequestHead>) -> Record {
 /// listeners.
 pub(crate) async fn review_on_changes(worker: Rc<Worker>) {
     tokio::task::spawn_local(follow_exports(Rc::clone(&worker)));
+    tokio::task::spawn_local(follow_gates(Rc::clone(&worker)));
     let shared = &worker.shared;
     let (mut policies, mut servers) = (shared.policies.changes(), shared.servers.changes());
     let mut trust = shared.connector.identity().trust_changes();
@@ -185,6 +188,20 @@ async fn follow_exports(worker: Rc<Worker>) {
         }
         for call in lacking.iter().filter_map(Weak::upgrade).filter(lacks_export) {
             call.terminate(&worker, "not_offered", "service_not_exported");
+        }
+    }
+}
+
+/// Terminates the calls to single-active services that this cluster may not serve any more.
+async fn follow_gates(worker: Rc<Worker>) {
+    let mut changes = worker.shared.gates.changes();
+    loop {
+        for call in open_calls(&worker).filter(|call| call.arrival.client.pass_gate(&worker) == Access::Closed) {
+            call.terminate(&worker, Reason::NotActive.label(), Reason::NotActive.details());
+        }
+        tokio::select! {
+            Ok(()) = changes.changed() => {}
+            () = worker.shared.drain.closed() => return,
         }
     }
 }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use isthmus_core::{
-    model::{ALL_CALLERS, Drained, Mesh, RemoteCluster, Resource, istio},
+    model::{ALL_CALLERS, Drained, Fences, Mesh, RemoteCluster, Resource, istio},
     name::{ClusterName, Locality, ServiceName},
     persistent_map::PersistentMap,
 };
@@ -189,7 +189,8 @@ impl CatalogBuilder {
             ("cluster", cluster) => self.set_cluster(&key, cluster),
             _ => {}
         }
-        staged.is_new_generation |= !key.starts_with("cluster/") && !key.starts_with("node/") && &*key != Drained::KEY;
+        staged.is_new_generation |=
+            !key.starts_with("cluster/") && !key.starts_with("node/") && ![Drained::KEY, Fences::KEY].contains(&&*key);
         let others = Arc::make_mut(&mut self.catalog.others);
         match new {
             Some((_, body)) => drop(others.insert(key, body)),

@@ -1,5 +1,6 @@
 //! The connection to control: receives configuration, registers the workload, and sends load reports.
 
+mod fence_reports;
 mod follower;
 mod readiness;
 
@@ -162,6 +163,7 @@ pub(crate) fn registration(config: &Config, state: &str) -> Registration {
 /// Sends load reports until the drain: the results of requests by cluster, and by service and cluster.
 pub(crate) async fn report(shared: Arc<Shared>, metrics: Metrics, reporter: Reporter, drain: Drain) {
     tokio::spawn(super::open_connections::report(Arc::clone(&shared), reporter.clone()));
+    tokio::spawn(fence_reports::send(Arc::clone(&shared), reporter.clone()));
     let mut skipped = 0;
     while drain.unless_draining(tokio::time::sleep(REPORT_INTERVAL)).await.is_some() {
         let load_stats = std::mem::take(&mut *shared.load_stats.lock());

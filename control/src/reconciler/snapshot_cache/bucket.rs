@@ -125,7 +125,7 @@ impl Audience {
         // The names of hosts outside the mesh may have characters that no Service has.
         let is_service = |name: &str| !name.bytes().any(|byte| matches!(byte, b'.' | b'*' | b'_'));
         match (self, kind) {
-            (_, "spill" | "drained" | "connections") => false,
+            (_, "spill" | "drained" | "fences" | "connections") => false,
             (Self::ProxiesWithoutSpillRules, _) => true,
             (Self::ProxiesWithoutWorkloads, kind) => {
                 !matches!(kind, "workload" | "terminating" | "import" | "udp" | "split" | "istio")

@@ -25,6 +25,7 @@ impl Follower {
         shared.outputs.update(upserts, removals);
         shared.filters.update(&shared.config, shared.network().is_of_pod(), upserts, removals);
         shared.policies.stage(upserts, removals);
+        shared.gates.stage(upserts, removals);
         shared.istio.update(&shared.config, upserts, removals);
         refusals
     }
@@ -35,6 +36,9 @@ impl Follower {
         let _paused = self.shared.jwt_keys.pause().await;
         self.publish_policies().await;
         self.publish(snapshot);
+        // After the snapshot, in which the connections that a switchover has held find the new cluster.
+        let common = &self.shared.config.common;
+        self.shared.gates.publish(&common.cluster, &common.name, *self.shared.configured.borrow());
         self.shared.publish_servers();
         self.shared.configured.send_replace(true);
     }

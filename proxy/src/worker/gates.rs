@@ -1,0 +1,163 @@
+//! The gates of this workload for single-active services ([`isthmus_core::single_active`]). All workers share them.
+//! They are read once for each connection, and never for a request.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use isthmus_core::{
+    model::{Fences, Resource},
+    name::{ClusterName, ServiceName},
+    single_active::{Access, Gate, GateReport},
+    statement::single_active::Phase,
+};
+use isthmus_runtime::feed::Upsert;
+use isthmus_wire::feed::FenceReport;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+/// How long a client's connection waits for the end of a switchover, which includes the promotion of a database.
+const MAX_HOLD: Duration = Duration::from_secs(60);
+/// How long the serving side lets a connection wait. Its client may have learnt of the release first.
+const MAX_OPENING: Duration = Duration::from_secs(5);
+
+/// Counts a connection as open for as long as it exists.
+pub(crate) type Pass = Arc<()>;
+
+#[derive(Default)]
+struct Entry {
+    gate: Gate,
+    pass: Pass,
+    is_server: bool,
+    is_switching: bool,
+    is_cluster_active: bool,
+}
+
+#[derive(Default)]
+pub(crate) struct Gates {
+    staged: Mutex<Option<Fences>>,
+    entries: Mutex<BTreeMap<ServiceName, Entry>>,
+    changes: watch::Sender<()>,
+}
+
+impl Gates {
+    /// Takes note of an update of the feed.
+    pub(crate) fn stage(&self, upserts: &[Upsert], removals: &[String]) {
+        if removals.iter().any(|key| key == Fences::KEY) {
+            *self.staged.lock() = Some(Fences::default());
+        }
+        for upsert in upserts {
+            if let Resource::Fences(fences) = &upsert.resource {
+                *self.staged.lock() = Some(fences.clone());
+            }
+        }
+    }
+
+    /// Puts the staged fences in force. `has_served` is false for the first configuration of the proxy.
+    pub(crate) fn publish(&self, cluster: &ClusterName, proxy: &str, has_served: bool) {
+        let Some(Fences { services }) = self.staged.lock().take() else { return };
+        let mut entries = self.entries.lock();
+        entries.retain(|service, _| services.contains_key(service));
+        for (service, fence) in services {
+            let gate = if has_served { Gate::of_new_policy(&fence, proxy) } else { Gate::default() };
+            let entry = entries.entry(service).or_insert_with(|| Entry { gate, ..Entry::default() });
+            entry.gate.follow(&fence, cluster, fastrand::u64(..));
+            entry.is_server = fence.servers.contains(proxy);
+            entry.is_switching = fence.record.phase != Phase::Serving;
+            entry.is_cluster_active = fence.record.active == *cluster;
+        }
+        self.changes.send_replace(());
+    }
+
+    pub(crate) fn changes(&self) -> watch::Receiver<()> {
+        self.changes.subscribe()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.entries.lock().is_empty()
+    }
+
+    /// Returns the access to a single-active service. The pass is taken under the same lock, so that no report can miss
+    /// a connection that is being admitted.
+    pub(crate) fn access(&self, service: &ServiceName) -> Option<(Access, Pass)> {
+        self.entries.lock().get(service).map(|entry| (entry.gate.access(), Arc::clone(&entry.pass)))
+    }
+
+    /// Holds a client's connection during a switchover. Returns true if it has waited.
+    pub(crate) async fn hold(&self, service: &ServiceName) -> bool {
+        self.wait_while(service, MAX_HOLD, |entry| entry.is_switching).await
+    }
+
+    /// Lets an inbound connection wait if this proxy is about to open.
+    pub(crate) async fn until_open(&self, service: &ServiceName) {
+        self.wait_while(service, MAX_OPENING, |entry| entry.is_cluster_active && entry.gate.access() != Access::Open)
+            .await;
+    }
+
+    async fn wait_while(&self, service: &ServiceName, limit: Duration, condition: fn(&Entry) -> bool) -> bool {
+        let must_wait = || self.entries.lock().get(service).is_some_and(condition);
+        if !must_wait() {
+            return false;
+        }
+        let mut changes = self.changes();
+        let waiting = async { while must_wait() && changes.changed().await.is_ok() {} };
+        // After the limit, the serving side refuses the connection.
+        let _ = Box::pin(tokio::time::timeout(limit, waiting)).await;
+        true
+    }
+
+    /// Returns true if a closed gate still has connections.
+    pub(crate) fn is_closing(&self) -> bool {
+        self.entries.lock().values().any(|entry| entry.gate.access() == Access::Closed && entry.has_connections())
+    }
+
+    /// Returns the reports on the services that this workload serves.
+    pub(crate) fn reports(&self) -> Vec<FenceReport> {
+        let report = |(service, entry): (&ServiceName, &Entry)| {
+            let GateReport { round, ticket, is_open, is_closed } = entry.gate.report(entry.has_connections())?;
+            entry.is_server.then(|| FenceReport { service: service.to_string(), round, ticket, is_open, is_closed })
+        };
+        self.entries.lock().iter().filter_map(report).collect()
+    }
+}
+
+impl Entry {
+    fn has_connections(&self) -> bool {
+        Arc::strong_count(&self.pass) > 1
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use isthmus_core::{model::Fence, statement::single_active::Record};
+
+    use super::*;
+    use crate::snapshot::tests::upsert;
+
+    fn follow(gates: &Gates, round: u64, phase: Phase, granted: &[u64]) {
+        let east: ClusterName = "east".parse().unwrap();
+        let record = Record { phase, ..Record::initial(east.clone()) };
+        let fence =
+            Fence { record, round, servers: ["db-0".into()].into(), granted: granted.iter().copied().collect() };
+        let fences = Fences { services: [("shop/db".parse().unwrap(), fence)].into() };
+        gates.stage(&[upsert(Resource::Fences(fences))], &[]);
+        gates.publish(&east, "db-0", false);
+    }
+
+    #[tokio::test]
+    async fn a_switchover_holds_new_connections_and_is_confirmed_after_the_last_old_one() {
+        let gates = Gates::default();
+        let service = "shop/db".parse().unwrap();
+        follow(&gates, 1, Phase::Serving, &[]);
+        assert_eq!(gates.access(&service).unwrap().0, Access::Pending);
+        follow(&gates, 1, Phase::Serving, &[gates.reports()[0].ticket]);
+        let (access, pass) = gates.access(&service).unwrap();
+        assert_eq!(access, Access::Open);
+        assert!(!gates.hold(&service).await);
+        follow(&gates, 2, Phase::Closing { to: "west".parse().unwrap() }, &[]);
+        assert!(!gates.reports()[0].is_closed);
+        drop(pass);
+        assert!(gates.reports()[0].is_closed);
+        let (was_held, ()) =
+            tokio::join!(biased; gates.hold(&service), async { follow(&gates, 3, Phase::Serving, &[]) });
+        assert!(was_held);
+    }
+}
