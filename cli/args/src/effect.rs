@@ -47,6 +47,11 @@ impl Command {
                 | FailoverCommand::Simulate { .. } => Effect::Query,
                 FailoverCommand::Drill { .. } => Effect::Other,
             },
+            Self::Switchover(args) if args.force => {
+                ask(args.confirm, "Force the switchover? Clients inside the old cluster may still write there.".into())
+            }
+            Self::Switchover(args) if args.abort || args.to.is_some() => Effect::Other,
+            Self::Switchover(_) => Effect::Query,
             Self::Rollout(RolloutCommand::Status { .. }) => Effect::Query,
             Self::Rollout(RolloutCommand::Skip(_)) => Effect::Other,
             Self::Trust(TrustCommand::Show(_)) => Effect::Query,

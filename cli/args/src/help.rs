@@ -14,7 +14,7 @@ pub const GROUPS: [(&str, &[&str]); 11] = [
     ("Add a machine", &["host", "expose", "forward"]),
     ("Watch the mesh", &["status", "dashboard", "top", "edges"]),
     ("List its parts", &["clusters", "services", "endpoints", "proxy-status", "config"]),
-    ("Move traffic", &["failover", "cluster", "service", "rollout"]),
+    ("Move traffic", &["failover", "cluster", "service", "switchover", "rollout"]),
     ("Check rules", &["analyze", "explain", "proxy-config", "authz"]),
     ("Follow requests", &["trace", "tap"]),
     ("Troubleshoot", &["check", "link", "log-level", "bug-report"]),

@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | `top_level` | the commands directly below `isthmus` |
 //! | `help` | the top-level help, with commands grouped by purpose |
-//! | `cluster`, `dashboard`, `diagnostics`, `expose`, `failover`, `federation`, `host`, `inspect`, `install`, `link`, `local`, `migrate`, `node`, `rollout`, `roles`, `trust` | groups of commands |
+//! | `cluster`, `dashboard`, `diagnostics`, `expose`, `failover`, `federation`, `host`, `inspect`, `install`, `link`, `local`, `migrate`, `node`, `rollout`, `roles`, `switchover`, `trust` | groups of commands |
 //! | `capture`, `inject`, `run`, `tap` | options of one command each |
 //! | `global`, `context` | `--context` and `--kubeconfig`; the commands that accept them |
 //! | `effect`, `confirm` | which commands only read, and which ask before they act; `--yes` |
@@ -39,6 +39,7 @@ mod roles;
 mod rollout;
 mod run;
 mod service_name;
+mod switchover;
 mod tap;
 mod top_level;
 mod trust;
@@ -69,6 +70,7 @@ pub use roles::{FederationArgs, ProxyArgs, RoleCommand};
 pub use rollout::{RolloutCommand, SkipArgs};
 pub use run::RunArgs;
 pub use service_name::parse_service;
+pub use switchover::SwitchoverArgs;
 pub use tap::TapArgs;
 pub use top_level::{Cli, Command, ListCommand, TraceArgs, VersionArgs};
 pub use trust::{RotateArgs, TrustCommand};

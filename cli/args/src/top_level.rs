@@ -7,7 +7,7 @@ use crate::{
     AnalyzeArgs, AuthzCommand, CaptureArgs, ClusterCommand, ContextArgs, DashboardArgs, DiagnosticsCommand,
     ExplainArgs, ExposeArgs, FailoverCommand, FederationCommand, ForwardArgs, HostCommand, InjectArgs, InstallCommand,
     LinkCommand, MigrateCommand, NodeCommand, ProxyConfigArgs, QueryArgs, RoleCommand, RolloutCommand, RunArgs,
-    ServiceCommand, ServicesArgs, StateDirArg, TrafficArgs, TrustCommand, UpArgs, WaitArgs,
+    ServiceCommand, ServicesArgs, StateDirArg, SwitchoverArgs, TrafficArgs, TrustCommand, UpArgs, WaitArgs,
     completion::{complete_service, complete_workload},
 };
 
@@ -90,6 +90,11 @@ pub enum Command {
     /// Show where requests go and why, predict failures, and run failover drills.
     #[command(subcommand)]
     Failover(FailoverCommand),
+    /// Move a single-active service, such as a database, to another cluster.
+    ///
+    /// It holds new connections, closes the old ones, lets you promote the standby, and releases the connections there.
+    /// Run it again to resume. Without options, it shows the active cluster.
+    Switchover(SwitchoverArgs),
     /// Follow the releases of Flagger and Argo Rollouts through the clusters.
     #[command(subcommand)]
     Rollout(RolloutCommand),

@@ -18,7 +18,7 @@ use crate::{
     expose, failover, federation, host, inject,
     inspect::{analyze, authz, explain, listing, proxy_config, trace},
     local::{self, commands, link, up},
-    members, node, rollout, status, trust, version,
+    members, node, rollout, status, switchover, trust, version,
 };
 
 /// Runs a command for operators. `build` is the version of the program with its commit, which no library knows, so
@@ -53,6 +53,7 @@ async fn dispatch(command: Command, contexts: ContextArgs, state: StateDirArg, b
         Command::Cluster(command) => run_cluster_command(&MeshTarget::resolve(contexts, state)?, command).await,
         Command::Service(command) => failover::service(&MeshTarget::resolve(contexts, state)?, command).await,
         Command::Failover(command) => failover::run(&MeshTarget::resolve(contexts, state)?, command).await,
+        Command::Switchover(args) => switchover::run(&MeshTarget::resolve(contexts, state)?, args).await,
         Command::Rollout(command) => rollout::run(&MeshTarget::resolve(contexts, state)?, command).await,
         Command::Trust(command) => trust::run(&MeshTarget::resolve(contexts, state)?, command).await,
         Command::Link(LinkCommand::Test(args)) => link_test::run(&MeshTarget::resolve(contexts, state)?, &args).await,

@@ -12,6 +12,7 @@
 //! | `address` | `cluster address` |
 //! | `members` | `federation status`, `backup` and `restore` |
 //! | `rollout` | `rollout status` and `skip` |
+//! | `switchover` | `switchover` |
 //! | `trust` | `trust show` and `rotate` |
 //! | `diagnostics` | `log-level`, `bug-report` and `link test` |
 //! | `status`, `node`, `inject` | `status` on Kubernetes, `node` and `inject` |
@@ -35,6 +36,7 @@ mod node;
 mod rollout;
 mod shutdown;
 mod status;
+mod switchover;
 mod takeover;
 mod tokens;
 mod trust;
