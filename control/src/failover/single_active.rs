@@ -89,7 +89,13 @@ impl SingleActiveServices {
             if saved.record != before {
                 changed.push((name.clone(), saved.record.clone()));
             }
-            tiers.insert(name.clone(), only_active(failover, &saved.record.active));
+            let mut restricted = only_active(failover, &saved.record.active);
+            // Proxies end their connections to excluded clusters. Without the other clusters the record may be the
+            // initial record, which must not stop a cluster that has become active since.
+            if inputs.remote_clusters.is_none() {
+                std::sync::Arc::make_mut(&mut restricted.tier_list).excluded.clone_from(&failover.tier_list.excluded);
+            }
+            tiers.insert(name.clone(), restricted);
         }
         changed
     }

@@ -65,6 +65,8 @@ pub(super) struct Service {
     reports: BTreeMap<u64, GateReport>,
     /// False if this cluster only calls the service.
     may_serve: bool,
+    /// False until the statements of the other clusters have arrived.
+    knows_peers: bool,
     has_unmeshed_endpoints: bool,
 }
 
@@ -78,6 +80,7 @@ impl Service {
             around: Surroundings::default(),
             reports: BTreeMap::new(),
             may_serve: false,
+            knows_peers: false,
             has_unmeshed_endpoints: false,
         }
     }
@@ -98,6 +101,7 @@ impl Service {
         // A cluster that has handed the service over must go on publishing that.
         self.may_serve |= saved.peers.remove(&self.cluster);
         self.mode = mode;
+        self.knows_peers = inputs.remote_clusters.is_some();
         self.has_unmeshed_endpoints = inputs.resource(&format!("unmeshed/{}", self.name)).is_some();
         let is_lost = |cluster: &ClusterName| inputs.health.health_of(cluster).is_some_and(|(is_lost, ..)| is_lost);
         let ready = list.clusters().filter(|cluster| cluster.healthy > 0 && !is_lost(&cluster.name));
@@ -169,7 +173,7 @@ impl Service {
     /// Returns the endpoints of a standby without the proxies that are connected and do not report, if there are any.
     /// Older proxies know no fences, but refuse a service of which they are no endpoint.
     pub(super) fn without_older_proxies(&self, resources: &Resources) -> Option<Resource> {
-        if self.participant.record().active == self.cluster {
+        if self.participant.record().active == self.cluster || !self.knows_peers {
             return None;
         }
         let key = format!("endpoints/{}", self.name);
