@@ -146,12 +146,12 @@ where
 {
     keepalive::enable(&listener);
     let worker = Rc::clone(worker);
-    tokio::task::spawn_local(async move {
+    isthmus_http::task::spawn(async move {
         loop {
             let (stream, _) = listen::accept(&listener).await;
             let _ = stream.set_nodelay(true);
             let (in_flight, serving) = (worker.shared.in_flight.enter(), serve(Rc::clone(&worker), stream));
-            tokio::task::spawn_local(async move {
+            isthmus_http::task::spawn(async move {
                 serving.await;
                 drop(in_flight);
             });

@@ -268,8 +268,9 @@ ambient:
   # Pods of these RuntimeClasses stay outside, because their own network stack bypasses the capture.
   excludedRuntimeClasses: [gvisor, kata]
   # The resources of the proxy. If it exceeds the memory limit, all ambient pods of its node lose their connections.
+  # On a busy node they all share the CPU that it requests.
   resources:
-    requests: {cpu: 100m, memory: 128Mi}
+    requests: {cpu: 200m, memory: 128Mi}
     limits: {memory: 2Gi}
   # Seconds for which a replaced proxy keeps its open connections, from 30 to 86400. It ends earlier with its last connection.
   drainSeconds: 86400

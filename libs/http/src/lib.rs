@@ -22,7 +22,7 @@
 //! | `http2` | HTTP/2 (RFC 9113), by the crate `h2` |
 //! | `transport`, `rewind` | what carries a connection |
 //! | `batching`, `read_ahead` | the sizes in which bytes move; large reads for readers of small pieces |
-//! | `memory` | what the connections of one pod may hold together, in a proxy that serves many pods |
+//! | `memory`, `task` | the memory and the time that the connections of one pod may take, in a proxy that serves many pods |
 
 pub mod batching;
 pub mod body;
@@ -38,6 +38,7 @@ mod read_ahead;
 mod rewind;
 mod server;
 mod service;
+pub mod task;
 mod transport;
 
 pub use body::Body;

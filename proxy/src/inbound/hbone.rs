@@ -70,7 +70,7 @@ impl HboneService {
         let (mut tunnel, response) = Tunnel::open(request.body);
         let stands = tunnel.first_flush();
         // The client sends nothing before the answer, so no first bytes are awaited.
-        tokio::task::spawn_local(serve_stream(Rc::clone(&worker), caller, tunnel, Duration::ZERO));
+        isthmus_http::task::spawn(serve_stream(Rc::clone(&worker), caller, tunnel, Duration::ZERO));
         match stands.await {
             Ok(()) => response,
             Err(_) if security::would_admit_tcp(&worker, &arrival) => Response::new(StatusCode::SERVICE_UNAVAILABLE),

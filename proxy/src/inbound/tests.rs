@@ -13,7 +13,7 @@ use serde_json::{from_value, json};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpListener,
-    task::{LocalSet, spawn_local},
+    task::LocalSet,
 };
 
 use super::*;
@@ -65,7 +65,13 @@ async fn call(worker: &Rc<Worker>, bytes: &str) -> (TcpStream, TcpListener) {
     let mut client = TcpStream::connect(sidecar.local_addr().unwrap()).await.unwrap();
     client.write_all(bytes.as_bytes()).await.unwrap();
     let (captured, to) = (sidecar.accept().await.unwrap().0, application.local_addr().unwrap());
-    spawn_local(serve_application_port(Rc::clone(worker), Slots::new(1), captured, to, Duration::from_secs(60)));
+    isthmus_http::task::spawn(serve_application_port(
+        Rc::clone(worker),
+        Slots::new(1),
+        captured,
+        to,
+        Duration::from_secs(60),
+    ));
     (client, application)
 }
 

@@ -14,7 +14,7 @@ use serde_json::{from_value, json};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
     net::TcpListener,
-    task::{LocalSet, spawn_local},
+    task::LocalSet,
 };
 
 use super::*;
@@ -84,7 +84,9 @@ async fn call(client: &Worker, server: &Rc<Worker>, port: u16) -> Box<dyn Transp
     let alpn = InnerProtocol::all_alpn();
     let acceptor = TlsAcceptor::from(tls::server_config(identity, AllowedPeers::Any, &alpn, ClientAuth::Required));
     let server = Rc::clone(server);
-    spawn_local(async move { serve(server, acceptor, Slots::new(1), listener.accept().await.unwrap().0).await });
+    isthmus_http::task::spawn(async move {
+        serve(server, acceptor, Slots::new(1), listener.accept().await.unwrap().0).await
+    });
     let (stream, peer) =
         connect_by_address(client, Dial::external(([127, 0, 0, 1], port).into()), InnerProtocol::Tcp).await.unwrap();
     assert_eq!(peer.identity(), Some(&identity.spiffe()));

@@ -70,7 +70,7 @@ pub(super) async fn serve(worker: Rc<Worker>, downstream: Rc<Downstream>, reques
             };
         }
         let (tunnel, response) = Tunnel::open(request.body);
-        tokio::task::spawn_local(downstream.carry(async move {
+        isthmus_http::task::spawn(downstream.carry(async move {
             let _in_flight = worker.shared.in_flight.enter();
             frontends::serve(Rc::clone(&worker), address, tunnel).await;
         }));
@@ -107,7 +107,7 @@ pub(super) async fn serve(worker: Rc<Worker>, downstream: Rc<Downstream>, reques
         Err(error) => return refuse(ResponseFlag::UpstreamConnectionFailure, &error.to_string()),
     };
     let (tunnel, response) = Tunnel::open(request.body);
-    tokio::task::spawn_local(downstream.carry(serve_external(worker, target, tunnel, server)));
+    isthmus_http::task::spawn(downstream.carry(serve_external(worker, target, tunnel, server)));
     response
 }
 
@@ -148,7 +148,7 @@ async fn connect_to_pod(
         return response;
     }
     let (mut tunnel, response) = Tunnel::open(upload);
-    tokio::task::spawn_local(downstream.carry(async move {
+    isthmus_http::task::spawn(downstream.carry(async move {
         let _in_flight = worker.shared.in_flight.enter();
         connection.proxy(&worker, &mut tunnel).await;
     }));
@@ -194,7 +194,7 @@ impl CalledService {
             return response;
         }
         let (tunnel, response) = Tunnel::open(upload);
-        tokio::task::spawn_local(downstream.carry(self.serve(connection, tunnel)));
+        isthmus_http::task::spawn(downstream.carry(self.serve(connection, tunnel)));
         response
     }
 

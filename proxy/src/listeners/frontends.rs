@@ -139,7 +139,7 @@ impl Listeners {
                 vec![listen::udp_shared(address)?]
             };
             let serve = |socket| udp::serve(Rc::clone(&self.worker), socket, key, self.flow_limits.clone());
-            return Ok(sockets.into_iter().map(serve).map(tokio::task::spawn_local).collect());
+            return Ok(sockets.into_iter().map(serve).map(isthmus_http::task::spawn).collect());
         }
         let listeners = if is_in_pod {
             listen::tcp_all_interfaces(address.port(), false)?

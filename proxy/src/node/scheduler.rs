@@ -18,7 +18,7 @@ use std::{
 };
 
 use futures_util::{future::LocalBoxFuture, task::AtomicWaker};
-use isthmus_http::memory;
+use isthmus_http::{memory, task};
 use parking_lot::Mutex;
 use tokio::{
     sync::{mpsc, oneshot},
@@ -28,8 +28,8 @@ use tokio::{
 use self::queue::FairQueue;
 use super::memory::{NodeMemory, PodMemory};
 
-/// After turns of this length the thread looks for I/O, because a pod that has just got a request may be next.
-const IO_INTERVAL: Duration = Duration::from_micros(100);
+/// After this time a pod's turn ends, and the thread looks for I/O, because a pod that has just got a request may be next.
+const TIME_SLICE: Duration = Duration::from_micros(100);
 
 /// What one pod takes of all its threads.
 #[derive(Default)]
@@ -169,7 +169,7 @@ impl Turns {
     async fn run(mut self, mut jobs: mpsc::UnboundedReceiver<Job>) {
         while poll_fn(|context| self.poll_work(&mut jobs, context)).await {
             let began = Instant::now();
-            while self.take_turn() && began.elapsed() < IO_INTERVAL {}
+            while self.take_turn() && began.elapsed() < TIME_SLICE {}
             if self.queue.has_work() {
                 tokio::task::yield_now().await;
             }
@@ -205,8 +205,8 @@ impl Turns {
             // This gives a turn to a pod that is evicted while all its connections are stalled.
             tasks.spawn_local(async move { memory.until_evicted().await });
             // As a task, it cannot end the thread by a panic.
-            let main = tasks.spawn_local(async move { work().await });
-            let _ = tasks.run_until(main).await;
+            let main = async move { task::spawn(async move { work().await }).await };
+            let _ = task::in_slices(TIME_SLICE, tasks.run_until(main)).await;
         });
         let waker = Arc::new(PodWaker { pod, is_woken: AtomicBool::new(true), woken: Arc::clone(&self.woken) });
         self.pods.insert(pod, Running { tasks, waker, account, _ended: ended });
@@ -274,7 +274,7 @@ mod tests {
             .await;
         };
         let main = || async move {
-            tokio::task::spawn_local(spin);
+            task::spawn(spin);
             let _ = stopped.await;
         };
         let busy_end = scheduler.run(work(main), &busy).remove(0);

@@ -76,7 +76,7 @@ pub(crate) async fn serve(worker: Rc<Worker>, listener: UdpSocket, address: List
             let slot = limits.flows.acquire(client.ip());
             let flow = Flow::new(Rc::clone(&worker), Rc::clone(&listener), address, client);
             let flows = Rc::downgrade(&flows);
-            tokio::task::spawn_local(async move {
+            isthmus_http::task::spawn(async move {
                 slot.unless_evicted(flow.run(receiver, &slot)).await;
                 // Nothing else removes a flow, and this thread runs nothing between its end and this line.
                 flows.upgrade().map(|flows| flows.borrow_mut().remove(&client))

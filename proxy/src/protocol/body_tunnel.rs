@@ -77,7 +77,7 @@ impl Tunnel {
 impl Inlet {
     /// Passes a body into the tunnel, in a task of its own.
     pub(crate) fn attach(self, body: Body) {
-        tokio::task::spawn_local(self.pass(body));
+        isthmus_http::task::spawn(self.pass(body));
     }
 
     async fn pass(mut self, mut body: Body) {

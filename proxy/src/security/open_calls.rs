@@ -105,7 +105,7 @@ impl OpenCall {
             *passed = Passed::new(policies);
         } else {
             // It may have to wait for keys or for an authorizer, and other calls must not.
-            tokio::task::spawn_local(Box::pin(Rc::clone(self).check_again(Rc::clone(worker), passed.under(policies))));
+            isthmus_http::task::spawn(Box::pin(Rc::clone(self).check_again(Rc::clone(worker), passed.under(policies))));
         }
     }
 
@@ -156,8 +156,8 @@ fn bare_record(worker: &Worker, head: &Rc<RequestHead>) -> Record {
 /// Reviews the open calls of this worker after each change of policies, of roots and revocation lists, or of the
 /// listeners.
 pub(crate) async fn review_on_changes(worker: Rc<Worker>) {
-    tokio::task::spawn_local(follow_exports(Rc::clone(&worker)));
-    tokio::task::spawn_local(follow_gates(Rc::clone(&worker)));
+    isthmus_http::task::spawn(follow_exports(Rc::clone(&worker)));
+    isthmus_http::task::spawn(follow_gates(Rc::clone(&worker)));
     let shared = &worker.shared;
     let (mut policies, mut servers) = (shared.policies.changes(), shared.servers.changes());
     let mut trust = shared.connector.identity().trust_changes();

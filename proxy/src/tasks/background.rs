@@ -31,15 +31,15 @@ pub(crate) struct Duties {
 /// Starts the tasks of a worker on the current thread.
 pub(crate) fn spawn(worker: &Rc<Worker>, duties: Option<Duties>) {
     if let Some(Duties { traces, exports, keys }) = duties {
-        tokio::task::spawn_local(keys.serve(Rc::clone(worker)));
-        tokio::task::spawn_local(pod_probes::run(Rc::clone(worker)));
-        tokio::task::spawn_local(export::serve(Rc::clone(worker), exports));
-        tokio::task::spawn_local(trace::serve(Rc::clone(worker), traces));
+        isthmus_http::task::spawn(keys.serve(Rc::clone(worker)));
+        isthmus_http::task::spawn(pod_probes::run(Rc::clone(worker)));
+        isthmus_http::task::spawn(export::serve(Rc::clone(worker), exports));
+        isthmus_http::task::spawn(trace::serve(Rc::clone(worker), traces));
     }
-    tokio::task::spawn_local(remove_unusable_connections(Rc::clone(worker)));
-    tokio::task::spawn_local(retire_connections(Rc::clone(worker)));
-    tokio::task::spawn_local(open_connections::review(Rc::clone(worker)));
-    tokio::task::spawn_local(security::review_on_changes(Rc::clone(worker)));
+    isthmus_http::task::spawn(remove_unusable_connections(Rc::clone(worker)));
+    isthmus_http::task::spawn(retire_connections(Rc::clone(worker)));
+    isthmus_http::task::spawn(open_connections::review(Rc::clone(worker)));
+    isthmus_http::task::spawn(security::review_on_changes(Rc::clone(worker)));
 }
 
 async fn remove_unusable_connections(worker: Rc<Worker>) {
@@ -71,7 +71,7 @@ async fn retire_connections(worker: Rc<Worker>) {
             continue;
         }
         let worker = Rc::clone(&worker);
-        tokio::task::spawn_local(async move {
+        isthmus_http::task::spawn(async move {
             if state == PathState::Draining {
                 tokio::time::sleep(DRAINING_PATH_GRACE).await;
             }

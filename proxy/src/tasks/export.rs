@@ -24,7 +24,7 @@ const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(500), Duration::from_
 /// Starts a task for each collector.
 pub(crate) async fn serve(worker: Rc<Worker>, mut exports: Exports) {
     while let Some((collector, queue)) = exports.recv().await {
-        tokio::task::spawn_local(export(Rc::clone(&worker), collector, queue));
+        isthmus_http::task::spawn(export(Rc::clone(&worker), collector, queue));
     }
 }
 

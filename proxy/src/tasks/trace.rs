@@ -97,7 +97,7 @@ async fn ask_worker(sender: &TraceSender, request: TraceRequest) -> Vec<Hop> {
 pub(crate) async fn serve(worker: Rc<Worker>, mut requests: TraceReceiver) {
     while let Some((request, mut reply)) = requests.recv().await {
         let worker = Rc::clone(&worker);
-        tokio::task::spawn_local(async move {
+        isthmus_http::task::spawn(async move {
             let start = Instant::now();
             let hops = tokio::select! {
                 hops = trace(&worker, &request) => hops,

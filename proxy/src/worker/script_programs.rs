@@ -65,7 +65,7 @@ impl Programs {
             lines: Cell::default(),
         });
         let own = Rc::downgrade(&programs);
-        tokio::task::spawn_local(async move {
+        isthmus_http::task::spawn(async move {
             while changes.changed().await.is_ok()
                 && let Some(programs) = own.upgrade()
             {

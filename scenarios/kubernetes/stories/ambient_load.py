@@ -11,6 +11,7 @@ from stories.ambient_setup import SECONDS, AmbientNamespace, AmbientNode, with_c
 from stories.workload_namespace import PORT
 
 CONTAINER = "load"
+SMALL = "/status/200"
 
 
 def loading_client(own: AmbientNamespace, node: AmbientNode, name: str = "client") -> Json:
@@ -24,13 +25,13 @@ def loading_client(own: AmbientNamespace, node: AmbientNode, name: str = "client
 class Requests:
     """The requests of one client, from the constructor until `finish`. `options` are those of `vegeta attack`."""
 
-    def __init__(self, own: AmbientNamespace, client: str, host: str, options: str) -> None:
+    def __init__(self, own: AmbientNamespace, client: str, host: str, options: str, path: str = SMALL) -> None:
         self.own = own
         self.client = client
         self.report: Json = None
         # The container's first process reaps no children, so a file tells that vegeta has ended.
         self.shell(
-            f"echo 'GET http://{host}:{PORT}/status/200' >/tmp/target; rm -f /tmp/results /tmp/ended; "
+            f"echo 'GET http://{host}:{PORT}{path}' >/tmp/target; rm -f /tmp/results /tmp/ended; "
             f"{{ vegeta attack {options} -duration=0 -timeout={TIMEOUT}s -max-body=0 -targets=/tmp/target "
             f"-output=/tmp/results & echo $! >/tmp/pid; wait; touch /tmp/ended; }} >/tmp/log 2>&1 &"
         )
@@ -45,21 +46,23 @@ class Requests:
         self.report = json.loads(self.shell("vegeta report -type=json /tmp/results"))
         sent = self.report["requests"]
         failed = sent - self.report["status_codes"].get("200", 0)
-        latencies = f"p99 {self.p99_ms():.1f} ms, max {self.report['latencies']['max'] / 1e6:.0f} ms"
+        latencies = f"p99 {self.percentile_ms(99):.1f} ms, max {self.report['latencies']['max'] / 1e6:.0f} ms"
         print(f"   {self.client}: {sent} requests at {self.report['rate']:.0f}/s, {failed} failed, {latencies}", flush=True)
         if failed:
             lines = self.shell("vegeta encode -to=json /tmp/results | grep -v '\"code\":200' | sed -n '1,4p;$p'").splitlines()
             samples = [f"{one['timestamp']} {one['code']} {one['error']}" for one in map(json.loads, lines)]
             raise Failed(f"{failed} of {sent} requests failed: {self.report['status_codes']}; the first and the last: {samples}")
 
-    def p99_ms(self) -> float:
-        return float(self.report["latencies"]["99th"]) / 1e6
+    def percentile_ms(self, percent: int) -> float:
+        return float(self.report["latencies"][f"{percent}th"]) / 1e6
 
 
 @contextlib.contextmanager
-def requests(own: AmbientNamespace, options: str, client: str = "client", host: str = "echo") -> Iterator[Requests]:
+def requests(
+    own: AmbientNamespace, options: str, client: str = "client", host: str = "echo", path: str = SMALL
+) -> Iterator[Requests]:
     """Sends requests for the time of a `with` block, and checks that none fails."""
-    sending = Requests(own, client, host, options)
+    sending = Requests(own, client, host, options, path)
     try:
         yield sending
     finally:

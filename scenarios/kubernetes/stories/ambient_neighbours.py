@@ -9,7 +9,7 @@ from collections.abc import Callable
 from kube import Failed
 from mesh import Mesh
 
-from stories.ambient_load import loading_client, requests
+from stories.ambient_load import SMALL, Requests, loading_client, requests
 from stories.ambient_setup import AMBIENT, AmbientNamespace, ambient_namespace, metric, with_sidecar
 from stories.clusterset_setup import server, service_of
 
@@ -23,12 +23,13 @@ QUIET = "-rate=50"
 FULL_LOAD = "-rate=0 -workers=32 -max-workers=32"
 # This is enough load that the idle CPU does not count.
 MODERATE_LOAD = "-rate=0 -workers=4 -max-workers=4"
+LOADS = {"32 busy connections": SMALL, "32 downloads": f"/bytes/{4 << 20}"}
 CPU = "process_cpu_seconds_total"
 SIDECAR_METRICS_PORT = 15020
 
 
 def ambient_neighbours(mesh: Mesh) -> None:
-    """a pod at full load beside a quiet one: no request fails; prints the quiet pod's p99, and the CPU against a sidecar pair"""
+    """a pod at full load beside a quiet one: no request fails; prints the quiet pod's latency, and the CPU against a sidecar pair"""
     mesh.need_ambient()
     with ambient_namespace(mesh, "neighbours", mesh.first, AMBIENT) as own:
         node = own.server_node
@@ -42,23 +43,23 @@ def ambient_neighbours(mesh: Mesh) -> None:
 
 
 def compare_latency(own: AmbientNamespace) -> None:
-    def quiet_p99() -> float:
+    def quiet() -> Requests:
         with requests(own, QUIET, "caller-quiet", "quiet") as sent:
             time.sleep(MEASURED_SECONDS)
-        return sent.p99_ms()
+        return sent
 
     # The first requests compete with the start of the pods and of vegeta, which would flatter every ratio.
-    quiet_p99()
-    alone = quiet_p99()
-    with requests(own, FULL_LOAD, "caller-busy", "busy"):
-        beside = quiet_p99()
-    # On a machine with few cores the quiet pod also waits for the kernel's scheduler, which a busy sidecar pair shows.
-    with requests(own, FULL_LOAD, "caller-sidecar", "sidecar"):
-        elsewhere = quiet_p99()
-    throttled = own.server_node.proxy_metric("isthmus_node_pod_throttled_total", 'resource="cpu"')
-    print(f"   the quiet pod's p99 is {alone:.1f} ms alone", flush=True)
-    print(f"   beside a busy ambient pair: {beside / alone:.2f} times that; pods were throttled {throttled:.0f} times", flush=True)
-    print(f"   beside a busy sidecar pair: {elsewhere / alone:.2f} times that", flush=True)
+    quiet()
+    alone = quiet()
+    print(f"   the quiet pod alone: median {alone.percentile_ms(50):.2f} ms, p99 {alone.percentile_ms(99):.2f} ms", flush=True)
+    for load, path in LOADS.items():
+        # On a machine with few cores the quiet pod also waits for the kernel's scheduler, which a busy sidecar pair shows.
+        for pair, mode in [("busy", "ambient pods"), ("sidecar", "pods with sidecars")]:
+            with requests(own, FULL_LOAD, f"caller-{pair}", pair, path):
+                beside = quiet()
+            median = beside.percentile_ms(50) / alone.percentile_ms(50)
+            p99 = beside.percentile_ms(99) / alone.percentile_ms(99)
+            print(f"   beside {load} of {mode}: median {median:.1f} times that, p99 {p99:.1f} times", flush=True)
 
 
 def compare_cpu(own: AmbientNamespace) -> None:

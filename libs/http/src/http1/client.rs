@@ -302,7 +302,7 @@ struct Upload {
 impl Upload {
     /// Goes on after the head of the response has arrived.
     fn go_on(mut self, connection: Rc<RefCell<Buffered>>, is_done: Rc<Cell<bool>>, is_switched: bool) {
-        tokio::task::spawn_local(async move {
+        crate::task::spawn(async move {
             let written = std::future::poll_fn(|context| {
                 self.writer.poll_write(context, &connection, &mut self.body).map_err(|error| match error {
                     WriteError::Body(_) => connection.borrow_mut().reset(),

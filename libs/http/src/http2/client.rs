@@ -100,12 +100,12 @@ impl<P> Connection<P> {
         let transport = Metered::of_client(corked.clone(), Rc::clone(&flow.readings));
         let (sender, mut connection) = builder.handshake(transport).await.map_err(|error| error.to_string())?;
         let mut pings = connection.ping_pong();
-        let driver = tokio::task::spawn_local(drive(connection, corked, Rc::clone(&flow), windows));
+        let driver = crate::task::spawn(drive(connection, corked, Rc::clone(&flow), windows));
         if let (Settings::Unknown, Some(pings)) = (settings, &mut pings) {
             let _ = tokio::time::timeout(SETTINGS_TIMEOUT, settings_arrive(pings)).await;
         }
         if let Some((pings, times)) = pings.zip(options.pings) {
-            tokio::task::spawn_local(keep_alive(driver, pings, times));
+            crate::task::spawn(keep_alive(driver, pings, times));
         }
         Ok(Self { sender, flow, active: Rc::default(), max_streams: options.max_streams.unwrap_or(usize::MAX), peer })
     }
@@ -165,7 +165,7 @@ impl<P> Connection<P> {
         let Sending { mut upload, upload_result, .. } = sending;
         let remaining = upload_result.is_none().then(|| {
             let active = Rc::clone(&active);
-            tokio::task::spawn_local(async move {
+            crate::task::spawn(async move {
                 let _ = std::future::poll_fn(|context| upload.poll_send(context)).await;
                 drop(active);
             })

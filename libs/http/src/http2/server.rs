@@ -78,7 +78,7 @@ pub(crate) async fn serve<S: Service + Clone + 'static>(
                 let head = convert::request_head(&request);
                 let body = Received::body(request.into_body(), &head.headers, &flow);
                 let request = Request { head: Rc::new(head), body, exchange: Exchange::default() };
-                tokio::task::spawn_local(handle(service.clone(), request, respond, Rc::clone(&last)));
+                crate::task::spawn(handle(service.clone(), request, respond, Rc::clone(&last)));
             }
             Some(Err(error)) => return tracing::debug!(%error, "an HTTP/2 connection ended with an error"),
             None => return,

@@ -16,7 +16,7 @@ async fn accept(
     let stream = listener.accept().await.unwrap().0;
     let mut connection = h2::server::handshake(stream).await.unwrap();
     let (request, respond) = connection.accept().await.unwrap().unwrap();
-    let running = tokio::task::spawn_local(async move { while connection.accept().await.is_some() {} });
+    let running = isthmus_http::task::spawn(async move { while connection.accept().await.is_some() {} });
     (request, respond, running)
 }
 
@@ -24,7 +24,7 @@ async fn client(proxy: std::net::SocketAddr) -> h2::client::SendRequest<Bytes> {
     let stream = TcpStream::connect(proxy).await.unwrap();
     let (sender, connection) =
         h2::client::Builder::new().max_header_list_size(1 << 20).handshake(stream).await.unwrap();
-    tokio::task::spawn_local(connection);
+    isthmus_http::task::spawn(connection);
     sender.ready().await.unwrap()
 }
 

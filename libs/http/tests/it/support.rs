@@ -82,7 +82,7 @@ pub async fn with_proxy<T: Future<Output = ()>>(test: impl FnOnce(TcpListener, S
             let (client, _) = proxy.accept().await.unwrap();
             client.set_nodelay(true).unwrap();
             let service = service.clone();
-            tokio::task::spawn_local(async move {
+            isthmus_http::task::spawn(async move {
                 serve(Box::new(client), service, &SETTINGS, std::future::pending()).await;
             });
         }

@@ -31,7 +31,7 @@ pub(super) async fn ask(worker: &Rc<Worker>, limit: &GlobalLimit, descriptors: V
     let question = Question { domain: domain.clone(), descriptors: descriptors.into_iter().map(entries).collect() };
     let calling = call(Rc::clone(worker), host.clone(), *port, question);
     // The call has a task of its own, so that it can finish connecting after this request has stopped waiting.
-    let calling = tokio::task::spawn_local(tokio::time::timeout(timeout.saturating_add(CONNECT_GRACE), calling));
+    let calling = isthmus_http::task::spawn(tokio::time::timeout(timeout.saturating_add(CONNECT_GRACE), calling));
     let answer = match tokio::time::timeout(*timeout, calling).await {
         Ok(Ok(Ok(answer))) => answer,
         _ => Err(format!("no answer within {timeout:?}")),

@@ -87,7 +87,7 @@ pub(super) fn prepare(
     });
     Ok(async move {
         let Ok(result) = timeout(limit, &mut calling).await else {
-            tokio::task::spawn_local(timeout(CONNECT_GRACE, calling));
+            isthmus_http::task::spawn(timeout(CONNECT_GRACE, calling));
             return Err(CallError::Timeout);
         };
         result.map_err(CallError::Failed)

@@ -339,7 +339,7 @@ impl Host for ScriptHost {
             return Ok(Some(Box::pin(responding)));
         }
         match self.context.worker.programs().detached_call() {
-            Some(permit) => drop(tokio::task::spawn_local(async move { (responding.await, permit) })),
+            Some(permit) => drop(isthmus_http::task::spawn(async move { (responding.await, permit) })),
             None => self.log.failure("call", &"an asynchronous call is dropped, because too many are open", true),
         }
         Ok(None)

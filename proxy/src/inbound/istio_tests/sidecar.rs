@@ -31,7 +31,6 @@ use tempfile::TempDir;
 use tokio::{
     io::AsyncWriteExt,
     net::{TcpListener, TcpStream},
-    task::spawn_local,
 };
 
 use super::authority::{Authority, TOKEN};
@@ -86,8 +85,8 @@ impl Sidecar {
         let sidecar = Self { worker, certificates: Certificates::default(), registry, directory };
         resources.push(Resource::IstioSettings(Box::new(istio.settings())));
         sidecar.apply(resources, &[]).await;
-        spawn_local(shared.renew_istio_certificate(sidecar.certificates.clone()));
-        spawn_local(review_on_changes(Rc::clone(&sidecar.worker)));
+        isthmus_http::task::spawn(shared.renew_istio_certificate(sidecar.certificates.clone()));
+        isthmus_http::task::spawn(review_on_changes(Rc::clone(&sidecar.worker)));
         sidecar
     }
 
@@ -122,9 +121,9 @@ impl Sidecar {
 pub(super) async fn listen<F: Future<Output = ()> + 'static>(serve: impl Fn(TcpStream) -> F + 'static) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    spawn_local(async move {
+    isthmus_http::task::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            spawn_local(serve(stream));
+            isthmus_http::task::spawn(serve(stream));
         }
     });
     address

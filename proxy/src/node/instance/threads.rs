@@ -70,7 +70,7 @@ impl Piece {
         if self.number == 0 {
             let sockets = self.listeners.take_dns()?;
             let worker = Rc::clone(&worker);
-            tokio::task::spawn_local(async move {
+            isthmus_http::task::spawn(async move {
                 self.dns_end.unless_draining(dns::serve_pod(&worker.shared, sockets, &self.nameservers)).await;
             });
         }

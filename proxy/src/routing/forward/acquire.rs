@@ -196,7 +196,7 @@ impl RemotePoolLookup<'_> {
 
     fn spawn(&self, opener: StreamOpener) {
         let worker = Rc::clone(self.worker);
-        tokio::task::spawn_local(async move {
+        isthmus_http::task::spawn(async move {
             let _ = opener.open_pooled(&worker).await;
         });
     }

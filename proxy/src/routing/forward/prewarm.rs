@@ -31,7 +31,7 @@ pub(super) fn open_fallback_connection(
     if worker.shared.has_path(cluster) && worker.remote_pool.reserve_first(&key) {
         let opener = StreamOpener::new(target, priority, &key, vec![]);
         let worker = Rc::clone(worker);
-        tokio::task::spawn_local(async move {
+        isthmus_http::task::spawn(async move {
             let _ = opener.open_pooled(&worker).await;
         });
     }

@@ -105,7 +105,7 @@ impl StreamOpener {
         let table_opening = self.table_opening;
         let worker = Rc::clone(worker);
         // In its own task, because the pool must learn of the end also if the request is cancelled.
-        let opening = tokio::task::spawn_local(async move {
+        let opening = isthmus_http::task::spawn(async move {
             let opened = self.connect(&worker).await;
             let result = opened.as_ref().map(Rc::clone).map_err(ToString::to_string);
             worker.remote_pool.finish_opening(&key, table_opening, result);

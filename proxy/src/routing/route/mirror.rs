@@ -84,5 +84,5 @@ pub(super) fn send(worker: &Rc<Worker>, mirror: &Mirror, called: Option<Called<'
         {}
         drop(permit);
     });
-    tokio::task::spawn_local(async move { timer.limit(pin!(sending)).await });
+    isthmus_http::task::spawn(async move { timer.limit(pin!(sending)).await });
 }

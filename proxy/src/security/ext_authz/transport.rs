@@ -30,7 +30,7 @@ pub(super) async fn exchange(
     });
     let answer = timeout(authorizer.timeout(), &mut calling).await;
     answer.unwrap_or_else(|_| {
-        tokio::task::spawn_local(timeout(CONNECT_GRACE, calling));
+        isthmus_http::task::spawn(timeout(CONNECT_GRACE, calling));
         Err(format!("no answer within {:?}", authorizer.timeout()))
     })
 }

@@ -6,10 +6,7 @@ use bytes::Bytes;
 use h2::{RecvStream, SendStream, client::SendRequest};
 use http::{Request, Response};
 use isthmus_http::memory::Budget;
-use tokio::{
-    net::{TcpListener, TcpStream},
-    task::spawn_local,
-};
+use tokio::net::{TcpListener, TcpStream};
 
 use crate::support::{with_budget, with_proxy};
 
@@ -34,7 +31,7 @@ struct Ends {
 impl Ends {
     async fn connect(listener: TcpListener, proxy: SocketAddr) -> Self {
         let (requests, accepted) = tokio::sync::mpsc::unbounded_channel();
-        spawn_local(async move {
+        isthmus_http::task::spawn(async move {
             let tcp = listener.accept().await.unwrap().0;
             tcp.set_nodelay(true).unwrap();
             let mut builder = h2::server::Builder::new();
@@ -50,7 +47,7 @@ impl Ends {
         let mut builder = h2::client::Builder::new();
         builder.initial_window_size(WINDOW).initial_connection_window_size(1 << 30);
         let (client, connection) = builder.handshake(tcp).await.unwrap();
-        spawn_local(connection);
+        isthmus_http::task::spawn(connection);
         Self { client, accepted, unused: vec![] }
     }
 
@@ -112,7 +109,7 @@ async fn stall_a_thousand_streams(direction: Direction) {
         let mut stalled = vec![];
         for _ in 0..1000 {
             let (sender, receiver) = ends.open(direction).await;
-            spawn_local(flood(sender, Rc::clone(&sent)));
+            isthmus_http::task::spawn(flood(sender, Rc::clone(&sent)));
             stalled.push(receiver);
         }
         let mut before = 0;
@@ -151,7 +148,7 @@ async fn the_stalled_streams_of_a_pod_hold_its_budget_and_their_floors_and_only_
             let mut stalled = vec![];
             for _ in 0..STREAMS {
                 let (sender, receiver) = ends.open(direction).await;
-                spawn_local(flood(sender, Rc::clone(&sent)));
+                isthmus_http::task::spawn(flood(sender, Rc::clone(&sent)));
                 stalled.push(receiver);
             }
             let mut before = 0;
