@@ -94,7 +94,13 @@ fn difference(offset_ms: i64, reference_ms: i64) -> String {
 }
 
 fn problem(cluster: Option<&str>, text: String) -> ReportedProblem {
-    ReportedProblem { kind: ProblemKind::WrongClock, cluster: cluster.map(str::to_owned), text, remedy: REMEDY.into() }
+    ReportedProblem {
+        kind: ProblemKind::WrongClock,
+        cluster: cluster.map(str::to_owned),
+        service: None,
+        text,
+        remedy: REMEDY.into(),
+    }
 }
 
 #[cfg(test)]

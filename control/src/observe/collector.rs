@@ -78,7 +78,8 @@ impl Collector {
         let now_ms = unix_ms();
         status.disk_full = store.is_disk_full();
         status.member_error = self.exchange.member_error();
-        status.problems = self.problems(now_ms);
+        status.problems = [self.problems(now_ms), std::mem::take(&mut status.problems)].concat();
+        ReportedProblem::limit(&mut status.problems);
         let mut is_news = window.is_some() || has_health_changed(&self.summary.status, &status);
         self.summary.status.set(status);
         if let Some((catalog, sources, compiled)) = catalog {
@@ -118,7 +119,6 @@ impl Collector {
         }
         let mut problems: Vec<_> = details.problems.iter().map(member_problem).collect();
         problems.extend(self.clocks.problems(local, now_ms));
-        ReportedProblem::limit(&mut problems);
         problems
     }
 

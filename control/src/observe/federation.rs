@@ -34,6 +34,7 @@ pub(super) fn member_problem(problem: &MemberProblem) -> ReportedProblem {
     ReportedProblem {
         kind: serde_json::from_value(problem.kind.as_str().into()).unwrap_or_default(),
         cluster: Some(problem.cluster.clone()),
+        service: None,
         text: problem.text.clone(),
         remedy: problem.remedy.clone(),
     }

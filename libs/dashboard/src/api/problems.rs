@@ -96,6 +96,12 @@ pub enum ProblemKind {
     Diverged,
     /// The federation cannot commit changes.
     NoQuorum,
+    /// No cluster serves a single-active service: its switchover is unfinished, or its active cluster is lost.
+    NoActiveCluster,
+    /// A single-active service follows readiness, and several clusters have ready endpoints.
+    TwoPrimaries,
+    /// A cluster may accept connections to a single-active service while it is a standby.
+    StandbyOpen,
     /// An application has stopped answering, or its answers come after their callers have given up.
     Hanging,
     /// More requests wait for an application than it works on, so its sidecars decline some.

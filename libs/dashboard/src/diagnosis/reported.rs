@@ -1,4 +1,4 @@
-//! The problems that clusters find themselves: those of their federation members, and wrong clocks.
+//! The problems that clusters find themselves: those of their federation members and single-active services, and wrong clocks.
 
 use super::symptom::Symptom;
 use crate::{
@@ -28,11 +28,30 @@ pub(super) fn symptoms(state: &State) -> Vec<Symptom> {
 }
 
 fn of_problem(state: &State, reporter: &str, problem: &ReportedProblem) -> Symptom {
-    use ProblemKind::{Copied, Degraded, Diverged, JoinFailing, LostMesh, TakenOver, WrongClock};
+    use ProblemKind::{
+        Copied, Degraded, Diverged, JoinFailing, LostMesh, NoActiveCluster, StandbyOpen, TakenOver, TwoPrimaries,
+        WrongClock,
+    };
     // A cluster cannot claim a kind that hides the headline of an outage, and a later release may have more kinds.
-    let is_known = matches!(problem.kind, TakenOver | LostMesh | JoinFailing | Copied | Diverged | WrongClock);
+    let is_known = matches!(
+        problem.kind,
+        TakenOver
+            | LostMesh
+            | JoinFailing
+            | Copied
+            | Diverged
+            | WrongClock
+            | NoActiveCluster
+            | TwoPrimaries
+            | StandbyOpen
+    );
     let symptom = Symptom::new(if is_known { problem.kind } else { Degraded }, problem.text.clone());
-    let symptom = symptom.remedy(&problem.remedy).seen_from(reporter).after_ms(0);
+    let symptom = symptom.remedy(&problem.remedy).seen_from(reporter);
+    let symptom = match &problem.service {
+        // Every switchover shows such symptoms for a moment.
+        Some(service) => symptom.service(service),
+        None => symptom.after_ms(0),
+    };
     match state.names().find(|name| Some(name.as_str()) == problem.cluster.as_deref()) {
         Some(name) => symptom.cluster(name.as_str()),
         None if problem.kind == WrongClock => symptom,

@@ -9,7 +9,7 @@ const MAX_PROBLEMS: usize = 8;
 /// The length of a text or a remedy, in characters.
 const MAX_TEXT: usize = 600;
 
-/// A problem that a federation member reports, or a wrong clock.
+/// A problem that a federation member reports, a wrong clock, or a problem of a single-active service.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ReportedProblem {
@@ -17,6 +17,9 @@ pub struct ReportedProblem {
     pub kind: ProblemKind,
     /// The cluster that it concerns.
     pub cluster: Option<String>,
+    /// The service that it concerns.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub service: Option<String>,
     /// What is wrong.
     pub text: String,
     /// What to do.
@@ -28,6 +31,7 @@ impl ReportedProblem {
     pub fn limit(problems: &mut Vec<Self>) {
         problems.truncate(MAX_PROBLEMS);
         for problem in problems {
+            problem.service = problem.service.as_deref().map(|service| clip(service, MAX_TEXT));
             problem.text = clip(&problem.text, MAX_TEXT);
             problem.remedy = clip(&problem.remedy, MAX_TEXT);
         }

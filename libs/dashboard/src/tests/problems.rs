@@ -314,6 +314,18 @@ fn what_another_cluster_reports_is_listed_with_its_source_and_cannot_claim_any_k
 }
 
 #[test]
+fn a_switchover_is_a_problem_once_it_lasts() {
+    let held = || {
+        let service = Some("shop/db".to_owned());
+        let problem = ReportedProblem { kind: ProblemKind::NoActiveCluster, service, ..ReportedProblem::default() };
+        status_of(EAST, move |status| status.problems = vec![problem.clone()])
+    };
+    let mut sample = Sample::new(3, 3);
+    assert!(run(&mut sample, 1, held()).problems.is_empty());
+    assert_eq!(run(&mut sample, 2, held()).headline, "shop/db is served by no cluster.");
+}
+
+#[test]
 fn a_control_plane_with_heartbeats_and_without_summaries_is_not_healthy() {
     let mut sample = Sample::new(2, 3);
     run(&mut sample, 1, unchanged);
