@@ -20,6 +20,7 @@ use isthmus_kubernetes::{
     namespaces::Namespaces,
     roots_configmap,
     shared_secret::{self, SharedSecret, SharedSecretError},
+    state_configmap::StateConfigMap,
     webhook_ca_bundle,
 };
 use isthmus_runtime::{admin::Certificates, drain::Drain, federation_key};
@@ -138,6 +139,11 @@ impl Kubernetes {
     #[must_use]
     pub fn key_secret(&self) -> SharedSecret {
         SharedSecret::new(&self.client, &self.namespace, FEDERATION_KEY_SECRET.0, FEDERATION_KEY_SECRET.1)
+    }
+
+    /// Returns the ConfigMap with the records of single-active services.
+    pub(crate) fn active_clusters(&self) -> StateConfigMap {
+        StateConfigMap::new(&self.client, &self.namespace, "isthmus-active-clusters")
     }
 
     /// Returns the plugin CA that was found at the start.

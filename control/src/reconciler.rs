@@ -120,6 +120,7 @@ pub struct Reconciler {
     health: HealthTracker,
     known_addresses: KnownAddresses,
     failover: Failover,
+    record_store: failover::single_active::store::Store,
     rollouts: Rollouts,
     rollout_answers: watch::Sender<Option<Answers>>,
     /// True if there may be other replicas.
@@ -174,6 +175,7 @@ impl Reconciler {
             health: HealthTracker::from_saved(settings.cluster.clone(), health.unwrap_or_default()),
             failover: Failover::from_saved(settings.cluster.clone(), failover.unwrap_or_default()),
             rollouts: Rollouts::from_saved(settings.cluster.clone(), rollouts.unwrap_or_default()),
+            record_store: Default::default(),
             rollout_answers: watch::Sender::new(None),
             configured: settings.core.clone(),
             resolved_addresses: ResolvedAddresses::default(),
@@ -280,6 +282,7 @@ impl Reconciler {
         self.prepare_heartbeat();
         if evaluation.changed
             || have_endpoints_changed
+            || self.failover.single_active.is_due(now)
             || self.is_first_compile_due()
             || self.compiled.is_address_due(unix_ms())
         {

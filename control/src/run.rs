@@ -1,5 +1,6 @@
 //! The control process: opens its state, starts the reconciler and the tasks around it, and drains.
 
+mod record_store;
 mod startup;
 
 use std::{sync::Arc, time::Duration};
@@ -25,7 +26,7 @@ use isthmus_wire::{
 };
 use tokio::task::JoinSet;
 
-use self::startup::Startup;
+use self::{record_store::RecordStore, startup::Startup};
 use crate::{
     admin,
     author::Authors,
@@ -83,6 +84,7 @@ async fn run_until_drained(config: Config, drain: Drain) -> Result<(), Error> {
     let history = cluster.is_some().then(|| startup.history_source());
     let routes = tonic::service::Routes::new(RateLimitsServer::new(startup.rate_limits()));
     let (reconciler, active_state, exchange) = startup.start_tasks(&mut tasks).await?;
+    tasks.spawn(RecordStore::new(&config, cluster.as_ref()).run(reconciler.clone(), drain.clone()));
     let key_store = KeyStore { file: config.federation_key(), secret: cluster.as_ref().map(Kubernetes::key_secret) };
     tasks.spawn(key_store.record_members(exchange.clone(), drain.clone()));
     let ca = authority.service(cluster.as_ref().map(Kubernetes::token_reviewer));

@@ -69,10 +69,9 @@ impl Switchover<'_> {
     async fn switch(&self, record: &Record, to: &ClusterName) -> Result<SwitchoverRow> {
         // Nothing is closed unless the new cluster could take over.
         let row = self.wait_for(to, |row| self.args.force || row.confirmed || row.serving).await?;
-        let was_held = record.active == *to;
         let held = if self.args.force { self.force(row).await? } else { self.hand_over(record, to).await? };
         if let Phase::Holding { from } = &held.record.phase {
-            let needs_promotion = !was_held && held.mode == SwitchMode::Manual;
+            let needs_promotion = held.mode == SwitchMode::Manual;
             if self.args.hold || !self.promote(from, to, needs_promotion).await.context(UNFINISHED)? {
                 stderr::write_line(format!("Promote the server in {to}, and run the command again without --hold."));
                 ensure!(self.args.hold, UNFINISHED);
@@ -80,6 +79,7 @@ impl Switchover<'_> {
             }
             // In the other mode, the cluster opens by itself once an endpoint is ready.
             if held.mode == SwitchMode::Manual {
+                self.wait_for(to, |row| row.confirmed).await.context(UNFINISHED)?;
                 self.send(to, Command::Release, &held.record).await.context(UNFINISHED)?;
             }
         }

@@ -1,23 +1,27 @@
 //! The single-active services of this cluster. [`isthmus_core::single_active`] decides; this module keeps its state, and
 //! puts its results into each compilation: the fences for proxies, the views for other clusters, and the tiers.
 
+mod problems;
 mod service;
+pub mod store;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_api::{SwitchoverRequest, SwitchoverRow};
 use isthmus_config::compile::{FailoverByService, Resources, ServiceFailover};
 use isthmus_core::{
+    failover_policy::SwitchMode,
     model::{Fences, Resource},
     name::{ClusterName, ServiceName},
     statement::single_active::{Record, View},
 };
+use isthmus_dashboard::summary::ReportedProblem;
 use isthmus_wire::feed::FenceReport;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::service::Inputs;
 pub use self::service::Saved;
-use self::service::Service;
+use self::{service::Service, store::Records};
 
 /// What the active replica sends to the other replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,7 +33,8 @@ pub struct Replicated {
 /// The state of all single-active services.
 #[derive(Debug, Default)]
 pub(crate) struct SingleActiveServices {
-    /// It outlives a policy, so that a policy which returns does not make the initial cluster active again.
+    /// It stays until both the policy and the service are gone, so that replacing either does not make the initial cluster
+    /// active again.
     saved: BTreeMap<ServiceName, Saved>,
     services: BTreeMap<ServiceName, Service>,
     /// The last compiled tiers, and the services among them whose policy has `singleActive`.
@@ -77,15 +82,22 @@ impl SingleActiveServices {
     pub(crate) fn advance(&mut self, tiers: &mut FailoverByService, inputs: &Inputs<'_>) -> Vec<(ServiceName, Record)> {
         self.select(tiers, inputs);
         let mut changed = vec![];
-        for name in &self.selected {
+        // Without the other clusters, the policy may be unknown. The store says that there is a policy.
+        let remembered = inputs.store.records.keys().filter(|_| inputs.remote_clusters.is_none());
+        let names: BTreeSet<_> = self.selected.iter().chain(remembered).collect();
+        self.services.retain(|name, _| names.contains(name));
+        for name in names {
             let Some(failover) = self.compiled.get(name) else { continue };
-            let Some(policy) = &failover.policy.single_active else { continue };
-            let initial = || Saved::new(Record::initial(policy.initial_cluster.clone()));
-            let saved = self.saved.entry(name.clone()).or_insert_with(initial);
+            let policy = failover.policy.single_active.as_ref();
+            if let Some(policy) = policy {
+                let initial = || Saved::new(Record::initial(policy.initial_cluster.clone()));
+                self.saved.entry(name.clone()).or_insert_with(initial);
+            }
+            let Some(saved) = self.saved.get_mut(name) else { continue };
             let service =
-                self.services.entry(name.clone()).or_insert_with(|| Service::new(name, inputs.cluster, &saved.record));
+                self.services.entry(name.clone()).or_insert_with(|| Service::new(name, &saved.record, inputs));
             let before = saved.record.clone();
-            service.advance(saved, failover, policy.mode, inputs);
+            service.advance(saved, failover, policy.map_or(SwitchMode::Manual, |policy| policy.mode), inputs);
             if saved.record != before {
                 changed.push((name.clone(), saved.record.clone()));
             }
@@ -108,16 +120,37 @@ impl SingleActiveServices {
             } else {
                 self.selected.remove(name);
             }
-            if failover.is_none() {
-                self.saved.remove(name);
-            }
+        }
+        for (name, record) in &inputs.store.records {
+            self.adopt(name, record);
+        }
+        if inputs.remote_clusters.is_some() {
+            self.saved.retain(|name, _| tiers.get(name).is_some() || inputs.is_named_by_policy(name));
         }
         // Another replica may have handed a service over, so a change of roles counts as a restart.
-        let has_same_role = std::mem::replace(&mut self.was_leading, inputs.is_leading) == inputs.is_leading;
-        self.services.retain(|name, _| has_same_role && self.selected.contains(name));
+        if std::mem::replace(&mut self.was_leading, inputs.is_leading) != inputs.is_leading {
+            self.services.clear();
+        }
         if inputs.is_leading {
             self.relayed = Fences::default();
         }
+    }
+
+    /// Returns the records of the services that have a policy.
+    pub(crate) fn records(&self) -> Records {
+        let has_policy = |name: &ServiceName| self.selected.contains(name) || self.compiled.get(name).is_none();
+        let kept = self.saved.iter().filter(|(name, _)| has_policy(name));
+        kept.map(|(name, saved)| (name.clone(), saved.record.clone())).collect()
+    }
+
+    /// Returns true if the wait of a service for its peers has ended since the last compilation.
+    pub(crate) fn is_due(&self, now_ms: u64) -> bool {
+        self.services.values().any(|service| service.is_due(now_ms))
+    }
+
+    /// Returns the problems for `isthmus status` and the dashboard.
+    pub(crate) fn problems(&self) -> Vec<ReportedProblem> {
+        self.services.values().flat_map(Service::problems).collect()
     }
 
     /// Records what a proxy reports. Returns true if that is new.

@@ -90,6 +90,8 @@ impl Reconciler {
                 let skipped = self.skip_in_rollouts(&request);
                 self.respond_when_saved(reply, skipped);
             }
+            Input::RecordStore(requests) => self.attach_record_store(requests),
+            Input::StoredRecords(response) => self.receive_stored_records(response),
             Input::ListSwitchovers(reply) => drop(reply.send(self.failover.single_active.rows())),
             Input::SwitchOver(request, reply) => {
                 let record = self.switch_over(request);

@@ -15,7 +15,7 @@ use isthmus_wire::{
     feed::Report,
 };
 use serde::{Deserialize, Serialize};
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 
 use super::{observation::Observation, settings::ResolvedAddresses};
 use crate::{
@@ -24,7 +24,10 @@ use crate::{
         StartRequest, Started,
     },
     clients::Role,
-    failover::{self, ActiveState},
+    failover::{
+        self, ActiveState,
+        single_active::store::{StoreRequest, StoreResponse},
+    },
     health,
     objects::SourceSnapshot,
     registry::RegisteredWorkload,
@@ -155,6 +158,10 @@ pub enum Input {
     ListRollouts(oneshot::Sender<Vec<Arc<ServiceReport>>>),
     /// An operator lets rollouts go on without a cluster.
     SkipInRollouts(SkipRequest, oneshot::Sender<Result<Vec<Skipped>, String>>),
+    /// The task that stores the records of single-active services has started, and takes its requests from this channel.
+    RecordStore(watch::Sender<StoreRequest>),
+    /// A response of that task.
+    StoredRecords(StoreResponse),
     /// A request for the single-active services.
     ListSwitchovers(oneshot::Sender<Vec<SwitchoverRow>>),
     /// An operator takes a step of a switchover.

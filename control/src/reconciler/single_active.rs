@@ -11,23 +11,38 @@ use isthmus_core::{
     statement::{ClusterInfo, Content, operation::validate_text, single_active::Record},
 };
 use isthmus_wire::feed::FenceReport;
+use tokio::sync::watch;
 
 use super::{Reconciler, compiler::Compiled, unix_ms};
-use crate::{api::Event, failover::single_active::Inputs};
+use crate::{
+    api::Event,
+    failover::single_active::{
+        Inputs,
+        store::{StoreRequest, StoreResponse},
+    },
+};
 
 impl Reconciler {
     /// Decides on the single-active services, and adds the results to a compilation.
     pub(super) fn with_single_active(&mut self, mut compiled: Compiled) -> Compiled {
+        let is_leading = self.ensure_active().is_ok();
+        self.record_store.set_leading(is_leading);
         let inputs = Inputs {
             cluster: &self.settings.cluster,
-            is_leading: self.ensure_active().is_ok(),
+            is_leading,
             remote_clusters: self.remote_clusters.as_deref(),
             health: &self.health,
             resources: &compiled.resources,
             workloads: self.registry.endpoints(),
             clients: &self.clients,
+            contents: &compiled.contents,
+            store: &self.record_store,
+            now_ms: self.now_ms(),
+            unix_ms: unix_ms(),
         };
         let changed = self.failover.single_active.advance(&mut compiled.failover_by_service, &inputs);
+        // Without the other clusters, policies and records may be missing.
+        self.record_store.request(self.remote_clusters.is_some().then(|| self.failover.single_active.records()));
         for (service, record) in &changed {
             self.record_switchover(event(service, record));
         }
@@ -48,6 +63,18 @@ impl Reconciler {
         // The proxies of the other replica must not wait for the next tick.
         self.send_active_state();
         compiled
+    }
+
+    pub(super) fn attach_record_store(&mut self, requests: watch::Sender<StoreRequest>) {
+        self.record_store.requests = requests;
+        self.schedule_compile();
+    }
+
+    pub(super) fn receive_stored_records(&mut self, response: StoreResponse) {
+        if self.record_store.receive(response) {
+            self.schedule_compile();
+        }
+        self.review_single_active();
     }
 
     /// Decides again after a change that needs no compilation otherwise.

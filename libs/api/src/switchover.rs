@@ -20,7 +20,7 @@ pub struct SwitchoverRow {
     pub mode: SwitchMode,
     /// The active cluster, and what it does.
     pub record: Record,
-    /// True if the other clusters have answered this cluster since its control plane started.
+    /// True if this cluster knows that the record is current and has stored it, so that it can take the next step.
     pub confirmed: bool,
     /// True if this cluster lets its proxies accept connections.
     pub serving: bool,

@@ -35,6 +35,7 @@
 //! | [`retiring_pods`] | takes terminating pods of `isthmus-node` out of their DaemonSet |
 //! | [`service_imports`] | ServiceImports, their EndpointSlices and the Services of the cluster proxy, written by the leader |
 //! | [`shared_secret`] | files that all replicas share through a Secret |
+//! | [`state_configmap`] | state that outlives all pods of control |
 //! | [`roots_configmap`] | the trust roots, in a ConfigMap in every namespace |
 //! | [`coredns`] | the block for `clusterset.local` in the configuration of CoreDNS |
 //! | [`webhook_ca_bundle`] | the CA bundle of the webhook configurations |
@@ -78,6 +79,7 @@ pub mod roots_configmap;
 pub mod secret_readers;
 pub mod service_imports;
 pub mod shared_secret;
+pub mod state_configmap;
 pub mod status;
 pub mod token_review;
 pub mod topology;

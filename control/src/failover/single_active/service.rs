@@ -1,9 +1,9 @@
-//! One single-active service: finds its clusters and its proxies, and explains its state.
+//! One single-active service: finds its clusters and its proxies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_api::{SwitchoverRequest, SwitchoverRow};
-use isthmus_config::compile::{Resources, ServiceFailover};
+use isthmus_config::compile::{Contents, Resources, ServiceFailover};
 use isthmus_core::{
     failover_policy::SwitchMode,
     model::{
@@ -12,12 +12,20 @@ use isthmus_core::{
     },
     name::{ClusterName, EndpointId, ServiceName},
     single_active::{Command, GateReport, Participant, Surroundings},
-    statement::single_active::{Record, View},
+    statement::{
+        Content,
+        single_active::{Record, Term, View},
+    },
 };
+use isthmus_dashboard::summary::ReportedProblem;
 use isthmus_wire::feed::FenceReport;
 use serde::{Deserialize, Serialize};
 
+use super::{problems::Situation, store::Store};
 use crate::{clients::Clients, health::HealthTracker, registry, remote_clusters::RemoteClusters};
+
+/// How long control waits after its start for the other clusters, which may know of a forced switchover.
+const PEER_WAIT_MS: u64 = 10_000;
 
 /// What control knows at a compilation.
 pub(crate) struct Inputs<'a> {
@@ -30,11 +38,30 @@ pub(crate) struct Inputs<'a> {
     pub(crate) resources: &'a Resources,
     pub(crate) workloads: &'a registry::Endpoints,
     pub(crate) clients: &'a Clients,
+    /// The statements of this cluster.
+    pub(crate) contents: &'a Contents,
+    pub(crate) store: &'a Store,
+    /// The time since control started.
+    pub(crate) now_ms: u64,
+    pub(crate) unix_ms: u64,
 }
 
 impl Inputs<'_> {
     fn resource(&self, key: &str) -> Option<&Resource> {
         self.resources.get(key).map(AsRef::as_ref)
+    }
+
+    /// Returns true if a policy with `singleActive` lists a service, which need not exist.
+    pub(super) fn is_named_by_policy(&self, service: &ServiceName) -> bool {
+        const PREFIX: &str = "failover-policy/";
+        let local = self.contents.range(PREFIX.to_owned()..).take_while(|(key, _)| key.starts_with(PREFIX));
+        let remote = self.remote_clusters.into_iter().flat_map(|remote| remote.contents.values());
+        local.map(|(_, content)| content).chain(remote.flat_map(|contents| contents.others())).any(|content| {
+            let Content::FailoverPolicy(policy) = &**content else { return false };
+            let names = &policy.spec.services.names;
+            let is_listed = policy.namespace == service.namespace() && names.iter().any(|name| name == service.name());
+            policy.spec.single_active.is_some() && (is_listed || names.contains(&service.to_string()))
+        })
     }
 }
 
@@ -68,10 +95,17 @@ pub(super) struct Service {
     /// False until the statements of the other clusters have arrived.
     knows_peers: bool,
     has_unmeshed_endpoints: bool,
+    /// The target ports of each local endpoint.
+    ports: BTreeMap<String, BTreeSet<u16>>,
+    /// The peers that have lost their traffic.
+    lost: BTreeSet<ClusterName>,
+    store_error: Option<String>,
+    waits_until_ms: u64,
 }
 
 impl Service {
-    pub(super) fn new(name: &ServiceName, cluster: &ClusterName, record: &Record) -> Self {
+    pub(super) fn new(name: &ServiceName, record: &Record, inputs: &Inputs<'_>) -> Self {
+        let cluster = inputs.cluster;
         Self {
             name: name.clone(),
             cluster: cluster.clone(),
@@ -82,7 +116,15 @@ impl Service {
             may_serve: false,
             knows_peers: false,
             has_unmeshed_endpoints: false,
+            ports: BTreeMap::new(),
+            lost: BTreeSet::new(),
+            store_error: None,
+            waits_until_ms: inputs.now_ms + PEER_WAIT_MS,
         }
+    }
+
+    pub(super) fn is_due(&self, now_ms: u64) -> bool {
+        !self.around.has_waited && now_ms >= self.waits_until_ms
     }
 
     pub(super) fn advance(
@@ -105,7 +147,11 @@ impl Service {
         self.has_unmeshed_endpoints = inputs.resource(&format!("unmeshed/{}", self.name)).is_some();
         let is_lost = |cluster: &ClusterName| inputs.health.health_of(cluster).is_some_and(|(is_lost, ..)| is_lost);
         let ready = list.clusters().filter(|cluster| cluster.healthy > 0 && !is_lost(&cluster.name));
+        self.lost = saved.peers.iter().filter(|peer| is_lost(peer)).cloned().collect();
+        self.store_error.clone_from(&inputs.store.error);
         self.around = Surroundings {
+            stored: inputs.store.current(&self.name).cloned(),
+            has_waited: inputs.now_ms >= self.waits_until_ms,
             may_decide: inputs.is_leading && inputs.remote_clusters.is_some(),
             peers: self.peers(saved, inputs),
             servers: self.servers(saved, inputs),
@@ -123,13 +169,18 @@ impl Service {
             let exports = |peer: &ClusterName| contents(peer).is_none_or(|all| all.services().contains_key(&self.name));
             saved.peers.retain(|peer| remote.memberships.contains_key(peer) && (exports(peer) || view(peer).is_some()));
         }
-        saved.peers.iter().map(|peer| (peer.clone(), view(peer).cloned())).collect()
+        let credible = |peer: &ClusterName| view(peer).filter(|view| is_credible(view.record.term, inputs.unix_ms));
+        saved.peers.iter().map(|peer| (peer.clone(), credible(peer).cloned())).collect()
     }
 
     fn servers(&mut self, saved: &mut Saved, inputs: &Inputs<'_>) -> BTreeMap<String, Vec<Option<GateReport>>> {
         saved.servers.retain(|id| inputs.workloads.contains_key(id));
+        self.ports.clear();
         if let Some(Resource::Endpoints(endpoints)) = inputs.resource(&format!("endpoints/{}", self.name)) {
-            saved.servers.extend(endpoints.local.iter().map(|endpoint| endpoint.id.clone()));
+            for endpoint in &endpoints.local {
+                saved.servers.insert(endpoint.id.clone());
+                self.ports.insert(endpoint.id.to_string(), endpoint.targets.values().copied().collect());
+            }
         }
         if inputs.resource(&ServedEndpoints::key(&self.name)).is_some()
             && let Some(Resource::ClusterProxyReplicas(replicas)) = inputs.resource(Replicas::KEY)
@@ -185,7 +236,7 @@ impl Service {
     }
 
     pub(super) fn fence(&self) -> Fence {
-        self.participant.fence(&self.around)
+        Fence { ports: self.ports.clone(), ..self.participant.fence(&self.around) }
     }
 
     pub(super) fn view(&self) -> Option<View> {
@@ -198,45 +249,40 @@ impl Service {
             cluster: self.cluster.clone(),
             mode: self.mode,
             record: self.participant.record().clone(),
-            confirmed: self.participant.is_confirmed(&self.around),
+            confirmed: self.participant.is_confirmed(&self.around) && self.participant.is_stored(&self.around),
             serving: self.participant.is_serving(),
-            problems: self.problems(),
+            problems: self.problems().iter().map(|problem| format!("{}; {}", problem.text, problem.remedy)).collect(),
         }
     }
 
-    fn problems(&self) -> Vec<String> {
-        let Self { cluster, participant, around, .. } = self;
-        let record = participant.record();
-        let active = &record.active;
-        let mut problems = vec![];
-        for (peer, _) in around.peers.iter().filter(|(_, view)| view.is_none()) {
-            problems.push(format!("{peer} does not enforce singleActive; upgrade it, and let the policy apply there"));
+    pub(super) fn problems(&self) -> Vec<ReportedProblem> {
+        let situation = Situation {
+            service: &self.name,
+            cluster: &self.cluster,
+            participant: &self.participant,
+            around: &self.around,
+            lost: &self.lost,
+            has_unmeshed_endpoints: self.has_unmeshed_endpoints,
+            store_error: self.store_error.as_deref(),
+        };
+        situation.problems()
+    }
+}
+
+/// Returns false for a term that no mesh can have counted up to. Otherwise a compromised cluster could publish the
+/// greatest possible term, and no switchover could follow it, not even after the cluster's ejection.
+fn is_credible(term: Term, unix_ms: u64) -> bool {
+    u64::from(term.forced) <= unix_ms / 1000 && term.step <= unix_ms
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_peer_cannot_use_up_the_terms() {
+        for (forced, step, expected) in [(3, 900, true), (u32::MAX, 0, false), (0, u64::MAX, false)] {
+            assert_eq!(is_credible(Term { forced, step }, 1_800_000_000_000), expected);
         }
-        if around.ready.len() > 1 {
-            let ready = Vec::from_iter(around.ready.iter().map(ClusterName::as_str)).join(" and ");
-            problems.push(format!("{ready} have ready endpoints, so {active} stays active; check for two primaries"));
-        }
-        if self.has_unmeshed_endpoints {
-            problems.push(format!("{cluster} has endpoints without a proxy, which cannot refuse local clients"));
-        }
-        if !around.may_decide {
-            return problems;
-        }
-        if active != cluster && !around.peers.contains_key(active) {
-            problems.push(format!("{active} does not export the service; export it, or force a switchover"));
-        }
-        let unanswered = participant.unanswered(around).join(", ");
-        if self.may_serve && !unanswered.is_empty() {
-            let effect = if participant.is_serving() { "hand the service over" } else { "serve" };
-            problems
-                .push(format!("{cluster} cannot {effect} until it hears from {unanswered}, or a switchover is forced"));
-        }
-        let unclosed = participant.unclosed(around).join(", ");
-        if !record.is_served_by(cluster) && !unclosed.is_empty() {
-            problems.push(format!(
-                "these proxies of {cluster} have not confirmed that they are closed, and may be down or older than 0.4.0: {unclosed}"
-            ));
-        }
-        problems
     }
 }

@@ -29,4 +29,7 @@ pub struct Fence {
     pub servers: BTreeSet<String>,
     /// The tickets of the proxies that may open.
     pub granted: BTreeSet<u64>,
+    /// The target ports of each proxy that is an endpoint now. They count for clients that name no service.
+    #[serde(default)]
+    pub ports: BTreeMap<String, BTreeSet<u16>>,
 }

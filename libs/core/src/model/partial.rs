@@ -125,8 +125,15 @@ fn merge(new: Resource, old: &Resource) -> Resource {
         }
         // The local export alone says neither which export is the oldest, nor which pods the other clusters have.
         (Resource::Import(_), Resource::Import(_)) | (Resource::Pods(_), Resource::Pods(_)) => old.clone(),
-        // This control plane cannot know of the last switchover.
-        (_, Resource::Fences(_)) => old.clone(),
+        // This control plane may know neither the policy nor the last switchover.
+        (Resource::Fences(mut new), Resource::Fences(old)) => {
+            for (service, known) in &old.services {
+                if new.services.get(service).is_none_or(|fence| fence.record < known.record) {
+                    new.services.insert(service.clone(), known.clone());
+                }
+            }
+            Resource::Fences(new)
+        }
         // One key has one kind, so only a service that no cluster exports gets here.
         (
             new,
@@ -137,6 +144,7 @@ fn merge(new: Resource, old: &Resource) -> Resource {
             | Resource::Failover(_)
             | Resource::TransitExclusion(_)
             | Resource::SpillRules(_)
+            | Resource::Fences(_)
             | Resource::Import(_)
             | Resource::Pods(_),
         ) => new,

@@ -2,8 +2,8 @@
 
 use crate::{model::Fence, name::ClusterName, statement::single_active::Term};
 
-/// What a proxy does with the connections to a service.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// What a proxy does with the connections to a service, from the strictest to the most lenient.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Access {
     /// It ends open connections, and accepts none.
     #[default]

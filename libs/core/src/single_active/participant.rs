@@ -34,6 +34,9 @@ pub enum Refusal {
     /// The record may be outdated.
     #[error("control has restarted, and not all other clusters of the service have answered it yet; wait for them")]
     Unconfirmed,
+    /// A restart could forget more than one step.
+    #[error("control has not stored the last step yet; try again, and check its disk or the API server")]
+    Unstored,
     /// The cluster cannot take over.
     #[error("{0} is no standby of the service; export the service there, and let the same policy apply to it")]
     NoStandby(ClusterName),
@@ -47,6 +50,10 @@ pub enum Refusal {
 pub struct Surroundings {
     /// False if `peers` may be incomplete, or if another replica of control decides.
     pub may_decide: bool,
+    /// The record that outlives control. `None`: it is not known, or another replica of control may change it.
+    pub stored: Option<Record>,
+    /// True once the peers have had their time to answer the challenge.
+    pub has_waited: bool,
     /// The other clusters that may serve the service, with what each publishes.
     pub peers: BTreeMap<ClusterName, Option<View>>,
     /// The local proxies that serve it, with the last report on each of their streams.
@@ -66,13 +73,26 @@ pub struct Participant {
     answered: BTreeSet<ClusterName>,
     /// True once the record is known not to be from before a handover.
     is_current: bool,
+    /// True once the store has shown that the previous run did not end within a handover.
+    is_store_complete: bool,
+    /// The term of the last switchover that was forced here.
+    forced: Option<Term>,
 }
 
 impl Participant {
     /// Starts with a record that may be outdated. `random` must differ in each run.
     #[must_use]
     pub fn new(cluster: ClusterName, record: Record, random: u64) -> Self {
-        Self { cluster, record, challenge: random, round: random, answered: BTreeSet::new(), is_current: false }
+        Self {
+            cluster,
+            record,
+            challenge: random,
+            round: random,
+            answered: BTreeSet::new(),
+            is_current: false,
+            is_store_complete: false,
+            forced: None,
+        }
     }
 
     /// Returns the greatest known record.
@@ -99,17 +119,26 @@ impl Participant {
                 self.answered.insert(peer.clone());
             }
         }
+        if let Some(stored) = &around.stored {
+            self.learn(stored);
+            let precedes_handover = stored.active == self.cluster && stored.phase != Phase::Serving;
+            self.is_store_complete |= !precedes_handover || stored.term < self.record.term;
+        }
         let is_confirmed = self.is_confirmed(around);
-        if is_confirmed && self.record.active == self.cluster {
+        if is_confirmed && self.is_stored(around) && self.record.active == self.cluster {
             self.follow_readiness(around);
+            // A handover that cannot arrive could not be taken back, so the new cluster must have heard of the switchover.
             if let Phase::Closing { to } = self.record.phase.clone()
+                && self.is_stored(around)
+                && self.is_known_to(&to, around)
                 && self.unclosed(around).is_empty()
             {
                 self.write(to, Phase::Holding { from: self.cluster.clone() });
             }
         }
+        // A proxy that is still open proves that there was no handover.
         let has_witness = around.may_decide && self.reports(around).iter().any(|report| report.is_open);
-        self.is_current |= is_confirmed || has_witness;
+        self.is_current |= is_confirmed || has_witness || self.trusts_store(around);
     }
 
     fn follow_readiness(&mut self, around: &Surroundings) {
@@ -135,6 +164,7 @@ impl Participant {
             (Command::Force, _) => self.force(around),
             _ if record.active != own => return Err(Refusal::Outdated(record)),
             _ if !self.is_confirmed(around) => return Err(Refusal::Unconfirmed),
+            _ if !self.is_stored(around) => return Err(Refusal::Unstored),
             (Command::Begin(to), _) if !is_standby(around, to) => return Err(Refusal::NoStandby(to.clone())),
             (Command::Begin(to), Phase::Serving) => self.write(own, Phase::Closing { to: to.clone() }),
             (Command::Release, Phase::Holding { .. }) | (Command::Abort, Phase::Closing { .. }) => {
@@ -159,6 +189,7 @@ impl Participant {
         };
         let term = Term { forced: term.forced.saturating_add(1), step: term.step.saturating_add(1) };
         self.learn(&Record { term, active: self.cluster.clone(), phase });
+        self.forced = Some(term);
         self.answered.extend(around.peers.keys().cloned());
     }
 
@@ -170,7 +201,23 @@ impl Participant {
     /// Returns true if no peer can know of a handover that this cluster has forgotten.
     #[must_use]
     pub fn is_confirmed(&self, around: &Surroundings) -> bool {
-        around.may_decide && self.unanswered(around).is_empty()
+        around.may_decide && (self.unanswered(around).is_empty() || self.trusts_store(around))
+    }
+
+    fn trusts_store(&self, around: &Surroundings) -> bool {
+        self.is_store_complete && around.has_waited
+    }
+
+    /// Returns true if the next step need not wait for the store. A forced switchover works with a full disk too.
+    #[must_use]
+    pub fn is_stored(&self, around: &Surroundings) -> bool {
+        around.stored.as_ref() == Some(&self.record) || self.forced == Some(self.record.term)
+    }
+
+    /// Returns true if a peer publishes the record of this cluster.
+    #[must_use]
+    pub fn is_known_to(&self, peer: &ClusterName, around: &Surroundings) -> bool {
+        around.peers.get(peer).and_then(Option::as_ref).is_some_and(|view| view.record == self.record)
     }
 
     /// Returns true if this cluster lets its proxies open.
@@ -207,12 +254,12 @@ impl Participant {
         View { record: self.record.clone(), challenge: self.challenge, answers }
     }
 
-    /// Returns what the local proxies get.
+    /// Returns what the local proxies get, without the ports.
     #[must_use]
     pub fn fence(&self, around: &Surroundings) -> Fence {
         let granted = self.reports(around).iter().filter(|_| self.is_serving()).map(|report| report.ticket).collect();
         let servers = around.servers.keys().cloned().collect();
-        Fence { record: self.record.clone(), round: self.round, servers, granted }
+        Fence { record: self.record.clone(), round: self.round, servers, granted, ports: BTreeMap::new() }
     }
 }
 

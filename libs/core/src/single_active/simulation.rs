@@ -18,6 +18,8 @@ enum Bug {
     ConfirmsEarly,
     /// A proxy draws the same ticket in every round.
     ReusesTicket,
+    /// The store confirms a record that it does not keep.
+    LosesWrites,
 }
 
 pub(super) struct Cluster {
@@ -25,6 +27,8 @@ pub(super) struct Cluster {
     pub(super) around: Surroundings,
     pub(super) gates: [Gate; 2],
     pub(super) is_cut: bool,
+    /// What outlives a restart.
+    pub(super) store: Record,
     has_connections: [bool; 2],
     /// All that it has ever published, and all that it has ever sent to its proxies.
     views: Vec<View>,
@@ -61,6 +65,7 @@ impl Mesh {
                 around,
                 gates: Default::default(),
                 is_cut: false,
+                store: Record::initial(name(0)),
                 has_connections: [false; 2],
                 heard: [0; 3],
             }
@@ -86,6 +91,8 @@ impl Mesh {
     pub(super) fn restart(&mut self, at: usize, record: Record) {
         let cluster = &mut self.clusters[at];
         cluster.control = Participant::new(name(at), record, self.rng.u64(..));
+        cluster.around.stored = None;
+        cluster.around.has_waited = false;
         cluster.around.peers.values_mut().for_each(|view| *view = None);
         cluster.around.servers.values_mut().for_each(Vec::clear);
         self.decide(at);
@@ -93,10 +100,22 @@ impl Mesh {
 
     /// Delivers everything that no cut holds back.
     pub(super) fn settle(&mut self) {
-        for at in (0..3).cycle().take(30) {
+        for at in (0..3).cycle().take(45) {
+            self.store(at);
             (0..3).for_each(|from| self.hear(at, from, 0));
             (0..2).for_each(|proxy| self.feed(at, proxy, 0, true));
         }
+    }
+
+    /// Reads the store after a restart, and writes it from then on.
+    pub(super) fn store(&mut self, at: usize) {
+        let Cluster { control, around, store, .. } = &mut self.clusters[at];
+        let record = if around.stored.is_some() { control.record().clone() } else { store.clone() };
+        if self.bug != Some(Bug::LosesWrites) {
+            store.clone_from(&record);
+        }
+        around.stored = Some(record);
+        self.decide(at);
     }
 
     fn decide(&mut self, at: usize) {
@@ -140,12 +159,12 @@ impl Mesh {
         let other = self.rng.usize(..3);
         let proxy = self.rng.usize(..2);
         let age = if self.rng.u8(..5) == 0 { self.rng.usize(..8) } else { 0 };
-        match self.rng.u8(..200) {
+        match self.rng.u8(..250) {
             0 => self.restart(at, self.clusters[at].control.record().clone()),
-            // One cluster at a time forgets what it has published.
-            1 if self.clusters.iter().all(|one| one.control.is_confirmed(&one.around)) => {
-                let views = &self.clusters[at].views;
-                let outdated = views[self.rng.usize(..views.len())].record.clone();
+            // A replica of control may lag behind the store.
+            1 => {
+                let Cluster { views, store, .. } = &self.clusters[at];
+                let outdated = views[self.rng.usize(..views.len())].record.clone().min(store.clone());
                 self.restart(at, outdated);
             }
             2..5 => {
@@ -157,6 +176,8 @@ impl Mesh {
             12..24 => drop(self.command(at, &Command::Begin(name(other)))),
             24..50 => drop(self.command(at, &Command::Release)),
             50..110 => self.hear(at, other, age),
+            200..210 => self.clusters[at].around.has_waited = true,
+            210.. => self.store(at),
             number => self.feed(at, proxy, age, number < 150),
         }
     }
@@ -189,7 +210,7 @@ fn two_clusters_never_accept_writes_at_the_same_time() {
 
 #[test]
 fn the_simulation_finds_planted_bugs() {
-    for bug in [Bug::ConfirmsEarly, Bug::ReusesTicket] {
+    for bug in [Bug::ConfirmsEarly, Bug::ReusesTicket, Bug::LosesWrites] {
         assert!((0..12).any(|seed| first_violation(seed, Some(bug)).is_some()), "{bug:?}");
     }
 }
