@@ -16,6 +16,7 @@ mod client;
 mod denial;
 mod ext_authz;
 mod extensions;
+mod fence;
 mod filters;
 pub(crate) mod jwks;
 mod jwt;
@@ -51,7 +52,7 @@ use crate::{telemetry::Record, worker::Worker};
 /// Admits a connection that carries requests, by its certificate and the mTLS mode.
 pub(crate) fn admit_http_connection(worker: &Rc<Worker>, arrival: Arrival) -> Result<Permit, Reason> {
     let passed = Passed::new(arrival.check_peer(worker)?);
-    if arrival.client.pass_gate(worker) != Access::Open {
+    if fence::pass(worker, &arrival) != Access::Open {
         return Err(Reason::NotActive);
     }
     Ok(Permit::new(worker, arrival, Subject::HttpConnection, passed, Rc::default()))
@@ -92,7 +93,7 @@ pub(crate) async fn admit_tcp(worker: &Rc<Worker>, arrival: Arrival, record: &Re
         Box::pin(checks.tcp(&mut passed)).await.map_err(|details| report.denial(&details)).ok()?;
     }
     // This comes last, because the gate may close while an authorizer is asked.
-    if arrival.client.pass_gate(worker) != Access::Open {
+    if fence::pass(worker, &arrival) != Access::Open {
         report.denial(Reason::NotActive.details());
         return None;
     }

@@ -3,10 +3,13 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use isthmus_ca::Ca;
-use isthmus_core::model::{
-    DirectResponse, Resource,
-    filter::{Action, Direction, Filter, Filters, Level},
-    security::{MtlsMode, PeerPolicy, Security},
+use isthmus_core::{
+    model::{
+        DirectResponse, Fence, Fences, Resource,
+        filter::{Action, Direction, Filter, Filters, Level},
+        security::{MtlsMode, PeerPolicy, Security},
+    },
+    statement::single_active::Record,
 };
 use isthmus_runtime::{drain::Drain, identity::Identity};
 use serde_json::{from_value, json};
@@ -149,6 +152,45 @@ async fn filters_follow_the_labels_on_an_open_connection() {
         let changes = shared.filters.changes();
         shared.set_labels(labels("open").into_iter().chain([("other".into(), "label".into())]).collect());
         assert!(!changes.has_changed().unwrap(), "scripts keep their state while the same filters are selected");
+    })
+    .await;
+}
+
+/// Makes a cluster the active cluster of a service that leads to these applications.
+fn activate(worker: &Worker, cluster: &str, applications: &[&TcpListener]) {
+    let ports = applications.iter().map(|application| application.local_addr().unwrap().port()).collect();
+    let fence = Fence {
+        record: Record::initial(cluster.parse().unwrap()),
+        round: 0,
+        servers: ["db-0".to_owned()].into(),
+        granted: [].into(),
+        ports: [("db-0".to_owned(), ports)].into(),
+    };
+    let fences = Fences { services: [("shop/db".parse().unwrap(), fence)].into() };
+    worker.shared.gates.stage(&[upsert(Resource::Fences(fences))], &[]);
+    worker.shared.gates.publish(&"east".parse().unwrap(), "db-0", true);
+}
+
+#[tokio::test]
+async fn a_standby_ends_and_refuses_plaintext_connections_only_at_the_ports_of_its_service() {
+    run(async |worker| {
+        require_mtls(&worker.shared, &[("mtls".into(), "strict".into())]);
+        let (mut writer, application) = call(&worker, "hello\n").await;
+        activate(&worker, "east", &[&application]);
+        let (mut server, _) = application.accept().await.unwrap();
+        server.read_u8().await.unwrap();
+        // The pod has left the service, as a demoted primary does.
+        activate(&worker, "west", &[]);
+        assert!(!worker.shared.gates.reports()[0].is_closed);
+        writer.read_u8().await.unwrap_err();
+        assert!(worker.shared.gates.reports()[0].is_closed);
+
+        let (mut writer, application) = call(&worker, "hello\n").await;
+        activate(&worker, "west", &[&application]);
+        writer.read_u8().await.unwrap_err();
+        application.into_std().unwrap().accept().unwrap_err();
+        let (_manager, other_port) = call(&worker, "hello\n").await;
+        assert_eq!(other_port.accept().await.unwrap().0.read_u8().await.unwrap(), b'h');
     })
     .await;
 }

@@ -100,6 +100,11 @@ pub(super) async fn serve_outbound(worker: Rc<Worker>, client: TcpStream) {
             serve_client(worker, state, scope, to.port(), client).await;
         }
         Destination::Workload(state, endpoint, port) => {
+            // The members of a database replicate by address, which has to go on in a standby and during a switchover.
+            let gates = &worker.shared.gates;
+            let other_service = || worker.shared.snapshot.load().workload_through(to, |service| !gates.has(service));
+            let other = gates.has(&state.service.name).then(other_service).flatten();
+            let (state, endpoint, port) = other.unwrap_or((state, endpoint, port));
             let target = EndpointTarget { state: &state, endpoint, port };
             let mut client = client;
             stream::proxy_to_endpoint(&worker, &target, &mut client).await;

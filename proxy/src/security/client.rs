@@ -1,7 +1,8 @@
 //! What a proxy has verified or seen itself of a connection. Nothing in it is taken from a request or a preface.
 
 use std::{
-    cell::{Cell, OnceCell},
+    cell::{OnceCell, RefCell},
+    collections::BTreeMap,
     fmt,
     net::SocketAddr,
 };
@@ -9,14 +10,12 @@ use std::{
 use isthmus_core::{
     model::{ingress::GatewayNames, security::MtlsMode},
     name::{ClusterName, ServiceName, SpiffeId},
-    single_active::Access,
 };
 use isthmus_runtime::tls::VerifiedPeer;
 
 use crate::{
     snapshot::Snapshot,
     tls::servers::Handshake,
-    upstream::connect::parse_server_name,
     worker::{Worker, gates::Pass},
 };
 
@@ -36,8 +35,8 @@ pub(crate) struct Client {
     pub(crate) import: Option<(ClusterName, ServiceName)>,
     /// The TLS that a sidecar has terminated for its port. It gives the client no identity.
     pub(crate) port_tls: OnceCell<Handshake>,
-    /// Makes a switchover wait until the connection and all its requests have ended.
-    pub(crate) pass: Cell<Option<Pass>>,
+    /// The single-active services that it calls. A switchover waits until the connection and all its requests have ended.
+    pub(crate) passes: RefCell<BTreeMap<ServiceName, Pass>>,
 }
 
 /// The certificate of a client.
@@ -69,18 +68,6 @@ impl Client {
         // The settings are read only for a caller that could be the ingress.
         GatewayNames::Istio.is_ingress(identity)
             && GatewayNames::new(worker.shared.servers.table.load().settings.istio_gateway_names).is_ingress(identity)
-    }
-
-    /// Returns its access to the service that it has named, and counts its connection if that service is single-active.
-    pub(super) fn pass_gate(&self, worker: &Worker) -> Access {
-        let gates = &worker.shared.gates;
-        if gates.is_empty() || !matches!(self.proof, Proof::Mesh(_)) {
-            return Access::Open;
-        }
-        let gate = parse_server_name(&self.server_name).and_then(|(service, _)| gates.access(&service));
-        let Some((access, pass)) = gate else { return Access::Open };
-        self.pass.set(Some(pass));
-        access
     }
 
     /// Returns true if it is in another cluster, to which its service is not exported.

@@ -18,6 +18,7 @@ use super::{
     arrival::Arrival,
     checks::{Checks, Passed},
     denial::Reason,
+    fence,
 };
 use crate::{
     protocol::response::unknown_peer,
@@ -196,7 +197,7 @@ async fn follow_exports(worker: Rc<Worker>) {
 async fn follow_gates(worker: Rc<Worker>) {
     let mut changes = worker.shared.gates.changes();
     loop {
-        for call in open_calls(&worker).filter(|call| call.arrival.client.pass_gate(&worker) == Access::Closed) {
+        for call in open_calls(&worker).filter(|call| fence::pass(&worker, &call.arrival) == Access::Closed) {
             call.terminate(&worker, Reason::NotActive.label(), Reason::NotActive.details());
         }
         tokio::select! {

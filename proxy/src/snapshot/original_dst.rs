@@ -74,7 +74,17 @@ impl Snapshot {
 
     /// Returns the service that a workload with a sidecar offers at this address and port. Of several, the first by name.
     pub(crate) fn workload_by_address(&self, at: SocketAddr) -> Option<ServiceEndpoint> {
-        self.endpoints_at(at).find_map(|(_, endpoint, has_sidecar)| has_sidecar.then_some(endpoint))
+        self.workload_through(at, |_| true)
+    }
+
+    /// Returns the first service that leads to a workload with a sidecar, among the services that meet a condition.
+    pub(crate) fn workload_through(
+        &self,
+        at: SocketAddr,
+        is_wanted: impl Fn(&ServiceName) -> bool,
+    ) -> Option<ServiceEndpoint> {
+        self.endpoints_at(at)
+            .find_map(|(name, endpoint, has_sidecar)| (has_sidecar && is_wanted(name)).then_some(endpoint))
     }
 
     /// Returns the protocol that a Service declares for this port of one of its endpoints.

@@ -1,7 +1,11 @@
 //! The gates of this workload for single-active services ([`isthmus_core::single_active`]). All workers share them.
 //! They are read once for each connection, and never for a request.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use isthmus_core::{
     model::{Fences, Resource},
@@ -26,6 +30,8 @@ pub(crate) type Pass = Arc<()>;
 struct Entry {
     gate: Gate,
     pass: Pass,
+    /// The ports at which this workload is an endpoint of the service.
+    ports: BTreeSet<u16>,
     is_server: bool,
     is_switching: bool,
     is_cluster_active: bool,
@@ -60,6 +66,7 @@ impl Gates {
             let gate = if has_served { Gate::of_new_policy(&fence, proxy) } else { Gate::default() };
             let entry = entries.entry(service).or_insert_with(|| Entry { gate, ..Entry::default() });
             entry.gate.follow(&fence, cluster, fastrand::u64(..));
+            entry.ports = fence.ports.get(proxy).cloned().unwrap_or_default();
             entry.is_server = fence.servers.contains(proxy);
             entry.is_switching = fence.record.phase != Phase::Serving;
             entry.is_cluster_active = fence.record.active == *cluster;
@@ -73,6 +80,16 @@ impl Gates {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.entries.lock().is_empty()
+    }
+
+    pub(crate) fn has(&self, service: &ServiceName) -> bool {
+        self.entries.lock().contains_key(service)
+    }
+
+    /// Returns the single-active services that lead to a port of this workload.
+    pub(crate) fn services_at(&self, port: u16) -> Vec<ServiceName> {
+        let entries = self.entries.lock();
+        entries.iter().filter(|(_, entry)| entry.ports.contains(&port)).map(|(service, _)| service.clone()).collect()
     }
 
     /// Returns the access to a single-active service. The pass is taken under the same lock, so that no report can miss
@@ -135,8 +152,13 @@ mod tests {
     fn follow(gates: &Gates, round: u64, phase: Phase, granted: &[u64]) {
         let east: ClusterName = "east".parse().unwrap();
         let record = Record { phase, ..Record::initial(east.clone()) };
-        let fence =
-            Fence { record, round, servers: ["db-0".into()].into(), granted: granted.iter().copied().collect() };
+        let fence = Fence {
+            record,
+            round,
+            servers: ["db-0".into()].into(),
+            granted: granted.iter().copied().collect(),
+            ports: BTreeMap::new(),
+        };
         let fences = Fences { services: [("shop/db".parse().unwrap(), fence)].into() };
         gates.stage(&[upsert(Resource::Fences(fences))], &[]);
         gates.publish(&east, "db-0", false);
