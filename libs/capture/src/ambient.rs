@@ -13,6 +13,7 @@ use std::{
     collections::BTreeSet,
     hash::{DefaultHasher, Hash, Hasher},
     net::IpAddr,
+    ops::RangeInclusive,
 };
 
 use isthmus_core::{interception::SIDECAR_ID, ports};
@@ -30,7 +31,7 @@ use crate::{
 /// The mark of the proxy's sockets. An application may run as the proxy's user, so the user cannot tell them apart.
 pub const PROXY_MARK: u32 = SIDECAR_ID;
 /// The source ports by which a pod knows a probe.
-pub(crate) const PROBE_SOURCE_PORTS: &str = "1-1023";
+pub(crate) const PROBE_SOURCE_PORTS: RangeInclusive<u16> = 1..=1023;
 /// The bits of a mark that are ours. Network plugins use the others.
 const MARK_MASK: u32 = 0xfff;
 /// The mark of replies to a client's address. It differs from [`PROXY_MARK`], or all of the proxy's packets would be
@@ -96,9 +97,9 @@ pub fn remove() -> Result<(), Error> {
     run_nft(&nft::deletion(TABLE))
 }
 
-pub(crate) fn run_nft(input: &str) -> Result<(), Error> {
+fn run_nft(input: &str) -> Result<(), Error> {
     match program::run("nft", &["-f", "-"], input) {
-        Err(error @ Error::Failed { .. }) if !error.is_denied() => Err(Error::Ambient(Box::new(error))),
+        Err(error) if error.lacks_module() => Err(Error::Ambient(Box::new(error))),
         result => result.map(drop),
     }
 }
@@ -151,7 +152,7 @@ impl Table {
     }
 }
 
-pub(crate) fn chain(name: &str, hook: &str, rules: &[String]) -> String {
+fn chain(name: &str, hook: &str, rules: &[String]) -> String {
     let rules: String = rules.iter().flat_map(|rule| ["\t\t", rule, "\n"]).collect();
     format!("\tchain {name} {{\n\t\ttype {hook}; policy accept;\n{rules}\t}}\n")
 }
@@ -174,7 +175,8 @@ fn inbound(rules: &Rules, verdict: &str) -> Vec<String> {
     let mut lines = vec![UNLESS_SYN.to_owned()];
     for address in &rules.node_addresses {
         let family = if address.is_ipv4() { "ip" } else { "ip6" };
-        let from_kubelet = format!("{family} saddr {address} tcp sport {PROBE_SOURCE_PORTS}");
+        let from_kubelet =
+            format!("{family} saddr {address} tcp sport {}-{}", PROBE_SOURCE_PORTS.start(), PROBE_SOURCE_PORTS.end());
         lines.extend(rules.probe_ports.iter().map(|port| format!("{from_kubelet} tcp dport {port} return")));
     }
     let render = |rule: &Rule| {

@@ -6,6 +6,9 @@ use rustix::io::Errno;
 
 /// The remedy if the kernel denies permission.
 const PRIVILEGE_REMEDY: &str = "; the container must run as root with the capability NET_ADMIN";
+/// The remedy if the kernel does not know a part of a rule.
+const MODULE_REMEDY: &str = "; the node's kernel lacks modules: load nft_redir, nft_chain_nat and nft_tproxy, or for \
+                             --with iptables ip_tables, iptable_nat and xt_owner";
 
 /// The reason why the rules are not active.
 #[derive(Debug, thiserror::Error)]
@@ -43,7 +46,7 @@ pub enum Error {
     Failed {
         /// Its name.
         program: String,
-        /// The first line of its error output.
+        /// The first line of its error output, or else its exit status or signal.
         message: String,
     },
     /// A program has accepted the rules, but they are not there.
@@ -57,13 +60,13 @@ pub enum Error {
         /// The failure of iptables.
         iptables: Box<Self>,
     },
-    /// nft has not applied the rules of ambient mode.
+    /// The kernel cannot hold the rules of ambient mode.
     #[error(
         "ambient mode needs nftables with connection tracking zones, and the modules nft_redir, nft_nat, nft_ct, \
          nft_fib_inet and nft_reject_inet: {0}"
     )]
     Ambient(Box<Self>),
-    /// The kernel has rejected an address or a route.
+    /// The kernel has rejected an address, a route or a table.
     #[error("cannot add {what}: {cause}{}", if *.cause == Errno::PERM { PRIVILEGE_REMEDY } else { "" })]
     Netlink {
         /// What was to be added, and what needs it.
@@ -78,6 +81,11 @@ impl Error {
     pub(crate) fn is_denied(&self) -> bool {
         matches!(self, Self::Failed { message, .. } if remedy(message) == PRIVILEGE_REMEDY)
     }
+
+    /// Returns true if the kernel does not know a part of a rule.
+    pub(crate) fn lacks_module(&self) -> bool {
+        matches!(self, Self::Failed { message, .. } if remedy(message) == MODULE_REMEDY)
+    }
 }
 
 /// Returns the remedy for known error messages.
@@ -87,8 +95,10 @@ fn remedy(message: &str) -> &'static str {
         return PRIVILEGE_REMEDY;
     }
     if has(&["No such file or directory", "not supported", "Protocol not", "does not exist", "Could not fetch"]) {
-        return "; the node's kernel lacks modules: load nft_redir, nft_chain_nat and nft_tproxy, or for --with iptables \
-                ip_tables, iptable_nat and xt_owner";
+        return MODULE_REMEDY;
+    }
+    if has(&["SIGSEGV"]) {
+        return "; nft crashes on sets that a newer nft has made, so look for a program in the pod that writes rules";
     }
     ""
 }

@@ -123,7 +123,7 @@ fn send_request(message: &[u8]) -> Result<(), Errno> {
 }
 
 /// Returns the error code in an `nlmsgerr`: 0, or a negative errno.
-fn error_code(response: &[u8]) -> Option<i32> {
+pub(crate) fn error_code(response: &[u8]) -> Option<i32> {
     let code = response.get(16..20)?.try_into().ok()?;
     Some(i32::from_ne_bytes(code))
 }

@@ -4,67 +4,60 @@
 //! The node's address does not prove that a packet is the kubelet's, because NodePort traffic has that address too. So the
 //! kubelet's connections get a source port below 1024, and all others with such a port are dropped. The address stays,
 //! which network plugins and NetworkPolicies rely on.
+//!
+//! The table is written over netlink, because the node's ruleset is shared. nft reads the sets of all tables, and versions
+//! before 1.1.2 crash on the notes that later versions attach to a set. So an old nft in the image would crash on the
+//! node's sets, and a new one would crash the nft of kube-proxy. These sets have no notes, and every version reads them.
+
+mod attributes;
+mod rule;
+mod transaction;
 
 use std::{collections::BTreeSet, net::SocketAddr};
 
-use crate::{
-    ambient::{PROBE_SOURCE_PORTS, chain, run_nft},
-    error::Error,
-    nft,
-};
+use rustix::io::Errno;
 
-const TABLE: &str = "inet isthmus_probes";
-/// The families as nft names them in a match, and the types of their addresses.
-const FAMILIES: [(&str, &str); 2] = [("ip", "ipv4_addr"), ("ip6", "ipv6_addr")];
+use self::{
+    rule::{Rule, Set},
+    transaction::Transaction,
+};
+use crate::{ambient::PROBE_SOURCE_PORTS, error::Error};
+
+const TABLE: &str = "isthmus_probes";
 
 /// Replaces the rules in the namespace of the calling thread. Without targets, it deletes them.
 ///
 /// # Errors
-/// Fails if nft does.
+/// Fails if the kernel lacks a module, or the process a privilege.
 pub fn apply(targets: &BTreeSet<SocketAddr>, kubelet_user: u32) -> Result<(), Error> {
-    run_nft(&render(targets, kubelet_user))
+    let mut transaction = Transaction::new(TABLE);
+    transaction.delete_table();
+    if !targets.is_empty() {
+        add_table(&mut transaction, targets, kubelet_user);
+    }
+    transaction.commit().map_err(|cause| {
+        let error = Error::Netlink { what: "the nftables table isthmus_probes", cause };
+        let lacks_module = [Errno::NOENT, Errno::OPNOTSUPP, Errno::PROTONOSUPPORT].contains(&cause);
+        if lacks_module { Error::Ambient(Box::new(error)) } else { error }
+    })
 }
 
-fn render(targets: &BTreeSet<SocketAddr>, kubelet_user: u32) -> String {
-    let deletion = nft::deletion(TABLE);
-    if targets.is_empty() {
-        return deletion;
-    }
+fn add_table(transaction: &mut Transaction, targets: &BTreeSet<SocketAddr>, kubelet_user: u32) {
+    transaction.add_table();
     // The kubelet calls the pod itself. What a process of its user sends to a Service is no probe.
-    let from_kubelet = format!("meta skuid {kubelet_user} ct status & dnat == 0");
-    let mut sets = String::new();
+    let from_kubelet = || Rule::tcp().user(kubelet_user).without_dnat();
     let mut rewrites = vec![];
-    let mut guards = vec!["tcp flags & (syn | ack) != syn return".to_owned(), format!("{from_kubelet} return")];
-    for (family, address_type) in FAMILIES {
-        let of_family = targets.iter().filter(|target| target.is_ipv4() == (family == "ip"));
-        let elements =
-            Vec::from_iter(of_family.map(|target| format!("{} . {}", target.ip(), target.port()))).join(", ");
+    let mut guards = vec![Rule::tcp().syn(false).then_return(), from_kubelet().then_return()];
+    let (ipv4, ipv6): (Vec<_>, Vec<_>) = targets.iter().copied().partition(SocketAddr::is_ipv4);
+    for (set, elements) in [(Set::IPV4, ipv4), (Set::IPV6, ipv6)] {
         if elements.is_empty() {
             continue;
         }
-        let set = format!("{family}_targets");
-        sets +=
-            &format!("\tset {set} {{\n\t\ttype {address_type} . inet_service\n\t\telements = {{ {elements} }}\n\t}}\n");
-        let to_target = format!("{family} daddr . tcp dport @{set}");
-        rewrites
-            .push(format!("{to_target} tcp flags & (syn | ack) == syn {from_kubelet} snat to :{PROBE_SOURCE_PORTS}"));
-        guards.push(format!("{to_target} tcp sport {PROBE_SOURCE_PORTS} fib saddr type local drop"));
+        transaction.add_set(set, &elements);
+        rewrites.push(from_kubelet().destination_in(set).syn(true).then_snat(PROBE_SOURCE_PORTS));
+        guards.push(Rule::tcp().destination_in(set).source_port_in(PROBE_SOURCE_PORTS).local_source().then_drop());
     }
     // kube-proxy masquerades at priority 100, and only the first translation of a flow counts.
-    let rewrite = chain("rewrite", "nat hook postrouting priority 99", &rewrites);
-    let guard = chain("guard", "filter hook postrouting priority 101", &guards);
-    format!("{deletion}table {TABLE} {{\n{sets}{rewrite}{guard}}}\n")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_node_has_rules_only_for_the_families_of_its_targets() {
-        assert_eq!(render(&BTreeSet::new(), 0), "table inet isthmus_probes\ndelete table inet isthmus_probes\n");
-        let text = render(&["10.0.0.7:80", "10.0.0.8:81"].map(|target| target.parse().unwrap()).into(), 7);
-        assert!(text.contains("elements = { 10.0.0.7 . 80, 10.0.0.8 . 81 }") && text.contains("skuid 7 "), "{text}");
-        assert!(!text.contains("ip6"), "{text}");
-    }
+    transaction.add_postrouting_chain("rewrite", "nat", 99, rewrites);
+    transaction.add_postrouting_chain("guard", "filter", 101, guards);
 }

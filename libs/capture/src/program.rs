@@ -51,8 +51,9 @@ fn run_within(limit: Duration, program: &str, arguments: &[&str], input: &str) -
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
     let errors = String::from_utf8_lossy(&output.stderr);
-    let message = errors.lines().map(str::trim).find(|line| !line.is_empty()).unwrap_or("no error output");
-    Err(Error::Failed { program: program.to_owned(), message: message.to_owned() })
+    let line = errors.lines().map(str::trim).find(|line| !line.is_empty());
+    let message = line.map_or_else(|| output.status.to_string(), str::to_owned);
+    Err(Error::Failed { program: program.to_owned(), message })
 }
 
 #[cfg(test)]
@@ -66,6 +67,12 @@ mod tests {
         let error = run("ls", &["--no-such-option"], "").unwrap_err().to_string();
         assert!(error.starts_with("ls failed: \""), "{error}");
         assert_eq!(run("cat", &[], "rules").unwrap(), "rules");
+    }
+
+    #[test]
+    fn the_signal_that_ends_a_program_is_named_and_no_module_is_blamed() {
+        let error = run("sh", &["-c", "kill -KILL $$"], "").unwrap_err();
+        assert!(error.to_string().contains("SIGKILL") && !error.lacks_module(), "{error}");
     }
 
     #[test]

@@ -219,6 +219,19 @@ fn probes_pass_the_proxy_by_and_traffic_of_a_node_port_does_not() {
 }
 
 #[test]
+fn nft_reads_the_table_for_probes_of_a_large_node() {
+    assert_requirements();
+    let network = TestNetwork::new();
+    let node = &network.node;
+    let targets = (1..=2500).map(|port| SocketAddr::new(families()[1].pod, port)).collect();
+    inside(node, || probes::apply(&targets, 7)).unwrap();
+    let listing = node.run_ok(ROOT, &["nft", "list", "table", "inet", "isthmus_probes"]);
+    assert_eq!(listing.matches("fd71::11 . ").count(), 2500);
+    assert!(listing.contains("ip6 daddr . tcp dport @ip6_targets tcp sport 1-1023 fib saddr type local drop"));
+    assert!(listing.contains("skuid 7 ") && !listing.contains("ip_targets"));
+}
+
+#[test]
 fn damage_is_told_from_a_change_and_the_guard_resets_what_is_not_redirected() {
     let setup = TestSetup::new();
     let mut rules = setup.rules(true, true);
