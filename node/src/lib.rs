@@ -19,7 +19,8 @@
 //! | `service` | carries those decisions out |
 //! | [`ambient`] | pods without a sidecar, the proxy of the node, and the generations of an upgrade |
 //! | `announcer` | metrics, log and Events about a pod |
-//! | [`procfs`] | finds the network namespace of a pod |
+//! | [`procfs`], `symlinks` | finds the network namespace of a pod, and the files of the node |
+//! | `preflight` | tries whether the node's kernel takes the rules |
 //! | [`namespace`], `nameservers` | makes the rules active in a namespace; the nameservers whose queries they redirect |
 //! | [`cni`] | the CNI plugin, its installation, and the socket at which it calls |
 
@@ -32,8 +33,10 @@ pub mod metrics;
 mod nameservers;
 pub mod namespace;
 mod pods;
+mod preflight;
 pub mod procfs;
 pub mod run;
 mod service;
+mod symlinks;
 
 pub use self::{config::Config, error::Error, run::run};

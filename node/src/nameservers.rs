@@ -17,12 +17,20 @@ const NODE_FILES: [&str; 2] = ["/run/systemd/resolve/resolv.conf", "/etc/resolv.
 pub(crate) fn of_pod(gate: &Gate, procfs: &Procfs) -> io::Result<Vec<IpAddr>> {
     let files = match gate.dns_policy {
         DnsPolicy::Cluster => vec![std::fs::read_to_string(OWN_FILE)?],
-        DnsPolicy::Node => {
-            NODE_FILES.iter().filter_map(|path| procfs.open_on_host(path).and_then(io::read_to_string).ok()).collect()
-        }
+        DnsPolicy::Node => node_files(procfs)?,
         DnsPolicy::None => vec![],
     };
     Ok(merge(&files, &gate.nameservers))
+}
+
+/// A file may be missing. Any other failure counts, because the pod's queries would bypass its proxy unnoticed.
+fn node_files(procfs: &Procfs) -> io::Result<Vec<String>> {
+    let read = |path: &str| match procfs.open_on_host(path).and_then(io::read_to_string) {
+        Ok(text) => Some(Ok(text)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+        Err(error) => Some(Err(io::Error::new(error.kind(), format!("{path} of the node: {error}")))),
+    };
+    NODE_FILES.into_iter().filter_map(read).collect()
 }
 
 fn merge(files: &[String], configured: &[IpAddr]) -> Vec<IpAddr> {
@@ -37,6 +45,16 @@ fn merge(files: &[String], configured: &[IpAddr]) -> Vec<IpAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_file_of_the_node_may_be_missing_but_not_unreadable() {
+        let root = tempfile::tempdir().unwrap();
+        std::fs::create_dir_all(root.path().join("1/ns/net")).unwrap();
+        let procfs = Procfs::open(root.path().to_owned()).unwrap();
+        assert!(node_files(&procfs).unwrap().is_empty());
+        std::fs::create_dir_all(root.path().join("1/root/etc/resolv.conf")).unwrap();
+        assert!(node_files(&procfs).unwrap_err().to_string().starts_with("/etc/resolv.conf of the node: "));
+    }
 
     #[test]
     fn a_pod_has_the_inherited_and_its_own_nameservers_or_else_the_default_of_resolvers() {

@@ -46,8 +46,8 @@ pub enum CaptureError {
     /// The namespace cannot be entered.
     #[error("cannot enter a network namespace: {0}; the agent needs the capability SYS_ADMIN")]
     Enter(io::Error),
-    /// The agent's own `resolv.conf` cannot be read.
-    #[error("cannot read the nameservers of the cluster from the agent's /etc/resolv.conf: {0}")]
+    /// The `resolv.conf` of the agent or of the node cannot be read.
+    #[error("cannot read the resolv.conf that has the pod's nameservers: {0}")]
     Nameservers(io::Error),
     /// No thread has done the job.
     #[error("the agent cannot run a thread; its node or its container may be out of processes")]

@@ -9,9 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
-
-use crate::error::Error;
+use crate::{error::Error, symlinks};
 
 /// The length of a pod's UID.
 const UID_LENGTH: usize = 36;
@@ -126,9 +124,7 @@ impl Procfs {
 
     /// Opens a file of the node for reading. Its symbolic links lead to files of the node too.
     pub(crate) fn open_on_host(&self, path: impl AsRef<Path>) -> io::Result<File> {
-        let root = File::open(self.path(1, "root"))?;
-        let flags = OFlags::RDONLY | OFlags::CLOEXEC;
-        Ok(openat2(root, path.as_ref(), flags, Mode::empty(), ResolveFlags::IN_ROOT)?.into())
+        File::open(symlinks::resolve(&self.path(1, "root"), path.as_ref())?)
     }
 
     fn namespace_of(&self, pid: u32) -> Option<NamespaceId> {

@@ -30,6 +30,7 @@ use crate::{
     metrics::{Metrics, plugin_installed, proxy_connected},
     namespace::Namespaces,
     pods::Pods,
+    preflight::Preflight,
     procfs::Procfs,
     service::Service,
 };
@@ -62,7 +63,9 @@ pub async fn run(config: Config, drain: Drain) -> Result<(), Error> {
     let certificates = admin.certificates();
     let mut tasks = JoinSet::new();
     let routes = status::routes(Arc::clone(&pods), status.clone(), inputs.clone());
-    tasks.spawn(admin.router(routes).serve(registry.clone(), readiness, drain.clone()));
+    let preflight = Preflight { namespaces: namespaces.clone(), is_ambient: config.ambient.is_some() };
+    tasks.spawn(preflight.clone().log());
+    tasks.spawn(admin.router(routes).router(preflight.routes()).serve(registry.clone(), readiness, drain.clone()));
 
     let identity = match enrolment::enrol(common, &drain).await {
         Err(EnrolError::Drained) => return Ok(()),

@@ -27,7 +27,7 @@ use isthmus_output::list::join_some;
 use serde_json::Value;
 
 use self::{cause::Cause, report::Report};
-use super::finding::Finding;
+use super::finding::{Finding, shorten};
 
 const SUBJECT: &str = "Node agents";
 /// A gate that has waited more seconds is an error. An agent needs about a second, or some more on a new node.
@@ -68,6 +68,7 @@ pub fn findings(pods: &[Value], reports: &BTreeMap<String, Report>, now: i64) ->
         }
     }
     let mut findings = uncaptured_findings(uncaptured);
+    findings.extend(preflight_finding(reports));
     findings.extend(unattended_finding(&unattended));
     findings.extend(plugin_finding(reports));
     if findings.is_empty() && !agents.is_empty() {
@@ -128,6 +129,17 @@ fn group_finding(first: &Uncaptured<'_>, others: usize) -> Finding {
     };
     let message = format!("{state}{others}: {}", first.cause.describe());
     Finding::error(format!("Node agent on {node}"), message).remedy(first.cause.remedy())
+}
+
+/// Reports nodes whose agents have tried the rules in vain.
+fn preflight_finding(reports: &BTreeMap<String, Report>) -> Option<Finding> {
+    let error = reports.values().find_map(|report| report.preflight_error.as_deref())?;
+    let failed = reports.iter().filter(|(_, report)| report.preflight_error.is_some());
+    let nodes: Vec<_> = failed.map(|(node, _)| node.as_str()).collect();
+    let message =
+        format!("the rules of traffic capture cannot be written on {}: {}", join_some(&nodes), shorten(error));
+    let remedy = "load the missing modules with modprobe, or keep the pods of the mesh on nodes with another kernel";
+    Some(Finding::error(SUBJECT, message).remedy(remedy))
 }
 
 /// Reports pods that have started on nodes without a ready agent. Their rules stay, so they work for now.

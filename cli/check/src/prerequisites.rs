@@ -116,7 +116,7 @@ fn node_findings(nodes: &[Value]) -> Vec<Finding> {
     match nodes.len() {
         0 => vec![Finding::warning("Nodes", "the cluster has no nodes").remedy("add a node")],
         count if problems.is_empty() => {
-            vec![Finding::ok("Nodes", format!("{count} ready, with kernels that support traffic capture"))]
+            vec![Finding::ok("Nodes", format!("{count} ready, with recent enough kernels"))]
         }
         _ => problems,
     }

@@ -20,6 +20,7 @@ pub(super) async fn collect(target: &MeshTarget, pods: &[Value]) -> BTreeMap<Str
             agent: text_at(agent, "/metadata/name").to_owned(),
             pods: Err(format!("{error:#}")),
             has_plugin: None,
+            preflight_error: None,
             certificates: None,
         });
         (node_of(agent).to_owned(), report)
@@ -32,10 +33,13 @@ async fn ask(target: &MeshTarget, agent: &Value) -> Result<Report> {
     // An agent that does not answer this is not asked for the rest.
     let pods = admin::get_json(address, "/pods").await?;
     let metrics = admin::get_bytes(address, "/metrics", METRICS_TIMEOUT).await.ok();
+    // Agents of earlier releases lack this route.
+    let preflight = admin::get_json(address, "/preflight").await.unwrap_or(Value::Null);
     Ok(Report {
         agent: text_at(agent, "/metadata/name").to_owned(),
         pods: Ok(pods),
         has_plugin: metrics.and_then(|metrics| has_plugin(&String::from_utf8_lossy(&metrics))),
+        preflight_error: preflight.get("error").and_then(Value::as_str).map(String::from),
         certificates: admin::get_json(address, "/certificates").await.ok(),
     })
 }

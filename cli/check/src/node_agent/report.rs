@@ -14,6 +14,8 @@ pub struct Report {
     pub pods: Result<Value, String>,
     /// Whether the CNI plugin is installed. `None` if it is not wanted, or the agent did not say.
     pub has_plugin: Option<bool>,
+    /// Why its node refuses the rules of capture, if it does.
+    pub preflight_error: Option<String>,
     /// Its response to `/certificates`.
     pub certificates: Option<Value>,
 }

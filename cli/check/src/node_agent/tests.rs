@@ -37,13 +37,23 @@ fn passed(name: &str, node: &str) -> Value {
 
 /// Returns the report of the agent on `n1`.
 fn reported(pods: Result<Value, String>, has_plugin: Option<bool>) -> BTreeMap<String, Report> {
-    BTreeMap::from([("n1".into(), Report { agent: "agent-n1".into(), pods, has_plugin, certificates: None })])
+    BTreeMap::from([(
+        "n1".into(),
+        Report { agent: "agent-n1".into(), pods, has_plugin, preflight_error: None, certificates: None },
+    )])
 }
 
 fn only(found: Vec<Finding>, severity: Severity) -> String {
     assert!(matches!(&found[..], [one] if one.severity == severity), "{found:?}");
     assert!(severity == Severity::Ok || found[0].remedy.is_some());
     found[0].message.clone()
+}
+
+#[test]
+fn a_kernel_that_refuses_the_rules_is_an_error_before_any_pod_waits() {
+    let mut reports = reported(Ok(json!([])), None);
+    reports.get_mut("n1").unwrap().preflight_error = Some("no nft_fib_inet".into());
+    assert!(only(findings(&[], &reports, 0), Severity::Error).ends_with("on n1: no nft_fib_inet"));
 }
 
 #[test]
