@@ -103,6 +103,7 @@ impl Command {
             | Self::Down
             | Self::Installation(_)
             | Self::Check(_)
+            | Self::CheckPod { .. }
             | Self::Migrate(_)
             | Self::Node(NodeCommand::Status { .. })
             | Self::Inject(_)

@@ -14,6 +14,7 @@
 #![expect(missing_docs, reason = "clap turns doc comments into help texts, so only commands and options have them")]
 
 mod capture;
+mod check;
 mod cluster;
 mod completion;
 mod confirm;
@@ -46,6 +47,7 @@ mod trust;
 mod workload_name;
 
 pub use capture::{CaptureArgs, WaitArgs};
+pub use check::CheckArgs;
 pub use cluster::{AddressArgs, ClusterCommand, Fault, FaultArgs, ProcessArgs};
 pub use dashboard::{DashboardArgs, SortKey, TrafficArgs};
 pub use diagnostics::{BugReportArgs, ComponentSelector, DiagnosticsCommand, LogLevelArgs};

@@ -4,7 +4,7 @@ use clap::{Args, Parser, Subcommand};
 use isthmus_output::OutputArgs;
 
 use crate::{
-    AnalyzeArgs, AuthzCommand, CaptureArgs, ClusterCommand, ContextArgs, DashboardArgs, DiagnosticsCommand,
+    AnalyzeArgs, AuthzCommand, CaptureArgs, CheckArgs, ClusterCommand, ContextArgs, DashboardArgs, DiagnosticsCommand,
     ExplainArgs, ExposeArgs, FailoverCommand, FederationCommand, ForwardArgs, HostCommand, InjectArgs, InstallCommand,
     LinkCommand, MigrateCommand, NodeCommand, ProxyConfigArgs, QueryArgs, RoleCommand, RolloutCommand, RunArgs,
     ServiceCommand, ServicesArgs, StateDirArg, SwitchoverArgs, TrafficArgs, TrustCommand, UpArgs, WaitArgs,
@@ -121,7 +121,13 @@ pub enum Command {
     ///
     /// On a machine that is a cluster, it checks that cluster unless --context is given. Suggests a solution for each problem.
     /// Exits with 1 if something does not work.
-    Check(OutputArgs),
+    Check(CheckArgs),
+    /// Try DNS and calls, and print the results; `isthmus check --live` runs this in its test pods.
+    #[command(hide = true)]
+    CheckPod {
+        /// The name of the Service to call.
+        service: String,
+    },
     /// Move from a running Istio, one namespace at a time.
     #[command(subcommand)]
     Migrate(MigrateCommand),

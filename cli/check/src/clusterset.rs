@@ -1,9 +1,11 @@
 //! Pure: checks what pods need to use imports without their sidecar: the zone in the cluster's DNS, and the cluster proxy
 //! for UDP.
 
+pub mod node_cache;
+
 use std::net::{IpAddr, SocketAddr};
 
-use isthmus_access::json::{list_at, text_at};
+use isthmus_access::json::{full_name, list_at, text_at};
 use isthmus_core::name::SYSTEM_NAMESPACE;
 use isthmus_install::rollout::SystemObjects;
 use isthmus_kubernetes::coredns::{
@@ -13,7 +15,8 @@ use isthmus_kubernetes::coredns::{
 use isthmus_output::list::join_some;
 use serde_json::Value;
 
-use super::finding::Finding;
+use self::node_cache::Route;
+use super::finding::{Finding, Severity};
 
 const SUBJECT: &str = "Cluster DNS";
 const DNS_PORT: u16 = 53;
@@ -29,6 +32,23 @@ pub struct Clusterset {
     pub address: Option<IpAddr>,
     /// The ServiceImports of all namespaces.
     pub imports: Vec<Value>,
+    /// The ConfigMap of NodeLocal DNSCache.
+    pub node_cache: Option<Value>,
+    /// The stub domain of kube-dns for the zone.
+    pub stub_domain: Option<Source>,
+}
+
+impl Clusterset {
+    /// Returns true if somebody has set the zone up for pods outside the mesh.
+    pub fn is_zone_wanted(&self) -> bool {
+        let config_maps = self.config_maps.as_deref().unwrap_or_default();
+        let has_block =
+            |config_maps: &[Value]| !Files::new(&CorednsConfig::default(), config_maps).sources().is_empty();
+        self.managed.is_some()
+            || self.stub_domain.is_some()
+            || has_block(config_maps)
+            || has_block(self.node_cache.as_slice())
+    }
 }
 
 pub fn findings(clusterset: &Clusterset, system: &SystemObjects) -> Vec<Finding> {
@@ -47,6 +67,18 @@ fn dns_findings(clusterset: &Clusterset) -> Vec<Finding> {
     };
     let config = clusterset.managed.clone().unwrap_or_default();
     let files = Files::new(&config, config_maps);
+    // CoreDNS itself ignores stub domains.
+    if let Some(stub) = clusterset.stub_domain.as_ref().filter(|_| files.is_empty() || clusterset.node_cache.is_some())
+    {
+        return vec![source_finding(stub, address)];
+    }
+    if let Some(cache) = &clusterset.node_cache {
+        match node_cache::route(cache) {
+            Route::ClusterDns => {}
+            Route::Own(source) => return vec![source_finding(&source, address)],
+            Route::Upstream => return vec![cache_finding(cache, address, clusterset.is_zone_wanted())],
+        }
+    }
     let sources = files.sources();
     let refusal = clusterset.managed.as_ref().and_then(|_| files.plan(address).refusal);
     let mut findings: Vec<_> = sources.iter().map(|source| source_finding(source, address)).collect();
@@ -73,6 +105,19 @@ fn dns_findings(clusterset: &Clusterset) -> Vec<Finding> {
     findings
 }
 
+fn cache_finding(cache: &Value, address: IpAddr, is_zone_wanted: bool) -> Finding {
+    let message =
+        format!("NodeLocal DNSCache does not ask the cluster's DNS for {ZONE}, so only pods of the mesh resolve it");
+    let remedy = format!(
+        "{}, or add the lines that are printed below to the Corefile in ConfigMap {}",
+        node_cache::stub_remedy(address),
+        full_name(cache)
+    );
+    let lines = Files::new(&CorednsConfig::default(), std::slice::from_ref(cache)).lines_to_add(address);
+    let severity = if is_zone_wanted { Severity::Warning } else { Severity::Note };
+    Finding { severity, ..Finding::note(SUBJECT, message).remedy(remedy).lines(lines) }
+}
+
 fn missing_zone_finding(files: &Files<'_>, config: &CorednsConfig, address: IpAddr) -> Finding {
     let finding = if files.is_empty() {
         Finding::note(
@@ -82,7 +127,7 @@ fn missing_zone_finding(files: &Files<'_>, config: &CorednsConfig, address: IpAd
                 config.reference()
             ),
         )
-        .remedy(format!("let the cluster's DNS forward {ZONE} to {address}; the lines for CoreDNS are printed below"))
+        .remedy(format!("for kube-dns, {}; the lines for CoreDNS are printed below", node_cache::stub_remedy(address)))
     } else {
         Finding::note(SUBJECT, format!("only pods of the mesh resolve {ZONE}")).remedy(format!(
             "set dns.coredns.enabled=true, or add the lines that are printed below to the Corefile in {}",
@@ -129,17 +174,21 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::finding::{Severity, render};
+    use crate::finding::render;
 
     const COREFILE: &str = ".:5353 {\n    kubernetes cluster.local\n    reload\n}\n";
 
-    fn check(corefile: &str, is_managed: bool) -> Vec<Finding> {
-        dns_findings(&Clusterset {
+    fn with_corefile(corefile: &str, is_managed: bool) -> Clusterset {
+        Clusterset {
             managed: is_managed.then(CorednsConfig::default),
             config_maps: Some(vec![json!({ "metadata": { "name": "coredns" }, "data": { "Corefile": corefile } })]),
             address: Some([10, 96, 0, 53].into()),
-            imports: vec![],
-        })
+            ..Clusterset::default()
+        }
+    }
+
+    fn check(corefile: &str, is_managed: bool) -> Vec<Finding> {
+        dns_findings(&with_corefile(corefile, is_managed))
     }
 
     fn severities(findings: &[Finding]) -> Vec<Severity> {
@@ -165,6 +214,33 @@ mod tests {
         assert!(findings[1].severity == Severity::Warning && findings[1].message.contains("no `reload`"));
         assert!(check(&with_block("10.96.0.53"), true)[1].message.contains("already serves"));
         assert!(check(COREFILE, true)[0].message.contains("has not added"));
+    }
+
+    #[test]
+    fn a_cache_on_the_node_has_to_forward_the_zone_too() {
+        let block =
+            |zone: &str, upstream: &str| format!("{zone}:53 {{\n bind 169.254.20.10\n forward . {upstream}\n}}\n");
+        let behind_cache = |blocks: &str, stub_domains: &str| {
+            let corefile = block("cluster.local", "__PILLAR__CLUSTER__DNS__") + blocks;
+            dns_findings(&Clusterset {
+                node_cache: Some(json!({ "data": { "Corefile": corefile } })),
+                stub_domain: node_cache::stub_domain(&json!({ "data": { "stubDomains": stub_domains } })),
+                ..with_corefile(&format!("{COREFILE}{}", block(ZONE, "10.96.0.53")), false)
+            })
+        };
+        let stock = block(".", "__PILLAR__UPSTREAM__SERVERS__");
+        let findings = behind_cache(&stock, "");
+        assert_eq!(severities(&findings), [Severity::Warning]);
+        let lines = findings[0].lines.as_ref().unwrap();
+        assert!(lines.contains("bind 169.254.20.10"), "{lines}");
+        for mended in [
+            behind_cache(&format!("{stock}{lines}"), ""),
+            behind_cache(&stock, r#"{"clusterset.local": ["10.96.0.53"]}"#),
+            behind_cache(&format!("{stock}{}", block(ZONE, "__PILLAR__CLUSTER__DNS__")), ""),
+            behind_cache(&block(".", "__PILLAR__CLUSTER__DNS__"), ""),
+        ] {
+            assert_eq!(severities(&mended), [Severity::Ok], "{mended:?}");
+        }
     }
 
     #[test]

@@ -30,6 +30,7 @@
 //! | `ambient` | ambient pods that are not enrolled, and the proxies of their nodes |
 //! | `problems` | what `isthmus status` finds in the federation, in clocks, and in the certificates of all clusters |
 //! | `ports` | ports that other pods occupy |
+//! | `live` | real pods that try capture, DNS and calls |
 //! | `host` | a machine that is a cluster: its processes, servers and ports |
 //! | `mesh_status` | federation, remote clusters, proxies and configuration |
 
@@ -47,6 +48,7 @@ mod finding;
 mod host;
 mod injection;
 mod istio_objects;
+mod live;
 mod loopback;
 mod mesh_status;
 pub mod network_policies;
@@ -63,18 +65,22 @@ mod trust;
 
 use anyhow::{Result, bail};
 use isthmus_access::{json::full_name, target::MeshTarget};
-use isthmus_output::{OutputArgs, stdout};
+use isthmus_args::CheckArgs;
+use isthmus_output::stdout;
 
 pub use finding::{Finding, Severity};
+pub use live::program::run as run_in_pod;
 
 /// Checks a cluster and prints the findings.
 ///
 /// # Errors
 /// If a finding is an error, or the API server cannot be reached.
-pub async fn run(target: &MeshTarget, output: OutputArgs) -> Result<()> {
+pub async fn run(target: &MeshTarget, args: &CheckArgs) -> Result<()> {
+    let output = args.output;
     let findings = match target {
+        MeshTarget::Local(_) if args.live => bail!("--live starts pods; choose a Kubernetes cluster with --context"),
         MeshTarget::Local(state) => host::findings(state).await?,
-        MeshTarget::Kubernetes(_) => kubernetes_findings(target).await?,
+        MeshTarget::Kubernetes(_) => kubernetes_findings(target, args).await?,
     };
     stdout::write_line(if output.is_table() { finding::render(&findings) } else { output.document(&findings)? });
     match findings.iter().filter(|finding| finding.severity == Severity::Error).count() {
@@ -84,7 +90,7 @@ pub async fn run(target: &MeshTarget, output: OutputArgs) -> Result<()> {
     }
 }
 
-async fn kubernetes_findings(target: &MeshTarget) -> Result<Vec<Finding>> {
+async fn kubernetes_findings(target: &MeshTarget, args: &CheckArgs) -> Result<Vec<Finding>> {
     let facts = collect::facts(target).await?;
     let mut findings = facts.failures.clone();
     findings.extend(prerequisites::findings(&facts.prerequisites));
@@ -125,6 +131,9 @@ async fn kubernetes_findings(target: &MeshTarget) -> Result<Vec<Finding>> {
             findings.extend(mesh_status::findings(&installed.status, &injection::pod_names(&installed.pods)));
             findings.extend(problems::findings(&installed.status, true));
         }
+    }
+    if args.live {
+        findings.extend(live::findings(target, &facts, args).await?);
     }
     Ok(findings)
 }

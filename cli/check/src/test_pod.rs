@@ -35,25 +35,34 @@ pub enum Outcome {
 
 /// Returns a test pod. Without a sidecar it meets every Pod Security Standard, the LimitRanges, and what quotas require.
 pub fn manifest(namespace: &str, labels: &Value, limit_ranges: &[&Value]) -> Value {
-    let restricted = json!({
-        "runAsNonRoot": true, "runAsUser": 1000, "allowPrivilegeEscalation": false,
-        "capabilities": { "drop": ["ALL"] }, "seccompProfile": { "type": "RuntimeDefault" },
-    });
-    let least = |resource: &str, otherwise: &str| {
-        let limits = limit_ranges.iter().flat_map(|range| list_at(range, "/spec/limits"));
-        let minimums = limits.filter_map(|limit| text_at(limit, &format!("/min/{resource}")).parse::<Quantity>().ok());
-        minimums.max().map_or_else(|| otherwise.to_owned(), String::from)
-    };
-    let amounts = json!({ "cpu": least("cpu", "1m"), "memory": least("memory", "1Mi") });
     let container = json!({
-        "name": "app", "image": "isthmus.dev/never-run", "securityContext": restricted,
-        "resources": { "requests": amounts, "limits": amounts },
+        "name": "app", "image": "isthmus.dev/never-run", "securityContext": restricted(),
+        "resources": resources("1m", "1Mi", limit_ranges),
     });
     json!({
         "apiVersion": "v1", "kind": "Pod",
         "metadata": { "name": NAME, "namespace": namespace, "labels": labels },
         "spec": { "containers": [container] },
     })
+}
+
+/// Returns the security context of a container that meets every Pod Security Standard.
+pub fn restricted() -> Value {
+    json!({
+        "runAsNonRoot": true, "runAsUser": 1000, "allowPrivilegeEscalation": false,
+        "capabilities": { "drop": ["ALL"] }, "seccompProfile": { "type": "RuntimeDefault" },
+    })
+}
+
+/// Returns requests and limits of these amounts, or of the least that the LimitRanges allow.
+pub fn resources(cpu: &str, memory: &str, limit_ranges: &[&Value]) -> Value {
+    let least = |resource: &str, needed: &str| {
+        let limits = limit_ranges.iter().flat_map(|range| list_at(range, "/spec/limits"));
+        let minimums = limits.filter_map(|limit| text_at(limit, &format!("/min/{resource}")).parse::<Quantity>().ok());
+        minimums.chain(needed.parse::<Quantity>().ok()).max().map(String::from)
+    };
+    let amounts = json!({ "cpu": least("cpu", cpu), "memory": least("memory", memory) });
+    json!({ "requests": amounts, "limits": amounts })
 }
 
 /// Creates the pods as dry runs, and returns the outcomes by namespace.

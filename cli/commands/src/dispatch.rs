@@ -66,12 +66,13 @@ async fn dispatch(command: Command, contexts: ContextArgs, state: StateDirArg, b
         Command::Federation(command) => federation::run(&MeshTarget::resolve(contexts, state)?, command).await,
         Command::Installation(command) => run_installation(&MeshTarget::kubernetes(contexts), command).await,
         Command::Diagnostics(command) => diagnostics::run(&MeshTarget::resolve(contexts, state)?, command).await,
-        Command::Check(output) => match state.resolve_for_host() {
+        Command::Check(args) => match state.resolve_for_host() {
             Ok(state) if !contexts.is_given() && state.has_host() => {
-                isthmus_check::run(&MeshTarget::Local(state), output).await
+                isthmus_check::run(&MeshTarget::Local(state), &args).await
             }
-            _ => isthmus_check::run(&MeshTarget::kubernetes(contexts), output).await,
+            _ => isthmus_check::run(&MeshTarget::kubernetes(contexts), &args).await,
         },
+        Command::CheckPod { service } => isthmus_check::run_in_pod(&service).await,
         Command::Migrate(command) => isthmus_migrate::run(contexts, command).await,
         Command::Node(command) => node::run(&MeshTarget::kubernetes(contexts), command).await,
         Command::Inject(command) => inject::run(contexts, &command).await,

@@ -1,13 +1,16 @@
-//! Collects the configuration of CoreDNS and the ServiceImports.
+//! Collects the configuration of the cluster's DNS, and the ServiceImports.
 
 use isthmus_access::json::text_at;
 use isthmus_core::name::SYSTEM_NAMESPACE;
 use isthmus_install::dns_zone;
-use isthmus_kubernetes::coredns;
+use isthmus_kubernetes::{coredns, kubectl::reference::Reference};
 use serde_json::Value;
 
 use super::{Collector, mcs_version};
-use crate::{clusterset::Clusterset, prerequisites::Prerequisites};
+use crate::{
+    clusterset::{Clusterset, node_cache},
+    prerequisites::Prerequisites,
+};
 
 /// `config_map` is that of the installation.
 pub(super) async fn collect(
@@ -24,10 +27,22 @@ pub(super) async fn collect(
         Some(version) => collector.list(&version, "ServiceImport", None, "").await.unwrap_or_default(),
         None => vec![],
     };
+    let mut cache = None;
+    for name in node_cache::CACHE_CONFIG_MAPS {
+        cache = cache.or(find_config_map(collector, name).await);
+    }
+    let kube_dns = find_config_map(collector, node_cache::STUB_CONFIG_MAP).await;
     Clusterset {
         managed,
         config_maps: config_maps.filter(|_| prerequisites.services.is_some()),
         address: coredns::service_address(of_mesh),
         imports,
+        node_cache: cache,
+        stub_domain: kube_dns.as_ref().and_then(node_cache::stub_domain),
     }
+}
+
+async fn find_config_map(collector: &mut Collector<'_>, name: &str) -> Option<Value> {
+    let found = collector.objects.find(&Reference::namespaced("v1", "ConfigMap", node_cache::NAMESPACE, name)).await;
+    collector.ok_or_record("Cluster DNS", found.map_err(Into::into)).flatten()
 }
