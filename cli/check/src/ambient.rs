@@ -50,6 +50,8 @@ pub struct Ambient<'a> {
     /// The pods that should be enrolled, and are not being deleted.
     pods: Vec<&'a Value>,
     declined: Vec<(&'a Value, Reason)>,
+    /// The invalid labels and annotations of ambient pods.
+    mistakes: Vec<(&'a Value, String)>,
     nodes: Nodes<'a>,
     /// The names by which control knows the enrolled pods. `None` if it did not answer.
     registered: Option<BTreeSet<&'a str>>,
@@ -63,10 +65,14 @@ impl<'a> Ambient<'a> {
         let decider = Decider::new(values);
         let mut ambient = vec![];
         let mut declined = vec![];
+        let mut mistakes = vec![];
         for pod in pods.iter().filter(|pod| !has_ended(pod) && !is_deleted(pod)) {
             let Some(namespace) = namespaces.get(text_at(pod, "/metadata/namespace")) else { continue };
             match decider.membership(namespace, pod) {
-                Membership::Ambient => ambient.push(pod),
+                Membership::Ambient => {
+                    ambient.push(pod);
+                    mistakes.extend(decider.mistakes(namespace, pod).into_iter().map(|mistake| (pod, mistake)));
+                }
                 Membership::Declined(reason) => declined.push((pod, reason)),
                 Membership::NotRequested => {}
             }
@@ -76,6 +82,7 @@ impl<'a> Ambient<'a> {
         Self {
             pods: ambient,
             declined,
+            mistakes,
             nodes: Nodes::new(pods),
             registered: proxies.map(|rows| names(rows).collect()),
             has_startup_gate: values.ambient.as_ref().is_none_or(|ambient| ambient.startup_gate),
@@ -115,6 +122,7 @@ pub fn findings(ambient: &Ambient<'_>, survey: &Survey) -> Vec<Finding> {
         by_node.entry(node_of(pod)).or_default().push(pod);
     }
     let mut problems = declined::problems(&ambient.declined);
+    problems.extend(ambient.mistakes.iter().map(|(pod, mistake)| (*pod, mistake_finding(mistake))));
     let mut enrolled = vec![];
     let mut unserved = vec![];
     for (node, pods) in by_node {
@@ -161,6 +169,11 @@ fn grouped(problems: Vec<(&Value, Finding)>) -> Vec<Finding> {
         findings.push(Finding { message, ..gravest }.remedy("correct the causes above, and run this check again"));
     }
     findings
+}
+
+fn mistake_finding(mistake: &str) -> Finding {
+    Finding::error(SUBJECT, format!("in the mesh despite an invalid setting: {mistake}"))
+        .remedy("correct it; until then it exempts no traffic from capture, and new pods with it are refused")
 }
 
 /// Reports enrolled pods that nothing holds back when their sandbox is made again.

@@ -6,7 +6,7 @@ use arc_swap::ArcSwap;
 use isthmus_inject::{
     Decision, Injected, Namespace, Values,
     ambient::{self, Profile},
-    decide::{Skip, decide_at_admission},
+    decide::{Refusal, Skip, decide_at_admission},
     inject, istio,
     pod::Pod,
     remove,
@@ -68,7 +68,7 @@ pub enum Outcome {
     Skipped(AdmissionResponse),
     /// The pod gets no sidecar although one is expected, or cannot be ambient.
     Failed(AdmissionResponse),
-    /// The pod is rejected, because its sidecar would not do what its annotations request.
+    /// The pod is rejected, because it would not be protected as its labels and annotations request.
     Denied(AdmissionResponse),
     /// The namespace is not known yet. The API server retries, or applies its failure policy.
     Unknown,
@@ -115,6 +115,16 @@ impl Injector {
                 Outcome::Skipped(AdmissionResponse::allowed())
             }
             Decision::Skip(_) => self.review_ambient(&request.object, namespace, &values),
+            Decision::Refuse(reason) if reason.denies(&request.object) => {
+                Outcome::Denied(AdmissionResponse::denied(format!("no sidecar can be added: {reason}")))
+            }
+            // A pod that declines the sidecar in other words may be ambient, and needs its gate then.
+            Decision::Refuse(reason @ Refusal::InvalidValue { .. }) => {
+                match self.review_ambient(&request.object, namespace, &values) {
+                    outcome @ (Outcome::Injected(_) | Outcome::Denied(_)) => outcome,
+                    _ => self.reject(request, reason.to_string()),
+                }
+            }
             Decision::Refuse(reason) => self.reject(request, reason.to_string()),
             Decision::Inject => match inject(&request.object, &values) {
                 Ok(Injected { pod, warnings }) => {
@@ -142,8 +152,16 @@ impl Injector {
             }
             AdmissionResponse { patched_object, ..response }
         };
+        if self.is_uninstalling() {
+            return Outcome::Skipped(without_gate(AdmissionResponse::allowed()));
+        }
+        let deny = |reason: String| {
+            Outcome::Denied(AdmissionResponse::denied(format!("the pod cannot be enrolled in ambient mode: {reason}")))
+        };
         match ambient::decide(&profile, &labels, namespace, values) {
-            ambient::Decision::Enrol(settings) if !self.is_uninstalling() => {
+            ambient::Decision::Enrol(settings) if !settings.mistakes.is_empty() => deny(settings.mistakes.join("; ")),
+            ambient::Decision::Refuse(reason @ ambient::Refusal::InboundPortTaken) => deny(reason.to_string()),
+            ambient::Decision::Enrol(settings) => {
                 let response = AdmissionResponse { warnings: settings.warnings, ..AdmissionResponse::allowed() };
                 let mut gated = pod.clone();
                 if let Err(error) = istio::prepare_ambient_pod(&mut gated, values) {
@@ -160,9 +178,7 @@ impl Injector {
                     }
                 }
             }
-            ambient::Decision::Enrol(_) | ambient::Decision::Skip(_) => {
-                Outcome::Skipped(without_gate(AdmissionResponse::allowed()))
-            }
+            ambient::Decision::Skip(_) => Outcome::Skipped(without_gate(AdmissionResponse::allowed())),
             // Control writes the Event once the pod exists, as it does for a running pod.
             ambient::Decision::Refuse(reason) => {
                 let warning = format!("this pod is not enrolled in ambient mode: {reason}");

@@ -4,7 +4,10 @@
 //! 1. No pod is ambient while the mode is off, nor in the namespaces that never get a sidecar.
 //! 2. No pod is ambient that has an [`Obstacle`], such as a sidecar. So injection wins, as in Istio.
 //! 3. The label of Isthmus and then that of Istio choose, on the pod and then on its namespace.
-//! 4. A chosen pod is refused if the mode cannot work for it, or if one of its annotations is invalid.
+//! 4. A chosen pod is refused if the mode cannot work for it.
+//!
+//! A mistyped label or annotation takes no pod out of the mesh, because both can change while the pod runs. It is listed
+//! in [`Settings::mistakes`].
 
 mod gate;
 mod profile;
@@ -23,6 +26,7 @@ use crate::{
     annotation::InvalidAnnotation,
     decide::Namespace,
     names::{DATAPLANE_MODE, ISTIO_DATAPLANE_MODE, SYSTEM_NAMESPACES},
+    spelling,
     values::{Ambient, Values},
 };
 
@@ -55,10 +59,10 @@ pub enum Skip {
     NotRequested,
 }
 
-/// The reason why the mode cannot work for a pod.
+/// The reason why the mode cannot work for a pod as it is written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// The label of Isthmus has an invalid value.
+    /// The label for the mode has an invalid value.
     InvalidLabel {
         /// The object: `pod` or `namespace`.
         object: &'static str,
@@ -73,6 +77,16 @@ pub enum Refusal {
     Annotations(Vec<InvalidAnnotation>),
     /// The options of capture are longer than an agent accepts.
     TooManyOptions,
+}
+
+/// What the labels of a pod or a namespace choose.
+enum Choice {
+    Ambient,
+    OptOut,
+    /// An invalid value that counts as `ambient`.
+    Mistyped(Refusal),
+    /// An invalid value that clearly says no.
+    Declined(Refusal),
 }
 
 /// Decides for a pod with these `labels`.
@@ -93,50 +107,54 @@ pub fn decide(
         return Decision::Skip(Skip::Obstacle(obstacle));
     }
     let choice = choice_of("pod", labels, ambient).or_else(|| choice_of("namespace", namespace.labels, ambient));
-    match choice {
-        None => Decision::Skip(Skip::NotRequested),
-        Some(Ok(false)) => Decision::Skip(Skip::OptedOut),
-        Some(Ok(true)) => settings_of(profile, ambient, values).map_or_else(Decision::Refuse, Decision::Enrol),
-        Some(Err(refusal)) => Decision::Refuse(refusal),
-    }
-}
-
-/// Returns true if the labels of an object ask for the mode, and false if they opt out. `None`: they do not choose.
-fn choice_of(
-    object: &'static str,
-    labels: &BTreeMap<String, String>,
-    ambient: &Ambient,
-) -> Option<Result<bool, Refusal>> {
-    let is_ambient = |value: &str| match value {
-        "ambient" => Some(true),
-        "none" => Some(false),
-        _ => None,
+    let mistyped_label = match choice {
+        None => return Decision::Skip(Skip::NotRequested),
+        Some(Choice::OptOut) => return Decision::Skip(Skip::OptedOut),
+        Some(Choice::Declined(refusal)) => return Decision::Refuse(refusal),
+        Some(Choice::Mistyped(mistake)) => Some(mistake.to_string()),
+        Some(Choice::Ambient) => None,
     };
-    if let Some(value) = labels.get(DATAPLANE_MODE).filter(|value| !value.is_empty()) {
-        return Some(is_ambient(value).ok_or_else(|| Refusal::InvalidLabel { object, value: value.clone() }));
+    if let Some(refusal) = find_conflict(profile, ambient) {
+        return Decision::Refuse(refusal);
     }
-    // Istio ignores any other value of its label.
-    is_ambient(labels.get(ISTIO_DATAPLANE_MODE).filter(|_| ambient.istio_labels)?).map(Ok)
+    let mut settings = Settings::from_profile(profile, values);
+    if !settings.is_within_limit() {
+        settings.capture_everything();
+        settings.mistakes.push(Refusal::TooManyOptions.to_string());
+    }
+    settings.mistakes.extend(mistyped_label);
+    Decision::Enrol(settings)
 }
 
-fn settings_of(profile: &Profile, ambient: &Ambient, values: &Values) -> Result<Settings, Refusal> {
-    if let Some(class) =
-        profile.runtime_class.as_ref().filter(|class| ambient.excluded_runtime_classes.contains(*class))
-    {
-        return Err(Refusal::RuntimeClass(class.clone()));
-    }
-    if profile.has_inbound_port {
-        return Err(Refusal::InboundPortTaken);
-    }
-    let settings = Settings::from_profile(profile, values).map_err(Refusal::Annotations)?;
-    if settings.is_within_limit() { Ok(settings) } else { Err(Refusal::TooManyOptions) }
+/// Reads the labels of an object. `None`: they do not choose.
+fn choice_of(object: &'static str, labels: &BTreeMap<String, String>, ambient: &Ambient) -> Option<Choice> {
+    let own = labels.get(DATAPLANE_MODE).filter(|value| !value.is_empty());
+    // Istio ignores unknown values of its label, and manifests that were written for it may rely on that.
+    let is_meant = |value: &&String| *value == "none" || spelling::resembles(value, "ambient");
+    let of_istio = labels.get(ISTIO_DATAPLANE_MODE).filter(|_| ambient.istio_labels).filter(is_meant);
+    let invalid = |value: &str| Refusal::InvalidLabel { object, value: value.to_owned() };
+    Some(match own.or(of_istio)?.as_str() {
+        "ambient" => Choice::Ambient,
+        "none" => Choice::OptOut,
+        value if spelling::means_no(value) => Choice::Declined(invalid(value)),
+        value => Choice::Mistyped(invalid(value)),
+    })
+}
+
+/// Returns why the mode cannot work. These fields never change, so no pod leaves the mesh by them.
+fn find_conflict(profile: &Profile, ambient: &Ambient) -> Option<Refusal> {
+    let excluded = profile.runtime_class.clone().filter(|class| ambient.excluded_runtime_classes.contains(class));
+    excluded.map(Refusal::RuntimeClass).or(profile.has_inbound_port.then_some(Refusal::InboundPortTaken))
 }
 
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::InvalidLabel { object, value } => {
-                write!(f, "{DATAPLANE_MODE} of the {object} has the invalid value {value:?}; write ambient or none")
+                write!(
+                    f,
+                    "the label dataplane-mode of the {object} has the invalid value {value:?}; write ambient or none"
+                )
             }
             Self::RuntimeClass(class) => write!(
                 f,

@@ -154,6 +154,11 @@ impl<'a> Annotations<'a> {
         }
     }
 
+    /// Returns true if an annotation has been read, and its value was invalid.
+    pub(crate) fn is_invalid(&self, key: Key) -> bool {
+        key.names().any(|name| self.errors.iter().any(|error| error.key == name))
+    }
+
     /// Records an error for an annotation whose value conflicts with another.
     pub fn reject(&mut self, key: Key, reason: String) {
         if let Some((key, value)) = self.find(key) {

@@ -23,6 +23,7 @@ use crate::{
     },
     placeholder::is_placeholder,
     pod::{Pod, name},
+    spelling,
     status::proxy_container,
     values::{DEFAULT_REVISION, Policy, Values},
 };
@@ -51,7 +52,7 @@ pub enum Decision {
     Inject,
     /// It gets no sidecar, as expected.
     Skip(Skip),
-    /// A sidecar was requested but cannot work. The pod stays without, and its owner gets a message.
+    /// A sidecar was requested but cannot work. Unless [`Refusal::denies`] it, the pod runs without one.
     Refuse(Refusal),
 }
 
@@ -107,6 +108,21 @@ pub enum Refusal {
         /// The valid values.
         allowed: &'static str,
     },
+}
+
+impl Refusal {
+    /// Returns true if the pod must not be created, because only a mistake would leave it without any proxy.
+    #[must_use]
+    pub fn denies(&self, pod: &Value) -> bool {
+        let pod = Pod(pod);
+        match self {
+            Self::HostNetwork | Self::Windows | Self::BothMeshes | Self::OtherMesh { .. } => false,
+            // The annotation may have been copied from another pod, without the container.
+            Self::HasIstio => !has_sidecar(pod, ISTIO_PROXY_CONTAINER),
+            Self::Template(_) => true,
+            Self::InvalidValue { value, .. } => !spelling::means_no(value) && !pod.is_on_host_network(),
+        }
+    }
 }
 
 /// Decides whether a pod, or the template of one, gets a sidecar.
@@ -298,7 +314,7 @@ impl fmt::Display for Refusal {
             Self::HasIstio => write!(
                 f,
                 "the pod has Istio's sidecar already (annotation {ISTIO_STATUS}), and two sidecars would redirect to \
-                 each other; take its namespace out of Istio's injection first"
+                 each other; take its namespace out of Istio's injection first, or remove a copied annotation"
             ),
             Self::BothMeshes => write!(
                 f,

@@ -7,7 +7,7 @@
 //!                     labels, annotations           Settings                containers, volumes, probes
 //! pod ──► decide ──► Inject ──────────► settings ──────────────► inject ──────────────────────────────► pod
 //!           ├──────► Skip: no sidecar was requested, or the pod or its namespace opted out
-//!           └──────► Refuse: a sidecar was requested but cannot work; the pod stays unchanged, and a message says why
+//!           └──────► Refuse: a sidecar was requested but cannot work; a message says why
 //! ```
 //! Always true: nothing that the user wrote is lost, except for rewritten probes, hooks and Prometheus annotations,
 //! Istio's label for ambient mode and its placeholders, whose originals are in the pod's status annotation.
@@ -19,7 +19,7 @@
 //! | [`names`] | labels, annotations and containers that others rely on |
 //! | [`values`] | the operator's settings for a cluster |
 //! | [`pod`] | a JSON document as a pod |
-//! | [`mod@decide`] | whether a pod gets a sidecar |
+//! | [`mod@decide`], `spelling` | whether a pod gets a sidecar |
 //! | [`ambient`] | whether the proxy of its node serves a pod instead, and the gate of such a pod |
 //! | [`annotation`] | annotations by their Isthmus or Istio name, and errors in their values |
 //! | [`settings`] | the annotations of a pod combined with the operator's values |
@@ -56,6 +56,7 @@ pub mod quantity;
 pub mod resources;
 pub mod settings;
 mod sidecar;
+mod spelling;
 pub mod status;
 pub mod traffic;
 pub mod user_volume;

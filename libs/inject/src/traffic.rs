@@ -60,12 +60,19 @@ const EXCLUDE_GROUPS: Key = Key::isthmus("excludeOutboundGroups");
 const CAPTURE_ALL_DNS: Key = Key::isthmus("captureAllDNS");
 
 impl CaptureRules {
-    /// Returns the rules from a pod's annotations, with `values` as defaults.
+    /// Returns the rules from a pod's annotations, with `values` as defaults. An invalid annotation captures all that it
+    /// could have meant, which may be more than `values` do.
     pub(crate) fn from_annotations(annotations: &mut Annotations<'_>, values: &Self) -> Self {
-        fn or<T: FromStr<Err: fmt::Display> + Clone>(annotations: &mut Annotations<'_>, key: Key, value: &T) -> T {
-            annotations.read(key).unwrap_or_else(|| value.clone())
+        fn or<T: FromStr<Err: fmt::Display> + Clone + Default>(
+            annotations: &mut Annotations<'_>,
+            key: Key,
+            value: &T,
+        ) -> T {
+            annotations
+                .read(key)
+                .unwrap_or_else(|| if annotations.is_invalid(key) { T::default() } else { value.clone() })
         }
-        Self {
+        let mut rules = Self {
             interception_mode: or(annotations, MODE, &values.interception_mode),
             include_inbound_ports: or(annotations, INCLUDE_INBOUND, &values.include_inbound_ports),
             exclude_inbound_ports: or(annotations, EXCLUDE_INBOUND, &values.exclude_inbound_ports),
@@ -77,7 +84,13 @@ impl CaptureRules {
             exclude_outbound_users: or(annotations, EXCLUDE_USERS, &values.exclude_outbound_users),
             exclude_outbound_groups: or(annotations, EXCLUDE_GROUPS, &values.exclude_outbound_groups),
             capture_all_dns: annotations.read(CAPTURE_ALL_DNS).map_or(values.capture_all_dns, |Bool(all)| all),
+        };
+        // These ports are exceptions from the excluded addresses, and the list has no way to say "all".
+        if annotations.is_invalid(INCLUDE_OUTBOUND) {
+            rules.include_outbound_ranges = Selection::All;
+            rules.exclude_outbound_ranges = List::default();
         }
+        rules
     }
 
     /// Adds the port of HBONE to a list of captured ports, if Istio's ambient mode calls the pod.

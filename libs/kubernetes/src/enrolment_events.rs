@@ -1,4 +1,5 @@
-//! Writes the Event `NotEnrolled` on each pod that stays outside the mesh although a label asks for ambient mode.
+//! Writes the Event `NotEnrolled` on each pod that stays outside the mesh although a label asks for ambient mode, and
+//! `InvalidSetting` on each ambient pod with a mistyped label or annotation.
 
 use std::{sync::Arc, time::Duration};
 
@@ -26,7 +27,12 @@ pub async fn run(
         if let Some(current) = current.filter(|_| is_leader) {
             for event in new_refusals(&current.workloads, &reported) {
                 let Regarding { namespace, name, .. } = &event.regarding;
-                tracing::warn!(namespace, pod = name, reason = event.note, "a pod is not enrolled in ambient mode");
+                tracing::warn!(
+                    namespace,
+                    pod = name,
+                    reason = event.note,
+                    "a pod is not enrolled in ambient mode as it asks"
+                );
                 // A full queue drops the Event, and the log has it too.
                 let _ = queue.try_send(event);
             }
@@ -58,6 +64,10 @@ fn to_event(pod: &Workload) -> Option<Event> {
         name: node_pod.name.clone(),
         uid: node_pod.uid.clone(),
     };
+    if node_pod.ambient().is_some() {
+        let note = format!("it stays in the mesh, and this exempts none of its traffic: {reason}");
+        return Some(Event { regarding, reason: "InvalidSetting", action: "Enrol", note });
+    }
     Some(Event {
         regarding,
         reason: "NotEnrolled",
@@ -75,6 +85,18 @@ mod tests {
         Kind,
         topology::placement::tests::{Cluster, pod},
     };
+
+    #[test]
+    fn a_pod_stays_ambient_when_the_label_of_its_namespace_is_mistyped() {
+        let mut cluster = Cluster::new();
+        cluster.label("shop", "ambient");
+        cluster.apply(Kind::Pod, pod("shop", "cart"));
+        let before = Arc::clone(&cluster.topology.workloads);
+        cluster.label("shop", "ambeint");
+        let after = &cluster.topology.workloads;
+        assert_eq!(after.get("shop", "cart").unwrap().node_pod, before.get("shop", "cart").unwrap().node_pod);
+        assert_eq!(new_refusals(after, &before)[0].reason, "InvalidSetting");
+    }
 
     #[test]
     fn a_refusal_is_reported_once_although_its_pod_changes() {

@@ -81,7 +81,7 @@ pub struct Workload {
     pub subdomain: String,
     /// What the agent and the proxy of its node get.
     pub node_pod: Option<Box<NodePod>>,
-    /// Why it is not ambient although a label asks for that.
+    /// Why it is not ambient although a label asks for that, or what is invalid in a pod that is ambient.
     pub ambient_refusal: Option<String>,
     /// The part in Istio's mesh that it seems to have.
     pub istio: Option<Box<istio::Membership>>,

@@ -54,6 +54,16 @@ impl<'a> Decider<'a> {
         Self { values, permissive: Values { ambient, excluded_namespaces: Default::default(), ..values.clone() } }
     }
 
+    /// Returns the invalid labels and annotations of an ambient pod, in a sentence each.
+    pub fn mistakes(&self, namespace: &Value, pod: &Value) -> Vec<String> {
+        let labels = label_map(namespace);
+        let namespace = Namespace { name: text_at(namespace, "/metadata/name"), labels: &labels };
+        match decide(&Profile::from_pod(Pod(pod)), &label_map(pod), namespace, self.values) {
+            Decision::Enrol(settings) => settings.mistakes,
+            Decision::Skip(_) | Decision::Refuse(_) => vec![],
+        }
+    }
+
     /// Decides for a pod in the namespace with this object.
     pub fn membership(&self, namespace: &Value, pod: &Value) -> Membership {
         let labels = label_map(pod);

@@ -110,6 +110,13 @@ fn pods_that_control_declines_are_named_with_the_cause() {
 }
 
 #[test]
+fn an_invalid_annotation_of_an_enrolled_pod_is_an_error() {
+    let mut cluster = Cluster::new().enrolled();
+    cluster.pods[0]["metadata"]["annotations"] = json!({ "isthmus.dev/excludeOutboundPorts": "1;2" });
+    assert!(cluster.only(Severity::Error).starts_with("shop/web: in the mesh despite an invalid setting"));
+}
+
+#[test]
 fn the_node_gives_the_cause_even_if_control_has_the_pod_as_enrolled() {
     for (captured, served, words) in [
         (json!({ "state": "failed", "error": "port 15006\nis in use" }), json!({}), "reports: port 15006 is in use"),

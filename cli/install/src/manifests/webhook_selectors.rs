@@ -173,6 +173,17 @@ fn the_first_label_for_the_dataplane_mode_decides() {
 }
 
 #[test]
+fn a_mistyped_dataplane_mode_matches_one_webhook() {
+    let webhooks = webhooks("ambient.enabled=true");
+    for key in ["isthmus.dev/dataplane-mode", "istio.io/dataplane-mode"] {
+        let mistyped = Labels::from([(key.to_owned(), "ambiant".to_owned())]);
+        assert_eq!(matching_webhooks(&webhooks, ("shop", &mistyped), &Labels::new()), 1);
+        assert_eq!(matching_webhooks(&webhooks, ("shop", &Labels::new()), &mistyped), 1);
+        assert_eq!(matching_webhooks(&webhooks, ("shop", &mistyped), &mistyped), 1);
+    }
+}
+
+#[test]
 fn without_the_gate_no_webhook_is_added() {
     assert_eq!(webhooks("ambient.enabled=true ambient.startupGate=false"), webhooks("ambient.enabled=false"));
 }

@@ -215,3 +215,26 @@ async fn an_ambient_pod_gets_only_the_gate_and_a_pod_that_cannot_be_ambient_a_wa
     assert_eq!((&response["allowed"], response.get("patch")), (&json!(true), None));
     assert!(response["warnings"][0].as_str().unwrap().contains("excludedRuntimeClasses"), "{response}");
 }
+
+#[tokio::test]
+async fn a_pod_is_denied_if_a_mistake_would_leave_it_unprotected() {
+    let server = WebhookServer::new(31);
+    for (namespace, place, key, value) in [
+        ("shop", "labels", "sidecar.istio.io/inject", "ture"),
+        ("shop", "annotations", "inject.istio.io/templates", "sidcar"),
+        ("shop", "annotations", "sidecar.istio.io/status", "{}"),
+        ("mall", "annotations", "traffic.sidecar.istio.io/excludeOutboundPorts", "5432;6379"),
+        ("plain", "labels", "istio.io/dataplane-mode", "ambiant"),
+    ] {
+        let mut pod = pod();
+        pod["metadata"][place][key] = value.into();
+        let response = server.review("/inject", pod_creation(namespace, &pod)).await;
+        assert_eq!(response["allowed"], false, "{key}");
+        assert!(response["status"]["message"].as_str().unwrap().contains(key.split_once('/').unwrap().1), "{response}");
+    }
+    let mut declining = pod();
+    declining["metadata"]["labels"]["sidecar.istio.io/inject"] = "No".into();
+    assert_eq!(server.review("/inject", pod_creation("shop", &declining)).await["allowed"], true);
+    let gated = apply_patch(&declining, &server.review("/inject", pod_creation("mall", &declining)).await);
+    assert_eq!(gated["spec"]["initContainers"][0]["name"], "isthmus-wait");
+}

@@ -8,18 +8,19 @@ A pod that asks for a sidecar is left out even if no webhook for sidecars select
 {{- define "isthmus.ambientWebhooks" -}}
 {{- $ownMode := "isthmus.dev/dataplane-mode" }}
 {{- $istioMode := "istio.io/dataplane-mode" }}
-{{- $ownAmbient := dict "key" $ownMode "operator" "In" "values" (list "ambient") }}
-{{- $istioAmbient := dict "key" $istioMode "operator" "In" "values" (list "ambient") }}
-{{- $noOwnMode := dict "key" $ownMode "operator" "NotIn" "values" (list "ambient" "none") }}
+{{- /* Invalid values are selected too, so that a pod with a typing error does not start outside the mesh. */}}
+{{- $ownAmbient := list (dict "key" $ownMode "operator" "Exists") (dict "key" $ownMode "operator" "NotIn" "values" (list "none")) }}
+{{- $istioAmbient := list (dict "key" $istioMode "operator" "Exists") (dict "key" $istioMode "operator" "NotIn" "values" (list "none")) }}
+{{- $noOwnMode := dict "key" $ownMode "operator" "DoesNotExist" }}
 {{- $hasIstioMode := (include "isthmus.nodeValues" . | fromYaml).ambient.istioLabels }}
 {{- $noMode := list $noOwnMode }}
-{{- if $hasIstioMode }}{{ $noMode = append $noMode (dict "key" $istioMode "operator" "NotIn" "values" (list "ambient" "none")) }}{{ end }}
+{{- if $hasIstioMode }}{{ $noMode = append $noMode (dict "key" $istioMode "operator" "DoesNotExist") }}{{ end }}
 
-{{- /* The first label with one of these values decides: ours before Istio's, and the pod's before the namespace's. */}}
-{{- $requests := list (list "pod" list (list $ownAmbient)) (list "namespace" (list $ownAmbient) $noMode) }}
+{{- /* The first label decides: ours before Istio's, and the pod's before the namespace's. */}}
+{{- $requests := list (list "pod" list $ownAmbient) (list "namespace" $ownAmbient $noMode) }}
 {{- if $hasIstioMode }}
-{{- $requests = append $requests (list "istio-pod" list (list $noOwnMode $istioAmbient)) }}
-{{- $requests = append $requests (list "istio-namespace" (list $noOwnMode $istioAmbient) $noMode) }}
+{{- $requests = append $requests (list "istio-pod" list (prepend $istioAmbient $noOwnMode)) }}
+{{- $requests = append $requests (list "istio-namespace" (prepend $istioAmbient $noOwnMode) $noMode) }}
 {{- end }}
 
 {{- $own := "isthmus.dev/inject" }}

@@ -8,12 +8,14 @@ use isthmus_core::{
 
 use super::profile::{BYPASS_INBOUND, DNS_CAPTURE, Profile, VIRTUAL_INTERFACES};
 use crate::{
-    annotation::{Annotations, Bool, InvalidAnnotation},
+    annotation::{Annotations, Bool},
     dns,
     settings::{CONCURRENCY, WorkerCount, captured_ports},
     traffic::CaptureRules,
     values::Values,
 };
+
+const NO_DNS: &str = "--no-dns";
 
 /// The settings of an ambient pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,14 +29,13 @@ pub struct Settings {
     pub concurrency: Option<u16>,
     /// Settings that are not supported, in a sentence each.
     pub warnings: Vec<String>,
+    /// The invalid labels and annotations, in a sentence each. None of them exempts any traffic from capture.
+    pub mistakes: Vec<String>,
 }
 
 impl Settings {
     /// Reads the annotations of a pod.
-    ///
-    /// # Errors
-    /// Returns all annotations with an invalid value.
-    pub(super) fn from_profile(profile: &Profile, values: &Values) -> Result<Self, Vec<InvalidAnnotation>> {
+    pub(super) fn from_profile(profile: &Profile, values: &Values) -> Self {
         let mut annotations = Annotations::from_map(&profile.annotations);
         let mut rules =
             CaptureRules::from_annotations(&mut annotations, &values.proxy.traffic).with_hbone(values.accepts_hbone());
@@ -59,12 +60,18 @@ impl Settings {
         rules.capture_all_dns &= captures_dns;
         let concurrency = annotations.read::<WorkerCount>(CONCURRENCY).map(|threads| threads.0);
         let captured_ports = captured_ports(&rules, &mut annotations.warnings);
-        if !annotations.errors.is_empty() {
-            return Err(annotations.errors);
-        }
         let mut options = rules.to_ambient_args();
-        options.extend((!captures_dns).then(|| "--no-dns".to_owned()));
-        Ok(Self { options, captured_ports, concurrency, warnings: annotations.warnings })
+        options.extend((!captures_dns).then(|| NO_DNS.to_owned()));
+        let mistakes = annotations.errors.iter().map(ToString::to_string).collect();
+        Self { options, captured_ports, concurrency, warnings: annotations.warnings, mistakes }
+    }
+
+    /// Drops the lists of included and excluded traffic.
+    pub(super) fn capture_everything(&mut self) {
+        let rules = CaptureRules::default();
+        self.options.retain(|option| option == NO_DNS);
+        self.options.extend(rules.to_ambient_args());
+        self.captured_ports = rules.captured_ports();
     }
 
     /// Returns true if an agent accepts the options.

@@ -85,19 +85,48 @@ fn a_pod_with_a_proxy_or_without_a_network_of_its_own_is_skipped() {
 
 #[test]
 fn a_refusal_names_its_cause() {
-    let annotated = |name: &str, value: &str| pod(json!({"annotations": {name: value}}));
-    let many_ports = Vec::from_iter((10_000..13_000).map(|port| port.to_string())).join(",");
     for (pod, cause) in [
-        (pod(json!({"labels": {OURS: "yes"}})), "of the pod has the invalid value \"yes\""),
+        (pod(json!({"labels": {OURS: "off"}})), "of the pod has the invalid value \"off\""),
         (json!({"spec": {"runtimeClassName": "gvisor"}}), "\"gvisor\" is in ambient.excludedRuntimeClasses"),
         (json!({"spec": {"containers": [{"ports": [{"containerPort": 15006}]}]}}), "has port 15006"),
-        (annotated("ambient.istio.io/dns-capture", "no"), "dns-capture\"]: \"no\" is neither true nor false"),
-        (annotated("isthmus.dev/concurrency", "0"), "is not a number of threads"),
-        (annotated("traffic.sidecar.istio.io/excludeOutboundPorts", &many_ports), "more than 16 KiB"),
     ] {
         let Decision::Refuse(refusal) = in_ambient_namespace(&pod) else { panic!("{cause}") };
         assert!(refusal.to_string().contains(cause), "{refusal}");
     }
+}
+
+#[test]
+fn a_mistake_is_named_and_leaves_all_traffic_captured() {
+    let annotated = |name: &str, value: &str| pod(json!({"annotations": {name: value}}));
+    let many_ports = Vec::from_iter((10_000..13_000).map(|port| port.to_string())).join(",");
+    let usual = settings(&pod(json!({})));
+    for (pod, cause) in [
+        (pod(json!({"labels": {OURS: "yes"}})), "of the pod has the invalid value \"yes\""),
+        (pod(json!({"labels": {ISTIOS: "Ambiant"}})), "of the pod has the invalid value \"Ambiant\""),
+        (annotated("ambient.istio.io/dns-capture", "no"), "dns-capture\"]: \"no\" is neither true nor false"),
+        (annotated("isthmus.dev/concurrency", "0"), "is not a number of threads"),
+        (annotated("traffic.sidecar.istio.io/excludeOutboundPorts", "5432;6379"), "5432;6379"),
+        (annotated("traffic.sidecar.istio.io/excludeOutboundPorts", &many_ports), "more than 16 KiB"),
+    ] {
+        let found = settings(&pod);
+        assert!(found.mistakes.concat().contains(cause), "{found:?}");
+        assert_eq!(Settings { mistakes: vec![], ..found }, usual);
+    }
+}
+
+#[test]
+fn a_mistyped_list_does_not_fall_back_to_narrower_values_and_leaves_the_other_lists_alone() {
+    let mut values = values();
+    values.proxy.traffic.include_inbound_ports = "80".parse().unwrap();
+    values.proxy.traffic.include_outbound_ranges = "10.0.0.0/8".parse().unwrap();
+    let annotations = json!({
+        "isthmus.dev/includeInboundPorts": "80;81",
+        "isthmus.dev/includeOutboundPorts": "44e",
+        "isthmus.dev/excludeOutboundPorts": "25",
+    });
+    let decision = decide(&pod(json!({"annotations": annotations})), json!({OURS: "ambient"}), &values);
+    let Decision::Enrol(settings) = decision else { panic!("{decision:?}") };
+    assert_eq!(settings.options, ["--exclude-outbound-ports=25", "--exclude-users=", "--exclude-groups="]);
 }
 
 #[test]

@@ -30,7 +30,7 @@ pub(super) struct Rules {
 #[derive(Default)]
 pub(super) struct Placement {
     pub(super) node_pod: Option<NodePod>,
-    /// Why it is not ambient although a label asks for that.
+    /// Why it is not ambient although a label asks for that, or what is invalid in a pod that is ambient.
     pub(super) refusal: Option<String>,
 }
 
@@ -69,7 +69,8 @@ impl Rules {
         match ambient::decide(&network.profile, &pod.labels, namespace, values) {
             Decision::Enrol(settings) => {
                 let mode = Mode::Ambient(Box::new(ambient_pod(name, pod, network, &settings)));
-                placed(mode, Gate { options: settings.options, ..network.gate.clone() })
+                let refusal = (!settings.mistakes.is_empty()).then(|| settings.mistakes.join("; "));
+                Placement { refusal, ..placed(mode, Gate { options: settings.options, ..network.gate.clone() }) }
             }
             // Pods and namespaces come by separate watches. `Outside` would open the gate of a pod whose new namespace
             // turns out to be ambient.
