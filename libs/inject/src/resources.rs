@@ -79,6 +79,19 @@ impl Resources {
         resources
     }
 
+    /// Returns the amounts of the application's container that may use the most memory. Kubernetes counts the larger of an
+    /// init container and the sum of the other containers. So an init container with these amounts changes neither the
+    /// pod's class nor its cost, and fits every quota and limit range that the pod fits.
+    pub(crate) fn of_largest_container(pod: Pod<'_>) -> Self {
+        let containers = pod.0.pointer("/spec/containers").and_then(Value::as_array).into_iter().flatten();
+        let all = containers.map(|container| Self {
+            requests: read_amounts(container, "requests", &mut vec![]),
+            limits: read_amounts(container, "limits", &mut vec![]),
+        });
+        let largest = all.max_by_key(|one| one.limits.get(&Resource::Memory).map_or(i128::MAX, Quantity::billionths));
+        largest.unwrap_or(Self { requests: BTreeMap::new(), limits: BTreeMap::new() })
+    }
+
     /// Takes over the amounts of the container that customises the sidecar, one by one. Returns a sentence for each that
     /// is left out.
     pub(crate) fn override_with(&mut self, placeholder: &Value) -> Vec<String> {

@@ -4,7 +4,6 @@ use isthmus_core::model::node_pod::{AMBIENT_GATE_OPTION, GATE_COMMAND};
 use serde_json::{Value, json};
 
 use crate::{
-    annotation::Annotations,
     container::security_context,
     names::WAIT_CONTAINER,
     pod::{Pod, list_at, name},
@@ -14,16 +13,18 @@ use crate::{
 };
 
 /// Makes the gate the first init container of a pod. A gate that the pod has is moved there, and keeps later changes by
-/// others (limit ranges, defaults).
+/// others, except that its resources follow those of the application.
 ///
 /// # Errors
-/// Returns the reason if another container has the gate's name, or an annotation for its resources is invalid. The pod
-/// stays as it is then.
+/// Returns the reason if another container has the gate's name. The pod stays as it is then.
 pub fn add_gate(pod: &mut Value, values: &Values) -> Result<(), String> {
-    let gate = match remove_gate(pod) {
+    let mut gate = match remove_gate(pod) {
         Some(existing) => existing,
         None => new_gate(Pod(pod), values)?,
     };
+    if let Some(fields) = gate.as_object_mut() {
+        fields.insert("resources".into(), Resources::of_largest_container(Pod(pod)).to_json());
+    }
     if let Some(containers) = pod.get_mut("spec").and_then(|spec| list_at(spec, "initContainers")) {
         containers.insert(0, gate);
     }
@@ -57,19 +58,11 @@ fn new_gate(pod: Pod<'_>, values: &Values) -> Result<Value, String> {
     if pod.containers().any(|container| name(container) == WAIT_CONTAINER) {
         return Err(format!("a container has the name {WAIT_CONTAINER}, which the gate needs; give it another"));
     }
-    // A namespace with a quota requires resources of each container, and its limit range may need other amounts.
-    let mut annotations = Annotations::from_pod(pod);
-    let mut resources = Resources::from_annotations(&mut annotations, &values.resources);
-    if let Some(error) = annotations.errors.first() {
-        return Err(error.to_string());
-    }
-    resources.fit_into(pod);
     Ok(json!({
         "name": WAIT_CONTAINER,
         "image": values.image,
         "imagePullPolicy": values.image_pull_policy,
         "args": arguments(),
-        "resources": resources.to_json(),
         "securityContext": security_context(None),
         "terminationMessagePolicy": "FallbackToLogsOnError",
     }))

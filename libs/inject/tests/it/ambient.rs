@@ -192,3 +192,26 @@ fn the_gate_is_added_once_stays_first_and_gives_way_to_a_sidecar() {
     let mut clashing = json!({"spec": {"containers": [{"name": "isthmus-wait"}]}});
     assert!(add_gate(&mut clashing, &values()).unwrap_err().contains("give it another"));
 }
+
+#[test]
+fn the_gate_changes_neither_the_class_nor_the_cost_of_its_pod() {
+    let guaranteed = |memory: &str| {
+        let amounts = json!({"cpu": "20m", "memory": memory});
+        json!({"requests": amounts, "limits": amounts})
+    };
+    let mut with_gpu = guaranteed("1Gi");
+    with_gpu["limits"]["nvidia.com/gpu"] = "1".into();
+    let burstable = json!({"requests": {"cpu": "5m"}});
+    // The pod keeps its gate from round to round, as when an autoscaler's webhook changes the amounts after ours.
+    let mut pod = pod(json!({"annotations": {"sidecar.istio.io/proxyCPULimit": "2"}}));
+    for (containers, expected) in [
+        (vec![guaranteed("32Mi")], guaranteed("32Mi")),
+        (vec![with_gpu, guaranteed("8Mi")], guaranteed("1Gi")),
+        (vec![burstable.clone(), guaranteed("8Mi")], burstable),
+        (vec![json!({})], json!({})),
+    ] {
+        pod["spec"]["containers"] = containers.iter().map(|resources| json!({"resources": resources})).collect();
+        add_gate(&mut pod, &values()).unwrap();
+        assert_eq!(pod["spec"]["initContainers"][0]["resources"], expected);
+    }
+}
