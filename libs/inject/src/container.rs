@@ -12,6 +12,9 @@ use crate::{
     volume,
 };
 
+/// The sidecar's variable with the probes and hooks of the application.
+pub(crate) const PROBES_VARIABLE: &str = "ISTHMUS_PROBES";
+
 /// The startup probe runs every second for ten minutes, because a node may be slow or control unavailable.
 const STARTUP_FAILURE_THRESHOLD: u32 = 600;
 /// The readiness probe runs every 5 s. After three failures the pod is removed from its Services.
@@ -138,7 +141,7 @@ fn environment(settings: &Settings, values: &Values, probes: &Map<String, Value>
         plain("ISTHMUS_CONTROL", values.control_address.clone()),
         field("ISTHMUS_REGION", "metadata.labels['topology.kubernetes.io/region']"),
         field("ISTHMUS_ZONE", "metadata.labels['topology.kubernetes.io/zone']"),
-        plain("ISTHMUS_PROBES", Value::Object(probes.clone()).to_string()),
+        plain(PROBES_VARIABLE, Value::Object(probes.clone()).to_string()),
         plain("ISTHMUS_INTERCEPTION_MODE", mode.to_owned()),
     ];
     let more = [

@@ -16,7 +16,7 @@ use std::{collections::BTreeMap, fmt};
 use serde_json::Value;
 
 use crate::{
-    gateway, istio,
+    copy, gateway, istio,
     names::{
         INJECT, ISTIO_INJECT, ISTIO_INJECTION, ISTIO_LABELLED, ISTIO_PROXY_CONTAINER, ISTIO_REVISION, ISTIO_STATUS,
         ISTIO_TEMPLATES, MIRROR_POD, SYSTEM_NAMESPACES,
@@ -171,7 +171,8 @@ fn find_conflict(pod: Pod<'_>) -> Option<Refusal> {
     if pod.is_for_windows() {
         return Some(Refusal::Windows);
     }
-    let own = proxy_container(pod.0);
+    let is_copy_with_istio_names = copy::lost_status(pod).is_some_and(|status| status.has_istio_names());
+    let own = if is_copy_with_istio_names { ISTIO_PROXY_CONTAINER } else { proxy_container(pod.0) };
     if pod.annotation(ISTIO_STATUS).is_some() && own != ISTIO_PROXY_CONTAINER {
         return Some(Refusal::HasIstio);
     }

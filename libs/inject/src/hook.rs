@@ -14,9 +14,9 @@ use crate::{
 };
 
 /// The hooks of a container, with the last part of their path on the sidecar.
-const KINDS: [(&str, &str); 2] = [("postStart", "poststartz"), ("preStop", "prestopz")];
+pub(crate) const KINDS: [(&str, &str); 2] = [("postStart", "poststartz"), ("preStop", "prestopz")];
 /// The only kind of hook that the kubelet sends over the network.
-const HTTP: &str = "httpGet";
+pub(crate) const HTTP: &str = "httpGet";
 
 /// Rewrites the hooks of all containers. Adds what the sidecar has to send to `handlers`, by path.
 pub(crate) fn rewrite(pod: &mut Value, handlers: &mut Map<String, Value>, warnings: &mut Vec<String>) -> Hooks {

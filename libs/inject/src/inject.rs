@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::{
     ambient,
     annotation::InvalidAnnotation,
-    container, gateway, hook, istio,
+    container, copy, gateway, hook, istio,
     names::{
         CAPTURE_CONTAINER, INJECTED_LABEL, ISTIO_PROXY_CONTAINER, ISTIO_STATUS, PROXY_CONTAINER, PROXY_UID, STATUS,
         WAIT_CONTAINER,
@@ -144,7 +144,7 @@ pub fn inject_template(pod: &Value, workload: Option<&str>, values: &Values) -> 
 /// # Errors
 /// Fails if the pod or its status annotation is invalid.
 pub fn remove(pod: &Value) -> Result<Value, Error> {
-    let status = Status::from_pod(Pod::parse(pod)?)?;
+    let status = Status::from_pod(Pod::parse(pod)?)?.or_else(|| copy::lost_status(Pod(pod)));
     let mut pod = pod.clone();
     if let Some(status) = status {
         probe::restore(&mut pod, &status);

@@ -29,7 +29,7 @@
 //! | [`prometheus`] | the annotations for Prometheus, pointed at the sidecar |
 //! | [`container`], [`volume`], `pull_secret`, `sidecar` | the additions to a pod |
 //! | [`istio`] | the labels and hooks of pods next to a running Istio |
-//! | [`status`] | the list of additions, for their removal |
+//! | [`status`], `copy` | the list of additions, for their removal |
 //! | [`mod@inject`] | adds the sidecar, and removes it |
 //! | [`mod@patch`] | the difference as a JSON Patch |
 //! | [`workload`], [`manifest`] | pods inside other objects, and files of objects |
@@ -37,6 +37,7 @@
 pub mod ambient;
 pub mod annotation;
 pub mod container;
+mod copy;
 pub mod decide;
 pub mod dns;
 mod gateway;

@@ -15,7 +15,7 @@ use self::handler::ProbeTarget;
 use crate::{pod::name, status::Status};
 
 /// The probes of a container, with the last part of their path on the sidecar.
-const KINDS: [(&str, &str); 3] =
+pub(crate) const KINDS: [(&str, &str); 3] =
     [("livenessProbe", "livez"), ("readinessProbe", "readyz"), ("startupProbe", "startupz")];
 /// The lists of containers that may have probes. Init containers may if they are sidecars.
 const LISTS: [&str; 2] = ["initContainers", "containers"];

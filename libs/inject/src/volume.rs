@@ -3,7 +3,7 @@
 use isthmus_core::name::TOKEN_AUDIENCE;
 use serde_json::{Value, json};
 
-use crate::{istio, settings::Settings};
+use crate::{istio, pod::name, settings::Settings};
 
 /// Lifetime of a token in seconds. The kubelet renews it in time.
 const TOKEN_SECONDS: u32 = 3600;
@@ -41,6 +41,17 @@ pub(crate) fn volumes(settings: &Settings) -> Vec<Value> {
     ];
     let for_istio = settings.has_istio_token.then(|| token(ISTIO_TOKEN, istio::TOKEN_AUDIENCE));
     own.into_iter().chain(for_istio).chain(settings.user_volumes.volumes.iter().cloned()).collect()
+}
+
+/// Returns true for the name of a volume that only a proxy mounts.
+pub(crate) fn is_reserved(name: &str) -> bool {
+    [TOKEN, ISTIO_TOKEN, ROOTS, POD, STATE].iter().any(|mount| mount.name == name)
+}
+
+/// Returns true for the volume with a proxy's token.
+pub(crate) fn is_token(volume: &Value) -> bool {
+    let audience = volume.pointer("/projected/sources/0/serviceAccountToken/audience").and_then(Value::as_str);
+    name(volume) == TOKEN.name && audience == Some(TOKEN_AUDIENCE)
 }
 
 /// Returns the mounts of the volumes.

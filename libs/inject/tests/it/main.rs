@@ -11,6 +11,7 @@
 mod ambient;
 mod annotations;
 mod beside_istio;
+mod copies;
 mod decisions;
 mod golden;
 mod istio_workloads;
