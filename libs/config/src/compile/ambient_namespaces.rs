@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 
 use super::{
-    SidecarState,
     finding::Kind,
     shared_sources::{SharedOutput, SharedSources},
 };
@@ -14,7 +13,7 @@ pub(super) fn report(sources: &SharedSources<'_>, output: &mut SharedOutput) {
     let any_labels = BTreeMap::new();
     for located in sources.objects.shared().filter(|located| asks_for_ambient(&located.object)) {
         let mut pods = sources.workloads_with(&located.object.metadata.name, &any_labels).peekable();
-        if pods.peek().is_some() && pods.all(|pod| pod.sidecar == SidecarState::Absent) {
+        if pods.peek().is_some() && pods.all(|pod| pod.is_outside_mesh()) {
             let reason = "none of its pods is in the mesh, so no policy protects them; set the values ambient.enabled and \
                           ambient.istioLabels, or label the namespace istio-injection=enabled";
             let field = format!("metadata.labels[{DATAPLANE_MODE}]");

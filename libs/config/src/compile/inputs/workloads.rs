@@ -110,6 +110,12 @@ pub(crate) fn is_contested<'a>(
 }
 
 impl Workload {
+    /// Returns true if it has no proxy and is not about to get one. A pod that becomes ambient while it runs has none for
+    /// a moment.
+    pub(crate) fn is_outside_mesh(&self) -> bool {
+        self.sidecar == SidecarState::Absent && !self.is_ambient()
+    }
+
     /// Returns it as an endpoint, unless its sidecar has yet to register. `targets` has the application's port for each
     /// TCP port of the service.
     pub(crate) fn endpoint(&self, state: EndpointState, targets: BTreeMap<u16, u16>) -> Option<Endpoint> {

@@ -11,7 +11,7 @@ use isthmus_core::model::{
 use super::targets::Resolved;
 use crate::{
     compile::{
-        SidecarState, Workload,
+        Workload,
         finding::{Finding, Kind, join_names},
         inputs::{
             gateway_names,
@@ -147,7 +147,7 @@ fn selector_problem(
     names: GatewayNames,
 ) -> Option<(Kind, String)> {
     let selected = || namespaces.iter().flat_map(|namespace| namespace.select(&target.labels));
-    if selected().any(|workload| workload.sidecar != SidecarState::Absent) {
+    if selected().any(|workload| !workload.is_outside_mesh()) {
         return None;
     }
     if gateway_names::selects_gateway(&target.labels) {

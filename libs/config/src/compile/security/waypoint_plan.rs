@@ -134,7 +134,7 @@ pub(super) fn unprotected(namespace: &str, plan: &[Bound], lookup: &Lookup<'_>) 
     let mut by_waypoint = BTreeMap::<String, (&Located, BTreeSet<String>)>::new();
     for bound in plan.iter().filter(|bound| !bound.policies.is_empty() || !bound.waypoint.policies.is_empty()) {
         let is_unprotected = |workload: &&Workload| {
-            matches!(workload.sidecar, SidecarState::Absent | SidecarState::Older)
+            (workload.is_outside_mesh() || workload.sidecar == SidecarState::Older)
                 && bound.without.iter().all(|label| !workload.labels.contains_key(*label))
         };
         let located = &bound.waypoint.located;

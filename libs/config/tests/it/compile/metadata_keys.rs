@@ -1,6 +1,6 @@
 //! Istio's labels and annotations, and the fields of Kubernetes' kinds, have their effect or get a finding.
 
-use isthmus_config::compile::{SidecarState, finding::Kind};
+use isthmus_config::compile::{PodDetails, SidecarState, finding::Kind};
 
 use crate::compile::{
     analysis::{analyzed, heads},
@@ -74,6 +74,8 @@ fn an_ambient_namespace_is_reported_while_none_of_its_pods_is_in_the_mesh() {
     assert_eq!(cluster.compile().findings, []);
     cluster.workloads[0].sidecar = SidecarState::Absent;
     assert_eq!(finding_fields(&cluster.compile()), [(Kind::Unsupported, "metadata.labels[istio.io/dataplane-mode]")]);
+    cluster.workloads[0].pod = Some(PodDetails { is_ambient: true, ..PodDetails::default() });
+    assert_eq!(cluster.compile().findings, [], "the pod is being enrolled");
 }
 
 #[test]
