@@ -252,6 +252,15 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn a_pod_without_a_gate_is_not_called_in_plaintext_while_its_proxy_is_away() {
+        let mut converter = Converter::default();
+        let pods = labelled("ambient", false);
+        converter.convert(&pods, &[Arc::new(registered("reviews-1.shop", EndpointState::Ready))]);
+        assert_eq!(converter.convert(&pods, &[])[0].sidecar, SidecarState::Unregistered);
+        assert_eq!(converter.convert(&labelled("none", false), &[])[0].sidecar, SidecarState::Absent);
+    }
+
+    #[test]
     fn a_pod_is_of_istio_only_beside_an_istio_and_unless_it_is_of_this_mesh() {
         use SidecarState::{Absent, Istio, Unregistered};
         for (knows_istio, is_injected, expected) in

@@ -23,6 +23,8 @@ pub struct UnregisteredPods {
     /// The pods that became ambient while they ran, until they register. Their gate has been passed and holds nothing back,
     /// so clients go on calling them in plaintext. Otherwise labelling a namespace again would be an outage.
     joining: BTreeSet<WorkloadKey>,
+    /// The ambient pods that have registered. While their proxy is away, clients must not fall back to plaintext.
+    enrolled: BTreeSet<WorkloadKey>,
     /// The registered workloads and all other pods.
     all: WorkloadSet,
     /// True if Istio's pods count as such. It must not change after the first compilation.
@@ -41,6 +43,9 @@ impl UnregisteredPods {
         for key in outdated {
             if registered.get(&key).is_some() {
                 self.joining.remove(&key);
+                if self.pod(&key).is_some_and(|pod| pod.ambient().is_some()) {
+                    self.enrolled.insert(key.clone());
+                }
             }
             match registered.get(&key).cloned().or_else(|| self.unregistered(&key, trust_domain).map(Arc::new)) {
                 Some(workload) => self.all.insert(workload),
@@ -80,6 +85,7 @@ impl UnregisteredPods {
             Some(_) => {}
             None => {
                 self.joining.remove(key);
+                self.enrolled.remove(key);
             }
         }
     }
@@ -102,15 +108,20 @@ impl UnregisteredPods {
         changed
     }
 
+    fn pod(&self, key: &WorkloadKey) -> Option<&Pod> {
+        let (namespace, id) = key;
+        self.pods.get(namespace, unqualify_pod(id.as_str(), namespace)?).map(Arc::as_ref)
+    }
+
     /// Returns the workload for a pod, unless a sidecar has registered at one of its addresses.
     fn unregistered(&self, key: &WorkloadKey, trust_domain: &TrustDomain) -> Option<Workload> {
         let (namespace, id) = key;
-        let pod = self.pods.get(namespace, unqualify_pod(id.as_str(), namespace)?)?;
+        let pod = self.pod(key)?;
         if pod.addresses.iter().any(|address| self.registered_by_address.0.contains_key(address)) {
             return None;
         }
         let waits_at_gate = pod.ambient().is_some_and(|pod| pod.has_gate) && !self.joining.contains(key);
-        let is_in_mesh = waits_at_gate || pods::will_register(namespace, pod);
+        let is_in_mesh = waits_at_gate || self.enrolled.contains(key) || pods::will_register(namespace, pod);
         // The pods of this mesh have Istio's labels too, so that Istio's proxies use mutual TLS towards them.
         let is_of_istio = self.knows_istio && pod.istio.is_some() && pod.ambient().is_none();
         let sidecar = match (is_in_mesh, is_of_istio) {
