@@ -10,7 +10,7 @@
 //!
 //! The agent is privileged, and therefore small. It reads no traffic, has no access to the API server, and takes from a
 //! tenant only the options of the gate. A descriptor keeps its namespace alive, so the agent keeps one only for a pod without a
-//! sidecar, and only while the pod has processes. Rules stay when it stops.
+//! sidecar, and only while its sandbox exists. Rules stay when it stops.
 //!
 //! | module | purpose |
 //! | --- | --- |

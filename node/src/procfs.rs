@@ -1,6 +1,8 @@
 //! Finds the network namespace of a pod among the processes of the node. That works with every container runtime, and
 //! needs no socket of one.
 
+mod mounts;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs::{self, File, Metadata},
@@ -73,14 +75,18 @@ impl Procfs {
 
     /// Returns the user of the kubelet. It is root unless a process of that name says otherwise.
     pub(crate) fn kubelet_user(&self) -> u32 {
-        let is_kubelet = |pid: &u32| {
+        let users = self.kubelets().filter_map(|pid| fs::metadata(self.path(pid, "")).ok());
+        users.map(|process| process.uid()).min().unwrap_or(0)
+    }
+
+    fn kubelets(&self) -> impl Iterator<Item = u32> {
+        let is_kubelet = move |pid: &u32| {
             self.read(*pid, "comm").is_some_and(|name| name.trim_end() == "kubelet")
                 && self.namespace_of(*pid) == Some(self.host_namespace)
                 // A process of a pod can have any name.
                 && self.read(*pid, "cgroup").is_some_and(|cgroups| pod_uids(&cgroups).next().is_none())
         };
-        let users = self.pids().filter(is_kubelet).filter_map(|pid| fs::metadata(self.path(pid, "")).ok());
-        users.map(|process| process.uid()).min().unwrap_or(0)
+        self.pids().filter(is_kubelet)
     }
 
     fn pids(&self) -> impl Iterator<Item = u32> {

@@ -1,6 +1,12 @@
 //! Finds the sandboxes of pods, and notices when they end.
 
-use std::{collections::BTreeSet, fs::File, os::unix::fs::MetadataExt, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs::File,
+    os::unix::fs::MetadataExt,
+    sync::Arc,
+    time::Duration,
+};
 
 use isthmus_core::model::{NodePod, node_pod::Mode};
 use tokio::sync::oneshot;
@@ -15,7 +21,7 @@ use crate::{
     procfs::Sandbox,
 };
 
-/// How long a sandbox may be without a process. With CRI-O it has none between two containers.
+/// How long a sandbox without a process counts as existing, before the agent looks whether its runtime still has it.
 const VACANCY: Duration = Duration::from_secs(3);
 /// How long a sandbox for which the plugin has called may wait for its first process.
 const FIRST_VACANCY: Duration = Duration::from_secs(30);
@@ -112,15 +118,15 @@ impl Service {
         let uids = wanted.clone();
         // The task fails only if the process ends.
         let Ok(found) = tokio::task::spawn_blocking(move || procfs.find(&uids)).await else { return };
+        for (uid, process) in &found {
+            self.track_process(uid, *process);
+        }
+        let now = self.now();
+        self.keep_vacant(&wanted, now).await;
         let role = self.update_role();
         for uid in &wanted {
-            if let Some(process) = found.get(uid) {
-                self.track_process(uid, *process);
-            }
             match self.sandboxes.get(uid).map(|tracked| tracked.presence) {
-                Some(Presence::Announced { until } | Presence::Vacant { until }) if until <= self.now() => {
-                    self.end(uid)
-                }
+                Some(Presence::Announced { until } | Presence::Vacant { until }) if until <= now => self.end(uid),
                 None if role.is_working
                     && role.is_leader
                     && !self.listed.contains_key(uid)
@@ -135,6 +141,37 @@ impl Service {
         }
     }
 
+    /// Keeps the sandboxes that have no process but still exist. With CRI-O that is so while an image is pulled or a
+    /// container backs off, and the gate does not run again before the next container.
+    async fn keep_vacant(&mut self, wanted: &BTreeSet<String>, now: Duration) {
+        let in_doubt = BTreeMap::from_iter(wanted.iter().filter_map(|uid| Some((self.vacant_sandbox(uid, now)?, uid))));
+        if in_doubt.is_empty() {
+            return;
+        }
+        let procfs = self.procfs.clone();
+        let inodes = BTreeSet::from_iter(in_doubt.keys().copied());
+        // The task fails only if the process ends.
+        let Ok(mounted) = tokio::task::spawn_blocking(move || procfs.open_mounted(&inodes)).await else { return };
+        for (inode, namespace) in mounted {
+            if let Some(uid) = in_doubt.get(&inode) {
+                self.track_namespace(uid, inode, namespace, Presence::Vacant { until: now + VACANCY });
+            }
+        }
+    }
+
+    /// Returns the inode of a pod's sandbox if it has no process, and it is time to look whether it exists.
+    fn vacant_sandbox(&self, uid: &str, now: Duration) -> Option<u64> {
+        let listed = self.listed.get(uid);
+        let Some(tracked) = self.sandboxes.get(uid) else {
+            // An upgrade waits until this generation has taken over all that its predecessors serve.
+            listed?.ambient()?;
+            return self.generations.peers.iter().find_map(|peer| Some(peer.holdings.get(uid)?.sandbox));
+        };
+        let (Presence::Announced { until } | Presence::Vacant { until }) = tracked.presence else { return None };
+        let is_deleted = self.has_feed && listed.is_none();
+        (!is_deleted && (until <= now || tracked.namespace.is_none())).then(|| tracked.pod.sandbox())
+    }
+
     fn track_process(&mut self, uid: &str, process: Sandbox) {
         let Some(namespace) = self.procfs.open_namespace(uid, process) else { return };
         let is_earlier = |tracked: &Tracked| {
@@ -143,9 +180,13 @@ impl Service {
         if self.sandboxes.get(uid).is_some_and(is_earlier) {
             return;
         }
+        self.track_namespace(uid, process.inode(), namespace, Presence::Process(process));
+    }
+
+    fn track_namespace(&mut self, uid: &str, inode: u64, namespace: File, presence: Presence) {
         let supply = self.supply.clone();
-        let tracked = self.track(uid, process.inode(), Origin::Unknown);
-        tracked.presence = Presence::Process(process);
+        let tracked = self.track(uid, inode, Origin::Unknown);
+        tracked.presence = presence;
         let namespace = tracked.namespace.get_or_insert(Arc::new(namespace));
         tracked.pod.instances().for_each(|id| supply.allow(id, namespace));
     }
