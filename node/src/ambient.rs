@@ -15,12 +15,14 @@
 //! | `generations`, `probes` | decide which generation acts; decide when the node's rules for probes are written |
 //! | `service`, `input`, `status` | carries the decisions out; what it is told; what it tells others |
 //! | `jobs`, [`listeners`], `marker`, `connections` | the work in a pod's namespace |
+//! | `holds` | the pods that must not start without the agent, although they have no gate |
 //! | `link`, [`supply`] | the connection to the proxy; the sockets that the proxy asks for |
 //! | `handover` | the connections between generations |
 
 mod connections;
 mod generations;
 pub(crate) mod handover;
+pub(crate) mod holds;
 pub(crate) mod input;
 mod jobs;
 pub(crate) mod link;

@@ -176,23 +176,21 @@ fn mistake_finding(mistake: &str) -> Finding {
         .remedy("correct it; until then it exempts no traffic from capture, and new pods with it are refused")
 }
 
-/// Reports enrolled pods that nothing holds back when their sandbox is made again.
+/// Reports enrolled pods that depend on the CNI plugin. The check of the node agents warns if that is missing.
 fn ungated_finding(enrolled: &[(&Value, u64)], has_startup_gate: bool) -> Option<Finding> {
     let names: Vec<_> = enrolled.iter().filter(|(pod, _)| !has_gate(pod)).map(|(pod, _)| full_name(pod)).collect();
     if names.is_empty() {
         return None;
     }
     let message = format!(
-        "{}: enrolled without a gate, so after a reboot their traffic may pass the mesh by until the agent has found them",
+        "{}: enrolled without a gate, so after a reboot only the CNI plugin holds them back",
         join_some(&names)
     );
-    Some(if has_startup_gate {
-        Finding::warning(SUBJECT, message)
-            .remedy("create these pods again when it suits you, as with `kubectl rollout restart`")
+    Some(Finding::note(SUBJECT, message).remedy(if has_startup_gate {
+        "create these pods again when it suits you, as with `kubectl rollout restart`"
     } else {
-        // The operator has chosen this.
-        Finding::note(SUBJECT, message).remedy("set ambient.startupGate=true, and create these pods again")
-    })
+        "set ambient.startupGate=true, and create these pods again"
+    }))
 }
 
 fn older_connections_finding(enrolled: &[(&Value, u64)]) -> Option<Finding> {

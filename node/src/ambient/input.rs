@@ -16,7 +16,7 @@ pub(crate) enum Input {
         removals: Vec<String>,
         is_complete: bool,
     },
-    /// The CNI plugin calls. It is answered when `done` is dropped.
+    /// The CNI plugin calls. `done` gets a value if the sandbox may start, and is dropped if it may be unprotected.
     Plugin {
         uid: String,
         namespace: File,

@@ -131,6 +131,13 @@ impl Pod {
         self.instance.is_some_and(|instance| matches!(instance.phase, Phase::Serving { .. } | Phase::Withdrawn { .. }))
     }
 
+    /// Returns true if no container that starts now can pass the mesh by.
+    pub(crate) fn may_start(&self) -> bool {
+        let written = self.rules.as_ref().and_then(|rules| rules.written.as_ref());
+        written.is_some_and(|(plan, _)| plan.stage.inbound)
+            || self.listed.as_ref().is_some_and(|pod| pod.ambient().is_none())
+    }
+
     /// Returns true while a job runs.
     pub(crate) fn is_busy(&self) -> bool {
         self.is_busy

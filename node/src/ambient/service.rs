@@ -26,6 +26,7 @@ use self::{sandboxes::Tracked, steps::Finished};
 use super::{
     generations::{Generations, Role},
     handover::Directory,
+    holds::Holds,
     input::{Input, Outgoing},
     marker::Markers,
     probes::Probes,
@@ -75,6 +76,7 @@ pub(crate) struct Service {
     procfs: Procfs,
     namespaces: Namespaces,
     markers: Markers,
+    holds: Holds,
     directory: Directory,
     supply: Supply,
     announcer: Announcer,

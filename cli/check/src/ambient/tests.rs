@@ -154,7 +154,7 @@ fn a_pod_that_has_not_started_is_not_missed() {
 fn a_pod_that_was_enrolled_while_it_ran_lacks_its_gate_and_may_have_older_connections() {
     let mut ungated = Cluster::new().enrolled();
     ungated.pods[0] = running("web", "n1");
-    assert!(ungated.only(Severity::Warning).starts_with("shop/web: enrolled without a gate"));
+    assert!(ungated.only(Severity::Note).starts_with("shop/web: enrolled without a gate"));
     ungated.values.ambient.as_mut().unwrap().startup_gate = false;
     ungated.only(Severity::Note);
     let captured = json!({ "state": "captured", "olderConnections": 3 });

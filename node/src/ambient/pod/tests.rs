@@ -145,6 +145,21 @@ fn only_the_plugin_gets_rules_for_a_pod_without_an_address() {
 }
 
 #[test]
+fn a_new_sandbox_may_start_only_with_its_rules() {
+    let mut node = Node::new(Origin::Plugin, ambient(false));
+    node.context.role.is_working = false;
+    assert_eq!(node.after(0), NOTHING);
+    assert!(!node.pod.may_start());
+    node.context.role.is_working = true;
+    node.is_port_free = false;
+    assert_eq!(node.after(0), ["listen"]);
+    assert!(!node.pod.may_start());
+    node.is_port_free = true;
+    node.after(1);
+    assert!(node.pod.may_start());
+}
+
+#[test]
 fn a_running_pod_gets_inbound_rules_only_after_its_callers_have_had_time() {
     let mut node = Node::new(Origin::Unknown, ambient(false));
     assert_eq!(node.after(0), ["listen", "add 1"]);

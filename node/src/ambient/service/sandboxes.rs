@@ -47,7 +47,7 @@ pub(super) struct Tracked {
     /// `None`: only the proxy has told of it so far.
     pub(super) namespace: Option<Arc<File>>,
     pub(super) listeners: Option<Arc<Listeners>>,
-    /// The plugin waits until this is dropped.
+    /// The plugin waits for this answer.
     pub(super) plugin: Option<oneshot::Sender<()>>,
     presence: Presence,
 }
@@ -185,7 +185,9 @@ impl Service {
 
     fn track_namespace(&mut self, uid: &str, inode: u64, namespace: File, presence: Presence) {
         let supply = self.supply.clone();
-        let tracked = self.track(uid, inode, Origin::Unknown);
+        // A hold outlives a reboot, and a marker does not. The callers of such a pod use mTLS already.
+        let has_rebooted = self.holds.take_inherited(uid) && !self.marked.contains(uid);
+        let tracked = self.track(uid, inode, if has_rebooted { Origin::Remade } else { Origin::Unknown });
         tracked.presence = presence;
         let namespace = tracked.namespace.get_or_insert(Arc::new(namespace));
         tracked.pod.instances().for_each(|id| supply.allow(id, namespace));
@@ -194,6 +196,10 @@ impl Service {
     pub(super) fn track_for_plugin(&mut self, uid: &str, namespace: File, done: oneshot::Sender<()>) {
         // Most pods are outside the mesh, and must not wait. One that control has yet to send is found later.
         if !self.listed.get(uid).is_some_and(|pod| needs_rules(pod)) {
+            // Without its feed the agent cannot tell, so a held pod stays held.
+            if self.has_feed {
+                let _ = done.send(());
+            }
             return;
         }
         let inode = match namespace.metadata() {

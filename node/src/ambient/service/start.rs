@@ -22,6 +22,7 @@ use crate::{
     ambient::{
         generations::{Description, Generations},
         handover::Directory,
+        holds::{self, Holds},
         input::Input,
         link::Link,
         marker::Markers,
@@ -93,6 +94,7 @@ impl Service {
             procfs: parts.procfs,
             namespaces: parts.namespaces,
             markers,
+            holds: Holds::open(config.host_root.join(holds::DIRECTORY)),
             directory,
             supply,
             announcer: parts.announcer,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use isthmus_core::model::NodePod;
 use isthmus_wire::node::{Add, Instance, agent_message::Message};
 
-use super::Service;
+use super::{Proxy, Service};
 use crate::{
     ambient::{
         generations::Role,
@@ -29,6 +29,13 @@ impl Service {
         if role.is_working {
             self.step_probes();
         }
+        if self.has_feed && role.is_leader {
+            // An agent without ambient mode could never let a held pod start.
+            let has_mode = !matches!(self.proxy, Proxy::Unconfigured);
+            self.holds.update(self.listed.values().map(Arc::as_ref).filter(|_| has_mode));
+        } else {
+            self.holds.leave_to_leader();
+        }
         let open = self.sandboxes.iter().filter(|(_, tracked)| tracked.namespace.is_some());
         let contexts: Vec<_> = open.map(|(uid, it)| (uid.clone(), self.context(uid, it.pod.sandbox(), role))).collect();
         for (uid, context) in contexts {
@@ -37,8 +44,12 @@ impl Service {
             if tracked.pod.live_instance().is_none() {
                 tracked.listeners = None;
             }
-            if !tracked.pod.is_busy() {
-                tracked.plugin = None;
+            if !tracked.pod.is_busy()
+                && let Some(plugin) = tracked.plugin.take()
+                && tracked.pod.may_start()
+            {
+                // The plugin may have given up.
+                let _ = plugin.send(());
             }
             actions.into_iter().for_each(|action| self.act(&uid, action));
         }
