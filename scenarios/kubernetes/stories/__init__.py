@@ -16,6 +16,8 @@ from stories import (
     ambient_waypoints,
     ca_rotation,
     changed_values,
+    closed_mistakes,
+    closed_outages,
     clusterset_plain_pods,
     clusterset_pod_names,
     clusterset_programs,
@@ -68,9 +70,11 @@ AMBIENT: list[Callable[[Mesh], None]] = [
     ambient_failover.ambient_failover,
     database_members.database_members,
     ambient_faults.ambient_faults,
+    closed_mistakes.closed_mistakes,
     ambient_waypoints.ambient_waypoints,
     ambient_neighbours.ambient_neighbours,
     ambient_churn.ambient_churn,
+    closed_outages.closed_outages,
     ambient_uninstall.ambient_uninstall,
 ]
 WITH_TWO_CLUSTERS = [install.install, install.join, *AMBIENT]
