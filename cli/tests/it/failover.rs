@@ -1,6 +1,7 @@
 //! Tests of the commands for failover and operations, in a running mesh of three clusters.
 
 mod dashboard;
+mod switchover;
 
 use crate::support;
 use std::{
@@ -36,6 +37,7 @@ fn operations_are_started_shown_and_cancelled() {
     without_quorum_remaining_clusters_are_named(&mesh);
     operator_cluster_is_preferred(&mesh);
     unreachable_control_is_named(&mesh);
+    switchover::is_held_taken_back_resumed_and_forced(&mesh);
 }
 
 fn json(mesh: &TestMesh, args: &[&str]) -> Value {

@@ -1,0 +1,100 @@
+//! `isthmus switchover`, with a server behind each sidecar of reviews that greets with the name of its cluster.
+
+use std::{
+    io::{BufRead, BufReader, Read, Write},
+    net::{TcpListener, TcpStream},
+};
+
+use serde_json::Value;
+
+use crate::support::{self, TIMEOUT, TestMesh, eventually};
+
+const OBJECTS: &str = "
+apiVersion: v1
+kind: Service
+metadata: {name: db, namespace: bookinfo}
+spec: {selector: {app: reviews}, ports: [{name: tcp, port: 7432}]}
+---
+apiVersion: multicluster.x-k8s.io/v1alpha1
+kind: ServiceExport
+metadata: {name: db, namespace: bookinfo}
+---
+apiVersion: isthmus.dev/v1alpha1
+kind: FailoverPolicy
+metadata: {name: db, namespace: bookinfo}
+spec: {services: {names: [db]}, singleActive: {initialCluster: us-east}}
+";
+
+pub(super) fn is_held_taken_back_resumed_and_forced(mesh: &TestMesh) {
+    let switchover = |options: &[&str]| mesh.run_ok(&[&["switchover", "db.bookinfo"], options].concat());
+    start_servers(mesh);
+    eventually("us-east serves", || expect_greeting(&connect(), "us-east"));
+    let mut old = connect();
+    expect_greeting(&old, "us-east").unwrap();
+
+    let failed = mesh.run(&["switchover", "db.bookinfo", "--to", "us-west", "--promote", "false"]);
+    assert!(String::from_utf8_lossy(&failed.stderr).contains("--promote has failed"), "{failed:?}");
+    assert_ended(&mut old);
+    let held = connect();
+    eventually("the status names the unfinished switchover", || {
+        let status = mesh.run_ok(&["status"]);
+        if status.contains("switchover db.bookinfo --abort") { Ok(()) } else { Err(status) }
+    });
+    switchover(&["--abort"]);
+    expect_greeting(&held, "us-east").unwrap();
+
+    switchover(&["--to", "us-west", "--hold"]);
+    let mut held = connect();
+    switchover(&["--to", "us-west"]);
+    expect_greeting(&held, "us-west").unwrap();
+
+    for cluster in ["us-west", "eu-west"] {
+        mesh.run_ok(&["cluster", "kill", cluster, "--only", "federation"]);
+    }
+    assert!(switchover(&["--to", "us-east", "--force"]).contains("us-east is active"));
+    expect_greeting(&connect(), "us-west").expect("us-west has not learnt of it");
+    mesh.run_ok(&["cluster", "start", "us-west"]);
+    assert_ended(&mut held);
+}
+
+fn start_servers(mesh: &TestMesh) {
+    let state: Value = serde_json::from_slice(&std::fs::read(mesh.state().join("mesh.json")).unwrap()).unwrap();
+    for cluster in state["plan"]["clusters"].as_array().unwrap() {
+        let name = cluster["name"].as_str().unwrap();
+        for workload in cluster["workloads"].as_array().unwrap().iter().filter(|one| one["labels"]["app"] == "reviews")
+        {
+            let address = format!("127.{}.{}.1:7432", cluster["number"], 10 + workload["index"].as_u64().unwrap());
+            let listener = TcpListener::bind(address).unwrap();
+            let greeting = format!("hello from {name}\n");
+            std::thread::spawn(move || {
+                let mut open = vec![];
+                for mut client in listener.incoming().map_while(Result::ok) {
+                    let _ = client.write_all(greeting.as_bytes());
+                    open.push(client);
+                }
+            });
+        }
+        std::fs::write(support::config(&mesh.state(), name).join("db.yaml"), OBJECTS).unwrap();
+    }
+}
+
+/// Opens a connection of a client in us-west.
+fn connect() -> TcpStream {
+    let mut proxy = TcpStream::connect("127.165.11.1:15080").unwrap();
+    proxy.set_read_timeout(Some(TIMEOUT)).unwrap();
+    let host = "db.bookinfo.svc.clusterset.local:7432";
+    write!(proxy, "CONNECT {host} HTTP/1.1\r\nHost: {host}\r\n\r\n").unwrap();
+    proxy
+}
+
+fn expect_greeting(stream: &TcpStream, cluster: &str) -> Result<(), String> {
+    let is_refusal = |line: &str| line.starts_with("HTTP/") && !line.contains(" 200 ");
+    let mut lines = BufReader::new(stream).lines().map_while(Result::ok);
+    let line = lines.find(|line| line.starts_with("hello") || is_refusal(line)).unwrap_or_default();
+    if line == format!("hello from {cluster}") { Ok(()) } else { Err(line) }
+}
+
+fn assert_ended(stream: &mut TcpStream) {
+    let read = stream.read(&mut [0]).map_err(|error| error.kind());
+    assert!(matches!(read, Ok(0) | Err(std::io::ErrorKind::ConnectionReset)), "{read:?}");
+}
