@@ -1,34 +1,23 @@
 """Switches a service from cluster to cluster while processes are killed and links are cut."""
 
+import json
 import os
 import random
 import time
 from concurrent.futures import ThreadPoolExecutor
 
 from kube import Failed, Skipped, eventually
-from local_mesh import CLUSTERS, DOMAIN, EAST, PROGRAMS, PYTHON, Mesh, Program, single_active
+from local_mesh import CLUSTERS, DOMAIN, EAST, EUROPE, PROGRAMS, PYTHON, WEST, Mesh, Program, single_active
 
 SWITCHOVERS = 50
 LEDGER = [PYTHON, str(PROGRAMS / "ledger.py")]
+WRITER = [*LEDGER, "write", f"ledger.{DOMAIN}"]
 
 
 def switchovers(mesh: Mesh) -> None:
     """in 50 switchovers among kills and cuts, none forced, only the promoted cluster acknowledges writes"""
-    if os.getuid() != 0:
-        raise Skipped("needs root, to cut links")
-    mesh.up([single_active("ledger", "Manual")], "--emulate-wan")
+    writers = start(mesh, "Manual")
     active = EAST
-    promoted = mesh.write("promoted", active)
-    for cluster in CLUSTERS:
-        mesh.start(cluster, "ledger", [*LEDGER, "serve", promoted], [7000])
-    writers = [mesh.start(cluster, "writer", [*LEDGER, "write", f"ledger.{DOMAIN}"]) for cluster in CLUSTERS]
-    expect_writes(writers, active)
-
-    def switch(to: str) -> bool:
-        promote = f"echo {to} >{promoted}.new && mv {promoted}.new {promoted}"
-        mesh.isthmus("switchover", "ledger.default", "--to", to, "--promote", promote)
-        return True
-
     for number in range(1, SWITCHOVERS + 1):
         active = random.choice([cluster for cluster in CLUSTERS if cluster != active])
         fault, repair = random_fault()
@@ -37,9 +26,56 @@ def switchovers(mesh: Mesh) -> None:
             injecting = pool.submit(inject, mesh, fault, repair, random.uniform(0, 1), random.uniform(0.5, 6))
             # Half of the faults begin before the command. A command that a fault has ended is resumed.
             time.sleep(0.5)
-            eventually(f"the switchover to {active}", lambda: switch(active))
+            eventually(f"the switchover to {active}", lambda: switch(mesh, active))
             injecting.result()
         expect_writes(writers, active)
+
+
+def lost_cluster(mesh: Mesh) -> None:
+    """a switchover is forced without a quorum, and the new cluster serves alone after all its processes have restarted"""
+    writers = start(mesh, "Manual")
+    for cluster in [EAST, EUROPE]:
+        mesh.isthmus("cluster", "kill", cluster)
+    expect_problem(mesh, "noActiveCluster")
+    switch(mesh, WEST, "--force")
+    mesh.isthmus("cluster", "kill", WEST)
+    mesh.isthmus("cluster", "start", WEST)
+    mesh.isthmus("cluster", "kill", WEST, "--only", "federation")
+    expect_writes([mesh.start(WEST, "late", WRITER)], WEST)
+    for cluster in [WEST, EUROPE, EAST]:
+        mesh.isthmus("cluster", "start", cluster)
+    expect_writes(writers, WEST)
+
+
+def two_primaries(mesh: Mesh) -> None:
+    """while several clusters are ready, the active cluster stays, and the status says so"""
+    writers = start(mesh, "FollowReadiness")
+    expect_problem(mesh, "twoPrimaries")
+    expect_writes(writers, EAST)
+
+
+def start(mesh: Mesh, mode: str) -> list[Program]:
+    """Starts a server and a writer in each cluster, and returns the writers."""
+    if os.getuid() != 0:
+        raise Skipped("needs root, to emulate links")
+    mesh.up([single_active("ledger", mode)], "--emulate-wan")
+    promoted = mesh.write("promoted", EAST)
+    writers = []
+    for cluster in CLUSTERS:
+        mesh.start(cluster, "ledger", [*LEDGER, "serve", promoted], [7000])
+        writers.append(mesh.start(cluster, "writer", WRITER))
+        expect_writes(writers, EAST)
+    return writers
+
+
+def switch(mesh: Mesh, to: str, *options: str) -> str:
+    promoted = mesh.folder / "promoted"
+    promote = f"echo {to} >{promoted}.new && mv {promoted}.new {promoted}"
+    return mesh.isthmus("switchover", "ledger.default", "--to", to, "--promote", promote, *options)
+
+
+def expect_problem(mesh: Mesh, kind: str) -> None:
+    eventually(f"the status lists {kind}", lambda: json.dumps(kind) in mesh.isthmus("status", "-o", "json"), 60, pause=1)
 
 
 def random_fault() -> tuple[str, str]:
