@@ -14,6 +14,7 @@ use isthmus_base::{
     backoff::Backoff,
     grpc::{self, ChannelBinding},
     identity::Identity,
+    lookup,
     tls::{
         self, AllowedPeers, KeyExchange,
         origination::{InvalidOrigination, Origination, Trust},
@@ -173,8 +174,8 @@ impl Dialer {
 
     /// Tries the IP addresses of one `host:port` once.
     async fn attempt(&self, carrier: Carrier, address: &str) -> io::Result<Connection> {
-        let resolved = within(CONNECT_TIMEOUT, "the name server", tokio::net::lookup_host(address)).await?;
-        let mut attempts = staggered(resolved.take(MAX_IPS_OF_NAME).map(|ip| self.open(carrier, ip)));
+        let resolved = within(CONNECT_TIMEOUT, "the name server", lookup::addresses(address)).await?;
+        let mut attempts = staggered(resolved.into_iter().take(MAX_IPS_OF_NAME).map(|ip| self.open(carrier, ip)));
         let mut last_error = io::Error::other("the name has no address");
         while let Some(result) = attempts.next().await {
             match result {

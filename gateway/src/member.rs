@@ -3,7 +3,7 @@
 
 use std::{io, time::Duration};
 
-use isthmus_runtime::slots::Slot;
+use isthmus_runtime::{lookup, slots::Slot};
 use tokio::{
     io::{AsyncRead, AsyncWrite, AsyncWriteExt},
     net::TcpStream,
@@ -63,7 +63,8 @@ pub async fn forward(
     first: &[u8],
     slot: Slot,
 ) -> &'static str {
-    let dialled = timeout(CONNECT_TIMEOUT, TcpStream::connect(&*context.member)).await;
+    let connecting = async { TcpStream::connect(lookup::addresses(&context.member).await?.as_slice()).await };
+    let dialled = timeout(CONNECT_TIMEOUT, connecting).await;
     let Ok(Ok(member)) = dialled else { return "member_unreachable" };
     let result = tokio::select! {
         result = splice(client, member, first) => result,

@@ -34,7 +34,7 @@ impl Address {
     pub async fn resolve(&self) -> std::io::Result<Vec<SocketAddr>> {
         match self.socket_addr {
             Some(address) => Ok(vec![address]),
-            None => Ok(tokio::net::lookup_host(&self.text).await?.collect()),
+            None => isthmus_runtime::lookup::addresses(&self.text).await,
         }
     }
 }

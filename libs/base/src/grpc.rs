@@ -32,7 +32,7 @@ use crate::{
     errors,
     grpc::{anonymous::AnonymousLimits, peer_stream::PeerStream},
     identity::Identity,
-    listen,
+    listen, lookup,
     slots::Slots,
     tls::{self, AllowedPeers},
 };
@@ -137,7 +137,8 @@ async fn connect(config: Arc<ClientConfig>, address: &str) -> io::Result<client:
         let text = format!("cannot reach {address}: no answer within {} s", limit.as_secs());
         move |_| io::Error::new(io::ErrorKind::TimedOut, text)
     };
-    let connecting = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address));
+    let addresses = lookup::addresses(address).await.map_err(explain)?;
+    let connecting = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(addresses.as_slice()));
     let stream = connecting.await.map_err(timed_out(CONNECT_TIMEOUT))?.map_err(explain)?;
     stream.set_nodelay(true)?;
     let name = ServerName::try_from("isthmus.internal").map_err(io::Error::other)?;

@@ -20,6 +20,7 @@
 //! | [`federation_key`] | the key with which a cluster signs its statements |
 //! | [`membership`] | join tokens, and the refusals of federation members |
 //! | [`grpc`], [`http1`] | servers and clients with limits |
+//! | [`lookup`] | the addresses of other components, also with slow DNS |
 //! | [`users`], [`socket_owner`] | users of the machine; who owns the other end of a connection |
 //! | [`listen`], [`slots`], [`backoff`], [`wall_clock`] | sockets; limits on unauthenticated connections; delays between attempts; waiting for a time of day |
 //!
@@ -41,6 +42,7 @@ pub mod http1;
 pub mod identity;
 pub mod listen;
 pub mod logs;
+pub mod lookup;
 pub mod membership;
 pub mod metrics;
 pub mod open_files;

@@ -21,6 +21,6 @@ pub mod rate_limits;
 
 pub use isthmus_base::{
     admin, backoff, certificate, config, disk, drain, enrolment, errors, federation_key, gateway_credential, grpc,
-    http1, identity, listen, logs, membership, metrics, open_files, parent_death, pending, process, process_usage,
-    readiness, slots, socket_owner, spiffe, tls, trust, trust_report, users, version, wall_clock,
+    http1, identity, listen, logs, lookup, membership, metrics, open_files, parent_death, pending, process,
+    process_usage, readiness, slots, socket_owner, spiffe, tls, trust, trust_report, users, version, wall_clock,
 };

@@ -149,8 +149,9 @@ where
 /// address each time.
 async fn resolve(gateway: &str, attempt: usize) -> Result<SocketAddr, DialError> {
     let address_error = |reason: String| DialError::Address(gateway.to_owned(), reason);
-    let addresses = tokio::net::lookup_host(gateway).await.map_err(|error| address_error(error.to_string()))?;
-    let all: BTreeSet<_> = addresses.collect();
+    let addresses =
+        isthmus_runtime::lookup::addresses(gateway).await.map_err(|error| address_error(error.to_string()))?;
+    let all: BTreeSet<_> = addresses.into_iter().collect();
     let index = attempt.checked_rem(all.len()).unwrap_or_default();
     all.into_iter().nth(index).ok_or_else(|| address_error("the name does not resolve".into()))
 }

@@ -138,7 +138,8 @@ impl CaClient {
         let pem = Pem { roots: self.roots.certificates.clone(), ..Pem::default() };
         let config =
             Origination { pem, trust: Trust::Configured, names: vec![], alpn: &[grpc::ALPN] }.client_config()?;
-        let stream = TcpStream::connect(&self.address).await?;
+        let addresses = crate::lookup::addresses(&self.address).await?;
+        let stream = TcpStream::connect(addresses.as_slice()).await?;
         stream.set_nodelay(true)?;
         Ok(grpc::channel_on(TlsConnector::from(config).connect(name, stream).await?, None))
     }
