@@ -260,7 +260,11 @@ mod tests {
             isthmus_wire::feed::Registration { state: "fine".into(), ..registration("a-1", "shop") },
             isthmus_wire::feed::Registration { inbound: "here".into(), ..registration("a-1", "shop") },
             isthmus_wire::feed::Registration {
-                captured_ports: Some(isthmus_wire::feed::CapturedPorts { all_except: true, ports: vec![80; 257] }),
+                captured_ports: Some(isthmus_wire::feed::CapturedPorts {
+                    all_except: true,
+                    ports: vec![80; 257],
+                    accept_mtls: true,
+                }),
                 ..registration("a-1", "shop")
             },
             registration("A_1", "shop"),

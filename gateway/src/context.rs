@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use isthmus_core::name::ClusterName;
-use isthmus_runtime::{drain::Drain, feed::RefusalLog, identity::Identity, slots::Slots};
+use isthmus_runtime::{drain::Drain, feed::RefusalLog, identity::Identity, pod_dialer::PodDialer, slots::Slots};
 use isthmus_wire::datagram::IDLE_TIMEOUT;
 use tokio::{
     io::DuplexStream,
@@ -49,6 +49,8 @@ pub struct Context {
     pub flow_counts: ConnectionCounts,
     /// The tables that map the hashes of streams to endpoints.
     pub hash_tables: HashTables,
+    /// Connects to the proxies of local pods.
+    pub pod_dialer: PodDialer,
     /// Metric handles.
     pub metrics: Metrics,
     /// The drain of this process.

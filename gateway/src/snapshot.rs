@@ -15,7 +15,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use isthmus_core::{
     model::{
-        Endpoint, Endpoints, RemoteCluster, Resource, Service, Splits, UdpTargets,
+        Endpoint, Endpoints, RemoteCluster, Resource, Service, Splits, UdpTargets, Workload,
         cluster_proxy::{Replicas, ServedEndpoints},
     },
     name::{ClusterName, ServiceName, TrustDomain},
@@ -39,6 +39,8 @@ pub struct Snapshot {
     pub endpoints: PersistentMap<ServiceName, Arc<Endpoints>>,
     /// The endpoints without a sidecar of each exported service, if the cluster has a cluster proxy.
     pub served_endpoints: PersistentMap<ServiceName, Arc<ServedEndpoints>>,
+    /// The pods with a proxy, by their keys in the feed.
+    pub workloads: PersistentMap<Arc<str>, Arc<Workload>>,
     /// The usable replicas of the cluster proxy.
     pub proxy_replicas: Arc<[SocketAddr]>,
     /// The UDP ports of each exported service that has any.
@@ -74,6 +76,16 @@ impl Snapshot {
     pub fn local_endpoints<'a>(&'a self, service: &ServiceName) -> impl Iterator<Item = &'a Endpoint> + use<'a> {
         let with_sidecar = self.endpoints.get(service).into_iter().flat_map(|all| &all.local);
         with_sidecar.chain(self.served_endpoints.get(service).into_iter().flat_map(|served| &served.endpoints))
+    }
+
+    /// Returns the application's port for a port of a service, if the endpoint accepts mutual TLS there.
+    pub(crate) fn port_with_mtls(&self, endpoint: &Endpoint, port: u16) -> Option<u16> {
+        let workload = self.workloads.get(Workload::key(endpoint.identity.namespace(), &endpoint.id).as_str())?;
+        endpoint
+            .targets
+            .get(&port)
+            .copied()
+            .filter(|target| endpoint.has_sidecar() && workload.accepts_mtls_at(*target))
     }
 
     fn udp_endpoints(&self, service: &ServiceName) -> UdpEndpoints {
@@ -216,6 +228,10 @@ impl SnapshotStore {
                 Resource::ClusterProxyEndpoints(served) => {
                     drop(next.to_mut().served_endpoints.insert(served.service.clone(), Arc::new(served)))
                 }
+                Resource::Workload(workload) => {
+                    let key = Workload::key(workload.identity.namespace(), &workload.id);
+                    next.to_mut().workloads.insert(key.into(), Arc::from(workload));
+                }
                 Resource::ClusterProxyReplicas(replicas) => next.to_mut().proxy_replicas = replicas.addresses.into(),
                 Resource::UdpTargets(targets) => {
                     drop(next.to_mut().udp_targets.insert(targets.service.clone(), Arc::new(targets)))
@@ -279,6 +295,7 @@ fn remove(snapshot: &mut Snapshot, key: &str) -> bool {
         "endpoints" => name.parse().is_ok_and(|name: ServiceName| snapshot.endpoints.remove(&name).is_some()),
         "transit" => name.parse().is_ok_and(|name: ServiceName| snapshot.transit_exclusions.remove(&name).is_some()),
         "split" => name.parse().is_ok_and(|name: ServiceName| snapshot.splits.remove(&name).is_some()),
+        "workload" => snapshot.workloads.remove(key).is_some(),
         "udp" => name.parse().is_ok_and(|name: ServiceName| snapshot.udp_targets.remove(&name).is_some()),
         _ => false,
     }

@@ -6,10 +6,12 @@ pub(crate) mod application_metrics;
 mod application_port;
 mod bytes;
 mod caller;
+mod dialled;
 mod filtering;
 mod hbone;
 mod http;
 mod istio;
+mod mesh_hello;
 mod offer;
 mod port_tls;
 pub(crate) mod probes;
@@ -21,7 +23,7 @@ use std::{
     net::{IpAddr, SocketAddr},
     rc::Rc,
     sync::Arc,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use isthmus_core::name::{EndpointId, SpiffeId};
@@ -40,6 +42,7 @@ use self::{
     application::{Application, CalledService, application_at, application_of_service},
     bytes::{serve_bytes, serve_tls},
     caller::Caller,
+    dialled::Dialled,
     http::proxy_http,
 };
 use crate::{
@@ -68,7 +71,7 @@ enum Called {
     /// A port of a service.
     Service(CalledService),
     /// A port of the application, by the address of this workload.
-    Workload(u16),
+    Workload(u16, Dialled),
 }
 
 /// Serves one inner connection.
@@ -78,7 +81,38 @@ pub(crate) fn serve(
     handshake_slots: Slots,
     stream: TcpStream,
 ) -> impl Future<Output = ()> {
-    serve_inner(worker, acceptor, handshake_slots, stream, None)
+    serve_inner(worker, acceptor, handshake_slots, stream, None, Dialled(None))
+}
+
+/// Serves an inner connection that a client has made to this address of a pod.
+pub(crate) fn serve_at(
+    worker: Rc<Worker>,
+    acceptor: TlsAcceptor,
+    handshake_slots: Slots,
+    stream: TcpStream,
+    to: SocketAddr,
+) -> impl Future<Output = ()> {
+    serve_inner(worker, acceptor, handshake_slots, stream, None, Dialled(Some(to)))
+}
+
+/// Serves a connection that traffic capture has redirected from a port of the application, with or without mutual TLS.
+pub(crate) async fn serve_captured(
+    worker: Rc<Worker>,
+    acceptor: TlsAcceptor,
+    handshake_slots: Slots,
+    stream: TcpStream,
+    to: SocketAddr,
+    first_bytes_timeout: Duration,
+) {
+    let began = Instant::now();
+    match mesh_hello::is_next(&worker, &stream, to, first_bytes_timeout).await {
+        Ok(true) => serve_at(worker, acceptor, handshake_slots, stream, to).await,
+        Ok(false) => {
+            let remaining = first_bytes_timeout.saturating_sub(began.elapsed());
+            serve_application_port(worker, handshake_slots, stream, to, remaining).await;
+        }
+        Err(error) => tracing::debug!(%error, "a client disconnected before its protocol was detected"),
+    }
 }
 
 /// Serves an inner connection that a gateway passes on to the cluster proxy, for a pod without a sidecar.
@@ -89,7 +123,7 @@ pub(crate) async fn serve_for_pod(
     mut stream: TcpStream,
 ) {
     match served_pod::read_id(&mut stream, &handshake_slots).await {
-        Ok(pod) => serve_inner(worker, acceptor, handshake_slots, stream, Some(pod)).await,
+        Ok(pod) => serve_inner(worker, acceptor, handshake_slots, stream, Some(pod), Dialled(None)).await,
         Err(reason) => reason.count(&worker, "inbound"),
     }
 }
@@ -100,9 +134,10 @@ async fn serve_inner(
     handshake_slots: Slots,
     stream: TcpStream,
     pod: Option<EndpointId>,
+    dialled: Dialled,
 ) {
     let accepted = handshake(&worker, acceptor, &handshake_slots, stream).await;
-    let identified = accepted.and_then(|stream| identify(&worker, stream, pod));
+    let identified = accepted.and_then(|stream| identify(&worker, stream, pod, dialled));
     if let Ok((_, Caller { service: Some(called), .. }, _)) = &identified {
         worker.shared.gates.until_open(&called.service).await;
     }
@@ -163,8 +198,9 @@ fn identify(
     worker: &Worker,
     stream: Session,
     pod: Option<EndpointId>,
+    dialled: Dialled,
 ) -> Result<(InnerProtocol, Caller, Box<dyn Transport>), RefusalReason> {
-    let (protocol, id, called) = parse_handshake(&stream, pod).ok_or(RefusalReason::Unnamed)?;
+    let (protocol, id, called) = parse_handshake(&stream, pod, dialled).ok_or(RefusalReason::Unnamed)?;
     let address = stream.get_ref().0.get_ref().peer_addr().or(Err(RefusalReason::HalfOpen))?.ip();
     let client = Rc::new(verified_client(worker, &stream, &id, &called).ok_or(RefusalReason::Unnamed)?);
     let generation = Cell::new(worker.shared.snapshot.load().generation);
@@ -192,7 +228,7 @@ fn identify(
     let application = RefCell::new(application);
     let service = match called {
         Called::Service(service) => Some(service),
-        Called::Workload(_) => None,
+        Called::Workload(..) => None,
     };
     let caller = Caller {
         client,
@@ -217,17 +253,22 @@ fn offered_application(
     is_http: bool,
     address: IpAddr,
 ) -> Result<Application, String> {
-    let config = &worker.shared.config;
     match called {
         // A client may learn later than this sidecar that the workload has left the service. It cannot retry a request
         // whose connection just ends, so HTTP gets an answer.
         Called::Service(called) => application_of_service(worker, client, called, address)
             .filter(|application| application.is_endpoint || is_http)
             .ok_or_else(|| format!("{}:{} is not offered to this client here", called.service, called.port)),
-        Called::Workload(port) if worker.shared.captured_ports.load().iter().any(|ports| ports.contains(*port)) => {
-            Ok(application_at(worker, SocketAddr::new(config.application, *port), address))
+        Called::Workload(port, dialled) if !dialled.leads_to(*port) => {
+            Err(format!("port {port} was called through another port of the application"))
         }
-        Called::Workload(port) => Err(format!("port {port} is not captured here")),
+        Called::Workload(port, dialled)
+            if worker.shared.captured_ports.load().iter().any(|ports| ports.contains(*port)) =>
+        {
+            let (own, _) = dialled.addresses(worker);
+            Ok(application_at(worker, SocketAddr::new(own, *port), address))
+        }
+        Called::Workload(port, _) => Err(format!("port {port} is not captured here")),
     }
 }
 
@@ -239,7 +280,7 @@ fn verified_client(worker: &Worker, stream: &Session, id: &SpiffeId, called: &Ca
         _ if is_local => None,
         Called::Service(called) => Some((cluster_of_trust_domain(id).parse().ok()?, called.service.clone())),
         // Another cluster may call only what is exported to it, and a workload is not.
-        Called::Workload(_) => return None,
+        Called::Workload(..) => return None,
     };
     Some(Client {
         identity: Some(id.clone()),
@@ -258,14 +299,19 @@ fn cluster_of_trust_domain(id: &SpiffeId) -> String {
 }
 
 /// Returns the inner protocol, the client's identity, and what it calls.
-fn parse_handshake(stream: &Session, pod: Option<EndpointId>) -> Option<(InnerProtocol, SpiffeId, Called)> {
+fn parse_handshake(
+    stream: &Session,
+    pod: Option<EndpointId>,
+    dialled: Dialled,
+) -> Option<(InnerProtocol, SpiffeId, Called)> {
     let (_, connection) = stream.get_ref();
     let alpn = connection.alpn_protocol()?;
     let protocol = InnerProtocol::ALL.into_iter().find(|protocol| protocol.alpn().contains(&alpn))?;
     let id = tls::peer_spiffe_id(connection.peer_certificates())?;
     let name = connection.server_name()?;
-    let service = parse_server_name(name).map(|(service, port)| Called::Service(CalledService { service, port, pod }));
-    Some((protocol, id, service.or_else(|| parse_workload_port(name).map(Called::Workload))?))
+    let service =
+        parse_server_name(name).map(|(service, port)| Called::Service(CalledService { service, port, pod, dialled }));
+    Some((protocol, id, service.or_else(|| parse_workload_port(name).map(|port| Called::Workload(port, dialled)))?))
 }
 
 #[cfg(test)]

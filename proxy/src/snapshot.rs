@@ -279,9 +279,15 @@ impl Snapshot {
         self.entry(name).map(|entry| &entry.summary)
     }
 
-    /// Returns the pod whose sidecar accepts mutual TLS for this address and port, whatever services it has.
-    pub(crate) fn workload_capturing(&self, to: SocketAddr) -> Option<Box<Workload>> {
+    /// Returns the pod whose sidecar accepts mutual TLS for this address and port, whatever services it has, and the
+    /// port of its application. The address may also be that of a host port.
+    pub(crate) fn workload_capturing(&self, to: SocketAddr) -> Option<(Box<Workload>, u16)> {
         self.workloads.capturing(to)
+    }
+
+    /// Returns the pod with a sidecar that has this address, in either family.
+    pub(crate) fn workload_at(&self, address: IpAddr) -> Option<Box<Workload>> {
+        self.workloads.at(address)
     }
 
     /// Returns true if the workload's address is of IPv4.

@@ -28,4 +28,5 @@ pub(crate) mod own_address;
 pub(crate) mod path;
 pub(crate) mod pool;
 pub(crate) mod preface;
+pub(crate) mod proxy_address;
 pub(crate) mod tls_transport;

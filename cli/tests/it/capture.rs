@@ -5,6 +5,7 @@ mod egress;
 mod mesh;
 mod network;
 mod node_agent;
+mod pod_networks;
 mod remote_service;
 mod rules;
 mod security;

@@ -57,6 +57,7 @@ pub(super) fn details(pod: &Workload) -> PodDetails {
         subdomain: pod.subdomain.clone(),
         addresses: pod.addresses.clone(),
         udp_ports: pod.udp_ports.clone(),
+        port_mappings: pod.port_mappings.clone(),
         istio: None,
         is_ambient: pod.ambient().is_some(),
     }
@@ -154,6 +155,7 @@ pub(crate) mod tests {
             is_older: false,
             is_ambient: false,
             captured_ports: None,
+            mtls_at_ports: false,
         }
     }
 

@@ -41,6 +41,9 @@ pub struct RegisteredWorkload {
     /// The ports for which its sidecar accepts mutual TLS from clients that call its address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub captured_ports: Option<CapturedPorts>,
+    /// True if its sidecar also accepts mutual TLS at the captured ports themselves, as it does since release 0.4.0.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub mtls_at_ports: bool,
 }
 
 /// The reason why a registration is rejected.
@@ -146,6 +149,7 @@ pub fn check(
         is_older: false,
         is_ambient: false,
         captured_ports: captured_ports.transpose()?,
+        mtls_at_ports: registration.captured_ports.as_ref().is_some_and(|ports| ports.accept_mtls),
     })
 }
 

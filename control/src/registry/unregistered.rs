@@ -165,6 +165,7 @@ fn to_workload(
         ports: pod.ports.clone(),
         sidecar,
         captured_ports: None,
+        mtls_at_ports: false,
         pod: Some(PodDetails { istio, ..pods::details(pod) }),
     })
 }

@@ -70,8 +70,22 @@ fn on_host(registered: RegisteredWorkload) -> Workload {
         is_older,
         is_ambient: _,
         captured_ports,
+        mtls_at_ports,
     } = registered;
     let sidecar = if is_older { SidecarState::Older } else { SidecarState::Registered };
     let ports = BTreeMap::new();
-    Workload { id, identity, labels, address, locality, state, weight, ports, sidecar, captured_ports, pod: None }
+    Workload {
+        id,
+        identity,
+        labels,
+        address,
+        locality,
+        state,
+        weight,
+        ports,
+        sidecar,
+        captured_ports,
+        mtls_at_ports,
+        pod: None,
+    }
 }

@@ -188,6 +188,7 @@ impl Mesh {
             is_older: false,
             is_ambient: false,
             captured_ports: None,
+            mtls_at_ports: false,
         };
         let object = WatchedObject::parse(Kind::Pod, serde_json::from_value(object).unwrap()).unwrap();
         Pod { stream: index as u64, object, registration }

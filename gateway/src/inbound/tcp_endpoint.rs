@@ -7,6 +7,7 @@ use isthmus_core::{
     model::{Endpoint, Service},
     name::{EndpointId, ServiceName},
 };
+use isthmus_runtime::network::Network;
 use isthmus_wire::{
     frame::{self, Kind},
     tunnel::{Accept, HashMembers, Header, Reason, Refuse},
@@ -71,7 +72,7 @@ pub(super) async fn connect(
         };
         // Half of the remaining time, so that an endpoint that drops packets leaves time for the next one.
         let left = (limit.saturating_sub(began.elapsed()) / 2).min(DIAL_TIMEOUT);
-        let dialled = tokio::time::timeout(left, dial(&endpoint, address)).await;
+        let dialled = tokio::time::timeout(left, dial(context, &endpoint, address, requirements.port)).await;
         match dialled.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
             Ok(tcp) => {
                 let accept = Accept {
@@ -144,8 +145,12 @@ fn has_tcp_port(service: &Service, port: u16) -> bool {
     service.all_ports().any(|candidate| port == 0 || candidate.port == port)
 }
 
-async fn dial(endpoint: &Endpoint, address: SocketAddr) -> io::Result<TcpStream> {
-    let mut socket = TcpStream::connect(address).await?;
+async fn dial(context: &Context, endpoint: &Endpoint, address: SocketAddr, port: u16) -> io::Result<TcpStream> {
+    let application_port = context.snapshots.current().port_with_mtls(endpoint, port);
+    let mut socket = match application_port {
+        Some(port) => Box::pin(context.pod_dialer.connect(&Network::default(), address, port)).await?,
+        None => TcpStream::connect(address).await?,
+    };
     tcp::prepare_local(&socket)?;
     if !endpoint.has_sidecar() {
         let header = Header { endpoint_id: endpoint.id.to_string(), ..Header::default() };

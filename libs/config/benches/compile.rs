@@ -134,6 +134,7 @@ fn workload(cluster: &str, index: usize, state: EndpointState) -> Arc<Workload> 
         ports: BTreeMap::new(),
         sidecar: Default::default(),
         captured_ports: None,
+        mtls_at_ports: false,
         pod: None,
     })
 }

@@ -1,10 +1,14 @@
 //! The fields of a pod that are used: node, addresses, readiness, ports, its name in DNS, and what its node needs to capture
 //! its traffic.
 
+mod host_ports;
 mod istio;
 mod network;
 
-use std::{collections::BTreeMap, net::IpAddr};
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, SocketAddr},
+};
 
 use isthmus_core::{
     model::{EndpointState, istio::Membership},
@@ -36,6 +40,9 @@ pub struct Pod {
     /// Its named UDP ports.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub udp_ports: BTreeMap<String, u16>,
+    /// The application's port for each TCP port of its node that leads to it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub port_mappings: BTreeMap<SocketAddr, u16>,
     /// Its `spec.hostname`; empty if it has none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub hostname: String,
@@ -88,6 +95,8 @@ struct Port {
     protocol: Option<String>,
     #[serde(default)]
     host_port: Option<u16>,
+    #[serde(default, rename = "hostIP")]
+    host_ip: String,
 }
 
 #[derive(Default, Deserialize)]
@@ -98,6 +107,10 @@ struct Status {
     pod_ip: Option<String>,
     #[serde(rename = "podIPs")]
     pod_ips: Vec<Address>,
+    #[serde(rename = "hostIP")]
+    host_ip: Option<String>,
+    #[serde(rename = "hostIPs")]
+    host_ips: Vec<Address>,
     conditions: Vec<Condition>,
 }
 
@@ -132,6 +145,7 @@ impl Pod {
         }
         let state = status.endpoint_state(metadata.deletion_timestamp.is_some());
         let addresses = status.addresses();
+        let port_mappings = host_ports::mappings(&spec, &status);
         let Spec { node_name, service_account_name, hostname, subdomain, containers, init_containers } = spec;
         let mut ports = BTreeMap::new();
         let mut udp_ports = BTreeMap::new();
@@ -157,6 +171,7 @@ impl Pod {
             state,
             ports,
             udp_ports,
+            port_mappings,
             hostname,
             subdomain,
             host_ports,

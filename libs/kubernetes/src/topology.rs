@@ -75,6 +75,8 @@ pub struct Workload {
     pub ports: BTreeMap<String, u16>,
     /// Its named UDP ports.
     pub udp_ports: BTreeMap<String, u16>,
+    /// The application's port for each TCP port of its node that leads to it.
+    pub port_mappings: BTreeMap<SocketAddr, u16>,
     /// Its `spec.hostname`; empty if it has none.
     pub hostname: String,
     /// Its `spec.subdomain`; empty if it has none.
@@ -220,6 +222,7 @@ fn workload_from_pod(cache: &Cache, rules: &Rules, name: &NamespacedName, pod: &
         state: pod.state,
         ports: pod.ports.clone(),
         udp_ports: pod.udp_ports.clone(),
+        port_mappings: pod.port_mappings.clone(),
         istio: pod.istio.clone(),
         hostname: pod.hostname.clone(),
         subdomain: pod.subdomain.clone(),

@@ -7,6 +7,7 @@
 //! | [`rate_limits`] | takes tokens from the buckets that control keeps |
 //! | [`istio`] | the second certificate of a proxy, from an Istio that runs beside the mesh |
 //! | [`network`], [`packet_socket`] | sockets and names in the network of a pod; passing sockets between the processes of a node |
+//! | [`pod_dialer`] | connects to the proxy of a pod at the port that NetworkPolicies admit |
 //! | [`keepalive`] | notices a vanished peer of a TCP connection |
 //! | [`feed`] | the client of control's configuration feed |
 //! | [`dns`] | the DNS server for service names |
@@ -17,6 +18,7 @@ pub mod istio;
 pub mod keepalive;
 pub mod network;
 pub mod packet_socket;
+pub mod pod_dialer;
 pub mod rate_limits;
 
 pub use isthmus_base::{

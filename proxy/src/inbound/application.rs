@@ -11,6 +11,7 @@ use isthmus_core::{
     statement::Protocol,
 };
 
+use super::dialled::Dialled;
 use crate::{
     security::Client,
     snapshot::{ServiceState, Snapshot},
@@ -26,6 +27,7 @@ pub(super) struct CalledService {
     pub(super) port: u16,
     /// At the cluster proxy, the endpoint without a sidecar that the gateway has picked.
     pub(super) pod: Option<EndpointId>,
+    pub(super) dialled: Dialled,
 }
 
 /// The application, and how it is named in the access log and in metrics.
@@ -138,16 +140,20 @@ pub(super) fn application_of_service(
     };
     let endpoint = state.endpoints.local.iter().find(|endpoint| config.is_this_workload(endpoint));
     let target = endpoint.and_then(|endpoint| endpoint.targets.get(&port).copied());
+    let target = target.filter(|target| called.dialled.leads_to(*target));
     if target.is_none() && port_protocol(&state.service, port).is_none() {
         return None;
     }
-    let to = SocketAddr::new(config.application, target.unwrap_or_default());
+    let (own, other) = called.dialled.addresses(worker);
+    let to = SocketAddr::new(own, target.unwrap_or_default());
     let labels = |scope| Arc::clone(state.destination_service(scope));
     let application = Application::new(worker, to, address, labels(scope), state.service.translates_grpc_web(port));
     Some(Application {
         other_name: Some((other_scope, labels(other_scope))),
         is_endpoint: target.is_some(),
-        admission: Some(worker.shared.admissions.of(to)),
+        admission: Some(worker.shared.admissions.of(SocketAddr::new(config.application, to.port()))),
+        // Gateways, older proxies and pooled connections do not keep the family in which the client has called.
+        dial: Dial { fallback: other.filter(|_| application.dial.to.ip() == own), ..application.dial },
         ..application
     })
 }

@@ -78,6 +78,9 @@ async fn call(client: &Worker, server: &Rc<Worker>, port: u16) -> Box<dyn Transp
         address: listener.local_addr().unwrap(),
         identity: identity.spiffe(),
         ports: CapturedPorts::AllExcept([].into()),
+        mtls_at_ports: false,
+        second_address: None,
+        port_mappings: [].into(),
     };
     let snapshot = Builder::new(common(), 1).apply(vec![upsert(Resource::Workload(workload.into()))], &[], true);
     client.shared.publish(Arc::new(snapshot));

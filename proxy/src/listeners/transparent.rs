@@ -5,7 +5,7 @@
 //! passed through unread. [`external`] has everything else, including the ports of pods that no Service lists.
 //!
 //! Inbound: connections to the sidecar's port 15006 carry mTLS. All others are for the application, in plaintext or from a
-//! proxy of Istio's.
+//! proxy of either mesh.
 
 use std::{io, net::SocketAddr, rc::Rc};
 
@@ -64,12 +64,12 @@ pub(super) async fn serve_inbound(
     stream: TcpStream,
 ) {
     match original_destination(&stream, mode) {
-        Ok(to) if to.port() == ports::INBOUND => inbound::serve(worker, acceptor, handshake_slots, stream).await,
+        Ok(to) if to.port() == ports::INBOUND => inbound::serve_at(worker, acceptor, handshake_slots, stream, to).await,
         // In an ambient pod, the other ports of a sidecar belong to the application.
         Ok(to) if ports::SIDECAR.contains(&to.port()) && !worker.shared.network().is_of_pod() => {
             refuse(&worker, &stream, "inbound", RefusalReason::OwnPort);
         }
-        Ok(to) => inbound::serve_application_port(worker, handshake_slots, stream, to, SERVER_FIRST_TIMEOUT).await,
+        Ok(to) => inbound::serve_captured(worker, acceptor, handshake_slots, stream, to, SERVER_FIRST_TIMEOUT).await,
         Err(_) => refuse(&worker, &stream, "inbound", RefusalReason::HalfOpen),
     }
 }
@@ -105,7 +105,7 @@ pub(super) async fn serve_outbound(worker: Rc<Worker>, client: TcpStream) {
             let other_service = || worker.shared.snapshot.load().workload_through(to, |service| !gates.has(service));
             let other = gates.has(&state.service.name).then(other_service).flatten();
             let (state, endpoint, port) = other.unwrap_or((state, endpoint, port));
-            let target = EndpointTarget { state: &state, endpoint, port };
+            let target = EndpointTarget { state: &state, endpoint, is_ipv6: to.is_ipv6(), port };
             let mut client = client;
             stream::proxy_to_endpoint(&worker, &target, &mut client).await;
         }

@@ -208,6 +208,8 @@ pub(crate) struct EndpointTarget<'a> {
     pub(crate) state: &'a Arc<ServiceState>,
     /// The index of the endpoint in the service.
     pub(crate) endpoint: usize,
+    /// The family of the address that the client has called.
+    pub(crate) is_ipv6: bool,
     /// The service's port.
     pub(crate) port: u16,
 }
@@ -222,6 +224,7 @@ where
     let host = &state.destination_service(HostScope::Cluster).host;
     let hops = HopRecorder::default();
     let service = Target::new(state, HostScope::Cluster, None, target.port, &hops);
+    let service = Target { is_ipv6: Some(target.is_ipv6), ..service };
     let opened = open_direct(worker, &service, target.endpoint, Opening { host, when: OpenWhen::Confirmed }).await;
     // The connection has bypassed the priorities, so it is counted for the local cluster here. A call counts when it is
     // dropped.

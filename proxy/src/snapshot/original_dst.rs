@@ -115,7 +115,13 @@ impl Snapshot {
     }
 
     /// Returns the endpoints with this address and target port, and for each whether it has a sidecar.
-    fn endpoints_at(&self, at: SocketAddr) -> impl Iterator<Item = (&ServiceName, ServiceEndpoint, bool)> {
+    fn endpoints_at(&self, mut at: SocketAddr) -> impl Iterator<Item = (&ServiceName, ServiceEndpoint, bool)> {
+        // An endpoint has only the primary address of its pod.
+        if self.with_endpoint_at(at.ip()).next().is_none()
+            && let Some(pod) = self.workload_at(at.ip())
+        {
+            at.set_ip(pod.address.ip());
+        }
         self.with_endpoint_at(at.ip()).filter_map(move |name| {
             let state = self.service(name)?;
             let mut endpoints = state.endpoints.local.iter().enumerate();

@@ -11,39 +11,63 @@ use isthmus_core::{
 };
 use isthmus_runtime::feed::Body;
 
+/// In the index, this port stands for all ports of a pod's own address.
+const ALL_PORTS: u16 = 0;
+
 /// The resources `workload/…` of the feed.
 #[derive(Clone, Default)]
 pub(super) struct Workloads {
-    addresses: PersistentMap<Arc<str>, IpAddr>,
-    /// By address and key, because a new pod may get an address before the old pod has left the feed.
-    bodies: PersistentMap<(IpAddr, Arc<str>), Body>,
+    bodies: PersistentMap<Arc<str>, Body>,
+    /// Has address, port and key, because a new pod may get an address before the old pod has left the feed.
+    index: PersistentMap<(IpAddr, u16, Arc<str>), ()>,
 }
 
 impl Workloads {
     /// Replaces or removes a resource.
     pub(super) fn set(&mut self, key: Arc<str>, new: Option<(Resource, Body)>) {
-        if let Some(address) = self.addresses.remove(&*key) {
-            self.bodies.remove(&(address, Arc::clone(&key)));
+        if let Some(old) = self.bodies.remove(&*key).as_ref().and_then(decode) {
+            for (address, port) in destinations(&old) {
+                self.index.remove(&(address, port, Arc::clone(&key)));
+            }
         }
         if let Some((Resource::Workload(workload), body)) = new {
-            self.addresses.insert(Arc::clone(&key), workload.address.ip());
-            self.bodies.insert((workload.address.ip(), key), body);
+            self.index.extend(destinations(&workload).map(|(address, port)| ((address, port, Arc::clone(&key)), ())));
+            self.bodies.insert(key, body);
         }
     }
 
-    /// Returns the workload whose sidecar accepts mutual TLS for this address and port.
-    pub(super) fn capturing(&self, to: SocketAddr) -> Option<Box<Workload>> {
-        let address = to.ip().to_canonical();
-        let (_, body) = self.bodies.range((address, "".into())..).next().filter(|((own, _), _)| *own == address)?;
-        match body.resource()? {
-            Resource::Workload(workload) if workload.ports.contains(to.port()) => Some(workload),
-            _ => None,
-        }
+    /// Returns the workload that has this address.
+    pub(super) fn at(&self, address: IpAddr) -> Option<Box<Workload>> {
+        self.find(address, ALL_PORTS)
+    }
+
+    /// Returns the workload whose sidecar accepts mutual TLS for this address and port, and the port of its application.
+    pub(super) fn capturing(&self, to: SocketAddr) -> Option<(Box<Workload>, u16)> {
+        let to = SocketAddr::new(to.ip().to_canonical(), to.port());
+        let workload = self.at(to.ip()).or_else(|| self.find(to.ip(), to.port()))?;
+        let port = workload.port_mappings.get(&to).copied().unwrap_or(to.port());
+        workload.ports.contains(port).then_some((workload, port))
+    }
+
+    fn find(&self, address: IpAddr, port: u16) -> Option<Box<Workload>> {
+        let ((found_address, found_port, key), ()) =
+            self.index.range((address, port, Arc::<str>::default())..).next()?;
+        if *found_address == address && *found_port == port { decode(self.bodies.get(&**key)?) } else { None }
     }
 
     pub(super) fn bodies(&self) -> impl Iterator<Item = &Body> {
         self.bodies.values()
     }
+}
+
+fn decode(body: &Body) -> Option<Box<Workload>> {
+    if let Resource::Workload(workload) = body.resource()? { Some(workload) } else { None }
+}
+
+/// Returns the addresses and ports that lead to a workload.
+fn destinations(workload: &Workload) -> impl Iterator<Item = (IpAddr, u16)> {
+    let host_ports = workload.port_mappings.keys().map(|on_host| (on_host.ip(), on_host.port()));
+    workload.addresses().map(|address| (address, ALL_PORTS)).chain(host_ports)
 }
 
 #[cfg(test)]
@@ -62,11 +86,14 @@ mod tests {
             address: SocketAddr::new(address.parse().unwrap(), 15006),
             identity: "spiffe://local.mesh.test/ns/shop/sa/db".parse().unwrap(),
             ports: CapturedPorts::AllExcept([81].into()),
+            mtls_at_ports: true,
+            second_address: format!("fd00::{name}").parse().ok(),
+            port_mappings: [("10.9.0.1:1080".parse().unwrap(), 80), ("10.9.0.1:1081".parse().unwrap(), 81)].into(),
         })))
     }
 
     fn found(snapshot: &Snapshot, to: &str) -> Option<String> {
-        snapshot.workload_capturing(to.parse().unwrap()).map(|workload| workload.id.to_string())
+        snapshot.workload_capturing(to.parse().unwrap()).map(|(workload, _)| workload.id.to_string())
     }
 
     #[test]
@@ -82,5 +109,14 @@ mod tests {
         assert_eq!(["10.0.0.2:80", "10.0.0.3:80"].map(|to| found(&moved, to).unwrap()), ["b", "a"]);
         assert_eq!(moved.generation, first.generation, "open connections need not look at their services again");
         assert_eq!(found(&builder.apply(vec![], &["workload/shop/b".into()], true), "10.0.0.2:80"), None);
+    }
+
+    #[test]
+    fn a_pod_is_found_at_its_second_address_and_its_host_ports_until_it_leaves() {
+        let mut builder = Builder::new(common(), 1);
+        let all = ["[fd00::a]:80", "10.9.0.1:1080", "10.9.0.1:1081", "10.9.0.1:80"];
+        let ports = |snapshot: Snapshot| all.map(|to| Some(snapshot.workload_capturing(to.parse().unwrap())?.1));
+        assert_eq!(ports(builder.apply(vec![pod("a", "10.0.0.2")], &[], true)), [Some(80), Some(80), None, None]);
+        assert_eq!(ports(builder.apply(vec![], &["workload/shop/a".into()], true)), [None; 4]);
     }
 }

@@ -156,6 +156,7 @@ pub(crate) fn registration(config: &Config, state: &str) -> Registration {
         captured_ports: captured_ports.map(|ports| feed::CapturedPorts {
             all_except: matches!(ports, CapturedPorts::AllExcept(_)),
             ports: ports.listed().iter().copied().map(u32::from).collect(),
+            accept_mtls: true,
         }),
     }
 }

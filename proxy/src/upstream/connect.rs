@@ -20,6 +20,7 @@ use isthmus_runtime::{
     identity::Identity,
     keepalive,
     network::Network,
+    pod_dialer::PodDialer,
     tls::{self, AllowedPeers},
 };
 use isthmus_wire::{
@@ -37,6 +38,7 @@ use crate::upstream::{
     inner_protocol::InnerProtocol,
     own_address,
     preface::{PrefacedStream, ReceivedPreface},
+    proxy_address::ProxyAddress,
 };
 
 /// An inner connection could not be opened. Nothing of the request was sent.
@@ -114,6 +116,7 @@ pub(crate) struct Connector {
     pub(crate) own_address: Option<IpAddr>,
     /// Every socket of the workload comes from here.
     pub(crate) network: Network,
+    pod_dialer: PodDialer,
     pub(crate) resolver: Resolver,
     pub(crate) originator: Originator,
 }
@@ -151,6 +154,7 @@ impl Connector {
             configs: Mutex::new(vec![]),
             own_address: None,
             network: Network::default(),
+            pod_dialer: PodDialer::default(),
             resolver: Resolver::new(Network::default()),
             originator: Originator::default(),
         }
@@ -191,10 +195,19 @@ impl Connector {
         config
     }
 
+    async fn dial(&self, to: ProxyAddress) -> io::Result<TcpStream> {
+        match to.application_port {
+            // It is boxed, so that an open connection keeps no room for the two attempts.
+            Some(port) => Box::pin(self.pod_dialer.connect(&self.network, to.inbound, port)).await,
+            None => own_address::connect(&self.network, self.own_address, to.inbound).await,
+        }
+    }
+
     /// Connects to a local endpoint.
     pub(crate) async fn connect_direct(
         &self,
         endpoint: &Endpoint,
+        proxy: ProxyAddress,
         service: &ServiceName,
         port: u16,
         inner: InnerProtocol,
@@ -207,7 +220,7 @@ impl Connector {
         };
         let config = self.config(&BTreeSet::from([endpoint.identity.clone()]), inner);
         let connecting = async {
-            let stream = own_address::connect(&self.network, self.own_address, endpoint.address).await?;
+            let stream = self.dial(proxy).await?;
             stream.set_nodelay(true)?;
             TlsConnector::from(config).connect(server_name(service, port)?, ReadAhead::new(stream)).await
         };
@@ -221,11 +234,12 @@ impl Connector {
     pub(crate) async fn connect_to_workload(
         &self,
         workload: &Workload,
+        proxy: ProxyAddress,
         port: u16,
     ) -> io::Result<(DirectStream, ReceivedPreface)> {
         let config = self.config(&BTreeSet::from([workload.identity.clone()]), InnerProtocol::Tcp);
         let name = ServerName::try_from(format!("{port}{WORKLOAD_DOMAIN}")).map_err(io::Error::other)?;
-        let stream = own_address::connect(&self.network, self.own_address, workload.address).await?;
+        let stream = self.dial(proxy).await?;
         keepalive::enable(&stream);
         stream.set_nodelay(true)?;
         Ok(self.exchange_metadata(TlsConnector::from(config).connect(name, ReadAhead::new(stream)).await?))

@@ -29,12 +29,14 @@ pub(crate) enum SourceAddress {
 pub(crate) struct Dial {
     pub(crate) to: SocketAddr,
     pub(crate) source: SourceAddress,
+    /// The other address of a dual-stack pod, which is tried if its application does not listen at `to`.
+    pub(crate) fallback: Option<IpAddr>,
 }
 
 impl Dial {
     /// Returns a destination outside the mesh.
     pub(crate) fn external(to: SocketAddr) -> Self {
-        Self { to, source: SourceAddress::Any }
+        Self { to, source: SourceAddress::Any, fallback: None }
     }
 
     /// Returns the application, for a request of this client.
@@ -48,7 +50,7 @@ impl Dial {
             }
             (Some(_), _) => SourceAddress::Sidecar,
         };
-        Self { to, source }
+        Self { to, source, fallback: None }
     }
 
     /// Replaces a loopback source, which many servers trust. The sidecar's IPv6 address is none.
@@ -62,6 +64,17 @@ impl Dial {
 
     /// Connects.
     pub(crate) async fn connect(self, network: &Network) -> io::Result<TcpStream> {
+        match (self.connect_once(network).await, self.fallback) {
+            (Err(error), Some(other)) if error.kind() == io::ErrorKind::ConnectionRefused => {
+                // The client's address is of the wrong family, and a loopback address would pass for a local caller.
+                let to = SocketAddr::new(other, self.to.port());
+                Self { to, source: SourceAddress::Pod(other), fallback: None }.connect_once(network).await
+            }
+            (connected, _) => connected,
+        }
+    }
+
+    async fn connect_once(self, network: &Network) -> io::Result<TcpStream> {
         let stream = match self.source {
             SourceAddress::Any => network.connect(self.to).await,
             SourceAddress::Client(client) => {

@@ -132,7 +132,7 @@ impl Audience {
             }
             (Self::OlderSidecars, _) => false,
             (Self::NodeAgents, kind) => kind == "trust",
-            (Self::Gateways, "udp" | "split") => true,
+            (Self::Gateways, "udp" | "split" | "workload") => true,
             (_, "mesh" | "trust" | "cluster") => true,
             (_, "service" | "endpoints") => is_service(name),
             _ => false,

@@ -53,6 +53,7 @@ pub(super) fn workload(Document { namespace, name, pods, .. }: &Document) -> Opt
     Some(Workload {
         sidecar: Default::default(),
         captured_ports: None,
+        mtls_at_ports: false,
         pod: None,
         id: qualify_pod(name, namespace).parse().ok()?,
         identity: format!("spiffe://{CLUSTER}.{MESH}/ns/{namespace}/sa/{}", pods.service_account).parse().ok()?,

@@ -118,17 +118,29 @@ pub struct Workload {
     pub sidecar: SidecarState,
     /// The ports at which clients that call its address get mutual TLS. `None`: only the target ports of its services.
     pub captured_ports: Option<isthmus_core::model::CapturedPorts>,
+    /// True if its sidecar also accepts mutual TLS at the captured ports themselves, as it does since release 0.4.0.
+    pub mtls_at_ports: bool,
     /// What its pod says beyond that. `None`: it runs on a host.
     pub pod: Option<PodDetails>,
 }
 
 impl Workload {
+    /// Returns the addresses that stand for it. Only a proxy leads from one address of its pod to the other.
+    pub(crate) fn addresses(&self) -> impl Iterator<Item = IpAddr> + use<> {
+        std::iter::once(self.address.ip()).chain(self.second_address().filter(|_| self.captured_ports.is_some()))
+    }
+
+    /// Returns its address in the other family, if it has both.
+    pub(crate) fn second_address(&self) -> Option<IpAddr> {
+        self.pod.as_ref()?.addresses.iter().copied().find(|address| address.is_ipv4() != self.address.is_ipv4())
+    }
+
     pub(crate) fn is_ambient(&self) -> bool {
         self.pod.as_ref().is_some_and(|pod| pod.is_ambient)
     }
 }
 
-/// What exports need to know of a pod.
+/// What exports and callers need to know of a pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PodDetails {
     /// `spec.hostname`, if it is a valid one.
@@ -139,6 +151,8 @@ pub struct PodDetails {
     pub addresses: Vec<IpAddr>,
     /// The UDP ports of its containers by name.
     pub udp_ports: BTreeMap<String, u16>,
+    /// The application's port for each TCP port of its node that leads to it.
+    pub port_mappings: BTreeMap<SocketAddr, u16>,
     /// Its part in Istio's mesh, if it has the state [`SidecarState::Istio`].
     pub istio: Option<Box<istio::Membership>>,
     /// True if the proxy of its node serves it.

@@ -19,5 +19,8 @@ fn resource(workload: &Workload) -> Option<Resource> {
         address: workload.address,
         identity: workload.identity.clone(),
         ports,
+        mtls_at_ports: workload.mtls_at_ports,
+        second_address: workload.second_address(),
+        port_mappings: workload.pod.as_ref().map(|pod| pod.port_mappings.clone()).unwrap_or_default(),
     })))
 }

@@ -1,6 +1,9 @@
 //! A pod with a sidecar, as other sidecars reach it by its address. It need not be an endpoint of any service.
 
-use std::{collections::BTreeSet, net::SocketAddr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::{IpAddr, SocketAddr},
+};
 
 use serde::{Deserialize, Serialize};
 
@@ -20,9 +23,32 @@ pub struct Workload {
     pub identity: SpiffeId,
     /// The ports that clients reach through its sidecar.
     pub ports: CapturedPorts,
+    /// True if its sidecar also accepts mutual TLS at the captured ports themselves, as it does since release 0.4.0.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub mtls_at_ports: bool,
+    /// Its address in the other family, if it has both.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub second_address: Option<IpAddr>,
+    /// The application's port for each TCP port of its node that leads to it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub port_mappings: BTreeMap<SocketAddr, u16>,
 }
 
 impl Workload {
+    /// The most entries of [`Self::port_mappings`]. Every sidecar of the cluster gets those of every pod.
+    pub const MAX_HOST_PORTS: usize = 256;
+
+    /// Returns its IP addresses, the primary one first.
+    pub fn addresses(&self) -> impl Iterator<Item = IpAddr> + use<> {
+        std::iter::once(self.address.ip()).chain(self.second_address)
+    }
+
+    /// Returns true if a client may send its mutual TLS to this port of the application.
+    #[must_use]
+    pub fn accepts_mtls_at(&self, port: u16) -> bool {
+        self.mtls_at_ports && self.ports.contains(port)
+    }
+
     /// Returns the beginning of the keys of a namespace's workloads in the feed.
     #[must_use]
     pub fn key_prefix(namespace: &str) -> String {

@@ -56,6 +56,7 @@ fn workload(id: &str, app: &str, port: u16) -> Workload {
         ports: [("web".to_owned(), port)].into(),
         sidecar: Default::default(),
         captured_ports: None,
+        mtls_at_ports: false,
         pod: None,
     }
 }

@@ -20,6 +20,7 @@ use crate::{
         inner_protocol::InnerProtocol,
         lifetime, local_address, own_address,
         pool::{Connected, Http2Connection, Peer, PoolKey},
+        proxy_address::ProxyAddress,
     },
     worker::Worker,
 };
@@ -57,6 +58,8 @@ pub(crate) struct Connecting {
     is_listed: bool,
     service: ServiceName,
     port: u16,
+    /// The address family in which a pod with both families is called.
+    is_ipv6: bool,
     /// The host that the client called.
     host: String,
     timeout: Duration,
@@ -73,6 +76,10 @@ impl Connecting {
             is_listed: target.state.endpoints.local.iter().any(|listed| listed.address == endpoint.address),
             service: target.state.service.name.clone(),
             port: target.port,
+            is_ipv6: target.is_ipv6.unwrap_or(match target.state.service.cluster_ips.as_slice() {
+                [only] => only.is_ipv6(),
+                _ => endpoint.address.is_ipv6(),
+            }),
             host: host.to_owned(),
             timeout: target.policy.connect_timeout,
             settings: target.pool_settings(),
@@ -188,7 +195,13 @@ impl Connecting {
         if let Some((state, index, port)) = workload
             && let Some(endpoint) = state.endpoints.local.get(index).cloned()
         {
-            let meshed = Self { endpoint, service: state.service.name.clone(), port, ..self.clone() };
+            let meshed = Self {
+                endpoint,
+                service: state.service.name.clone(),
+                port,
+                is_ipv6: address.is_ipv6(),
+                ..self.clone()
+            };
             return meshed.connect_to_sidecar(InnerProtocol::Tcp).await.map_err(io::Error::other);
         }
         if self.server.as_ref().is_some_and(|server| server.refuses_local_addresses) {
@@ -204,11 +217,21 @@ impl Connecting {
         Ok((Box::new(stream), Peer::new(None, None, Metadata::default())))
     }
 
+    fn proxy_address(&self) -> ProxyAddress {
+        let shared = &self.worker.shared;
+        let pod = shared.snapshot.load().workload_at(self.endpoint.address.ip());
+        match pod.filter(|pod| pod.address == self.endpoint.address).zip(self.endpoint.targets.get(&self.port)) {
+            Some((pod, port)) => ProxyAddress::of_pod(&pod, *port, self.is_ipv6, shared.config.application),
+            None => ProxyAddress { inbound: self.endpoint.address, application_port: None },
+        }
+    }
+
     async fn connect_to_sidecar(&self, protocol: InnerProtocol) -> Result<Connected, String> {
         let shared = &self.worker.shared;
         let endpoint = &self.endpoint;
+        let proxy = self.proxy_address();
         let connected =
-            shared.connector.connect_direct(endpoint, &self.service, self.port, protocol, self.timeout).await;
+            shared.connector.connect_direct(endpoint, proxy, &self.service, self.port, protocol, self.timeout).await;
         let (mut stream, preface) = connected.map_err(|error| error.to_string())?;
         if protocol == InnerProtocol::Tcp {
             stream = shared.connector.name_host(stream, &self.host);

@@ -53,6 +53,8 @@ pub(crate) struct Target<'a> {
     pub(crate) is_canary: bool,
     /// True if an endpoint without a sidecar must not be on this host or its link.
     pub(crate) refuses_local_addresses: bool,
+    /// The address family of the call, if the client has called the address of a pod.
+    pub(crate) is_ipv6: Option<bool>,
     /// That of the route's timeout.
     pub(crate) expiry: Option<&'a Expiry>,
     /// The body of the request, if a timeout has to wait for its end.
@@ -85,6 +87,7 @@ impl<'a> Target<'a> {
             is_mirror: false,
             is_canary: false,
             refuses_local_addresses: false,
+            is_ipv6: None,
             expiry: None,
             upload: None,
             details: None,

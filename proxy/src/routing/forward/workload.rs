@@ -16,6 +16,7 @@ use crate::{
         inner_protocol::InnerProtocol,
         istio::IstioHop,
         pool::Peer,
+        proxy_address::ProxyAddress,
     },
     worker::{Shared, Worker},
 };
@@ -29,7 +30,8 @@ pub(crate) async fn connect_by_address(
     let shared = &worker.shared;
     // A connection with a chosen source is one to this sidecar's own application.
     let is_outbound = dial.source == SourceAddress::Any;
-    let Some(workload) = is_outbound.then(|| shared.snapshot.load().workload_capturing(dial.to)).flatten() else {
+    let Some((workload, port)) = is_outbound.then(|| shared.snapshot.load().workload_capturing(dial.to)).flatten()
+    else {
         if let Some(hop) = is_outbound.then(|| istio_hop_to(shared, dial.to)).flatten() {
             return Box::pin(istio::connect(worker, dial.to, &hop, content)).await;
         }
@@ -37,8 +39,9 @@ pub(crate) async fn connect_by_address(
         let peer = Peer::new(None, None, Metadata::default()).reached_by(&stream, String::new());
         return Ok((Box::new(stream), peer));
     };
+    let proxy = ProxyAddress::of_pod(&workload, port, dial.to.ip().to_canonical().is_ipv6(), shared.config.application);
     // The handshake is boxed, so that plaintext connections reserve no room for it.
-    let connected = Box::pin(shared.connector.connect_to_workload(&workload, dial.to.port())).await;
+    let connected = Box::pin(shared.connector.connect_to_workload(&workload, proxy, port)).await;
     let (stream, preface) = connected.map_err(|error| {
         let reason = format!("no mutual TLS with the sidecar at {}: {}", workload.address, tls::explain(&error));
         io::Error::new(error.kind(), reason)

@@ -230,6 +230,7 @@ fn workloads(cluster: &Cluster) -> impl Iterator<Item = Workload> {
             ports: BTreeMap::new(),
             sidecar: Default::default(),
             captured_ports: None,
+            mtls_at_ports: false,
             pod: None,
         }
     })

@@ -50,7 +50,7 @@ impl WorkloadEntries {
         }
         for (namespace, workloads) in changed.iter_mut() {
             let has_entry = |address| self.in_namespace(namespace).iter().any(|(_, entry)| entry.ip() == Some(address));
-            workloads.take_if(|workloads| workloads.iter().any(|workload| has_entry(workload.address.ip())));
+            workloads.take_if(|workloads| workloads.iter().any(|workload| workload.addresses().any(has_entry)));
         }
         changed.extend(changed_keys(&old, &self.0, Vec::eq).into_iter().map(|namespace| (namespace.clone(), None)));
     }

@@ -148,7 +148,9 @@ impl NamespaceWorkloads {
         if workload.sidecar == SidecarState::Older {
             add(&mut self.older);
         }
-        add(self.by_address.entry(workload.address.ip()).or_default());
+        for address in workload.addresses() {
+            add(self.by_address.entry(address).or_default());
+        }
         for (label, value) in &workload.labels {
             add(self.by_label.entry(label_hash(label, value)).or_default());
         }
@@ -157,7 +159,9 @@ impl NamespaceWorkloads {
     fn remove(&mut self, workload: &Workload) {
         self.by_id.remove(&workload.id);
         self.older.remove(&workload.id);
-        remove_from(&mut self.by_address, &workload.address.ip(), &workload.id);
+        for address in workload.addresses() {
+            remove_from(&mut self.by_address, &address, &workload.id);
+        }
         for (label, value) in &workload.labels {
             remove_from(&mut self.by_label, &label_hash(label, value), &workload.id);
         }

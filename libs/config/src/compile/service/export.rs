@@ -204,7 +204,7 @@ impl<'a> Exporter<'a> {
 
     /// Returns an endpoint's own port for a UDP port of the Service.
     fn udp_target(&self, port: &kubernetes::ServicePort, endpoint: &Endpoint) -> Option<u16> {
-        if let Some(entries) = self.listed.get(&endpoint.address.ip()) {
+        if let Some(entries) = self.listed.get(&self.listed_address(endpoint)) {
             let mut ports = entries.iter().flat_map(|(slice, _)| &slice.ports);
             return ports.find(|listed| listed.name == port.name && listed.is(PortProtocol::Udp))?.port;
         }
@@ -280,8 +280,14 @@ impl<'a> Exporter<'a> {
         ExportedPod { id: endpoint.id.clone(), hostname: self.hostname(endpoint), addresses, unready }
     }
 
+    /// Returns the address under which an EndpointSlice has an endpoint, which may be the second address of its pod.
+    fn listed_address(&self, endpoint: &Endpoint) -> std::net::IpAddr {
+        let mut addresses = self.workload(endpoint).into_iter().flat_map(|workload| workload.addresses());
+        addresses.find(|address| self.listed.contains_key(address)).unwrap_or(endpoint.address.ip())
+    }
+
     fn hostname(&self, endpoint: &Endpoint) -> Option<Hostname> {
-        let mut entries = self.listed.get(&endpoint.address.ip()).into_iter().flatten();
+        let mut entries = self.listed.get(&self.listed_address(endpoint)).into_iter().flatten();
         if let Some(written) = entries.find_map(|(_, entry)| entry.hostname.as_ref()) {
             return written.parse().ok();
         }

@@ -186,6 +186,7 @@ pub fn workload(cluster: &str, index: usize, zone: &str) -> Workload {
         ports: BTreeMap::new(),
         sidecar: Default::default(),
         captured_ports: None,
+        mtls_at_ports: false,
         pod: None,
     }
 }
