@@ -1,8 +1,8 @@
 //! Pure: finds the NetworkPolicies that block the mesh's connections, and writes a policy that admits them.
 //!
-//! A NetworkPolicy sees the port on the wire. Sidecars call each other at port 15006, so a rule that names the ports of
-//! an application stops matching once both ends have a sidecar. Sidecars also connect to control and to the gateways,
-//! and node agents to control. Ambient pods count as sidecars, except that they need no way to control.
+//! Proxies reach each other at the ports of the application. Those of releases before 0.4.0 use only port 15006, so a rule
+//! that names the ports of an application stops matching if either end has such a proxy. Sidecars also connect to control
+//! and to the gateways, and node agents to control. Ambient pods count as sidecars, except that they need no way to control.
 //!
 //! | module | content |
 //! | --- | --- |
@@ -75,7 +75,8 @@ fn namespace_gaps<'a>(policies: &[&'a Value], subjects: &[&Workload<'_>], worklo
             };
             let selecting: Vec<_> = policies.iter().copied().filter(isolates).collect();
             let names: Vec<_> = selecting.iter().map(|policy| text_at(policy, "/metadata/name")).collect();
-            groups.entry((names, subject.role, subject.is_exported)).or_insert((selecting, *subject));
+            let needs = (names, subject.role, subject.is_older, subject.is_exported, &subject.exported_ports);
+            groups.entry(needs).or_insert((selecting, *subject));
         }
         for (selecting, subject) in groups.into_values() {
             // What all of its policies lack is reported for the first.
@@ -120,15 +121,28 @@ fn ingress_gaps<'a>(
         Role::EdgeProxy => {}
         Role::Sidecar | Role::Ambient => {
             let (open, others): (Vec<_>, Vec<_>) = rules.iter().partition(|it| it.has_port(ports::INBOUND, subject));
-            let is_blocked = |caller: &Workload<'_>| !open.iter().any(|rule: &Rule<'_>| rule.has_peer(caller));
+            let is_blocked = |caller: &Workload<'_>| {
+                (subject.is_older || caller.is_older) && !open.iter().any(|rule: &Rule<'_>| rule.has_peer(caller))
+            };
             blocked = others;
             blocked.retain(|rule: &Rule<'_>| rule.has_application_port() && rule.any_peer(workloads, is_blocked));
             if subject.is_exported && !admits(&workloads.gateway, ports::INBOUND) {
-                missing.push(Gap::FromGateways);
+                missing
+                    .extend(ports_for_gateways(rules, subject, &workloads.gateway).into_iter().map(Gap::FromGateways));
             }
         }
     }
     (blocked, missing)
+}
+
+/// Returns the ports that an exported workload has to open for the gateways, which cannot reach its port 15006.
+fn ports_for_gateways(rules: &[Rule<'_>], subject: &Workload<'_>, gateway: &Workload<'_>) -> Vec<u16> {
+    if subject.is_older || gateway.is_older {
+        return vec![ports::INBOUND];
+    }
+    // A policy that admits the gateways at one exported port has closed the other ports on purpose.
+    let is_open = |port: &u16| rules.iter().any(|rule| rule.has_port(*port, subject) && rule.has_peer(gateway));
+    if subject.exported_ports.iter().any(is_open) { vec![] } else { subject.exported_ports.iter().copied().collect() }
 }
 
 /// Returns the rules that no longer lead to their destinations, and what else the subject has to reach.
@@ -144,7 +158,9 @@ fn egress_gaps<'a>(
     let reaches = |target: &Workload<'_>, port| rules.iter().any(|it| it.has_port(port, target) && it.has_peer(target));
     let is_target = |rule: &Rule<'_>, target: &Workload<'_>| target.role.is_application() && rule.leads_to(target);
     let is_blocked = |rule: &&Rule<'a>| {
-        rule.any_peer(workloads, |target| is_target(rule, target) && !reaches(target, ports::INBOUND))
+        rule.any_peer(workloads, |target| {
+            (subject.is_older || target.is_older) && is_target(rule, target) && !reaches(target, ports::INBOUND)
+        })
     };
     let is_agent = subject.role == Role::NodeAgent;
     let mut missing = vec![];

@@ -14,7 +14,6 @@ EXPECTED = {
     "ResourceQuota restricted-quota/small": "error",
     "LimitRange restricted-range/small": "error",
     "NetworkPolicy restricted-network/closed": "warning",
-    "NetworkPolicy restricted-network/server": "warning",
 }
 
 

@@ -19,10 +19,10 @@ use crate::finding::Finding;
 /// Connections that are needed and not admitted.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Gap<'a> {
-    /// The calls that this rule admits at an application's port arrive at port 15006.
+    /// The calls that this rule admits at an application's port arrive at port 15006, because one end is older.
     Rule(Rule<'a>),
-    /// The gateways call an exported service.
-    FromGateways,
+    /// The gateways call an exported service at this port.
+    FromGateways(u16),
     /// Sidecars call this port of a component.
     FromSidecars(u16),
     /// The sidecar resolves the name of control.
@@ -75,7 +75,9 @@ impl<'a> Gaps<'a> {
         blocked.dedup();
         let mut remedy = format!("add the NetworkPolicy {addition}, which is printed below");
         if gaps.iter().any(|gap| matches!(gap, Gap::Rule(_))) {
-            remedy.push_str("; port 15006 leads to all ports of a pod, so tell them apart with an AuthorizationPolicy");
+            remedy.push_str(
+                "; port 15006 leads to all ports of a pod, so rather upgrade the mesh and restart the older pods",
+            );
         }
         // It is no error, because some network plugins enforce no policies.
         let subject = format!("NetworkPolicy {namespace}/{name}");
@@ -87,7 +89,7 @@ impl Gap<'_> {
     fn direction(&self) -> Direction {
         match self {
             Self::Rule(rule) => rule.direction,
-            Self::FromGateways | Self::FromSidecars(_) | Self::FromNodeAgents => Direction::Ingress,
+            Self::FromGateways(_) | Self::FromSidecars(_) | Self::FromNodeAgents => Direction::Ingress,
             Self::ToDns | Self::ToControl | Self::ToGateways => Direction::Egress,
             Self::NodeAgentsToDns | Self::NodeAgentsToControl => Direction::Egress,
         }
@@ -97,12 +99,12 @@ impl Gap<'_> {
         match self {
             Self::Rule(rule) => {
                 format!(
-                    "calls {} sidecars and ambient pods, which use port {}",
+                    "calls {} sidecars and ambient pods, which use port {} if one end is older than 0.4.0",
                     rule.direction.peers_field(),
                     ports::INBOUND
                 )
             }
-            Self::FromGateways => format!("calls from other clusters (port {}, from the gateways)", ports::INBOUND),
+            Self::FromGateways(port) => format!("calls from other clusters (port {port}, from the gateways)"),
             Self::FromSidecars(port) => format!("connections of the mesh's proxies to port {port}"),
             Self::ToDns => "DNS, which sidecars need to find control".into(),
             Self::ToControl => format!("port {} of control, without which sidecars do not start", ports::CONTROL),
@@ -129,7 +131,7 @@ impl Gap<'_> {
         };
         match self {
             Self::Rule(blocked) => rule(blocked.peers, ports::INBOUND),
-            Self::FromGateways => rule(&component("gateway"), ports::INBOUND),
+            Self::FromGateways(port) => rule(&component("gateway"), port),
             Self::FromSidecars(port) => rule(&[], port),
             Self::FromNodeAgents => {
                 rule(&[component(COMPONENT), component(RETIRING_COMPONENT)].concat(), ports::CONTROL)

@@ -24,6 +24,16 @@ impl Cluster {
         Self { pods, exports: vec![], injector: injector(&[]) }
     }
 
+    /// Returns the cluster with the control plane of release 0.3.0.
+    fn older() -> Self {
+        let mut control = pod(SYSTEM_NAMESPACE, "isthmus-control-a");
+        control["metadata"]["labels"] = workload::component_labels("control");
+        control["spec"]["containers"] = json!([{ "name": "control", "image": "isthmus:0.3.0" }]);
+        let mut cluster = Self::new();
+        cluster.pods.insert(0, control);
+        cluster
+    }
+
     fn warnings(&self, policies: &[Value]) -> Vec<Finding> {
         let injected = json!({ "istio-injection": "enabled" });
         let mut all = vec![namespace("shop", injected.clone()), namespace("bank", injected)];
@@ -65,12 +75,23 @@ fn to_server(rules: Value) -> [Value; 1] {
     [policy(app("server"), Direction::Ingress, rules)]
 }
 
-const FROM_SIDECARS: &str = "it blocks calls from sidecars and ambient pods, which use port 15006";
+const FROM_SIDECARS: &str =
+    "it blocks calls from sidecars and ambient pods, which use port 15006 if one end is older than 0.4.0";
+
+#[test]
+fn a_rule_with_the_applications_port_is_enough_unless_a_sidecar_is_older() {
+    let of_chart = to_server(json!([{ "ports": [{ "port": 8080 }] }]));
+    let mut cluster = Cluster::new();
+    cluster.exports.push(json!({ "metadata": { "namespace": "shop", "name": "server" } }));
+    assert_eq!(cluster.check(&of_chart), "");
+    cluster.pods[1]["spec"]["initContainers"] = json!([{ "name": "isthmus-proxy", "image": "isthmus:0.3.0" }]);
+    assert_eq!(cluster.check(&of_chart), FROM_SIDECARS);
+}
 
 #[test]
 fn the_remedy_admits_the_same_callers_at_the_port_of_sidecars() {
     let from = json!([{ "podSelector": app("client") }]);
-    let found = Cluster::new().warnings(&to_server(json!([{ "from": from, "ports": [{ "port": 8080 }] }])));
+    let found = Cluster::older().warnings(&to_server(json!([{ "from": from, "ports": [{ "port": 8080 }] }])));
     assert_eq!((found.len(), found[0].subject.as_str()), (1, "NetworkPolicy shop/own"));
     let rules = json!([{ "from": from, "ports": [{ "port": 15006, "protocol": "TCP" }] }]);
     assert_eq!(found[0].manifest.as_ref().unwrap()["spec"], to_server(rules)[0]["spec"]);
@@ -79,7 +100,7 @@ fn the_remedy_admits_the_same_callers_at_the_port_of_sidecars() {
 #[test]
 fn a_rule_with_ports_is_reported_if_one_of_its_callers_has_a_sidecar() {
     let check =
-        |from: Value| Cluster::new().check(&to_server(json!([{ "from": from, "ports": [{ "port": "http" }] }])));
+        |from: Value| Cluster::older().check(&to_server(json!([{ "from": from, "ports": [{ "port": "http" }] }])));
     assert_eq!(check(json!([])), FROM_SIDECARS);
     assert_eq!(check(json!([in_namespace("bank")])), FROM_SIDECARS);
     assert_eq!(check(json!([{ "podSelector": app("nightly-job") }])), FROM_SIDECARS, "it will get a sidecar");
@@ -97,17 +118,17 @@ fn rules_that_hold_with_sidecars_are_not_reported() {
         json!([{ "port": 8080 }, { "port": 15006 }]),
         json!([{ "port": 8080, "protocol": "UDP" }, { "port": 15020 }]),
     ] {
-        assert_eq!(Cluster::new().check(&to_server(json!([{ "ports": ports }]))), "", "{ports}");
+        assert_eq!(Cluster::older().check(&to_server(json!([{ "ports": ports }]))), "", "{ports}");
     }
     let mut unmeshed = to_server(json!([{ "ports": [{ "port": 8080 }] }]));
     unmeshed[0]["metadata"]["namespace"] = "tools".into();
-    assert_eq!(Cluster::new().check(&unmeshed), "");
+    assert_eq!(Cluster::older().check(&unmeshed), "");
 }
 
 #[test]
 fn the_port_of_sidecars_has_to_be_open_for_the_same_callers_and_for_tcp() {
     let check = |other: Value| {
-        Cluster::new()
+        Cluster::older()
             .check(&to_server(json!([{ "from": [in_namespace("bank")], "ports": [{ "port": 8080 }] }, other])))
     };
     assert_eq!(check(json!({ "from": [{ "namespaceSelector": {} }], "ports": [{ "port": 15006 }] })), "");
@@ -121,12 +142,12 @@ fn an_exported_service_has_to_admit_the_gateways() {
     let mut cluster = Cluster::new();
     assert_eq!(cluster.check(&local_only), "");
     cluster.exports.push(json!({ "metadata": { "namespace": "shop", "name": "server" } }));
-    assert!(cluster.check(&local_only).contains("calls from other clusters"));
+    assert!(cluster.check(&local_only).contains("calls from other clusters (port 8080,"));
 }
 
 #[test]
 fn limited_egress_has_to_reach_dns_control_and_what_the_pod_may_call() {
-    let check = |rules: Value| Cluster::new().check(&[policy(app("client"), Direction::Egress, rules)]);
+    let check = |rules: Value| Cluster::older().check(&[policy(app("client"), Direction::Egress, rules)]);
     let nothing = check(json!([]));
     assert!(nothing.contains("DNS") && nothing.contains("15012") && !nothing.contains("15444"), "{nothing}");
     let dns = json!({ "ports": [{ "port": 53, "protocol": "UDP" }, { "port": 53 }] });
@@ -138,7 +159,8 @@ fn limited_egress_has_to_reach_dns_control_and_what_the_pod_may_call() {
 
 #[test]
 fn a_namespace_without_pods_is_checked_too() {
-    let empty = Cluster { pods: vec![], ..Cluster::new() };
+    let mut empty = Cluster::older();
+    empty.pods.truncate(1);
     assert!(empty.check(&[policy(json!({}), Direction::Egress, json!([]))]).contains("15012"));
     assert_eq!(empty.check(&to_server(json!([{ "ports": [{ "port": 8080 }] }]))), FROM_SIDECARS);
 }
@@ -178,14 +200,14 @@ fn node_agents_have_to_reach_control_if_there_are_any() {
 }
 
 #[test]
-fn ambient_pods_need_port_15006_but_no_way_to_control() {
+fn older_ambient_pods_need_port_15006_but_no_way_to_control() {
     let in_mall = |direction: Direction, rules: Value| {
         let mut policy = policy(json!({}), direction, rules);
         policy["metadata"]["namespace"] = "mall".into();
         [policy]
     };
     let only_application = in_mall(Direction::Ingress, json!([{ "ports": [{ "port": 8080 }, { "port": 15008 }] }]));
-    let mut cluster = Cluster::new();
+    let mut cluster = Cluster::older();
     cluster.pods.push(pod("mall", "till"));
     assert_eq!(cluster.check(&only_application), "", "ambient mode is off");
     cluster.injector = ambient_injector();

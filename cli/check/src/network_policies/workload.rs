@@ -9,7 +9,7 @@ use isthmus_access::{
     ambient::generation::has_proxy,
     json::{list_at, text_at},
     node_agents::{COMPONENT, RETIRING_COMPONENT},
-    pods::is_edge_proxy,
+    pods::{is_edge_proxy, sidecar_image},
 };
 use isthmus_config::resource::kubernetes::GLOBAL_ANNOTATION;
 use isthmus_core::name::SYSTEM_NAMESPACE;
@@ -48,7 +48,7 @@ pub enum Role {
 }
 
 impl Role {
-    /// Returns true if the mesh calls such a pod at port 15006.
+    /// Returns true if other proxies call such a pod over mutual TLS.
     pub fn is_application(self) -> bool {
         matches!(self, Self::Sidecar | Self::Ambient)
     }
@@ -69,6 +69,10 @@ pub struct Workload<'a> {
     pub ports: Vec<(&'a str, u64)>,
     /// True if other clusters may call it.
     pub is_exported: bool,
+    /// The TCP ports that its exported Services lead to.
+    pub exported_ports: BTreeSet<u16>,
+    /// True if its proxy or control is of a release that has mutual TLS only at port 15006.
+    pub is_older: bool,
 }
 
 /// All workloads of the mesh.
@@ -93,6 +97,8 @@ impl<'a> Workload<'a> {
             is_on_host_network: false,
             ports: vec![],
             is_exported: false,
+            exported_ports: BTreeSet::new(),
+            is_older: false,
         }
     }
 
@@ -103,6 +109,7 @@ impl<'a> Workload<'a> {
             address: text_at(pod, "/status/podIP").parse().ok(),
             is_on_host_network: pod.pointer("/spec/hostNetwork") == Some(&Value::Bool(true)),
             ports: ports.filter(|port| is_tcp(port)).filter_map(named).collect(),
+            is_older: is_older(role, pod),
             ..Self::planned(role, namespace.name, labels_of(namespace.object).clone(), labels_of(pod).clone())
         }
     }
@@ -130,8 +137,14 @@ impl<'a> Workload<'a> {
         }
         self.is_exported |= is_exported;
         let ports = list_at(service, "/spec/ports").iter().filter(|port| is_tcp(port));
-        let targets = ports.filter_map(|port| port.get("targetPort").or_else(|| port.get("port"))?.as_u64());
-        self.ports.extend(targets.map(|port| ("", port)));
+        for target in ports.filter_map(|port| port.get("targetPort").or_else(|| port.get("port"))) {
+            let named = self.ports.iter().find(|(name, _)| target.as_str() == Some(*name)).map(|(_, number)| *number);
+            let Some(number) = target.as_u64().or(named) else { continue };
+            self.ports.push(("", number));
+            if is_exported {
+                self.exported_ports.extend(u16::try_from(number).ok());
+            }
+        }
     }
 }
 
@@ -141,6 +154,7 @@ impl<'a> Workloads<'a> {
         let services = by_namespace(network.services);
         let key = |object: &'a Value| (text_at(object, "/metadata/namespace"), text_at(object, "/metadata/name"));
         let exports: BTreeSet<_> = network.exports.iter().map(key).collect();
+        let control = Workload::component(Role::Control, "control", namespaces);
         let mut proxies = BTreeMap::new();
         for namespace in namespaces {
             let mut workloads = running(namespace);
@@ -149,11 +163,11 @@ impl<'a> Workloads<'a> {
                 let is_exported = exports.contains(&key(service)) || is_global(service) || is_global(namespace.object);
                 workloads.iter_mut().for_each(|workload| workload.add_service(service, is_exported));
             }
+            workloads.iter_mut().for_each(|workload| workload.is_older |= control.is_older);
             if !workloads.is_empty() {
                 proxies.insert(namespace.name, workloads);
             }
         }
-        let control = Workload::component(Role::Control, "control", namespaces);
         let gateway = Workload::component(Role::Gateway, "gateway", namespaces);
         Self { proxies, control, gateway, node_agents: node_agents(namespaces) }
     }
@@ -193,6 +207,12 @@ pub fn is_tcp(port: &Value) -> bool {
     port.get("protocol").is_none_or(|protocol| protocol == "TCP")
 }
 
+/// Returns true if the tag of the mesh's image in a pod names a release before 0.4.0.
+fn is_older(role: Role, pod: &Value) -> bool {
+    let image = if role.is_application() { sidecar_image(pod) } else { Some(text_at(pod, "/spec/containers/0/image")) };
+    image.is_some_and(|image| [":0.2.", ":0.3."].iter().any(|tag| image.contains(tag)))
+}
+
 fn is_global(object: &Value) -> bool {
     let value = |map: &str| object.pointer(map)?.get(GLOBAL_ANNOTATION)?.as_str();
     value("/metadata/annotations").or_else(|| value("/metadata/labels")) == Some("true")
@@ -203,8 +223,10 @@ fn running<'a>(namespace: &ScopedNamespace<'a>) -> Vec<Workload<'a>> {
     let ambient = namespace.ambient_pods.iter().map(|pod| (Role::Ambient, *pod));
     let edge_proxies = namespace.pods.iter().filter(|pod| is_edge_proxy(pod)).map(|pod| (Role::EdgeProxy, *pod));
     let mut seen = BTreeSet::new();
-    let distinct =
-        sidecars.chain(ambient).chain(edge_proxies).filter(|(_, pod)| seen.insert(labels_of(pod).to_string()));
+    let distinct = sidecars
+        .chain(ambient)
+        .chain(edge_proxies)
+        .filter(|(role, pod)| seen.insert((labels_of(pod).to_string(), is_older(*role, pod))));
     distinct.map(|(role, pod)| Workload::of_pod(role, namespace, pod)).collect()
 }
 

@@ -26,7 +26,7 @@ pub fn findings(mesh: &Mesh<'_>) -> Vec<Finding> {
         exports: mesh.objects.of_kind("ServiceExport"),
     };
     for (policy, found) in network_policies::of_policies(network, &namespaces) {
-        // Istio's sidecars use the application's ports, so the calls would fail only once both ends have moved.
+        // It is an error here, because calls that work with Istio would fail in the middle of the move.
         findings.extend(found.map(|found| convert(found, Level::Error, "NetworkPolicy", policy)));
     }
     findings

@@ -98,9 +98,8 @@ fn a_policy_that_tests_the_original_client_gets_a_warning() {
 }
 
 #[test]
-fn a_network_policy_with_only_the_applications_port_blocks_until_the_printed_one_is_added() {
-    let rule = json!({ "from": [{ "namespaceSelector": {} }], "ports": [{ "port": 8080 }] });
-    let spec = json!({ "podSelector": {}, "policyTypes": ["Ingress"], "ingress": [rule] });
+fn a_network_policy_that_closes_the_way_to_control_blocks_until_the_printed_one_is_added() {
+    let spec = json!({ "podSelector": {}, "policyTypes": ["Egress"] });
     let mut cluster =
         Cluster::with([object("networking.k8s.io/v1", "NetworkPolicy", "billing/ports", json!({ "spec": spec }))]);
     assert_eq!(cluster.findings(), ["error NetworkPolicy NetworkPolicy billing/ports: billing"]);
@@ -109,7 +108,7 @@ fn a_network_policy_with_only_the_applications_port_blocks_until_the_printed_one
 }
 
 #[test]
-fn a_network_policy_blocks_also_if_its_caller_has_moved_already() {
+fn a_network_policy_with_only_the_applications_port_does_not_block() {
     let from = json!({ "namespaceSelector": { "matchLabels": { "kubernetes.io/metadata.name": "moved" } } });
     let rule = json!({ "from": [from], "ports": [{ "port": 8080 }] });
     let spec = json!({ "podSelector": {}, "policyTypes": ["Ingress"], "ingress": [rule] });
@@ -120,7 +119,7 @@ fn a_network_policy_blocks_also_if_its_caller_has_moved_already() {
         caller,
         object("networking.k8s.io/v1", "NetworkPolicy", "billing/ports", json!({ "spec": spec })),
     ]);
-    assert_eq!(cluster.findings(), ["error NetworkPolicy NetworkPolicy billing/ports: billing"]);
+    assert_eq!(cluster.findings(), [""; 0]);
 }
 
 #[test]
