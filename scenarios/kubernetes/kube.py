@@ -72,6 +72,12 @@ class Cluster:
     def __init__(self, name: str, kubeconfig: Path) -> None:
         self.name, self.kubeconfig = name, kubeconfig
 
+    @property
+    def variants(self) -> list[str]:
+        """The variants with which the test bed has started the nodes. Other clusters have none."""
+        file = self.kubeconfig.with_name("variants")
+        return file.read_text().split() if file.exists() else []
+
     def kubectl(self, *arguments: object, text: str | None = None, timeout: float = 420) -> str:
         """Returns what kubectl prints. Asks up to three times while the API server is too busy to begin."""
         for is_last in [False, False, True]:

@@ -48,6 +48,7 @@ from stories import (
     node_capture,
     node_faults,
     permissions,
+    platforms,
     pod_endpoints,
     pod_files,
     pod_networks,
@@ -174,4 +175,6 @@ ROLLOUTS: list[Callable[[Mesh], None]] = [
     rollouts_waves.rollouts_waves_argo,
     rollouts_waves.rollouts_waves_dead_cluster,
 ]
+# These run on one cluster of the test bed, whatever variants its nodes have. The first installs the mesh.
+VARIANTS: list[Callable[[Mesh], None]] = [platforms.platform]
 END = install.uninstall
