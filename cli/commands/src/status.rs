@@ -4,11 +4,13 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, bail};
+use futures_util::future::join_all;
 use isthmus_access::{
     json::{has_condition, list_at, text_at},
     pods::{has_ended, sidecar_image},
-    target::MeshTarget,
+    target::{ControlPlane, MeshTarget},
 };
+use isthmus_dashboard::api::{Level, Situation};
 use isthmus_install::{
     cluster::KubernetesCluster,
     release,
@@ -42,14 +44,50 @@ pub async fn run(target: &MeshTarget, output: OutputArgs) -> Result<()> {
             None => found?,
         });
     }
-    if output.is_table()
-        && let Some(mesh) = headline::find(target).await
-    {
-        let tables = links::render(&mesh) + &table::render(&Value::Array(rows), &COLUMNS)? + "\n";
-        headline::print_with(Some(&mesh.summary), &tables);
-        return Ok(());
+    let controls = answering_controls(target).await;
+    let answering: Vec<_> = controls.iter().map(|control| control.cluster.clone()).collect();
+    let silent = mark_silent_control(&mut rows, &answering);
+    if !output.is_table() {
+        return table::print(&Value::Array(rows), output, &COLUMNS);
     }
-    table::print(&Value::Array(rows), output, &COLUMNS)
+    let mesh = headline::find_among(&controls).await;
+    let mut tables = mesh.as_ref().map(links::render).unwrap_or_default();
+    tables += &(table::render(&Value::Array(rows), &COLUMNS)? + "\n");
+    let unknown = Situation {
+        level: Level::Warning,
+        headline: if silent.is_empty() {
+            "Control gives no summary, so the state of the mesh is not known.".to_owned()
+        } else {
+            format!("Control does not answer in {}, so the state of the mesh is not known.", silent.join(", "))
+        },
+        detail: "The table shows what Kubernetes last saw. `isthmus check` looks for the cause.".to_owned(),
+        problems: vec![],
+    };
+    headline::print_with(Some(mesh.as_ref().map_or(&unknown, |mesh| &mesh.summary)), &tables);
+    Ok(())
+}
+
+async fn answering_controls(target: &MeshTarget) -> Vec<ControlPlane> {
+    let MeshTarget::Kubernetes(kubernetes) = target else { return vec![] };
+    let controls = kubernetes.contexts().iter().map(|context| kubernetes.control_plane(context));
+    join_all(controls).await.into_iter().flatten().collect()
+}
+
+/// Adds a problem to the row of each control that does not answer, and returns their clusters. Kubernetes shows pods as ready
+/// for some time after their node has failed.
+fn mark_silent_control(rows: &mut [Value], answering: &[String]) -> Vec<String> {
+    let mut silent = vec![];
+    for row in rows.iter_mut().filter(|row| text_at(row, "/what") == "Deployment isthmus-control") {
+        let cluster = text_at(row, "/cluster").to_owned();
+        if answering.contains(&cluster) {
+            continue;
+        }
+        silent.push(cluster);
+        if let Some(problem) = row.get_mut("missing").filter(|problem| problem.is_null()) {
+            *problem = "it does not answer".into();
+        }
+    }
+    silent
 }
 
 async fn read_rows(cluster: &KubernetesCluster) -> Result<Vec<Value>> {
@@ -89,6 +127,15 @@ fn rows(cluster: &str, system: &SystemObjects, pods: &[Value]) -> Vec<Value> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_control_that_is_ready_and_does_not_answer_is_a_problem() {
+        let row = |cluster: &str| json!({ "cluster": cluster, "what": "Deployment isthmus-control", "missing": null });
+        let mut rows = ["east", "west"].map(row);
+        assert_eq!(mark_silent_control(&mut rows, &["east".to_owned()]), ["west"]);
+        assert_eq!(rows[0], row("east"));
+        assert_eq!(rows[1]["missing"], "it does not answer");
+    }
 
     #[test]
     fn workloads_are_listed_and_sidecars_grouped_by_image() {

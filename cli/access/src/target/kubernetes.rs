@@ -70,7 +70,8 @@ impl KubernetesTarget {
         self.forward_port(client, &active_control_pod(client).await?, ports::ADMIN).await
     }
 
-    async fn control_plane(&self, context: &Option<String>) -> Result<ControlPlane> {
+    /// Returns the control plane of a context, if it answers.
+    pub async fn control_plane(&self, context: &Option<String>) -> Result<ControlPlane> {
         let context_name =
             || context.as_ref().map_or_else(|| "the current context".into(), |name| format!("context {name}"));
         let client = self.client(context).await?;

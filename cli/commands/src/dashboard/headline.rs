@@ -17,7 +17,11 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 /// A cluster that has lost the others may be the only one that knows why. So the control planes that do not report to the
 /// first one are asked too, and add their problems.
 pub async fn find(target: &MeshTarget) -> Option<Mesh> {
-    let controls = target.control_planes(&ControlSelector { at: None, control: None }).await.ok()?;
+    find_among(&target.control_planes(&ControlSelector { at: None, control: None }).await.ok()?).await
+}
+
+/// Returns the same as [`find`], from some control planes.
+pub async fn find_among(controls: &[ControlPlane]) -> Option<Mesh> {
     let mut controls = controls.iter();
     let mut mesh = loop {
         if let Some(mesh) = in_time(controls.next()?).await {
