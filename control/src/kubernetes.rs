@@ -21,7 +21,7 @@ use isthmus_kubernetes::{
     roots_configmap,
     shared_secret::{self, SharedSecret, SharedSecretError},
     state_configmap::StateConfigMap,
-    webhook_ca_bundle,
+    webhook_ca_bundle, webhook_owner,
 };
 use isthmus_runtime::{admin::Certificates, drain::Drain, federation_key};
 use prometheus::Registry;
@@ -199,7 +199,7 @@ impl Kubernetes {
         roots: watch::Receiver<String>,
         (tasks, drain): (&mut JoinSet<()>, &Drain),
     ) -> Result<(), Error> {
-        let Self { client, injection, topology, .. } = self;
+        let Self { client, namespace, injection, topology, .. } = self;
         let namespaces = Namespaces::watch(&client, tasks, drain);
         if let Some(values) = injection {
             let failures = injection_events::start(&client, &config.common.name, tasks, drain);
@@ -210,6 +210,7 @@ impl Kubernetes {
             tasks.spawn(values.follow(drain.clone()));
         }
         tasks.spawn(roots_configmap::run(client.clone(), namespaces, roots.clone(), drain.clone()));
+        tasks.spawn(webhook_owner::run(client.clone(), namespace, drain.clone()));
         tasks.spawn(webhook_ca_bundle::run(client, roots, drain.clone()));
         Ok(())
     }

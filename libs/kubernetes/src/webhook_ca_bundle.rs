@@ -21,8 +21,8 @@ use tokio::sync::watch;
 use crate::{reconcile::Schedule, shared_secret::FIELD_MANAGER};
 
 /// The webhook configurations.
-const INJECTION_CONFIGURATION: &str = "isthmus-injection";
-const VALIDATION_CONFIGURATION: &str = "isthmus-validation";
+pub(crate) const INJECTION_CONFIGURATION: &str = "isthmus-injection";
+pub(crate) const VALIDATION_CONFIGURATION: &str = "isthmus-validation";
 /// Changes made by others are reverted within this time.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(10);
 
