@@ -29,6 +29,10 @@ use isthmus_args::{Cli, Command, FederationArgs, RoleCommand};
 const COMPLETION_VARIABLE: &str = "ISTHMUS_COMPLETE";
 
 fn main() -> ExitCode {
+    #[cfg(target_os = "linux")]
+    if isthmus_node::cni::plugin::is_this_process() {
+        return program::run(cni_plugin::run);
+    }
     // Prints completions and exits if a shell requests them.
     CompleteEnv::with_factory(command_line).var(COMPLETION_VARIABLE).complete();
     let cli = Cli::from_arg_matches(&command_line().get_matches()).unwrap_or_else(|error| error.exit());

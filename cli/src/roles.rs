@@ -51,7 +51,8 @@ pub fn run(role: RoleCommand) -> Result<()> {
             run_with_drain_deadline(runtime, deadline, async |drain| Ok(isthmus_gateway::run(config, drain).await?))
         }
         RoleCommand::NodeAgent(file) => {
-            let config = load_config::<isthmus_node::Config>(&file.config, load_yaml)?;
+            let mut config = load_config::<isthmus_node::Config>(&file.config, load_yaml)?;
+            config.file = Some(file.config.clone());
             process::prepare("node", config.common.log.as_deref())?;
             let runtime = single_threaded_runtime()?;
             let deadline = config.drain_deadline();

@@ -9,6 +9,7 @@ use isthmus_core::{
     model::node_pod::{MAX_OPTION_BYTES, are_within_limit},
     ports::GATE_LISTENER,
 };
+use isthmus_node::removal::wait_until_agent_is_gone;
 use isthmus_output::stdout;
 use isthmus_runtime::drain::Drain;
 use tokio::time::{Instant, sleep};
@@ -31,10 +32,11 @@ pub async fn run(args: &WaitArgs) -> Result<()> {
     })?;
     // The first process of a container ignores a signal that it does not handle, and the pod would take long to delete.
     let drain = Drain::from_signals(Duration::ZERO)?;
-    if drain.unless_draining(wait_until_open(&gate, args.ambient)).await.is_none() {
-        bail!("stopped before the node agent had captured the pod's traffic");
-    }
-    stdout::write_line("captured by the node agent");
+    stdout::write_line(tokio::select! {
+        () = wait_until_open(&gate, args.ambient) => "captured by the node agent",
+        () = wait_until_agent_is_gone(), if args.ambient => "ambient mode was removed, so the pod starts outside the mesh",
+        () = drain.draining() => bail!("stopped before the node agent had captured the pod's traffic"),
+    });
     Ok(())
 }
 

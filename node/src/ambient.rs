@@ -18,11 +18,12 @@
 //! | `holds` | the pods that must not start without the agent, although they have no gate |
 //! | `link`, [`supply`] | the connection to the proxy; the sockets that the proxy asks for |
 //! | `handover` | the connections between generations |
+//! | `sweep` | deletes all rules after the agent was removed |
 
 mod connections;
 mod generations;
 pub(crate) mod handover;
-pub(crate) mod holds;
+mod holds;
 pub(crate) mod input;
 mod jobs;
 pub(crate) mod link;
@@ -33,3 +34,4 @@ mod probes;
 pub(crate) mod service;
 pub(crate) mod status;
 pub mod supply;
+pub(crate) mod sweep;

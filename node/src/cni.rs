@@ -1,22 +1,26 @@
 //! The CNI plugin. The container runtime calls it while it makes a sandbox, so the rules are active before any container
 //! of the pod starts, also one that another webhook has put before the gate.
 //!
-//! The runtime calls it for every pod of the node, and a plugin that fails keeps all of them from starting. So it never
-//! fails, and needs neither the API server nor a running agent: a pod that it does not capture waits at its gate.
+//! The runtime calls it for every pod of the node, and a plugin that fails keeps all of them from starting. So it needs
+//! neither the API server nor a running agent: a pod that it does not capture waits at its gate. It fails only a *held* pod,
+//! which is ambient and has no gate.
 //!
 //! | module | purpose |
 //! | --- | --- |
 //! | [`plugin`] | what the runtime runs |
 //! | `request`, `server` | the plugin's message to the agent; the agent's socket |
-//! | `installer` | keeps the plugin installed while the agent runs |
+//! | `installer` | keeps the plugin installed while it is wanted and works |
+//! | `directories`, `trial` | finds the directories of the runtime; runs the plugin as the runtime would |
 //! | `program`, `conflist` | copies the program to the node; edits the node's CNI configuration |
 
 mod conflist;
+mod directories;
 mod installer;
 pub mod plugin;
 mod program;
 mod request;
 pub(crate) mod server;
+mod trial;
 
 pub(crate) use self::installer::Installer;
 

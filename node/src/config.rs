@@ -10,6 +10,8 @@ use serde::Deserialize;
 
 /// The directory of the node that all generations of its agent share.
 pub(crate) const RUN_DIRECTORY: &str = "/var/run/isthmus-node";
+/// The directory of the node with a file for each pod that the CNI plugin holds. It outlasts a reboot.
+pub(crate) const HELD_DIRECTORY: &str = "/var/lib/isthmus-node/held";
 /// In ambient mode the pod's grace period ends the drain, and this time is longer than any.
 const AMBIENT_DRAIN: Duration = Duration::from_secs(365 * 24 * 3600);
 
@@ -25,12 +27,15 @@ pub struct Config {
     pub node: String,
     /// Where the directories of the node are mounted.
     pub host_root: HostRoot,
-    /// Where the CNI plugin is installed. `None`: it is not used.
+    /// Where the CNI plugin is installed. `None`: only for ambient pods without a gate, in the runtime's directories.
     #[serde(default)]
     pub cni: Option<CniConfig>,
     /// The settings of ambient mode. `None`: the node has no proxy.
     #[serde(default)]
     pub ambient: Option<AmbientConfig>,
+    /// The file of this configuration, in which the agent sees that the CNI plugin is turned off.
+    #[serde(skip)]
+    pub file: Option<PathBuf>,
 }
 
 impl Config {
@@ -62,6 +67,12 @@ pub struct CniConfig {
     pub socket: PathBuf,
 }
 
+impl Default for CniConfig {
+    fn default() -> Self {
+        Self { bin_dir: "/opt/cni/bin".into(), conf_dir: "/etc/cni/net.d".into(), socket: socket() }
+    }
+}
+
 fn socket() -> PathBuf {
     Path::new(RUN_DIRECTORY).join("cni.sock")
 }
@@ -76,5 +87,10 @@ impl HostRoot {
     pub fn join(&self, path: impl AsRef<Path>) -> PathBuf {
         let path = path.as_ref();
         self.0.join(path.strip_prefix("/").unwrap_or(path))
+    }
+
+    /// Returns true if the node has a pod that the CNI plugin holds.
+    pub(crate) fn has_held_pods(&self) -> bool {
+        self.join(HELD_DIRECTORY).read_dir().is_ok_and(|mut files| files.next().is_some())
     }
 }

@@ -8,7 +8,7 @@
 //! A pod waits at its gate ([`isthmus_capture::gate`]) until the rules are active. So whatever goes wrong here delays a
 //! pod, and never lets it run outside the mesh. The plugin only makes the rules come earlier.
 //!
-//! The agent is privileged, and therefore small. It reads no traffic, has no access to the API server, and takes from a
+//! The agent is privileged, and therefore small. It reads no traffic, may read only its Namespace object, and takes from a
 //! tenant only the options of the gate. A descriptor keeps its namespace alive, so the agent keeps one only for a pod without a
 //! sidecar, and only while its sandbox exists. Rules stay when it stops.
 //!
@@ -18,6 +18,7 @@
 //! | `pods` | decides when to look for a pod with a sidecar, and when to check its rules |
 //! | `service` | carries those decisions out |
 //! | [`ambient`] | pods without a sidecar, the proxy of the node, and the generations of an upgrade |
+//! | [`removal`] | tells the removal of the agent from an outage |
 //! | `announcer` | metrics, log and Events about a pod |
 //! | [`procfs`], `symlinks` | finds the network namespace of a pod, and the files of the node |
 //! | `preflight` | tries whether the node's kernel takes the rules |
@@ -35,6 +36,7 @@ pub mod namespace;
 mod pods;
 mod preflight;
 pub mod procfs;
+pub mod removal;
 pub mod run;
 mod service;
 mod symlinks;

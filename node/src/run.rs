@@ -1,6 +1,6 @@
 //! Runs a node agent: starts its tasks, and ends them when it drains.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use isthmus_runtime::{
     admin::Admin,
@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::{
     sync::{mpsc, watch},
     task::JoinSet,
-    time::Instant,
+    time::{Instant, timeout},
 };
 
 use crate::{
@@ -22,21 +22,25 @@ use crate::{
         handover::Directory,
         service::Parts,
         status::{self, Status},
+        sweep,
     },
     announcer::Announcer,
     cni::{Installer, server::Server},
     config::{Config, RUN_DIRECTORY},
     error::Error,
-    metrics::{Metrics, plugin_installed, proxy_connected},
+    metrics::{Metrics, proxy_connected},
     namespace::Namespaces,
     pods::Pods,
     preflight::Preflight,
     procfs::Procfs,
+    removal,
     service::Service,
 };
 
 /// The most inputs that wait for the service of ambient pods. Their senders wait when it is full.
 const INPUT_QUEUE: usize = 256;
+/// How long the last agent of a node waits for its other objects to be deleted too. Its grace period may be 10 s.
+const REMOVAL_PATIENCE: Duration = Duration::from_secs(7);
 
 /// Runs a node agent until the drain has begun and its proxy, if it has one, serves nothing any more.
 ///
@@ -67,8 +71,15 @@ pub async fn run(config: Config, drain: Drain) -> Result<(), Error> {
     tasks.spawn(preflight.clone().log());
     tasks.spawn(admin.router(routes).router(preflight.routes()).serve(registry.clone(), readiness, drain.clone()));
 
+    let path = config.host_root.join(RUN_DIRECTORY).join("generations");
+    let generations = Directory { path, own_name: common.name.clone() };
+    let mut removal = JoinSet::new();
+    removal.spawn(removal::watch(drain.clone(), generations.clone(), inputs.clone()));
     let identity = match enrolment::enrol(common, &drain).await {
-        Err(EnrolError::Drained) => return Ok(()),
+        Err(EnrolError::Drained) => {
+            leave_node(&config, &procfs, &generations, removal).await;
+            return Ok(());
+        }
         result => result?,
     };
     certificates.add_leaf(&identity);
@@ -76,8 +87,6 @@ pub async fn run(config: Config, drain: Drain) -> Result<(), Error> {
     let (updates, reporter) =
         feed::subscribe(&identity, &config.control, hello, common.state_dir.join("feed"), drain.clone());
     let announcer = Announcer { metrics: metrics.clone(), reporter };
-    let path = config.host_root.join(RUN_DIRECTORY).join("generations");
-    let generations = Directory { path, own_name: common.name.clone() };
     let parts = Parts {
         procfs: procfs.clone(),
         namespaces: namespaces.clone(),
@@ -91,17 +100,17 @@ pub async fn run(config: Config, drain: Drain) -> Result<(), Error> {
     };
     let ambient = ambient::service::Service::start(&config, parts, &mut tasks)?;
     let end = Drain::new();
-    let mut installation = None;
-    if let Some(cni) = &config.cni {
+    if config.cni.is_some() || config.ambient.is_some() {
         let server =
             Server { pods: Arc::clone(&pods), namespaces: namespaces.clone(), metrics, ambient: inputs.clone() };
-        tasks.spawn(server.listen(config.host_root.join(&cni.socket), status.clone())?);
-        let installer = Installer::new(cni.clone(), config.host_root.clone(), procfs.clone());
-        installation = Some(tokio::spawn(installer.run(plugin_installed(&registry)?, status.clone(), end.clone())));
+        let socket = config.cni.clone().unwrap_or_default().socket;
+        tasks.spawn(server.listen(config.host_root.join(socket), status.clone())?);
     }
+    let installation = tokio::spawn(Installer::new(&config, procfs.clone()).run(registry, status.clone(), end.clone()));
     tracing::info!(node = config.node, "the node agent runs");
     let started_at = Instant::now();
-    let service = Service { pods, procfs, namespaces, announcer, ambient: inputs, status, has_pods, started_at };
+    let service =
+        Service { pods, procfs: procfs.clone(), namespaces, announcer, ambient: inputs, status, has_pods, started_at };
     tokio::select! {
         () = service.run(updates) => {}
         () = ambient.run(input_queue, drain.clone()) => {}
@@ -109,14 +118,24 @@ pub async fn run(config: Config, drain: Drain) -> Result<(), Error> {
     }
     generations.leave();
     end.trigger().close("the agent ends");
-    if let Some(installation) = installation
-        && let Ok(Some(installer)) = installation.await
-    {
-        // Each generation asks after it has left, so two that end together cannot both rely on the other.
-        let others = generations.describe_all(&[]).await;
-        if !others.iter().any(|other| other.generation.has_plugin) {
-            installer.remove_entry();
-        }
-    }
+    // An installation that is under way must not bring back what the next step withdraws.
+    let _ = installation.await;
+    leave_node(&config, &procfs, &generations, removal).await;
     Ok(())
+}
+
+/// Deletes what must not outlast this agent. Each generation asks for the others after it has left, so two that end together
+/// cannot both rely on the other.
+async fn leave_node(config: &Config, procfs: &Procfs, generations: &Directory, mut removal: JoinSet<()>) {
+    let others = generations.describe_all(&[]).await;
+    let is_last = !others.iter().any(|other| other.stays() || other.generation.is_working);
+    if is_last
+        && sweep::is_needed(&config.host_root)
+        && let Ok(Some(Ok(()))) = timeout(REMOVAL_PATIENCE, removal.join_next()).await
+    {
+        sweep::run(&config.host_root, procfs, &Namespaces::new(procfs.clone())).await;
+    }
+    let has_successor = others.iter().any(|other| other.stays());
+    let is_taken_over = others.iter().any(|other| other.generation.has_plugin);
+    Installer::new(config, procfs.clone()).leave(has_successor, is_taken_over);
 }

@@ -44,6 +44,11 @@ pub(crate) struct Description {
 }
 
 impl Description {
+    /// Returns true if it has answered, and is not terminating.
+    pub(crate) fn stays(&self) -> bool {
+        self.generation.started_at > 0 && !self.generation.is_terminating
+    }
+
     fn rank(&self) -> (bool, u64, &str) {
         (!self.generation.is_terminating, self.generation.started_at, &self.name)
     }

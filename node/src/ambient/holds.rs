@@ -12,9 +12,7 @@ use isthmus_core::model::NodePod;
 use isthmus_runtime::logs::OnChange;
 
 use super::marker::is_uid;
-
-/// The directory of the files, as a path of the node.
-pub(crate) const DIRECTORY: &str = "/var/lib/isthmus-node/held";
+use crate::config::HELD_DIRECTORY;
 
 /// The files of one node.
 pub(crate) struct Holds {
@@ -48,7 +46,7 @@ impl Holds {
             Err(cause) if self.last_failure.is_new(&cause) => {
                 tracing::error!(
                     cause,
-                    "cannot write {DIRECTORY}; after a reboot, pods without a gate may start unprotected"
+                    "cannot write {HELD_DIRECTORY}; after a reboot, pods without a gate may start unprotected"
                 );
             }
             Err(_) => {}

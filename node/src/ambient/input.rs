@@ -30,6 +30,8 @@ pub(crate) enum Input {
         sandbox: u64,
         reply: oneshot::Sender<Arc<Listeners>>,
     },
+    /// The agent was removed from the cluster.
+    Removed,
     /// `POST /retire`.
     Retire(oneshot::Sender<Result<(), String>>),
 }

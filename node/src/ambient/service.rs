@@ -2,6 +2,7 @@
 
 mod proxy;
 mod publish;
+mod release;
 mod sandboxes;
 mod start;
 mod steps;
@@ -71,6 +72,8 @@ pub(crate) struct Service {
     search: sandboxes::Schedule,
     /// Since when this generation is terminating without a proxy.
     alone_since: Option<Duration>,
+    /// When the agent learnt that it was removed.
+    removed_at: Option<Duration>,
     started_at: Instant,
     kubelet_user: u32,
     procfs: Procfs,
@@ -109,6 +112,7 @@ impl Service {
                 }
             }
             self.step();
+            self.finish_release();
             self.publish();
         }
         if !matches!(self.proxy, Proxy::Unconfigured) {
@@ -122,6 +126,9 @@ impl Service {
 
     async fn handle(&mut self, input: Input) {
         match input {
+            Input::Removed => self.begin_release(),
+            // Control may outlast the agent's objects, and still list the pods as ambient.
+            Input::Feed { .. } if self.removed_at.is_some() => {}
             Input::Feed { upserts, removals, is_complete } => {
                 self.apply_feed(upserts, &removals);
                 self.has_feed |= is_complete;

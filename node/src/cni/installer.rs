@@ -1,126 +1,222 @@
-//! Keeps the plugin installed while the agent runs.
+//! Keeps the plugin installed while it is wanted, and only while it works.
 //!
-//! Only the leading generation installs. The entry in the node's configuration is removed when the last agent with the
-//! plugin stops, so every way of uninstalling removes it. The program stays, because the runtime calls it once more for
-//! each sandbox that was made with it.
+//! It is wanted with `cni.enabled`, and in ambient mode while the node has a pod that only the plugin can hold. Only the leading
+//! generation installs. The program is never removed, because the runtime calls it once more for each sandbox that was made
+//! with it.
 
-use std::{path::PathBuf, time::Duration};
+use std::{
+    io,
+    path::PathBuf,
+    time::{Duration, Instant},
+};
 
-use isthmus_runtime::{drain::Drain, logs::OnChange};
-use prometheus::IntGauge;
+use isthmus_runtime::{config::load_yaml, drain::Drain, logs::OnChange};
+use prometheus::{IntGauge, Registry};
+use serde_json::{Value, json};
 use tokio::sync::watch;
 
-use super::{conflist, program};
+use super::{
+    NAME, conflist,
+    directories::{self, Directory},
+    program, trial,
+};
 use crate::{
     ambient::status::Status,
-    config::{CniConfig, HostRoot},
+    config::{CniConfig, Config, HELD_DIRECTORY, HostRoot},
+    metrics::plugin_installed,
     procfs::Procfs,
 };
 
-/// The time between two looks at the configuration. Some network plugins write their file back whenever it changes, so
-/// reacting at once would keep both busy.
+/// The time between two looks at the held pods.
+const TICK: Duration = Duration::from_secs(1);
+/// The time between two trials, and two looks at the configuration. Some network plugins write their file back whenever it
+/// changes, so reacting at once would keep both busy.
 const INTERVAL: Duration = Duration::from_secs(10);
+/// The time until the program is copied again to a node on which a fresh copy did not run.
+const COPY_PAUSE: Duration = Duration::from_secs(300);
+
+/// Why the plugin may be wanted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Demand {
+    Never,
+    ForHeldPods,
+    Always,
+}
 
 /// The installation on one node.
 pub(crate) struct Installer {
     config: CniConfig,
+    demand: Demand,
+    config_file: Option<PathBuf>,
     host_root: HostRoot,
     procfs: Procfs,
-    /// The files that this agent has installed.
-    files: Vec<PathBuf>,
+    /// True once this agent has copied its own release.
+    has_copied: bool,
+    /// When and why a fresh copy has failed.
+    failure: Option<(Instant, String)>,
 }
 
 impl Installer {
-    pub(crate) fn new(config: CniConfig, host_root: HostRoot, procfs: Procfs) -> Self {
-        Self { config, host_root, procfs, files: vec![] }
+    pub(crate) fn new(config: &Config, procfs: Procfs) -> Self {
+        let demand = match (&config.cni, &config.ambient) {
+            (Some(_), _) => Demand::Always,
+            (None, Some(_)) => Demand::ForHeldPods,
+            (None, None) => Demand::Never,
+        };
+        Self {
+            config: config.cni.clone().unwrap_or_default(),
+            demand,
+            config_file: config.file.clone(),
+            host_root: config.host_root.clone(),
+            procfs,
+            has_copied: false,
+            failure: None,
+        }
     }
 
-    /// Runs until `end` drains, and returns itself. A failure does not end the agent, which captures pods without the
-    /// plugin too.
-    pub(crate) async fn run(
-        mut self,
-        is_installed: IntGauge,
-        mut status: watch::Receiver<Status>,
-        end: Drain,
-    ) -> Option<Self> {
+    /// Runs until `end` drains. A failure does not end the agent, which captures pods without the plugin too.
+    pub(crate) async fn run(mut self, registry: Registry, status: watch::Receiver<Status>, end: Drain) {
         let mut last_failure = OnChange::default();
-        loop {
-            let leading = async { status.wait_for(|status| status.is_leader).await.is_ok() };
-            if end.unless_draining(leading).await != Some(true) {
-                return Some(self);
+        let mut gauge = None;
+        let mut seen = None;
+        let mut due_at = Instant::now();
+        while end.unless_draining(tokio::time::sleep(TICK)).await.is_some() {
+            let is_leader = status.borrow().is_leader;
+            let state = Some(self.host_root.has_held_pods().then(|| self.has_own_file()));
+            if !is_leader || (state == seen && Instant::now() < due_at) {
+                continue;
             }
+            seen = state;
             let attempt = tokio::task::spawn_blocking(move || {
-                let result = self.ensure_program().and_then(|()| self.ensure_entry());
+                let result = self.reconcile();
                 (self, result)
             });
-            let (installer, result) = attempt.await.ok()?;
+            let Ok((installer, result)) = attempt.await else { return };
             self = installer;
-            is_installed.set(result.is_ok().into());
+            due_at = Instant::now() + INTERVAL;
+            show(&registry, &mut gauge, result.as_ref().map(Result::is_ok));
             match result {
-                Ok(()) => drop(last_failure.clear()),
-                Err(cause) if last_failure.is_new(&cause) => {
+                None | Some(Ok(())) => drop(last_failure.clear()),
+                Some(Err(cause)) if last_failure.is_new(&cause) => {
                     tracing::warn!(cause, "the CNI plugin is not installed; pods are captured without it");
                 }
-                Err(_) => {}
-            }
-            if end.unless_draining(tokio::time::sleep(INTERVAL)).await.is_none() {
-                return Some(self);
+                Some(Err(_)) => {}
             }
         }
     }
 
-    /// Copies the program, unless this agent has done so and the copy is still there.
-    fn ensure_program(&mut self) -> Result<(), String> {
-        if !self.files.is_empty() && self.files.iter().all(|file| file.exists()) {
-            return Ok(());
+    /// Installs the plugin, or withdraws it. `None`: it is not wanted.
+    fn reconcile(&mut self) -> Option<Result<(), String>> {
+        let is_wanted = match self.demand {
+            Demand::Never => false,
+            Demand::ForHeldPods => self.host_root.has_held_pods(),
+            Demand::Always => !self.is_turned_off(),
+        };
+        if !is_wanted {
+            self.withdraw();
         }
-        // An entry without its program would keep every pod of the node from starting.
-        self.files = self.copy_program().inspect_err(|_| self.remove_entry())?;
-        Ok(())
+        is_wanted.then(|| self.install())
     }
 
-    fn copy_program(&self) -> Result<Vec<PathBuf>, String> {
-        // A copy that is lost is replaced even while the configuration cannot be read.
-        if self.files.is_empty() {
-            self.check_node()?;
-        }
-        let failed = |error| format!("cannot install it in {}: {error}", self.config.bin_dir.display());
-        program::install(&self.host_root.join(&self.config.bin_dir)).map_err(failed)
+    /// Returns true if `cni.enabled` was turned off since this agent started. The successor that would act on that gets no
+    /// sandbox if the plugin fails in a way that the trial does not show.
+    fn is_turned_off(&self) -> bool {
+        let current = self.config_file.as_ref().and_then(|file| load_yaml::<Value>(file).ok());
+        current.is_some_and(|config| config.get("cni").is_none())
     }
 
-    /// Fails if the runtime could not run the plugin.
-    fn check_node(&self) -> Result<(), String> {
-        let shell = program::SHELL;
-        let no_shell =
-            |error| format!("it needs {shell} on the node, which cannot be read ({error}); turn cni.enabled off");
-        self.procfs.open_on_host(shell).map_err(no_shell)?;
-        let conf_dir = self.host_root.join(&self.config.conf_dir);
-        let bin_dir = self.host_root.join(&self.config.bin_dir);
-        let chained = conflist::other_plugins(&conf_dir).map_err(|error| error.to_string())?;
-        // With a wrong directory the copy would succeed, and the runtime would not find it. A plugin may be a symbolic link
-        // to a file of the node, which this container does not see.
-        if chained.iter().any(|name| bin_dir.join(name).symlink_metadata().is_ok()) {
-            return Ok(());
-        }
-        Err(format!(
-            "{} has none of the plugins that the node uses ({}); set cni.binDir to their directory",
-            self.config.bin_dir.display(),
-            chained.join(", ")
-        ))
-    }
-
-    fn ensure_entry(&self) -> Result<(), String> {
-        let conf_dir = self.host_root.join(&self.config.conf_dir);
-        if conflist::add(&conf_dir, &self.config.socket).map_err(|error| error.to_string())? {
+    fn install(&mut self) -> Result<(), String> {
+        let conf_dir = self.conf_dir().map_err(|cause| format!("{cause}; set cni.confDir"))?;
+        // An entry without a working program would keep every pod of the node from starting.
+        self.ensure_program(&conf_dir).inspect_err(|_| self.withdraw())?;
+        let entry = json!({ "type": NAME, "socket": self.config.socket, "held": HELD_DIRECTORY });
+        let added = conflist::add(&conf_dir.path(), &entry, self.host_root.has_held_pods());
+        if added.map_err(|error| conf_dir.describe(&error))? {
             tracing::info!("added the plugin to the CNI configuration of the node");
         }
         Ok(())
     }
 
-    pub(crate) fn remove_entry(&self) {
-        if let Err(error) = conflist::remove(&self.host_root.join(&self.config.conf_dir)) {
-            tracing::warn!(%error, "the plugin stays in the CNI configuration of the node");
+    /// Copies the program, unless this agent has done so and the copy still runs.
+    fn ensure_program(&mut self, conf_dir: &Directory) -> Result<(), String> {
+        if self.has_copied && self.try_program().is_ok() {
+            return Ok(());
         }
+        if let Some((_, cause)) = self.failure.as_ref().filter(|(at, _)| at.elapsed() < COPY_PAUSE) {
+            return Err(cause.clone());
+        }
+        let bin_dir = Directory::open(&self.procfs, &directories::locate(&self.config, &self.procfs).bin_dir);
+        let bin_dir = bin_dir.map_err(|cause| format!("{cause}; set cni.binDir"))?;
+        check_directory(&bin_dir, conf_dir)?;
+        let failed =
+            |error: io::Error| format!("cannot install it in {}: {}", bin_dir.name.display(), bin_dir.describe(&error));
+        let copied = program::install(&bin_dir.path(), &bin_dir.name).map_err(failed);
+        self.has_copied |= copied.is_ok();
+        let result = copied.and_then(|()| self.try_program());
+        self.failure = result.clone().err().map(|cause| (Instant::now(), cause));
+        result
+    }
+
+    fn try_program(&self) -> Result<(), String> {
+        let plugin = directories::locate(&self.config, &self.procfs).bin_dir.join(NAME);
+        let outcome = self.procfs.open_on_host("/").and_then(|root| trial::run(root, &plugin));
+        outcome.map_err(|error| format!("{} does not run on the node: {error}", plugin.display()))
+    }
+
+    fn conf_dir(&self) -> Result<Directory, String> {
+        Directory::open(&self.procfs, &directories::locate(&self.config, &self.procfs).conf_dir)
+    }
+
+    fn has_own_file(&self) -> bool {
+        self.conf_dir().is_ok_and(|directory| directory.path().join(conflist::OWN_FILE).exists())
+    }
+
+    /// Withdraws what must not outlast this agent. `is_taken_over` is true if another generation has `cni.enabled`.
+    pub(crate) fn leave(&self, has_successor: bool, is_taken_over: bool) {
+        // The node may be shutting down, and then its held pods need the plugin before the next agent runs.
+        if !has_successor && self.host_root.has_held_pods() && self.try_program().is_ok() {
+            return;
+        }
+        // A successor restores within a second what its held pods need. One of an earlier release does not know the agent's
+        // own file, and would let it go stale.
+        if !is_taken_over || self.has_own_file() {
+            self.withdraw();
+        }
+    }
+
+    fn withdraw(&self) {
+        // A directory that is missing has no entry.
+        let Ok(directory) = self.conf_dir() else { return };
+        if let Err(error) = conflist::remove(&directory.path()) {
+            tracing::warn!(error = directory.describe(&error), "the plugin stays in the CNI configuration of the node");
+        }
+    }
+}
+
+/// Fails if the runtime would not find a plugin in `bin_dir`, now or after a reboot. No trial can show that.
+fn check_directory(bin_dir: &Directory, conf_dir: &Directory) -> Result<(), String> {
+    let name = bin_dir.name.display();
+    if bin_dir.is_in_memory() && !conf_dir.is_in_memory() {
+        return Err(format!("{name} is in memory, so a reboot would leave an entry without its program"));
+    }
+    let chained = conflist::other_plugins(&conf_dir.path()).map_err(|error| conf_dir.describe(&error))?;
+    // A plugin may be a symbolic link to a file of the node, which this container does not see.
+    if chained.first().is_some_and(|main| bin_dir.path().join(main).symlink_metadata().is_ok()) {
+        return Ok(());
+    }
+    Err(format!(
+        "{name} lacks the plugins that the node uses ({}); set cni.binDir to their directory",
+        chained.join(", ")
+    ))
+}
+
+/// Sets the gauge, which exists only while the plugin is wanted.
+fn show(registry: &Registry, gauge: &mut Option<IntGauge>, is_installed: Option<bool>) {
+    if let Some(is_installed) = is_installed {
+        *gauge = gauge.take().or_else(|| plugin_installed(registry).ok());
+        gauge.iter().for_each(|gauge| gauge.set(is_installed.into()));
+    } else if let Some(gauge) = gauge.take() {
+        let _ = registry.unregister(Box::new(gauge));
     }
 }
 
@@ -128,26 +224,62 @@ impl Installer {
 mod tests {
     use std::fs;
 
+    use tempfile::TempDir;
+
     use super::*;
+
+    const CONFLIST: &str = "proc/1/root/conf/10.conflist";
+
+    /// Returns a node that has the entry, but no program.
+    fn node() -> (TempDir, Installer) {
+        let root = TempDir::new().unwrap();
+        for directory in ["proc/1/ns", "proc/1/root/bin", "proc/1/root/conf", "var/lib/isthmus-node/held/a"] {
+            fs::create_dir_all(root.path().join(directory)).unwrap();
+        }
+        fs::write(root.path().join("proc/1/ns/net"), "").unwrap();
+        fs::write(root.path().join(CONFLIST), r#"{"plugins": [{"type": "ptp"}, {"type": "isthmus-cni"}]}"#).unwrap();
+        let installer = Installer {
+            config: CniConfig { bin_dir: "/bin".into(), conf_dir: "/conf".into(), ..CniConfig::default() },
+            demand: Demand::Always,
+            config_file: Some(root.path().join("node.yaml")),
+            host_root: HostRoot(root.path().to_owned()),
+            procfs: Procfs::open(root.path().join("proc")).unwrap(),
+            has_copied: false,
+            failure: None,
+        };
+        (root, installer)
+    }
+
+    fn has_entry(root: &TempDir) -> bool {
+        fs::read_to_string(root.path().join(CONFLIST)).unwrap().contains(NAME)
+    }
 
     #[test]
     fn nothing_is_installed_and_an_earlier_entry_is_removed_unless_the_directory_has_the_other_plugins() {
-        let root = tempfile::tempdir().unwrap();
-        for directory in ["proc/1/ns", "proc/1/root/bin", "bin", "conf"] {
-            fs::create_dir_all(root.path().join(directory)).unwrap();
-        }
-        let conflist = r#"{"plugins": [{"type": "ptp"}, {"type": "isthmus-cni"}]}"#;
-        for (file, text) in [("proc/1/ns/net", ""), ("proc/1/root/bin/sh", ""), ("conf/10.conflist", conflist)] {
-            fs::write(root.path().join(file), text).unwrap();
-        }
-        let config = CniConfig { bin_dir: "/bin".into(), conf_dir: "/conf".into(), socket: "/cni.sock".into() };
-        let procfs = Procfs::open(root.path().join("proc")).unwrap();
-        let mut installer = Installer::new(config, HostRoot(root.path().to_owned()), procfs);
-        let error = installer.ensure_program().unwrap_err();
-        assert!(error.starts_with("/bin has none of the plugins that the node uses (ptp); set cni.binDir"), "{error}");
-        assert_eq!(fs::read_dir(root.path().join("bin")).unwrap().count(), 0);
-        assert!(!fs::read_to_string(root.path().join("conf/10.conflist")).unwrap().contains("isthmus"));
-        std::os::unix::fs::symlink("/only/on/the/node/ptp", root.path().join("bin/ptp")).unwrap();
-        assert_eq!(installer.check_node(), Ok(()));
+        let (root, mut installer) = node();
+        let error = installer.install().unwrap_err();
+        assert!(error.starts_with("/bin lacks the plugins that the node uses (ptp); set cni.binDir"), "{error}");
+        let bin_dir = Directory::open(&installer.procfs, &installer.config.bin_dir).unwrap();
+        assert_eq!(fs::read_dir(bin_dir.path()).unwrap().count(), 0);
+        assert!(!has_entry(&root));
+        std::os::unix::fs::symlink("/only/on/the/node/ptp", bin_dir.path().join("ptp")).unwrap();
+        assert_eq!(check_directory(&bin_dir, &installer.conf_dir().unwrap()), Ok(()));
+    }
+
+    #[test]
+    fn a_running_agent_withdraws_the_entry_when_the_value_is_turned_off() {
+        let (root, mut installer) = node();
+        fs::write(root.path().join("node.yaml"), "node: a").unwrap();
+        assert_eq!(installer.reconcile(), None);
+        assert!(!has_entry(&root));
+    }
+
+    #[test]
+    fn the_last_agent_leaves_no_entry_whose_program_is_broken_even_for_held_pods() {
+        let (root, installer) = node();
+        installer.leave(true, true);
+        assert!(has_entry(&root));
+        installer.leave(false, false);
+        assert!(!has_entry(&root));
     }
 }

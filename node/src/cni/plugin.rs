@@ -12,12 +12,20 @@ use std::{
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::request::Request;
+use super::{NAME, request::Request};
 
 /// The versions of the specification that have chains of plugins.
-const VERSIONS: [&str; 5] = ["0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0"];
+pub(super) const VERSIONS: [&str; 5] = ["0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0"];
 /// The longest wait for the agent. If the agent hangs, every pod of the node waits this long.
 const AGENT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The error code "try again later".
+const TRY_AGAIN: u32 = 11;
+
+/// Returns true if the kernel has started this program as the interpreter of the plugin's file.
+#[must_use]
+pub fn is_this_process() -> bool {
+    std::env::args_os().nth(1).map(PathBuf::from).is_some_and(|path| path.is_absolute() && path.ends_with(NAME))
+}
 
 /// The variables with which the runtime calls a plugin.
 #[derive(Clone, Debug, Default)]
@@ -30,13 +38,21 @@ pub struct Call {
     pub arguments: String,
 }
 
-/// What the plugin prints. It always exits with 0.
+/// What the plugin prints.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Output {
     /// The result for the runtime.
     pub result: Option<Value>,
     /// Why the agent was not asked, for the runtime's log.
     pub warning: Option<String>,
+}
+
+impl Output {
+    /// Returns true if the result is an error, so that the plugin must not exit with 0.
+    #[must_use]
+    pub fn is_error(&self) -> bool {
+        self.result.as_ref().is_some_and(|result| result.get("code").is_some())
+    }
 }
 
 /// The plugin's entry in the configuration, with the additions of the runtime.
@@ -46,6 +62,8 @@ struct Configuration {
     cni_version: Option<String>,
     prev_result: Option<Value>,
     socket: PathBuf,
+    /// The directory with a file for each held pod.
+    held: Option<PathBuf>,
 }
 
 impl Call {
@@ -70,8 +88,14 @@ impl Call {
                 Output { result: Some(json!({ "cniVersion": version, "supportedVersions": VERSIONS })), warning: None }
             }
             "ADD" => {
-                let failure = self.call_agent(&configuration).err();
-                let warning = failure.map(|error| {
+                let answer = self.call_agent(&configuration);
+                if !matches!(answer, Ok(true)) && self.is_held(&configuration) {
+                    let message = "the pod is in the mesh, and the node agent has not captured it yet; if the mesh was \
+                                   removed, delete the pod";
+                    let error = json!({ "cniVersion": version, "code": TRY_AGAIN, "msg": message });
+                    return Output { result: Some(error), warning: None };
+                }
+                let warning = answer.err().map(|error| {
                     format!("the node agent did not answer ({error}); a pod of the mesh waits at its gate")
                 });
                 let empty = json!({ "cniVersion": version });
@@ -82,29 +106,56 @@ impl Call {
         }
     }
 
-    /// Returns when the agent has captured the sandbox, or has found that it is none of the mesh.
-    fn call_agent(&self, configuration: &Configuration) -> io::Result<()> {
-        // Containers that are no pods have no UID.
-        let Some(uid) = self.arguments.split(';').find_map(|pair| pair.strip_prefix("K8S_POD_UID=")) else {
-            return Ok(());
-        };
+    /// Containers that are no pods have no UID.
+    fn pod_uid(&self) -> Option<&str> {
+        self.arguments.split(';').find_map(|pair| pair.strip_prefix("K8S_POD_UID="))
+    }
+
+    fn is_held(&self, configuration: &Configuration) -> bool {
+        configuration.held.as_ref().zip(self.pod_uid()).is_some_and(|(held, uid)| held.join(uid).is_file())
+    }
+
+    /// Returns when the agent is done with the sandbox. True: it confirms that a held pod may start.
+    fn call_agent(&self, configuration: &Configuration) -> io::Result<bool> {
+        let Some(uid) = self.pod_uid() else { return Ok(true) };
         let namespace = File::open(&self.namespace)?;
         let mut stream = UnixStream::connect(&configuration.socket)?;
         stream.set_read_timeout(Some(AGENT_TIMEOUT))?;
         Request { pod_uid: uid.to_owned() }.send(&stream, &namespace)?;
-        stream.read(&mut [0]).map(drop)
+        Ok(stream.read(&mut [0])? > 0)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::net::UnixListener;
+    use std::{io::Write, os::unix::net::UnixListener};
 
     use super::*;
 
     fn call(command: &str) -> Call {
         let arguments = "IgnoreUnknown=1;K8S_POD_NAME=cart;K8S_POD_UID=a-1".into();
         Call { command: command.into(), namespace: "/dev/null".into(), arguments }
+    }
+
+    #[test]
+    fn only_a_held_pod_fails_and_only_until_the_agent_confirms_it() {
+        let directory = tempfile::tempdir().unwrap();
+        let socket = directory.path().join("cni.sock");
+        let input = json!({"socket": socket, "held": directory.path()}).to_string();
+        let fails = |command: &str| call(command).answer(input.as_bytes()).is_error();
+        assert!(!fails("ADD"));
+        File::create(directory.path().join("a-1")).unwrap();
+        assert_eq!(["ADD", "DEL"].map(fails), [true, false]);
+
+        let listener = UnixListener::bind(&socket).unwrap();
+        std::thread::spawn(move || {
+            for answer in ["", "1"] {
+                let (mut stream, _) = listener.accept().unwrap();
+                Request::receive(&stream).unwrap();
+                stream.write_all(answer.as_bytes()).unwrap();
+            }
+        });
+        assert_eq!(["ADD", "ADD"].map(fails), [true, false]);
     }
 
     #[test]

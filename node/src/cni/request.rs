@@ -1,5 +1,6 @@
 //! The message of the plugin to the agent: one JSON object, with the descriptor of a network namespace. The agent closes
-//! the connection when it is done. Plugin and agent may be of different releases, so fields are only ever added.
+//! the connection when it is done, after one byte if a held pod may start. Plugin and agent may be of different releases,
+//! so fields are only ever added.
 
 use std::{
     fs::File,

@@ -89,9 +89,11 @@ impl Server {
         let with_sidecar = self.pods.lock().get(&request.pod_uid).cloned();
         let Some(pod) = with_sidecar else {
             let (done, ended) = oneshot::channel();
-            // Neither a failure nor the end of the agent may hold the pod up.
+            // Without the confirmation, the plugin fails a held pod and lets any other pod start.
             let _ = self.ambient.send(Input::Plugin { uid: request.pod_uid, namespace, done }).await;
-            let _ = ended.await;
+            if ended.await.is_ok() && stream.writable().await.is_ok() {
+                let _ = stream.try_write(b"1");
+            }
             return;
         };
         // The search finds this sandbox too. Its check records the state, and reports a failure that persists.

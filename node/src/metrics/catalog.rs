@@ -22,6 +22,6 @@ metric_catalog! {
     HANDOVERS: IntCounter = "isthmus_node_handovers_total";
     /// Failed requests of the node proxy for sockets.
     SOCKET_FAILURES: IntCounter = "isthmus_node_socket_failures_total";
-    /// 1 while the node's CNI configuration has the plugin. Only with `cni.enabled`.
+    /// 1 while the node's CNI configuration has the plugin. Only while the plugin is wanted.
     CNI_PLUGIN_INSTALLED: IntGauge = "isthmus_node_cni_plugin_installed";
 }

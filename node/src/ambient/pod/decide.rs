@@ -14,6 +14,13 @@ use crate::{
 const PROPAGATION: Duration = Duration::from_secs(5);
 /// The time that the proxy gets to accept the last connections that were redirected.
 const LAST_ACCEPTS: Duration = Duration::from_secs(1);
+/// Both times after a removal. Control may be gone, so each step waits until the other nodes have taken the previous one.
+const REMOVAL_STEP: Duration = Duration::from_secs(10);
+
+/// Returns the time for a step of a pod that leaves.
+fn step(usual: Duration, context: &Context) -> Duration {
+    if context.is_removed { REMOVAL_STEP } else { usual }
+}
 
 /// What control wants for a pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -122,12 +129,13 @@ impl Pod {
                 actions.splice(..0, self.messages(goal, context));
                 actions
             }
-            (Goal::Leave { .. }, _) => self.leave(instance, context.now),
+            (Goal::Leave { .. }, _) => self.leave(instance, context),
             _ => vec![],
         }
     }
 
-    fn leave(&mut self, instance: Instance, now: Duration) -> Vec<Action> {
+    fn leave(&mut self, instance: Instance, context: &Context) -> Vec<Action> {
+        let now = context.now;
         let Some(rules) = &self.rules else { return vec![] };
         let stage = rules.stage.unwrap_or_default();
         match instance.phase {
@@ -137,8 +145,8 @@ impl Pod {
                 self.instance = Some(Instance { phase: Phase::Withdrawn { since: now }, ..instance });
                 vec![Action::Withdraw(instance.id)]
             }
-            Phase::Withdrawn { since } if now < since + PROPAGATION => vec![],
-            _ if stage.outbound || now < rules.changed_at + LAST_ACCEPTS => vec![],
+            Phase::Withdrawn { since } if now < since + step(PROPAGATION, context) => vec![],
+            _ if stage.outbound || now < rules.changed_at + step(LAST_ACCEPTS, context) => vec![],
             _ => self.retire(instance),
         }
     }
@@ -187,7 +195,9 @@ impl Pod {
             (Goal::Leave { has_gate }, Some(instance)) => {
                 let is_needed = match instance.phase {
                     Phase::Serving { .. } => self.enrolled.is_some(),
-                    Phase::Withdrawn { since } => self.enrolled.is_some() && context.now < since + PROPAGATION,
+                    Phase::Withdrawn { since } => {
+                        self.enrolled.is_some() && context.now < since + step(PROPAGATION, context)
+                    }
                     Phase::Unsent | Phase::Starting => false,
                 };
                 Stage {

@@ -21,6 +21,8 @@ pub(crate) struct Context {
     pub(crate) others: Others,
     /// True if the node's rules let the probes of this pod pass.
     pub(crate) are_probes_ready: bool,
+    /// True if the agent was removed from the cluster.
+    pub(crate) is_removed: bool,
 }
 
 /// What is due.

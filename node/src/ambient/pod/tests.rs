@@ -121,6 +121,18 @@ impl Node {
 }
 
 #[test]
+fn after_a_removal_each_step_of_leaving_waits_for_the_other_nodes() {
+    let mut node = Node::enrolled();
+    node.context.is_removed = true;
+    node.list(Mode::Outside { has_gate: false });
+    assert_eq!(node.after(0), ["rules out", "withdraw 1"]);
+    assert_eq!(node.after(9), NOTHING);
+    assert_eq!(node.after(1), ["rules"]);
+    assert_eq!(node.after(9), NOTHING);
+    assert_eq!(node.after(1), ["retire 1"]);
+}
+
+#[test]
 fn a_new_pod_is_redirected_at_once_and_its_gate_opens_when_it_is_served_and_its_probes_pass() {
     let mut node = Node::new(Origin::Unknown, ambient(true));
     node.context.are_probes_ready = false;

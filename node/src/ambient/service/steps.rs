@@ -58,7 +58,14 @@ impl Service {
     pub(super) fn context(&self, uid: &str, sandbox: u64, role: Role) -> Context {
         let listed = self.listed.get(uid).cloned();
         let are_probes_ready = listed.as_ref().is_none_or(|pod| self.probes.cover(pod));
-        Context { now: self.now(), listed, role, others: self.generations.others(uid, sandbox), are_probes_ready }
+        Context {
+            now: self.now(),
+            listed,
+            role,
+            others: self.generations.others(uid, sandbox),
+            are_probes_ready,
+            is_removed: self.removed_at.is_some(),
+        }
     }
 
     pub(super) fn act(&mut self, uid: &str, action: Action) {
