@@ -178,7 +178,7 @@ pub enum Command {
         /// The directory, such as ~/.local/share/man/man1. It is created if it is missing.
         directory: std::path::PathBuf,
     },
-    /// Take all pods out of ambient mode and end the node proxies; the hooks of the Helm chart run it in a pod.
+    /// Take all pods out of ambient mode and end the node proxies; the Helm chart of release 0.3 runs it in a pod.
     #[command(hide = true)]
     RemoveAmbient,
     /// Remove the mesh's block from the configuration of CoreDNS; the hooks of the Helm chart run it in a pod.

@@ -14,7 +14,8 @@ use serde_json::{Value, json};
 use crate::{embedded, error::Error, values, yaml};
 
 /// The order in which Helm installs the chart's kinds. All other kinds follow by name.
-const KIND_ORDER: [&str; 17] = [
+const KIND_ORDER: [&str; 18] = [
+    "PriorityClass",
     "Namespace",
     "NetworkPolicy",
     "ResourceQuota",

@@ -1,9 +1,7 @@
-//! Removes ambient mode before the node agent goes: for an uninstall, for an upgrade, and for the hooks of the Helm chart.
+//! Removes the node agent ahead of the other objects, for `isthmus uninstall` and `isthmus upgrade`.
 //!
-//! The rules in a pod outlast the agent, and would redirect the pod's connections to nothing. So all pods leave first, while
-//! control and the agents still run. Then the generations are ended, because their last connections could keep them for a day.
-
-mod obstacle;
+//! An agent takes its pods out of ambient mode by itself once its objects are deleted. If control still runs then, sidecars and
+//! gateways learn of that too. Agents of release 0.3 act only when control tells them, which a label on its pods brings about.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -24,7 +22,7 @@ use isthmus_kubernetes::{
         reference::{ObjectKind, Reference},
     },
 };
-use isthmus_output::{OutputArgs, OutputFormat};
+use isthmus_output::{OutputArgs, OutputFormat, list::join_some};
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
@@ -36,42 +34,43 @@ use crate::{
 
 /// Selects the pods of control.
 const CONTROL_SELECTOR: &str = "app.kubernetes.io/name=isthmus,app.kubernetes.io/component=control";
-/// The limit for each of the two steps. A pod leaves in 6 s, and Helm waits 5 minutes for a hook.
-const STEP_TIMEOUT: Duration = Duration::from_secs(120);
+/// The time that the generations get to end. A pod leaves in 20 s.
+const END_TIMEOUT: Duration = Duration::from_secs(120);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The seconds that the containers of a generation have to exit, once its agent is done.
 const GRACE_SECONDS: u32 = 10;
 /// Generations that are asked at the same time.
 const CONCURRENCY: usize = 16;
 /// How to go on without the agents.
-const BY_FORCE: &str = "run `kubectl -n isthmus-system delete daemonset isthmus-node` and `kubectl -n isthmus-system delete \
+const BY_FORCE: &str = "run `kubectl -n isthmus-system delete \
                         pods -l 'app.kubernetes.io/component in (node,node-retiring)' --grace-period=1`, repeat this \
                         command, and then restart all ambient pods, which cannot connect until then";
 
 /// Takes all pods out of ambient mode, and deletes the node agent. Returns false, and does nothing, if no node has a proxy.
 ///
 /// # Errors
-/// If a pod does not leave; the other pods then return to ambient mode. Also if a generation does not end.
+/// If a request fails, or a generation does not end.
 pub async fn run(cluster: &KubernetesCluster, progress: &mut Progress, dry_run: bool) -> Result<bool> {
     let generations = list_with_proxy(&cluster.objects).await?;
     if generations.is_empty() {
         return Ok(false);
     }
     let unready = cluster.unready_nodes().await?;
-    if !dry_run && let Err(error) = let_pods_leave(cluster, &unready, progress).await {
-        return Err(match cancel(&cluster.objects).await {
-            Ok(()) => error.context("ambient mode stays on, and nothing was deleted"),
-            Err(cause) => error.context(format!("remove the label {UNINSTALLING_LABEL} from control's pods: {cause}")),
-        });
-    }
-    progress.step("removed", "the pods from ambient mode");
     if !dry_run {
+        for pod in list_control(&cluster.objects).await? {
+            set_label(&cluster.objects, &pod, Some("true")).await?;
+        }
+        delete_objects(&cluster.objects).await?;
+        progress.report_new("waiting", vec!["for the pods to leave ambient mode".to_owned()]);
         end_generations(cluster, &unready).await?;
     }
+    progress.step("removed", "the pods from ambient mode");
     progress.step("deleted", format_args!("{}, and the connections that its proxies still carried", daemon_set()));
-    for node in BTreeSet::from_iter(generations.iter().map(node_of).filter(|node| unready.contains(*node))) {
-        let reason = "the node is not ready, so they keep rules that redirect their connections; restart them";
-        progress.step("left", format_args!("the ambient pods of node {node}: {reason}"));
+    for (node, pods) in generation::by_node(&generations) {
+        if unready.contains(node) || !pods.iter().any(|pod| generation::is_running(pod, AGENT_CONTAINER)) {
+            let reason = "no agent ran there, so they may keep rules that redirect their connections; restart them";
+            progress.step("left", format_args!("the ambient pods of node {node}: {reason}"));
+        }
     }
     Ok(true)
 }
@@ -87,7 +86,7 @@ pub async fn cancel(objects: &DynamicClient) -> Result<()> {
     Ok(())
 }
 
-/// Runs `isthmus remove-ambient`, with the service account of its pod.
+/// Runs `isthmus remove-ambient`, the hook of the chart of release 0.3.
 ///
 /// # Errors
 /// Outside of a pod, and as [`run`].
@@ -104,59 +103,22 @@ pub async fn run_in_pod() -> Result<()> {
     Ok(())
 }
 
-/// Tells control that no pod is ambient any more, and waits until the generations of all ready nodes agree.
-async fn let_pods_leave(
-    cluster: &KubernetesCluster,
-    unready: &BTreeSet<String>,
-    progress: &mut Progress,
-) -> Result<()> {
-    let mut obstacles = vec![];
-    let wait = async {
-        let mut cleared = BTreeSet::<String>::new();
-        loop {
-            // A replica may be replaced meanwhile, so each round looks for new ones.
-            let control = list_control(&cluster.objects).await?;
-            for pod in control.iter().filter(|pod| !is_labelled(pod)) {
-                set_label(&cluster.objects, pod, Some("true")).await?;
-            }
-            let mut generations = list_with_proxy(&cluster.objects).await?;
-            generations.retain(|pod| !unready.contains(node_of(pod)) && !cleared.contains(name_of(pod)));
-            let answers = stream::iter(&generations).map(|pod| generation::ask(&cluster.client, pod));
-            let answers: Vec<_> = answers.buffered(CONCURRENCY).collect().await;
-            obstacles.clear();
-            for (pod, answers) in generations.iter().zip(&answers) {
-                match obstacle::find(pod, answers) {
-                    Some(obstacle) => obstacles.push(obstacle),
-                    // A generation that has yet to start may take pods over, so it is asked again.
-                    None if answers.status.is_err() => {}
-                    None => drop(cleared.insert(name_of(pod).to_owned())),
-                }
-            }
-            if obstacles.is_empty() {
-                return anyhow::Ok(());
-            }
-            ensure!(
-                !control.is_empty(),
-                "{}; without control no pod can leave ambient mode, so restart these pods, and repeat this command",
-                obstacle::join(&obstacles)
-            );
-            progress.report_new("waiting", vec!["for the pods to leave ambient mode".to_owned()]);
-            sleep(POLL_INTERVAL).await;
+/// Deletes the DaemonSet, and the objects by which its agents tell a removal from an outage.
+async fn delete_objects(objects: &DynamicClient) -> Result<()> {
+    for (version, kind) in [("v1", "Service"), ("rbac.authorization.k8s.io/v1", "RoleBinding")] {
+        match objects.delete(&Reference::namespaced(version, kind, SYSTEM_NAMESPACE, DAEMON_SET), false).await {
+            // The chart of release 0.3 has neither these objects, nor the permission for its hook.
+            Ok(_) | Err(ObjectError { code: Some(403), .. }) => {}
+            Err(error) => return Err(error.into()),
         }
-    };
-    let Ok(outcome) = timeout(STEP_TIMEOUT, wait).await else {
-        bail!(
-            "after {STEP_TIMEOUT:?}, {}; `isthmus check` shows why. To go on anyway, {BY_FORCE}",
-            obstacle::join(&obstacles)
-        );
-    };
-    outcome
+    }
+    objects.delete(&daemon_set(), false).await?;
+    Ok(())
 }
 
-/// Deletes the DaemonSet, and waits until the generations of all ready nodes have ended.
+/// Waits until the generations of all ready nodes have ended.
 async fn end_generations(cluster: &KubernetesCluster, unready: &BTreeSet<String>) -> Result<()> {
-    cluster.objects.delete(&daemon_set(), false).await?;
-    let mut obstacles = vec![];
+    let mut obstacles: Vec<String> = vec![];
     let wait = async {
         loop {
             let mut generations = list_with_proxy(&cluster.objects).await?;
@@ -174,13 +136,13 @@ async fn end_generations(cluster: &KubernetesCluster, unready: &BTreeSet<String>
             sleep(POLL_INTERVAL).await;
         }
     };
-    let Ok(outcome) = timeout(STEP_TIMEOUT, wait).await else {
-        bail!("after {STEP_TIMEOUT:?}, {}; repeat this command, or {BY_FORCE}", obstacle::join(&obstacles));
+    let Ok(outcome) = timeout(END_TIMEOUT, wait).await else {
+        bail!("after {END_TIMEOUT:?}, {}; repeat this command, or {BY_FORCE}", join_some(&obstacles));
     };
     outcome
 }
 
-/// Takes the next step to end a generation. An error is normal until the agent has got its SIGTERM.
+/// Takes the next step to end a generation. An error is normal until the agent has got its SIGTERM, and its pods have left.
 async fn end(cluster: &KubernetesCluster, pod: &Value) -> Result<()> {
     ensure!(is_deleted(pod), "Kubernetes has not deleted the pod yet");
     if generation::is_running(pod, AGENT_CONTAINER) {

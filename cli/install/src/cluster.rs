@@ -38,7 +38,7 @@ pub const PART_OF_SELECTOR: &str = "app.kubernetes.io/part-of=isthmus";
 
 /// The kinds of objects that any release has installed, except CRDs. The flag is true if they are in `isthmus-system`,
 /// false if they are cluster-scoped.
-const MANAGED_KINDS: [(&str, &str, bool); 17] = [
+const MANAGED_KINDS: [(&str, &str, bool); 18] = [
     ("admissionregistration.k8s.io/v1", "MutatingWebhookConfiguration", false),
     ("admissionregistration.k8s.io/v1", "ValidatingWebhookConfiguration", false),
     ("admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicyBinding", false),
@@ -47,6 +47,7 @@ const MANAGED_KINDS: [(&str, &str, bool); 17] = [
     ("apps/v1", "StatefulSet", true),
     ("apps/v1", "DaemonSet", true),
     ("v1", "ResourceQuota", true),
+    ("scheduling.k8s.io/v1", "PriorityClass", false),
     ("policy/v1", "PodDisruptionBudget", true),
     ("networking.k8s.io/v1", "NetworkPolicy", true),
     ("v1", "Service", true),
@@ -102,7 +103,7 @@ impl KubernetesCluster {
         Installation::from_config_map(self.objects.find(&release::config_map()).await?.as_ref())
     }
 
-    async fn namespace(&self) -> Result<Option<Value>> {
+    pub(crate) async fn namespace(&self) -> Result<Option<Value>> {
         Ok(self.objects.find(&Reference::cluster_scoped("v1", "Namespace", SYSTEM_NAMESPACE)).await?)
     }
 
@@ -178,7 +179,11 @@ impl KubernetesCluster {
             // Control may have RoleBindings in any namespace, and a Role in that of CoreDNS.
             let namespace = (is_namespaced && !["Role", "RoleBinding"].contains(&kind)).then_some(SYSTEM_NAMESPACE);
             let kind = ObjectKind::new(version, kind);
-            let mut found = self.objects.list(&kind, namespace, selector).await?;
+            let mut found = match self.objects.list(&kind, namespace, selector).await {
+                // Only the node agent has this kind, so other installations need no permission for it.
+                Err(ObjectError { code: Some(403), .. }) if kind.kind == "PriorityClass" => continue,
+                found => found?,
+            };
             found.extend(istio_namespace::list(&self.objects, &kind, selector).await?);
             objects.extend(found.into_iter().filter_map(|object| Some((Reference::from_document(&object)?, object))));
         }

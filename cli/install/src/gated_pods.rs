@@ -11,7 +11,8 @@ use serde_json::Value;
 use super::progress::Progress;
 
 /// Why pods with a gate need a restart.
-const DANGER: &str = "without the node agent they would wait forever after a reboot of their node";
+const DANGER: &str = "without the node agent they wait after a reboot of their node, for a minute if they are ambient and \
+                      otherwise forever";
 
 /// Returns the pods with a gate among any objects: one text for each namespace, with the reason and the remedy.
 pub fn describe(objects: &[Value]) -> Vec<(String, String)> {

@@ -14,7 +14,7 @@ mod plan;
 use std::io::IsTerminal;
 
 use anyhow::{Result, bail};
-use isthmus_access::target::MeshTarget;
+use isthmus_access::{pods::is_deleted, target::MeshTarget};
 use isthmus_args::UninstallArgs;
 use isthmus_core::{model::cluster_proxy::NAME_LABEL, name::SYSTEM_NAMESPACE};
 use isthmus_kubernetes::{
@@ -43,8 +43,11 @@ const DELETE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(180);
 /// Runs `isthmus uninstall`.
 pub async fn run(target: &MeshTarget, uninstall: &UninstallArgs) -> Result<()> {
     let cluster = KubernetesCluster::connect(target).await?;
+    let is_being_deleted = cluster.namespace().await?.as_ref().is_some_and(is_deleted);
     // An invalid record does not prevent the removal.
     let name = match cluster.installed().await {
+        // Helm can write neither its record nor a hook in such a namespace.
+        _ if is_being_deleted => "this cluster".to_owned(),
         Ok(Installation::Helm) => bail!(
             "the mesh was installed with Helm; run `helm uninstall isthmus -n isthmus-system` first, then this command \
              for what Helm keeps"
@@ -62,7 +65,7 @@ pub async fn run(target: &MeshTarget, uninstall: &UninstallArgs) -> Result<()> {
     if removal.is_empty() && dns_zone::remove_all(&cluster.objects, coredns.as_ref(), true).await?.is_empty() {
         progress.step("nothing", "to delete");
     } else if uninstall.dry_run || uninstall.yes || confirm(&removal, &name)? {
-        if !uninstall.keep_state && !uninstall.force {
+        if !uninstall.keep_state && !uninstall.force && !is_being_deleted {
             membership::hand_over(target, &progress, uninstall.dry_run).await?;
         }
         ambient_removal::run(&cluster, &mut progress, uninstall.dry_run).await?;

@@ -241,13 +241,15 @@ clusterProxy:
 node:
   # The node agent, a DaemonSet that sets up traffic capture in pods, so that they need no privileges (injection.capture). It runs
   # as root with capabilities, so the Pod Security level of isthmus-system has to be privileged.
-  # Pods with the init container isthmus-wait need the agent after each reboot of their node. Restart them without that container
+  # Pods with a sidecar and isthmus-wait need the agent after each reboot of their node. Restart them without that container
   # before you turn this off or uninstall (docs/administration/uninstall.md). With ambient.enabled the agent runs in any case.
   enabled: false
   resources:
     requests: {cpu: 20m, memory: 32Mi}
     limits: {memory: 256Mi}
-  priorityClassName: system-node-critical
+  # With the chart's class isthmus-node, a new agent waits for room on a full node while the old agent serves. With
+  # system-node-critical it evicts other pods instead, and the kubelet never evicts the agent.
+  priorityClassName: isthmus-node
   # Pods with injection.capture=node do not start on a node without an agent.
   nodeSelector: {kubernetes.io/os: linux}
   tolerations:
@@ -278,10 +280,11 @@ ambient:
 cni:
   # The node agent adds its plugin to the CNI configuration of each node, so that a pod is captured while its sandbox is created.
   # Without the plugin, the pod's first init container waits until the agent has found the pod. It needs the node agent.
+  # A node with an ambient pod that lacks this container gets the plugin in any case.
   enabled: false
-  # The directory of the nodes in which the container runtime looks for plugins. It must exist.
+  # The directory of the nodes in which the container runtime looks for plugins. The runtime's configuration overrides the default.
   binDir: /opt/cni/bin
-  # The directory with their configuration. It must exist too.
+  # The directory with their configuration, which is found in the same way.
   confDir: /etc/cni/net.d
 
 dns:

@@ -3,8 +3,7 @@
 #
 #   components: [PATH/deploy/kustomize/ambient]
 #
-# Do not remove it in one step, because ambient pods would keep rules that redirect their connections to nothing. First replace it
-# by the component `node`, and wait until no pod has the label app.kubernetes.io/component=node-retiring.
+# When you remove it, prune all its objects. The agents take the deletion of their DaemonSet alone for an outage.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:

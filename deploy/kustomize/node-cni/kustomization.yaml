@@ -3,8 +3,7 @@
 #
 #   components: [PATH/deploy/kustomize/node-cni]
 #
-# If the nodes do not use /opt/cni/bin and /etc/cni/net.d, the overlay has to change the volumes cni-bin and cni-conf, their
-# mounts, and node.yaml of the ConfigMap isthmus.
+# If the agent does not find the runtime's directories, the overlay has to name them in node.yaml of the ConfigMap isthmus.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:

@@ -72,7 +72,21 @@ spec:
   policyName: isthmus-retiring-pods
   validationActions: [Deny]
 ---
-# Outside kube-system, GKE admits pods of this priority class only if a quota covers them.
+apiVersion: scheduling.k8s.io/v1
+kind: PriorityClass
+metadata:
+  name: isthmus-node
+  labels:
+    app.kubernetes.io/name: isthmus
+    app.kubernetes.io/component: node
+    app.kubernetes.io/part-of: isthmus
+    app.kubernetes.io/version: "0.4.0"
+description: The node agent of Isthmus gets the next free room on its node, and evicts no pod for it.
+# The highest value outside the classes of Kubernetes itself, which always preempt.
+value: 1000000000
+preemptionPolicy: Never
+---
+# Outside kube-system, GKE admits pods with node.priorityClassName=system-node-critical only if a quota covers them.
 apiVersion: v1
 kind: ResourceQuota
 metadata:
@@ -102,6 +116,53 @@ metadata:
     app.kubernetes.io/part-of: isthmus
     app.kubernetes.io/version: "0.4.0"
 automountServiceAccountToken: false
+---
+# A terminating agent takes its pods out of the mesh if the namespace is being deleted, or if both this permission and the
+# Service below are gone. Anything else is an outage, in which the pods stay closed.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: isthmus-node
+  namespace: isthmus-system
+  labels:
+    app.kubernetes.io/name: isthmus
+    app.kubernetes.io/component: node
+    app.kubernetes.io/part-of: isthmus
+    app.kubernetes.io/version: "0.4.0"
+rules:
+  - apiGroups: [""]
+    resources: [namespaces]
+    resourceNames: [isthmus-system]
+    verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: isthmus-node
+  namespace: isthmus-system
+  labels:
+    app.kubernetes.io/name: isthmus
+    app.kubernetes.io/component: node
+    app.kubernetes.io/part-of: isthmus
+    app.kubernetes.io/version: "0.4.0"
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: isthmus-node}
+subjects:
+  - {kind: ServiceAccount, name: node, namespace: isthmus-system}
+---
+# Nobody connects to it. Its name in the cluster's DNS tells agents and gates that the agent is installed.
+apiVersion: v1
+kind: Service
+metadata:
+  name: isthmus-node
+  namespace: isthmus-system
+  labels:
+    app.kubernetes.io/name: isthmus
+    app.kubernetes.io/component: node
+    app.kubernetes.io/part-of: isthmus
+    app.kubernetes.io/version: "0.4.0"
+spec:
+  ports:
+    - {name: tcp-discard, port: 9, targetPort: 9, protocol: TCP}
 ---
 apiVersion: apps/v1
 kind: DaemonSet
@@ -145,7 +206,7 @@ spec:
       enableServiceLinks: false
       securityContext:
         seccompProfile: {type: RuntimeDefault}
-      priorityClassName: "system-node-critical"
+      priorityClassName: "isthmus-node"
       nodeSelector:
         kubernetes.io/os: linux
       tolerations:
@@ -173,8 +234,8 @@ spec:
             capabilities:
               drop: [ALL]
               # SYS_PTRACE and DAC_OVERRIDE open the network namespace of another user's process, SYS_ADMIN enters it, and NET_ADMIN and
-              # NET_RAW write its rules.
-              add: [SYS_ADMIN, NET_ADMIN, NET_RAW, SYS_PTRACE, DAC_OVERRIDE]
+              # NET_RAW write its rules. SYS_CHROOT tries the CNI plugin in the node's root directory.
+              add: [SYS_ADMIN, NET_ADMIN, NET_RAW, SYS_PTRACE, DAC_OVERRIDE, SYS_CHROOT]
             # The default profiles keep a container from the processes of other containers, and from the files of the node.
             appArmorProfile: {type: Unconfined}
             seLinuxOptions: {type: spc_t}
@@ -199,6 +260,8 @@ spec:
             - {name: isthmus-roots, mountPath: /var/run/isthmus/roots, readOnly: true}
             - {name: host-proc, mountPath: /host/proc, readOnly: true}
             - {name: host-run, mountPath: /host/var/run/isthmus-node}
+            - {name: host-state, mountPath: /host/var/lib/isthmus-node}
+            - {name: api-token, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
       volumes:
         - name: configuration
           configMap: {name: isthmus}
@@ -221,3 +284,13 @@ spec:
         # The socket of the CNI plugin, and what the agents of a node tell each other during an upgrade.
         - name: host-run
           hostPath: {path: /var/run/isthmus-node, type: DirectoryOrCreate}
+        # The pods that the CNI plugin holds after a reboot.
+        - name: host-state
+          hostPath: {path: /var/lib/isthmus-node, type: DirectoryOrCreate}
+        # Only the agent gets this token, and not the proxy.
+        - name: api-token
+          projected:
+            sources:
+              - serviceAccountToken: {path: token, expirationSeconds: 172800}
+              - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: ca.crt}]}
+              - downwardAPI: {items: [{path: namespace, fieldRef: {apiVersion: v1, fieldPath: metadata.namespace}}]}

@@ -58,7 +58,10 @@ fn pods_meet_the_restricted_standard_with_read_only_root_filesystems() {
 fn the_node_agent_has_only_the_rights_that_it_needs() {
     let objects = added_by("node").unwrap();
     let subjects = objects.iter().filter_map(|object| object.document.get("subjects")?.as_array()).flatten();
-    assert_eq!(Vec::from_iter(subjects.map(|subject| &subject["name"])), ["control"]);
+    assert_eq!(Vec::from_iter(subjects.map(|subject| &subject["name"])), ["control", "node"]);
+    let role = objects.iter().find(|object| object.matches("Role", "isthmus-node")).unwrap();
+    let rule = json!({ "apiGroups": [""], "resources": ["namespaces"], "resourceNames": ["isthmus-system"], "verbs": ["get"] });
+    assert_eq!(role.document["rules"], json!([rule]));
     let daemon_set = objects.iter().find(|object| object.matches("DaemonSet", "isthmus-node")).unwrap();
     let pod = &daemon_set.document["spec"]["template"]["spec"];
     for namespace in ["hostNetwork", "hostPID", "hostIPC"] {
@@ -68,13 +71,13 @@ fn the_node_agent_has_only_the_rights_that_it_needs() {
     assert_eq!(pod["securityContext"], json!({ "seccompProfile": { "type": "RuntimeDefault" } }));
     let expected = json!({
         "runAsUser": 0, "runAsGroup": 0, "runAsNonRoot": false, "readOnlyRootFilesystem": true,
-        "capabilities": { "drop": ["ALL"], "add": ["SYS_ADMIN", "NET_ADMIN", "NET_RAW", "SYS_PTRACE", "DAC_OVERRIDE"] },
+        "capabilities": { "drop": ["ALL"], "add": ["SYS_ADMIN", "NET_ADMIN", "NET_RAW", "SYS_PTRACE", "DAC_OVERRIDE", "SYS_CHROOT"] },
         "appArmorProfile": { "type": "Unconfined" }, "seLinuxOptions": { "type": "spc_t" },
     });
     assert_eq!(pod["containers"][0]["securityContext"], expected);
     let volumes = pod["volumes"].as_array().unwrap();
     let host_paths = volumes.iter().filter_map(|volume| volume.pointer("/hostPath/path"));
-    assert_eq!(Vec::from_iter(host_paths), ["/proc", "/var/run/isthmus-node"]);
+    assert_eq!(Vec::from_iter(host_paths), ["/proc", "/var/run/isthmus-node", "/var/lib/isthmus-node"]);
     let mounts = pod["containers"][0]["volumeMounts"].as_array().unwrap();
     assert!(mounts.contains(&json!({ "name": "host-proc", "mountPath": "/host/proc", "readOnly": true })));
 }

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use isthmus_access::json::{list_at, number_at, text_at};
 use isthmus_core::name::SYSTEM_NAMESPACE;
+use isthmus_output::list::join_some;
 use serde_json::Value;
 
 use super::SystemObjects;
@@ -65,12 +66,26 @@ pub(super) fn shortfall(daemon_set: &Value, system: &SystemObjects) -> Option<St
     if awaited > 0 && count_nodes_of_template(daemon_set, system) >= awaited {
         return None;
     }
+    let full = Vec::from_iter(system.pods.iter().filter(|pod| is_agent(pod) && lacks_room(pod)).map(node_of));
+    if !full.is_empty() {
+        return Some(format!(
+            "the new agent evicts no pod, and waits for room on {} (delete or move a pod there, or allow evictions with \
+             node.priorityClassName=system-node-critical)",
+            join_some(&full)
+        ));
+    }
     if updated < awaited {
         return Some(format!("{updated} of {awaited} nodes have an updated agent"));
     }
     // The status counts agents on nodes that are not ready too, so only the pods tell whether the other nodes are done.
     let done = if skipped == 0 { ready } else { count_done_nodes(system) };
     (done < awaited).then(|| format!("{done} of {awaited} nodes have a ready agent"))
+}
+
+/// Returns true if the scheduler finds the node of a pod full.
+fn lacks_room(pod: &Value) -> bool {
+    let mut messages = list_at(pod, "/status/conditions").iter().map(|condition| text_at(condition, "/message"));
+    messages.any(|message| message.contains("Insufficient ") || message.contains("Too many pods"))
 }
 
 /// Returns which nodes have no working agent although the DaemonSet counts as rolled out.
@@ -165,6 +180,14 @@ mod tests {
         let node = |name: &str, ready: &str| json!({ "metadata": { "name": name }, "status": { "conditions": [{ "type": "Ready", "status": ready }] } });
         let nodes = [node("a", "True"), node("b", "True"), node("down", "Unknown")];
         SystemObjects { pods: pods.to_vec(), unready_nodes: unready_nodes(&nodes), ..SystemObjects::default() }
+    }
+
+    #[test]
+    fn a_full_node_is_named() {
+        let mut pending = agent("b", 2, "False");
+        pending["status"]["conditions"][0]["message"] = json!("0/2 nodes are available: 1 Insufficient cpu.");
+        let reason = shortfall(&daemon_set(1, 2), &system(&[agent("b", 1, "True"), pending])).unwrap();
+        assert!(reason.contains("waits for room on b "), "{reason}");
     }
 
     #[test]

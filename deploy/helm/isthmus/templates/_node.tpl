@@ -8,7 +8,7 @@ earlier release lack the defaults of values.yaml.
 {{- $node := dict
   "enabled" false
   "resources" (dict "requests" (dict "cpu" "20m" "memory" "32Mi") "limits" (dict "memory" "256Mi"))
-  "priorityClassName" "system-node-critical"
+  "priorityClassName" "isthmus-node"
   "tolerations" (list (dict "operator" "Exists")) }}
 {{- /* Sprig's merge would put a default in the place of an empty value, such as an empty list of tolerations. */}}
 {{- range $key, $value := .Values.node }}{{ $node = set $node $key $value }}{{ end }}
@@ -43,21 +43,11 @@ earlier release lack the defaults of values.yaml.
 {{- fail "injection.capture=node needs the node agent, without which pods would never start; set node.enabled=true, or injection.capture=initContainer" }}
 {{- else if $values.cni.enabled }}
 {{- fail "cni.enabled needs the node agent, which installs the plugin; set node.enabled=true, or cni.enabled=false" }}
+{{- else if and .Release.IsUpgrade (dig "data" "node-proxy.yaml" "" (lookup "v1" "ConfigMap" "isthmus-system" "isthmus")) }}
+{{- if not (lookup "v1" "Service" "isthmus-system" "isthmus-node") }}
+{{- fail "the node agents of release 0.3 do not release their ambient pods when they are removed; add node.enabled=true to this upgrade, and turn it off in the next" }}
 {{- end }}
 {{- end }}
-
-{{/* Returns "true" if an upgrade finds a pod with a node proxy, which may be of an earlier generation. Else nothing. */}}
-{{- define "isthmus.hasNodeProxies" -}}
-{{- $namespace := include "isthmus.namespace" . }}
-{{- $isFound := false }}
-{{- if and .Release.IsUpgrade (dig "data" "node.yaml" "" (lookup "v1" "ConfigMap" $namespace "isthmus")) }}
-{{- range (lookup "v1" "Pod" $namespace "").items }}
-{{- if has (dig "metadata" "labels" "app.kubernetes.io/component" "" .) (list "node" "node-retiring") }}
-{{- range .spec.containers }}{{ if eq .name "proxy" }}{{ $isFound = true }}{{ end }}{{ end }}
-{{- end }}
-{{- end }}
-{{- end }}
-{{- if $isFound }}true{{ end }}
 {{- end }}
 
 {{/* The rights of the agent's container. */}}
@@ -70,8 +60,8 @@ readOnlyRootFilesystem: true
 capabilities:
   drop: [ALL]
   # SYS_PTRACE and DAC_OVERRIDE open the network namespace of another user's process, SYS_ADMIN enters it, and NET_ADMIN and
-  # NET_RAW write its rules.
-  add: [SYS_ADMIN, NET_ADMIN, NET_RAW, SYS_PTRACE, DAC_OVERRIDE]
+  # NET_RAW write its rules. SYS_CHROOT tries the CNI plugin in the node's root directory.
+  add: [SYS_ADMIN, NET_ADMIN, NET_RAW, SYS_PTRACE, DAC_OVERRIDE, SYS_CHROOT]
 # The default profiles keep a container from the processes of other containers, and from the files of the node.
 appArmorProfile: {type: Unconfined}
 seLinuxOptions: {type: spc_t}

@@ -13,7 +13,58 @@ metadata:
     {{- include "isthmus.labels" $role | nindent 4 }}
 automountServiceAccountToken: false
 ---
-# Outside kube-system, GKE admits pods of this priority class only if a quota covers them.
+# A terminating agent takes its pods out of the mesh if the namespace is being deleted, or if both this permission and the
+# Service below are gone. Anything else is an outage, in which the pods stay closed.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: isthmus-node
+  namespace: {{ include "isthmus.namespace" . }}
+  labels:
+    {{- include "isthmus.labels" $role | nindent 4 }}
+rules:
+  - apiGroups: [""]
+    resources: [namespaces]
+    resourceNames: [{{ include "isthmus.namespace" . }}]
+    verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: isthmus-node
+  namespace: {{ include "isthmus.namespace" . }}
+  labels:
+    {{- include "isthmus.labels" $role | nindent 4 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: isthmus-node}
+subjects:
+  - {kind: ServiceAccount, name: node, namespace: {{ include "isthmus.namespace" . }}}
+---
+# Nobody connects to it. Its name in the cluster's DNS tells agents and gates that the agent is installed.
+apiVersion: v1
+kind: Service
+metadata:
+  name: isthmus-node
+  namespace: {{ include "isthmus.namespace" . }}
+  labels:
+    {{- include "isthmus.labels" $role | nindent 4 }}
+spec:
+  ports:
+    - {name: tcp-discard, port: 9, targetPort: 9, protocol: TCP}
+{{- if eq ($values.node.priorityClassName | default "") "isthmus-node" }}
+---
+apiVersion: scheduling.k8s.io/v1
+kind: PriorityClass
+metadata:
+  name: isthmus-node
+  labels:
+    {{- include "isthmus.labels" $role | nindent 4 }}
+description: The node agent of Isthmus gets the next free room on its node, and evicts no pod for it.
+# The highest value outside the classes of Kubernetes itself, which always preempt.
+value: 1000000000
+preemptionPolicy: Never
+{{- end }}
+---
+# Outside kube-system, GKE admits pods with node.priorityClassName=system-node-critical only if a quota covers them.
 apiVersion: v1
 kind: ResourceQuota
 metadata:
@@ -75,10 +126,8 @@ spec:
             {{- if $role.isAmbient }}
             - {name: agent-socket, mountPath: /var/run/isthmus-agent}
             {{- end }}
-            {{- if $values.cni.enabled }}
-            - {name: cni-bin, mountPath: /host{{ $values.cni.binDir }}}
-            - {name: cni-conf, mountPath: /host{{ $values.cni.confDir }}}
-            {{- end }}
+            - {name: host-state, mountPath: /host/var/lib/isthmus-node}
+            - {name: api-token, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
         {{- if $role.isAmbient }}
         - {{ include "isthmus.container" (dict "root" . "component" "node-proxy" "values" $values.ambient "healthPort" 15032) | nindent 10 | trim }}
           ports:
@@ -117,13 +166,16 @@ spec:
         # The socket of the CNI plugin, and what the agents of a node tell each other during an upgrade.
         - name: host-run
           hostPath: {path: /var/run/isthmus-node, type: DirectoryOrCreate}
-        {{- if $values.cni.enabled }}
-        # These two are not created: a plugin in a directory that the runtime does not search would fail every new pod of the node.
-        - name: cni-bin
-          hostPath: {path: {{ $values.cni.binDir }}, type: Directory}
-        - name: cni-conf
-          hostPath: {path: {{ $values.cni.confDir }}, type: Directory}
-        {{- end }}
+        # The pods that the CNI plugin holds after a reboot.
+        - name: host-state
+          hostPath: {path: /var/lib/isthmus-node, type: DirectoryOrCreate}
+        # Only the agent gets this token, and not the proxy.
+        - name: api-token
+          projected:
+            sources:
+              - serviceAccountToken: {path: token, expirationSeconds: 172800}
+              - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: ca.crt}]}
+              - downwardAPI: {items: [{path: namespace, fieldRef: {apiVersion: v1, fieldPath: metadata.namespace}}]}
         {{- if and $role.isAmbient (include "isthmus.istio" .) }}
         {{- include "isthmus.istioTokenVolume" (dict "tokenSeconds" 172800) | nindent 8 }}
         {{- end }}

@@ -34,15 +34,22 @@ fn the_agent_stays_root_when_the_cluster_assigns_the_ids_of_the_others() {
 }
 
 #[test]
-fn the_directories_of_the_plugin_are_mounted_where_the_configuration_says() {
+fn a_new_agent_preempts_no_pod() {
+    let objects = render(&["ambient.enabled=true"]);
+    let daemon_set = document(&objects, "DaemonSet", DAEMON_SET);
+    let class = document(&objects, "PriorityClass", text_at(&daemon_set, "/spec/template/spec/priorityClassName"));
+    assert_eq!(class["preemptionPolicy"], "Never");
+}
+
+#[test]
+fn the_directories_of_the_plugin_are_not_mounted_so_a_missing_one_does_not_stop_the_agent() {
     let settings = ["node.enabled=true", "cni.enabled=true", "cni.binDir=/home/kubernetes/bin"];
     let config_map = document(&render(&settings), "ConfigMap", "isthmus");
     let file: Value = serde_saphyr::from_str(config_map["data"]["node.yaml"].as_str().unwrap()).unwrap();
     assert_eq!(file["host_root"], "/host");
     assert_eq!(file["cni"], json!({ "bin_dir": "/home/kubernetes/bin", "conf_dir": "/etc/cni/net.d" }));
     let daemon_set = document(&render(&settings), "DaemonSet", DAEMON_SET);
-    let mounts = daemon_set["spec"]["template"]["spec"]["containers"][0]["volumeMounts"].as_array().unwrap();
-    assert!(mounts.contains(&json!({ "name": "cni-bin", "mountPath": "/host/home/kubernetes/bin" })));
+    assert!(!daemon_set.to_string().contains("/home/kubernetes/bin"));
     let error = try_render(&["node.enabled=true", "cni.enabled=true", "cni.binDir=/etc/cni/net.d"]).unwrap_err();
     assert!(error.to_string().contains("the same directory"));
 }
