@@ -70,6 +70,8 @@ pub struct Facts {
     pub istio_objects: IstioObjects,
     /// The answers of some node agents, by node.
     pub node_agents: BTreeMap<String, Report>,
+    /// The Events of some namespaces in which pods wait for their sandbox.
+    pub sandbox_events: Vec<Value>,
     /// The mesh, if it is installed.
     pub installed: Option<InstalledMesh>,
     /// The answers of the nodes of some ambient pods.
@@ -193,6 +195,7 @@ pub async fn facts(target: &MeshTarget) -> Result<Facts> {
         }),
     };
     let mut facts = Facts {
+        sandbox_events: node_agent::sandbox_events(&cluster.objects, prerequisites.pods.as_deref()).await,
         failures: collector.into_findings(),
         is_install_state_known,
         prerequisites,

@@ -28,6 +28,7 @@
 //! | `loopback` | applications that see their callers at a loopback address |
 //! | `node_agent` | pods that wait for the node agent, nodes without one, and its CNI plugin |
 //! | `ambient` | ambient pods that are not enrolled, and the proxies of their nodes |
+//! | `leftovers` | a deleted namespace, and a CNI plugin that fails pods |
 //! | `problems` | what `isthmus status` finds in the federation, in clocks, and in the certificates of all clusters |
 //! | `ports` | ports that other pods occupy |
 //! | `live` | real pods that try capture, DNS and calls |
@@ -48,6 +49,7 @@ mod finding;
 mod host;
 mod injection;
 mod istio_objects;
+mod leftovers;
 mod live;
 mod loopback;
 mod mesh_status;
@@ -92,11 +94,16 @@ pub async fn run(target: &MeshTarget, args: &CheckArgs) -> Result<()> {
 
 async fn kubernetes_findings(target: &MeshTarget, args: &CheckArgs) -> Result<Vec<Finding>> {
     let facts = collect::facts(target).await?;
+    // All other findings would be its consequences.
+    if let Some(deletion) = leftovers::namespace_finding(&facts.environment.namespaces) {
+        return Ok(vec![deletion]);
+    }
     let mut findings = facts.failures.clone();
     findings.extend(prerequisites::findings(&facts.prerequisites));
     if let Some(pods) = &facts.prerequisites.pods {
         let namespaces = scope::namespaces(&facts.environment.injector, &facts.environment.namespaces, pods);
         let ambient_pods = namespaces.iter().flat_map(|namespace| namespace.ambient_pods.iter().copied());
+        findings.extend(leftovers::plugin_finding(pods, &facts.sandbox_events));
         findings.extend(ports::findings(pods, &ambient_pods.map(full_name).collect()));
     }
     findings.extend(clock::findings(&facts.clocks));
@@ -115,8 +122,12 @@ async fn kubernetes_findings(target: &MeshTarget, args: &CheckArgs) -> Result<Ve
     match &facts.installed {
         None if !facts.is_install_state_known => {}
         None => findings.push(
-            Finding::note("Mesh", "not installed")
-                .remedy("run `isthmus install --cluster NAME`, or install the Helm chart"),
+            leftovers::webhook_finding(facts.prerequisites.webhooks.as_deref().unwrap_or_default()).unwrap_or_else(
+                || {
+                    Finding::note("Mesh", "not installed")
+                        .remedy("run `isthmus install --cluster NAME`, or install the Helm chart")
+                },
+            ),
         ),
         Some(installed) => {
             findings.extend(components::findings(installed));

@@ -160,20 +160,21 @@ fn unattended_finding(pods: &[&Value]) -> Option<Finding> {
     )))
 }
 
-/// Reports agents that should have installed the CNI plugin and have not. The gate still guards their pods.
+/// Reports agents that should have installed the CNI plugin and have not.
 fn plugin_finding(reports: &BTreeMap<String, Report>) -> Option<Finding> {
     let lacking: Vec<_> = reports.iter().filter(|(_, report)| report.has_plugin == Some(false)).collect();
     let (_, first) = lacking.first()?;
     let nodes: Vec<_> = lacking.iter().map(|(node, _)| node.as_str()).collect();
     let message = format!(
-        "it is not installed on {} ({} of the {} nodes that were asked), so pods are captured only while their gate waits",
+        "it is not installed on {} ({} of the {} nodes that were asked), so pods are captured only while their gate waits, \
+         and an ambient pod without a gate starts unprotected after a reboot",
         join_some(&nodes),
         nodes.len(),
         reports.len()
     );
     Some(Finding::warning("CNI plugin", message).remedy(format!(
         "see why in `kubectl -n {SYSTEM_NAMESPACE} logs {}`; cni.binDir and cni.confDir must be the directories that the \
-         container runtime uses, and the latter must have a .conflist",
+         container runtime uses",
         first.agent
     )))
 }

@@ -1,17 +1,26 @@
 //! Asks a bounded number of node agents, all at the same time, for their pods, their CNI plugin and their certificate.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use anyhow::Result;
 use futures_util::future::join_all;
 use isthmus_access::{json::text_at, node_agents::agents_to_ask, pods::node_of, target::MeshTarget};
 use isthmus_client::admin;
+use isthmus_kubernetes::kubectl::{dynamic::DynamicClient, reference::ObjectKind};
 use serde_json::Value;
 
-use crate::node_agent::report::{Report, has_plugin};
+use crate::{
+    leftovers::lacks_sandbox,
+    node_agent::report::{Report, has_plugin},
+};
 
 /// The time for the metrics, which is the same as for the other requests.
 const METRICS_TIMEOUT: Duration = Duration::from_secs(10);
+/// The most namespaces whose Events are read. A broken plugin fails the pods of all.
+const MAX_NAMESPACES: usize = 5;
 
 /// Returns the reports by node. `pods` are those of all namespaces.
 pub(super) async fn collect(target: &MeshTarget, pods: &[Value]) -> BTreeMap<String, Report> {
@@ -26,6 +35,15 @@ pub(super) async fn collect(target: &MeshTarget, pods: &[Value]) -> BTreeMap<Str
         (node_of(agent).to_owned(), report)
     });
     join_all(reports).await.into_iter().collect()
+}
+
+/// Returns the Events of some namespaces in which pods wait for their sandbox, as far as the user may read them.
+pub(super) async fn sandbox_events(objects: &DynamicClient, pods: Option<&[Value]>) -> Vec<Value> {
+    let waiting = pods.into_iter().flatten().filter(|pod| lacks_sandbox(pod));
+    let namespaces: BTreeSet<_> = waiting.map(|pod| text_at(pod, "/metadata/namespace")).collect();
+    let kind = ObjectKind::new("v1", "Event");
+    let lists = namespaces.into_iter().take(MAX_NAMESPACES).map(|namespace| objects.list(&kind, Some(namespace), ""));
+    join_all(lists).await.into_iter().flatten().flatten().collect()
 }
 
 async fn ask(target: &MeshTarget, agent: &Value) -> Result<Report> {

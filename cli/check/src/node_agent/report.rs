@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-/// The metric that an agent has only with `cni.enabled`.
+/// The metric that an agent has only while it wants the plugin.
 const PLUGIN_METRIC: &str = "isthmus_node_cni_plugin_installed";
 
 /// The answers of one agent.

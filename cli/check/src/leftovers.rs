@@ -1,0 +1,82 @@
+//! Pure: finds parts of the mesh that keep pods from starting: what a deleted namespace leaves, and a broken CNI plugin.
+
+use std::collections::BTreeSet;
+
+use isthmus_access::{
+    json::text_at,
+    pods::{is_deleted, node_of},
+};
+use isthmus_core::name::SYSTEM_NAMESPACE;
+use isthmus_output::list::join_some;
+use serde_json::Value;
+
+use crate::finding::{Finding, shorten};
+
+/// Reports that the mesh's namespace is being deleted.
+pub fn namespace_finding(namespaces: &[Value]) -> Option<Finding> {
+    namespaces.iter().find(|it| text_at(it, "/metadata/name") == SYSTEM_NAMESPACE && is_deleted(it))?;
+    let message = format!("the namespace {SYSTEM_NAMESPACE} is being deleted, which removes the mesh");
+    Some(
+        Finding::error("Mesh", message).remedy("run `isthmus uninstall` to finish that; then you can install it again"),
+    )
+}
+
+/// Reports the injection webhook of a mesh that is not installed.
+pub fn webhook_finding(webhooks: &[Value]) -> Option<Finding> {
+    webhooks.iter().find(|it| text_at(it, "/metadata/name") == "isthmus-injection")?;
+    let message =
+        format!("its webhook has outlasted what was in {SYSTEM_NAMESPACE}, and refuses the pods that it selects");
+    Some(Finding::error("Mesh", message).remedy("run `isthmus uninstall`, or install the mesh again"))
+}
+
+/// Returns true for a pod that is on a node, and has no network yet.
+pub fn lacks_sandbox(pod: &Value) -> bool {
+    text_at(pod, "/status/phase") == "Pending"
+        && !text_at(pod, "/spec/nodeName").is_empty()
+        && text_at(pod, "/status/podIP").is_empty()
+}
+
+/// Reports the nodes on which the plugin has failed a pod that still waits.
+pub fn plugin_finding(pods: &[Value], events: &[Value]) -> Option<Finding> {
+    let failures = events.iter().filter(|event| text_at(event, "/reason") == "FailedCreatePodSandBox");
+    let ours: Vec<_> = failures.filter(|event| text_at(event, "/message").contains("isthmus-cni")).collect();
+    let uids: BTreeSet<_> = ours.iter().map(|event| text_at(event, "/involvedObject/uid")).collect();
+    let failed = pods.iter().filter(|pod| lacks_sandbox(pod) && uids.contains(text_at(pod, "/metadata/uid")));
+    let nodes = Vec::from_iter(BTreeSet::from_iter(failed.map(node_of)));
+    let text = text_at(ours.last().filter(|_| !nodes.is_empty())?, "/message");
+    let cause = text.split_once("failed (add): ").map_or(text, |(_, cause)| cause);
+    let message = format!("it keeps pods from starting on {}: {}", join_some(&nodes), shorten(cause));
+    Some(Finding::error("CNI plugin", message).remedy(
+        "set cni.enabled=false; if no agent runs on the node, delete 00-isthmus.conflist and the entry isthmus-cni from \
+         its CNI configuration, such as with `kubectl debug node/NODE`",
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_deletion_of_the_namespace_and_a_webhook_that_stays_are_named() {
+        let mut namespaces = [json!({ "metadata": { "name": SYSTEM_NAMESPACE } })];
+        assert!(namespace_finding(&namespaces).is_none());
+        namespaces[0]["metadata"]["deletionTimestamp"] = "2027-01-01T00:00:00Z".into();
+        assert!(namespace_finding(&namespaces).unwrap().message.contains("is being deleted"));
+        let is_named = |name: &str| webhook_finding(&[json!({ "metadata": { "name": name } })]).is_some();
+        assert_eq!(["isthmus-injection", "istio"].map(is_named), [true, false]);
+    }
+
+    #[test]
+    fn a_failure_of_the_plugin_counts_while_its_pod_waits() {
+        let message = "plugin type=\"isthmus-cni\" failed (add): permission denied";
+        let events =
+            [json!({ "reason": "FailedCreatePodSandBox", "message": message, "involvedObject": { "uid": "a" } })];
+        let mut pods =
+            [json!({ "metadata": { "uid": "a" }, "spec": { "nodeName": "n1" }, "status": { "phase": "Pending" } })];
+        assert!(plugin_finding(&pods, &events).unwrap().message.ends_with("on n1: permission denied"));
+        pods[0]["status"]["podIP"] = "10.0.0.7".into();
+        assert!(plugin_finding(&pods, &events).is_none());
+    }
+}
