@@ -52,6 +52,7 @@ from stories import (
     pod_endpoints,
     pod_files,
     pod_networks,
+    removal,
     restricted_namespaces,
     rolling_changes,
     rollouts_releases,
@@ -177,4 +178,5 @@ ROLLOUTS: list[Callable[[Mesh], None]] = [
 ]
 # These run on one cluster of the test bed, whatever variants its nodes have. The first installs the mesh.
 VARIANTS: list[Callable[[Mesh], None]] = [platforms.platform]
+REMOVAL = removal.STORIES
 END = install.uninstall
