@@ -1,4 +1,4 @@
-//! Tells the programs the commit from which they are built, and packs their relocations.
+//! Tells the programs the commit from which they are built, and sets the options of the linker.
 
 use std::{
     env,
@@ -13,6 +13,10 @@ const MIN_GLIBC: (u32, u32) = (2, 36);
 const ROOT: &str = "..";
 /// The variable that names the commit where there is no git, as in a source archive.
 const COMMIT_VARIABLE: &str = "ISTHMUS_COMMIT";
+/// If this variable is set, the programs also run with a glibc before [`MIN_GLIBC`].
+const PORTABLE_VARIABLE: &str = "ISTHMUS_PORTABLE";
+/// The bytes of the main thread's stack on Linux and macOS. The default on Windows is an eighth of that.
+const STACK_SIZE: usize = 8 << 20;
 
 fn main() {
     println!("cargo::rerun-if-env-changed={COMMIT_VARIABLE}");
@@ -24,8 +28,13 @@ fn main() {
 
     // Every process reads the relocations at its start. They are 1.7 MiB unless they are packed.
     let is_native = env::var_os("HOST") == env::var_os("TARGET");
-    if is_native && glibc_version().is_some_and(|version| version >= MIN_GLIBC) {
+    println!("cargo::rerun-if-env-changed={PORTABLE_VARIABLE}");
+    let is_portable = env::var_os(PORTABLE_VARIABLE).is_some_and(|value| !value.is_empty());
+    if is_native && !is_portable && glibc_version().is_some_and(|version| version >= MIN_GLIBC) {
         println!("cargo::rustc-link-arg-bins=-Wl,-z,pack-relative-relocs");
+    }
+    if env::var("CARGO_CFG_TARGET_ENV").is_ok_and(|name| name == "msvc") {
+        println!("cargo::rustc-link-arg-bins=/STACK:{STACK_SIZE}");
     }
 }
 

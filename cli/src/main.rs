@@ -1,6 +1,7 @@
 //! `isthmus`: the components of the mesh and the commands for operators, in one program.
 //!
 //! The command line is defined in [`isthmus_args`], and the commands for operators are in [`isthmus_commands`].
+//! On macOS and Windows the program has only the commands for Kubernetes.
 //!
 //! | module | content |
 //! | --- | --- |
@@ -9,12 +10,19 @@
 //! | [`man`] | the man pages |
 //! | [`program`] | the version, the start and the end |
 
+#![cfg_attr(not(target_os = "linux"), allow(unused, reason = "some items serve only the modules for Linux"))]
+
+#[cfg(target_os = "linux")]
 mod capture;
+#[cfg(target_os = "linux")]
 mod cni_plugin;
 mod man;
 mod program;
+#[cfg(target_os = "linux")]
 mod roles;
+#[cfg(target_os = "linux")]
 mod sidecar;
+#[cfg(target_os = "linux")]
 mod wait;
 
 use std::process::ExitCode;
@@ -54,11 +62,17 @@ fn dispatch(cli: Cli) -> anyhow::Result<()> {
         Command::Role(RoleCommand::Federation(FederationArgs { command: Some(_), .. })) => {
             isthmus_commands::run(command, contexts, state, program::VERSION)
         }
+        #[cfg(target_os = "linux")]
         Command::Role(role) => roles::run(role),
+        #[cfg(target_os = "linux")]
         Command::Run(args) => isthmus_run::launch(&state.resolve()?, &args),
+        #[cfg(target_os = "linux")]
         Command::RunRelay { request } => isthmus_run::relay(&request),
+        #[cfg(target_os = "linux")]
         Command::Capture(args) => capture::run(&args),
+        #[cfg(target_os = "linux")]
         Command::Wait(options) => block_on(wait::run(&options)),
+        #[cfg(target_os = "linux")]
         Command::CniPlugin => cni_plugin::run(),
         Command::Completion { shell } => print_completion(shell),
         Command::Man { directory } => man::write_pages(command_line(), &directory),
@@ -76,6 +90,7 @@ fn print_completion(shell: clap_complete::Shell) -> anyhow::Result<()> {
     }
 }
 
+#[cfg(target_os = "linux")]
 fn block_on(command: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(command)
 }

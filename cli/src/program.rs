@@ -13,6 +13,7 @@ pub const VERSION: &str = env!("ISTHMUS_BUILD_VERSION");
 
 /// With the system's allocator, half the time of a proxied request is spent on it: the proxy allocates many small,
 /// short-lived buffers on few threads.
+#[cfg(target_os = "linux")]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

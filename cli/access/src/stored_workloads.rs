@@ -2,10 +2,7 @@
 
 use isthmus_client::admin;
 use isthmus_core::name::{HostScope, ServiceName};
-use isthmus_localmesh::{
-    mesh::control_admin_address,
-    plan::{Plan, workload_spec::AddedWorkload},
-};
+use isthmus_localmesh::plan::{Plan, control_admin_address, workload_spec::AddedWorkload};
 use serde_json::Value;
 
 use crate::json::{list_at, text_at};

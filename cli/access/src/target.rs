@@ -13,8 +13,7 @@ use isthmus_client::admin;
 use isthmus_core::{name::ClusterName, ports};
 use isthmus_kubernetes::Client;
 use isthmus_localmesh::{
-    mesh,
-    plan::{ClusterPlan, WorkloadPlan, process::Role},
+    plan::{ClusterPlan, WorkloadPlan, control_admin_address, federation_admin_address, process::Role},
     state::StateDir,
 };
 use serde_json::Value;
@@ -168,7 +167,7 @@ impl MeshTarget {
             (None, Some(name)) => plan.find_cluster(name).with_context(|| not_found(name))?,
             (None, None) => plan.clusters.first().context("the mesh has no clusters")?,
         };
-        Ok(mesh::federation_admin_address(cluster))
+        Ok(federation_admin_address(cluster))
     }
 
     /// Like [`MeshTarget::member_address`], for a command that is not about one member. If the default member on this
@@ -259,11 +258,7 @@ fn find_workload<'a>(cluster: &'a ClusterPlan, wanted: WorkloadName<'_>) -> Opti
 }
 
 fn control_plane_of(cluster: &ClusterPlan) -> ControlPlane {
-    ControlPlane {
-        cluster: cluster.name.to_string(),
-        admin_address: mesh::control_admin_address(cluster),
-        api_server: None,
-    }
+    ControlPlane { cluster: cluster.name.to_string(), admin_address: control_admin_address(cluster), api_server: None }
 }
 
 /// Returns all control planes, or only the one of the cluster with this name.

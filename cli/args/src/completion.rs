@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, ffi::OsStr, path::PathBuf, time::Duration};
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate};
 use futures_util::future::join_all;
 use isthmus_client::admin;
-use isthmus_localmesh::{mesh, plan::Plan};
+use isthmus_localmesh::plan::{Plan, control_admin_address};
 use serde_json::Value;
 
 use super::StateDirArg;
@@ -75,7 +75,7 @@ fn service_names() -> Option<BTreeSet<String>> {
     let plan = load_plan()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
     let requests = plan.clusters.iter().map(|cluster| async {
-        let request = admin::get_json(mesh::control_admin_address(cluster), "/api/services");
+        let request = admin::get_json(control_admin_address(cluster), "/api/services");
         tokio::time::timeout(TIMEOUT, request).await.ok()?.ok()
     });
     let responses = runtime.block_on(join_all(requests));

@@ -21,6 +21,9 @@ pub const GROUPS: [(&str, &[&str]); 11] = [
     ("This program", &["version", "completion", "man"]),
 ];
 
+/// The tasks that run components on this machine. The help on other systems leaves them out.
+const LINUX_TASKS: [&str; 2] = ["Try it locally", "Add a machine"];
+
 /// The commands that containers and `isthmus up` run. Only the manual and the man pages list them.
 pub const COMPONENTS: [&str; 8] = ["control", "gateway", "proxy", "node-agent", "node-proxy", "capture", "wait", "app"];
 
@@ -41,7 +44,7 @@ fn help_template(command: &clap::Command) -> String {
     let heading = |text: &str| format!("\n{}{text}:{}\n", style.render(), style.render_reset());
     let mut template = String::from("{about-with-newline}\n{usage-heading} {usage}\n");
     template.push_str(&heading("Commands, which `isthmus help COMMAND` describes"));
-    for (task, names) in GROUPS {
+    for (task, names) in GROUPS.iter().filter(|(task, _)| cfg!(target_os = "linux") || !LINUX_TASKS.contains(task)) {
         let _ = writeln!(template, "  {task:<18}{}", names.join(", "));
     }
     template + &heading(GLOBAL_OPTIONS) + "{options}"

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use anyhow::{Context, Result};
 use clap::Args;
 use isthmus_core::name::ClusterName;
-use isthmus_localmesh::state::{SYSTEM_DIR, StateDir};
+use isthmus_localmesh::state::StateDir;
 
 use super::global::GLOBAL_OPTIONS;
 
@@ -61,9 +61,11 @@ impl StateDirArg {
         if let Some(path) = self.given() {
             return StateDir::new(&path);
         }
-        let system = StateDir::new(SYSTEM_DIR.as_ref())?;
+        #[cfg(target_os = "linux")]
+        let system = StateDir::new(isthmus_localmesh::state::SYSTEM_DIR.as_ref())?;
         match in_home("isthmus-host") {
             Ok(own) if own.host_plan().is_ok() => Ok(own),
+            #[cfg(target_os = "linux")]
             _ if rustix::process::geteuid().is_root() || system.has_mesh() => Ok(system),
             own => own,
         }
@@ -75,7 +77,8 @@ impl StateDirArg {
 }
 
 fn in_home(name: &str) -> Result<StateDir> {
-    let states = path_from_env("XDG_STATE_HOME").or_else(|| Some(path_from_env("HOME")?.join(".local/state")));
+    let home = if cfg!(windows) { "USERPROFILE" } else { "HOME" };
+    let states = path_from_env("XDG_STATE_HOME").or_else(|| Some(path_from_env(home)?.join(".local/state")));
     StateDir::new(&states.context("there is no home directory; choose a directory with --state-dir")?.join(name))
 }
 

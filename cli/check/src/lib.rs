@@ -46,6 +46,7 @@ mod components;
 mod environment;
 mod exposure;
 mod finding;
+#[cfg(target_os = "linux")]
 mod host;
 mod injection;
 mod istio_objects;
@@ -81,7 +82,12 @@ pub async fn run(target: &MeshTarget, args: &CheckArgs) -> Result<()> {
     let output = args.output;
     let findings = match target {
         MeshTarget::Local(_) if args.live => bail!("--live starts pods; choose a Kubernetes cluster with --context"),
+        #[cfg(target_os = "linux")]
         MeshTarget::Local(state) => host::findings(state).await?,
+        #[cfg(not(target_os = "linux"))]
+        MeshTarget::Local(_) => {
+            bail!("only a Linux machine can be a cluster; name a Kubernetes cluster with --context")
+        }
         MeshTarget::Kubernetes(_) => kubernetes_findings(target, args).await?,
     };
     stdout::write_line(if output.is_table() { finding::render(&findings) } else { output.document(&findings)? });

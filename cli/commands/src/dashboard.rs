@@ -10,6 +10,7 @@
 pub mod headline;
 pub mod links;
 pub mod open;
+mod owner;
 mod relay;
 mod tables;
 pub mod traffic;

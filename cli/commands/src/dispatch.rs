@@ -8,6 +8,8 @@ use isthmus_args::{
 use isthmus_install::{ambient_removal, dns_zone, install, uninstall};
 use isthmus_output::terminal;
 
+#[cfg(target_os = "linux")]
+use crate::machine;
 use crate::{
     address,
     dashboard::{
@@ -15,9 +17,8 @@ use crate::{
         traffic::{self, View},
     },
     diagnostics::{self, link_test},
-    expose, failover, federation, host, inject,
+    failover, federation, inject,
     inspect::{analyze, authz, explain, listing, proxy_config, trace},
-    local::{self, commands, link, up},
     members, node, rollout, status, switchover, trust, version,
 };
 
@@ -36,17 +37,29 @@ pub fn run(command: Command, contexts: ContextArgs, state: StateDirArg, build: &
     runtime.block_on(dispatch(command, contexts, state, build))
 }
 
+/// Returns the error of a command that this system cannot run.
+fn needs_linux() -> anyhow::Error {
+    anyhow::anyhow!(
+        "a mesh on this machine needs Linux; on this system, isthmus operates the Kubernetes clusters that you name with \
+         --context"
+    )
+}
+
 async fn dispatch(command: Command, contexts: ContextArgs, state: StateDirArg, build: &str) -> anyhow::Result<()> {
     match command {
-        Command::Up(up) => up::run(&state.resolve_for_up()?, &up).await,
-        Command::Down => commands::down(&state.resolve_for_up()?).await,
         Command::Status { output } if contexts.is_given() => {
             status::run(&MeshTarget::kubernetes(contexts), output).await
         }
-        Command::Status { output } => commands::status(&state.resolve()?, output).await,
-        Command::Host(command) => host::run(&state.resolve_for_host()?, command).await,
-        Command::Expose(args) => expose::expose(&state.resolve()?, args).await,
-        Command::Forward(args) => expose::forward(&state.resolve()?, args).await,
+        Command::Up(_)
+        | Command::Down
+        | Command::Status { .. }
+        | Command::Host(_)
+        | Command::Expose(_)
+        | Command::Forward(_)
+        | Command::Link(LinkCommand::Network(_)) => cfg_select! {
+            target_os = "linux" => machine::run(command, state).await,
+            _ => Err(needs_linux()),
+        },
         Command::Dashboard(args) => dashboard::open::run(&MeshTarget::resolve(contexts, state)?, &args).await,
         Command::Top(args) => traffic::run(&MeshTarget::resolve(contexts, state)?, View::Services, &args).await,
         Command::Edges(args) => traffic::run(&MeshTarget::resolve(contexts, state)?, View::Edges, &args).await,
@@ -57,7 +70,6 @@ async fn dispatch(command: Command, contexts: ContextArgs, state: StateDirArg, b
         Command::Rollout(command) => rollout::run(&MeshTarget::resolve(contexts, state)?, command).await,
         Command::Trust(command) => trust::run(&MeshTarget::resolve(contexts, state)?, command).await,
         Command::Link(LinkCommand::Test(args)) => link_test::run(&MeshTarget::resolve(contexts, state)?, &args).await,
-        Command::Link(LinkCommand::Network(command)) => link::run(&state.resolve()?, command).await,
         Command::List(command) => listing::run(&MeshTarget::resolve(contexts, state)?, command).await,
         Command::Explain(args) => explain::run(|| MeshTarget::resolve(contexts, state), &args).await,
         Command::Authz(command) => authz::run(|| MeshTarget::resolve(contexts, state), &command).await,
@@ -83,25 +95,26 @@ async fn dispatch(command: Command, contexts: ContextArgs, state: StateDirArg, b
         Command::Role(RoleCommand::Federation(FederationArgs { command: Some(command), .. })) => {
             members::run(&MeshTarget::resolve(contexts, state)?, command).await
         }
-        // The program runs these itself.
+        // The program runs these itself, if the system has them.
         Command::Role(_)
         | Command::Run(_)
         | Command::RunRelay { .. }
         | Command::Capture(_)
         | Command::Wait(_)
-        | Command::CniPlugin
-        | Command::Completion { .. }
-        | Command::Man { .. } => Ok(()),
+        | Command::CniPlugin => Err(needs_linux()),
+        Command::Completion { .. } | Command::Man { .. } => Ok(()),
     }
 }
 
 async fn run_cluster_command(target: &MeshTarget, command: ClusterCommand) -> anyhow::Result<()> {
     match command {
         ClusterCommand::List(query) => listing::run(target, ListCommand::Clusters(query)).await,
-        ClusterCommand::Kill(args) => commands::kill(target, args).await,
-        ClusterCommand::Start(args) => commands::start(target, args).await,
-        ClusterCommand::Restart(args) => commands::restart(target, args).await,
-        ClusterCommand::Fault(args) => local::fault::run(target, args).await,
+        ClusterCommand::Kill(_) | ClusterCommand::Start(_) | ClusterCommand::Restart(_) | ClusterCommand::Fault(_) => {
+            cfg_select! {
+                target_os = "linux" => machine::run_cluster_command(target, command).await,
+                _ => Err(needs_linux()),
+            }
+        }
         ClusterCommand::Drain(drain) => failover::drain(target, drain).await,
         ClusterCommand::Undrain { cluster, zone, change } => failover::undrain(target, cluster, zone, &change).await,
         ClusterCommand::Eject { cluster, force, selector, .. } => {

@@ -3,6 +3,7 @@
 //! | module | content |
 //! | --- | --- |
 //! | `dispatch` | calls the function of each command |
+//! | `machine` | does so for the commands that need Linux, which are those of the next two rows |
 //! | `local` | a mesh on this machine |
 //! | `host`, `expose` | this machine as a cluster; `expose` and `forward` |
 //! | `inspect` | reads the state of a mesh |
@@ -19,18 +20,25 @@
 //! | `version` | the versions of this program and of a mesh |
 //! | `shutdown` | the signals that end a command |
 
+#![cfg_attr(not(target_os = "linux"), allow(unused, reason = "some items serve only the modules for Linux"))]
+
 mod address;
 mod dashboard;
 mod diagnostics;
 mod dispatch;
+#[cfg(target_os = "linux")]
 mod expose;
 mod failover;
 mod federation;
+#[cfg(target_os = "linux")]
 mod host;
 mod inject;
 mod inspect;
 mod join;
+#[cfg(target_os = "linux")]
 mod local;
+#[cfg(target_os = "linux")]
+mod machine;
 mod members;
 mod node;
 mod rollout;

@@ -1,11 +1,17 @@
 //! Waits for a signal to stop a command.
 
 use anyhow::Result;
-use tokio::signal::unix::{SignalKind, signal};
+#[cfg(unix)]
+use tokio::signal::unix::{Signal, SignalKind, signal};
+#[cfg(windows)]
+use tokio::signal::windows::{CtrlBreak, CtrlC, CtrlClose, ctrl_break, ctrl_c, ctrl_close};
 
-/// SIGINT, SIGTERM, SIGHUP.
+/// SIGINT, SIGTERM, SIGHUP. On Windows: Ctrl-C, Ctrl-Break, and the closing of the console.
 pub struct ShutdownSignal {
-    signals: [tokio::signal::unix::Signal; 3],
+    #[cfg(unix)]
+    signals: (Signal, Signal, Signal),
+    #[cfg(windows)]
+    signals: (CtrlC, CtrlBreak, CtrlClose),
     is_received: bool,
 }
 
@@ -15,9 +21,12 @@ impl ShutdownSignal {
     /// # Errors
     /// Fails if the signal handlers cannot be installed.
     pub fn listen() -> Result<Self> {
-        let kinds = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
-        let [interrupt, terminate, hangup] = kinds.map(signal);
-        Ok(Self { signals: [interrupt?, terminate?, hangup?], is_received: false })
+        #[cfg(unix)]
+        let signals =
+            (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?, signal(SignalKind::hangup())?);
+        #[cfg(windows)]
+        let signals = (ctrl_c()?, ctrl_break()?, ctrl_close()?);
+        Ok(Self { signals, is_received: false })
     }
 
     /// Returns when a signal arrives, and immediately if one has arrived before.
@@ -25,7 +34,7 @@ impl ShutdownSignal {
         if self.is_received {
             return;
         }
-        let [interrupt, terminate, hangup] = &mut self.signals;
+        let (interrupt, terminate, hangup) = &mut self.signals;
         tokio::select! {
             _ = interrupt.recv() => {},
             _ = terminate.recv() => {},

@@ -130,10 +130,10 @@ impl Switchover<'_> {
             return Ok(terminal::confirm(&format!("Promote the server in {to} now. Release the connections?"))?);
         };
         stderr::write_line(format!("{to} has taken over; running the command of --promote."));
-        let mut shell = tokio::process::Command::new("sh");
-        shell.arg("-c").arg(script).env("ISTHMUS_FROM", from.as_str()).env("ISTHMUS_TO", to.as_str());
+        let mut shell = shell_command(script);
+        shell.env("ISTHMUS_FROM", from.as_str()).env("ISTHMUS_TO", to.as_str());
         // The standard output is for the result, which may be JSON.
-        let status = shell.stdout(std::io::stderr()).status().await.context("cannot start sh for --promote")?;
+        let status = shell.stdout(std::io::stderr()).status().await.context("cannot start the shell for --promote")?;
         ensure!(status.success(), "the command of --promote has failed ({status})");
         Ok(true)
     }
@@ -189,4 +189,14 @@ impl Switchover<'_> {
         let response = send_with_login(self.control(cluster)?, Method::POST, PATH, &body, self.args.timeout).await?;
         serde_json::from_value(response).context("this release does not understand the response of control")
     }
+}
+
+fn shell_command(script: &str) -> tokio::process::Command {
+    let mut shell = tokio::process::Command::new(if cfg!(windows) { "cmd" } else { "sh" });
+    #[cfg(unix)]
+    shell.arg("-c").arg(script);
+    // cmd does not undo the usual quoting of arguments. With /S it removes exactly the outer quotes.
+    #[cfg(windows)]
+    shell.raw_arg(format!("/D /S /C \"{script}\""));
+    shell
 }

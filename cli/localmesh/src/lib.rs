@@ -4,6 +4,8 @@
 //! has its own address in 127.0.0.0/8, which needs neither root nor containers. As root, clusters can also run in
 //! network namespaces, with an emulated network between them ([`wan`]).
 //!
+//! On macOS and Windows the crate has only the types that the command line names, and runs nothing.
+//!
 //! | module | purpose |
 //! | --- | --- |
 //! | [`plan`] | pure: clusters, zones, workloads and addresses |
@@ -20,17 +22,26 @@
 //! | [`collector`] | collects that data from the processes |
 //! | [`wan`] | the emulated network between clusters in namespaces |
 
+#![cfg_attr(not(target_os = "linux"), allow(unused, reason = "some items serve only the modules for Linux"))]
+
 pub mod address_plan;
 pub mod collector;
+#[cfg(target_os = "linux")]
 pub mod command_socket;
 pub mod config_files;
+#[cfg(target_os = "linux")]
 pub mod lease;
+#[cfg(target_os = "linux")]
 pub mod mesh;
+#[cfg(target_os = "linux")]
 pub mod mesh_file;
 pub mod plan;
 pub mod state;
 pub mod status;
+#[cfg(target_os = "linux")]
 pub mod supervisor;
+#[cfg(target_os = "linux")]
 pub mod upkeep;
 pub mod wan;
+#[cfg(target_os = "linux")]
 pub mod workloads;

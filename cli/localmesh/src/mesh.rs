@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::time::sleep;
 
+pub use crate::plan::{control_admin_address, federation_admin_address};
 use crate::{
     collector::{self, StatusCollector},
     config_files,
@@ -291,18 +292,6 @@ impl Mesh {
             links: self.network.as_ref().map(|network| network.links.rows()).unwrap_or_default(),
         }
     }
-}
-
-/// Admin address of a cluster's federation member.
-#[must_use]
-pub fn federation_admin_address(cluster: &ClusterPlan) -> SocketAddr {
-    SocketAddr::new(cluster.addresses().federation(), ports::ADMIN)
-}
-
-/// Admin address of a cluster's control.
-#[must_use]
-pub fn control_admin_address(cluster: &ClusterPlan) -> SocketAddr {
-    SocketAddr::new(cluster.addresses().control(), ports::ADMIN)
 }
 
 /// Checks all addresses before the start, since one clear error is better than forty in the logs.

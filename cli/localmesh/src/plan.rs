@@ -6,11 +6,16 @@ pub mod host;
 pub mod process;
 pub mod workload_spec;
 
-use std::{collections::BTreeMap, net::IpAddr, time::Duration};
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
 
 use isthmus_core::{
     model::ingress::{INGRESS_ACCOUNT, own_labels},
     name::{ClusterName, Locality, MeshDomain, SYSTEM_NAMESPACE},
+    ports,
 };
 use serde::{Deserialize, Serialize};
 
@@ -332,4 +337,16 @@ impl Plan {
         all.sort_by_key(|process| process.role);
         all
     }
+}
+
+/// Admin address of a cluster's federation member.
+#[must_use]
+pub fn federation_admin_address(cluster: &ClusterPlan) -> SocketAddr {
+    SocketAddr::new(cluster.addresses().federation(), ports::ADMIN)
+}
+
+/// Admin address of a cluster's control.
+#[must_use]
+pub fn control_admin_address(cluster: &ClusterPlan) -> SocketAddr {
+    SocketAddr::new(cluster.addresses().control(), ports::ADMIN)
 }

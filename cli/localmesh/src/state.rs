@@ -14,7 +14,6 @@ use std::{
     fs::{self, File, OpenOptions},
     io::{Read, Write},
     net::IpAddr,
-    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
 };
 
@@ -138,7 +137,10 @@ impl StateDir {
     ///
     /// # Errors
     /// Fails if another process holds the lock, if the directory contains other files, or if it cannot be written.
+    #[cfg(target_os = "linux")]
     pub fn lock(&self) -> Result<StateLock> {
+        use std::os::unix::fs::OpenOptionsExt;
+
         if self.socket().as_os_str().len() > MAX_SOCKET_PATH_BYTES {
             bail!("{} is too long for a socket; choose a --state-dir with a shorter path", self.socket().display());
         }
@@ -240,7 +242,10 @@ impl StateDir {
     #[must_use]
     pub fn is_running(&self) -> bool {
         // A killed mesh leaves the file of its socket behind. A test of the lock could make a concurrent `up` fail.
-        std::os::unix::net::UnixStream::connect(self.socket()).is_ok()
+        cfg_select! {
+            target_os = "linux" => std::os::unix::net::UnixStream::connect(self.socket()).is_ok(),
+            _ => false,
+        }
     }
 
     /// Reads the plan of an earlier run; `None` if there was none.
@@ -303,6 +308,9 @@ impl StateDir {
     /// # Errors
     /// Fails if no mesh was started here, or if another release has written the plan.
     pub fn initial_plan(&self) -> Result<Plan> {
+        if cfg!(not(target_os = "linux")) {
+            bail!("this command needs a Kubernetes cluster; name one with --context");
+        }
         self.read_plan()?.with_context(|| {
             let dir = self.0.display();
             format!(

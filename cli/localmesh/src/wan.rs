@@ -32,14 +32,18 @@
 //! | [`network`] | the whole network of a plan |
 
 pub mod counts;
+#[cfg(target_os = "linux")]
 mod firewall;
 pub mod link;
 pub mod links;
 pub mod loss_model;
+#[cfg(target_os = "linux")]
 pub mod namespace;
+#[cfg(target_os = "linux")]
 pub mod network;
 pub mod packet;
 pub mod rate_limiter;
 pub mod regions;
+#[cfg(target_os = "linux")]
 pub mod router;
 pub mod settings;

@@ -10,6 +10,12 @@ pub fn is_interactive() -> bool {
     io::stdin().is_terminal() && io::stderr().is_terminal()
 }
 
+/// Returns true if standard output is a terminal that a live view can redraw. A console of Windows is first told to follow
+/// escape sequences.
+pub fn can_redraw() -> bool {
+    io::stdout().is_terminal() && anstyle_query::windows::enable_ansi_colors() != Some(false)
+}
+
 /// Asks a question on standard error, and returns true if the answer is yes.
 ///
 /// # Errors
@@ -37,11 +43,10 @@ pub struct TerminalSize {
 impl TerminalSize {
     /// Returns the current size of the terminal, or 80 × 24 if it is unknown.
     pub fn current() -> Self {
-        let size =
-            rustix::termios::tcgetwinsize(std::io::stdout()).ok().filter(|size| size.ws_row > 0 && size.ws_col > 0);
-        size.map_or(Self { rows: 24, columns: 80 }, |size| Self {
-            rows: size.ws_row.into(),
-            columns: size.ws_col.into(),
+        let size = terminal_size::terminal_size_of(io::stdout());
+        size.map_or(Self { rows: 24, columns: 80 }, |(width, height)| Self {
+            rows: height.0.into(),
+            columns: width.0.into(),
         })
     }
 }

@@ -1,7 +1,10 @@
 //! `isthmus-proxy`: the sidecar alone. `isthmus proxy` replaces itself with this program, which needs less memory.
 
+#![cfg_attr(not(target_os = "linux"), allow(unused, reason = "Cargo cannot leave a program out on some systems"))]
+
 #[path = "../program.rs"]
 mod program;
+#[cfg(target_os = "linux")]
 #[path = "../sidecar.rs"]
 mod sidecar;
 
@@ -23,6 +26,12 @@ struct Cli {
     proxy: isthmus_args::ProxyArgs,
 }
 
+#[cfg(target_os = "linux")]
 fn main() -> ExitCode {
     program::run(|| sidecar::run(&Cli::parse().proxy))
+}
+
+#[cfg(not(target_os = "linux"))]
+fn main() -> ExitCode {
+    program::run(|| anyhow::bail!("a sidecar needs Linux"))
 }

@@ -40,13 +40,14 @@ use crate::{
 
 pub use self::{
     certificates::{Certificates, Row},
-    guard::{calling_owner, calling_user, foreign_host},
+    guard::{calling_owner, calling_user},
     istio::Quit,
 };
 use self::{
     guard::{NoCommands, refuse_changes, refuse_command, refuse_web_pages},
     socket::AdminSocket,
 };
+pub use crate::host_header::foreign_host;
 
 /// The numbers of the three ports; 0 for any free port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

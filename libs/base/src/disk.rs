@@ -4,14 +4,14 @@
 //! All files and directories created here are accessible to the user of this process only.
 
 pub mod checksum;
+#[cfg(unix)]
 mod private;
 mod state_file;
+mod system;
 mod temporary;
 
 use std::{
-    fs::File,
     io::{self, Write},
-    os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
 };
 
@@ -21,8 +21,10 @@ use serde::{
 };
 
 pub use checksum::checksum;
+#[cfg(unix)]
 pub use private::{create_private_files, make_private, make_tree_private};
 pub use state_file::StateFile;
+pub use system::create_private;
 use temporary::Temporary;
 pub use temporary::remove_temporary_files;
 
@@ -100,11 +102,7 @@ impl DiskError {
 /// # Errors
 /// [`DiskError::Io`].
 pub fn make_dir(path: &Path) -> Result<(), DiskError> {
-    std::fs::DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(path)
-        .map_err(|error| DiskError::io("create directory", path, error))
+    system::create_private_dirs(path).map_err(|error| DiskError::io("create directory", path, error))
 }
 
 /// Replaces a file: writes a temporary file, syncs it, renames it and syncs the directory. The mode is 0600.
@@ -175,7 +173,7 @@ fn write_temporary(
 fn sync_dir(path: &Path) -> Result<(), DiskError> {
     let Some(dir) = path.parent() else { return Ok(()) };
     let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
-    File::open(dir).and_then(|dir| dir.sync_all()).map_err(|error| DiskError::io("sync directory", dir, error))
+    system::sync_dir(dir).map_err(|error| DiskError::io("sync directory", dir, error))
 }
 
 /// Reads a file. Returns `None` if it does not exist.

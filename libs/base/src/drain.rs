@@ -6,10 +6,7 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use tokio::{
-    signal::unix::{SignalKind, signal},
-    sync::watch,
-};
+use tokio::sync::watch;
 
 /// The default time from the start of a drain until everything is closed.
 pub const GRACE_PERIOD: Duration = Duration::from_secs(10);
@@ -52,7 +49,10 @@ impl Drain {
     ///
     /// # Errors
     /// If the system refuses the signal handlers.
+    #[cfg(unix)]
     pub fn from_signals(grace: Duration) -> io::Result<Self> {
+        use tokio::signal::unix::{SignalKind, signal};
+
         let drain = Self::new();
         let mut terminate = signal(SignalKind::terminate())?;
         let mut interrupt = signal(SignalKind::interrupt())?;

@@ -28,11 +28,12 @@ use tonic::transport::{Channel, Endpoint, Server};
 use self::keepalive::{PING_INTERVAL, PING_TIMEOUT};
 pub use self::{channel_binding::ChannelBinding, keepalive::Keepalive};
 use crate::{
+    accept::accept,
     drain::Drain,
     errors,
     grpc::{anonymous::AnonymousLimits, peer_stream::PeerStream},
     identity::Identity,
-    listen, lookup,
+    lookup,
     slots::Slots,
     tls::{self, AllowedPeers},
 };
@@ -206,7 +207,7 @@ async fn accept_all(
     let anonymous_slots = Slots::new(MAX_ANONYMOUS);
     loop {
         let (stream, from) = tokio::select! {
-            accepted = listen::accept(&listener) => accepted,
+            accepted = accept(&listener) => accepted,
             () = drain.draining() => return,
         };
         if let Err(error) = keepalive.configure(&stream) {

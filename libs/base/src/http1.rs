@@ -17,10 +17,10 @@ use hyper_util::{
 };
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    net::{TcpListener, UnixListener},
+    net::TcpListener,
 };
 
-use crate::{drain::Drain, listen, slots::Slots};
+use crate::{accept::accept, drain::Drain, slots::Slots};
 
 /// The longest time until the head of a request is complete.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
@@ -55,7 +55,7 @@ pub fn serve(listener: TcpListener, router: Router, drain: Drain) -> BoxFuture<'
         let slots = Slots::new(MAX_CONNECTIONS);
         loop {
             let (stream, from) = tokio::select! {
-                accepted = listen::accept(&listener) => accepted,
+                accepted = accept(&listener) => accepted,
                 () = drain.closed() => return,
             };
             let _ = stream.set_nodelay(true);
@@ -66,7 +66,8 @@ pub fn serve(listener: TcpListener, router: Router, drain: Drain) -> BoxFuture<'
 }
 
 /// Serves a Unix socket, as [`serve`] does.
-pub async fn serve_unix(listener: UnixListener, router: Router, drain: Drain) {
+#[cfg(unix)]
+pub async fn serve_unix(listener: tokio::net::UnixListener, router: Router, drain: Drain) {
     let slots = Slots::new(MAX_CONNECTIONS);
     loop {
         let accepted = tokio::select! {

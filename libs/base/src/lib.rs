@@ -19,14 +19,20 @@
 //! | [`gateway_credential`] | the credential with which sidecars open streams at gateways |
 //! | [`federation_key`] | the key with which a cluster signs its statements |
 //! | [`membership`] | join tokens, and the refusals of federation members |
-//! | [`grpc`], [`http1`] | servers and clients with limits |
+//! | [`grpc`], [`http1`], [`host_header`] | servers and clients with limits; the guard against DNS rebinding |
 //! | [`lookup`] | the addresses of other components, also with slow DNS |
 //! | [`users`], [`socket_owner`] | users of the machine; who owns the other end of a connection |
 //! | [`listen`], [`slots`], [`backoff`], [`wall_clock`] | sockets; limits on unauthenticated connections; delays between attempts; waiting for a time of day |
 //!
+//! The commands for Kubernetes use this crate on macOS and Windows too. There it lacks the modules that only roles need.
+//!
 //! Servers and clients that several crates use return boxed futures. An `async fn` would be compiled again in each crate
 //! that awaits it.
 
+#![cfg_attr(not(target_os = "linux"), allow(unused, reason = "some items serve only the modules for Linux"))]
+
+mod accept;
+#[cfg(target_os = "linux")]
 pub mod admin;
 pub mod backoff;
 pub mod certificate;
@@ -38,20 +44,27 @@ pub mod errors;
 pub mod federation_key;
 pub mod gateway_credential;
 pub mod grpc;
+pub mod host_header;
 pub mod http1;
 pub mod identity;
+#[cfg(target_os = "linux")]
 pub mod listen;
 pub mod logs;
 pub mod lookup;
 pub mod membership;
 pub mod metrics;
+#[cfg(target_os = "linux")]
 pub mod open_files;
+#[cfg(target_os = "linux")]
 pub mod parent_death;
 pub mod pending;
+#[cfg(target_os = "linux")]
 pub mod process;
+#[cfg(target_os = "linux")]
 pub mod process_usage;
 pub mod readiness;
 pub mod slots;
+#[cfg(target_os = "linux")]
 pub mod socket_owner;
 pub mod spiffe;
 pub mod tls;

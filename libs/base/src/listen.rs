@@ -4,11 +4,12 @@
 use std::{
     io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
-    time::Duration,
 };
 
 use socket2::{Domain, Protocol, Socket, Type};
-use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::net::{TcpListener, UdpSocket};
+
+pub use crate::accept::{accept, is_connection_error};
 
 /// The most connections that the kernel keeps ready for `accept`.
 const BACKLOG: i32 = 4096;
@@ -103,31 +104,6 @@ pub fn udp_all_interfaces(port: u16) -> io::Result<Vec<UdpSocket>> {
 /// As [`tcp`].
 pub fn udp_std(address: SocketAddr, shared: bool) -> io::Result<std::net::UdpSocket> {
     udp_socket(address, shared).map_err(|error| explain(address, "udp", error))
-}
-
-/// Returns the next connection. Errors of a single connection are skipped. After an error of the process, such as no
-/// free file descriptor, it logs once, waits and retries.
-pub async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
-    let mut has_logged = false;
-    loop {
-        match listener.accept().await {
-            Ok(accepted) => return accepted,
-            Err(error) if is_connection_error(&error) => {}
-            Err(error) => {
-                if !std::mem::replace(&mut has_logged, true) {
-                    tracing::warn!(%error, "cannot accept connections; retrying");
-                }
-                tokio::time::sleep(Duration::from_millis(100)).await;
-            }
-        }
-    }
-}
-
-/// Returns true if an error of `accept` concerns a single connection only.
-#[must_use]
-pub fn is_connection_error(error: &io::Error) -> bool {
-    use io::ErrorKind::{ConnectionAborted, ConnectionRefused, ConnectionReset, Interrupted};
-    matches!(error.kind(), ConnectionAborted | ConnectionRefused | ConnectionReset | Interrupted)
 }
 
 fn listener(address: SocketAddr, shared: bool) -> io::Result<TcpListener> {

@@ -130,6 +130,7 @@ impl Process {
     }
 
     fn read(&self) {
+        #[cfg(target_os = "linux")]
         if let Some(fields) = ProcStat::read() {
             let seconds = fields.ticks / rustix::param::clock_ticks_per_second() as f64;
             self.cpu.inc_by((seconds - self.cpu.get()).max(0.0));

@@ -4,6 +4,7 @@
 use std::io;
 
 /// Returns the number of the user that runs this process.
+#[cfg(unix)]
 #[must_use]
 pub fn current_user_id() -> u32 {
     rustix::process::geteuid().as_raw()
@@ -29,7 +30,8 @@ pub fn user_name(id: u32) -> String {
 /// Returns the name of this machine, if it has one.
 #[must_use]
 pub fn host_name() -> Option<String> {
-    let names = [std::fs::read_to_string("/etc/hostname").ok(), std::env::var("HOSTNAME").ok()];
+    let variable = if cfg!(windows) { "COMPUTERNAME" } else { "HOSTNAME" };
+    let names = [std::fs::read_to_string("/etc/hostname").ok(), std::env::var(variable).ok()];
     names.into_iter().flatten().map(|name| name.trim().to_owned()).find(|name| !name.is_empty())
 }
 

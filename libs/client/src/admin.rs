@@ -18,7 +18,7 @@ use hyper_util::rt::TokioIo;
 use serde_json::Value;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    net::{TcpStream, UnixStream},
+    net::TcpStream,
     time::Instant,
 };
 
@@ -148,6 +148,7 @@ pub(crate) fn socket_error(admin: SocketAddr, socket: &Path, error: &std::io::Er
 }
 
 /// Connects to Unix sockets. A path that is too long for a socket address is reached through its directory.
+#[cfg(target_os = "linux")]
 pub(crate) mod unix_socket {
     use std::{
         fs::OpenOptions,
@@ -156,7 +157,7 @@ pub(crate) mod unix_socket {
         path::Path,
     };
 
-    use super::UnixStream;
+    use tokio::net::UnixStream;
 
     /// The longest path in a socket address, in bytes.
     const MAX_PATH: usize = 107;
@@ -173,6 +174,16 @@ pub(crate) mod unix_socket {
         let directory = OpenOptions::new().read(true).custom_flags(PATH_ONLY).open(directory)?;
         let short = Path::new("/proc/self/fd").join(directory.as_raw_fd().to_string()).join(name);
         UnixStream::connect(short).await
+    }
+}
+
+/// Components run only on Linux, so their sockets are on another machine.
+#[cfg(not(target_os = "linux"))]
+pub(crate) mod unix_socket {
+    use std::{io, path::Path};
+
+    pub(crate) async fn connect(_: &Path) -> io::Result<tokio::io::Empty> {
+        Err(io::ErrorKind::NotFound.into())
     }
 }
 

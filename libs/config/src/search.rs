@@ -6,7 +6,6 @@ use std::{
     collections::{HashMap, VecDeque},
     fs::{File, Metadata},
     io::{self, Read},
-    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -49,7 +48,7 @@ pub struct Unreadable {
 /// # Errors
 /// Fails if the directory itself cannot be listed.
 pub fn search(directory: &Path, mut entering: impl FnMut(&Path)) -> io::Result<Found> {
-    let seen = HashMap::from([(inode(&directory.metadata()?), PathBuf::from("."))]);
+    let seen = HashMap::from([(FileId::of(directory, &directory.metadata()?), PathBuf::from("."))]);
     let mut search = Search { directory, found: Found::default(), seen };
     entering(directory);
     for top in search.list(Path::new(""), &mut { usize::MAX })? {
@@ -75,7 +74,7 @@ struct Search<'a> {
     directory: &'a Path,
     found: Found,
     /// The first path of each file and folder. Links may lead to a file twice, or in a circle.
-    seen: HashMap<(u64, u64), PathBuf>,
+    seen: HashMap<FileId, PathBuf>,
 }
 
 impl Search<'_> {
@@ -108,7 +107,8 @@ impl Search<'_> {
             return Err("it is hidden".into());
         }
         let is_document = EXTENSIONS.iter().any(|extension| has_extension(path, extension));
-        let metadata = match self.directory.join(path).metadata() {
+        let full_path = self.directory.join(path);
+        let metadata = match full_path.metadata() {
             Ok(metadata) => metadata,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Err("it is a link to nothing".into()),
             // Reading fails too. That is an error, and keeps the last valid content in force.
@@ -125,7 +125,7 @@ impl Search<'_> {
         if !metadata.is_dir() && !metadata.is_file() {
             return Err("it is not a regular file".into());
         }
-        let first = self.seen.entry(inode(&metadata)).or_insert_with(|| path.into());
+        let first = self.seen.entry(FileId::of(&full_path, &metadata)).or_insert_with(|| path.into());
         if first != path {
             return Err(format!("it is the same as {}", first.display()));
         }
@@ -133,8 +133,21 @@ impl Search<'_> {
     }
 }
 
-fn inode(metadata: &Metadata) -> (u64, u64) {
-    (metadata.dev(), metadata.ino())
+/// What all paths to one file have in common: its device and inode, or on Windows its path without links.
+#[derive(PartialEq, Eq, Hash)]
+struct FileId(#[cfg(unix)] (u64, u64), #[cfg(windows)] PathBuf);
+
+impl FileId {
+    #[cfg(unix)]
+    fn of(_: &Path, metadata: &Metadata) -> Self {
+        use std::os::unix::fs::MetadataExt;
+        Self((metadata.dev(), metadata.ino()))
+    }
+
+    #[cfg(windows)]
+    fn of(path: &Path, _: &Metadata) -> Self {
+        Self(path.canonicalize().unwrap_or_else(|_| path.into()))
+    }
 }
 
 fn name(path: &Path) -> std::borrow::Cow<'_, str> {

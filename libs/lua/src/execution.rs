@@ -9,7 +9,6 @@ use std::{
 };
 
 use mlua::Lua;
-use rustix::time::{ClockId, clock_gettime};
 
 use crate::{
     failure::Failure,
@@ -216,7 +215,16 @@ fn stopped() -> mlua::Error {
     mlua::Error::runtime("the script is stopped")
 }
 
+#[cfg(unix)]
 fn cpu_time() -> Duration {
+    use rustix::time::{ClockId, clock_gettime};
+
     // The CPU time of a thread is never negative.
     clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
+}
+
+/// No proxy runs on Windows, where commands only check scripts. The time on the wall is an upper bound.
+#[cfg(windows)]
+fn cpu_time() -> Duration {
+    std::time::UNIX_EPOCH.elapsed().unwrap_or_default()
 }

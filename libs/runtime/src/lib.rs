@@ -1,6 +1,7 @@
 //! The I/O that the roles which carry or configure traffic share: the feed, DNS, and the networks of pods.
 //!
-//! What every role needs, such as files, certificates, TLS and logs, is re-exported from [`isthmus_base`].
+//! What every role needs, such as files, certificates, TLS and logs, is re-exported from [`isthmus_base`]. On macOS and
+//! Windows, where no role runs, the crate has nothing else.
 //!
 //! | module | contents |
 //! | --- | --- |
@@ -12,17 +13,21 @@
 //! | [`feed`] | the client of control's configuration feed |
 //! | [`dns`] | the DNS server for service names |
 
+#[cfg(target_os = "linux")]
 pub mod dns;
+#[cfg(target_os = "linux")]
 pub mod feed;
+#[cfg(target_os = "linux")]
 pub mod istio;
+#[cfg(target_os = "linux")]
 pub mod keepalive;
+#[cfg(target_os = "linux")]
 pub mod network;
+#[cfg(target_os = "linux")]
 pub mod packet_socket;
+#[cfg(target_os = "linux")]
 pub mod pod_dialer;
+#[cfg(target_os = "linux")]
 pub mod rate_limits;
 
-pub use isthmus_base::{
-    admin, backoff, certificate, config, disk, drain, enrolment, errors, federation_key, gateway_credential, grpc,
-    http1, identity, listen, logs, lookup, membership, metrics, open_files, parent_death, pending, process,
-    process_usage, readiness, slots, socket_owner, spiffe, tls, trust, trust_report, users, version, wall_clock,
-};
+pub use isthmus_base::*;

@@ -8,8 +8,7 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use isthmus_client::{admin, federation};
 use isthmus_localmesh::{
-    mesh::{control_admin_address, federation_admin_address},
-    plan::{ClusterPlan, Plan},
+    plan::{ClusterPlan, Plan, control_admin_address, federation_admin_address},
     state::StateDir,
 };
 use isthmus_output::stderr;

@@ -14,10 +14,18 @@ use isthmus_args::DashboardArgs;
 use isthmus_core::ports;
 use isthmus_localmesh::state::StateDir;
 use isthmus_output::{stderr, stdout};
-use isthmus_runtime::{drain::Drain, http1, listen};
+use isthmus_runtime::{drain::Drain, http1};
+use tokio::net::TcpListener;
 
-use super::{relay, upstream::Upstream};
+use super::{owner::Proof, relay, upstream::Upstream};
 use crate::shutdown::ShutdownSignal;
+
+/// The program that opens an address in the user's browser.
+const OPENER: &str = cfg_select! {
+    target_os = "macos" => "open",
+    windows => "explorer",
+    _ => "xdg-open",
+};
 
 /// Runs `isthmus dashboard`.
 pub async fn run(target: &MeshTarget, args: &DashboardArgs) -> Result<()> {
@@ -33,7 +41,7 @@ pub async fn run(target: &MeshTarget, args: &DashboardArgs) -> Result<()> {
             let address = SocketAddr::new(target.control_plane_address(&args.selector).await?.ip(), ports::DASHBOARD);
             let upstream = Upstream::on_host(address, secret_file(state, address)).await?;
             if address.ip().is_loopback() && args.port.is_none() {
-                show(address, args);
+                show(address, "/", args);
                 return Ok(());
             }
             upstream
@@ -53,25 +61,31 @@ fn secret_file(state: &StateDir, control: SocketAddr) -> Option<std::path::PathB
 
 async fn serve(upstream: Arc<Upstream>, args: &DashboardArgs) -> Result<()> {
     let mut shutdown = ShutdownSignal::listen()?;
-    let bind = |port| listen::tcp((Ipv4Addr::LOCALHOST, port).into());
-    let listener = args.port.map_or_else(|| bind(ports::DASHBOARD).or_else(|_| bind(0)), bind);
-    let listener = listener.context("the dashboard needs another --port")?;
-    show(listener.local_addr()?, args);
+    let port = args.port.unwrap_or(ports::DASHBOARD);
+    let mut listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await;
+    if listener.is_err() && args.port.is_none() {
+        listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await;
+    }
+    let listener =
+        listener.with_context(|| format!("the dashboard needs another --port: cannot listen on 127.0.0.1:{port}"))?;
+    let address = listener.local_addr()?;
+    let proof = Proof::of_this_system(address.port())?;
+    show(address, &proof.entry_path(), args);
     stderr::write_line("the page works while this command runs; Ctrl-C ends it");
     tokio::select! {
-        () = http1::serve(listener, relay::router(upstream), Drain::new()) => {}
+        () = http1::serve(listener, relay::router(upstream, proof), Drain::new()) => {}
         () = shutdown.received() => {}
     }
     Ok(())
 }
 
-fn show(address: SocketAddr, args: &DashboardArgs) {
-    let url = format!("http://{address}/");
+fn show(address: SocketAddr, path: &str, args: &DashboardArgs) {
+    let url = format!("http://{address}{path}");
     stdout::write_line(&url);
     if args.no_browser {
         return;
     }
-    let browser = std::env::var("BROWSER").ok().filter(|name| !name.is_empty()).unwrap_or_else(|| "xdg-open".into());
+    let browser = std::env::var("BROWSER").ok().filter(|name| !name.is_empty()).unwrap_or_else(|| OPENER.into());
     let started =
         Command::new(&browser).arg(url).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
     if let Err(error) = started {

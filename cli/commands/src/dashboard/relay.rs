@@ -6,32 +6,33 @@ use std::sync::Arc;
 use axum::{
     Router,
     extract::{Request, State},
-    middleware::from_fn,
+    middleware::{from_fn, from_fn_with_state},
     response::Response,
 };
 use http::{HeaderValue, StatusCode, header};
 use isthmus_api::dashboard::{RELAYED_PAGE_TYPE, guard, refusal::Refusal};
-use isthmus_runtime::{admin::calling_owner, errors};
+use isthmus_runtime::errors;
 
-use super::upstream::Upstream;
+use super::{
+    owner::{self, Proof},
+    upstream::Upstream,
+};
 
 /// No other header is passed on: the API server would act on some, such as `Impersonate-User`.
 const REQUEST_HEADERS: [&str; 4] = ["accept", "accept-encoding", "content-type", "if-none-match"];
 /// The API server picks a replica of control at random, and one may say that the request is for another.
 const MAX_ATTEMPTS: usize = 12;
 
-pub(super) fn router(upstream: Arc<Upstream>) -> Router {
+pub(super) fn router(upstream: Arc<Upstream>, proof: Proof) -> Router {
     Router::new()
         .fallback(relay)
         .with_state(upstream)
+        .layer(from_fn_with_state(proof, owner::refuse_other_users))
         .layer(from_fn(guard::refuse_other_sites))
         .layer(from_fn(guard::refuse_host_names))
 }
 
 async fn relay(State(upstream): State<Arc<Upstream>>, request: Request) -> Result<Response, Refusal> {
-    if calling_owner(request.extensions()).is_none() {
-        return Err(Refusal::forbidden("another user runs this dashboard").remedy("run `isthmus dashboard` yourself"));
-    }
     let request = outgoing(request).await?;
     let failed = |error: anyhow::Error| Refusal::new(StatusCode::BAD_GATEWAY, errors::chain(error.as_ref()));
     let mut response = upstream.send(request.clone()).await.map_err(failed)?;

@@ -1,13 +1,16 @@
 //! `isthmus top` and `isthmus edges`: the requests of the whole mesh, live in a terminal and once in a pipe.
 
-use std::{io::IsTerminal, net::SocketAddr, time::Duration};
+use std::{net::SocketAddr, time::Duration};
 
 use anyhow::{Context, Result};
 use isthmus_access::target::MeshTarget;
 use isthmus_args::{TrafficArgs, parse_service};
 use isthmus_client::admin;
 use isthmus_dashboard::api::Graph;
-use isthmus_output::{stdout, terminal::TerminalSize};
+use isthmus_output::{
+    stdout,
+    terminal::{TerminalSize, can_redraw},
+};
 
 use super::{
     headline,
@@ -29,7 +32,7 @@ pub async fn run(target: &MeshTarget, view: View, args: &TrafficArgs) -> Result<
     let control = target.control_plane_address(&args.query.selector).await?;
     // A mistake in the arguments ends the command before it takes the screen.
     let text = render(control, view, args).await?;
-    if args.once || !args.query.output.is_table() || !std::io::stdout().is_terminal() {
+    if args.once || !args.query.output.is_table() || !can_redraw() {
         stdout::write_line(text);
         return Ok(());
     }

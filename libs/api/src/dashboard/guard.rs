@@ -9,7 +9,7 @@ use axum::{
     middleware::Next,
     response::Response,
 };
-use isthmus_base::admin::foreign_host;
+use isthmus_base::host_header::foreign_host;
 
 use super::refusal::Refusal;
 

@@ -4,9 +4,10 @@
 use std::{
     fs::{File, OpenOptions, TryLockError},
     io::{self, Write},
-    os::unix::fs::{MetadataExt, OpenOptionsExt},
     path::{Path, PathBuf},
 };
+
+use super::system;
 
 /// The levels of directories below a state directory that have state files.
 const MAX_DEPTH: u8 = 2;
@@ -23,11 +24,11 @@ impl Temporary {
         let name = target.file_name().unwrap_or_default().to_string_lossy();
         loop {
             let path = target.with_file_name(format!(".{name}.{}.{}.tmp", std::process::id(), fastrand::u64(..)));
-            let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
+            let file = system::create_private(&path)?;
             // Some network file systems have no locks.
             let _ = file.lock();
             // A process that starts may have removed the file before it was locked.
-            if file.metadata()?.nlink() > 0 || path.exists() {
+            if system::is_linked(&file, &path)? {
                 return Ok(Self { path, file });
             }
         }

@@ -40,7 +40,9 @@ impl Keepalive {
         let socket = SockRef::from(stream);
         socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(TCP_IDLE_TIME).with_interval(TCP_PROBE_INTERVAL))?;
         // This ends the probes, and also limits data that the client does not acknowledge.
-        socket.set_tcp_user_timeout(Some(PING_INTERVAL + PING_TIMEOUT))
+        #[cfg(target_os = "linux")]
+        socket.set_tcp_user_timeout(Some(PING_INTERVAL + PING_TIMEOUT))?;
+        Ok(())
     }
 }
 

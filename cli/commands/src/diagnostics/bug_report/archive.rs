@@ -1,8 +1,7 @@
 //! The file of a report: a compressed tar archive that only its owner can read. Nothing gets into it unredacted.
 
 use std::{
-    fs::{File, OpenOptions},
-    os::unix::fs::OpenOptionsExt,
+    fs::File,
     path::{Path, PathBuf},
     time::UNIX_EPOCH,
 };
@@ -35,7 +34,7 @@ pub struct Archive {
 
 impl Archive {
     pub fn create(path: &Path, root: String) -> Result<Self> {
-        let file = OpenOptions::new().write(true).create_new(true).mode(PRIVATE).open(path);
+        let file = isthmus_base::disk::create_private(path);
         let file = file.with_context(|| format!("cannot create {} (name another file with --file)", path.display()))?;
         let tar = tar::Builder::new(GzEncoder::new(file, Compression::fast()));
         Ok(Self { path: path.to_owned(), root, tar, redactor: Redactor::new()? })

@@ -21,7 +21,10 @@ const LOGOUT_TIMEOUT: Duration = Duration::from_secs(2);
 pub fn current_user() -> String {
     let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.trim().is_empty());
     let user = variable("USER").or_else(|| variable("LOGNAME"));
+    #[cfg(unix)]
     let user = user.unwrap_or_else(|| users::user_name(users::current_user_id()));
+    #[cfg(windows)]
+    let user = user.or_else(|| variable("USERNAME")).unwrap_or_else(|| "unknown".into());
     users::host_name().map_or(user.clone(), |host| format!("{user}@{host}"))
 }
 
