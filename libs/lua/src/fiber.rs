@@ -1,7 +1,7 @@
 //! A function on a stack of its own, which can be suspended from any depth.
 //!
 //! A coroutine of Lua cannot yield from within `table.sort`, a pattern or mlua's hook. A fiber can. Those callbacks must be
-//! `'static`, so they reach the fiber through a pointer, and that takes the one unsafe block of the project's Lua.
+//! `'static`, so they reach the fiber through a pointer, and that takes an unsafe block.
 
 use std::{
     cell::Cell,

@@ -18,11 +18,14 @@
 //! | `instance`, `sandbox` | a Lua state with a script, and the standard library that it gets |
 //! | `execution` | the state of a run: its time, its stack, and why it must stop |
 //! | `fiber` | a stack on which a run can be suspended |
+//! | `address_space` | keeps the heap at the addresses that LuaJIT can use |
 //! | `api` | the objects of Envoy's API |
 //! | `pattern` | Lua's patterns, in a form that can be interrupted |
 //! | `host` | what a proxy provides |
 //! | [`limits`], `failure` | the limits, and how a run can fail |
 
+#[cfg(target_os = "linux")]
+mod address_space;
 mod api;
 pub mod check;
 mod engine;
