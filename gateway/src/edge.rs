@@ -62,10 +62,11 @@ async fn serve(context: &Context, mut socket: TcpStream, from: SocketAddr, slot:
     if offered.iter().any(|name| name == MEMBER_ALPN) {
         member::forward(context, socket, &bytes, slot).await
     } else if offered.iter().any(|name| name == HTTP2_ALPN) {
+        let lacks_bbr = tcp::lacks_bbr(&socket);
+        let origin = Origin { address: from, transport: Transport::Tcp, carrier: None, lacks_bbr };
         let (read, write) = socket.into_split();
         let rewound = tokio::io::join(io::Cursor::new(bytes).chain(read), write);
-        accept::accept_tls(context, rewound, &Origin { address: from, transport: Transport::Tcp, carrier: None }, slot)
-            .await;
+        accept::accept_tls(context, rewound, &origin, slot).await;
         "tunnel"
     } else {
         "unknown_alpn"

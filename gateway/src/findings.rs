@@ -45,6 +45,8 @@ pub struct Sample {
     pub cannot_dial_one: bool,
     /// True if QUIC works, and TCP to a published address does not.
     pub lacks_tcp: bool,
+    /// True if TCP carries the streams, and the kernel has refused BBR for one of the tunnels.
+    pub lacks_bbr: bool,
     /// The largest packet, if larger ones stopped arriving.
     pub reduced_mtu: Option<u16>,
     /// Streams whose local reader has stopped.
@@ -244,6 +246,12 @@ impl History {
                 format!("{count} connections with {cluster} are stalled: their receivers do not read"),
             );
         }
+        if self.last.is_up && self.last.lacks_bbr {
+            add(
+                "noBbr",
+                format!("TCP carries the link to {cluster} without BBR, so a little packet loss makes it slow"),
+            );
+        }
         findings
     }
 }
@@ -303,6 +311,13 @@ mod tests {
         let closed = Sample { cannot_dial_one: true, ..up() };
         let expected = "a gateway of west cannot be dialled over UDP; the others carry the link";
         assert_eq!(messages(vec![closed; 5]), [expected]);
+    }
+
+    #[test]
+    fn a_link_without_bbr_is_named_while_it_is_up() {
+        let cubic = Sample { lacks_bbr: true, ..up() };
+        assert!(messages([cubic.clone()])[0].contains("to west without BBR"));
+        assert_eq!(messages([Sample { is_up: false, ..cubic }]), [""; 0]);
     }
 
     #[test]

@@ -51,6 +51,8 @@ pub struct TunnelInfo {
     pub transport: Transport,
     /// In transit, the tunnel to the third cluster on whose stream it runs.
     pub carrier: Option<Arc<Tunnel>>,
+    /// True if it is a TCP connection for which the kernel has refused BBR.
+    pub lacks_bbr: bool,
 }
 
 impl TunnelInfo {

@@ -23,10 +23,12 @@
 //! | [`procfs`], `symlinks` | finds the network namespace of a pod, and the files of the node |
 //! | `preflight` | tries whether the node's kernel takes the rules |
 //! | [`namespace`], `nameservers` | makes the rules active in a namespace; the nameservers whose queries they redirect |
+//! | `bbr` | loads the congestion control that the node's gateways ask for |
 //! | [`cni`] | the CNI plugin, its installation, and the socket at which it calls |
 
 pub mod ambient;
 mod announcer;
+mod bbr;
 pub mod cni;
 pub mod config;
 pub mod error;

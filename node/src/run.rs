@@ -51,6 +51,7 @@ pub async fn run(config: Config, drain: Drain) -> Result<(), Error> {
     let admin = Admin::bind(common, "node")?;
     let procfs = Procfs::open(config.host_root.join("/proc"))?;
     let namespaces = Namespaces::new(procfs.clone());
+    crate::bbr::load();
     let registry = metrics::registry("node")?;
     let metrics = Metrics::new(&registry)?;
     let readiness = Readiness::new();

@@ -29,7 +29,7 @@
 //! | `node_agent` | pods that wait for the node agent, nodes without one, and its CNI plugin |
 //! | `ambient` | ambient pods that are not enrolled, and the proxies of their nodes |
 //! | `leftovers` | a deleted namespace, and a CNI plugin that fails pods |
-//! | `problems` | what `isthmus status` finds in the federation, in clocks, and in the certificates of all clusters |
+//! | `problems` | what `isthmus status` finds in the federation, in clocks, in links, and in the certificates of all clusters |
 //! | `ports` | ports that other pods occupy |
 //! | `live` | real pods that try capture, DNS and calls |
 //! | `host` | a machine that is a cluster: its processes, servers and ports |

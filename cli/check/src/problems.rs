@@ -30,6 +30,7 @@ pub fn findings(status: &MeshStatus, checks_authority: bool) -> Vec<Finding> {
             "authorityExpired" => ("Certificate authority", true),
             "authorityExpiring" => ("Certificate authority", false),
             "certificatesExpiring" => ("Certificates", false),
+            "noBbr" => ("Links", false),
             "wrongClock" => ("Clocks", false),
             "singleVoter" | "diverged" => ("Federation", false),
             "takenOver" | "lostMesh" | "joinFailing" | "copied" => ("Federation", true),

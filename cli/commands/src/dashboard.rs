@@ -3,7 +3,7 @@
 //! | module | content |
 //! | --- | --- |
 //! | [`open`] | `isthmus dashboard` |
-//! | [`relay`], [`upstream`] | serves the page on this machine, and adds the user's login to its requests |
+//! | [`relay`], [`owner`], [`upstream`] | serves the page to one user of this machine, and adds the user's login to its requests |
 //! | [`headline`], [`links`] | the first lines of `isthmus status` |
 //! | [`traffic`], [`tables`] | `isthmus top` and `edges` |
 

@@ -51,6 +51,8 @@ pub struct Origin {
     pub transport: Transport,
     /// In transit, the tunnel to the third cluster.
     pub carrier: Option<Arc<Tunnel>>,
+    /// True if it is a TCP connection for which the kernel has refused BBR.
+    pub lacks_bbr: bool,
 }
 
 /// Why a connection did not become a tunnel.
@@ -81,7 +83,7 @@ pub async fn accept_quic(context: Context, endpoint: Endpoint) {
 pub async fn accept_relayed(context: Context, mut relayed: mpsc::Receiver<RelayedTunnel>) {
     while let Some(RelayedTunnel { socket, carrier }) = relayed.recv().await {
         let address = carrier.connection.remote_address();
-        let origin = Origin { address, transport: Transport::Transit, carrier: Some(carrier) };
+        let origin = Origin { address, transport: Transport::Transit, carrier: Some(carrier), lacks_bbr: false };
         let slot = context.limits.handshakes.acquire(address.ip());
         let context = context.clone();
         tokio::spawn(async move { accept_tls(&context, socket, &origin, slot).await });
@@ -89,7 +91,8 @@ pub async fn accept_relayed(context: Context, mut relayed: mpsc::Receiver<Relaye
 }
 
 async fn serve_quic(context: Context, endpoint: Endpoint, incoming: quinn::Incoming, slot: Slot) {
-    let origin = Origin { address: incoming.remote_address(), transport: Transport::Quic, carrier: None };
+    let origin =
+        Origin { address: incoming.remote_address(), transport: Transport::Quic, carrier: None, lacks_bbr: false };
     let signals = Arc::<Signals>::default();
     let handshake = async {
         let config = context.quic.accept_config(&context.listener, Arc::clone(&signals));
@@ -207,6 +210,7 @@ async fn greet(
         dialled: false,
         transport: *transport,
         carrier: carrier.clone(),
+        lacks_bbr: origin.lacks_bbr,
     };
     Ok(Established { info, peer: hello.peer, connection, control, handshake_time })
 }

@@ -46,10 +46,17 @@ pub async fn connect(from: IpAddr, to: SocketAddr) -> io::Result<TcpStream> {
 /// If the connection is closed already.
 pub fn prepare_between_clusters(tcp: &TcpStream) -> io::Result<()> {
     let socket = SockRef::from(tcp);
-    // BBR keeps its rate on a lossy link. Not every kernel has it or lets a pod choose it; its default serves then.
+    // BBR keeps its rate on a lossy link. If the kernel refuses it, the default serves, and `lacks_bbr` tells.
     let _ = socket.set_tcp_congestion(b"bbr");
     socket.set_tcp_notsent_lowat(MAX_UNSENT)?;
     tcp.set_nodelay(true)
+}
+
+/// Returns true if the kernel has refused BBR for a prepared connection. Most distributions ship BBR as a module, which only
+/// a privileged process can load.
+#[must_use]
+pub fn lacks_bbr(tcp: &TcpStream) -> bool {
+    SockRef::from(tcp).tcp_congestion().is_ok_and(|name| !name.starts_with(b"bbr"))
 }
 
 /// Prepares a connection with a sidecar of this cluster.
@@ -62,4 +69,20 @@ pub fn prepare_local(tcp: &TcpStream) -> io::Result<()> {
     socket.set_recv_buffer_size(LOCAL_RECEIVE_BUFFER)?;
     keepalive::enable(tcp);
     tcp.set_nodelay(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_congestion_control_of_a_connection_is_read_back() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let tcp = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        // Every kernel has Reno.
+        SockRef::from(&tcp).set_tcp_congestion(b"reno").unwrap();
+        assert!(lacks_bbr(&tcp));
+        prepare_between_clusters(&tcp).unwrap();
+        assert_eq!(lacks_bbr(&tcp), SockRef::from(&tcp).set_tcp_congestion(b"bbr").is_err());
+    }
 }

@@ -28,7 +28,12 @@ impl Monitor {
             via: tunnel.info.via().map(ToString::to_string),
             version: tunnel.peer.version,
             carries_new_streams,
-            congestion: if tunnel.info.transport == Transport::Quic { "bbr, bounded" } else { "of the carrier" },
+            congestion: match tunnel.info.transport {
+                Transport::Quic => "bbr, bounded",
+                Transport::Tcp if tunnel.info.lacks_bbr => "the kernel's default",
+                Transport::Tcp => "bbr",
+                Transport::Transit => "of the carrier",
+            },
             rtt_us: tunnel.rtt_us(),
             loss_ppm: loss_ppm(std::iter::once(self)),
             silent_ms: millis(now.saturating_duration_since(self.answered_at)),

@@ -189,6 +189,7 @@ impl ClusterTunnels {
                 && is_published(Transport::Tcp)
                 && speaks_tcp
                 && !has_dialled_tcp,
+            lacks_bbr: self.usable(transport).any(|monitor| monitor.tunnel.info.lacks_bbr),
             reduced_mtu: self.tunnels.iter().filter(has_shrunk).map(|monitor| monitor.stats.mtu).min(),
             stalled_streams: self.tunnels.iter().map(|monitor| monitor.tunnel.stalled_streams()).sum(),
             bits_per_second: self.rate(Direction::Upload).max(self.rate(Direction::Download)),

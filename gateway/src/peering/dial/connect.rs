@@ -51,6 +51,7 @@ struct Connected {
     connection: Connection,
     handshake_time: Duration,
     carrier: Option<Arc<Tunnel>>,
+    lacks_bbr: bool,
 }
 
 /// Dials a target. `attempt` selects one of the addresses of a name.
@@ -60,7 +61,7 @@ pub(super) async fn dial(context: &Context, target: &Target, attempt: usize) -> 
 
 async fn connect_and_greet(context: &Context, target: &Target, attempt: usize) -> Result<Established, DialError> {
     let peer = SpiffeId::system(&target.trust_domain, "gateway").map_err(DialError::setup)?;
-    let Connected { connection, handshake_time, carrier } = match &target.way {
+    let Connected { connection, handshake_time, carrier, lacks_bbr } = match &target.way {
         Way::Quic(address) => over_quic(context, peer, resolve(address, attempt).await?).await?,
         Way::Tcp(address) => over_tcp(context, peer, resolve(address, attempt).await?).await?,
         Way::Transit(via) => in_transit(context, peer, &target.cluster, via).await?,
@@ -81,6 +82,7 @@ async fn connect_and_greet(context: &Context, target: &Target, attempt: usize) -
         dialled: true,
         transport: target.way.transport(),
         carrier,
+        lacks_bbr,
     };
     Ok(Established { info, peer: hello.peer, connection, control, handshake_time })
 }
@@ -106,13 +108,15 @@ async fn over_quic(context: &Context, peer: SpiffeId, address: SocketAddr) -> Re
     // The handshake of QUIC takes one round trip.
     let connection = timeout(FIRST_ANSWER_TIMEOUT, connecting).await??;
     let connection = Connection::over_quic(connection, endpoint, signals);
-    Ok(Connected { connection, handshake_time: began.elapsed(), carrier: None })
+    Ok(Connected { connection, handshake_time: began.elapsed(), carrier: None, lacks_bbr: false })
 }
 
 async fn over_tcp(context: &Context, peer: SpiffeId, address: SocketAddr) -> Result<Connected, DialError> {
     let connecting = tcp::connect(source_address(context.listener.address.ip(), address.ip()), address);
     let socket = timeout(FIRST_ANSWER_TIMEOUT, connecting).await?.map_err(DialError::Tcp)?;
-    over_tls(context, peer, socket, address).await
+    let lacks_bbr = tcp::lacks_bbr(&socket);
+    let connected = over_tls(context, peer, socket, address).await?;
+    Ok(Connected { lacks_bbr, ..connected })
 }
 
 /// Makes the TLS handshake with the gateway of `cluster` itself, so that the cluster between can neither read nor forge
@@ -142,7 +146,7 @@ where
     let session = connector.connect(name, ReadAhead::new(Counted::new(socket))).await.map_err(DialError::Tls)?;
     let handshake_time = began.elapsed();
     let connection = Connection::over_tls(session.into(), address).await.map_err(DialError::Tls)?;
-    Ok(Connected { connection, handshake_time, carrier: None })
+    Ok(Connected { connection, handshake_time, carrier: None, lacks_bbr: false })
 }
 
 /// Resolves the name anew for each attempt, because the addresses of a load balancer change, and takes a different

@@ -114,6 +114,8 @@ pub enum ProblemKind {
     Unhealthy,
     /// Clusters export one service with different ports.
     PortsDiffer,
+    /// TCP carries a link, and the kernel of a gateway lacks BBR.
+    NoBbr,
     /// The certificate authority of a cluster expires within 30 days.
     AuthorityExpiring,
     /// One of several clusters has the only vote.

@@ -51,7 +51,11 @@ fn has_held(state: &State, peer: &Peer) -> bool {
 /// A finding is about a link. It cannot claim another kind, such as one that takes the headline.
 fn kind_of(finding: &LinkFinding) -> ProblemKind {
     let kind: ProblemKind = serde_json::from_value(finding.kind.as_str().into()).unwrap_or_default();
-    if kind.degrades_link() || kind == ProblemKind::NotReplicating { kind } else { ProblemKind::Other }
+    if kind.degrades_link() || matches!(kind, ProblemKind::NotReplicating | ProblemKind::NoBbr) {
+        kind
+    } else {
+        ProblemKind::Other
+    }
 }
 
 fn missing_path(to: &ClusterName, peer: &Peer) -> Option<Symptom> {
@@ -94,6 +98,11 @@ fn of_finding(state: &State, from: &ClusterName, to: &ClusterName, finding: &Lin
         ProblemKind::LargePacketsLost => "correct the MTU of the network, or let ICMP pass".into(),
         ProblemKind::UdpThrottled => {
             format!("`isthmus link test {from} {to} --transport quic` measures what UDP carries")
+        }
+        ProblemKind::NoBbr => {
+            let remedy = "let UDP pass between the gateways, or run `modprobe tcp_bbr` on their nodes and restart them";
+            // The link is as fast as any other for as long as it loses no packets.
+            return Some(Symptom::new(kind, finding.message.clone()).remedy(remedy).notice());
         }
         _ => String::new(),
     };

@@ -105,6 +105,15 @@ fn a_mesh_that_starts_is_quiet() {
 }
 
 #[test]
+fn a_link_without_bbr_is_a_notice_in_a_healthy_mesh() {
+    let without_bbr = east_from_west(|peer| peer.link.findings = vec![finding("noBbr")]);
+    let situation = run(&mut Sample::new(3, 3), 4, without_bbr);
+    assert_eq!(kinds(&situation), [ProblemKind::NoBbr]);
+    assert_eq!(situation.level, Level::Ok);
+    assert!(situation.problems[0].remedy.contains("modprobe tcp_bbr"));
+}
+
+#[test]
 fn each_finding_of_a_gateway_is_a_problem_of_its_link_until_it_ends() {
     use ProblemKind::*;
     let mut sample = Sample::new(3, 3);
