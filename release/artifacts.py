@@ -22,10 +22,13 @@ KINDS = ("archive", "deb", "image", "chart", "sbom")
 
 
 class Artifacts:
-    def __init__(self, release: Release, builds: list[Binaries], reference: oci.Reference, work: Path) -> None:
+    def __init__(
+        self, release: Release, builds: list[Binaries], image_builds: list[Binaries], reference: oci.Reference, work: Path
+    ) -> None:
         self.release = release
         # A build that runs on this machine comes first, if there is one.
         self.builds = builds
+        self.image_builds = image_builds
         self.reference = reference
         self.work = work
         self.folder = work / "artifacts"
@@ -33,7 +36,7 @@ class Artifacts:
 
     @cached_property
     def linked_crates(self) -> dict[Architecture, list[crates.Crate]]:
-        return {build.architecture: crates.linked(build.architecture) for build in self.builds}
+        return {build.architecture: crates.linked(build.architecture.rust_target) for build in self.builds}
 
     @cached_property
     def documents(self) -> dict[Architecture, Tree]:
@@ -46,7 +49,7 @@ class Artifacts:
     @cached_property
     def base_layers(self) -> dict[Architecture, image.BaseLayer]:
         layers = {}
-        for build in self.builds:
+        for build in self.image_builds:
             with step(f"Collecting Debian's files for {build.architecture.name}"):
                 layers[build.architecture] = image.BaseLayer(debian.fetch(build.architecture, self.release), build)
         return layers
@@ -68,7 +71,7 @@ class Artifacts:
         path = self.folder / f"isthmus-{self.release.version}-image.oci.tar"
         with step(f"Writing {path.name} as {self.reference}"):
             layout = oci.Layout(self.release)
-            for build in sorted(self.builds, key=lambda build: build.architecture.name):
+            for build in sorted(self.image_builds, key=lambda build: build.architecture.name):
                 architecture = build.architecture
                 layers = [base_layers[architecture].files, image.program_layer(build, self.documents[architecture])]
                 layout.add_image(architecture, layers, image.configuration(self.release))

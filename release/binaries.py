@@ -1,6 +1,7 @@
 """Compiles or finds the two programs of an architecture, and strips copies of them for the artifacts."""
 
 import json
+import os
 import subprocess
 from dataclasses import dataclass
 from pathlib import Path
@@ -57,24 +58,30 @@ def compilers(architecture: Architecture) -> list[Tool]:
     return tools
 
 
-def compile_for(architecture: Architecture, profile: str) -> Binaries:
-    command = ["cargo", "build", "--locked", "--package", "isthmus", "--bins", "--profile", profile]
+def compile_for(architecture: Architecture, profile: str, *, portable: bool) -> Binaries:
+    """Programs that are not portable have packed relocations, which save memory but need the glibc of the image."""
+    options = ["--bins", "--profile", profile]
     # A native build names no target, so that it shares its results with a plain `cargo build`.
     if not architecture.is_native:
         target = architecture.rust_target
-        command += ["--target", target, "--config", f'target.{target}.linker="{architecture.gcc.name}"']
+        options += ["--target", target, "--config", f'target.{target}.linker="{architecture.gcc.name}"']
+    return find(cargo_build(options, {"ISTHMUS_PORTABLE": "1" if portable else ""})[0].parent)
+
+
+def cargo_build(options: list[str], variables: dict[str, str]) -> list[Path]:
+    """Returns the programs."""
     # Cargo's messages say where the programs are, whatever its target directory. Its progress goes to the terminal.
-    result = subprocess.run([*command, "--message-format", "json-render-diagnostics"], cwd=ROOT, stdout=subprocess.PIPE)
+    command = ["cargo", "build", "--locked", "--package", "isthmus", "--message-format", "json-render-diagnostics"]
+    result = subprocess.run([*command, *options], cwd=ROOT, env=os.environ | variables, stdout=subprocess.PIPE)
     if result.returncode != 0:
-        raise ReleaseError(f"the build for {architecture.name} failed. Cargo's reason is above.")
+        raise ReleaseError(f"`cargo build {' '.join(options)}` failed. Cargo's reason is above.")
     messages = [json.loads(line) for line in result.stdout.splitlines()]
-    programs = [Path(message["executable"]) for message in messages if message.get("executable")]
-    return find(programs[0].parent)
+    return [Path(message["executable"]) for message in messages if message.get("executable")]
 
 
 def strip(binaries: Binaries, work: Path) -> Binaries:
     folder = work / f"bin-{binaries.architecture.name}"
-    folder.mkdir()
+    folder.mkdir(parents=True)
     for path in binaries.paths:
         run(binaries.architecture.strip.name, "-o", folder / path.name, path)
         # Binaries that came through a zip file have lost their mode.

@@ -5,7 +5,6 @@ import re
 from dataclasses import dataclass
 from pathlib import Path
 
-from architectures import Architecture
 from checkout import ROOT
 from commands import run
 
@@ -23,9 +22,8 @@ class Crate:
     folder: Path
 
 
-def linked(architecture: Architecture) -> list[Crate]:
+def linked(target: str) -> list[Crate]:
     """Leaves out the workspace's own crates, and what only tests, build scripts and macros use."""
-    target = architecture.rust_target
     # `cargo metadata` resolves features for the whole workspace with its tests, so only `cargo tree` knows what is linked.
     selection = ["--package", "isthmus", "--edges", "normal,no-proc-macro", "--target", target]
     listing = run("cargo", "tree", "--locked", "--prefix", "none", "--color", "never", *selection, cwd=ROOT)

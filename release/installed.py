@@ -1,4 +1,4 @@
-"""Checks an installation as a user would: its version, its manual, and a mesh with a call between clusters."""
+"""Checks an installation as a user would: its version, its manual, and a mesh with a call between clusters and a script."""
 
 import json
 import os
@@ -11,6 +11,22 @@ from commands import ReleaseError, run
 # Only the cluster us-west runs this service, so a call from us-east crosses clusters.
 DETAILS = "http://details.bookinfo.svc.clusterset.local:9080/details/7"
 EXIT_SECONDS = 20
+CONFIG_SECONDS = 20
+# LuaJIT and the limit of its memory depend on the processor and on the addresses that the kernel hands out.
+SCRIPT = """\
+apiVersion: extensions.istio.io/v1alpha1
+kind: TrafficExtension
+metadata: {name: allocate, namespace: bookinfo}
+spec:
+  selector: {matchLabels: {app: details}}
+  match: [{mode: SERVER}]
+  lua:
+    inlineCode: |
+      function envoy_on_request(handle)
+        local text = string.rep("a", tonumber(handle:headers():get("x-bytes") or "0"))
+        handle:respond({[":status"] = "202"}, tostring(#text))
+      end
+"""
 
 
 def expect(condition: object, failure: str) -> None:
@@ -77,6 +93,19 @@ class Installation:
         trace = self.run("isthmus", "trace", "curl@us-east", "details.bookinfo:9080/details/7")
         expect("us-west" in trace, f"a call from us-east to details did not reach us-west:\n{trace}")
 
+    def check_script(self, first_number: int) -> None:
+        def status(size: int) -> str:
+            options = ["--max-time", "20", "--noproxy", "", "--proxy", f"http://127.{first_number}.11.1:15080"]
+            return self.run("curl", "-sS", *options, "-o", os.devnull, "-w", "%{http_code}", "-H", f"x-bytes: {size}", DETAILS)
+
+        (self.home / "mesh/clusters/us-west/config/script.yaml").write_text(SCRIPT)
+        deadline = time.monotonic() + CONFIG_SECONDS
+        while (found := status(1 << 20)) != "202":
+            expect(time.monotonic() < deadline, f"a request that a Lua script answers with 202 gets {found}")
+            time.sleep(0.1)
+        found = status(64 << 20)
+        expect(found == "500", f"a request whose Lua script exceeds the memory limit gets {found}, not 500")
+
     def check_sidecars(self) -> None:
         processes = self.processes()
         expect(any(name == "isthmus-proxy" for name, _ in processes), "no sidecar runs as isthmus-proxy")
@@ -87,6 +116,7 @@ class Installation:
         try:
             self.run("isthmus", "up", "--detach", "--first-number", str(first_number))
             self.check_call(first_number)
+            self.check_script(first_number)
             self.check_sidecars()
         finally:
             if self.processes():

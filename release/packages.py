@@ -14,6 +14,8 @@ from commands import ReleaseError, run
 from debian import DPKG_DEB
 from tree import File, Tree
 
+# The glibc with which both must run: that of RHEL 9. Ubuntu 22.04 has 2.35.
+GLIBC = "2.34"
 # The Debian package of each library that the programs may link. The dynamic loader is part of libc6.
 LIBRARY_PACKAGES = {
     "libc.so.6": "libc6",

@@ -1,8 +1,11 @@
-"""A set of files in memory, written as a tar archive or into a folder. The same files always give the same bytes."""
+"""A set of files in memory, written as an archive or into a folder. The same files always give the same bytes."""
 
 import gzip
 import io
+import stat
 import tarfile
+import time
+import zipfile
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
@@ -63,6 +66,19 @@ def to_tar(tree: Tree, epoch: int) -> bytes:
                     header.type = tarfile.DIRTYPE
                     header.mode = entry.mode
             archive.addfile(header, content)
+    return buffer.getvalue()
+
+
+def to_zip(tree: Tree, epoch: int) -> bytes:
+    """Takes only the files, because Windows needs no entries for folders and has no links."""
+    buffer = io.BytesIO()
+    with zipfile.ZipFile(buffer, "w") as archive:
+        for path, entry in tree.items():
+            if isinstance(entry, File):
+                # The format knows no time before 1980.
+                header = zipfile.ZipInfo(path, max(time.gmtime(epoch)[:6], (1980, 1, 1, 0, 0, 0)))
+                header.external_attr = (stat.S_IFREG | entry.mode) << 16
+                archive.writestr(header, entry.content, zipfile.ZIP_DEFLATED)
     return buffer.getvalue()
 
 
