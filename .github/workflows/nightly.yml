@@ -1,4 +1,4 @@
-# Runs `.ci/run all`, with the stories on Kubernetes and the tests against earlier releases.
+# Runs `.ci/run all` with the tests against earlier releases, every suite on Kubernetes, and what depends on other systems.
 name: Nightly
 
 on:
@@ -48,3 +48,61 @@ jobs:
           path: ${{ env.ISTHMUS_RELEASES }}
           key: ${{ steps.releases.outputs.cache-primary-key }}
       - run: .ci/run all
+
+  # Each suite raises clusters of its own, so each gets a machine.
+  kubernetes:
+    name: ${{ matrix.command }}
+    strategy:
+      fail-fast: false
+      matrix:
+        command:
+          - ISTHMUS_KUBERNETES=always .ci/kubernetes
+          - .ci/kubernetes ambient
+          - .ci/kubernetes variants
+          - .ci/kubernetes istio
+          - .ci/kubernetes rollouts
+          - .ci/gateway-conformance
+    runs-on: ubuntu-24.04
+    timeout-minutes: 300
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged --init --cgroupns=host --volume /var/lib/testbed
+    env:
+      K8S_STATE: /var/lib/testbed
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/prepare
+      - run: ${{ matrix.command }}
+
+  # A new advisory fails without any change of ours, so it is no part of .ci/run.
+  advisories:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    container: rust:1.95-bookworm
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/prepare
+      - shell: bash
+        run: |
+          . .ci/tools.sh
+          tool cargo-deny 0.20.2
+          cargo deny check advisories
+
+  lua-on-arm64:
+    runs-on: ubuntu-24.04-arm
+    timeout-minutes: 60
+    container: rust:1.95-bookworm
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: cargo test --locked --package isthmus-lua
+
+  client:
+    uses: ./.github/workflows/client.yml
+    with:
+      profile: quick

@@ -41,3 +41,8 @@ jobs:
         run: |
           read -ra sections <<<"$SECTIONS"
           .ci/run "${sections[@]}"
+
+  client:
+    uses: ./.github/workflows/client.yml
+    with:
+      profile: quick

@@ -48,6 +48,11 @@ jobs:
           if-no-files-found: error
           compression-level: 0
 
+  client:
+    uses: ./.github/workflows/client.yml
+    with:
+      profile: release
+
   test:
     needs: build
     strategy:
@@ -68,27 +73,53 @@ jobs:
           sudo apt-get update -qq
           sudo apt-get install -y -qq --no-install-recommends man-db skopeo
       - run: release/test dist
+      - name: Run a mesh from the archive on the oldest systems
+        run: |
+          mkdir unpacked
+          tar -xzf dist/isthmus-*-linux-"$(dpkg --print-architecture)".tar.gz -C unpacked --strip-components=1
+          for image in ubuntu:22.04 registry.access.redhat.com/ubi9/ubi-minimal; do
+            docker run --rm --init --volume "$PWD/unpacked/bin:/usr/local/bin:ro" "$image" \
+              sh -ec 'isthmus-proxy --version; isthmus up --detach; isthmus down'
+          done
 
   publish:
-    needs: test
+    needs: [test, client]
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     permissions:
       contents: write
       packages: write
+      # The attestations are signed with the identity of this workflow, so there is no key to keep.
+      id-token: write
+      attestations: write
     env:
       GH_TOKEN: ${{ github.token }}
     steps:
       - uses: actions/download-artifact@v5
         with:
-          name: dist
           path: dist
+          merge-multiple: true
+      - name: Add the checksums of the archives for macOS and Windows
+        working-directory: dist
+        run: sha256sum isthmus-*-darwin-* isthmus-*-windows-* >>SHA256SUMS
+      - name: Sign the files
+        uses: actions/attest-build-provenance@v3
+        with:
+          subject-path: dist/*
       - name: Push the image
+        id: image
         run: |
           version=${GITHUB_REF_NAME#v}
           skopeo login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
-          skopeo copy --all --preserve-digests "oci-archive:dist/isthmus-$version-image.oci.tar" \
+          skopeo copy --all --preserve-digests --digestfile digest "oci-archive:dist/isthmus-$version-image.oci.tar" \
             "docker://ghcr.io/${GITHUB_REPOSITORY,,}:$version"
+          echo "name=ghcr.io/${GITHUB_REPOSITORY,,}" >>"$GITHUB_OUTPUT"
+          echo "digest=$(cat digest)" >>"$GITHUB_OUTPUT"
+      - name: Sign the image
+        uses: actions/attest-build-provenance@v3
+        with:
+          subject-name: ${{ steps.image.outputs.name }}
+          subject-digest: ${{ steps.image.outputs.digest }}
       - name: Push the chart
         run: |
           helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"

@@ -1,0 +1,42 @@
+# Builds and tries the command for macOS and Windows. The other workflows call this one.
+name: Client
+
+on:
+  workflow_call:
+    inputs:
+      profile:
+        description: The Cargo profile. Only the archives of `release` are kept.
+        type: string
+        required: true
+
+permissions:
+  contents: read
+
+jobs:
+  build:
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [macos-15, macos-15-intel, windows-2025]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 120
+    env:
+      RUSTUP_TOOLCHAIN: "1.95"
+      PYTHONUTF8: "1"
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.13"
+      - run: rustup toolchain install 1.95 --profile minimal --no-self-update
+      # On Windows this must not run in Git's bash, whose `link` would hide that of Visual Studio.
+      - run: python release/client --profile ${{ inputs.profile }}
+      - uses: actions/upload-artifact@v4
+        if: inputs.profile == 'release'
+        with:
+          name: client-${{ matrix.runner }}
+          path: dist
+          if-no-files-found: error
+          compression-level: 0
