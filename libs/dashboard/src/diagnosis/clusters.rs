@@ -57,7 +57,8 @@ fn stopped_reporting(state: &State, member: &Member) -> Option<Symptom> {
     let peer = state.peer(&member.name)?;
     let has_session =
         state.membership.federation.as_ref()?.members.iter().any(|one| one.cluster == name && one.connected);
-    let could_report = has_session && peer.health == Health::Healthy && peer.link.findings.is_empty();
+    let is_link_sound = peer.link.findings.iter().all(|finding| finding.kind == "noBbr");
+    let could_report = has_session && peer.health == Health::Healthy && is_link_sound;
     // Early releases never send a summary.
     (could_report && state.last_summary(&member.name).is_some()).then(|| {
         let text = format!("control in {name} sends heartbeats but has stopped reporting; it is probably not ready");

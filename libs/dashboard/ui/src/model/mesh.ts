@@ -33,7 +33,8 @@ export const clusterState = (cluster: Cluster) =>
   cluster.health === "healthy" && cluster.admin !== "active" ? cluster.admin : cluster.health;
 
 /** A link with a finding carries requests, but not as it should. */
-export const linkState = (link: Link) => (link.state === "up" && link.findings.length > 0 ? "degraded" : link.state);
+export const linkState = (link: Link) =>
+  link.state === "up" && link.findings.some(({ kind }) => kind !== "noBbr") ? "degraded" : link.state;
 
 export const isSilent = (cluster: Cluster) => cluster.health === "down" || !cluster.reporting;
 
