@@ -1,14 +1,14 @@
 //! `isthmus expose` and `forward`: servers and clients that run by themselves.
 
-use std::{net::IpAddr, num::NonZeroU16, str::FromStr};
+use std::net::IpAddr;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use clap::Args;
 use isthmus_core::name::ClusterName;
-use isthmus_localmesh::plan::workload_spec::{DEFAULT_NAMESPACE, PortSpec};
+use isthmus_localmesh::plan::workload_spec::{DEFAULT_NAMESPACE, PortForward, PortSpec};
 use isthmus_output::OutputArgs;
 
-use crate::{completion::complete_cluster, parse_service};
+use crate::completion::complete_cluster;
 
 const MAX_PATH_LENGTH: usize = 1024;
 
@@ -56,32 +56,7 @@ pub struct ForwardArgs {
     pub workload: StoredWorkloadArgs,
     /// Up to 32 local ports, each with its service, such as 8080:reviews.bookinfo:9080.
     #[arg(value_name = "LOCAL_PORT:SERVICE:PORT", num_args = 1..=32, conflicts_with = "remove")]
-    pub ports: Vec<Forward>,
-}
-
-/// A local port that leads to a service.
-#[derive(Clone, Debug)]
-pub struct Forward {
-    pub local_port: NonZeroU16,
-    /// The whole name of the service.
-    pub host: String,
-    pub port: NonZeroU16,
-}
-
-impl FromStr for Forward {
-    type Err = anyhow::Error;
-
-    fn from_str(text: &str) -> Result<Self> {
-        let parts = || {
-            let (local_port, rest) = text.split_once(':')?;
-            let (service, port) = rest.split_once(':')?;
-            Some((local_port.parse().ok()?, service, port.parse().ok()?))
-        };
-        let (local_port, service, port) = parts().context("write it as 8080:reviews.bookinfo:9080")?;
-        let name = parse_service(service)?;
-        let domain = if service.ends_with(".svc.cluster.local") { "cluster" } else { "clusterset" };
-        Ok(Self { local_port, host: format!("{}.{}.svc.{domain}.local", name.name(), name.namespace()), port })
-    }
+    pub ports: Vec<PortForward>,
 }
 
 fn parse_path(text: &str) -> Result<String> {

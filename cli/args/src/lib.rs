@@ -52,7 +52,7 @@ pub use cluster::{AddressArgs, ClusterCommand, Fault, FaultArgs, ProcessArgs};
 pub use dashboard::{DashboardArgs, SortKey, TrafficArgs};
 pub use diagnostics::{BugReportArgs, ComponentSelector, DiagnosticsCommand, LogLevelArgs};
 pub use effect::Effect;
-pub use expose::{ExposeArgs, Forward, ForwardArgs, StoredWorkloadArgs};
+pub use expose::{ExposeArgs, ForwardArgs, StoredWorkloadArgs};
 pub use failover::{
     ChangeArgs, ControlSelector, DrainArgs, FailoverCommand, OperationArgs, QueryArgs, ScenarioArgs, ServiceCommand,
     ServicesArgs,

@@ -6,10 +6,10 @@ mod listing;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 
 use anyhow::{Context, Result, ensure};
-use isthmus_args::{ExposeArgs, Forward, ForwardArgs, StoredWorkloadArgs};
+use isthmus_args::{ExposeArgs, ForwardArgs, StoredWorkloadArgs};
 use isthmus_localmesh::{
     command_socket::{MeshCommand, send_command},
-    plan::workload_spec::{AddedWorkload, WorkloadKind, WorkloadSpec},
+    plan::workload_spec::{AddedWorkload, PortForward, WorkloadKind, WorkloadSpec},
     state::StateDir,
 };
 use isthmus_output::stderr;
@@ -46,7 +46,7 @@ pub async fn forward(state: &StateDir, args: ForwardArgs) -> Result<()> {
         Some(spec) if args.workload.remove => remove(state, Side::Client, &spec).await?,
         Some(mut spec) => {
             ensure!(!args.ports.is_empty(), "name a local port and its service, such as 8080:reviews.bookinfo:9080");
-            let config = |to: &Forward| json!({ "address": local_address(to), "host": to.host, "port": to.port });
+            let config = |to: &PortForward| json!({ "address": local_address(to), "host": to.host, "port": to.port });
             spec.sidecar.insert("forwards".into(), args.ports.iter().map(config).collect());
             replace(state, Side::Client, spec, &args.ports).await?;
         }
@@ -55,8 +55,8 @@ pub async fn forward(state: &StateDir, args: ForwardArgs) -> Result<()> {
     listing::forwards(state, &stored(state, Side::Client)?, args.workload.output).await
 }
 
-fn local_address(forward: &Forward) -> SocketAddr {
-    (Ipv4Addr::LOCALHOST, forward.local_port.get()).into()
+fn local_address(forward: &PortForward) -> SocketAddr {
+    (Ipv4Addr::LOCALHOST, forward.local_port).into()
 }
 
 /// Returns what both commands say of a workload, or `None` if they only list.
@@ -98,7 +98,7 @@ async fn remove(state: &StateDir, side: Side, spec: &WorkloadSpec) -> Result<()>
 }
 
 /// Adds a workload in place of an earlier one of its name, which returns if the new one fails.
-async fn replace(state: &StateDir, side: Side, spec: WorkloadSpec, forwards: &[Forward]) -> Result<()> {
+async fn replace(state: &StateDir, side: Side, spec: WorkloadSpec, forwards: &[PortForward]) -> Result<()> {
     spec.check()?;
     let Some(earlier) = find(state, side, &spec)? else { return add(state, spec, forwards).await };
     if earlier.spec == spec {
@@ -113,7 +113,7 @@ async fn replace(state: &StateDir, side: Side, spec: WorkloadSpec, forwards: &[F
     added.context("the earlier settings stay")
 }
 
-async fn add(state: &StateDir, spec: WorkloadSpec, forwards: &[Forward]) -> Result<()> {
+async fn add(state: &StateDir, spec: WorkloadSpec, forwards: &[PortForward]) -> Result<()> {
     // Sidecars listen with SO_REUSEPORT, so two of them would share a port without an error.
     let bind = |address| TcpListener::bind(address).with_context(|| format!("choose another port than {address}"));
     drop(forwards.iter().map(local_address).map(bind).collect::<Result<Vec<_>>>()?);

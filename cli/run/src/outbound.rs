@@ -74,7 +74,7 @@ impl Outbound {
         let listener = socket.bind(address).and_then(|()| socket.listen(BACKLOG));
         let listener = listener.with_context(|| format!("cannot listen on {address}; forward another port"))?;
         let is_shared = matches!(network, ProgramNetwork::Machine);
-        tokio::spawn(self.clone().serve_forward(listener, forward.authority.clone(), is_shared));
+        tokio::spawn(self.clone().serve_forward(listener, format!("{}:{}", forward.host, forward.port), is_shared));
         Ok(())
     }
 

@@ -173,13 +173,15 @@ impl From<PortSpec> for String {
     }
 }
 
-/// A port of a program's 127.0.0.1 that leads to a service, written `LOCAL:HOST:PORT` as for `ssh -L`.
+/// A port of 127.0.0.1 that leads to a service, written `LOCAL:SERVICE:PORT` as for `ssh -L`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PortForward {
     /// The port to which the program connects.
     pub local_port: u16,
-    /// The host and the port of the service.
-    pub authority: String,
+    /// The whole name of the service.
+    pub host: String,
+    /// The port of the service.
+    pub port: u16,
 }
 
 impl FromStr for PortForward {
@@ -187,19 +189,30 @@ impl FromStr for PortForward {
 
     fn from_str(text: &str) -> Result<Self> {
         let parse = || {
-            let (local_port, authority) = text.split_once(':')?;
-            let (host, port) = authority.split_once(':')?;
-            ServiceName::from_host(host)?;
-            let authority = format!("{host}:{}", port.parse::<NonZeroU16>().ok()?);
-            Some(Self { local_port: local_port.parse::<NonZeroU16>().ok()?.get(), authority })
+            let (local_port, rest) = text.split_once(':')?;
+            let (service, port) = rest.split_once(':')?;
+            let number = |port: &str| port.parse().ok().map(NonZeroU16::get);
+            Some(Self { local_port: number(local_port)?, host: whole_name(service)?, port: number(port)? })
         };
-        parse().with_context(|| format!("{text:?} is not of the form 5432:db.default.svc.clusterset.local:5432"))
+        parse().with_context(|| format!("{text:?} is not of the form 8080:reviews.bookinfo:9080"))
     }
+}
+
+/// Keeps a whole DNS name, and takes `NAME.NAMESPACE` and `NAMESPACE/NAME` for the service of all clusters.
+fn whole_name(service: &str) -> Option<String> {
+    if ServiceName::from_host(service).is_some() {
+        return Some(service.trim_end_matches('.').to_ascii_lowercase());
+    }
+    let name = match service.split_once('.') {
+        Some((name, namespace)) => ServiceName::new(namespace, name).ok()?,
+        None => service.parse().ok()?,
+    };
+    Some(format!("{}.{}.svc.clusterset.local", name.name(), name.namespace()))
 }
 
 impl fmt::Display for PortForward {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{}:{}", self.local_port, self.authority)
+        write!(formatter, "{}:{}:{}", self.local_port, self.host, self.port)
     }
 }
 
@@ -239,6 +252,18 @@ mod tests {
         }
         for text in ["", "0", "65536", "80:", "80/udp", "http"] {
             assert!(text.parse::<PortSpec>().is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_forward_names_its_service_in_any_notation() {
+        let read = |text: &str| text.parse::<PortForward>().ok().map(|forward| forward.to_string());
+        for text in ["1:db.shop:2", "1:shop/db:2", "1:DB.shop.svc.clusterset.local.:2"] {
+            assert_eq!(read(text).unwrap(), "1:db.shop.svc.clusterset.local:2");
+        }
+        assert_eq!(read("1:db.shop.svc.cluster.local:2").unwrap(), "1:db.shop.svc.cluster.local:2");
+        for text in ["db.shop:2", "0:db.shop:2", "1:db:2", "1:www.example.com:2"] {
+            assert_eq!(read(text), None);
         }
     }
 
