@@ -8,5 +8,6 @@ pub(crate) mod export;
 pub(crate) mod gateway_client;
 mod open_connections;
 mod pod_probes;
+mod refusals;
 pub(crate) mod trace;
 pub(crate) mod workload_api;

@@ -23,7 +23,7 @@ use crate::{
     error::Error,
     netlink,
     nft::{self, TABLE},
-    program,
+    program, refusals,
     rules::{self, DNS_PORT, Hook, Rule, Target},
     settings::Settings,
 };
@@ -81,6 +81,9 @@ pub fn ensure(rules: &Rules) -> Result<Found, Error> {
     let table = Table::new(rules);
     let found = table.compare()?;
     if found != Found::Same {
+        if rules.outbound.is_some() {
+            refusals::apply([from_proxy()]);
+        }
         run_nft(&(nft::deletion(TABLE) + &table.text))?;
         if table.compare()? != Found::Same {
             return Err(Error::Changed("nft"));
@@ -94,7 +97,7 @@ pub fn ensure(rules: &Rules) -> Result<Found, Error> {
 /// # Errors
 /// Fails if nft does.
 pub fn remove() -> Result<(), Error> {
-    run_nft(&nft::deletion(TABLE))
+    run_nft(&(nft::deletion(TABLE) + &nft::deletion(refusals::TABLE)))
 }
 
 fn run_nft(input: &str) -> Result<(), Error> {
@@ -113,7 +116,7 @@ struct Table {
 
 impl Table {
     fn new(rules: &Rules) -> Self {
-        let from_proxy = format!("meta mark & {MARK_MASK:#x} == {PROXY_MARK:#x}");
+        let from_proxy = from_proxy();
         let dial = format!("iifname \"lo\" {from_proxy} ct direction original ct mark set {REPLY_MARK:#x}");
         let answer = format!("ct direction reply ct mark {REPLY_MARK:#x} meta mark set {REPLY_MARK:#x}");
         let redirect = format!("redirect to :{}", ports::INBOUND);
@@ -150,6 +153,10 @@ impl Table {
         }
         if nft::count_rules(listing) == nft::count_rules(&self.text) { Found::Same } else { Found::Damaged }
     }
+}
+
+fn from_proxy() -> String {
+    format!("meta mark & {MARK_MASK:#x} == {PROXY_MARK:#x}")
 }
 
 fn chain(name: &str, hook: &str, rules: &[String]) -> String {

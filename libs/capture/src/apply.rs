@@ -7,7 +7,7 @@ use clap::ValueEnum;
 use crate::{
     error::Error,
     iptables::{self, ExistingRules, Family},
-    netlink, nft, program,
+    netlink, nft, program, refusals,
     settings::Settings,
 };
 
@@ -112,6 +112,7 @@ fn is_active(settings: &Settings) -> Result<bool, Error> {
 }
 
 fn apply_nft(settings: &Settings) -> Result<Program, Error> {
+    refusals::apply_for_sidecar(settings);
     program::run("nft", &["-f", "-"], &nft::render(settings))?;
     if is_nft_active(settings)? { Ok(Program::Nft) } else { Err(Error::Changed("nft")) }
 }

@@ -16,6 +16,7 @@
 //! | [`nft`], [`iptables`] | the rules as text |
 //! | [`mod@apply`], `program` | runs nft or iptables, and checks the result |
 //! | [`ambient`], [`probes`] | the rules of a pod without a sidecar, and those on its node for its probes; nftables only |
+//! | `refusals` | the rules that refuse connections to pods that are down; nftables only |
 //! | `netlink` | the address and routes that the sidecar needs |
 //! | [`gate`] | lets a pod without privileges learn that its rules are active |
 //! | [`error`] | the failures, each with its remedy |
@@ -30,6 +31,7 @@ pub mod nft;
 pub mod options;
 pub mod probes;
 mod program;
+mod refusals;
 mod rules;
 pub mod settings;
 

@@ -9,6 +9,7 @@ use std::{
     fmt,
     net::{Ipv4Addr, Ipv6Addr},
     str::FromStr,
+    time::Duration,
 };
 
 use serde::{Deserialize, Serialize};
@@ -23,6 +24,19 @@ pub const SIDECAR_ID: u32 = 1337;
 pub const APPLICATION_SOURCE_V4: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 6);
 /// The same for IPv6. Unlike 127.0.0.0/8, it has to be added to `lo` first.
 pub const APPLICATION_SOURCE_V6: Ipv6Addr = Ipv6Addr::new(0, 0, 0, 0, 0, 0, 0, 6);
+
+/// How long the capture rules refuse an address after [`Signal::Refuse`], so that nothing outlasts a proxy.
+pub const REFUSAL_LIFETIME: Duration = Duration::from_secs(5);
+
+/// What a proxy, which has no privileges, tells the capture rules about an address and port. It sends an empty datagram
+/// there with this number as its hop limit, and the rules drop that datagram.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Signal {
+    /// The application's new TCP connections are refused.
+    Refuse = 1,
+    /// They are captured again.
+    Admit = 2,
+}
 
 /// How inbound connections reach the sidecar.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

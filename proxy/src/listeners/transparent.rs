@@ -105,7 +105,7 @@ pub(super) async fn serve_outbound(worker: Rc<Worker>, client: TcpStream) {
             let other_service = || worker.shared.snapshot.load().workload_through(to, |service| !gates.has(service));
             let other = gates.has(&state.service.name).then(other_service).flatten();
             let (state, endpoint, port) = other.unwrap_or((state, endpoint, port));
-            let target = EndpointTarget { state: &state, endpoint, is_ipv6: to.is_ipv6(), port };
+            let target = EndpointTarget { state: &state, endpoint, port, address: to };
             let mut client = client;
             stream::proxy_to_endpoint(&worker, &target, &mut client).await;
         }

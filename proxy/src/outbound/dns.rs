@@ -19,7 +19,7 @@ use isthmus_core::{
     service_address,
 };
 use isthmus_runtime::{
-    dns::{self, Fetch, Host, HostTable, PodLookup, Services, Target, Upstream, Zone},
+    dns::{self, Fetch, Host, HostTable, PodLookup, Services, Upstream, Zone},
     drain::Drain,
 };
 use tokio::net::{TcpListener, UdpSocket};
@@ -149,11 +149,7 @@ struct CurrentServices(Arc<Shared>);
 
 impl Services for CurrentServices {
     fn host(&self, service: &ServiceName, scope: HostScope) -> Option<Host> {
-        let mut host = self.0.snapshot.load().resolve_service(service, scope)?;
-        if let Target::Pods(pods) = &mut host.target {
-            pods.retain(|pod| !self.0.pod_health.is_hidden(service, &pod.name));
-        }
-        Some(host)
+        self.0.snapshot.load().resolve_service(service, scope)
     }
 
     fn has_namespace(&self, namespace: &str, scope: HostScope) -> bool {
@@ -162,9 +158,6 @@ impl Services for CurrentServices {
     }
 
     fn pod(&self, service: &ServiceName, name: &PodName) -> PodLookup {
-        if self.0.pod_health.is_hidden(service, name) {
-            return PodLookup::Missing;
-        }
         self.0.snapshot.load().resolve_pod(service, name)
     }
 
@@ -255,7 +248,7 @@ mod tests {
             [HostScope::Cluster, HostScope::ClusterSet]
                 .map(|scope| Some(snapshot.resolve_service(&name, scope)?.target))
         };
-        let at = |octets: [u8; 4]| Some(Target::Addresses(vec![octets.into()]));
+        let at = |octets: [u8; 4]| Some(dns::Target::Addresses(vec![octets.into()]));
         assert_eq!(addresses(Addressing::Listeners, "details"), [None, at([127, 2, 11, 16])]);
         assert_eq!(addresses(Addressing::Listeners, "ratings"), [at([127, 2, 11, 17]), None]);
         assert_eq!(addresses(Addressing::Captured, "details"), [None, at([242, 0, 0, 1])]);

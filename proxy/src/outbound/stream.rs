@@ -16,6 +16,7 @@ use isthmus_http::{Rewind, Transport};
 use tokio::io::AsyncWriteExt;
 
 use crate::{
+    clock::now,
     protocol::{copy::copy_and_record, detect, headers::source, response::unknown_peer},
     routing::{
         forward::{
@@ -208,10 +209,10 @@ pub(crate) struct EndpointTarget<'a> {
     pub(crate) state: &'a Arc<ServiceState>,
     /// The index of the endpoint in the service.
     pub(crate) endpoint: usize,
-    /// The family of the address that the client has called.
-    pub(crate) is_ipv6: bool,
     /// The service's port.
     pub(crate) port: u16,
+    /// What the client has dialled.
+    pub(crate) address: SocketAddr,
 }
 
 /// Proxies a TCP connection to one endpoint.
@@ -224,7 +225,7 @@ where
     let host = &state.destination_service(HostScope::Cluster).host;
     let hops = HopRecorder::default();
     let service = Target::new(state, HostScope::Cluster, None, target.port, &hops);
-    let service = Target { is_ipv6: Some(target.is_ipv6), ..service };
+    let service = Target { is_ipv6: Some(target.address.is_ipv6()), ..service };
     let opened = open_direct(worker, &service, target.endpoint, Opening { host, when: OpenWhen::Confirmed }).await;
     // The connection has bypassed the priorities, so it is counted for the local cluster here. A call counts when it is
     // dropped.
@@ -233,6 +234,9 @@ where
     call.cluster = local.map(Arc::as_ref);
     call.set_failed(opened.is_err());
     drop(call);
+    if opened.is_err() {
+        worker.shared.pod_health.record_failure_at(target.address, now());
+    }
     let placement = Placement { is_to_pod: true, ..service.placement(&worker.shared.config.common.cluster) };
     let opened = opened
         .and_then(OpenedStream::unless_denied)

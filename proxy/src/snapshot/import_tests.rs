@@ -190,6 +190,10 @@ fn a_pod_keeps_its_address_while_it_moves_and_is_refused_while_it_is_away() {
     assert_eq!(reached(&away, address, 80), Err("shop/db has no ready pod db-0.north".into()));
     assert_eq!(away.resolve_pod(&db(), &"db-0.north".parse().unwrap()), PodLookup::Missing);
     let back = proxy.apply([pods(vec![pod("db-0.north", "10.0.0.99")])]);
+    let is_dead = |snapshot: &Snapshot| {
+        snapshot.dead_addresses(&db(), &[80].into(), &[].into()).contains(&SocketAddr::new(address, 80))
+    };
+    assert!(is_dead(&away) && !is_dead(&back));
     assert_eq!(pod_ips(&back, "db-0.north"), [address]);
     assert!(reached(&back, address, 80).is_ok());
 }

@@ -86,7 +86,7 @@ impl Snapshot {
 
     /// Returns the forms of a virtual address. The sidecar connects to endpoints of any family, so there is always a form
     /// of the workload's own family.
-    fn in_families(&self, address: IpAddr, import: Option<&Import>) -> Vec<IpAddr> {
+    pub(super) fn in_families(&self, address: IpAddr, import: Option<&Import>) -> Vec<IpAddr> {
         let has_ipv6 = import.is_some_and(|import| import.has_ipv6) || !self.has_ipv4();
         match address {
             IpAddr::V4(ipv4) if has_ipv6 && self.context.addressing == Addressing::Captured => {
@@ -123,7 +123,7 @@ impl Snapshot {
     }
 
     /// Returns the addresses at which the application reaches another pod.
-    fn pod_ips(&self, import: &Import, pod: &Pod) -> Vec<IpAddr> {
+    pub(super) fn pod_ips(&self, import: &Import, pod: &Pod) -> Vec<IpAddr> {
         if self.context.addressing == Addressing::Captured && has_udp(import) {
             // Datagrams are not captured, so they need an address that the cluster routes.
             if pod.name.cluster == self.context.common.cluster {
@@ -137,7 +137,7 @@ impl Snapshot {
         address.map(|address| self.in_families(address, Some(import))).unwrap_or_default()
     }
 
-    pub(crate) fn is_own(&self, pod: &Pod) -> bool {
+    fn is_own(&self, pod: &Pod) -> bool {
         pod.name.cluster == self.context.common.cluster && pod.id.as_str() == self.context.common.name
     }
 

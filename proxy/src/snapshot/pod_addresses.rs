@@ -60,6 +60,11 @@ impl PodAddresses {
         self.by_service.get(service)?.assigned.get(pod).copied()
     }
 
+    /// Returns the pods of a service with their addresses, including the pods that are away.
+    pub(super) fn of_service(&self, service: &ServiceName) -> impl Iterator<Item = (&PodName, &IpAddr)> {
+        self.by_service.get(service).into_iter().flat_map(|pods| &pods.assigned)
+    }
+
     /// Gives an address to a service. Returns the service whose pod has lost it, and needs an [`Self::update`].
     pub(super) fn reserve(&mut self, address: IpAddr) -> Option<ServiceName> {
         if self.owners.get(&address) == Some(&None) {

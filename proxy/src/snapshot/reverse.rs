@@ -1,6 +1,9 @@
 //! Finds the service or pod behind an address that the sidecar's DNS gives out.
 
-use std::net::{IpAddr, SocketAddr};
+use std::{
+    collections::BTreeSet,
+    net::{IpAddr, SocketAddr},
+};
 
 use isthmus_core::{
     clusterset_ip,
@@ -33,6 +36,34 @@ impl Snapshot {
             return self.pod_addresses.preferring(address);
         }
         self.pod_addresses.owner(address)
+    }
+
+    /// Returns the addresses and ports that lead to the pods of a service that are down, or that have left the service.
+    pub(crate) fn dead_addresses(
+        &self,
+        service: &ServiceName,
+        ports: &BTreeSet<u16>,
+        down: &BTreeSet<(PodName, u16)>,
+    ) -> BTreeSet<SocketAddr> {
+        let mut dead = BTreeSet::new();
+        let state = self.service(service);
+        let pods = state.as_ref().and_then(|state| state.pods.as_ref());
+        let import = self.summary(service).and_then(|summary| summary.import.as_deref());
+        let Some((pods, import)) = pods.zip(import) else { return dead };
+        for (name, address) in self.pod_addresses.of_service(service) {
+            let pod = pods.all.get(name);
+            for port in ports.iter().filter(|port| pod.is_none() || down.contains(&(name.clone(), **port))) {
+                if self.unlisted_port(SocketAddr::new(*address, *port)).is_some() {
+                    continue;
+                }
+                let mut addresses = self.in_families(*address, Some(import));
+                // The real address of a pod may also belong to a service that no policy rules out.
+                let allowed = pod.filter(|_| pods.allows(&name.cluster, &self.context));
+                addresses.extend(allowed.into_iter().flat_map(|pod| self.pod_ips(import, pod)));
+                dead.extend(addresses.into_iter().map(|address| SocketAddr::new(address, *port)));
+            }
+        }
+        dead
     }
 
     /// Returns the real address for a port of a local pod that its Service does not list. As under its name in

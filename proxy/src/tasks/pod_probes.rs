@@ -1,23 +1,23 @@
-//! Finds out which pods of headless imports are down. A pod is probed when it becomes unready or fails a connection, and
+//! Finds out which pods are down. A pod is probed when it becomes unready or fails a connection, and
 //! then until it accepts a connection. Healthy pods get no probes.
 
-use std::{collections::BTreeSet, rc::Rc, time::Duration};
+use std::{collections::BTreeSet, net::SocketAddr, rc::Rc, time::Duration};
 
 use futures_util::{StreamExt, future::join_all, stream};
 use isthmus_core::{
     mcs::{PodName, PortProtocol},
-    model::Pod,
     name::{HostScope, ServiceName},
 };
 
 use crate::{
     clock::now,
     routing::forward::{HopRecorder, Target, confirmation},
-    snapshot::Snapshot,
+    snapshot::{Destination, Snapshot},
+    tasks::refusals,
     upstream::path::PathState,
     worker::{
         Worker,
-        pod_health::{Calls, Findings, MAX_PORTS, PodPorts},
+        pod_health::{Calls, Findings, MAX_PORTS},
     },
 };
 
@@ -31,10 +31,15 @@ const MAX_PROBES: usize = 16;
 /// Probes until the worker ends. It sleeps while the application calls no pods.
 pub(crate) async fn run(worker: Rc<Worker>) {
     let health = &worker.shared.pod_health;
+    if refusals::are_needed(&worker.shared) {
+        isthmus_http::task::spawn(refusals::renew(Rc::clone(&worker)));
+    }
     loop {
         let services = health.take_calls(now());
-        join_all(services.iter().map(|(service, calls)| review(&worker, service, calls))).await;
-        if services.is_empty() {
+        let addresses = health.suspect_addresses(now());
+        let reviews = join_all(services.iter().map(|(service, calls)| review(&worker, service, calls)));
+        tokio::join!(reviews, review_addresses(&worker, &addresses));
+        if services.is_empty() && addresses.is_empty() {
             health.urgent.notified().await;
         } else {
             let _ = tokio::time::timeout(INTERVAL, health.urgent.notified()).await;
@@ -48,10 +53,9 @@ async fn review(worker: &Rc<Worker>, service: &ServiceName, calls: &Calls) {
     let snapshot = worker.shared.snapshot.load_full();
     let state = snapshot.service(service);
     let pods = state.as_ref().map(|state| state.headless_pods()).unwrap_or_default();
-    let ports =
-        if calls.ports.is_empty() { snapshot.tcp_ports_of_pods(service, MAX_PORTS) } else { calls.ports.clone() };
+    let ports = &snapshot.tcp_ports_of_pods(service, MAX_PORTS) | &calls.ports;
     let known = health.findings.borrow().get(service).cloned().unwrap_or_default();
-    let mut found = Findings::default();
+    let mut found = Findings { ports: ports.clone(), ..Findings::default() };
     let mut suspects = vec![];
     for pod in pods {
         let is_lost = !snapshot.is_reachable(pod) && !worker.shared.has_path(&pod.name.cluster);
@@ -79,10 +83,9 @@ async fn review(worker: &Rc<Worker>, service: &ServiceName, calls: &Calls) {
     for (pod, port) in found.down.difference(&known.down) {
         tracing::info!(%service, %pod, port, "a pod is down");
     }
-    // With traffic capture there is no listener to close. A member keeps all names, because it may wait for the names of
-    // its peers before it listens itself.
-    if !snapshot.listens_for_pods() && !pods.iter().any(|pod| snapshot.is_own(pod)) {
-        found.hidden = hidden(pods, &ports, &found.down);
+    // A lookup may be waiting for the findings, and its client connects right after it.
+    if refusals::are_needed(&worker.shared) && !found.down.is_subset(&known.down) {
+        refusals::begin(&worker.shared, &snapshot.dead_addresses(service, &ports, &found.down)).await;
     }
     health.findings.send_if_modified(|all| {
         let has_changed = all.get(service) != Some(&found);
@@ -102,34 +105,34 @@ async fn probe(
     let Ok(called) = snapshot.pod_port(service, pod, PortProtocol::Tcp, port) else { return Some(false) };
     let hops = HopRecorder::default();
     let target = Target::new(&called.state, HostScope::ClusterSet, None, called.port, &hops);
-    let probing = Box::pin(confirmation::probe(worker, &target));
+    let probing = Box::pin(confirmation::probe(worker, &target, None));
     let is_accepted = tokio::time::timeout(PROBE_TIMEOUT, probing).await.unwrap_or(false);
     let is_local = pod.cluster == worker.shared.config.common.cluster;
     (is_accepted || is_local || worker.shared.path_state(&pod.cluster) == PathState::Up).then_some(is_accepted)
 }
 
-/// Returns the pods that are down at all these ports, if a client has another pod to go to.
-fn hidden(pods: &[Pod], ports: &BTreeSet<u16>, down: &PodPorts) -> BTreeSet<PodName> {
-    let is_down = |pod: &&Pod| ports.iter().all(|port| down.contains(&(pod.name.clone(), *port)));
-    let hidden: BTreeSet<_> = pods.iter().filter(is_down).map(|pod| pod.name.clone()).collect();
-    if hidden.len() < pods.len() { hidden } else { BTreeSet::new() }
+/// Probes the real addresses of local pods, and publishes those that are down.
+async fn review_addresses(worker: &Rc<Worker>, addresses: &[SocketAddr]) {
+    let health = &worker.shared.pod_health;
+    let results = join_all(addresses.iter().map(|address| is_down_at(worker, *address))).await;
+    let mut down = BTreeSet::new();
+    for (address, is_down) in addresses.iter().zip(results) {
+        if is_down {
+            down.insert(*address);
+        } else {
+            health.failed_addresses.lock().remove(address);
+        }
+    }
+    health.down_addresses.send_if_modified(|known| std::mem::replace(known, down) != *known);
 }
 
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn a_name_is_hidden_only_if_all_its_ports_are_down_and_another_pod_is_left() {
-        let pods: [Pod; 2] = ["db-0.east", "db-0.west"]
-            .map(|name| serde_json::from_value(json!({ "name": name, "id": "db-0.shop", "addresses": [] })).unwrap());
-        let mut down = PodPorts::from([(pods[0].name.clone(), 5432)]);
-        assert_eq!(hidden(&pods, &[5432].into(), &down), BTreeSet::from([pods[0].name.clone()]));
-        assert!(hidden(&pods, &[5432, 8008].into(), &down).is_empty());
-        assert!(hidden(&pods, &BTreeSet::new(), &down).is_empty());
-        down.insert((pods[1].name.clone(), 5432));
-        assert!(hidden(&pods, &[5432].into(), &down).is_empty());
-    }
+async fn is_down_at(worker: &Rc<Worker>, address: SocketAddr) -> bool {
+    // The address of a pod that is gone may soon belong to another pod.
+    let Destination::Workload(state, index, port) = worker.shared.snapshot.load().resolve(address) else {
+        return false;
+    };
+    let hops = HopRecorder::default();
+    let target = Target::new(&state, HostScope::Cluster, None, port, &hops);
+    let probing = Box::pin(confirmation::probe(worker, &target, Some(index)));
+    !tokio::time::timeout(PROBE_TIMEOUT, probing).await.unwrap_or(false)
 }

@@ -1,10 +1,11 @@
-//! Which pods of headless imports are known to be down, among the services that the application calls.
+//! Which pods are known to be down, among those that the application calls by name or address.
 //!
 //! A client with a list of hosts tries the next host if a connection is refused, but gives up if it is accepted and then
 //! reset. The kernel accepts before the proxy can try the pod, so the proxy has to know beforehand.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
     time::Duration,
 };
 
@@ -14,7 +15,9 @@ use tokio::sync::{Notify, watch};
 
 /// The most ports of a service that are probed.
 pub(crate) const MAX_PORTS: usize = 8;
-/// A service is forgotten after this time without a lookup or a connection.
+/// The most addresses of local pods that are probed.
+const MAX_ADDRESSES: usize = 64;
+/// A service or an address is forgotten after this time without a lookup or a connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 /// How long the first lookup of a service waits for the probes of its unready pods.
 const FIRST_PROBES_TIMEOUT: Duration = Duration::from_millis(500);
@@ -37,8 +40,8 @@ pub(crate) struct Findings {
     pub(crate) down: PodPorts,
     /// Ports that accept connections although their pod is unready. They need no further probe.
     pub(crate) listening: PodPorts,
-    /// The pods for which DNS gives no address.
-    pub(crate) hidden: BTreeSet<PodName>,
+    /// The ports that count.
+    pub(crate) ports: BTreeSet<u16>,
 }
 
 /// The calls and findings of one workload.
@@ -46,6 +49,10 @@ pub(crate) struct Findings {
 pub(crate) struct PodHealth {
     calls: Mutex<BTreeMap<ServiceName, Calls>>,
     pub(crate) findings: watch::Sender<BTreeMap<ServiceName, Findings>>,
+    /// The real addresses of local pods at which a connection has failed, each with the time of the failure.
+    pub(crate) failed_addresses: Mutex<BTreeMap<SocketAddr, Duration>>,
+    /// The failed addresses that have refused a probe too.
+    pub(crate) down_addresses: watch::Sender<BTreeSet<SocketAddr>>,
     /// Starts the next probes at once.
     pub(crate) urgent: Notify,
 }
@@ -114,8 +121,19 @@ impl PodHealth {
         self.findings.borrow().get(service).is_some_and(|findings| findings.down.contains(&(pod.clone(), port)))
     }
 
-    pub(crate) fn is_hidden(&self, service: &ServiceName, pod: &PodName) -> bool {
-        self.findings.borrow().get(service).is_some_and(|findings| findings.hidden.contains(pod))
+    /// Notes a failed connection to the real address of a pod, which a name under `cluster.local` gives.
+    pub(crate) fn record_failure_at(&self, address: SocketAddr, now: Duration) {
+        let mut failed = self.failed_addresses.lock();
+        if failed.len() < MAX_ADDRESSES && failed.insert(address, now).is_none() {
+            self.urgent.notify_one();
+        }
+    }
+
+    /// Returns the addresses to probe, and forgets old failures.
+    pub(crate) fn suspect_addresses(&self, now: Duration) -> Vec<SocketAddr> {
+        let mut failed = self.failed_addresses.lock();
+        failed.retain(|_, at| now.saturating_sub(*at) < IDLE_TIMEOUT);
+        failed.keys().copied().collect()
     }
 }
 

@@ -42,25 +42,28 @@ pub(super) async fn wait(stream: &mut Rewind<Box<dyn Transport>>, peer: &mut Pee
     }
 }
 
-/// Returns true if the only endpoint of a target accepts a connection. The result does not count for its service.
-pub(crate) async fn probe(worker: &Rc<Worker>, target: &Target<'_>) -> bool {
-    let Some((stream, mut peer)) = connect(worker, target).await else { return false };
+/// Returns true if a pod accepts a connection: the local endpoint with this index, or else the only endpoint of the target.
+/// The result does not count for its service.
+pub(crate) async fn probe(worker: &Rc<Worker>, target: &Target<'_>, index: Option<usize>) -> bool {
+    let Some((stream, mut peer)) = connect(worker, target, index).await else { return false };
     let mut stream = Rewind::new(stream);
     let is_accepted = wait(&mut stream, &mut peer).await.is_ok();
     let _ = stream.shutdown().await;
     is_accepted
 }
 
-async fn connect(worker: &Rc<Worker>, target: &Target<'_>) -> Option<Connected> {
-    let priority = target.priorities?.list.priorities().first()?;
-    if let Scope::Remote(cluster) = &priority.scope {
+async fn connect(worker: &Rc<Worker>, target: &Target<'_>, index: Option<usize>) -> Option<Connected> {
+    if index.is_none()
+        && let Some(priority) = target.priorities?.list.priorities().first()
+        && let Scope::Remote(cluster) = &priority.scope
+    {
         let key = target.pool_key(priority, cluster, Protocol::Http1);
         let opener = StreamOpener::new(target, priority, &key, vec![]).with_last_resort(true);
         let (stream, peer, ..) = opener.open(worker, InnerProtocol::Tcp).await.ok()?;
         let stream: Box<dyn Transport> = Box::new(stream);
         return Some((stream, peer));
     }
-    let endpoint = target.state.endpoints.local.first()?;
+    let endpoint = target.state.endpoints.local.get(index.unwrap_or(0))?;
     let host = &target.state.destination_service(target.scope).host;
     let server = server_of(worker, target, endpoint, None);
     Connecting::new(worker, target, endpoint, host).with_server(server).connect(InnerProtocol::Tcp).await.ok()
