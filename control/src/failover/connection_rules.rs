@@ -22,7 +22,7 @@ pub(super) fn of_service(
     operations: &Operations,
     now: Duration,
 ) -> Option<ConnectionRules> {
-    let closing: Vec<_> = operations.closing_connections(now, service).collect();
+    let closing: Vec<_> = operations.affecting(now, service).filter(|operation| operation.close_connections).collect();
     let of_policy = failover.policy.connections.map(|connections| connections.close_over);
     let is_movable = |decision: &&ClusterDecision| {
         let cluster = &decision.cluster.name;
@@ -32,14 +32,19 @@ pub(super) fn of_service(
     };
     let movable = tiers.iter().flat_map(|tier| &tier.clusters).filter(is_movable);
     let movable: BTreeSet<_> = movable.map(|decision| decision.cluster.name.clone()).collect();
+    let movable_zones: BTreeSet<_> = operations
+        .affecting(now, service)
+        .filter(|operation| operation.close_connections || of_policy.is_some())
+        .filter_map(|operation| Some((operation.action.cluster().clone(), operation.action.zone()?.to_owned())))
+        .collect();
     let forbidden: BTreeSet<_> = failover.tier_list.excluded.keys().cloned().collect();
-    if movable.is_empty() && forbidden.is_empty() {
+    if movable.is_empty() && movable_zones.is_empty() && forbidden.is_empty() {
         return None;
     }
     // A short drill has to show the effect before it ends.
     let limits = closing.iter().map(|operation| operation.duration / 2);
     let close_over = limits.fold(of_policy.unwrap_or(DEFAULT_CLOSE_OVER), Duration::min);
-    Some(ConnectionRules { service: service.clone(), forbidden, movable, close_over })
+    Some(ConnectionRules { service: service.clone(), forbidden, movable, movable_zones, close_over })
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use isthmus_core::{
     failover::connections::OpenCount,
     name::{ClusterName, ServiceName},
+    statement::operation::Action,
 };
 use isthmus_wire::feed::OpenConnectionCount;
 
@@ -12,7 +13,7 @@ use super::steering::ByServiceAndCluster;
 
 /// A proxy repeats its counts every 5 s. They outlast its stream, because its connections do that too.
 const MAX_AGE: Duration = Duration::from_secs(15);
-/// The most pairs of service and cluster that count of one proxy.
+/// The most pairs of service and zone that count of one proxy.
 const MAX_COUNTS: usize = 4096;
 
 /// The last counts of each stream of the feed.
@@ -22,7 +23,15 @@ pub struct OpenConnections(BTreeMap<u64, Reported>);
 #[derive(Debug)]
 struct Reported {
     at: Duration,
-    counts: Vec<(ServiceName, ClusterName, OpenCount)>,
+    counts: Vec<ZoneCount>,
+}
+
+#[derive(Debug)]
+struct ZoneCount {
+    service: ServiceName,
+    cluster: ClusterName,
+    zone: String,
+    count: OpenCount,
 }
 
 impl OpenConnections {
@@ -38,7 +47,12 @@ impl OpenConnections {
             let service: ServiceName = reported.service.parse().ok()?;
             let cluster: ClusterName = reported.cluster.parse().ok()?;
             let count = OpenCount { open: reported.open, to_pods: reported.to_pods.min(reported.open) };
-            (count.open > 0 && is_known(&service, &cluster)).then_some((service, cluster, count))
+            (count.open > 0 && is_known(&service, &cluster)).then(|| ZoneCount {
+                service,
+                cluster,
+                zone: reported.zone.clone(),
+                count,
+            })
         });
         self.0.insert(stream, Reported { at: now, counts: counts.collect() });
     }
@@ -47,11 +61,22 @@ impl OpenConnections {
         self.0.retain(|_, reported| now.saturating_sub(reported.at) < MAX_AGE);
     }
 
+    /// Returns the number of connections that are still open where an action moves traffic from.
+    #[must_use]
+    pub fn left_by(&self, action: &Action) -> u32 {
+        let is_left = |one: &&ZoneCount| match action.zone() {
+            Some(zone) => one.cluster == *action.cluster() && one.zone == zone,
+            None => action.affects(&one.service) && action.leaves(&one.cluster),
+        };
+        let left = self.0.values().flat_map(|reported| &reported.counts).filter(is_left);
+        left.map(|one| one.count.open).fold(0, u32::saturating_add)
+    }
+
     /// Returns the sums of all proxies.
     #[must_use]
     pub fn totals(&self) -> ByServiceAndCluster<OpenCount> {
         let mut totals = ByServiceAndCluster::<OpenCount>::new();
-        for (service, cluster, count) in self.0.values().flat_map(|reported| &reported.counts) {
+        for ZoneCount { service, cluster, count, .. } in self.0.values().flat_map(|reported| &reported.counts) {
             *totals.entry(service.clone()).or_default().entry(cluster.clone()).or_default() += *count;
         }
         totals
@@ -69,10 +94,17 @@ mod tests {
         for (stream, cluster, open, second) in
             [(1, "east", 9, 0), (1, "east", 3, 1), (2, "east", 4, 9), (3, "mars", 1, 9)]
         {
-            let count = OpenConnectionCount { service: "shop/db".into(), cluster: cluster.into(), open, to_pods: 0 };
+            let count = OpenConnectionCount {
+                service: "shop/db".into(),
+                cluster: cluster.into(),
+                open,
+                to_pods: 0,
+                zone: format!("zone-{stream}"),
+            };
             all.record(stream, &[count], Duration::from_secs(second), |_, cluster| cluster.as_str() == "east");
         }
         assert_eq!(sum(&all), 7);
+        assert_eq!(all.left_by(&Action::DrainZone { cluster: "east".parse().unwrap(), zone: "zone-1".into() }), 3);
         all.expire(Duration::from_secs(20));
         assert_eq!(sum(&all), 4);
     }

@@ -148,12 +148,8 @@ impl Failover {
     /// Returns a row for each operation in force, whether it applies here or not.
     #[must_use]
     pub fn operation_rows(&self, now: Duration) -> Vec<OperationRow> {
-        let open = self.connections.totals();
         let row = |active: ActiveOperation<'_>| {
-            let action = &active.operation.action;
-            let counts = open.iter().filter(|(service, _)| action.affects(service)).flat_map(|(_, counts)| counts);
-            let left = counts.filter(|(cluster, _)| action.leaves(cluster));
-            operation_row(&active, left.map(|(_, count)| u64::from(count.open)).sum())
+            operation_row(&active, self.connections.left_by(&active.operation.action).into())
         };
         self.operations.list(now).map(row).collect()
     }

@@ -173,7 +173,11 @@ impl Reconciler {
             clusters.into_iter().map(move |(cluster, count)| (cluster, service.to_string(), count.open))
         });
         let actions: Vec<_> = self.failover.operations.list(now).map(|active| &active.operation.action).collect();
-        OpenConnections::new(counts.collect(), &actions)
+        let mut open = OpenConnections::new(counts.collect(), &actions);
+        for drain in actions.iter().filter(|action| action.zone().is_some()) {
+            open.add_zone_drain(drain, self.failover.connections.left_by(drain));
+        }
+        open
     }
 
     fn running_operations(&self, now: Duration) -> Vec<RunningOperation> {

@@ -51,9 +51,6 @@ impl Reconciler {
     pub(super) fn start_operation(&mut self, request: StartRequest) -> Result<Started, String> {
         self.ensure_active()?;
         let StartRequest { action, duration, author, reason, close_connections } = request;
-        if close_connections && action.zone().is_some() {
-            return Err("the drain of a zone cannot close connections; drain the whole cluster instead".into());
-        }
         self.check_target(&action)?;
         let (elapsed, ended) = Default::default();
         let operation = Operation {

@@ -126,7 +126,7 @@ impl ServiceConnection {
             client.reset();
             return self.record_failure(worker);
         };
-        let OpenedStream { mut stream, peer, upstream, guard, open } = opened;
+        let OpenedStream { mut stream, peer, upstream, guard, open, .. } = opened;
         record.upstream = upstream;
         record.details.upstream.clone_from(&peer.upstream);
         let set_labels = |record: &mut Record| record.destination = peer.labels();
@@ -240,7 +240,10 @@ where
     let placement = Placement { is_to_pod: true, ..service.placement(&worker.shared.config.common.cluster) };
     let opened = opened
         .and_then(OpenedStream::unless_denied)
-        .map(|opened| OpenedStream { open: Some(worker.open_connections.register(placement)), ..opened })
+        .map(|opened| OpenedStream {
+            open: Some(worker.open_connections.register(placement, Arc::clone(&opened.stats))),
+            ..opened
+        })
         .map_err(|detail| (ResponseFlag::UpstreamConnectionFailure, detail));
     let record =
         new_record(worker, Some(Called { state, scope: HostScope::Cluster }), target.port, worker.downstream(client));

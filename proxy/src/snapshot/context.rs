@@ -123,6 +123,7 @@ impl Retained {
         if *stats.upstream != *upstream {
             *stats = Arc::new(EndpointStats::new(&upstream));
         }
+        stats.set_zone(&endpoint.locality.zone);
         stats.set_usable(endpoint.state.is_usable(), is_initial);
         Arc::clone(stats)
     }

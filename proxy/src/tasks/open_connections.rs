@@ -27,28 +27,35 @@ const REPEAT_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) async fn review(worker: Rc<Worker>) {
     let shared = &worker.shared;
     loop {
-        let Review { counts, is_moving } = worker.open_connections.review(now(), |placement| judge(shared, placement));
+        let Review { counts, is_moving } =
+            worker.open_connections.review(now(), |placement, zone| judge(shared, placement, zone));
         shared.open_counts.lock().insert(worker.number, counts);
         worker.open_connections.until_used().await;
         sleep(if is_moving { MOVING_INTERVAL } else { INTERVAL }).await;
     }
 }
 
-fn judge(shared: &Shared, placement: &Placement) -> Verdict {
+fn judge(shared: &Shared, placement: &Placement, zone: &str) -> Verdict {
     let snapshot = shared.snapshot.load();
     let Some(rules) = snapshot.connection_rules(&placement.service) else { return Verdict::Stay };
+    let leaves_cluster =
+        || rules.movable.contains(&placement.cluster) && would_leave(shared, &snapshot, placement, None);
+    let leaves_zone = || {
+        rules.movable_zones.contains(&(placement.cluster.clone(), zone.to_owned()))
+            && would_leave(shared, &snapshot, placement, Some(zone))
+    };
     if rules.forbidden.contains(&placement.cluster) {
         Verdict::Forbidden
-    } else if rules.movable.contains(&placement.cluster) && would_move(shared, &snapshot, placement) {
+    } else if leaves_cluster() || leaves_zone() {
         Verdict::Move(rules.close_over)
     } else {
         Verdict::Stay
     }
 }
 
-/// Returns true if a client that reconnects gets to another cluster. Only the proxy can tell, because that depends on the
-/// name, subset and port that were called.
-fn would_move(shared: &Shared, snapshot: &Snapshot, placement: &Placement) -> bool {
+/// Returns true if a client that reconnects leaves its cluster, or this zone of it. Only the proxy can tell, because that
+/// depends on the name, subset and port that were called.
+fn would_leave(shared: &Shared, snapshot: &Snapshot, placement: &Placement, zone: Option<&str>) -> bool {
     let Some(state) = snapshot.service(&placement.service).filter(|_| !placement.is_to_pod) else { return false };
     let Some(all) = state.priorities(placement.subset.as_deref()) else { return false };
     let list = &all.for_port(placement.port).for_scope(placement.scope).list;
@@ -57,8 +64,17 @@ fn would_move(shared: &Shared, snapshot: &Snapshot, placement: &Placement) -> bo
         && used.all(|(_, priority)| match &priority.scope {
             // It is only a last resort.
             _ if priority.share <= 0.0 => false,
-            Scope::Remote(cluster) => *cluster != placement.cluster && shared.has_path(cluster),
-            _ => shared.config.common.cluster != placement.cluster,
+            Scope::Remote(cluster) if !shared.has_path(cluster) => false,
+            Scope::Remote(cluster) => {
+                let mut groups = state.endpoints.remote.get(cluster).into_iter().flatten();
+                *cluster != placement.cluster
+                    || zone.is_some_and(|zone| groups.all(|group| group.zone != zone || group.usable == 0))
+            }
+            _ => {
+                let mut endpoints = priority.endpoints.iter().filter_map(|index| state.endpoints.local.get(*index));
+                shared.config.common.cluster != placement.cluster
+                    || zone.is_some_and(|zone| endpoints.all(|endpoint| endpoint.locality.zone != zone))
+            }
         })
 }
 
@@ -71,9 +87,10 @@ pub(super) async fn report(shared: Arc<Shared>, reporter: Reporter) {
         if current == reported && (current.is_empty() || now() < reported_at + REPEAT_INTERVAL) {
             continue;
         }
-        let counts = current.iter().map(|((service, cluster), count)| OpenConnectionCount {
+        let counts = current.iter().map(|((service, cluster, zone), count)| OpenConnectionCount {
             service: service.to_string(),
             cluster: cluster.to_string(),
+            zone: zone.to_string(),
             open: count.open,
             to_pods: count.to_pods,
         });

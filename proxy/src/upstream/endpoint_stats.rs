@@ -31,6 +31,7 @@ pub(crate) struct EndpointStats {
     has_failures: AtomicBool,
     outlier: Mutex<outlier::Detector>,
     readiness: Mutex<Readiness>,
+    zone: Mutex<Arc<str>>,
 }
 
 /// Since when an endpoint is usable, for its warm-up.
@@ -66,6 +67,19 @@ impl EndpointStats {
             has_failures,
             outlier,
             readiness: Mutex::new(Readiness::Since(now())),
+            zone: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn zone(&self) -> Arc<str> {
+        Arc::clone(&self.zone.lock())
+    }
+
+    /// Notes its zone. A pod of a StatefulSet keeps its id when it moves to another zone.
+    pub(crate) fn set_zone(&self, zone: &str) {
+        let mut known = self.zone.lock();
+        if **known != *zone {
+            *known = zone.into();
         }
     }
 

@@ -9,6 +9,7 @@ use std::{
     cell::{Cell, RefCell},
     collections::{BTreeMap, HashMap},
     rc::Rc,
+    sync::Arc,
     task::{Context, Poll, Waker},
     time::Duration,
 };
@@ -19,11 +20,13 @@ use isthmus_core::{
 };
 use tokio::sync::Notify;
 
+use crate::upstream::endpoint_stats::EndpointStats;
+
 /// A younger connection is a request on its way, which is neither counted nor moved.
 const MIN_AGE: Duration = Duration::from_millis(900);
 
-/// The open connections by service and cluster.
-pub(crate) type OpenCounts = BTreeMap<(ServiceName, ClusterName), OpenCount>;
+/// The open connections by service, cluster and zone.
+pub(crate) type OpenCounts = BTreeMap<(ServiceName, ClusterName, Arc<str>), OpenCount>;
 
 /// What a client has called, and the cluster that serves it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -64,6 +67,7 @@ pub(crate) struct OpenConnections {
 
 struct Entry {
     placement: Placement,
+    endpoint: Arc<EndpointStats>,
     first_review: Cell<Option<Duration>>,
     /// True if bytes have passed since the last review.
     is_active: Cell<bool>,
@@ -82,10 +86,11 @@ pub(crate) struct OpenConnection {
 }
 
 impl OpenConnections {
-    pub(crate) fn register(self: &Rc<Self>, placement: Placement) -> OpenConnection {
+    pub(crate) fn register(self: &Rc<Self>, placement: Placement, endpoint: Arc<EndpointStats>) -> OpenConnection {
         let number = self.next_number.replace(self.next_number.get() + 1);
         let entry = Rc::new(Entry {
             placement,
+            endpoint,
             first_review: Cell::new(None),
             is_active: Cell::new(true),
             awaits_answer: Cell::new(false),
@@ -111,18 +116,20 @@ impl OpenConnections {
         }
     }
 
-    /// Counts the connections, and closes those that are due. `judge` is called once for each placement.
-    pub(crate) fn review(&self, now: Duration, judge: impl Fn(&Placement) -> Verdict) -> Review {
+    /// Counts the connections, and closes those that are due. `judge` is called once for each placement and zone.
+    pub(crate) fn review(&self, now: Duration, judge: impl Fn(&Placement, &str) -> Verdict) -> Review {
         let entries = self.entries.borrow();
-        let mut placements = HashMap::<&Placement, (Verdict, u32)>::new();
+        let mut placements = HashMap::<(&Placement, Arc<str>), (Verdict, u32)>::new();
         for entry in entries.values() {
-            let (verdict, open) = placements.entry(&entry.placement).or_insert_with(|| (judge(&entry.placement), 0));
+            let (verdict, open) = placements
+                .entry((&entry.placement, entry.endpoint.zone()))
+                .or_insert_with_key(|(placement, zone)| (judge(placement, zone), 0));
             *open += u32::from(entry.review(now, *verdict));
         }
         let mut review = Review::default();
-        for (placement, (verdict, open)) in placements.into_iter().filter(|(_, (_, open))| *open > 0) {
+        for ((placement, zone), (verdict, open)) in placements.into_iter().filter(|(_, (_, open))| *open > 0) {
             let count = OpenCount { open, to_pods: if placement.is_to_pod { open } else { 0 } };
-            *review.counts.entry((placement.service.clone(), placement.cluster.clone())).or_default() += count;
+            *review.counts.entry((placement.service.clone(), placement.cluster.clone(), zone)).or_default() += count;
             review.is_moving |= matches!(verdict, Verdict::Move(_));
         }
         review
@@ -142,7 +149,7 @@ impl Entry {
                 let turn = self.turn.get().unwrap_or_else(|| Turn::new(now, fastrand::u32(..)));
                 self.turn.set(Some(turn));
                 if turn.is_due(now, over, is_quiet) {
-                    self.close("the traffic has moved to another cluster");
+                    self.close("the traffic has moved to another cluster or zone");
                 }
             }
             Verdict::Move(_) | Verdict::Stay => self.turn.set(None),
@@ -160,8 +167,8 @@ impl Entry {
 }
 
 impl OpenConnection {
-    pub(crate) fn cluster(&self) -> &ClusterName {
-        &self.entry.placement.cluster
+    pub(crate) fn leads_to(&self, endpoint: &Arc<EndpointStats>) -> bool {
+        Arc::ptr_eq(&self.entry.endpoint, endpoint)
     }
 
     /// Notes that bytes have passed.

@@ -96,10 +96,9 @@ impl Operations {
         drained
     }
 
-    /// Returns the operations that close the open connections to a service.
-    pub fn closing_connections(&self, now: Duration, service: &ServiceName) -> impl Iterator<Item = &Operation> {
-        let operations = self.effective(now).map(|active| active.operation);
-        operations.filter(move |operation| operation.close_connections && operation.action.affects(service))
+    /// Returns the operations that affect this cluster's traffic to a service.
+    pub fn affecting(&self, now: Duration, service: &ServiceName) -> impl Iterator<Item = &Operation> {
+        self.effective(now).map(|active| active.operation).filter(move |operation| operation.action.affects(service))
     }
 
     /// Returns the clusters to which each service is pinned.

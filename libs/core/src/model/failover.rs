@@ -63,6 +63,9 @@ pub struct ConnectionRules {
     /// The clusters whose connections a proxy closes gradually, if it would open all new ones in other clusters.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub movable: BTreeSet<ClusterName>,
+    /// The drained zones, each with its cluster, whose connections it closes on the same condition.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub movable_zones: BTreeSet<(ClusterName, String)>,
     /// The time within which it does that.
     #[serde(with = "duration::text")]
     pub close_over: Duration,

@@ -10,9 +10,15 @@ use super::traffic::OTHER;
 /// The most pairs of service and cluster that are named. The rest counts as [`OTHER`] in its cluster.
 const MAX_NAMED: usize = 200;
 
-/// Open connections by the cluster that serves them, and by service.
+/// The open connections of a cluster's clients.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OpenConnections(BTreeMap<ClusterName, BTreeMap<String, u32>>);
+#[serde(default)]
+pub struct OpenConnections {
+    /// By the cluster that serves them, and by service.
+    clusters: BTreeMap<ClusterName, BTreeMap<String, u32>>,
+    /// The connections to drained zones, by the name of the operation.
+    zones: BTreeMap<String, u32>,
+}
 
 impl OpenConnections {
     /// Takes the count of each cluster and service. Those that an operation waits for are named first, then the largest.
@@ -24,34 +30,43 @@ impl OpenConnections {
         let mut all = Self::default();
         for (index, (cluster, service, open)) in counts.into_iter().enumerate() {
             let name = if index < MAX_NAMED { service } else { OTHER.to_owned() };
-            let sum = all.0.entry(cluster).or_default().entry(name).or_default();
+            let sum = all.clusters.entry(cluster).or_default().entry(name).or_default();
             *sum = sum.saturating_add(open);
         }
         all
     }
 
+    /// Adds the number of connections that the drain of a zone waits for.
+    pub fn add_zone_drain(&mut self, drain: &Action, open: u32) {
+        if open > 0 && self.zones.len() < MAX_NAMED {
+            self.zones.insert(drain.operation_name(), open);
+        }
+    }
+
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.clusters.is_empty()
     }
 
     /// Keeps only the sum of each cluster.
     pub(super) fn shrink(&mut self) {
-        for services in self.0.values_mut() {
+        for services in self.clusters.values_mut() {
             *services = [(OTHER.to_owned(), services.values().copied().fold(0, u32::saturating_add))].into();
         }
     }
 
     pub(crate) fn count(&self, cluster: &str, service: &str) -> u32 {
-        let services = self.0.iter().find(|(name, _)| name.as_str() == cluster);
+        let services = self.clusters.iter().find(|(name, _)| name.as_str() == cluster);
         services.and_then(|(_, services)| services.get(service)).copied().unwrap_or(0)
     }
 
     /// Returns the services and counts that keep an operation from being complete.
     pub(crate) fn left_by<'a>(&'a self, action: &'a Action) -> impl Iterator<Item = (&'a str, u32)> {
-        self.0.iter().flat_map(move |(cluster, services)| {
+        let in_zone = self.zones.get(&action.operation_name()).map(|open| ("pods in the zone", *open));
+        let in_clusters = self.clusters.iter().flat_map(move |(cluster, services)| {
             let counts = services.iter().map(|(service, open)| (service.as_str(), *open));
             counts.filter(move |(service, _)| waits_for(action, cluster, service))
-        })
+        });
+        in_clusters.chain(in_zone)
     }
 }
 

@@ -143,6 +143,7 @@ impl StreamOpener {
         };
         let path = worker.shared.path_updates.watch(gateway, &self.key.cluster, &accept.tunnel);
         let stats = self.remote_endpoints.stats_of(&self.key.cluster, &accept.endpoint_id);
+        stats.set_zone(&accept.zone);
         Ok(RemoteConnection::new(carrier, accept, gateway, path, (peer, stats), self.key.settings))
     }
 

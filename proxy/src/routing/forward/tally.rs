@@ -206,10 +206,11 @@ impl<'a> Tally<'a> {
                 return polled;
             }
             let last = self.last.borrow();
-            let Some(cluster) = last.as_ref().map(|last| &last.cluster.cluster) else { return Poll::Pending };
-            registered.take_if(|open| open.cluster() != cluster);
-            let open =
-                registered.get_or_insert_with(|| self.worker.open_connections.register(self.target.placement(cluster)));
+            let Some(LastAttempt { cluster, endpoint: Some(endpoint), .. }) = &*last else { return Poll::Pending };
+            registered.take_if(|open| !open.leads_to(endpoint));
+            let open = registered.get_or_insert_with(|| {
+                self.worker.open_connections.register(self.target.placement(&cluster.cluster), Arc::clone(endpoint))
+            });
             open.touch(true);
             open.poll_closed(context).map(|reason| {
                 // The cluster has not failed.
@@ -247,10 +248,11 @@ impl<'a> Tally<'a> {
         if let Ok(response) = &mut outcome.response
             && response.body.is_stream()
             && !matches!(response.body.length(), Length::Exact(..=MAX_SHORT_BODY))
-            && let Some(last) = &last
+            && let Some(LastAttempt { cluster, endpoint: Some(endpoint), .. }) = &last
         {
             let body = std::mem::replace(&mut response.body, Body::empty());
-            response.body = self.worker.open_connections.track(body, self.target.placement(&last.cluster.cluster));
+            response.body =
+                self.worker.open_connections.track(body, self.target.placement(&cluster.cluster), Arc::clone(endpoint));
         }
         if let Some(last) = last.filter(|last| last.is_undecided) {
             outcome.on_end = self.count_at_end(last);

@@ -28,6 +28,7 @@ use crate::{
         circuit_breaker::CircuitBreaker,
         cluster::Call,
         connect::ConnectError,
+        endpoint_stats::EndpointStats,
         inner_protocol::InnerProtocol,
         lifetime::expiring,
         path::PathState,
@@ -61,6 +62,7 @@ pub(crate) struct OpenedStream {
     pub(crate) stream: Rewind<Box<dyn Transport>>,
     pub(crate) peer: Peer,
     pub(crate) upstream: Arc<str>,
+    pub(crate) stats: Arc<EndpointStats>,
     /// Counts as an open request of the endpoint.
     pub(crate) guard: Guard,
     /// Counts as an open connection of its cluster. It is set once the attempts are over.
@@ -121,7 +123,9 @@ pub(crate) async fn open(
         }
     }
     let opened = opened?.unless_denied().map_err(|detail| (ResponseFlag::UpstreamConnectionFailure, detail))?;
-    let open = call.cluster.map(|upstream| worker.open_connections.register(target.placement(&upstream.cluster)));
+    let open = call.cluster.map(|upstream| {
+        worker.open_connections.register(target.placement(&upstream.cluster), Arc::clone(&opened.stats))
+    });
     Ok(OpenedStream { guard: Some(Box::new((opened.guard, permit))), open, ..opened })
 }
 
@@ -256,7 +260,14 @@ pub(crate) async fn open_direct(
         Ok((stream, peer)) => {
             let stream = Rewind::new(expiring(stream, target.policy.connection_pool.as_deref()));
             let upstream = Arc::clone(&upstream);
-            let opened = OpenedStream { stream, peer, upstream, guard: Some(Box::new(guard)), open: None };
+            let opened = OpenedStream {
+                stream,
+                peer,
+                upstream,
+                stats: Arc::clone(stats),
+                guard: Some(Box::new(guard)),
+                open: None,
+            };
             opened.confirmed(opening.when).await
         }
         Err(detail) => Err(detail),
@@ -316,7 +327,7 @@ async fn open_remote(
         let opened = open_through_gateway(worker, candidates, cluster, order, opening.host, refusing.clone()).await?;
         refusing.push(opened.upstream.to_string());
         let target = candidates.target;
-        let stats = target.state.remote_endpoints.stats_of(cluster, &opened.upstream);
+        let stats = Arc::clone(&opened.stats);
         let confirmed = opened.confirmed(opening.when).await;
         // A silent tunnel says nothing about the endpoint.
         if worker.shared.path_state(cluster) < PathState::Overdue {
@@ -355,5 +366,14 @@ async fn open_through_gateway(
     target.hops.record(|| super::remote::gateway_hop(cluster, &accept).with_duration_since(began));
     debug_log::attempt_with_result(target, cluster, &accept.endpoint_id, "connected");
     let stream = expiring(Box::new(worker.shared.connector.name_host(stream, host)), key.settings.as_deref());
-    Ok(OpenedStream { stream: Rewind::new(stream), peer, upstream: accept.endpoint_id.into(), guard: None, open: None })
+    let stats = target.state.remote_endpoints.stats_of(cluster, &accept.endpoint_id);
+    stats.set_zone(&accept.zone);
+    Ok(OpenedStream {
+        stream: Rewind::new(stream),
+        peer,
+        stats,
+        upstream: accept.endpoint_id.into(),
+        guard: None,
+        open: None,
+    })
 }

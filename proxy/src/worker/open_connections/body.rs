@@ -2,6 +2,7 @@
 
 use std::{
     rc::Rc,
+    sync::Arc,
     task::{Context, Poll},
 };
 
@@ -11,21 +12,22 @@ use isthmus_http::{
 };
 
 use super::{OpenConnection, OpenConnections, Placement};
+use crate::upstream::endpoint_stats::EndpointStats;
 
 /// A body that ends within this many frames and never waits is not registered, as most unary gRPC responses.
 const FREE_FRAMES: u8 = 4;
 
 impl OpenConnections {
     /// Returns a body that counts as an open connection, and breaks when that is closed.
-    pub(crate) fn track(self: &Rc<Self>, body: Body, placement: Placement) -> Body {
-        let unregistered = Some((Rc::clone(self), placement));
+    pub(crate) fn track(self: &Rc<Self>, body: Body, placement: Placement, endpoint: Arc<EndpointStats>) -> Body {
+        let unregistered = Some((Rc::clone(self), placement, endpoint));
         body.map_stream(|stream| Box::new(Tracked { stream, unregistered, frames: 0, open: None }))
     }
 }
 
 struct Tracked {
     stream: Box<dyn Stream>,
-    unregistered: Option<(Rc<OpenConnections>, Placement)>,
+    unregistered: Option<(Rc<OpenConnections>, Placement, Arc<EndpointStats>)>,
     frames: u8,
     open: Option<OpenConnection>,
 }
@@ -35,8 +37,8 @@ impl Stream for Tracked {
         let polled = self.stream.poll_frame(context);
         self.frames = self.frames.saturating_add(1);
         let may_be_long = polled.is_pending() || self.frames > FREE_FRAMES;
-        if let Some((all, placement)) = self.unregistered.take_if(|_| may_be_long) {
-            self.open = Some(all.register(placement));
+        if let Some((all, placement, endpoint)) = self.unregistered.take_if(|_| may_be_long) {
+            self.open = Some(all.register(placement, endpoint));
         }
         let Some(open) = &self.open else { return polled };
         if let Poll::Ready(reason) = open.poll_closed(context) {

@@ -16,7 +16,7 @@ fn placement() -> Placement {
 }
 
 fn review(all: &OpenConnections, second: u64, verdict: Verdict) -> u32 {
-    all.review(Duration::from_secs(second), |_| verdict).counts.values().map(|count| count.open).sum()
+    all.review(Duration::from_secs(second), |_, _| verdict).counts.values().map(|count| count.open).sum()
 }
 
 fn is_closed(open: &OpenConnection) -> bool {
@@ -26,7 +26,7 @@ fn is_closed(open: &OpenConnection) -> bool {
 #[test]
 fn a_connection_counts_after_a_second_and_until_it_ends() {
     let all = Rc::<OpenConnections>::default();
-    let open = all.register(placement());
+    let open = all.register(placement(), Arc::default());
     assert_eq!([0, 1].map(|second| review(&all, second, Verdict::Stay)), [0, 1]);
     drop(open);
     assert_eq!(review(&all, 2, Verdict::Stay), 0);
@@ -35,7 +35,7 @@ fn a_connection_counts_after_a_second_and_until_it_ends() {
 #[test]
 fn a_running_query_is_awaited_and_a_cancelled_drain_closes_nothing() {
     let all = Rc::<OpenConnections>::default();
-    let open = all.register(placement());
+    let open = all.register(placement(), Arc::default());
     open.touch(true);
     for (second, verdict) in [(0, MOVE), (1, MOVE), (10, MOVE), (30, Verdict::Stay), (40, MOVE), (49, MOVE)] {
         review(&all, second, verdict);
@@ -54,7 +54,7 @@ fn a_silent_stream_to_a_forbidden_cluster_breaks_without_blame_for_its_server() 
         }
     }
     let all = Rc::<OpenConnections>::default();
-    let mut body = all.track(Body::from_stream(Length::Unknown, Box::new(Silent)), placement());
+    let mut body = all.track(Body::from_stream(Length::Unknown, Box::new(Silent)), placement(), Arc::default());
     let mut context = Context::from_waker(Waker::noop());
     assert!(body.poll_frame(&mut context).is_pending());
     review(&all, 0, Verdict::Forbidden);

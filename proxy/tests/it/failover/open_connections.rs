@@ -22,6 +22,7 @@ async fn a_tcp_connection_is_closed_once_the_traffic_has_left_its_cluster() {
         service: DETAILS.parse().unwrap(),
         forbidden: [].into(),
         movable: ["west".parse().unwrap()].into(),
+        movable_zones: [].into(),
         close_over: Duration::ZERO,
     });
     let drained = failover_decision(vec![tier(&mesh.west, 0.0, None), tier(&mesh.north, 1.0, None)], None);
