@@ -16,6 +16,7 @@ mod control_planes;
 mod drill;
 mod history;
 mod operations;
+mod rejected_policies;
 mod simulate;
 mod status;
 

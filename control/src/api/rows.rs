@@ -215,6 +215,9 @@ pub struct ConfigRow {
     /// Why it is not read, if it is an entry of the directory that is no configuration.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub skipped: Option<String>,
+    /// True if it is rejected, and may have a FailoverPolicy.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub rejects_failover_policy: bool,
 }
 
 /// A name in the DNS of the mesh.

@@ -166,12 +166,26 @@ impl Reconciler {
 
     fn config_rows(&self) -> Vec<ConfigRow> {
         let row = |file: &String, active, uses_last_valid, errors| {
-            (file.clone(), ConfigRow { file: file.clone(), active, uses_last_valid, errors, skipped: None })
+            (
+                file.clone(),
+                ConfigRow {
+                    file: file.clone(),
+                    active,
+                    uses_last_valid,
+                    errors,
+                    skipped: None,
+                    rejects_failover_policy: false,
+                },
+            )
         };
         let sources = self.sources.clone().unwrap_or_default();
         let mut rows: BTreeMap<_, _> = sources.objects.keys().map(|file| row(file, true, false, vec![])).collect();
         for (file, is_active, errors) in sources.invalid.iter() {
-            rows.extend([row(file, *is_active, *is_active && is_rejected(errors), errors.clone())]);
+            let (name, mut invalid) = row(file, *is_active, *is_active && is_rejected(errors), errors.clone());
+            // The text may not even be YAML. An object of the API server has no text, and has its kind in its name.
+            let text = sources.texts.get(file).map_or(file.as_str(), |text| &**text);
+            invalid.rejects_failover_policy = is_rejected(errors) && text.contains("FailoverPolic");
+            rows.insert(name, invalid);
         }
         for diagnostic in &self.compiled.diagnostics {
             let file = &diagnostic.file;

@@ -146,6 +146,7 @@ mod tests {
         let never_east = [r#"{"never":["east"]}"#];
         let valid = policy("constraints: {never: [east]}");
         assert_eq!(after(&[valid.clone() + BAD_SERVICE]), never_east);
+        assert_eq!(after(&[valid.replace("{name: db}", "{}")]), never_east);
         for fields in
             ["constraints: {never: east}", "constraint: {never: [east]}", "constraints: {never: [east]}\n  tiers: ["]
         {

@@ -19,6 +19,7 @@ use super::{
     active::{ActiveOperation, merge},
     control_planes::{ControlPlanes, TIMEOUT, UnreachableControl, unreachable_warnings},
     operations,
+    rejected_policies::{self, RejectedPolicy},
 };
 use crate::dashboard::headline;
 
@@ -29,6 +30,8 @@ struct FailoverStatus {
     operations: Vec<ActiveOperation>,
     /// The applications that hang, are overloaded, fail or are slow.
     problems: Vec<Problem>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    rejected_policies: Vec<RejectedPolicy>,
     rows: Vec<FailoverRow>,
     #[serde(rename = "silent")]
     unreachable: Vec<UnreachableControl>,
@@ -37,13 +40,15 @@ struct FailoverStatus {
 pub async fn run(target: &MeshTarget, service: Option<&str>, query: &QueryArgs) -> Result<()> {
     let service = service.map(parse_service).transpose()?.map(|service| service.to_string());
     let controls = ControlPlanes::select(target, &query.selector).await?;
-    let (rows, operations) = tokio::try_join!(
+    let (rows, operations, rejected_policies) = tokio::try_join!(
         controls.query::<Vec<FailoverRow>>("/api/failover"),
-        controls.query::<Vec<OperationRow>>("/api/verbs")
+        controls.query::<Vec<OperationRow>>("/api/verbs"),
+        async { Ok(rejected_policies::find(&controls).await) }
     )?;
     let mut status = FailoverStatus {
         operations: merge(&operations.by_cluster),
         problems: problems(&controls, &rows.unreachable, service.as_deref()).await,
+        rejected_policies,
         rows: filter_and_sort(rows.by_cluster.into_iter().flat_map(|(_, rows)| rows), service.as_deref()),
         unreachable: rows.unreachable,
     };
@@ -87,6 +92,7 @@ fn filter_and_sort(rows: impl Iterator<Item = FailoverRow>, service: Option<&str
 
 fn render(status: &FailoverStatus, with_clusters: bool) -> String {
     let mut text = unreachable_warnings(&status.unreachable);
+    text.extend(status.rejected_policies.iter().map(RejectedPolicy::warning));
     text.push_str(&operations::describe_all(&status.operations));
     text.push_str(&headline::render_problems(&status.problems));
     if !text.is_empty() {
@@ -318,6 +324,7 @@ pub mod tests {
         ];
         let drain = super::super::active::tests::row("us", true);
         let status = FailoverStatus {
+            rejected_policies: vec![],
             operations: merge(&[("us".into(), vec![drain])]),
             problems: vec![],
             rows: filter_and_sort(rows.into_iter(), None),
@@ -344,8 +351,13 @@ pub mod tests {
             remedy: "add replicas".into(),
             ..Problem::default()
         };
-        let status =
-            FailoverStatus { operations: vec![], problems: vec![problem], rows: vec![row], unreachable: vec![] };
+        let status = FailoverStatus {
+            operations: vec![],
+            problems: vec![problem],
+            rejected_policies: vec![],
+            rows: vec![row],
+            unreachable: vec![],
+        };
         let text = render(&status, true);
         assert!(text.starts_with("! shop/cart is overloaded [2J\n    add replicas\n\nSERVICE"), "{text}");
         assert!(text.contains("  eu serves 24 % and ap 3 % after declines; the path is up"), "{text}");

@@ -23,16 +23,18 @@ const KIND: &str = "FailoverPolicy";
 const MAX_BLOCK_SIZE: usize = 32 << 10;
 
 /// Returns a valid policy that has only the constraints. `None`: the object is no FailoverPolicy with constraints, or has
-/// no valid name under which it could be published.
+/// no valid namespace.
 pub(super) fn from_tree(line: u64, root: &Node<'_>) -> Option<Object> {
     nearest(field(root, "kind")?.text()?, [KIND])?;
     let of_spec = |name| field(root, "spec").and_then(|spec| field(spec, name)).or_else(|| field(root, name));
     let constraints = constraints(of_spec("constraints")?).unwrap_or_else(Constraints::unreadable);
     let of_metadata = |name| field(field(root, "metadata").unwrap_or(root), name)?.text();
-    let name = of_metadata("name")?;
     let namespace = of_metadata("namespace").unwrap_or(DEFAULT_NAMESPACE);
-    let is_named = name.len() <= 253 && name.split('.').all(|label| ServiceName::new(namespace, label).is_ok());
-    if !is_named || constraints == Constraints::default() {
+    let is_valid =
+        |name: &&str| name.len() <= 253 && name.split('.').all(|label| ServiceName::new(namespace, label).is_ok());
+    let substitute = format!("unnamed-at-line-{line}");
+    let name = of_metadata("name").filter(is_valid).unwrap_or(&substitute);
+    if !is_valid(&name) || constraints == Constraints::default() {
         return None;
     }
     let services = of_spec("services").and_then(services).unwrap_or_default();
