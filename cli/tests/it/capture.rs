@@ -1,6 +1,7 @@
 //! Tests of traffic capture with real rules and programs, in pods that are network namespaces. They need root.
 
 mod ambient;
+mod down_pods;
 mod egress;
 mod mesh;
 mod network;

@@ -6,6 +6,7 @@
 
 pub(crate) mod clients;
 mod cluster_proxy;
+mod connections;
 mod headless;
 pub(crate) mod manifests;
 mod udp;
@@ -35,6 +36,9 @@ async fn pods_ports_datagrams_and_plain_workloads_are_reached_across_clusters() 
     headless::a_restarted_sidecar_keeps_the_pods_and_their_addresses(&mesh).await;
     headless::a_policy_applies_to_calls_to_a_pod(&mesh).await;
     headless::a_pod_that_leaves_loses_its_name(&mesh).await;
+    connections::a_pod_without_a_server_refuses_connections(&mesh).await;
+    connections::the_drain_of_a_zone_counts_and_closes_connections(&mesh).await;
+    connections::a_rejected_policy_is_reported_and_still_closes_connections(&mesh).await;
     uneven_ports::a_port_leads_only_to_the_clusters_that_export_it(&mesh).await;
     udp::payloads_of_any_size_cross_clusters(&mesh).await;
     udp::a_cluster_that_is_no_consumer_loses_its_flows(&mesh).await;

@@ -145,3 +145,17 @@ fn a_terminating_pod_keeps_its_name_only_if_the_service_publishes_unready_pods()
         }
     }
 }
+
+#[test]
+fn other_clusters_learn_which_published_pods_are_unready() {
+    let mut west = stateful_set("west", &format!("publishNotReadyAddresses: true, {HEADLESS}"));
+    west.workloads[1].state = EndpointState::Draining;
+    let compiled = importer(&[&west]).compile();
+    let Some(Resource::Pods(pods)) = resource(&compiled, "pods") else { panic!() };
+    assert_eq!(Vec::from_iter(pods.pods.iter().map(|pod| pod.unready)), [false, true]);
+}
+
+#[test]
+fn an_export_without_ports_is_reported() {
+    assert!(not_exported(&stateful_set("west", "clusterIP: None").compile()).contains("lists no ports"));
+}
