@@ -1,8 +1,6 @@
 """NATS and Kafka with a broker in each cluster, of which one is lost."""
 
-import os
-
-from kube import Skipped, eventually, run
+from kube import eventually, run
 from local_mesh import CLUSTERS, DOMAIN, EAST, EUROPE, PROGRAMS, PYTHON, WEST, Mesh, Program, member, members, require
 
 
@@ -32,9 +30,9 @@ def expect_messages(clients: list[Program]) -> None:
 
 def kafka(mesh: Mesh) -> None:
     """Kafka keeps all acknowledged records and takes more when one of its three clusters is lost"""
-    require("java", "kcat")
-    if "KAFKA_CLASSPATH" not in os.environ:
-        raise Skipped("needs KAFKA_CLASSPATH, such as '/opt/kafka/libs/*'")
+    require("java", "mvn", "kcat")
+    fetch = ["org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies", f"-DoutputDirectory={mesh.folder}/jars"]
+    run(["mvn", "--batch-mode", "--quiet", "--file", PROGRAMS.with_name("kafka.pom.xml"), *fetch], timeout=600)
     mesh.up(members("kafka", 9092, 9093))
     for cluster in CLUSTERS:
         start_kafka(mesh, cluster)
@@ -70,6 +68,6 @@ def start_kafka(mesh: Mesh, cluster: str) -> None:
         "min.insync.replicas": 2,
     }
     file = mesh.write(f"kafka-{cluster}.properties", "".join(f"{key}={value}\n" for key, value in settings.items()))
-    java = ["java", "-Xmx512m", "-cp", os.environ["KAFKA_CLASSPATH"]]
+    java = ["java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-cp", f"{mesh.folder}/jars/*"]
     run([*java, "kafka.tools.StorageTool", "format", "--cluster-id", "aXN0aG11cy1zdG9yaWVzIQ", "--config", file])
     mesh.start(cluster, "kafka", [*java, "kafka.Kafka", file], [9092])
