@@ -95,8 +95,7 @@ fn names_after_damage(policy: &Object) -> [(&str, &str); 2] {
 
 /// Returns true if a policy is invalid and has one of the [`names_after_damage`] of earlier policies.
 fn is_damaged_version(policy: &Object, names: &HashSet<(&str, &str)>) -> bool {
-    // What is read of an invalid FailoverPolicy looks valid.
-    if matches!(policy.body, Body::FailoverPolicy(_)) {
+    if policy.source.is_partial {
         return names.contains(&(policy.body.kind(), policy.metadata.name.as_str()));
     }
     matches!(policy.body, Body::Security(SecuritySpec::Invalid(kind, _)) if names.contains(&(kind, policy.metadata.name.as_str())))

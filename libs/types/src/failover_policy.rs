@@ -93,6 +93,10 @@ pub struct PublishedPolicy {
     /// Its specification.
     #[serde(with = "published_spec")]
     pub spec: FailoverPolicy,
+    /// True if it is what could be read of an invalid policy. It then adds its constraints to the policy that applies, and
+    /// displaces none. It travels in the extension of a statement.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub partial: bool,
 }
 
 /// When and how fast traffic returns.

@@ -189,7 +189,13 @@ fn ended_keys_are_forgotten_once_they_outnumber_those_in_force() {
     let mut publisher = publisher(0);
     let policy = |index: usize| {
         let (namespace, created_ms, spec) = ("shop".into(), 1, Default::default());
-        Content::FailoverPolicy(Box::new(PublishedPolicy { namespace, name: format!("p{index}"), created_ms, spec }))
+        Content::FailoverPolicy(Box::new(PublishedPolicy {
+            namespace,
+            name: format!("p{index}"),
+            created_ms,
+            spec,
+            partial: false,
+        }))
     };
     let mut received = LwwMap::<Content>::default();
     let (mut sent_until, mut most_signed) = (0, 0);

@@ -159,10 +159,13 @@ impl Policies {
         let labels = defined.map(|draft| &draft.labels).or(exports.first().map(|exported| &exported.export.labels));
         let all: Vec<_> = self.candidates(service).collect();
         let candidates = all.iter().map(|written| Candidate { cluster: &written.cluster, policy: &written.policy });
-        let bound = precedence::by_precedence(&self.local_cluster, service, labels.unwrap_or(&none), candidates);
+        let mut bound = precedence::by_precedence(&self.local_cluster, service, labels.unwrap_or(&none), candidates);
         let first = bound.first().and_then(|first| all.iter().find(|one| std::ptr::eq(&*one.policy, first.policy)));
         let objectives = objectives_of(defined, exports);
-        let policy = with_objectives(first.map_or(&self.default, |first| &first.spec), &objectives);
+        let mut policy = with_objectives(first.map_or(&self.default, |first| &first.spec), &objectives);
+        for partial in bound.extract_if(bound.len().min(1).., |candidate| candidate.policy.partial) {
+            Arc::make_mut(&mut policy).constraints.tighten(&partial.policy.spec.constraints);
+        }
         let local = self.local_exporter(defined, endpoints);
         let local_limit = local.as_ref().and_then(|local| tiers::limit(&policy, local));
         let exporters: Vec<_> =
@@ -246,7 +249,13 @@ impl Sources {
         let local = self.local.iter().filter_map(|(Shared(object), created_ms)| {
             let Body::FailoverPolicy(spec) = &object.body else { return None };
             let (namespace, name) = (object.metadata.namespace.clone(), object.metadata.name.clone());
-            let policy = PublishedPolicy { namespace, name, created_ms: *created_ms, spec: spec.as_ref().clone() };
+            let policy = PublishedPolicy {
+                namespace,
+                name,
+                created_ms: *created_ms,
+                spec: spec.as_ref().clone(),
+                partial: object.source.is_partial,
+            };
             Some(written(local_cluster, policy))
         });
         let remote = self.remote.iter().filter_map(|(cluster, Shared(content))| match content.as_ref() {
@@ -256,7 +265,7 @@ impl Sources {
             Content::FailoverPolicy(policy) if policy.spec.constraints != Constraints::default() => {
                 let FailoverPolicy { services, constraints, .. } = policy.spec.clone();
                 let spec = FailoverPolicy { services, constraints, ..FailoverPolicy::default() };
-                Some(written(cluster, PublishedPolicy { spec, ..policy.as_ref().clone() }))
+                Some(written(cluster, PublishedPolicy { spec, partial: true, ..policy.as_ref().clone() }))
             }
             _ => None,
         });

@@ -33,7 +33,8 @@ pub fn by_precedence<'a>(
 ) -> Vec<Candidate<'a>> {
     let ranked = |candidate: Candidate<'a>| {
         let specific = candidate.policy.spec.services.specificity(&candidate.policy.namespace, service, labels)?;
-        let rank = (Reverse(specific), candidate.cluster != importer, candidate.policy.created_ms);
+        let rank =
+            (candidate.policy.partial, Reverse(specific), candidate.cluster != importer, candidate.policy.created_ms);
         Some(((rank, candidate.cluster, &candidate.policy.namespace, &candidate.policy.name), candidate))
     };
     let mut all: Vec<_> = candidates.into_iter().filter_map(ranked).collect();
@@ -51,11 +52,20 @@ mod tests {
 
     fn policy(namespace: &str, name: &str, created_ms: u64, services: ServiceSelector) -> PublishedPolicy {
         let spec = FailoverPolicy { services, ..Default::default() };
-        PublishedPolicy { namespace: namespace.into(), name: name.into(), created_ms, spec }
+        PublishedPolicy { namespace: namespace.into(), name: name.into(), created_ms, spec, partial: false }
     }
 
     fn names(of: &[&str]) -> ServiceSelector {
         ServiceSelector { names: of.iter().map(ToString::to_string).collect(), ..Default::default() }
+    }
+
+    #[test]
+    fn what_is_left_of_an_invalid_policy_displaces_no_valid_one() {
+        let cluster: ClusterName = "east".parse().unwrap();
+        let invalid = PublishedPolicy { partial: true, ..policy("shop", "invalid", 0, names(&["cart"])) };
+        let valid = policy("shop", "valid", 1, ServiceSelector::default());
+        let offered = [&invalid, &valid].map(|policy| Candidate { cluster: &cluster, policy });
+        assert_eq!(by_precedence(&cluster, &"shop/cart".parse().unwrap(), &BTreeMap::new(), offered)[0].policy, &valid);
     }
 
     #[test]

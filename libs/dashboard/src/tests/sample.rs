@@ -39,6 +39,7 @@ impl Sample {
         let name = |index: usize, region| format!("{region}-{}", index / 5 + 1).parse::<ClusterName>().unwrap();
         let names: Vec<_> = (0..clusters).zip(regions.clone()).map(|(index, region)| name(index, region)).collect();
         let policy = PublishedPolicy {
+            partial: false,
             namespace: "isthmus-system".into(),
             name: "all".into(),
             created_ms: 0,

@@ -67,6 +67,9 @@ struct Extension {
     /// [`crate::failover_policy::FailoverPolicy::connections`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     connections: Option<Connections>,
+    /// [`crate::failover_policy::PublishedPolicy::partial`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    partial: bool,
     /// [`Operation::close_connections`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     close_connections: bool,
@@ -99,7 +102,8 @@ impl Content {
                 if policy.spec.spill.is_some()
                     || policy.spec.when_full.is_some()
                     || policy.spec.single_active.is_some()
-                    || policy.spec.connections.is_some() =>
+                    || policy.spec.connections.is_some()
+                    || policy.partial =>
             {
                 let mut base = policy.clone();
                 let extension = Extension {
@@ -107,6 +111,7 @@ impl Content {
                     when_full: base.spec.when_full.take(),
                     single_active: base.spec.single_active.take(),
                     connections: base.spec.connections.take(),
+                    partial: std::mem::take(&mut base.partial),
                     ..empty
                 };
                 (Self::FailoverPolicy(base), extension)
@@ -162,6 +167,7 @@ impl Content {
                 policy.spec.when_full = extension.when_full;
                 policy.spec.single_active = extension.single_active;
                 policy.spec.connections = extension.connections;
+                policy.partial = extension.partial;
             }
             Self::Operation(operation) => operation.close_connections = extension.close_connections,
             Self::ClusterInfo(info) => {
@@ -204,7 +210,10 @@ fn names_extension_field(content: &Content, json: &[u8]) -> serde_json::Result<b
 
 /// As [`names_extension_field`], for a policy. Its fields are one level down, in its `spec`.
 fn policy_names_extension_field(policy: &Value) -> bool {
-    // The positions are those of `spec` in the statement, and of `spill` in the `spec`.
+    // The positions are those of `partial` and `spec` in the statement, and of `spill` in the `spec`.
+    if policy.get("partial").or_else(|| policy.get(5)).is_some() {
+        return true;
+    }
     match policy.get("spec").or_else(|| policy.get(4)) {
         Some(Value::Object(spec)) => {
             ["spill", "whenFull", "singleActive", "connections"].iter().any(|name| spec.contains_key(*name))
@@ -269,6 +278,7 @@ mod tests {
     fn earlier_releases_read_a_policy_without_spill_and_when_full() {
         let base = r#"{"kind":"failoverPolicy","namespace":"shop","name":"p","createdMs":7,"spec":{}}"#;
         assert_travels_beside(base, r#"{"version":1,"spill":"Tier"}"#);
+        assert_travels_beside(base, r#"{"version":1,"partial":true}"#);
         assert_travels_beside(base, r#"{"version":1,"connections":{"closeOver":"5s"}}"#);
         assert_travels_beside(base, r#"{"version":1,"whenFull":"Fail"}"#);
         assert!(Content::decode(base.replace("{}", r#"{"spill":null}"#).as_bytes()).is_err());

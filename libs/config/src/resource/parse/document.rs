@@ -122,7 +122,7 @@ impl Document {
             line,
             metadata,
             body: body?,
-            source: Source { lines: FieldLines::new(root, line), ignored, cost, size: self.size },
+            source: Source { lines: FieldLines::new(root, line), ignored, cost, size: self.size, is_partial: false },
         })
     }
 

@@ -43,7 +43,12 @@ pub(super) fn from_tree(line: u64, root: &Node<'_>) -> Option<Object> {
         policy.services = ServiceSelector::default();
     }
     let metadata = Metadata { name: name.into(), namespace: namespace.into(), ..Metadata::default() };
-    Some(Object { line, metadata, body: Body::FailoverPolicy(Box::new(policy)), source: Source::default() })
+    Some(Object {
+        line,
+        metadata,
+        body: Body::FailoverPolicy(Box::new(policy)),
+        source: Source { is_partial: true, ..Source::default() },
+    })
 }
 
 /// Does the same for a document with a syntax error.

@@ -13,6 +13,8 @@ pub struct Source {
     pub cost: Cost,
     /// Its size without the copies that the compiler makes.
     pub(super) size: usize,
+    /// True if the text is invalid, and the object has only what could be read of it.
+    pub is_partial: bool,
 }
 
 impl Source {
