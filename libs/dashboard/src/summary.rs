@@ -21,11 +21,11 @@ pub use self::{
     catalog::{Catalog, Cause, Entry, MAX_SERVICES, Place, RouteState, Target},
     connections::OpenConnections,
     declines::Declines,
-    part::{Content, InvalidSummary, Part},
+    part::{Content, InvalidSummary, OTHER, Part},
     reported::ReportedProblem,
     shared::SharedSummary,
     status::{Config, MAX_OBJECTS, MAX_REFUSALS, Peer, Status, Trust, Unconfirmed},
-    traffic::{Counts, FlowKey, FlowTable, OTHER, Traffic},
+    traffic::{Counts, FlowKey, FlowTable, Traffic},
 };
 
 /// No encoded summary is larger.

@@ -5,7 +5,7 @@ use std::{cmp::Reverse, collections::BTreeMap};
 use isthmus_core::{name::ClusterName, statement::operation::Action};
 use serde::{Deserialize, Serialize};
 
-use super::traffic::OTHER;
+use super::part::OTHER;
 
 /// The most pairs of service and cluster that are named. The rest counts as [`OTHER`] in its cluster.
 const MAX_NAMED: usize = 200;

@@ -8,6 +8,8 @@ use flate2::{
 };
 use isthmus_core::name::InvalidName;
 
+/// Stands for the callers or services beyond the limit.
+pub const OTHER: &str = "other";
 /// The largest part before compression.
 const MAX_PLAIN_SIZE: usize = 512 << 10;
 

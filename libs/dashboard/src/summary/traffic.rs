@@ -8,12 +8,10 @@ use prost::Message;
 
 use super::{
     declines::{Declines, MAX_ENTRIES, NAME_BUDGET},
-    part::{Content, InvalidSummary, require},
+    part::{Content, InvalidSummary, OTHER, require},
     status::MAX_CLUSTERS,
 };
 
-/// Stands for the callers or services beyond the limit.
-pub const OTHER: &str = "other";
 /// The number of flows with their caller. As many again keep their service.
 const MAX_FLOWS: usize = 2000;
 /// The length of a namespace and a service account.
