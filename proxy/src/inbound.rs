@@ -50,7 +50,7 @@ use crate::{
     telemetry::{certificate::PeerCertificate, details::Downstream},
     upstream::{
         connect::{parse_server_name, parse_workload_port},
-        inner_protocol::{InnerProtocol, knows_offers},
+        inner_protocol::{InnerProtocol, is_to_pod, knows_offers},
         pool::Peer,
         preface::PrefacedStream,
     },
@@ -282,7 +282,12 @@ fn verified_client(worker: &Worker, stream: &Session, id: &SpiffeId, called: &Ca
         // Another cluster may call only what is exported to it, and a workload is not.
         Called::Workload(..) => return None,
     };
+    let service = match called {
+        Called::Service(called) if !is_to_pod(session) => Some((called.service.clone(), called.port)),
+        _ => None,
+    };
     Some(Client {
+        service,
         identity: Some(id.clone()),
         proof: Proof::Mesh(VerifiedPeer::new(own, session.peer_certificates()?)),
         // Otherwise it is the address of a gateway.
@@ -306,7 +311,7 @@ fn parse_handshake(
 ) -> Option<(InnerProtocol, SpiffeId, Called)> {
     let (_, connection) = stream.get_ref();
     let alpn = connection.alpn_protocol()?;
-    let protocol = InnerProtocol::ALL.into_iter().find(|protocol| protocol.alpn().contains(&alpn))?;
+    let protocol = InnerProtocol::of_alpn(alpn)?;
     let id = tls::peer_spiffe_id(connection.peer_certificates())?;
     let name = connection.server_name()?;
     let service =

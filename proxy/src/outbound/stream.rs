@@ -224,7 +224,7 @@ where
     let state = target.state;
     let host = &state.destination_service(HostScope::Cluster).host;
     let hops = HopRecorder::default();
-    let service = Target::new(state, HostScope::Cluster, None, target.port, &hops);
+    let service = Target { is_by_address: true, ..Target::new(state, HostScope::Cluster, None, target.port, &hops) };
     let service = Target { is_ipv6: Some(target.address.is_ipv6()), ..service };
     let opened = open_direct(worker, &service, target.endpoint, Opening { host, when: OpenWhen::Confirmed }).await;
     // The connection has bypassed the priorities, so it is counted for the local cluster here. A call counts when it is

@@ -59,8 +59,13 @@ impl Arrival {
 
     /// Returns the policies that have yet to judge the call. A waypoint that Istio runs has applied its own.
     fn remaining(&self, policies: Arc<PortPolicies>) -> Arc<PortPolicies> {
-        let caller = self.client.identity.as_ref().filter(|_| self.client.is_from_istio());
-        caller.and_then(|caller| policies.after_waypoint(caller)).unwrap_or(policies)
+        let Some(waypoints) = &policies.waypoints else { return policies };
+        let chosen = match (&self.client.service, &self.client.identity) {
+            (Some((service, port)), _) => waypoints.of_service(service, *port),
+            (None, Some(caller)) if self.client.is_from_istio() => waypoints.after_waypoint(caller),
+            _ => None,
+        };
+        chosen.unwrap_or(policies)
     }
 
     /// Checks that a client has passed the TLS of its port, if a Sidecar object gives that any.

@@ -138,7 +138,9 @@ impl Checks<'_> {
             canonical.map_err(|reason| Denial::malformed(&request.head, reason))?;
         }
         let mut with_token = None;
-        for (position, StagePolicies { engine, authenticator }) in policies.stages.iter().enumerate() {
+        for (position, StagePolicies { engine, authenticator }) in
+            policies.stages.iter().map(|stage| &**stage).enumerate()
+        {
             // The token that one stage has verified must not satisfy the rules of another.
             let earlier_claims = std::mem::take(&mut passed.claims);
             // A review does not ask again, so it takes over what the authorizers of this stage have changed.
@@ -211,7 +213,7 @@ impl Checks<'_> {
         let attributes = self.arrival.attributes(self.worker, &policies);
         // An HTTP authorizer is not asked about TCP. At an undeclared port, a lenient server may take the bytes for a request.
         let is_usable = |it: &&Authorizer| self.arrival.is_tcp_port || matches!(it, Authorizer::Grpc(_));
-        for StagePolicies { engine, .. } in &policies.stages {
+        for engine in policies.engines() {
             for (provider, rule) in engine.providers(&attributes) {
                 if passed.has_asked(provider) {
                     continue;

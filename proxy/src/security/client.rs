@@ -31,6 +31,8 @@ pub(crate) struct Client {
     pub(crate) proxied_address: Option<SocketAddr>,
     /// The server name of its TLS handshake, or empty.
     pub(crate) server_name: String,
+    /// The service and port that its handshake names. `None`: its application has called an address of this workload.
+    pub(crate) service: Option<(ServiceName, u16)>,
     /// If it is in another cluster: that cluster, and the service that it calls.
     pub(crate) import: Option<(ClusterName, ServiceName)>,
     /// The TLS that a sidecar has terminated for its port. It gives the client no identity.

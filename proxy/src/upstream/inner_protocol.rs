@@ -2,6 +2,9 @@
 
 use rustls::CommonState;
 
+const TCP: &[u8] = b"isthmus-tcp/1";
+const TCP_TO_POD: &[u8] = b"isthmus-tcp-pod/1";
+
 /// The protocol inside mTLS, negotiated by ALPN. With each, both sides first exchange metadata (docs/architecture/decisions.md, 21).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum InnerProtocol {
@@ -9,6 +12,9 @@ pub(crate) enum InnerProtocol {
     Http2,
     /// Opaque bytes.
     Tcp,
+    /// Opaque bytes of an application that has called the pod's address, and not the service in the server name. Such a
+    /// call does not pass the waypoint of that service. Servers before release 0.4 select plain TCP.
+    TcpToPod,
 }
 
 impl InnerProtocol {
@@ -19,13 +25,22 @@ impl InnerProtocol {
         match self {
             Self::Http1 => &[b"isthmus-http1/2", b"isthmus-http1/1"],
             Self::Http2 => &[b"isthmus-h2/2", b"isthmus-h2/1"],
-            Self::Tcp => &[b"isthmus-tcp/1"],
+            Self::Tcp => &[TCP],
+            Self::TcpToPod => &[TCP_TO_POD, TCP],
         }
     }
 
     /// Returns the names that a server accepts.
     pub(crate) fn all_alpn() -> Vec<&'static [u8]> {
-        Self::ALL.map(Self::alpn).concat()
+        [Self::Http2, Self::Http1, Self::TcpToPod].map(Self::alpn).concat()
+    }
+
+    /// Returns how a server reads a connection.
+    pub(crate) fn of_alpn(name: &[u8]) -> Option<Self> {
+        if name == TCP_TO_POD {
+            return Some(Self::Tcp);
+        }
+        Self::ALL.into_iter().find(|protocol| protocol.alpn().contains(&name))
     }
 }
 
@@ -33,4 +48,9 @@ impl InnerProtocol {
 /// first request of a connection leaves before the server's metadata has arrived.
 pub(crate) fn knows_offers(session: &CommonState) -> bool {
     session.alpn_protocol().is_some_and(|name| !name.ends_with(b"/1"))
+}
+
+/// Returns true if an inner connection is one of [`InnerProtocol::TcpToPod`].
+pub(crate) fn is_to_pod(session: &CommonState) -> bool {
+    session.alpn_protocol() == Some(TCP_TO_POD)
 }

@@ -30,7 +30,7 @@ fn shop() -> Security {
         bindings: vec![BoundPorts { target: target.clone(), account: account("waypoint"), serves_ingress: false }],
         ingresses: vec![account("ingress")],
         authorization: vec![policy("a", Action::Allow, target)],
-        jwt: vec![],
+        ..Waypoints::default()
     };
     Security { namespace: Some("shop".into()), waypoints, ..Security::default() }
 }
@@ -87,7 +87,11 @@ fn a_form_is_made_once_and_follows_the_policies_of_the_mesh() {
 
 #[test]
 fn the_old_form_has_no_field_that_older_proxies_refuse() {
-    let json: Value = serde_json::from_slice(&sent(2, shop()).json).unwrap();
+    let mut own = shop();
+    let of_service =
+        Target { services: ["shop/cart".parse().unwrap()].into(), service_port: Some(80), ..target("cart") };
+    own.waypoints.authorization.push(policy("b", Action::Deny, of_service));
+    let json: Value = serde_json::from_slice(&sent(2, own).json).unwrap();
     let has_only =
         |value: &Value, known: &[&str]| value.as_object().unwrap().keys().all(|field| known.contains(&field.as_str()));
     assert!(has_only(&json, &["kind", "namespace", "settings", "peers", "authorization", "jwt"]), "{json}");

@@ -67,7 +67,7 @@ fn policy_targets(waypoints: &Waypoints) -> impl Iterator<Item = (&Target, Effec
     authorization.chain(jwt).flat_map(|(targets, effects)| targets.iter().map(move |target| (target, effects)))
 }
 
-/// Returns a target without the field that older proxies refuse. It selects at least the same workloads.
+/// Returns a target without the fields that older proxies refuse. It selects at least the same workloads.
 fn widened(target: &Target) -> Target {
-    Target { without_labels: BTreeSet::new(), ..target.clone() }
+    Target { without_labels: BTreeSet::new(), services: BTreeSet::new(), service_port: None, ..target.clone() }
 }

@@ -209,9 +209,9 @@ impl Compilation {
         let outdated = &Outdated { objects: outdated.objects || has_new_gateways, ..*outdated };
         removed.iter().for_each(|key| self.remove_resource(key));
         resources.into_iter().for_each(|resource| self.put_resource(resource));
-        let Self { objects, workloads, waypoints, compiled, .. } = self;
+        let Self { objects, workloads, waypoints, services, compiled, .. } = self;
         let config = mesh_config(objects, &mut vec![]).unwrap_or(&inputs.local_cluster.mesh_config);
-        let lookup = security::Lookup { objects, workloads, waypoints, gateways: &compiled.gateway_statuses };
+        let lookup = security::Lookup { objects, workloads, waypoints, services, gateways: &compiled.gateway_statuses };
         for (key, resource) in self.security.update(config, &lookup, outdated) {
             match resource {
                 Some(resource) => self.put_resource(resource),

@@ -19,7 +19,7 @@ use isthmus_core::{changed_keys::changed_keys, name::ServiceName};
 use self::{binding::Binder, guard::Guards, waypoint::Attached};
 pub(crate) use self::{
     binding::{Binding, selector_of},
-    guard::restrict,
+    guard::{are_of_namespace, restrict},
     waypoint::{Subject, Waypoint},
 };
 use super::{

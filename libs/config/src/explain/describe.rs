@@ -235,6 +235,6 @@ pub(super) fn stage(stage: Stage, applied: &Applied<'_>, port: Option<u16>) -> O
         Stage::Waypoint => format!("the policies for {waypoint}, with the true caller"),
         Stage::Unbound => "the policies for targets without a waypoint, with the true caller".into(),
         Stage::Workload if accounts.is_empty() => "the policies for the workload, with the true caller".into(),
-        Stage::Workload => format!("the policies for the workload; a caller in the mesh counts as {waypoint}"),
+        Stage::Workload => format!("the policies for the workload; a call that would pass {waypoint} has its identity"),
     })
 }

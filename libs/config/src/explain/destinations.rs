@@ -1,7 +1,12 @@
 //! Checks a call at every workload that it may reach. Each cluster has its own policies.
 
 use isthmus_core::{
-    model::{Endpoint, ingress::GatewayNames, port_protocol, security::MtlsMode},
+    model::{
+        Endpoint,
+        ingress::GatewayNames,
+        port_protocol,
+        security::{MtlsMode, waypoint::Called},
+    },
     request::authorization::{self, AddressDoubts, CallingProxy, Doubt},
     statement::Protocol,
 };
@@ -83,8 +88,10 @@ impl Hop<'_> {
         let identity = self.caller.identity().ok_or("the caller's proxy does not tell its identity; restart it")?;
         let Share { service, port, .. } = self.share;
         let port = self.caller.service(service).and_then(|known| known.service.target_of_added(*port)).unwrap_or(*port);
+        let called = Called { service, port: Some(port) };
         let port = endpoint.targets.get(&port).copied().unwrap_or(port);
-        let applied = self.view.policies(endpoint.identity.namespace(), &endpoint.labels);
+        let applied =
+            self.view.policies(endpoint.identity.namespace(), &endpoint.labels).for_call(Some(port), Some(called));
         let mtls = applied.mtls(Some(port));
         let source_ip = self.caller.proxy.address.filter(|_| self.is_local());
         let names = GatewayNames::new(self.view.ingress_settings().istio_gateway_names);

@@ -47,6 +47,18 @@ fn row(action: &'static str, origin: String, detail: String) -> PolicyRow {
 fn stages(applied: &Applied<'_>, port: Option<u16>) -> Vec<PolicyRow> {
     let mut rows = vec![];
     for stage in applied.stages(port).iter().copied() {
+        let calls = applied.bound_calls(port);
+        if stage == Stage::Waypoint && calls.len() > 1 {
+            for called in calls {
+                let at = called.port.map(|port| format!(" at port {port}")).unwrap_or_default();
+                let detail = format!("the waypoint's policies for a call to {}{at}", called.service);
+                rows.push(row("STAGE", String::new(), detail));
+                rows.extend(rules(&applied.for_call(port, Some(called)).of_stage(stage), port));
+            }
+            rows.push(row("STAGE", String::new(), "the waypoint's policies for any other call".into()));
+            rows.extend(rules(&applied.of_stage(stage), port));
+            continue;
+        }
         let own = applied.of_stage(stage);
         if stage != Stage::Unbound || has_policies(&own, port) {
             rows.extend(describe::stage(stage, applied, port).map(|detail| row("STAGE", String::new(), detail)));

@@ -21,6 +21,7 @@ use crate::{
     ext_authz::Authorizer,
     ingress_settings::Normalization,
     jwt::{JwtRule, ProxySettings},
+    name::ServiceName,
 };
 
 type Labels = BTreeMap<String, String>;
@@ -110,6 +111,13 @@ pub struct Target {
     /// Their ports. Empty: all.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ports: Vec<u16>,
+    /// The names of the bound Service or ServiceEntry whose calls it is for. Only the targets in [`Security::waypoints`]
+    /// have any. A target there without names is for bound pods.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub services: BTreeSet<ServiceName>,
+    /// The port of that service, if a policy tells it from another one with the same target port.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub service_port: Option<u16>,
 }
 
 impl Target {

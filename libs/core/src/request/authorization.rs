@@ -44,6 +44,8 @@ pub struct Engine {
     normalization: Normalization,
     /// If there are any, the policies see these in place of the caller.
     waypoints: Option<Box<Waypoints>>,
+    /// Parts of the ALLOW policies, of which each must match.
+    allow_sets: Vec<RuleSet>,
 }
 
 impl Engine {
@@ -57,6 +59,7 @@ impl Engine {
             trust_domains,
             normalization: Normalization::Default,
             waypoints: None,
+            allow_sets: vec![],
         }
     }
 
@@ -76,11 +79,13 @@ impl Engine {
         Self { normalization, ..self }
     }
 
-    /// Lets the policies see the waypoints that `stage` has in front of a port, in place of the caller.
+    /// Lets the policies see the waypoints that `stage` has in front of a port, in place of the caller. A call must
+    /// also match each of its [`Applied::allow_sets`].
     #[must_use]
     pub fn behind_waypoints(self, stage: &Applied<'_>, port: Option<u16>) -> Self {
         let waypoints = Waypoints::new(stage, port, &self.trust_domains).map(Box::new);
-        Self { waypoints, ..self }
+        let allow_sets = stage.allow_sets().iter().map(|set| RuleSet::new(&Action::Allow, set)).collect();
+        Self { waypoints, allow_sets, ..self }
     }
 
     /// Returns the identities that the policies see as the caller. `None`: a caller without one.
@@ -140,6 +145,7 @@ impl Engine {
         let verdict = match first_match(Action::Deny) {
             Some(rule) => Verdict::Denied(rule),
             None if !self.enforced.contains_key(&Action::Allow) => Verdict::NoAllowPolicy,
+            None if self.allow_sets.iter().any(|set| set.first_match(&attributes).is_none()) => Verdict::NotAllowed,
             None => first_match(Action::Allow).map_or(Verdict::NotAllowed, Verdict::Allowed),
         };
         let dry_run =

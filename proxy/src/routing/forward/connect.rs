@@ -56,6 +56,8 @@ pub(crate) struct Connecting {
     endpoint: Endpoint,
     /// False for an endpoint that is made for the address that a client called.
     is_listed: bool,
+    /// True if the client has not called `service`, but the address of its endpoint.
+    is_by_address: bool,
     service: ServiceName,
     port: u16,
     /// The address family in which a pod with both families is called.
@@ -76,6 +78,7 @@ impl Connecting {
             is_listed: target.state.endpoints.local.iter().any(|listed| listed.address == endpoint.address),
             service: target.state.service.name.clone(),
             port: target.port,
+            is_by_address: target.is_by_address,
             is_ipv6: target.is_ipv6.unwrap_or(match target.state.service.cluster_ips.as_slice() {
                 [only] => only.is_ipv6(),
                 _ => endpoint.address.is_ipv6(),
@@ -229,9 +232,11 @@ impl Connecting {
     async fn connect_to_sidecar(&self, protocol: InnerProtocol) -> Result<Connected, String> {
         let shared = &self.worker.shared;
         let endpoint = &self.endpoint;
+        let offered =
+            if self.is_by_address && protocol == InnerProtocol::Tcp { InnerProtocol::TcpToPod } else { protocol };
         let proxy = self.proxy_address();
         let connected =
-            shared.connector.connect_direct(endpoint, proxy, &self.service, self.port, protocol, self.timeout).await;
+            shared.connector.connect_direct(endpoint, proxy, &self.service, self.port, offered, self.timeout).await;
         let (mut stream, preface) = connected.map_err(|error| error.to_string())?;
         if protocol == InnerProtocol::Tcp {
             stream = shared.connector.name_host(stream, &self.host);

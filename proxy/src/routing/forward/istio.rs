@@ -60,7 +60,7 @@ fn alpn(content: InnerProtocol) -> &'static [&'static [u8]] {
     match content {
         InnerProtocol::Http1 => &[b"istio-http/1.1", ALPN, b"http/1.1"],
         InnerProtocol::Http2 => &[b"istio-h2", ALPN, b"h2"],
-        InnerProtocol::Tcp => &[ALPN],
+        InnerProtocol::Tcp | InnerProtocol::TcpToPod => &[ALPN],
     }
 }
 

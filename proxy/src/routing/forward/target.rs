@@ -51,6 +51,8 @@ pub(crate) struct Target<'a> {
     pub(crate) is_mirror: bool,
     /// True for a part of a rollout other than the stable one.
     pub(crate) is_canary: bool,
+    /// True if the application has called the address of the endpoint.
+    pub(crate) is_by_address: bool,
     /// True if an endpoint without a sidecar must not be on this host or its link.
     pub(crate) refuses_local_addresses: bool,
     /// The address family of the call, if the client has called the address of a pod.
@@ -86,6 +88,7 @@ impl<'a> Target<'a> {
             retries: &NO_RETRIES,
             is_mirror: false,
             is_canary: false,
+            is_by_address: false,
             refuses_local_addresses: false,
             is_ipv6: None,
             expiry: None,

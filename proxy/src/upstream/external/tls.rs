@@ -51,7 +51,7 @@ impl Originator {
         let alpn: &'static [&'static [u8]] = match protocol {
             InnerProtocol::Http1 => &[b"http/1.1"],
             InnerProtocol::Http2 => &[b"h2"],
-            InnerProtocol::Tcp => &[],
+            InnerProtocol::Tcp | InnerProtocol::TcpToPod => &[],
         };
         let names = &settings.subject_alt_names;
         let config = if settings.mode == ClientTlsMode::IstioMutual {

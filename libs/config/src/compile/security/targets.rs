@@ -17,6 +17,7 @@ use crate::{
         finding::{Finding, Kind},
         gateway_api::status::{GATEWAY_LABEL, Status, Statuses},
         inputs::{gateway_names, local_objects::LocalObjects, located::Located, workloads::Workloads},
+        service::compiled_service::Services,
         waypoints::{Subject, Waypoints, selector_of},
     },
     resource::{
@@ -45,6 +46,7 @@ pub(crate) struct Lookup<'a> {
     pub(crate) objects: &'a LocalObjects,
     pub(crate) workloads: &'a Workloads,
     pub(crate) waypoints: &'a Waypoints,
+    pub(crate) services: &'a Services,
     pub(crate) gateways: &'a Statuses,
 }
 

@@ -12,7 +12,7 @@ use isthmus_core::{
         ingress::{GatewayNames, INGRESS_ACCOUNT, OWN_GATEWAYS},
         security::waypoint::has_reserved_label,
     },
-    name::SYSTEM_NAMESPACE,
+    name::{SYSTEM_NAMESPACE, ServiceName},
 };
 
 use super::targets::Lookup;
@@ -21,8 +21,8 @@ use crate::{
         SidecarState, Workload,
         finding::{Finding, Kind, join_names},
         gateway_api::status::{GATEWAY_LABEL, Status, Statuses},
-        inputs::located::Located,
-        waypoints::{Binding, Waypoint, selector_of},
+        inputs::{hosts, located::Located},
+        waypoints::{Binding, Waypoint, are_of_namespace, selector_of},
     },
     resource::{
         Body,
@@ -49,6 +49,10 @@ pub(super) struct Bound {
     pub(super) ports: Option<BTreeMap<u16, BTreeSet<u16>>>,
     /// The policies that target the Service.
     pub(super) policies: Vec<Located>,
+    /// The names by which the Service is called.
+    pub(super) services: BTreeSet<ServiceName>,
+    /// The other services that its routes lead to.
+    pub(super) destinations: BTreeSet<ServiceName>,
 }
 
 /// Returns the namespaces that may have a plan.
@@ -85,7 +89,16 @@ pub(super) fn plan(namespace: &str, lookup: &Lookup<'_>) -> Vec<Bound> {
 }
 
 fn of_pods(waypoint: &Arc<Waypoint>, labels: Labels, without: &'static [&'static str]) -> Bound {
-    Bound { waypoint: Arc::clone(waypoint), serves_ingress: false, labels, without, ports: None, policies: vec![] }
+    Bound {
+        waypoint: Arc::clone(waypoint),
+        serves_ingress: false,
+        labels,
+        without,
+        ports: None,
+        policies: vec![],
+        services: BTreeSet::new(),
+        destinations: BTreeSet::new(),
+    }
 }
 
 fn of_service(binding: &Binding, lookup: &Lookup<'_>) -> Option<Bound> {
@@ -118,7 +131,11 @@ fn of_service(binding: &Binding, lookup: &Lookup<'_>) -> Option<Bound> {
         }
         _ => return None,
     }
+    let services: BTreeSet<_> = hosts::services_of(&binding.located.object).into_iter().flatten().collect();
+    let destinations = destinations(&services, binding.located.namespace(), lookup);
     Some(Bound {
+        services,
+        destinations,
         waypoint: Arc::clone(&binding.waypoint),
         serves_ingress: binding.serves_ingress,
         labels: labels.clone(),
@@ -126,6 +143,21 @@ fn of_service(binding: &Binding, lookup: &Lookup<'_>) -> Option<Bound> {
         ports: Some(ports),
         policies: binding.policies.clone(),
     })
+}
+
+/// Returns where the routes of a bound service lead. What another namespace routes for its own clients passes no waypoint.
+fn destinations(names: &BTreeSet<ServiceName>, namespace: &str, lookup: &Lookup<'_>) -> BTreeSet<ServiceName> {
+    let mut found = BTreeSet::new();
+    for name in names {
+        let Some(routing) = lookup.services.get(name).and_then(|service| service.routing()) else { continue };
+        let objects = lookup.objects.of_service(name);
+        for (caller, rules) in routing.all() {
+            if caller.is_none_or(|caller| caller == namespace || !are_of_namespace(&rules.routes, caller, objects)) {
+                found.extend(rules.routes.destinations().filter(|to| to.error.is_none()).map(|to| &to.service));
+            }
+        }
+    }
+    found.into_iter().filter(|name| !names.contains(*name)).cloned().collect()
 }
 
 /// Reports the bound workloads that have no proxy which could enforce the policies of their waypoint.

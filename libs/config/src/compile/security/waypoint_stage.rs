@@ -112,6 +112,10 @@ impl Builder<'_> {
         };
         self.reserve(json_size(&added))?;
         for bound in plan {
+            for destination in &bound.destinations {
+                self.reserve(json_size(&(destination, &bound.services)))?;
+                added.routed_from.entry(destination.clone()).or_default().extend(bound.services.iter().cloned());
+            }
             for located in bound.waypoint.policies.iter().chain(&bound.policies) {
                 self.add_policy(located, bound)?;
             }
@@ -146,8 +150,7 @@ impl Builder<'_> {
         let place = (Arc::clone(&located.file), located.index);
         let content = self.contents.entry(place.clone()).or_insert_with(|| Content::new(located).map(Arc::new));
         let Some(content) = content.clone() else { return self.reserve(1) };
-        for (outcomes, ports) in self.ports_by_outcomes(&content, bound)? {
-            let target = exact_target(self.namespace, bound, &ports);
+        for (outcomes, target) in self.targets_by_outcomes(&content, bound)? {
             let key = (place.clone(), outcomes);
             let content_bytes = match &*content {
                 _ if self.copies.contains_key(&key) => 0,
@@ -160,22 +163,31 @@ impl Builder<'_> {
         Ok(())
     }
 
-    /// Groups the target ports by what a policy's tests of the address come to there. An empty set stands for all ports.
-    fn ports_by_outcomes(
+    /// Returns the targets of a policy, each with what the policy's tests of the address come to there.
+    fn targets_by_outcomes(
         &mut self,
         content: &Content,
         bound: &Bound,
-    ) -> Result<BTreeMap<Vec<Outcome>, BTreeSet<u16>>, TooLarge> {
+    ) -> Result<Vec<(Vec<Outcome>, Target)>, TooLarge> {
+        let namespace = self.namespace;
+        let on = |ports: &BTreeSet<u16>| exact_target(namespace, bound, ports);
         let (tests, ports) = match (content, &bound.ports) {
             (Content::Authorization(_, tests), Some(ports)) if !tests.is_empty() => (tests, ports),
-            _ => return Ok([(vec![], judged_ports(bound))].into()),
+            _ => return Ok(vec![(vec![], on(&judged_ports(bound)))]),
         };
         self.reserve(tests.len().saturating_mul(ports.len()))?;
         let mut groups = BTreeMap::<_, Vec<_>>::new();
         for (port, targets) in ports {
             groups.entry(tests.outcomes(*port)).or_default().push(targets);
         }
-        Ok(groups.into_iter().map(|(outcomes, sets)| (outcomes, union(&sets))).collect())
+        let shares_target_port = judged_ports(bound).len() < ports.values().map(BTreeSet::len).sum::<usize>();
+        if groups.len() > 1 && shares_target_port {
+            let each = ports
+                .iter()
+                .map(|(port, targets)| (tests.outcomes(*port), Target { service_port: Some(*port), ..on(targets) }));
+            return Ok(each.collect());
+        }
+        Ok(groups.into_iter().map(|(outcomes, sets)| (outcomes, on(&union(&sets)))).collect())
     }
 
     fn reserve(&mut self, bytes: usize) -> Result<(), TooLarge> {
@@ -206,8 +218,8 @@ fn target(namespace: &str, bound: &Bound, ports: &BTreeSet<u16>) -> Target {
     }
 }
 
-/// Returns the target without the pods whose own labels overrule the binding.
+/// Returns the target for the calls of the binding, without the pods whose own labels overrule the binding.
 fn exact_target(namespace: &str, bound: &Bound, ports: &BTreeSet<u16>) -> Target {
     let without_labels = bound.without.iter().copied().map(String::from).collect();
-    Target { without_labels, ..target(namespace, bound, ports) }
+    Target { without_labels, services: bound.services.clone(), ..target(namespace, bound, ports) }
 }

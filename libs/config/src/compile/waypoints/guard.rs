@@ -6,7 +6,10 @@
 
 mod demands;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use isthmus_core::{
     model::{DestinationError, HttpRoute, StreamRoute, WeightedDestination},
@@ -50,11 +53,25 @@ struct Guard {
 }
 
 impl Guard {
-    /// Returns true if the workloads of `other` judge by all policies of this guard.
+    /// Returns true if the workloads of `other` judge by all policies of this guard, and admit no more.
     fn is_kept_by(&self, other: &Self) -> bool {
         let has = |name: &String| other.own.policies.contains(name) || other.of_waypoint.policies.contains(name);
         let has_shared = self.waypoint == other.waypoint || self.of_waypoint.policies.iter().all(has);
-        other.has_workloads && has_shared && self.own.policies.iter().all(has)
+        // A further ALLOW policy or issuer adds to what the others admit, whereas the first one restricts.
+        let is_within = |own: BTreeSet<&String>, others: BTreeSet<&String>| own.is_empty() || others.is_subset(&own);
+        other.has_workloads
+            && has_shared
+            && self.own.policies.iter().all(has)
+            && is_within(self.allowing(), other.allowing())
+            && is_within(self.verifying(), other.verifying())
+    }
+
+    fn allowing(&self) -> BTreeSet<&String> {
+        self.own.allowing.iter().chain(&self.of_waypoint.allowing).collect()
+    }
+
+    fn verifying(&self) -> BTreeSet<&String> {
+        self.own.verifying.iter().chain(&self.of_waypoint.verifying).collect()
     }
 
     fn some_policy(&self) -> &str {
@@ -143,13 +160,17 @@ pub(crate) fn restrict(
     }
     for (caller, rules) in &mut draft.routing.by_caller {
         let is_home = caller == defining.namespace();
-        let is_own = |at: &Location| own_objects.iter().any(|one| one.namespace() == caller && at.is_in(one));
         // What another namespace routes for its own clients does not pass the waypoint of the service.
-        if is_home || !is_shared && !rules.routes.locations().any(is_own) {
+        if is_home || !is_shared && !are_of_namespace(&rules.routes, caller, own_objects) {
             check.routes(&mut rules.routes, &mut findings);
         }
     }
     findings
+}
+
+/// Returns true if any of the routes comes from one of these objects that is in the namespace.
+pub(crate) fn are_of_namespace(routes: &Routes, namespace: &str, objects: &[Located]) -> bool {
+    routes.locations().any(|at| objects.iter().any(|one| one.namespace() == namespace && at.is_in(one)))
 }
 
 fn denial(located: &Located, guard: &Guard) -> Finding {
@@ -219,10 +240,10 @@ impl Check<'_> {
                 "its calls are denied, because {change}, and the workload would see only the result; remove the change, \
                  or write the policy for the changed request and give it a selector"
             ),
-            None if self.is_judged(to) => return None,
+            None if self.is_judged(to) => return self.stricter(to, at),
             None => format!(
-                "it sends nothing to {}, because the workloads there may lack policies of {}, such as {}; bind \
-                 that Service to the waypoint {} and add it to their targetRefs",
+                "it sends nothing to {}, because the workloads there may admit more than the policies of {}, such as {}; \
+                 bind that Service to the waypoint {}, and name both Services in the targetRefs of their policies",
                 to.service,
                 self.name,
                 self.guard.some_policy(),
@@ -231,6 +252,19 @@ impl Check<'_> {
         };
         to.error = Some(forbidden(reason.clone()));
         Some(at.finding(Kind::Invalid, reason))
+    }
+
+    /// Reports a destination whose own ALLOW policies may deny the calls of the route, which they do not see in Istio.
+    fn stricter(&self, to: &WeightedDestination, at: &Location) -> Option<Finding> {
+        let others = self.waypoints.guards.get(&to.service)?.of_service.as_ref()?.allowing();
+        let other = others.first()?;
+        let missing = self.guard.allowing().into_iter().find(|name| !others.contains(name))?;
+        let reason = format!(
+            "its calls must also pass the ALLOW policies of {}, such as {other}; add that Service to the targetRefs of \
+             {missing}",
+            to.service
+        );
+        Some(at.finding(Kind::Unsupported, reason))
     }
 
     fn is_judged(&self, to: &WeightedDestination) -> bool {

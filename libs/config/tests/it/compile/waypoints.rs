@@ -2,6 +2,7 @@
 
 mod bindings;
 mod routes;
+mod shared_pods;
 
 use isthmus_config::{
     compile::Compiled,

@@ -1,5 +1,7 @@
 //! Selects the policies of one workload from the resources of the mesh and of its namespace.
 
+mod calls;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
@@ -42,8 +44,7 @@ impl<'a, T> Selected<'a, T> {
     }
 
     fn on(&self, port: Option<u16>) -> Option<&'a T> {
-        let has_port = |one: &&Target| one.ports.is_empty() || port.is_some_and(|port| one.ports.contains(&port));
-        self.targets.iter().any(has_port).then_some(self.policy)
+        self.targets.iter().any(|target| has_port(target, port)).then_some(self.policy)
     }
 
     fn is_in(&self, target: &Target, stage: Stage) -> bool {
@@ -62,7 +63,12 @@ impl<'a, T> Selected<'a, T> {
     }
 }
 
-/// What applies to one workload. A call is judged by [`Self::of_stage`] for each of the [`Self::stages`] of its port.
+fn has_port(target: &Target, port: Option<u16>) -> bool {
+    target.ports.is_empty() || port.is_some_and(|port| target.ports.contains(&port))
+}
+
+/// What applies to one workload. [`Self::for_call`] narrows it to a call, which is then judged by [`Self::of_stage`] for
+/// each of the [`Self::stages`] of its port.
 ///
 /// A `port` is one that the workload listens on. `None` stands for all that are not among [`Self::special_ports`].
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -75,6 +81,7 @@ pub struct Applied<'a> {
     bindings: Bindings<'a>,
     /// The ports that have a waypoint, or a policy for one. `None` stands for all ports.
     staged_ports: BTreeSet<Option<u16>>,
+    allow_sets: Vec<Vec<&'a AuthorizationPolicy>>,
 }
 
 impl<'a> Applied<'a> {
@@ -108,6 +115,7 @@ impl<'a> Applied<'a> {
             jwt,
             bindings,
             staged_ports,
+            allow_sets: vec![],
         }
     }
 
@@ -132,6 +140,7 @@ impl<'a> Applied<'a> {
             // The other stages see the true caller.
             bindings: if stage == Stage::Workload { self.bindings.clone() } else { Bindings::default() },
             staged_ports: BTreeSet::new(),
+            allow_sets: if stage == Stage::Waypoint { self.allow_sets.clone() } else { vec![] },
         }
     }
 

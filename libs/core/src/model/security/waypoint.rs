@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::mark::{Mark, has_reserved_label};
 use super::{Labels, Target, Targeted, authorization::AuthorizationPolicy};
-use crate::jwt::JwtRule;
+use crate::{jwt::JwtRule, name::ServiceName};
 
 /// The waypoints that the workloads of a namespace are bound to, with the policies of [`Stage::Waypoint`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -29,6 +29,18 @@ pub struct Waypoints {
     pub authorization: Vec<Targeted<AuthorizationPolicy>>,
     /// The rules of each of their RequestAuthentications.
     pub jwt: Vec<Targeted<Vec<JwtRule>>>,
+    /// For each service, the other bound services whose routes lead to it.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub routed_from: BTreeMap<ServiceName, BTreeSet<ServiceName>>,
+}
+
+/// What the proxy of a caller has asked a workload for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Called<'a> {
+    /// The service, after the caller's routes.
+    pub service: &'a ServiceName,
+    /// Its port. `None` stands for the ports that no target names.
+    pub port: Option<u16>,
 }
 
 /// Ports of some workloads, with the waypoint in front of them.
@@ -122,7 +134,8 @@ pub(super) fn ports_of(target: &Target) -> impl Iterator<Item = Option<u16>> {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Bindings<'a> {
     /// The key `None` has the waypoints of all ports.
-    by_port: BTreeMap<Option<u16>, BTreeSet<Binding<'a>>>,
+    by_port: BTreeMap<Option<u16>, Vec<&'a BoundPorts>>,
+    pub(super) routed_from: BTreeMap<&'a ServiceName, &'a BTreeSet<ServiceName>>,
     pub(super) ingresses: BTreeSet<Account<'a>>,
 }
 
@@ -132,15 +145,18 @@ impl<'a> Bindings<'a> {
         for waypoints in all {
             for bound in waypoints.bindings.iter().filter(|bound| bound.target.selects(namespace, labels)) {
                 for port in ports_of(&bound.target) {
-                    bindings.by_port.entry(port).or_default().insert(bound.binding());
+                    bindings.by_port.entry(port).or_default().push(bound);
                 }
             }
+            bindings.routed_from.extend(waypoints.routed_from.iter());
             bindings.ingresses.extend(waypoints.ingresses.iter().map(OwnedAccount::as_account));
         }
         // A new ingress must not count as a change for the workloads that it means nothing to.
         if bindings.by_port.is_empty() {
             bindings.ingresses.clear();
         }
+        let own: BTreeSet<_> = bindings.by_port.values().flatten().flat_map(|bound| &bound.target.services).collect();
+        bindings.routed_from.retain(|_, sources| sources.iter().any(|source| own.contains(source)));
         bindings
     }
 
@@ -149,6 +165,16 @@ impl<'a> Bindings<'a> {
     }
 
     pub(super) fn on(&self, port: Option<u16>) -> BTreeSet<Binding<'a>> {
-        [None, port].into_iter().filter_map(|port| self.by_port.get(&port)).flatten().copied().collect()
+        self.at(port).map(BoundPorts::binding).collect()
+    }
+
+    pub(super) fn at(&self, port: Option<u16>) -> impl Iterator<Item = &'a BoundPorts> {
+        [None, port].into_iter().filter_map(|port| self.by_port.get(&port)).flatten().copied()
+    }
+
+    /// Returns those bindings of a port whose targets are wanted.
+    pub(super) fn only(&self, port: Option<u16>, is_wanted: impl Fn(&Target) -> bool) -> Self {
+        let wanted = self.at(port).filter(|bound| is_wanted(&bound.target)).collect();
+        Self { by_port: [(port, wanted)].into(), routed_from: BTreeMap::new(), ingresses: self.ingresses.clone() }
     }
 }

@@ -1,6 +1,10 @@
 //! A workload that is bound to a waypoint judges every call twice.
 
 use super::*;
+use crate::{
+    applications::egress::{entry, object},
+    support::PORT,
+};
 
 const WAYPOINT: &str = "
 ---
@@ -29,5 +33,38 @@ async fn the_policies_of_the_waypoint_and_those_of_the_workload_must_both_allow(
         let objects = [WAYPOINT.to_owned(), security_object("AuthorizationPolicy", "first", &first), policy(second)];
         mesh.apply(&objects.concat()).await;
         assert_eq!(decisions(&mesh, "ratings", path).await, expected, "{first} {second} {path}");
+    }
+}
+
+#[tokio::test]
+async fn services_with_the_same_pods_have_their_own_policies() {
+    let ports = "ports: [{name: http, port: 9080}, {name: tcp, port: 9000}]";
+    let objects = [
+        WAYPOINT,
+        &object("Service", "public", &format!("selector: {{app: ratings}}, {ports}")),
+        "---\n{apiVersion: multicluster.x-k8s.io/v1alpha1, kind: ServiceExport, metadata: {name: public, namespace: bookinfo}}",
+        &policy("targetRefs: [{kind: Service, name: ratings}]"),
+    ]
+    .concat();
+    let mut mesh = YamlMesh::start(&objects).await;
+    let open =
+        security_object("AuthorizationPolicy", "open", "targetRefs: [{kind: Service, name: public}], rules: [{}]");
+    for added in ["", &open] {
+        mesh.apply(&format!("{objects}{added}")).await;
+        assert_eq!(decisions(&mesh, "ratings", "/").await, "---- ----");
+        assert_eq!(mesh.clients("public")[0].get("/", &[]).await.status, 200);
+        assert!(open_tcp(&mesh, Way::SameCluster, "public").await.is_some());
+    }
+}
+
+#[tokio::test]
+async fn a_call_to_the_address_of_a_pod_does_not_count_as_the_waypoint() {
+    let mut mesh = YamlMesh::start("").await;
+    let by_address =
+        entry("pod.test", "HTTP", PORT, &format!("resolution: NONE, addresses: [{}]", ratings(&mesh).address));
+    let client = mesh.client(Way::SameCluster, Speaks::Http1, &ratings(&mesh).address.to_string());
+    for (account, expected) in [("waypoint", 403), ("curl", 200)] {
+        mesh.apply(&[WAYPOINT, &by_address, &policy(&FROM_CURL.replace("curl", account))].concat()).await;
+        assert_eq!(client.get("/", &[]).await.status, expected, "{account}");
     }
 }

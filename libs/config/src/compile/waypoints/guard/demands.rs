@@ -20,6 +20,10 @@ use crate::{
 pub(super) struct Demands {
     /// Kind, namespace and name of each.
     pub(super) policies: BTreeSet<String>,
+    /// The ALLOW policies among them.
+    pub(super) allowing: BTreeSet<String>,
+    /// The RequestAuthentications among them.
+    pub(super) verifying: BTreeSet<String>,
     /// The parts of a request that a route can change, each with a policy that reads it.
     parts: BTreeMap<Part, String>,
 }
@@ -59,6 +63,17 @@ impl Demands {
             let name = located.describe();
             for part in parts {
                 demands.parts.entry(part).or_insert_with(|| name.clone());
+            }
+            match &located.object.body {
+                Body::Security(SecuritySpec::Authorization(spec))
+                    if authorization::policy(&located.object.metadata, spec).action == Action::Allow =>
+                {
+                    demands.allowing.insert(name.clone());
+                }
+                Body::Security(SecuritySpec::Request(_)) => {
+                    demands.verifying.insert(name.clone());
+                }
+                _ => {}
             }
             demands.policies.insert(name);
         }

@@ -33,6 +33,8 @@ impl<'a> Mark<'a> {
         let mut marked = target.clone();
         marked.labels.insert(MARK.into(), text);
         marked.without_labels.clear();
+        marked.services.clear();
+        marked.service_port = None;
         let absent = without.iter().copied().chain(target.without_labels.iter().map(String::as_str));
         marked.labels.extend(absent.map(|name| (format!("{WITHOUT}{name}"), String::new())));
         marked
