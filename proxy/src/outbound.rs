@@ -2,6 +2,7 @@
 
 pub(crate) mod dns;
 mod filtering;
+mod guarded;
 mod passthrough;
 pub(crate) mod pod;
 pub(crate) mod stream;
@@ -160,6 +161,9 @@ async fn serve_routed(
     };
     let route = SelectedRoute::new(worker, routing, called, &request.head);
     route.describe(&mut record);
+    if route.guarded_host().is_some() {
+        record.details.decisions.get_or_insert_default();
+    }
     let mut pending = Pending::new(worker, &record, measurement.began);
     // A request that a policy has denied skips the other filters, so it takes no token of a rate limit.
     let outcome = if let Some(denial) = denial {
@@ -168,6 +172,10 @@ async fn serve_routed(
         && let Some(answer) = Box::pin(filters.after_routing(route.id(&record), &mut request, &record)).await
     {
         answer
+    } else if let Some(host) = route.guarded_host() {
+        let exchange = request.exchange.clone();
+        let serving = pin!(guarded::serve(worker, host, &route, request, &record));
+        exchange.watch(serving, || pending.cancel()).await
     } else {
         let exchange = request.exchange.clone();
         let hops = HopRecorder::default();

@@ -23,6 +23,7 @@ mod entry;
 mod exporters;
 mod externals;
 mod frontends;
+mod host_rules;
 #[cfg(test)]
 mod import_tests;
 mod inputs;
@@ -81,6 +82,7 @@ pub(crate) use self::{
     builder::Builder,
     catalog::{Catalog, CatalogBuilder, Changes},
     frontends::{Frontend, Frontends, ListenAddress},
+    host_rules::HostRules,
     inputs::Summary,
     original_dst::{Destination, service_destination},
     parts::LocalPart,
@@ -114,6 +116,7 @@ pub(crate) struct ServiceState {
     pub(crate) source_labels: Arc<BTreeMap<String, String>>,
     /// True for an ExternalName Service. Its endpoints count only if the mesh does not know the service that it names.
     pub(crate) is_alias: bool,
+    pub(crate) host_rules: Option<Arc<HostRules>>,
     pub(crate) endpoints: Endpoints,
     /// In the order of [`Endpoints::local`].
     pub(crate) endpoint_stats: Vec<Arc<EndpointStats>>,

@@ -34,7 +34,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::{
     endpoints::{Endpoint, EndpointState, Endpoints, Group, Reach, TerminatingEndpoints},
-    external::{ExternalService, HostDefinition, UnmeshedEndpoints},
+    external::{ExternalService, HostDefinition, HostPolicies, UnmeshedEndpoints},
     failover::{
         ConnectionRules, Drained, Failover, FailoverCluster, FailoverTier, ProxyQuotas, SpillRules, TransitExclusion,
     },

@@ -206,7 +206,9 @@ impl CalledService {
     async fn open(&self, client: &Rc<Downstream>) -> Option<ServiceConnection> {
         let Self { worker, state, scope, port } = self;
         let is_routed_later = match self.protocol() {
-            Protocol::Http | Protocol::Http2 | Protocol::Grpc => !state.service.routes.is_empty(),
+            Protocol::Http | Protocol::Http2 | Protocol::Grpc => {
+                !state.service.routes.is_empty() || state.has_host_policies()
+            }
             Protocol::Tcp | Protocol::Tls | Protocol::Detect => awaits_server_name(worker, state, *port, client),
         };
         if is_routed_later {

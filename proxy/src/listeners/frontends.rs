@@ -165,6 +165,17 @@ impl Listeners {
 
 /// Serves a connection to the address of a service or pod.
 pub(super) async fn serve(worker: Rc<Worker>, address: ListenAddress, client: impl Transport + 'static) {
+    // A pod whose own proxy does not know the import, or does not capture the call, would gain this proxy's identity.
+    if worker.shared.config.cluster_proxy
+        && let Some(peer) = client.tcp().and_then(|stream| stream.peer_addr().ok())
+        && worker.shared.snapshot.load().workload_at(peer.ip()).is_some()
+    {
+        let reason = "it is in the mesh, so its own proxy must call the import; check its Sidecar object, the import's \
+                      exportTo, and what the pod excludes from capture";
+        worker.shared.refusals.record(peer.ip(), reason);
+        RefusalReason::MeshedClient.count(&worker, "outbound");
+        return client.reset();
+    }
     let frontend = worker.shared.snapshot.load().frontends.get(&address).cloned();
     let state = match frontend.as_deref() {
         Some(Frontend { service, port, pod: Some(name) }) => {

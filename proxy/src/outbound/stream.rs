@@ -3,6 +3,7 @@
 
 use std::{future::poll_fn, net::SocketAddr, rc::Rc, sync::Arc, task::Poll, time::Instant};
 
+use futures_util::future::OptionFuture;
 use isthmus_core::{
     model::{StreamRoute, port_protocol},
     name::HostScope,
@@ -15,6 +16,7 @@ use isthmus_core::{
 use isthmus_http::{Rewind, Transport};
 use tokio::io::AsyncWriteExt;
 
+use super::guarded;
 use crate::{
     clock::now,
     protocol::{copy::copy_and_record, detect, headers::source, response::unknown_peer},
@@ -25,6 +27,7 @@ use crate::{
         },
         route::destination::{Called, Destination, Unroutable, log_route},
     },
+    security::Permit,
     snapshot::ServiceState,
     telemetry::{Record, Reporter, details::Downstream},
     upstream::cluster::Call,
@@ -35,6 +38,8 @@ use crate::{
 pub(crate) struct ServiceConnection {
     opened: Result<OpenedStream, (ResponseFlag, String)>,
     began: Instant,
+    /// Only a connection to a host with policies has one.
+    permit: Option<Permit>,
     pub(crate) record: Record,
 }
 
@@ -64,16 +69,30 @@ impl ServiceConnection {
         };
         // The routes of streams have no names.
         log_route("stream", || None, &destination);
+        let mut permit = None;
         let opened = match destination {
             Ok(ref destination) => {
                 destination.describe(&mut record);
+                if let Some(host) = &destination.guarded {
+                    record.details.decisions.get_or_insert_default();
+                    permit = guarded::admit(worker, host, &record).await;
+                    if permit.is_none() {
+                        let reason = "a policy of the ServiceEntry's waypoint denies the client".into();
+                        return Self {
+                            opened: Err((ResponseFlag::UpstreamConnectionFailure, reason)),
+                            began,
+                            permit,
+                            record,
+                        };
+                    }
+                }
                 let hops = HopRecorder::default();
                 let target = Target { details: Some(&record.details), ..destination.target(&hops) };
                 open(worker, &target, Opening { host: &record.destination_service.host, when }).await
             }
             Err(unroutable) => Err(unroutable),
         };
-        Self { opened, began, record }
+        Self { opened, began, permit, record }
     }
 
     /// Returns a connection that has nowhere to go.
@@ -84,7 +103,12 @@ impl ServiceConnection {
         client: Rc<Downstream>,
         reason: Unroutable,
     ) -> Self {
-        Self { opened: Err(reason), began: Instant::now(), record: new_record(worker, called, port, client) }
+        Self {
+            opened: Err(reason),
+            began: Instant::now(),
+            permit: None,
+            record: new_record(worker, called, port, client),
+        }
     }
 
     pub(crate) fn stream(&mut self) -> Option<&mut Rewind<Box<dyn Transport>>> {
@@ -122,7 +146,7 @@ impl ServiceConnection {
 
     /// As [`Self::proxy`], but resets both sides when `end` completes.
     pub(crate) async fn proxy_until(self, worker: &Rc<Worker>, client: &mut impl Transport, end: impl Future) {
-        let Self { opened: Ok(opened), began, mut record } = self else {
+        let Self { opened: Ok(opened), began, permit, mut record } = self else {
             client.reset();
             return self.record_failure(worker);
         };
@@ -135,6 +159,10 @@ impl ServiceConnection {
         tokio::select! {
             biased;
             _ = end => {
+                client.reset();
+                stream.reset();
+            }
+            Some(()) = OptionFuture::from(permit.as_ref().map(Permit::terminated)) => {
                 client.reset();
                 stream.reset();
             }
@@ -247,7 +275,7 @@ where
         .map_err(|detail| (ResponseFlag::UpstreamConnectionFailure, detail));
     let record =
         new_record(worker, Some(Called { state, scope: HostScope::Cluster }), target.port, worker.downstream(client));
-    ServiceConnection { opened, began, record }.proxy(worker, client).await;
+    ServiceConnection { opened, began, permit: None, record }.proxy(worker, client).await;
 }
 
 /// Returns the record of a connection that begins.

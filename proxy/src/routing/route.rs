@@ -21,7 +21,7 @@ use isthmus_core::{
 };
 use isthmus_http::{Body, Request, RequestHead};
 
-use self::destination::{Called, Destination, Unroutable, log_route};
+use self::destination::{Called, Destination, GuardedHost, Unroutable, log_route};
 pub(crate) use self::{own_request::route_request, request_info::RequestInfo};
 use crate::{
     clock::Expiry,
@@ -117,6 +117,11 @@ impl<'a> SelectedRoute<'a> {
         let name = || Some(matched.map_or("default".into(), |(matched, _)| matched.name()));
         log_route("request", name, &destination);
         Self { worker, routing, called, matched, to, destination, cors }
+    }
+
+    /// Returns the host whose policies the request has to pass before it is served.
+    pub(crate) fn guarded_host(&self) -> Option<&GuardedHost> {
+        self.destination.as_ref().ok()?.guarded.as_deref()
     }
 
     /// Names the route and its destination in a record.

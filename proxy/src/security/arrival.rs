@@ -48,6 +48,12 @@ impl Arrival {
 
     /// Returns the policies of the port, if it accepts the connection.
     pub(crate) fn check_peer(&self, worker: &Worker) -> Result<Arc<PortPolicies>, Reason> {
+        if let Some(host) = &self.client.guarded_host {
+            let shared = &worker.shared;
+            let state = shared.snapshot.load().service(host).ok_or(Reason::NotReady)?;
+            let policies = shared.policies.of_host(&state, self.destination.port(), &shared.config, &shared.jwt_keys);
+            return policies.ok_or(Reason::NotReady);
+        }
         let policies = worker.shared.policies.of_port(self.destination.port()).ok_or(Reason::NotReady)?;
         match &self.client.proof {
             Proof::None if policies.mtls == MtlsMode::Strict => Err(Reason::Plaintext),

@@ -33,6 +33,8 @@ pub(crate) struct Client {
     pub(crate) server_name: String,
     /// The service and port that its handshake names. `None`: its application has called an address of this workload.
     pub(crate) service: Option<(ServiceName, u16)>,
+    /// If it is this proxy's own workload: the host of the ServiceEntry whose policies judge it.
+    pub(crate) guarded_host: Option<ServiceName>,
     /// If it is in another cluster: that cluster, and the service that it calls.
     pub(crate) import: Option<(ClusterName, ServiceName)>,
     /// The TLS that a sidecar has terminated for its port. It gives the client no identity.

@@ -176,6 +176,7 @@ pub(crate) async fn review_on_changes(worker: Rc<Worker>) {
 }
 
 /// Terminates the calls of clusters that have lost an export. Their next requests get an answer on which they retry.
+/// The policies of ServiceEntries come with the snapshot too, so the calls to their hosts are reviewed here.
 async fn follow_exports(worker: Rc<Worker>) {
     let mut changes = worker.shared.changes();
     let lacks_export = |call: &Rc<OpenCall>| {
@@ -183,6 +184,9 @@ async fn follow_exports(worker: Rc<Worker>) {
             && call.arrival.client.lacks_export(&worker.shared.snapshot.load())
     };
     while changes.changed().await.is_ok() {
+        open_calls(&worker)
+            .filter(|call| call.arrival.client.guarded_host.is_some())
+            .for_each(|call| call.review(&worker));
         let lacking: Vec<_> = open_calls(&worker).filter(lacks_export).map(|call| Rc::downgrade(&call)).collect();
         if !lacking.is_empty() {
             tokio::time::sleep(EXPORT_GRACE).await;

@@ -29,6 +29,8 @@ pub(crate) enum RefusalReason {
     UnknownAddress,
     /// The client runs as a user who may not act as the workload.
     OtherUser,
+    /// A pod of the mesh has connected to the cluster proxy.
+    MeshedClient,
     /// An ambient pod has as many connections as it may have.
     Limit,
     /// A security check refused the client.
@@ -56,6 +58,7 @@ impl RefusalReason {
             Self::UnknownAddress => "unknown_address",
             Self::Limit => "connection_limit",
             Self::OtherUser => "other_user",
+            Self::MeshedClient => "meshed_client",
             Self::Security(reason) => reason.label(),
         }
     }

@@ -70,6 +70,7 @@ impl Context {
             routes: retained.routes_of(&service),
             source_labels: Arc::clone(&self.pod_labels),
             is_alias: false,
+            host_rules: None,
             endpoint_stats,
             remote_endpoints: Arc::clone(&retained.remote_endpoints),
             experience: Arc::clone(&retained.experience),

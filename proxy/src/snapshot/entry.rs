@@ -16,6 +16,7 @@ use super::{
     ServiceState,
     build::Imported,
     context::Context,
+    host_rules::HostRules,
     inputs::{Inputs, Kind, Parsed, Summary},
     viewpoint::Viewpoint,
 };
@@ -107,8 +108,10 @@ impl Entry {
         if let Some(built) = self.with_built(context, Built::clone).filter(|built| built.context >= context.version) {
             return Some(built.state);
         }
-        let (service, endpoints, definition) =
+        let (service, mut endpoints, mut definition) =
             self.inputs.read(&context.namespace, |one| self.is_chosen(one), Parsed::default())?;
+        let policies = definition.as_mut().map(|definition| std::mem::take(&mut definition.policies));
+        let host_rules = policies.and_then(|policies| HostRules::new(policies, &mut endpoints.local));
         let imported = Imported {
             import: self.summary.import.as_deref(),
             pods: self.inputs.pods(),
@@ -120,6 +123,7 @@ impl Entry {
             context.service_state(service, endpoints, self.inputs.failover().as_ref(), imported, &mut retained);
         if let Some(HostDefinition { host, namespace, alias_of, .. }) = definition {
             state.is_alias = alias_of.is_some();
+            state.host_rules = host_rules;
             state.destination_services.fill(Arc::new(DestinationService::service_entry(&host, &namespace)));
         }
         let state = Arc::new(state);

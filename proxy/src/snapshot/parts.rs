@@ -138,6 +138,7 @@ impl Snapshot {
             routes: Arc::default(),
             source_labels: Arc::clone(&own.source_labels),
             is_alias: false,
+            host_rules: None,
             endpoints,
             endpoint_stats,
             remote_endpoints: Arc::clone(&whole.remote_endpoints),

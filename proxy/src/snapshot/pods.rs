@@ -147,6 +147,7 @@ impl ServiceState {
             routes: Arc::default(),
             source_labels: Arc::clone(&self.source_labels),
             is_alias: false,
+            host_rules: None,
             endpoints,
             endpoint_stats,
             remote_endpoints: Arc::clone(&self.remote_endpoints),

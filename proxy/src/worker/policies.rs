@@ -1,6 +1,7 @@
 //! The security policies that select this workload, prepared for each port. All workers share them.
 
 mod engines;
+mod hosts;
 mod port;
 mod prepare;
 
@@ -18,10 +19,12 @@ use isthmus_runtime::feed::Upsert;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use self::hosts::Hosts;
 pub(crate) use self::port::{PortPolicies, StagePolicies};
 use crate::{
     config::{Config, labels::Labels},
     jwt::KeyStore,
+    snapshot::ServiceState,
 };
 
 /// Policies of up to this size as JSON are indexed within milliseconds. Most proxies never need a thread for that.
@@ -33,6 +36,7 @@ pub(crate) struct Policies {
     inputs: Mutex<Inputs>,
     /// The key `None` stands for all other ports.
     ports: ArcSwapOption<BTreeMap<Option<u16>, Arc<PortPolicies>>>,
+    hosts: Mutex<Hosts>,
     changes: watch::Sender<()>,
 }
 
@@ -57,7 +61,13 @@ impl Selection {
 
 impl Policies {
     pub(crate) fn new(labels: Labels) -> Self {
-        Self { labels, inputs: Mutex::default(), ports: ArcSwapOption::empty(), changes: watch::Sender::default() }
+        Self {
+            labels,
+            inputs: Mutex::default(),
+            ports: ArcSwapOption::empty(),
+            hosts: Mutex::default(),
+            changes: watch::Sender::default(),
+        }
     }
 
     /// Takes note of an update of the feed.
@@ -118,6 +128,18 @@ impl Policies {
         let ports = self.ports.load();
         let ports = ports.as_ref()?;
         ports.get(&Some(port)).or_else(|| ports.get(&None)).cloned()
+    }
+
+    /// Returns the policies for this workload's calls to a port of a ServiceEntry. `None`: as in [`Self::of_port`].
+    pub(crate) fn of_host(
+        &self,
+        host: &ServiceState,
+        port: u16,
+        config: &Config,
+        keys: &KeyStore,
+    ) -> Option<Arc<PortPolicies>> {
+        let own = self.of_port(port)?;
+        Some(self.hosts.lock().policies(host, port, &own.settings, config, keys))
     }
 
     /// Changes with the policies of this workload.

@@ -2,13 +2,17 @@
 
 use isthmus_core::{
     mcs::PodName,
-    model::port_protocol,
+    model::{
+        HostPolicies, port_protocol,
+        security::{Applied, Security, Target, Targeted},
+    },
     name::{HostScope, ServiceName},
-    request::route::RouteTable,
+    request::{authorization, route::RouteTable},
     statement::Protocol,
 };
 
 use super::{
+    access::{Arrival, Check},
     call::Call,
     explanation::Explainer,
     headless,
@@ -49,6 +53,9 @@ pub(super) fn explain(explainer: &mut Explainer<'_>) {
     }
     (explainer.scope, explainer.called) = (scope, Some(known.host(HostScope::Cluster)));
     let is_opaque = matches!(port_protocol(&known.service, call.port), Some(Protocol::Tcp | Protocol::Tls));
+    if !passes_waypoint(explainer, &known, !is_opaque && call.scheme == "http") {
+        return;
+    }
     if is_opaque || call.scheme != "http" {
         if !explainer.try_streams(&known.service.stream_routes, call.port) {
             explainer.default_route(&known, "the connection is not read as HTTP, and no tcp or tls rule matches");
@@ -62,6 +69,45 @@ pub(super) fn explain(explainer: &mut Explainer<'_>) {
         false if !explainer.passes_filters(call.head(call.port, view.source()), "default", "") => {}
         false => explainer.default_route(&known, "there is no rule for this caller and port"),
     }
+}
+
+/// Applies the policies that a ServiceEntry has at its waypoint. Returns false if they deny the call.
+fn passes_waypoint(explainer: &mut Explainer<'_>, known: &KnownService, is_http: bool) -> bool {
+    let view = explainer.view;
+    let port = explainer.call.port;
+    let identity = view.identity();
+    let address = view.proxy.address;
+    let connection = authorization::Call {
+        peer: identity.as_ref(),
+        source_ip: address,
+        remote_ip: address,
+        port,
+        ..Default::default()
+    };
+    for own in known.definition.iter().flat_map(|definition| HostPolicies::at(&definition.policies, port)) {
+        let targets = || vec![Target::default()];
+        let security = Security {
+            settings: Some(view.own_policies().settings().clone()),
+            authorization: own
+                .authorization
+                .iter()
+                .map(|one| Targeted { targets: targets(), policy: one.clone() })
+                .collect(),
+            jwt: vec![Targeted { targets: targets(), policy: own.jwt.clone() }],
+            ..Security::default()
+        };
+        let applied = Applied::new([&security], &view.proxy.namespace, &view.proxy.labels);
+        let mut check = Check::default();
+        check.access.workloads.push("the caller's proxy".into());
+        check.step("stage", String::new(), "the policies for the waypoint of the ServiceEntry".into());
+        Arrival { view, applied: &applied, connection, is_http }.check(&mut explainer.call.clone(), &mut check);
+        let is_allowed = check.access.allowed;
+        explainer.explanation.add_check(check);
+        if !is_allowed {
+            return false;
+        }
+    }
+    true
 }
 
 /// Returns the service of a call. A host that only routes make known does not exist for calls that they do not apply to.

@@ -4,8 +4,8 @@
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-use super::{Endpoint, Service, is_default};
-use crate::{name::ServiceName, statement::Port};
+use super::{Endpoint, Service, is_default, security::authorization::AuthorizationPolicy};
+use crate::{jwt::JwtRule, name::ServiceName, statement::Port};
 
 /// The endpoints of a Service that have no sidecar. Other clusters never learn of them.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -66,6 +66,33 @@ pub struct HostDefinition {
     /// True for an ExternalName Service that a DestinationRule names without a wildcard.
     #[serde(skip_serializing_if = "is_default")]
     pub has_own_rule: bool,
+    /// The policies of its waypoint, which the proxy of the client enforces. All definitions of a namespace have the same.
+    #[serde(skip_serializing_if = "is_default")]
+    pub policies: Vec<HostPolicies>,
+    /// Its endpoints, if the host has such policies. Proxies before release 0.4 skip both fields, and so reach nothing.
+    /// [`ExternalService::seen_from`] moves them to `endpoints`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub guarded_endpoints: Vec<Endpoint>,
+}
+
+/// The policies of a ServiceEntry that is bound to a waypoint and selects no workloads.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct HostPolicies {
+    /// The ports of the entry.
+    pub ports: Vec<u16>,
+    /// The AuthorizationPolicies.
+    pub authorization: Vec<AuthorizationPolicy>,
+    /// The rules of all RequestAuthentications.
+    pub jwt: Vec<JwtRule>,
+}
+
+impl HostPolicies {
+    /// Returns those that must allow a call to a port. A port of no such entry has all, because routes may lead on from it.
+    pub fn at(all: &[Self], port: u16) -> impl Iterator<Item = &Self> {
+        let is_listed = all.iter().any(|one| one.ports.contains(&port));
+        all.iter().filter(move |one| !is_listed || one.ports.contains(&port))
+    }
 }
 
 impl ExternalService {
@@ -75,7 +102,15 @@ impl ExternalService {
     pub fn seen_from(&self, caller: &str, imports: impl Fn(&HostDefinition) -> bool) -> Option<HostDefinition> {
         let visible = || self.definitions.iter().chain(&self.routed).filter(|one| one.is_exported_to(caller));
         let first = visible().min_by_key(|definition| (!imports(definition), definition.namespace != caller))?;
-        visible().filter(|definition| definition.namespace == first.namespace).cloned().reduce(HostDefinition::merge)
+        let with_endpoints = |definition: &HostDefinition| {
+            let mut definition = definition.clone();
+            definition.endpoints.append(&mut definition.guarded_endpoints);
+            definition
+        };
+        visible()
+            .filter(|definition| definition.namespace == first.namespace)
+            .map(with_endpoints)
+            .reduce(HostDefinition::merge)
     }
 }
 

@@ -194,6 +194,13 @@ impl Connecting {
         if shared.config.is_own_port(address) || address.ip().is_unspecified() {
             return Err(io::Error::other(format!("{address} is a port of the proxy itself")));
         }
+        // The cluster proxy would pass the call on under its own identity.
+        if let Some(import) = shared.snapshot.load().import_at(address.ip()).filter(|_| !address.ip().is_loopback()) {
+            let host = import.clusterset_host();
+            return Err(io::Error::other(format!(
+                "{address} belongs to an import; write {host} as the address of the endpoint"
+            )));
+        }
         let workload = shared.snapshot.load().workload_by_address(address);
         if let Some((state, index, port)) = workload
             && let Some(endpoint) = state.endpoints.local.get(index).cloned()

@@ -31,6 +31,20 @@ pub(crate) struct Destination<'a> {
     scope: HostScope,
     subset: Option<&'a str>,
     port: u16,
+    /// The host on the way whose policies this proxy has to enforce.
+    pub(crate) guarded: Option<Box<GuardedHost>>,
+}
+
+/// A port of a ServiceEntry that has policies at a waypoint.
+pub(crate) struct GuardedHost {
+    pub(crate) state: Arc<ServiceState>,
+    pub(crate) port: u16,
+}
+
+impl GuardedHost {
+    fn new(state: &Arc<ServiceState>, port: u16) -> Option<Box<Self>> {
+        state.has_host_policies().then(|| Box::new(Self { state: Arc::clone(state), port }))
+    }
 }
 
 /// Why a request or connection goes nowhere.
@@ -42,7 +56,24 @@ impl<'a> Destination<'a> {
         let Called { state, scope: named } = called;
         let behind_alias = state.is_alias.then(|| worker.shared.snapshot.load().service(&state.service.name)).flatten();
         let state = behind_alias.map_or(Cow::Borrowed(state), Cow::Owned);
-        Self { named, scope: state.effective_scope(named), state, subset: None, port }
+        let mut destination =
+            Self { named, scope: state.effective_scope(named), state, subset: None, port, guarded: None };
+        if destination.state.host_rules.is_some() {
+            destination.follow_host_rules(worker);
+        }
+        destination
+    }
+
+    #[cold]
+    fn follow_host_rules(&mut self, worker: &Worker) {
+        self.guarded = self.guarded.take().or_else(|| GuardedHost::new(&self.state, self.port));
+        if let Some((import, port)) = worker.shared.snapshot.load().pick_import(&self.state, self.subset, self.port) {
+            self.state = Cow::Owned(import);
+            self.named = HostScope::ClusterSet;
+            self.scope = HostScope::ClusterSet;
+            self.subset = None;
+            self.port = port;
+        }
     }
 
     /// Limits it to the endpoints of a subset.
@@ -55,7 +86,7 @@ impl<'a> Destination<'a> {
         let destination = Self::called(worker, called, port);
         // A client of the explicit proxy can name any port, and other clusters could only refuse it without a reason.
         let may_leave_cluster = destination.scope == HostScope::ClusterSet;
-        match may_leave_cluster.then(|| destination.state.service.missing_port(port)).flatten() {
+        match may_leave_cluster.then(|| destination.state.service.missing_port(destination.port)).flatten() {
             Some(reason) => Err((ResponseFlag::NoClusterFound, reason)),
             None => Ok(destination),
         }
@@ -96,8 +127,13 @@ impl<'a> Destination<'a> {
         let widest = if state.service.clusterset { HostScope::ClusterSet } else { HostScope::Cluster };
         let named = to.scope.or(called.map(|called| called.scope)).unwrap_or(widest);
         let scope = to.scope.or(called.map(|called| called.state.effective_scope(called.scope))).unwrap_or(widest);
+        // As at a waypoint, the policies of the called host count, wherever its routes lead.
+        let guarded = called.and_then(|called| GuardedHost::new(called.state, called_port));
         let mut destination =
-            Self { named, scope: state.effective_scope(scope), state, subset: to.subset.as_deref(), port };
+            Self { named, scope: state.effective_scope(scope), state, subset: to.subset.as_deref(), port, guarded };
+        if destination.state.host_rules.is_some() {
+            destination.follow_host_rules(worker);
+        }
         if let Some(whole) = &to.part_of {
             destination.join(worker, to, whole, called, called_port);
         }

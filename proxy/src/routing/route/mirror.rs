@@ -76,6 +76,10 @@ pub(super) fn send(worker: &Rc<Worker>, mirror: &Mirror, called: Option<Called<'
     let sending = Box::pin(async move {
         let called = called.as_ref().map(|(state, scope)| Called { state, scope: *scope });
         let Ok(destination) = Destination::resolve(&worker, &to, called, port) else { return };
+        // Only the original has passed policies, which were those of the called host.
+        if destination.guarded.is_some() && !called.is_some_and(|called| called.state.has_host_policies()) {
+            return;
+        }
         let hops = HopRecorder::default();
         let mut outcome = forward(&worker, &Target { is_mirror: true, ..destination.target(&hops) }, copy).await;
         // A response that is read to its end leaves its connection usable.

@@ -1,6 +1,7 @@
 //! Security policies hold at the destination: for every protocol, in one cluster and across two, and on open connections.
 
 mod edge;
+mod entries;
 mod open_calls;
 mod protocols;
 mod waypoints;

@@ -187,9 +187,7 @@ impl Entry<'_> {
             grpc_web_ports: spec.ports.iter().filter(|port| is_grpc_web_entry(port)).map(|port| port.number).collect(),
             endpoints: self.endpoints(),
             subject_alt_names: spec.subject_alt_names.clone(),
-            alias_of: None,
-            routes_only: false,
-            has_own_rule: false,
+            ..HostDefinition::default()
         }
     }
 

@@ -121,7 +121,8 @@ impl Lookup<'_> {
     /// Returns `None` if the object is not bound to a waypoint.
     fn behind_waypoint(&self, namespace: &str, subject: &Subject) -> Option<Found> {
         let binding = self.waypoints.binding(namespace, subject)?;
-        if selector_of(&binding.located).is_some() {
+        // The clients of an entry without workloads enforce its policies.
+        if selector_of(&binding.located).is_some() || matches!(subject, Subject::Entry(_)) {
             return Some(Ok(vec![]));
         }
         let reason = "the target selects no workloads and its waypoint does not run, so calls to its endpoints are denied \

@@ -2,9 +2,10 @@
 //!
 //! A waypoint applies policies before routes. Here the client routes first, and the destination judges what arrives. So a
 //! route must lead to workloads that have the policies of the service that was called, and must not change what those
-//! policies test. A host outside the mesh has no such workloads at all.
+//! policies test. A host outside the mesh has no such workloads, so the proxy of its client judges.
 
 mod demands;
+mod egress;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,7 +13,8 @@ use std::{
 };
 
 use isthmus_core::{
-    model::{DestinationError, HttpRoute, StreamRoute, WeightedDestination},
+    json_size::json_size,
+    model::{DestinationError, HostPolicies, HttpRoute, StreamRoute, WeightedDestination},
     name::ServiceName,
 };
 
@@ -49,17 +51,49 @@ struct Guard {
     waypoint: String,
     of_waypoint: Arc<Demands>,
     own: Demands,
-    has_workloads: bool,
+    judge: Judge,
+}
+
+/// Who enforces the policies in the place of the waypoint.
+#[derive(Clone, Debug, PartialEq)]
+enum Judge {
+    Workloads,
+    /// With the policies of each entry that the namespace has for the host.
+    Clients(Vec<HostPolicies>),
+    /// All calls are denied, for this reason.
+    Nobody(String),
 }
 
 impl Guard {
+    /// Adds another entry of the same namespace and host.
+    fn merge(&mut self, other: &Self) {
+        match (&mut self.judge, &other.judge) {
+            (Judge::Clients(own), Judge::Clients(added)) => {
+                own.retain(|one| !added.contains(one));
+                own.extend_from_slice(added);
+            }
+            (Judge::Workloads, _) | (_, Judge::Nobody(_)) => self.clone_from(other),
+            _ => {}
+        }
+    }
+
+    /// Says why all calls are denied, if they are.
+    fn unjudged(&self) -> Option<String> {
+        let Judge::Nobody(reason) = &self.judge else { return None };
+        Some(format!(
+            "calls to its endpoints are denied, because the waypoint {} does not run and no proxy can enforce {}: {reason}",
+            self.waypoint,
+            self.some_policy()
+        ))
+    }
+
     /// Returns true if the workloads of `other` judge by all policies of this guard, and admit no more.
     fn is_kept_by(&self, other: &Self) -> bool {
         let has = |name: &String| other.own.policies.contains(name) || other.of_waypoint.policies.contains(name);
         let has_shared = self.waypoint == other.waypoint || self.of_waypoint.policies.iter().all(has);
         // A further ALLOW policy or issuer adds to what the others admit, whereas the first one restricts.
         let is_within = |own: BTreeSet<&String>, others: BTreeSet<&String>| own.is_empty() || others.is_subset(&own);
-        other.has_workloads
+        other.judge == Judge::Workloads
             && has_shared
             && self.own.policies.iter().all(has)
             && is_within(self.allowing(), other.allowing())
@@ -86,25 +120,27 @@ pub(super) fn collect<'a>(
 ) -> BTreeMap<ServiceName, Guards> {
     let mut guards = BTreeMap::<ServiceName, Guards>::new();
     let mut by_waypoint = BTreeMap::<String, Arc<Demands>>::new();
-    for Binding { located, waypoint, policies, .. } in bindings {
+    for binding @ Binding { located, waypoint, policies, .. } in bindings {
         let name = waypoint.located.qualified_name();
         let shared = by_waypoint.entry(name.clone()).or_insert_with(|| Arc::new(Demands::new(&waypoint.policies)));
-        let guard = Guard {
-            waypoint: name,
-            of_waypoint: Arc::clone(shared),
-            own: Demands::new(policies),
-            has_workloads: has_workloads(located),
+        let judge = if has_workloads(located) {
+            Judge::Workloads
+        } else {
+            egress::policies(binding).map_or_else(Judge::Nobody, |policies| Judge::Clients(vec![policies]))
         };
+        let guard = Guard { waypoint: name, of_waypoint: Arc::clone(shared), own: Demands::new(policies), judge };
         let is_entry = matches!(located.object.body, Body::ServiceEntry(_));
+        findings.extend(matches!(guard.judge, Judge::Clients(_)).then(|| without_proxy(located, &guard.waypoint)));
         if guard.own.policies.is_empty() && guard.of_waypoint.policies.is_empty() {
-            findings.extend((is_entry && !guard.has_workloads).then(|| without_proxy(located, &guard.waypoint)));
             continue;
         }
         for service in hosts::services_of(&located.object).into_iter().flatten() {
             let of_host = guards.entry(service).or_default();
             if !is_entry {
                 of_host.of_service = Some(guard.clone());
-            } else if of_host.of_entries.get(located.namespace()).is_none_or(|known| known.has_workloads) {
+            } else if let Some(known) = of_host.of_entries.get_mut(located.namespace()) {
+                known.merge(&guard);
+            } else {
                 of_host.of_entries.insert(located.namespace().to_owned(), guard.clone());
             }
         }
@@ -120,8 +156,8 @@ fn has_workloads(located: &Located) -> bool {
 
 fn without_proxy(entry: &Located, waypoint: &str) -> Finding {
     let reason = format!(
-        "the waypoint {waypoint} does not run, so clients call these hosts directly; for one way out of the cluster, \
-         route them through an egress gateway"
+        "the waypoint {waypoint} does not run, so the proxies of clients enforce its policies and call these hosts \
+         directly; for one way out of the cluster, route them through an egress gateway"
     );
     entry.finding(Kind::Unsupported, "spec.hosts", reason)
 }
@@ -138,10 +174,21 @@ pub(crate) fn restrict(
     let own_objects = objects.of_service(name);
     let definitions = &mut draft.host.definitions;
     let is_host = !definitions.is_empty();
+    let mut bytes = 0;
     for definition in definitions.iter_mut() {
         // The routes of other hosts and of ingresses may lead here too.
-        if guards.of_entries.get(&definition.namespace).is_some_and(|guard| !guard.has_workloads) {
-            definition.endpoints.clear();
+        match guards.of_entries.get(&definition.namespace).map(|guard| &guard.judge) {
+            Some(Judge::Clients(policies)) => {
+                definition.guarded_endpoints.append(&mut definition.endpoints);
+                bytes += json_size(policies);
+                if bytes <= egress::MAX_BYTES_OF_HOST {
+                    definition.policies.clone_from(policies);
+                } else {
+                    definition.policies = egress::too_large(&definition.namespace, own_objects, &mut findings);
+                }
+            }
+            Some(Judge::Nobody(_)) => definition.endpoints.clear(),
+            Some(Judge::Workloads) | None => {}
         }
     }
     let guard_of = |located: &Located| match located.object.body {
@@ -150,7 +197,7 @@ pub(crate) fn restrict(
         _ => None,
     };
     let guarded: Vec<_> = own_objects.iter().filter_map(|located| Some((located, guard_of(located)?))).collect();
-    findings.extend(guarded.iter().filter(|(_, guard)| !guard.has_workloads).map(|(one, guard)| denial(one, guard)));
+    findings.extend(guarded.iter().filter_map(|(one, guard)| denial(one, guard)));
     // Callers share the routes of a host, so the waypoint of one namespace must not take them from another.
     let is_shared = definitions.iter().any(|definition| !guards.of_entries.contains_key(&definition.namespace));
     let Some((defining, guard)) = guarded.first().copied() else { return findings };
@@ -173,19 +220,11 @@ pub(crate) fn are_of_namespace(routes: &Routes, namespace: &str, objects: &[Loca
     routes.locations().any(|at| objects.iter().any(|one| one.namespace() == namespace && at.is_in(one)))
 }
 
-fn denial(located: &Located, guard: &Guard) -> Finding {
+fn denial(located: &Located, guard: &Guard) -> Option<Finding> {
     let is_entry = matches!(located.object.body, Body::ServiceEntry(_));
     let field = if is_entry { "spec.hosts" } else { "spec.selector" };
     let remedy = if is_entry { EGRESS_REMEDY } else { "give it a selector, or route all calls to Services with one" };
-    located.finding(Kind::Invalid, field, format!("{}; {remedy}", unjudged(guard)))
-}
-
-fn unjudged(guard: &Guard) -> String {
-    format!(
-        "calls to its endpoints are denied, because the waypoint {} does not run and no workload can enforce {}",
-        guard.waypoint,
-        guard.some_policy()
-    )
+    Some(located.finding(Kind::Invalid, field, format!("{}; {remedy}", guard.unjudged()?)))
 }
 
 /// Checks the routes of one guarded service.
@@ -214,8 +253,8 @@ impl Check<'_> {
                 findings.extend(self.destination(to, None, at));
             }
         }
-        if !self.guard.has_workloads {
-            let error = Some(forbidden(unjudged(self.guard)));
+        if let Some(reason) = self.guard.unjudged() {
+            let error = Some(forbidden(reason));
             let destinations = vec![WeightedDestination { error, ..WeightedDestination::new(self.name.clone()) }];
             let origin = format!("the waypoint {}", self.guard.waypoint);
             let at = Location::new(self.defining, "spec");
@@ -230,9 +269,16 @@ impl Check<'_> {
         if to.error.is_some() {
             return None;
         }
-        if to.service == *self.name && !self.guard.has_workloads {
+        if to.service == *self.name
+            && let Some(reason) = self.guard.unjudged()
+        {
             // The Service or ServiceEntry has the finding.
-            to.error = Some(forbidden(unjudged(self.guard)));
+            to.error = Some(forbidden(reason));
+            return None;
+        }
+        // A client judges before its route changes anything. An older client does not, so it must find no endpoint.
+        let is_by_client = matches!(self.guard.judge, Judge::Clients(_));
+        if is_by_client && self.is_guarded_host(&to.service) {
             return None;
         }
         let reason = match change {
@@ -241,6 +287,13 @@ impl Check<'_> {
                  or write the policy for the changed request and give it a selector"
             ),
             None if self.is_judged(to) => return self.stricter(to, at),
+            None if is_by_client => format!(
+                "it sends nothing to {}, where {} would not hold; bind both hosts to the waypoint {} and its policies, or \
+                 let the policies select the destination and label the entry istio.io/use-waypoint: none",
+                to.service,
+                self.guard.some_policy(),
+                self.guard.waypoint
+            ),
             None => format!(
                 "it sends nothing to {}, because the workloads there may admit more than the policies of {}, such as {}; \
                  bind that Service to the waypoint {}, and name both Services in the targetRefs of their policies",
@@ -267,6 +320,11 @@ impl Check<'_> {
         Some(at.finding(Kind::Unsupported, reason))
     }
 
+    fn is_guarded_host(&self, host: &ServiceName) -> bool {
+        let guard = self.waypoints.guards.get(host).and_then(|guards| guards.of_entries.get(self.defining.namespace()));
+        guard.is_some_and(|guard| guard.judge != Judge::Workloads)
+    }
+
     fn is_judged(&self, to: &WeightedDestination) -> bool {
         let other = self.waypoints.guards.get(&to.service).and_then(|guards| guards.of_service.as_ref());
         to.service == *self.name || other.is_some_and(|other| self.guard.is_kept_by(other)) || self.is_part(to)
@@ -274,7 +332,7 @@ impl Check<'_> {
 
     /// Returns true if a destination has only workloads and ports that the guarded Service has too.
     fn is_part(&self, to: &WeightedDestination) -> bool {
-        let whole = service_spec(self.defining).filter(|_| self.guard.has_workloads);
+        let whole = service_spec(self.defining).filter(|_| self.guard.judge == Judge::Workloads);
         let part = self.objects.of_service(&to.service).iter().find_map(service_spec);
         let Some((whole, part)) = whole.zip(part) else { return false };
         let mut ports = part.ports.iter().filter(|port| to.port.is_none_or(|number| number == port.port));

@@ -45,7 +45,7 @@ fn a_route_must_not_change_what_a_policy_tests() {
 }
 
 #[test]
-fn a_host_outside_the_mesh_is_denied_while_a_policy_is_enforced_for_it() {
+fn a_host_outside_the_mesh_is_judged_by_its_clients_and_hidden_from_older_ones() {
     let spec = "spec: {hosts: [api.example.com], resolution: DNS, ports: [{name: http, number: 80, protocol: HTTP}]}";
     let entry = yaml("ServiceEntry bookinfo/api", USE, spec);
     let call = get("api.example.com", 80, "/");
@@ -54,9 +54,14 @@ fn a_host_outside_the_mesh_is_denied_while_a_policy_is_enforced_for_it() {
     assert_eq!(finding_fields(&compiled), [(Kind::Unsupported, "spec.hosts")]);
     for target in [AT_GATEWAY, "targetRefs: [{group: networking.istio.io, kind: ServiceEntry, name: api}]"] {
         let compiled = cluster(&[waypoint(), entry.clone(), policy("bookinfo/a", target, &from("web"))]).compile();
-        assert!(is_refused(&compiled, &call));
-        assert!(compiled.findings[0].reason.contains("egress gateway"), "{:?}", compiled.findings);
+        assert_eq!(["web", "other"].map(|caller| checked(&compiled, caller, &call).error.is_none()), [true, false]);
+        assert_eq!(finding_fields(&compiled), [(Kind::Unsupported, "spec.hosts")]);
         let has_endpoints = |resource: &Resource| matches!(resource, Resource::ExternalService(host) if !host.definitions[0].endpoints.is_empty());
         assert!(!compiled.resources.values().any(|resource| has_endpoints(resource)));
     }
+    let keys = r#"{"keys": [{"kty": "oct", "k": "c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0"}]}"#;
+    let spec = format!("spec: {{{AT_GATEWAY}, jwtRules: [{{issuer: i, jwks: '{keys}'}}]}}");
+    let compiled = cluster(&[waypoint(), entry, yaml("RequestAuthentication bookinfo/a", "", &spec)]).compile();
+    assert!(is_refused(&compiled, &call));
+    assert!(compiled.findings[0].reason.contains("secret"), "{:?}", compiled.findings);
 }
