@@ -1,4 +1,4 @@
-//! Finds the pods of Istio, and the Services behind its waypoints, by their addresses.
+//! Finds the pods of Istio, and the Services and pods behind its waypoints, by their addresses.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -51,27 +51,21 @@ impl IstioPeers {
 
     /// Returns the pod with this address.
     pub(crate) fn pod(&self, address: IpAddr) -> Option<&Arc<Pod>> {
-        match self.owner(address)? {
-            Owner::Pod(pod) => Some(pod),
-            Owner::Service(_) => None,
-        }
+        self.find(address, |owner| if let Owner::Pod(pod) = owner { Some(pod) } else { None })
     }
 
-    /// Returns the waypoint of the Service with this cluster IP.
+    /// Returns the waypoint of the Service with this cluster IP, or of the pod with this address.
     pub(crate) fn waypoint(&self, address: IpAddr) -> Option<&Arc<Waypoint>> {
-        match self.owner(address)? {
-            Owner::Service(waypoint) => Some(waypoint),
-            Owner::Pod(_) => None,
-        }
+        self.find(address, |owner| if let Owner::Service(waypoint) = owner { Some(waypoint) } else { None })
     }
 
-    fn owner(&self, address: IpAddr) -> Option<&Owner> {
+    fn find<T>(&self, address: IpAddr, choose: impl Fn(&Owner) -> Option<&T>) -> Option<&T> {
         if self.is_empty() {
             return None;
         }
         let address = address.to_canonical();
-        let ((own, _), owner) = self.by_address.range((address, "".into())..).next()?;
-        (*own == address).then_some(owner)
+        let mut owners = self.by_address.range((address, "".into())..).take_while(|((own, _), _)| *own == address);
+        owners.find_map(|(_, owner)| choose(owner))
     }
 
     pub(super) fn bodies(&self) -> impl Iterator<Item = &Body> {
@@ -83,6 +77,7 @@ impl Owner {
     fn addresses(&self) -> &[IpAddr] {
         match self {
             Self::Pod(pod) => &pod.addresses,
+            Self::Service(waypoint) if waypoint.addresses.is_empty() => &waypoint.bound_pods,
             Self::Service(waypoint) => &waypoint.addresses,
         }
     }

@@ -18,7 +18,7 @@ pub(crate) enum IstioHop {
         /// Empty: the client names no server.
         server_name: String,
     },
-    /// In a tunnel that ends at the first of these addresses that answers.
+    /// In a tunnel that ends at any of these addresses.
     Hbone { server: Account, addresses: Vec<IpAddr> },
 }
 
@@ -43,11 +43,9 @@ impl IstioHop {
         }
     }
 
-    /// Returns the way through a waypoint, whose pods are tried in a random order.
+    /// Returns the way through a waypoint.
     pub(crate) fn through(waypoint: &Waypoint) -> Self {
-        let mut addresses = waypoint.pods.clone();
-        fastrand::shuffle(&mut addresses);
-        Self::Hbone { server: waypoint.account.clone(), addresses }
+        Self::Hbone { server: waypoint.account.clone(), addresses: waypoint.pods.clone() }
     }
 }
 

@@ -1,5 +1,5 @@
 //! Keeps the resources by which proxies reach the workloads of an Istio that runs beside the mesh: its settings, its
-//! pods, and the Services behind its waypoints.
+//! pods, and the Services and pods behind its waypoints.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,7 +21,7 @@ use super::{
     compiled::put,
     gateway_api::status::GATEWAY_LABEL,
     inputs::{workload_changes::WorkloadChange, workloads::Workloads},
-    waypoints::{Binding, Waypoints},
+    waypoints::{Binding, Waypoint, Waypoints},
 };
 use crate::resource::Body;
 
@@ -138,7 +138,8 @@ fn ports_with_tls(resources: &Resources, workload: &Workload) -> CapturedPorts {
 fn replace_waypoints(sources: &Sources<'_>, resources: &mut Resources) {
     let namespaces: BTreeSet<_> = sources.waypoints.namespaces().collect();
     let bindings = namespaces.into_iter().flat_map(|namespace| sources.waypoints.bindings_in(namespace));
-    let current: Vec<_> = bindings.filter_map(|binding| waypoint(binding, sources.workloads, resources)).collect();
+    let mut current: Vec<_> = bindings.filter_map(|binding| waypoint(binding, sources.workloads, resources)).collect();
+    current.extend(waypoints_of_pods(sources));
     let keys = current.iter().map(|waypoint| istio::Waypoint::key(&waypoint.service)).collect();
     remove_stale(resources, istio::Waypoint::KEY_PREFIX, &keys);
     current.into_iter().for_each(|waypoint| put(resources, Resource::IstioWaypoint(Box::new(waypoint))));
@@ -148,20 +149,51 @@ fn replace_waypoints(sources: &Sources<'_>, resources: &mut Resources) {
 fn waypoint(binding: &Binding, workloads: &Workloads, resources: &Resources) -> Option<istio::Waypoint> {
     let Body::Service(spec) = &binding.located.object.body else { return None };
     let namespace = binding.located.namespace();
-    let is_of_istio = |workload: &&Workload| workload.sidecar == SidecarState::Istio;
-    workloads.in_namespace(namespace)?.select(&spec.selector).find(is_of_istio)?;
+    workloads.in_namespace(namespace)?.select(&spec.selector).find(|pod| pod.sidecar == SidecarState::Istio)?;
     let name = ServiceName::new(namespace, &binding.located.object.metadata.name).ok()?;
     let Resource::Service(service) = resources.get(format!("service/{name}").as_str())?.as_ref() else { return None };
-    let gateway = &binding.waypoint.located;
+    let addresses = service.cluster_ips.clone();
+    Some(istio::Waypoint {
+        addresses,
+        serves_ingress: binding.serves_ingress,
+        ..running(&binding.waypoint, name, workloads)
+    })
+}
+
+/// Returns the waypoints to which ambient pods of Istio's are bound.
+fn waypoints_of_pods(sources: &Sources<'_>) -> Vec<istio::Waypoint> {
+    let Sources { workloads, waypoints, .. } = *sources;
+    if !waypoints.all().any(|waypoint| waypoint.is_for_pods) {
+        return vec![];
+    }
+    let mut found = BTreeMap::new();
+    let all = workloads.namespace_names().filter_map(|name| workloads.in_namespace(name)).flat_map(|all| all.iter());
+    for workload in all.filter(|one| membership(one).is_some_and(|istio| istio.proxy == Proxy::Ztunnel)) {
+        let Some(waypoint) = waypoints.of_pod(workload.identity.namespace(), &workload.labels) else { continue };
+        // Istio names the Service of a waypoint after its Gateway.
+        let Ok(name) = ServiceName::new(waypoint.located.namespace(), &waypoint.located.object.metadata.name) else {
+            continue;
+        };
+        let resource = found.entry(name.clone()).or_insert_with(|| running(waypoint, name, workloads));
+        resource.bound_pods.extend(workload.pod.iter().flat_map(|pod| &pod.addresses));
+    }
+    found.into_values().collect()
+}
+
+/// Returns the resource of a waypoint with its ready pods, and with nothing behind it yet.
+fn running(waypoint: &Waypoint, service: ServiceName, workloads: &Workloads) -> istio::Waypoint {
+    let gateway = &waypoint.located;
     let selector = BTreeMap::from([(GATEWAY_LABEL.to_owned(), gateway.object.metadata.name.clone())]);
     let pods = workloads.in_namespace(gateway.namespace()).into_iter().flat_map(|all| all.select(&selector));
-    let ready = pods.filter(is_of_istio).filter(|pod| pod.state.is_usable());
-    Some(istio::Waypoint {
-        service: name,
-        addresses: service.cluster_ips.clone(),
-        account: Account { namespace: gateway.namespace().to_owned(), name: binding.waypoint.service_account.clone() },
+    let ready = pods.filter(|pod| pod.sidecar == SidecarState::Istio && pod.state.is_usable());
+    istio::Waypoint {
+        service,
+        addresses: vec![],
+        account: Account { namespace: gateway.namespace().to_owned(), name: waypoint.service_account.clone() },
         pods: ready.map(|pod| pod.address.ip()).collect(),
-    })
+        serves_ingress: false,
+        bound_pods: vec![],
+    }
 }
 
 fn remove_stale(resources: &mut Resources, prefix: &str, current: &BTreeSet<String>) {

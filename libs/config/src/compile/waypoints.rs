@@ -26,6 +26,7 @@ use super::{
     Files, Finding,
     inputs::{local_objects::LocalObjects, root_namespaces::RootNamespaces},
 };
+use crate::resource::istio::waypoint::{NAMESPACE_LABEL, USE_LABEL};
 
 /// All waypoints, and what is bound to them.
 #[derive(Clone, Debug, Default)]
@@ -102,6 +103,13 @@ impl Waypoints {
 
     pub(crate) fn pod_default(&self, namespace: &str) -> Option<&Arc<Waypoint>> {
         self.pod_defaults.get(namespace)
+    }
+
+    /// Returns the waypoint of the calls to the address of a pod.
+    pub(crate) fn of_pod(&self, namespace: &str, labels: &BTreeMap<String, String>) -> Option<&Arc<Waypoint>> {
+        let Some(name) = labels.get(USE_LABEL) else { return self.pod_default(namespace) };
+        let home = labels.get(NAMESPACE_LABEL).map_or(namespace, String::as_str);
+        self.all.get(&format!("{home}/{name}")).filter(|one| one.is_for_pods && self.admits(one, namespace))
     }
 
     /// Returns the namespaces in which an object or a default binds something, or that have a waypoint.

@@ -150,6 +150,12 @@ pub struct Waypoint {
     pub account: Account,
     /// The addresses of the waypoint's ready pods. While there are none, calls fail, as they do in Istio.
     pub pods: Vec<IpAddr>,
+    /// True if the calls of ingresses pass it too.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub serves_ingress: bool,
+    /// The addresses of the pods that are bound to the waypoint themselves. The Service is then the waypoint's own.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub bound_pods: Vec<IpAddr>,
 }
 
 impl Waypoint {

@@ -152,11 +152,17 @@ async fn an_ambient_pod_and_a_service_behind_a_waypoint_are_reached_through_tunn
             addresses: vec![cluster_ip],
             account: account("waypoint"),
             pods: vec![gone, waypoint],
+            serves_ingress: false,
+            bound_pods: vec![],
         };
-        let resources = vec![pod("cart", cart, Proxy::Ztunnel), Resource::IstioWaypoint(Box::new(service))];
+        let bound: IpAddr = [127, 72, 0, 11].into();
+        let name = "shop/waypoint".parse().unwrap();
+        let of_pods = Waypoint { service: name, addresses: vec![], bound_pods: vec![bound], ..service.clone() };
+        let resources = vec![pod("cart", cart, Proxy::Ztunnel), Resource::IstioWaypoint(Box::new(service)), pod("bound", bound, Proxy::Ztunnel), Resource::IstioWaypoint(Box::new(of_pods))];
         let sidecar = Sidecar::start(&istio, resources).await;
-        let listeners = [("cart", cart, cart), ("waypoint", waypoint, cluster_ip)].map(|(account, own, served)| {
-            let authority = json!({"name": ":authority", "string_match": {"exact": format!("{served}:80")}});
+        let served = [("cart", cart, cart.to_string()), ("waypoint", waypoint, format!("{cluster_ip}|{bound}"))];
+        let listeners = served.map(|(account, own, served)| {
+            let authority = json!({"name": ":authority", "string_match": {"safe_regex": {"regex": format!("({served}):80")}}});
             let baggage = json!({"name": "baggage", "string_match": {"contains": "k8s.namespace.name=shop"}});
             let route = json!({
                 "match": {"connect_matcher": {}, "headers": [authority, baggage]},
@@ -168,7 +174,7 @@ async fn an_ambient_pod_and_a_service_behind_a_waypoint_are_reached_through_tunn
         let _envoy = envoy::start(&listeners, &[envoy::cluster("application", tcp_application().await)]).await;
         let connect = |to: SocketAddr| connect_by_address(&sidecar.worker, Dial::external(to), InnerProtocol::Tcp);
 
-        for (address, account) in [(cart, "sa/cart"), (cart, "sa/cart"), (cluster_ip, "sa/waypoint")] {
+        for (address, account) in [(cart, "sa/cart"), (cart, "sa/cart"), (cluster_ip, "sa/waypoint"), (bound, "sa/waypoint")] {
             let (stream, peer) = connect((address, 80).into()).await.unwrap();
             assert!(peer.labels().principal().ends_with(account));
             assert_echoes(stream).await;

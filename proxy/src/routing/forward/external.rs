@@ -123,6 +123,24 @@ impl Call<'_> {
         let ServerAddress::Ip(to) = address else { return address };
         let snapshot = shared.snapshot.load();
         let Some(pod) = snapshot.istio.pod(to.ip()).filter(|_| shared.istio.is_on()) else { return address };
+        // Only the waypoint has the policies of a bound Service, by whichever name or route the call has come here.
+        for cluster_ip in &self.target.state.service.cluster_ips {
+            if let Some(waypoint) = snapshot.istio.waypoint(*cluster_ip)
+                && (waypoint.serves_ingress || shared.config.ingress.is_none())
+            {
+                return ServerAddress::Istio(
+                    SocketAddr::new(*cluster_ip, self.target.port),
+                    IstioHop::through(waypoint),
+                );
+            }
+        }
+        // Without a cluster IP, Istio's client would have called the address of the pod.
+        if self.target.state.service.cluster_ips.is_empty()
+            && shared.config.ingress.is_none()
+            && let Some(waypoint) = snapshot.istio.waypoint(to.ip())
+        {
+            return ServerAddress::Istio(to, IstioHop::through(waypoint));
+        }
         let tls = self.target.policy.tls.as_deref();
         let server_name = || {
             let Target { port, subset, .. } = self.target;

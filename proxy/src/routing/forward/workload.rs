@@ -55,9 +55,11 @@ pub(crate) async fn connect_by_address(
 /// Returns the way to an address, if a proxy of Istio's guards it.
 pub(crate) fn istio_hop_to(shared: &Shared, to: SocketAddr) -> Option<IstioHop> {
     let snapshot = shared.snapshot.load();
-    let hop = match snapshot.istio.pod(to.ip()) {
-        Some(pod) => IstioHop::to_pod(pod, to, None, String::new),
-        None => IstioHop::through(snapshot.istio.waypoint(to.ip())?),
+    // As in Istio, a gateway does not pass the waypoint of a pod.
+    let pod = snapshot.istio.pod(to.ip());
+    let hop = match snapshot.istio.waypoint(to.ip()).filter(|_| pod.is_none() || shared.config.ingress.is_none()) {
+        Some(waypoint) => IstioHop::through(waypoint),
+        None => IstioHop::to_pod(pod?, to, None, String::new),
     };
     Some(hop).filter(|hop| *hop != IstioHop::Plaintext && shared.istio.is_on())
 }

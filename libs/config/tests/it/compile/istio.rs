@@ -107,3 +107,21 @@ fn a_service_is_called_through_istios_waypoint_while_it_has_a_pod_of_istios() {
     cluster.workloads.pop();
     assert_eq!(route(&cluster), "direct");
 }
+
+#[test]
+fn the_bindings_of_pods_and_of_ingresses_reach_the_proxies() {
+    let spec = "spec: {gatewayClassName: istio-waypoint, listeners: [{name: mesh, port: 15008, protocol: HBONE}]}";
+    let gateway = yaml("ApiGateway bookinfo/waypoint", "labels: {istio.io/waypoint-for: all}", spec);
+    let labels = "{istio.io/use-waypoint: waypoint, istio.io/ingress-use-waypoint: 'true'}";
+    let namespace = format!("{{apiVersion: v1, kind: Namespace, metadata: {{name: bookinfo, labels: {labels}}}}}");
+    let mut exempt = istio_pod(2, Proxy::Ztunnel);
+    exempt.labels.insert("istio.io/use-waypoint".into(), "none".into());
+    let workloads = vec![istio_pod(1, Proxy::Ztunnel), exempt, workload("east", 3, "a")];
+    let compiled = beside_istio(&[&gateway, &namespace, DETAILS], workloads).compile();
+    let waypoint = |name: &str| match resource(&compiled, &format!("istio/waypoint/bookinfo/{name}")) {
+        Some(Resource::IstioWaypoint(one)) => one,
+        other => panic!("{other:?}"),
+    };
+    assert_eq!(format!("{:?}", waypoint("waypoint").bound_pods), "[10.0.0.1]");
+    assert!(waypoint("details").serves_ingress);
+}

@@ -30,7 +30,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The attempts at one pod. The first may meet a pooled connection that has just been closed.
 const ATTEMPTS: usize = 2;
 
-/// Opens a tunnel to `to`, through the first of the pods that answers. Returns it with the identity of that pod.
+/// Opens a tunnel to `to`, through a random one of the pods that answers. Returns it with the identity of that pod.
 pub(super) async fn open(
     worker: &Worker,
     to: SocketAddr,
@@ -38,7 +38,9 @@ pub(super) async fn open(
     pods: &[IpAddr],
 ) -> io::Result<(Tunnel, SpiffeId)> {
     let mut last_error = format!("the waypoint {}/{} has no ready pod", server.namespace, server.name);
-    for pod in pods {
+    let mut pods = pods.to_vec();
+    fastrand::shuffle(&mut pods);
+    for pod in &pods {
         for _ in 0..ATTEMPTS {
             let connection = match connection(worker, SocketAddr::new(*pod, ports::HBONE), server).await {
                 Ok(connection) => connection,
