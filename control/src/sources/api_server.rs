@@ -408,7 +408,8 @@ impl Source {
         let findings = &compiled.diagnostics;
         let updates = self.statuses.update(&self.cache, istio, &self.validated_files, findings, &self.cluster);
         send_if_changed(status_updates, updates);
-        let gateway_updates = super::gateway_api::updates(&self.cache, &self.invalid, &compiled.gateway_statuses);
+        let gateway_updates =
+            super::gateway_api::updates(&self.cache, &self.invalid, &compiled.gateway_statuses, istio.is_some());
         send_if_changed(&self.gateway_updates, gateway_updates);
         send_if_changed(&self.ingress_updates, Arc::new(ingress_status::Updates::from_cache(&self.cache, istio)));
     }

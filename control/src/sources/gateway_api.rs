@@ -17,7 +17,7 @@ use crate::objects::FileStatus;
 
 /// Pairs the objects with their statuses. There are none before all kinds are listed: a Gateway whose class is not
 /// known yet may belong to another controller.
-pub(super) fn updates(cache: &Cache, invalid: &[FileStatus], statuses: &Statuses) -> Updates {
+pub(super) fn updates(cache: &Cache, invalid: &[FileStatus], statuses: &Statuses, is_beside_istio: bool) -> Updates {
     if !cache.is_complete() || !cache.is_installed(Kind::GatewayClass) {
         return None;
     }
@@ -34,7 +34,7 @@ pub(super) fn updates(cache: &Cache, invalid: &[FileStatus], statuses: &Statuses
             _ => None,
         };
         let service = manual.and_then(|name| cache.service_status(name.namespace(), name.name())).cloned();
-        Some(Update { object: object.clone(), status, service })
+        Some(Update { object: object.clone(), status, service, is_beside_istio })
     };
     Some(Arc::new(cache.object_statuses().filter(|object| object.kind.is_gateway_api()).filter_map(update).collect()))
 }

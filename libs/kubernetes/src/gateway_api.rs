@@ -43,6 +43,8 @@ pub struct Update {
     pub status: Option<Status>,
     /// The Service that a Gateway has as its address.
     pub service: Option<ObjectStatus>,
+    /// True while an Istio runs beside the mesh, and keeps its own entries in the status current.
+    pub is_beside_istio: bool,
 }
 
 /// All objects of the API; `None` while they are unknown or its CRDs are not installed.
@@ -95,7 +97,7 @@ async fn reconcile_once(client: &Client, deployer: &mut Deployer, updates: &[Upd
 }
 
 async fn reconcile_object(client: &Client, deployer: &mut Deployer, update: &Update) -> Result<(), String> {
-    let Update { object, status, service } = update;
+    let Update { object, status, service, is_beside_istio } = update;
     let rollout = match status {
         Some(Status::Gateway(gateway)) if let Some(name) = &gateway.deployment.manual => {
             Rollout { error: deployer.remove(object, None).await.err(), ..Rollout::manual(name, service.as_ref()) }
@@ -108,7 +110,7 @@ async fn reconcile_object(client: &Client, deployer: &mut Deployer, update: &Upd
         None if object.kind == Kind::Gateway => return deployer.remove(object, None).await,
         _ => Rollout::default(),
     };
-    if let Some(patch) = status::patch(object, status.as_ref(), &rollout, Timestamp::now()) {
+    if let Some(patch) = status::patch(object, status.as_ref(), &rollout, *is_beside_istio, Timestamp::now()) {
         patch_status(client, object, &Patch::Merge(patch)).await?;
     }
     // Another attempt does not help in a namespace that is left out.

@@ -1,5 +1,5 @@
-//! Builds the patch of an object's status. Entries of other controllers stay, and the patch has the object's
-//! `resourceVersion`, so that it fails if one of them has written meanwhile.
+//! Builds the patch of an object's status. Entries of other controllers stay, unless a removed Istio has left them. The
+//! patch has the object's `resourceVersion`, so that it fails if one of them has written meanwhile.
 
 use std::net::IpAddr;
 
@@ -26,10 +26,11 @@ pub(super) fn patch(
     object: &ObjectStatus,
     status: Option<&Status>,
     rollout: &Rollout,
+    is_beside_istio: bool,
     now: Timestamp,
 ) -> Option<Value> {
     let (resource_version, current) = object.whole_status.as_ref()?;
-    let writer = Writer { generation: object.generation, now };
+    let writer = Writer { generation: object.generation, is_beside_istio, now };
     let lists = match (status, object.kind) {
         (Some(Status::Class(conditions)), _) => vec![
             ("conditions", writer.conditions(conditions, Some(current))),
@@ -64,6 +65,7 @@ fn has(item: &Value, field: &str, text: &str) -> bool {
 
 struct Writer {
     generation: i64,
+    is_beside_istio: bool,
     now: Timestamp,
 }
 
@@ -124,7 +126,15 @@ impl Writer {
             let before = own.iter().copied().find(|item| item.get(reference) == Some(&parent));
             json!({reference: parent, "controllerName": CONTROLLER, "conditions": self.conditions(conditions, before)})
         });
-        (field, foreign.into_iter().cloned().chain(entries).take(limit).collect())
+        let foreign = foreign.into_iter().filter(|item| parents.is_empty() || !self.is_left_by_istio(item));
+        (field, foreign.cloned().chain(entries).take(limit).collect())
+    }
+
+    /// Returns true for an outdated entry that no Istio will renew. Flagger halts a canary while a route has one.
+    fn is_left_by_istio(&self, entry: &Value) -> bool {
+        let controller = entry.get("controllerName").and_then(Value::as_str).unwrap_or_default();
+        let mut observed = items(entry, "conditions").iter().filter_map(|one| one.get("observedGeneration")?.as_i64());
+        !self.is_beside_istio && controller.starts_with("istio.io/") && observed.any(|seen| seen < self.generation)
     }
 }
 
@@ -149,7 +159,7 @@ mod tests {
         let accepted = vec![Condition::new(ACCEPTED, true, ACCEPTED, "")];
         let status = Status::Attached([(ParentRef::new(GROUP, "Gateway", "shop", "edge"), accepted)].into());
         let now = Timestamp::from_second(generation).unwrap();
-        let patch = patch(&route, is_attached.then_some(&status), &Rollout::default(), now)?;
+        let patch = patch(&route, is_attached.then_some(&status), &Rollout::default(), false, now)?;
         assert_eq!(patch["metadata"]["resourceVersion"], "7");
         Some(patch["status"].clone())
     }
@@ -174,13 +184,24 @@ mod tests {
     }
 
     #[test]
+    fn an_outdated_entry_goes_only_if_a_removed_istio_has_left_it() {
+        let entry = |name: &str| json!({"controllerName": name, "conditions": [{"observedGeneration": 1}]});
+        let current = json!({"parents": [entry("istio.io/gateway-controller"), entry("example.com/other")]});
+        let entries = |generation| items(&written(generation, &current, true).unwrap(), "parents").len();
+        assert_eq!([1, 2].map(entries), [3, 2]);
+        assert_eq!(written(2, &current, false), None, "the route is not the mesh's");
+        let beside_istio = Writer { generation: 2, is_beside_istio: true, now: Timestamp::UNIX_EPOCH };
+        assert!(!beside_istio.is_left_by_istio(&current["parents"][0]));
+    }
+
+    #[test]
     fn a_waypoint_is_programmed_without_a_pod_and_loses_the_address_that_istio_gave_it() {
         let current = json!({"addresses": [{"type": "IPAddress", "value": "10.96.0.9"}]});
         let object = ObjectStatus { whole_status: Some(("7".into(), current)), ..object_status(Kind::Gateway, 1, &[]) };
         let conditions = vec![Condition::new(PROGRAMMED, true, PROGRAMMED, "")];
         let status = Status::Waypoint(GatewayStatus { conditions, ..GatewayStatus::default() }.into());
         let rollout = Rollout { is_available: true, ..Rollout::default() };
-        let patch = patch(&object, Some(&status), &rollout, Timestamp::from_second(1).unwrap()).unwrap();
+        let patch = patch(&object, Some(&status), &rollout, false, Timestamp::from_second(1).unwrap()).unwrap();
         assert_eq!(patch["status"]["conditions"][0]["status"], "True");
         assert_eq!(patch["status"]["addresses"], json!([]));
     }
