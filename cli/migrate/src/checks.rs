@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | [`installation`] | Istio's revisions, its injector and its `meshConfig` |
 //! | [`configuration`], [`reach`] | the objects that the mesh refuses or reads differently, and whom they affect |
-//! | [`security`] | the policies that decide differently after a move |
+//! | [`security`], [`waypoints`] | the policies that decide differently after a move |
 //! | [`workloads`] | what the injector says of each workload, and what its restart costs |
 //! | [`environment`] | Pod Security, quotas and NetworkPolicies |
 //! | [`monitoring`] | uses of Envoy's metrics and of the container `istio-proxy` |
@@ -17,6 +17,7 @@ mod installation;
 mod monitoring;
 mod reach;
 mod security;
+mod waypoints;
 mod workloads;
 
 use anyhow::Result;
@@ -32,6 +33,7 @@ pub fn findings<'a>(mesh: &Mesh<'a>, endpoints: &Endpoints<'a>) -> Result<Vec<Fi
     let mut findings = installation::findings(mesh);
     findings.extend(configuration::findings(mesh)?);
     findings.extend(security::findings(mesh));
+    findings.extend(waypoints::findings(mesh));
     findings.extend(workloads::findings(mesh));
     findings.extend(environment::findings(mesh));
     findings.extend(monitoring::findings(mesh));

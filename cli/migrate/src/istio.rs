@@ -1,13 +1,18 @@
 //! Finds Istio's control plane in a cluster, and reads the settings that are in force.
 
-use std::collections::BTreeSet;
+mod revision;
 
-use anyhow::{Context, Result, bail};
-use isthmus_access::json::{list_at, text_at};
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Result, bail};
+use isthmus_access::json::text_at;
 use isthmus_config::resource::config_map::is_mesh_config_of_istio;
+use isthmus_core::{name::SYSTEM_NAMESPACE, selector::LabelSelector};
 use serde_json::{Map, Value};
 
-use super::objects::{Objects, label, name_of, namespace_of, title};
+pub use self::revision::mesh_config;
+use self::revision::{istiod_of, read_entry, shared_config_map, variable};
+use super::objects::{Objects, label, name_of, namespace_of};
 
 pub const DEFAULT_NAMESPACE: &str = "istio-system";
 pub const DEFAULT_CA_ADDRESS: &str = "istiod.istio-system.svc:15012";
@@ -22,7 +27,7 @@ pub const TRUSTED_NODE_ACCOUNTS: &str = "CA_TRUSTED_NODE_ACCOUNTS";
 pub struct Istio<'a> {
     /// The ConfigMap of the default revision, or else of the first revision by name.
     pub config_map: &'a Value,
-    /// The `meshConfig` in that ConfigMap.
+    /// The `meshConfig` in that ConfigMap, over the shared one.
     pub mesh_config: Map<String, Value>,
     /// The ConfigMaps of the other revisions.
     pub other_revisions: Vec<&'a Value>,
@@ -35,6 +40,7 @@ pub struct Istio<'a> {
     /// The values of Istio's chart, which the injector's ConfigMap has as JSON.
     chart_values: Value,
     has_ztunnel: bool,
+    objects: &'a Objects,
 }
 
 impl<'a> Istio<'a> {
@@ -58,17 +64,17 @@ impl<'a> Istio<'a> {
         let is_ztunnel = |daemon_set: &Value| {
             label(daemon_set, "app.kubernetes.io/name") == Some("ztunnel") || name_of(daemon_set) == "ztunnel"
         };
-        let istiod_name = name_of(config_map).replacen("istio", "istiod", 1);
         let chart_values = match &injector {
             Some((injector, _)) => Value::Object(read_entry(injector, "values")?),
             None => Value::Null,
         };
         Ok(Self {
-            istiod: objects.find("Deployment", namespace_of(config_map), &istiod_name),
+            istiod: istiod_of(objects, config_map),
+            objects,
             chart_values,
             has_ztunnel: objects.of_kind("DaemonSet").iter().any(is_ztunnel),
             config_map,
-            mesh_config: read_entry(config_map, "mesh")?,
+            mesh_config: mesh_config(objects, config_map)?,
             other_revisions: config_maps.collect(),
             injector,
             has_cni_plugin: objects.of_kind("DaemonSet").iter().any(is_cni_plugin),
@@ -118,11 +124,27 @@ impl<'a> Istio<'a> {
         (!accounts.contains(&NODE_ACCOUNT)).then(|| [accounts, vec![NODE_ACCOUNT]].concat().join(","))
     }
 
+    /// Says why istiod would not see the pods of this mesh's node proxies, and so refuse them.
+    pub fn why_nodes_are_unseen(&self) -> Option<String> {
+        let selectors = self.mesh_config.get("discoverySelectors")?.as_array().filter(|all| !all.is_empty())?;
+        let labels =
+            self.objects.find("Namespace", "", SYSTEM_NAMESPACE).and_then(|own| own.pointer("/metadata/labels"));
+        let mut labels: BTreeMap<String, String> =
+            labels.and_then(|labels| serde_json::from_value(labels.clone()).ok()).unwrap_or_default();
+        labels.insert("kubernetes.io/metadata.name".into(), SYSTEM_NAMESPACE.into());
+        let selects =
+            |one: &Value| serde_json::from_value::<LabelSelector>(one.clone()).is_ok_and(|one| one.selects(&labels));
+        (self.external_ca_address().is_none() && !selectors.iter().any(selects)).then(|| {
+            format!(
+                "Istio's discoverySelectors leave out {SYSTEM_NAMESPACE}, so ambient pods of Isthmus get no certificate from \
+                 istiod; give that namespace labels that they select"
+            )
+        })
+    }
+
     /// Returns a variable of istiod's environment.
-    fn variable(&self, name: &str) -> Option<&'a str> {
-        let containers = list_at(self.istiod?, "/spec/template/spec/containers");
-        let mut variables = containers.iter().flat_map(|container| list_at(container, "/env"));
-        variables.find(|variable| text_at(variable, "/name") == name)?.get("value")?.as_str()
+    pub fn variable(&self, name: &str) -> Option<&'a str> {
+        variable(self.objects, self.istiod?, name)
     }
 
     /// Returns true if the label of a namespace is enough for its pods to get sidecars.
@@ -141,20 +163,8 @@ fn config_maps(objects: &Objects) -> Vec<&Value> {
         namespaces.contains(namespace_of(config_map)) && is_mesh_config_of_istio(name_of(config_map), has_entry)
     };
     let mut found: Vec<_> = objects.of_kind("ConfigMap").iter().filter(is_of_istio).collect();
+    let shared: Vec<_> = found.iter().filter_map(|config_map| shared_config_map(objects, config_map)).collect();
+    found.retain(|config_map| !shared.contains(config_map));
     found.sort_by_key(|config_map| (namespace_of(config_map) != DEFAULT_NAMESPACE, name_of(config_map)));
     found
-}
-
-/// Reads an entry of a ConfigMap as a YAML mapping.
-///
-/// # Errors
-/// Fails if the entry is something else.
-pub fn read_entry(config_map: &Value, key: &str) -> Result<Map<String, Value>> {
-    let text = text_at(config_map, &format!("/data/{key}"));
-    if text.trim().is_empty() {
-        return Ok(Map::new());
-    }
-    let mapping: Option<Map<String, Value>> = serde_saphyr::from_str(text)
-        .with_context(|| format!("the entry {key} of the {} is not a YAML mapping", title(config_map)))?;
-    Ok(mapping.unwrap_or_default())
 }

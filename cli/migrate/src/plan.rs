@@ -137,6 +137,9 @@ fn check_ambient_mode(mesh: &Mesh<'_>) -> Result<()> {
              {TRUSTED_NODE_ACCOUNTS}={accounts}"
         );
     }
+    if let Some(reason) = mesh.istio.why_nodes_are_unseen() {
+        bail!(reason);
+    }
     Ok(())
 }
 

@@ -9,6 +9,7 @@ mod installation;
 mod model;
 mod moves;
 mod plans;
+mod protection;
 mod workloads;
 
 use serde_json::{Value, json};
@@ -93,6 +94,7 @@ impl Cluster {
     fn new() -> Self {
         let mut cluster = Self(vec![namespace("istio-system", json!({})), namespace("plain", json!({}))]);
         cluster.set_mesh_config(json!({ "defaultConfig": { "discoveryAddress": "istiod.istio-system.svc:15012" } }));
+        cluster.apply(config_map("istio-system/istio-ca-root-cert", json!({ "root-cert.pem": "a root" })));
         cluster.add_application("shop/web");
         cluster.add_application("billing/ledger");
         cluster

@@ -1,6 +1,6 @@
 //! Checks the settings of Istio's installation, which affect every namespace.
 
-use isthmus_access::json::list_at;
+use isthmus_access::json::{list_at, text_at};
 use isthmus_check::scope::Injector;
 use isthmus_config::analysis::Level;
 use isthmus_inject::names::INJECT;
@@ -8,20 +8,54 @@ use serde_json::{Value, json};
 
 use crate::{
     finding::Finding,
-    istio::{Istio, NODE_ACCOUNT, TRUSTED_NODE_ACCOUNTS, read_entry},
+    istio::{NODE_ACCOUNT, TRUSTED_NODE_ACCOUNTS, mesh_config},
     mesh::Mesh,
     objects::{label, title},
 };
 
+/// The ConfigMap from which control reads the roots of Istio.
+const ROOTS: &str = "istio-ca-root-cert";
+
 pub fn findings(mesh: &Mesh<'_>) -> Vec<Finding> {
     let mut findings = mesh.mesh_config.findings.clone();
-    findings.extend(mesh.istio.other_revisions.iter().filter_map(|other| differing_revision(&mesh.istio, other)));
+    findings.extend(mesh.istio.other_revisions.iter().filter_map(|other| differing_revision(mesh, other)));
     if let Some((config_map, settings)) = &mesh.istio.injector {
         findings.extend(injector_findings(config_map, settings));
     }
     findings.extend(shared_container_name(mesh));
     findings.extend(untrusted_node_proxies(mesh));
+    let unseen = mesh.istio.why_nodes_are_unseen().filter(|_| mesh.has_ambient_mode());
+    findings.extend(unseen.map(|reason| Finding::new(Level::Warning, "NodeAccount", mesh.istio.config_map, reason)));
+    findings.extend(missing_roots(mesh));
     findings.into_iter().map(Finding::in_all_namespaces).chain(second_injector(mesh)).collect()
+}
+
+fn missing_roots(mesh: &Mesh<'_>) -> Option<Finding> {
+    let istio = &mesh.istio;
+    let namespace = istio.namespace();
+    let is_on = |value: &str| ["true", "t", "1"].contains(&value.to_ascii_lowercase().as_str());
+    let elsewhere = if istio.variable("ENABLE_CLUSTER_TRUST_BUNDLE_API").is_some_and(is_on) {
+        Some("Istio's ClusterTrustBundle".to_owned())
+    } else {
+        istio
+            .variable("PILOT_CA_CERT_CONFIGMAP")
+            .filter(|name| *name != ROOTS)
+            .map(|name| format!("the ConfigMap {name}"))
+    };
+    let roots = mesh.objects.find("ConfigMap", namespace, ROOTS);
+    if let Some(copy) = roots.filter(|roots| !text_at(roots, "/data/root-cert.pem").trim().is_empty()) {
+        let reason = format!("Isthmus reads Istio's roots here, and istiod writes them to {}", elsewhere?);
+        return Some(
+            Finding::new(Level::Warning, "Roots", copy, reason).remedy("keep both equal until the move has ended"),
+        );
+    }
+    let reason = format!("no ConfigMap {namespace}/{ROOTS} has Istio's roots, so moved pods would not become ready");
+    let remedy = format!(
+        "copy the roots from {} to a file, and run `kubectl -n {namespace} create configmap {ROOTS} \
+         --from-file=root-cert.pem=FILE`",
+        elsewhere.as_deref().unwrap_or("a namespace of Istio's workloads")
+    );
+    Some(Finding::new(Level::Error, "Roots", istio.config_map, reason).remedy(remedy))
 }
 
 fn shared_container_name(mesh: &Mesh<'_>) -> Option<Finding> {
@@ -41,7 +75,8 @@ fn untrusted_node_proxies(mesh: &Mesh<'_>) -> Option<Finding> {
     Some(Finding::new(Level::Warning, "NodeAccount", mesh.istio.istiod?, reason).remedy(remedy))
 }
 
-fn differing_revision(istio: &Istio<'_>, other: &Value) -> Option<Finding> {
+fn differing_revision(mesh: &Mesh<'_>, other: &Value) -> Option<Finding> {
+    let istio = &mesh.istio;
     // Each revision has an address of its own, so that field always differs.
     let comparable = |mut config: serde_json::Map<String, Value>| {
         if let Some(Value::Object(defaults)) = config.get_mut("defaultConfig") {
@@ -49,7 +84,8 @@ fn differing_revision(istio: &Istio<'_>, other: &Value) -> Option<Finding> {
         }
         config
     };
-    if read_entry(other, "mesh").is_ok_and(|config| comparable(config) == comparable(istio.mesh_config.clone())) {
+    if mesh_config(mesh.objects, other).is_ok_and(|config| comparable(config) == comparable(istio.mesh_config.clone()))
+    {
         return None;
     }
     let reason =
