@@ -34,7 +34,10 @@ fn consequence(kind: &str) -> Option<&'static str> {
         "WasmPlugin" => WITHOUT_WASM,
         "WorkloadGroup" => "machines do not register themselves; write a WorkloadEntry for each",
         "ProxyConfig" => "sidecars keep their settings; use the annotation proxy.istio.io/config of the pod",
-        "UDPRoute" => "the mesh does not carry UDP; expose the port with a Service of the type LoadBalancer",
+        "UDPRoute" => {
+            "an ingress has no UDP listeners; expose the port with a Service of the type LoadBalancer, \
+            or use a ServiceExport for callers in other clusters"
+        }
         "ListenerSet" | "XListenerSet" => "its listeners are not opened; add them to the Gateway",
         _ => return None,
     })
