@@ -4,7 +4,7 @@ use std::{net::IpAddr, sync::Arc};
 
 use isthmus_core::{
     clusterset_ip,
-    model::{Endpoint, HostPolicies, Reach},
+    model::{Endpoint, HostPolicies},
     name::{HostScope, ServiceName},
 };
 
@@ -21,18 +21,12 @@ pub(crate) struct HostRules {
 impl HostRules {
     /// Takes the imports out of `endpoints`, unless there are no others: an unknown name is then left to DNS.
     pub(super) fn new(policies: Vec<HostPolicies>, endpoints: &mut Vec<Endpoint>) -> Option<Arc<Self>> {
-        let imports: Vec<_> = endpoints.iter().filter_map(|one| Some((import_of(one)?, one.clone()))).collect();
+        let imports: Vec<_> = endpoints.iter().filter_map(|one| Some((one.import()?, one.clone()))).collect();
         if imports.len() < endpoints.len() {
-            endpoints.retain(|endpoint| import_of(endpoint).is_none());
+            endpoints.retain(|endpoint| endpoint.import().is_none());
         }
         (!policies.is_empty() || !imports.is_empty()).then(|| Arc::new(Self { policies, imports }))
     }
-}
-
-fn import_of(endpoint: &Endpoint) -> Option<ServiceName> {
-    let (Reach::Dns(host) | Reach::LogicalDns(host)) = &endpoint.reach else { return None };
-    let (name, scope) = ServiceName::from_host(host.trim_end_matches('.'))?;
-    (scope == HostScope::ClusterSet).then_some(name)
 }
 
 impl ServiceState {
@@ -61,7 +55,7 @@ impl Snapshot {
                 labels.into_iter().flatten().all(|(name, value)| endpoint.labels.get(name) == Some(value));
             if is_in_subset && endpoint.targets.contains_key(&port) { u64::from(endpoint.weight) } else { 0 }
         };
-        let mut total: u64 = host.endpoints.local.iter().filter(|one| import_of(one).is_none()).map(weight).sum();
+        let mut total: u64 = host.endpoints.local.iter().filter(|one| one.import().is_none()).map(weight).sum();
         let mut picked = None;
         for (name, endpoint) in rules.imports.iter().filter(|(_, endpoint)| weight(endpoint) > 0) {
             let Some(state) = self.routable(name).filter(|state| state.service.clusterset) else { continue };

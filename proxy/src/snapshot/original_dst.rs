@@ -234,6 +234,10 @@ mod tests {
         assert_eq!(resolve(&snapshot, "10.96.0.7:80"), "bookinfo/details Cluster");
         assert_eq!(resolve(&snapshot, "[fd96::7]:80"), "bookinfo/details Cluster");
         assert_eq!(resolve(&snapshot, "242.240.1.44:80"), "bookinfo/details ClusterSet");
+        assert_eq!(
+            ["242.240.1.44", CLUSTER_IP].map(|to| snapshot.import_at(to.parse().unwrap()).is_some()),
+            [true, false]
+        );
         assert_eq!(resolve(&snapshot, "10.96.0.7:81"), "unknown");
         assert_eq!(resolve(&snapshot, "242.240.1.44:81"), "unassigned");
         assert_eq!(resolve(&snapshot, "242.240.1.45:80"), "unassigned");

@@ -8,7 +8,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use super::is_default;
-use crate::name::{ClusterName, EndpointId, Locality, ServiceName, SpiffeId};
+use crate::name::{ClusterName, EndpointId, HostScope, Locality, ServiceName, SpiffeId};
 
 /// All endpoints of a service.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -101,6 +101,14 @@ impl Endpoint {
     #[must_use]
     pub fn has_sidecar(&self) -> bool {
         self.reach == Reach::Sidecar
+    }
+
+    /// Returns the service that it stands for, if its address is a name under `svc.clusterset.local`.
+    #[must_use]
+    pub fn import(&self) -> Option<ServiceName> {
+        let (Reach::Dns(host) | Reach::LogicalDns(host)) = &self.reach else { return None };
+        let (name, scope) = ServiceName::from_host(host)?;
+        (scope == HostScope::ClusterSet).then_some(name)
     }
 
     /// Returns its name in logs.

@@ -210,6 +210,7 @@ impl Connecting {
                 service: state.service.name.clone(),
                 port,
                 is_ipv6: address.is_ipv6(),
+                is_by_address: true,
                 ..self.clone()
             };
             return meshed.connect_to_sidecar(InnerProtocol::Tcp).await.map_err(io::Error::other);

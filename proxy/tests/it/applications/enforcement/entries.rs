@@ -1,12 +1,7 @@
 //! A caller keeps its identity if a ServiceEntry leads it to an import.
 
-use isthmus_core::model::Resource;
-
 use super::*;
-use crate::{
-    applications::egress::{entry, static_entry},
-    support::PORT,
-};
+use crate::{applications::egress::entry, support::PORT};
 
 #[tokio::test]
 async fn an_entry_for_an_import_is_called_through_the_mesh() {
@@ -21,9 +16,4 @@ async fn an_entry_for_an_import_is_called_through_the_mesh() {
             }
         }
     }
-    let Resource::Service(service) = &*mesh.compiled[0].resources["service/bookinfo/ratings"] else { panic!() };
-    let by_address = static_entry("former.test", "HTTP", (service.clusterset_ip.unwrap(), PORT).into());
-    mesh.apply(&by_address).await;
-    let reply = mesh.client(Way::SameCluster, Speaks::Http1, "former.test").get("/", &[]).await;
-    assert!(reply.body.contains("belongs to an import"), "{reply:?}");
 }
