@@ -7,6 +7,7 @@ from mesh import Mesh
 from stories import (
     ambient,
     ambient_churn,
+    ambient_detours,
     ambient_enrol,
     ambient_failover,
     ambient_faults,
@@ -83,6 +84,8 @@ AMBIENT: list[Callable[[Mesh], None]] = [
     closed_mistakes.closed_mistakes,
     ambient_vacancy.ambient_vacancy,
     ambient_waypoints.ambient_waypoints,
+    ambient_detours.ambient_detours,
+    ambient_detours.ambient_entry_for_import,
     *pod_networks.STORIES,
     ambient_neighbours.ambient_neighbours,
     ambient_churn.ambient_churn,
