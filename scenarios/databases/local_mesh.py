@@ -79,6 +79,11 @@ class Mesh:
         plan = {"clusters": [{"name": name} for name in CLUSTERS], "config": files}
         self.isthmus("up", "--detach", "-f", self.write("mesh.yaml", json.dumps(plan)), *options)
 
+    def apply(self, one: Json) -> None:
+        """Adds an object to all running clusters. `up` refuses a policy whose service does not exist yet."""
+        for cluster in CLUSTERS:
+            self.write(f"mesh/clusters/{cluster}/config/{one['kind']}-{one['metadata']['name']}.yaml", json.dumps(one))
+
     def start(self, cluster: str, name: str, command: Sequence[object], ports: Sequence[int] = ()) -> Program:
         """Starts a program, and exports its ports."""
         options = ["--export", *(f"--port={port}/tcp" for port in ports)] if ports else []

@@ -56,7 +56,8 @@ def under_load(mesh: Mesh) -> None:
 def patroni(mesh: Mesh) -> None:
     """writers follow a switchover of Patroni, and its failover after a crash, and no acknowledged write is lost"""
     require("pg_config", "psql", "patroni", "etcd")
-    mesh.up([single_active("pg", "FollowReadiness"), *members("pg", 5432, 8008)])
+    mesh.up(members("pg", 5432, 8008))
+    mesh.apply(single_active("pg", "FollowReadiness"))
     urls = ["--listen-client-urls=http://0.0.0.0:2379", f"--advertise-client-urls=http://etcd.{DOMAIN}:2379"]
     mesh.start(EUROPE, "etcd", ["etcd", *urls], [2379])
     start_patroni(mesh, EAST)

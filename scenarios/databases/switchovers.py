@@ -58,7 +58,8 @@ def start(mesh: Mesh, mode: str) -> list[Program]:
     """Starts a server and a writer in each cluster, and returns the writers."""
     if os.getuid() != 0:
         raise Skipped("needs root, to emulate links")
-    mesh.up([single_active("ledger", mode)], "--emulate-wan")
+    mesh.up([], "--emulate-wan")
+    mesh.apply(single_active("ledger", mode))
     promoted = mesh.write("promoted", EAST)
     writers = []
     for cluster in CLUSTERS:
