@@ -91,6 +91,9 @@ fn open_family(loopback: IpAddr) -> io::Result<(TcpListener, Socket)> {
         IpAddr::V6(_) => listener.set_ip_transparent_v6(true)?,
     }
     listener.bind(&address.into())?;
+    // An accepted socket has the port that the program has called. It inherits this option, so that the program can
+    // still listen on that port, as a replica does after it has copied its primary.
+    listener.set_reuse_address(true)?;
     listener.listen(BACKLOG)?;
     let raw = Socket::new(domain, Type::RAW.nonblocking(), Some(Protocol::from(IPPROTO_RAW)))?;
     raw.set_mark(INJECTED)?;

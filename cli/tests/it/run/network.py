@@ -64,6 +64,8 @@ def check_machine(name: str, host: str, port: int, closed_port: int) -> None:
     check(name, host, port)
     TestCase().assertRaises(ConnectionRefusedError, socket.create_connection, (host, closed_port))
     check("own", "localhost", listen("own", "0.0.0.0", 0))
+    with socket.create_connection((host, port)):
+        socket.create_server(("0.0.0.0", port)).close()
     datagrams = socket.socket(type=socket.SOCK_DGRAM)
     datagrams.settimeout(60)
     datagrams.sendto(PAYLOAD[:9001], (host, port))
