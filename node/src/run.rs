@@ -136,7 +136,7 @@ async fn leave_node(config: &Config, procfs: &Procfs, generations: &Directory, m
     {
         sweep::run(&config.host_root, procfs, &Namespaces::new(procfs.clone())).await;
     }
-    let has_successor = others.iter().any(|other| other.stays());
+    let successors: Vec<_> = others.iter().filter(|other| other.stays()).map(|other| other.name.as_str()).collect();
     let is_taken_over = others.iter().any(|other| other.generation.has_plugin);
-    Installer::new(config, procfs.clone()).leave(has_successor, is_taken_over);
+    Installer::new(config, procfs.clone()).leave(&successors, is_taken_over);
 }

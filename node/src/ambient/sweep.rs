@@ -24,8 +24,15 @@ pub(crate) async fn run(host_root: &HostRoot, procfs: &Procfs, namespaces: &Name
     // Both directories are missing on a node that never had an ambient pod.
     let _ = fs::remove_dir_all(host_root.join(HELD_DIRECTORY));
     let uids = markers(host_root).list().unwrap_or_default();
-    for (uid, sandbox) in procfs.find(&uids) {
-        let Some(namespace) = procfs.open_namespace(&uid, sandbox) else { continue };
+    let processes = procfs.find(&uids);
+    for uid in uids {
+        let by_process = processes.get(&uid).and_then(|sandbox| procfs.open_namespace(&uid, *sandbox));
+        // With CRI-O a pod has no process while its container backs off.
+        let by_mount = || {
+            let inode = markers(host_root).read(&uid).ok()??.sandbox;
+            procfs.open_mounted(&BTreeSet::from([inode])).into_iter().next().map(|(_, namespace)| namespace)
+        };
+        let Some(namespace) = by_process.or_else(by_mount) else { continue };
         let removal = namespaces.run(move |procfs| {
             enter_pod(procfs, &namespace)?;
             Ok(isthmus_capture::ambient::remove()?)

@@ -40,9 +40,12 @@ pub(super) enum ConflistError {
 /// missing.
 pub(super) fn add(directory: &Path, entry: &Value, has_held_pods: bool) -> Result<bool, ConflistError> {
     let result = add_to_both(directory, entry, has_held_pods);
-    // The copy must not outlast its original, or hide one that cannot be copied.
-    if matches!(result, Err(ConflistError::Empty(_) | ConflistError::NoChain(_))) {
-        remove_copy(directory)?;
+    match result {
+        // The original may come back at any moment, without the entry.
+        Err(ConflistError::Empty(_)) if has_held_pods => {}
+        // The copy must not hide an original that cannot be copied.
+        Err(ConflistError::Empty(_) | ConflistError::NoChain(_)) => remove_copy(directory)?,
+        _ => {}
     }
     result
 }
@@ -187,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn held_pods_get_a_copy_that_follows_its_original_and_never_outlasts_it() {
+    fn held_pods_get_a_copy_that_follows_its_original() {
         let directory = tempfile::tempdir().unwrap();
         let add = |has_held_pods| add(directory.path(), &json!({"type": NAME}), has_held_pods);
         let original = directory.path().join("10-pods.conflist");
@@ -200,7 +203,7 @@ mod tests {
         assert!(add(false).is_ok() && !copy.exists());
         add(true).unwrap();
         fs::remove_file(&original).unwrap();
-        assert!(add(true).is_err() && !copy.exists());
+        assert!(add(true).is_err() && copy.exists());
         fs::write(&original, BRIDGE.replace("bridge", "multus")).unwrap();
         assert!(add(true).is_ok() && !copy.exists());
     }

@@ -5,7 +5,7 @@
 //! with it.
 
 use std::{
-    io,
+    fs, io,
     path::PathBuf,
     time::{Duration, Instant},
 };
@@ -34,6 +34,8 @@ const TICK: Duration = Duration::from_secs(1);
 const INTERVAL: Duration = Duration::from_secs(10);
 /// The time until the program is copied again to a node on which a fresh copy did not run.
 const COPY_PAUSE: Duration = Duration::from_secs(300);
+/// The file of the node with the name of the generation whose installer has started last. Release 0.3 does not write it.
+const NEWEST_FILE: &str = "/var/run/isthmus-node/installer";
 
 /// Why the plugin may be wanted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,6 +78,8 @@ impl Installer {
 
     /// Runs until `end` drains. A failure does not end the agent, which captures pods without the plugin too.
     pub(crate) async fn run(mut self, registry: Registry, status: watch::Receiver<Status>, end: Drain) {
+        // Without the file a predecessor withdraws the plugin, and this agent restores it a second later.
+        let _ = fs::write(self.host_root.join(NEWEST_FILE), &status.borrow().description.name);
         let mut last_failure = OnChange::default();
         let mut gauge = None;
         let mut seen = None;
@@ -127,8 +131,14 @@ impl Installer {
 
     fn install(&mut self) -> Result<(), String> {
         let conf_dir = self.conf_dir().map_err(|cause| format!("{cause}; set cni.confDir"))?;
-        // An entry without a working program would keep every pod of the node from starting.
-        self.ensure_program(&conf_dir).inspect_err(|_| self.withdraw())?;
+        if let Err(cause) = self.ensure_program(&conf_dir) {
+            // An entry without a working program would keep every pod of the node from starting. But the program of an
+            // earlier agent may work, as on a full disk.
+            if !self.protects_held_pods() {
+                self.withdraw();
+            }
+            return Err(cause);
+        }
         let entry = json!({ "type": NAME, "socket": self.config.socket, "held": HELD_DIRECTORY });
         let added = conflist::add(&conf_dir.path(), &entry, self.host_root.has_held_pods());
         if added.map_err(|error| conf_dir.describe(&error))? {
@@ -171,17 +181,26 @@ impl Installer {
         self.conf_dir().is_ok_and(|directory| directory.path().join(conflist::OWN_FILE).exists())
     }
 
-    /// Withdraws what must not outlast this agent. `is_taken_over` is true if another generation has `cni.enabled`.
-    pub(crate) fn leave(&self, has_successor: bool, is_taken_over: bool) {
+    /// Withdraws what must not outlast this agent. `successors` are the generations that stay, and `is_taken_over` is true if
+    /// another generation has `cni.enabled`.
+    pub(crate) fn leave(&self, successors: &[&str], is_taken_over: bool) {
+        let newest = fs::read_to_string(self.host_root.join(NEWEST_FILE));
+        // A successor without `cni.enabled` looks only in the directory of the runtime.
+        let is_found = is_taken_over || self.config.conf_dir == CniConfig::default().conf_dir;
         // The node may be shutting down, and then its held pods need the plugin before the next agent runs.
-        if !has_successor && self.host_root.has_held_pods() && self.try_program().is_ok() {
+        let is_continued =
+            successors.is_empty() || (is_found && newest.is_ok_and(|name| successors.contains(&name.as_str())));
+        if is_continued && self.protects_held_pods() {
             return;
         }
-        // A successor restores within a second what its held pods need. One of an earlier release does not know the agent's
-        // own file, and would let it go stale.
+        // A successor of release 0.3 would let the agent's own file go stale.
         if !is_taken_over || self.has_own_file() {
             self.withdraw();
         }
+    }
+
+    fn protects_held_pods(&self) -> bool {
+        self.host_root.has_held_pods() && self.try_program().is_ok()
     }
 
     fn withdraw(&self) {
@@ -222,8 +241,6 @@ fn show(registry: &Registry, gauge: &mut Option<IntGauge>, is_installed: Option<
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
-
     use tempfile::TempDir;
 
     use super::*;
@@ -277,9 +294,9 @@ mod tests {
     #[test]
     fn the_last_agent_leaves_no_entry_whose_program_is_broken_even_for_held_pods() {
         let (root, installer) = node();
-        installer.leave(true, true);
+        installer.leave(&["new"], true);
         assert!(has_entry(&root));
-        installer.leave(false, false);
+        installer.leave(&[], false);
         assert!(!has_entry(&root));
     }
 }
