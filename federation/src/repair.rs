@@ -13,6 +13,7 @@
 
 mod ahead;
 mod claims;
+mod replay;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,7 +25,7 @@ use isthmus_wire::federation::{Fetch, OriginDigest, RepairRequest, RepairRespons
 use prost::Message;
 
 pub use self::ahead::Ahead;
-pub(crate) use self::claims::Claims;
+pub(crate) use self::{claims::Claims, replay::Replay};
 use crate::{
     state::{Hash, version_of},
     store::StatementStore,

@@ -20,7 +20,7 @@ use super::{Member, intervals::POLL_INTERVAL};
 use crate::{
     error::Refusal,
     problems::Kind,
-    repair::{self, Claims, Pull},
+    repair::{self, Claims, Pull, Replay},
     state::version_of,
     store::{BUNDLE_KEY, CLUSTER_INFO_KEY, Delivery, Ingested},
 };
@@ -89,8 +89,14 @@ async fn repair_with(member: Arc<Member>, peer: String) {
         member.repairs.compared.lock().insert(peer.clone());
         return member.push_to_older(&peer).await;
     }
-    let mut rounds =
-        Rounds { member: &member, peer: &peer, pull: Pull::default(), start: Instant::now(), differs_at: None };
+    let mut rounds = Rounds {
+        member: &member,
+        peer: &peer,
+        pull: Pull::default(),
+        replay: Replay::default(),
+        start: Instant::now(),
+        differs_at: None,
+    };
     loop {
         let is_whole = rounds.run().await.is_some() && !rounds.pull.has_left_out();
         member.repairs.claims.lock().release(&peer);
@@ -119,6 +125,7 @@ struct Rounds<'a> {
     member: &'a Member,
     peer: &'a str,
     pull: Pull,
+    replay: Replay,
     start: Instant,
     /// The first log entry after which both members were seen with different Raft states.
     differs_at: Option<u64>,
@@ -140,6 +147,7 @@ impl Rounds<'_> {
             if is_comparison && !member.is_of_other_generation(peer) {
                 member.learn_changes(&response.membership_changes, Some(peer));
                 let (applied, digest) = member.state_machine()?.digest();
+                self.replay.observe(applied, response.applied, self.start.elapsed());
                 if applied == response.applied && applied > 0 {
                     self.differs_at = (digest != response.state_digest).then_some(self.differs_at.unwrap_or(applied));
                 }
@@ -167,6 +175,9 @@ impl Rounds<'_> {
                 "let the member that differs from the others join again: stop its federation server, move its state \
                  directory away, start it, and use a token of an operator",
             ));
+        }
+        if self.start.elapsed() < self.replay.last_seen() + REPORT_AFTER {
+            return None;
         }
         let (origin, _) = self.pull.oldest_difference().filter(|(_, age)| *age >= REPORT_AFTER)?;
         Some(Refusal::new(
