@@ -50,7 +50,7 @@ pub struct Context {
     /// The tables that map the hashes of streams to endpoints.
     pub hash_tables: HashTables,
     /// Connects to the proxies of local pods.
-    pub pod_dialer: PodDialer,
+    pub pod_dialer: Arc<PodDialer>,
     /// Metric handles.
     pub metrics: Metrics,
     /// The drain of this process.

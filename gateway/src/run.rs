@@ -15,7 +15,6 @@ use isthmus_runtime::{
     feed::{self, Report},
     identity::Identity,
     listen, metrics, open_files,
-    pod_dialer::PodDialer,
     readiness::{Condition, Readiness},
 };
 use tokio::{net::TcpListener, sync::mpsc, task::JoinSet};
@@ -131,7 +130,7 @@ impl Gateway {
                 connection_counts: ConnectionCounts::default(),
                 flow_counts: ConnectionCounts::default(),
                 hash_tables: HashTables::default(),
-                pod_dialer: PodDialer::default(),
+                pod_dialer: Arc::default(),
                 metrics,
                 drain,
                 drain_gate: Arc::default(),
