@@ -59,6 +59,7 @@ jobs:
           - ISTHMUS_KUBERNETES=always .ci/kubernetes
           - .ci/kubernetes ambient
           - .ci/kubernetes variants
+          - .ci/kubernetes removal
           - .ci/kubernetes istio
           - .ci/kubernetes rollouts
           - .ci/gateway-conformance
