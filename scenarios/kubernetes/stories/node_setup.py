@@ -17,7 +17,7 @@ AGENTS = "daemonset/isthmus-node"
 AGENT_SELECTOR = "app.kubernetes.io/component=node"
 GATE = "isthmus-wait"
 NODE_VALUES = {"node.enabled": "true", "injection.capture": "node"}
-DEFAULTS = {"node.enabled": "false", "injection.capture": "initContainer", "cni.enabled": "false"}
+DEFAULTS = {"node.enabled": "false", "injection.capture": "initContainer", "cni.enabled": "false", "clusterProxy.enabled": "false"}
 SERVER = "echo-v1-strict"
 # On this port, the echo application sends a line with its name, and then returns every byte.
 TCP_PORT = 9000
