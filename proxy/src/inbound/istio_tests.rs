@@ -7,6 +7,7 @@ mod envoy;
 mod hbone;
 mod sidecar;
 mod sidecars;
+mod waypoints;
 
 use std::time::Duration;
 

@@ -35,7 +35,7 @@ use tokio::{
 
 use super::authority::{Authority, TOKEN};
 use crate::{
-    config::{Config, labels::Labels},
+    config::{Config, Ingress, labels::Labels},
     inbound::serve_application_port,
     protocol::http_server::serve_http,
     security::review_on_changes,
@@ -64,13 +64,17 @@ impl Sidecar {
         sidecar
     }
 
-    pub(super) async fn without_certificate(istio: &Authority, mut resources: Vec<Resource>) -> Self {
+    pub(super) async fn without_certificate(istio: &Authority, resources: Vec<Resource>) -> Self {
+        Self::in_role(istio, resources, None).await
+    }
+
+    pub(super) async fn in_role(istio: &Authority, mut resources: Vec<Resource>, ingress: Option<Ingress>) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let token = directory.path().join("token");
         std::fs::write(&token, TOKEN).unwrap();
         let config = json!({"common": common(), "control": "c:1", "namespace": "shop", "service_account": "db",
             "application": "127.0.0.1", "access_log": {"format": "off"}, "capture": "REDIRECT", "istio_token": token});
-        let config: Config = from_value(config).unwrap();
+        let config = Config { ingress, ..from_value(config).unwrap() };
         let ca =
             Ca::open_or_create(&directory.path().join("ca"), &common().mesh, &common().cluster, Default::default());
         let ca = ca.unwrap();

@@ -1,7 +1,20 @@
-//! A caller keeps its identity if a ServiceEntry leads it to an import.
+//! A caller keeps its identity on every way to an import.
+
+use isthmus_core::{
+    mcs::PortProtocol,
+    model::{
+        CapturedPorts, Resource,
+        cluster_proxy::{Listener, Listeners},
+    },
+};
+use isthmus_proxy::Config;
+use serde_json::{from_value, json};
 
 use super::*;
-use crate::{applications::egress::entry, support::PORT};
+use crate::{
+    applications::egress::entry,
+    support::{PORT, yaml::connect},
+};
 
 #[tokio::test]
 async fn an_entry_for_an_import_is_called_through_the_mesh() {
@@ -16,4 +29,23 @@ async fn an_entry_for_an_import_is_called_through_the_mesh() {
             }
         }
     }
+}
+
+#[tokio::test]
+async fn the_cluster_proxy_refuses_a_pod_of_the_mesh() {
+    let mut mesh = YamlMesh::start("").await;
+    let listeners = vec![Listener { listen: 16_000, protocol: PortProtocol::Tcp, port: TCP_PORT, pod: None }];
+    let listeners =
+        Resource::ClusterProxyListeners(Listeners { service: "bookinfo/ratings".parse().unwrap(), listeners });
+    let pod = json!({"id": "curl.bookinfo", "address": mesh.callers[0].port(INBOUND),
+        "identity": "spiffe://east.mesh.test/ns/bookinfo/sa/curl", "ports": CapturedPorts::AllExcept([].into())});
+    for resource in [listeners, Resource::Workload(from_value(pod).unwrap())] {
+        mesh.compiled[0].resources.insert(resource.key().into(), resource.into());
+    }
+    let proxy = Sidecar::start(Config { cluster_proxy: true, ..mesh.config(Way::SameCluster, "proxy-v1", 10) });
+    assert!(read_until(&mut connect(proxy.port(16_000)).await, "\n").await.is_some());
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind(mesh.callers[0].port(0)).unwrap();
+    let refused = async { socket.connect(proxy.port(16_000)).await?.read_u8().await }.await;
+    assert_eq!(refused.unwrap_err().kind(), std::io::ErrorKind::ConnectionReset);
 }
