@@ -12,6 +12,7 @@ mod callers;
 mod catalog;
 mod connection_rules;
 pub mod demand;
+mod failed_connections;
 pub mod history;
 pub mod limits;
 pub mod open_connections;
@@ -44,6 +45,7 @@ use serde::{Deserialize, Serialize};
 pub use self::callers::Caller;
 use self::{
     demand::Demand,
+    failed_connections::FailedConnections,
     history::History,
     limits::Limits,
     open_connections::OpenConnections,
@@ -137,6 +139,7 @@ pub struct Failover {
     pub operations: Operations,
     /// The open connections of the local proxies.
     pub connections: OpenConnections,
+    failed_connections: FailedConnections,
     /// Recent events.
     pub history: History,
     pub(crate) single_active: SingleActiveServices,
@@ -158,6 +161,7 @@ impl Failover {
             demand: Demand::new(local_cluster.clone()),
             operations: Operations::from_saved(local_cluster.clone(), saved.operations),
             connections: OpenConnections::default(),
+            failed_connections: FailedConnections::default(),
             history: History::from_saved(saved.history),
             single_active: SingleActiveServices::from_saved(saved.single_active),
             policies_first_seen: saved.policies_first_seen,
@@ -238,6 +242,7 @@ impl Failover {
         self.demand.record(report, &self.steering, now);
         if self.steering.record_load(&caller, report, now) {
             self.limits.record_demand(caller.proxy, report, now);
+            self.failed_connections.record(report, now);
         }
     }
 
@@ -256,6 +261,7 @@ impl Failover {
     /// Decides the shares of all services.
     pub fn decide(&mut self, inputs: &DecisionInputs<'_>) {
         self.connections.expire(inputs.at.now);
+        self.failed_connections.expire(inputs.at.now);
         let decided = self.steering.decide(inputs, &self.operations, &mut self.history);
         self.update_resources(&decided, inputs);
     }

@@ -15,6 +15,7 @@ mod active;
 mod control_planes;
 mod drill;
 mod history;
+mod open_connections;
 mod operations;
 mod rejected_policies;
 mod simulate;

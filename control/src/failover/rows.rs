@@ -81,6 +81,7 @@ impl Failover {
                 .flat_map(|tier| &tier.clusters)
                 .filter_map(|decision| unknown_capacity_note(service_failover, decision, self.local_cluster()))
                 .chain(notes)
+                .chain(self.failed_connections.notes(service, now))
                 .chain(self.single_active.notes(service))
                 .collect(),
             refused_per_second: self.steering.refused_recently(now, service) as f64 / RATE_WINDOW.as_secs_f64(),

@@ -18,6 +18,7 @@ use serde::Serialize;
 use super::{
     active::{ActiveOperation, merge},
     control_planes::{ControlPlanes, TIMEOUT, UnreachableControl, unreachable_warnings},
+    open_connections::{connections_left_behind, open_connections},
     operations,
     rejected_policies::{self, RejectedPolicy},
 };
@@ -108,30 +109,6 @@ fn render(status: &FailoverStatus, with_clusters: bool) -> String {
         text.extend(connections_left_behind(row));
     }
     text
-}
-
-/// Warns of the open connections to each cluster that gets no new ones.
-fn connections_left_behind(row: &FailoverRow) -> impl Iterator<Item = String> {
-    row.open_connections.iter().filter_map(move |(cluster, count)| {
-        let is_used = row.clusters.iter().any(|one| one.cluster == cluster.as_str() && one.traffic > 0.0);
-        let left = count.open.saturating_sub(count.to_pods);
-        (left > 0 && !is_used).then(|| {
-            format!(
-                "! {} from {}: {cluster} gets no new connections, but has {left} open; `connections.closeOver` in a \
-                 FailoverPolicy moves them\n",
-                row.service, row.importer
-            )
-        })
-    })
-}
-
-fn open_connections(row: &FailoverRow) -> Option<String> {
-    let counts = row.open_connections.iter().map(|(cluster, count)| match count.to_pods {
-        0 => format!("{cluster} {}", count.open),
-        to_pods => format!("{cluster} {} ({to_pods} to single pods, which cannot move)", count.open),
-    });
-    let counts: Vec<_> = counts.collect();
-    (!counts.is_empty()).then(|| format!("open connections: {}\n", counts.join(", ")))
 }
 
 fn service_row(row: &FailoverRow) -> Vec<String> {
