@@ -40,7 +40,7 @@ configure_ipv6() {
 }
 
 start_enforcer() {
-    local kind has_ipv6=false
+    local has_ipv6=false
     local -x PATH=$BED/variants/enforcer-bin:$PATH
     ! has_variant dual-stack || has_ipv6=true
     # The enforcer saves and restores the whole table `filter`, which would lose the chains that kube-proxy is just adding.
@@ -48,10 +48,6 @@ start_enforcer() {
         until iptables -t nat -S KUBE-MARK-MASQ &>/dev/null; do sleep 0.5; done
         while $has_ipv6 && ! ip6tables -t nat -S KUBE-MARK-MASQ &>/dev/null; do sleep 0.5; done
     fi
-    # It would also refuse IPv6's neighbour discovery between the pods of a bridge. It accepts packets with this mark.
-    for kind in solicitation advertisement; do
-        ip6tables -t mangle -A PREROUTING -p icmpv6 --icmpv6-type "neighbour-$kind" -j MARK --or-mark 0x10000
-    done
     supervise enforcer --kubeconfig="$pki/admin.kubeconfig" --hostname-override="$node" --enable-ipv6="$has_ipv6" \
         --master="https://10.200.$cluster_number.1:6443" --service-cluster-ip-range="$services"
 }
