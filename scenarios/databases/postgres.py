@@ -92,8 +92,8 @@ def start_patroni(mesh: Mesh, cluster: str) -> Program:
             "pgpass": str(mesh.folder / f"pgpass-{cluster}"),
             "pg_hba": ["host all,replication all all trust"],
             "authentication": {"superuser": {"username": "postgres"}, "replication": {"username": "replicator"}},
-            "parameters": {"unix_socket_directories": "."},
-            "basebackup": {"checkpoint": "fast"},
+            "parameters": {"unix_socket_directories": ""},
+            "basebackup": ["no-sync", {"checkpoint": "fast"}],
         },
         # By default, Patroni would arm the watchdog of this machine.
         "watchdog": {"mode": "off"},

@@ -85,8 +85,8 @@ def member(own: AmbientNamespace) -> Json:
             "pgpass": "/tmp/pgpass",
             "pg_hba": ["host all,replication all all trust"],
             "authentication": {"superuser": {"username": "postgres"}, "replication": {"username": "replicator"}},
-            "parameters": {"unix_socket_directories": "."},
-            "basebackup": {"checkpoint": "fast"},
+            "parameters": {"unix_socket_directories": ""},
+            "basebackup": ["no-sync", {"checkpoint": "fast"}],
         },
         "watchdog": {"mode": "off"},
     }
