@@ -82,8 +82,8 @@ impl SingleActiveServices {
     pub(crate) fn advance(&mut self, tiers: &mut FailoverByService, inputs: &Inputs<'_>) -> Vec<(ServiceName, Record)> {
         self.select(tiers, inputs);
         let mut changed = vec![];
-        // Without the other clusters, the policy may be unknown. The store says that there is a policy.
-        let remembered = inputs.store.records.keys().filter(|_| inputs.remote_clusters.is_none());
+        // The policy of another cluster may not have arrived yet. The store says that there is a policy.
+        let remembered = inputs.store.records.keys().filter(|_| !inputs.is_settled());
         let names: BTreeSet<_> = self.selected.iter().chain(remembered).collect();
         self.services.retain(|name, _| names.contains(name));
         for name in names {
@@ -124,7 +124,7 @@ impl SingleActiveServices {
         for (name, record) in &inputs.store.records {
             self.adopt(name, record);
         }
-        if inputs.remote_clusters.is_some() {
+        if inputs.is_settled() {
             self.saved.retain(|name, _| tiers.get(name).is_some() || inputs.is_named_by_policy(name));
         }
         // Another replica may have handed a service over, so a change of roles counts as a restart.
@@ -138,7 +138,7 @@ impl SingleActiveServices {
 
     /// Returns the records of the services that have a policy.
     pub(crate) fn records(&self) -> Records {
-        let has_policy = |name: &ServiceName| self.selected.contains(name) || self.compiled.get(name).is_none();
+        let has_policy = |name: &ServiceName| self.services.contains_key(name) || self.compiled.get(name).is_none();
         let kept = self.saved.iter().filter(|(name, _)| has_policy(name));
         kept.map(|(name, saved)| (name.clone(), saved.record.clone())).collect()
     }

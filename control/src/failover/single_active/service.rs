@@ -51,6 +51,12 @@ impl Inputs<'_> {
         self.resources.get(key).map(AsRef::as_ref)
     }
 
+    /// Returns true if a policy or an export that the other clusters lack is really gone. Just after a start, their
+    /// statements come from a file that may be some seconds behind.
+    pub(super) fn is_settled(&self) -> bool {
+        self.remote_clusters.is_some() && self.now_ms >= PEER_WAIT_MS
+    }
+
     /// Returns true if a policy with `singleActive` lists a service, which need not exist.
     pub(super) fn is_named_by_policy(&self, service: &ServiceName) -> bool {
         const PREFIX: &str = "failover-policy/";
@@ -165,7 +171,7 @@ impl Service {
     fn peers(&self, saved: &mut Saved, inputs: &Inputs<'_>) -> BTreeMap<ClusterName, Option<View>> {
         let contents = |peer: &ClusterName| inputs.remote_clusters?.contents.get(peer);
         let view = |peer: &ClusterName| contents(peer)?.get("card")?.cluster_info()?.single_active.get(&self.name);
-        if let Some(remote) = inputs.remote_clusters {
+        if let Some(remote) = inputs.remote_clusters.filter(|_| inputs.is_settled()) {
             let exports = |peer: &ClusterName| contents(peer).is_none_or(|all| all.services().contains_key(&self.name));
             saved.peers.retain(|peer| remote.memberships.contains_key(peer) && (exports(peer) || view(peer).is_some()));
         }
