@@ -1,9 +1,9 @@
 //! `isthmus switchover`: moves a single-active service to another cluster. The clusters have all state, so the command
 //! continues wherever an earlier command has stopped.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, fmt::Display, time::Duration};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use http::Method;
 use isthmus_access::target::{ControlPlane, MeshTarget};
 use isthmus_api::{SwitchoverRequest, SwitchoverRow};
@@ -51,6 +51,11 @@ pub async fn run(target: &MeshTarget, args: SwitchoverArgs) -> Result<()> {
     Ok(())
 }
 
+/// Adds the remedy to an error that leaves the service closed.
+fn unfinished(error: impl Display) -> anyhow::Error {
+    anyhow!("{error:#}; {UNFINISHED}")
+}
+
 impl Switchover<'_> {
     /// Returns the row with the greatest record, with the problems that any cluster sees.
     async fn latest(&self) -> Result<SwitchoverRow> {
@@ -68,19 +73,20 @@ impl Switchover<'_> {
 
     async fn switch(&self, record: &Record, to: &ClusterName) -> Result<SwitchoverRow> {
         // Nothing is closed unless the new cluster could take over.
-        let row = self.wait_for(to, |row| self.args.force || row.confirmed || row.serving).await?;
+        let row = self.wait_for(to, |row| self.args.force || row.confirmed || row.serving || !row.may_serve).await?;
+        ensure!(row.may_serve, "{to} cannot serve {}; export it there, and check constraints.never", self.service);
         let held = if self.args.force { self.force(row).await? } else { self.hand_over(record, to).await? };
         if let Phase::Holding { from } = &held.record.phase {
             let needs_promotion = held.mode == SwitchMode::Manual;
-            if self.args.hold || !self.promote(from, to, needs_promotion).await.context(UNFINISHED)? {
+            if self.args.hold || !self.promote(from, to, needs_promotion).await.map_err(unfinished)? {
                 stderr::write_line(format!("Promote the server in {to}, and run the command again without --hold."));
                 ensure!(self.args.hold, UNFINISHED);
                 return Ok(held);
             }
             // In the other mode, the cluster opens by itself once an endpoint is ready.
             if held.mode == SwitchMode::Manual {
-                self.wait_for(to, |row| row.confirmed).await.context(UNFINISHED)?;
-                self.send(to, Command::Release, &held.record).await.context(UNFINISHED)?;
+                self.wait_for(to, |row| row.confirmed).await.map_err(unfinished)?;
+                self.send(to, Command::Release, &held.record).await.map_err(unfinished)?;
             }
         }
         self.wait_for(to, |row| row.serving).await
@@ -93,9 +99,13 @@ impl Switchover<'_> {
             Phase::Serving | Phase::Holding { .. } if from == to => {}
             Phase::Closing { to: next } if next == to => {}
             Phase::Serving => {
-                let lost = || format!("{from} cannot hand the service over; if that cluster is lost, add --force");
+                let lost = || format!("{from} cannot hand the service over (add --force if it is lost)");
                 self.row(from).await.with_context(lost)?;
-                self.wait_for(from, |row| row.confirmed && row.record >= *record).await.with_context(lost)?;
+                // Clients would be held for as long as the two clusters do not hear each other.
+                self.wait_for(to, |row| !row.unheard.contains(from)).await.with_context(lost)?;
+                let is_ready =
+                    |row: &SwitchoverRow| row.confirmed && row.record >= *record && !row.unheard.contains(to);
+                self.wait_for(from, is_ready).await.context("the switchover has not begun")?;
                 let closing = self.send(from, Command::Begin(to.clone()), record).await?;
                 stderr::write_line(format!("{closing}."));
             }
@@ -107,7 +117,8 @@ impl Switchover<'_> {
         {
             old.problems.iter().for_each(|problem| stderr::write_line(format!("! {problem}")));
         }
-        arrived.with_context(|| format!("{from} has not confirmed (add --force if it is lost), and {UNFINISHED}"))
+        arrived
+            .map_err(|error| unfinished(error.context(format!("{from} has not confirmed (add --force if it is lost)"))))
     }
 
     async fn force(&self, row: SwitchoverRow) -> Result<SwitchoverRow> {
@@ -170,7 +181,8 @@ impl Switchover<'_> {
                 Ok(row) if is_done(&row) => return Ok(row),
                 _ if began.elapsed() < self.args.timeout => tokio::time::sleep(POLL_INTERVAL).await,
                 Ok(row) => {
-                    let state = [vec![row.record.to_string()], row.problems].concat().join("; ");
+                    let unheard = row.unheard.iter().map(|peer| format!("nothing arrives from {peer}")).collect();
+                    let state = [vec![row.record.to_string()], unheard, row.problems].concat().join("; ");
                     bail!("after {:?}, {cluster} still reports: {state}", self.args.timeout);
                 }
                 Err(error) => return Err(error),

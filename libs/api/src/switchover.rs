@@ -24,6 +24,10 @@ pub struct SwitchoverRow {
     pub confirmed: bool,
     /// True if this cluster lets its proxies accept connections.
     pub serving: bool,
+    /// False if this cluster only calls the service.
+    pub may_serve: bool,
+    /// The other clusters of the service whose statements do not arrive here now.
+    pub unheard: Vec<ClusterName>,
     /// What is wrong or awaited, as sentences.
     pub problems: Vec<String>,
 }

@@ -7,7 +7,7 @@ use isthmus_config::compile::{Contents, Resources, ServiceFailover};
 use isthmus_core::{
     failover_policy::SwitchMode,
     model::{
-        Fence, Resource,
+        ClusterHealth, Fence, Resource,
         cluster_proxy::{Replicas, ServedEndpoints},
     },
     name::{ClusterName, EndpointId, ServiceName},
@@ -49,6 +49,11 @@ pub(crate) struct Inputs<'a> {
 impl Inputs<'_> {
     fn resource(&self, key: &str) -> Option<&Resource> {
         self.resources.get(key).map(AsRef::as_ref)
+    }
+
+    fn is_unheard(&self, cluster: &ClusterName) -> bool {
+        use ClusterHealth::{ControlUnreachable, Down, FederationDown};
+        matches!(self.health.health_of(cluster), Some((_, FederationDown | ControlUnreachable | Down, _)))
     }
 
     /// Returns true if a policy or an export that the other clusters lack is really gone. Just after a start, their
@@ -105,6 +110,8 @@ pub(super) struct Service {
     ports: BTreeMap<String, BTreeSet<u16>>,
     /// The peers that have lost their traffic.
     lost: BTreeSet<ClusterName>,
+    /// The peers whose control plane or federation member is away.
+    unheard: Vec<ClusterName>,
     store_error: Option<String>,
     waits_until_ms: u64,
 }
@@ -124,6 +131,7 @@ impl Service {
             has_unmeshed_endpoints: false,
             ports: BTreeMap::new(),
             lost: BTreeSet::new(),
+            unheard: vec![],
             store_error: None,
             waits_until_ms: inputs.now_ms + PEER_WAIT_MS,
         }
@@ -154,6 +162,7 @@ impl Service {
         let is_lost = |cluster: &ClusterName| inputs.health.health_of(cluster).is_some_and(|(is_lost, ..)| is_lost);
         let ready = list.clusters().filter(|cluster| cluster.healthy > 0 && !is_lost(&cluster.name));
         self.lost = saved.peers.iter().filter(|peer| is_lost(peer)).cloned().collect();
+        self.unheard = saved.peers.iter().filter(|peer| inputs.is_unheard(peer)).cloned().collect();
         self.store_error.clone_from(&inputs.store.error);
         self.around = Surroundings {
             stored: inputs.store.current(&self.name).cloned(),
@@ -257,6 +266,8 @@ impl Service {
             record: self.participant.record().clone(),
             confirmed: self.participant.is_confirmed(&self.around) && self.participant.is_stored(&self.around),
             serving: self.participant.is_serving(),
+            may_serve: self.may_serve,
+            unheard: self.unheard.clone(),
             problems: self.problems().iter().map(|problem| format!("{}; {}", problem.text, problem.remedy)).collect(),
         }
     }
