@@ -24,7 +24,8 @@ webhooks:
           values: ["kube-system","kube-public","kube-node-lease","isthmus-system"]
     objectSelector:
       matchExpressions:
-        - {"key":"isthmus.dev/dataplane-mode","operator":"In","values":["ambient"]}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"Exists"}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"NotIn","values":["none"]}
         - {"key":"isthmus.dev/inject","operator":"In","values":["false"]}
     failurePolicy: Fail
     reinvocationPolicy: IfNeeded
@@ -45,7 +46,8 @@ webhooks:
         - {"key":"isthmus.dev/inject","operator":"In","values":["false"]}
     objectSelector:
       matchExpressions:
-        - {"key":"isthmus.dev/dataplane-mode","operator":"In","values":["ambient"]}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"Exists"}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"NotIn","values":["none"]}
         - {"key":"isthmus.dev/inject","operator":"NotIn","values":["false"]}
     failurePolicy: Fail
     reinvocationPolicy: IfNeeded
@@ -67,7 +69,8 @@ webhooks:
         - {"key":"istio-injection","operator":"In","values":["disabled"]}
     objectSelector:
       matchExpressions:
-        - {"key":"isthmus.dev/dataplane-mode","operator":"In","values":["ambient"]}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"Exists"}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"NotIn","values":["none"]}
         - {"key":"isthmus.dev/inject","operator":"NotIn","values":["false"]}
     failurePolicy: Fail
     reinvocationPolicy: IfNeeded
@@ -89,7 +92,8 @@ webhooks:
         - {"key":"istio-injection","operator":"NotIn","values":["disabled"]}
     objectSelector:
       matchExpressions:
-        - {"key":"isthmus.dev/dataplane-mode","operator":"In","values":["ambient"]}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"Exists"}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"NotIn","values":["none"]}
         - {"key":"isthmus.dev/inject","operator":"DoesNotExist"}
         - {"key":"sidecar.istio.io/inject","operator":"In","values":["false"]}
     failurePolicy: Fail
@@ -112,7 +116,8 @@ webhooks:
         - {"key":"isthmus.dev/inject","operator":"NotIn","values":["false"]}
     objectSelector:
       matchExpressions:
-        - {"key":"isthmus.dev/dataplane-mode","operator":"In","values":["ambient"]}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"Exists"}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"NotIn","values":["none"]}
         - {"key":"isthmus.dev/inject","operator":"DoesNotExist"}
         - {"key":"sidecar.istio.io/inject","operator":"In","values":["false"]}
     failurePolicy: Fail
@@ -136,7 +141,8 @@ webhooks:
         - {"key":"istio.io/rev","operator":"DoesNotExist"}
     objectSelector:
       matchExpressions:
-        - {"key":"isthmus.dev/dataplane-mode","operator":"In","values":["ambient"]}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"Exists"}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"NotIn","values":["none"]}
         - {"key":"isthmus.dev/inject","operator":"DoesNotExist"}
         - {"key":"sidecar.istio.io/inject","operator":"DoesNotExist"}
         - {"key":"istio.io/rev","operator":"DoesNotExist"}
@@ -156,11 +162,12 @@ webhooks:
         - key: kubernetes.io/metadata.name
           operator: NotIn
           values: ["kube-system","kube-public","kube-node-lease","isthmus-system"]
-        - {"key":"isthmus.dev/dataplane-mode","operator":"In","values":["ambient"]}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"Exists"}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"NotIn","values":["none"]}
     objectSelector:
       matchExpressions:
-        - {"key":"isthmus.dev/dataplane-mode","operator":"NotIn","values":["ambient","none"]}
-        - {"key":"istio.io/dataplane-mode","operator":"NotIn","values":["ambient","none"]}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"DoesNotExist"}
+        - {"key":"istio.io/dataplane-mode","operator":"DoesNotExist"}
         - {"key":"isthmus.dev/inject","operator":"In","values":["false"]}
     failurePolicy: Fail
     reinvocationPolicy: IfNeeded
@@ -178,12 +185,13 @@ webhooks:
         - key: kubernetes.io/metadata.name
           operator: NotIn
           values: ["kube-system","kube-public","kube-node-lease","isthmus-system"]
-        - {"key":"isthmus.dev/dataplane-mode","operator":"In","values":["ambient"]}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"Exists"}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"NotIn","values":["none"]}
         - {"key":"isthmus.dev/inject","operator":"In","values":["false"]}
     objectSelector:
       matchExpressions:
-        - {"key":"isthmus.dev/dataplane-mode","operator":"NotIn","values":["ambient","none"]}
-        - {"key":"istio.io/dataplane-mode","operator":"NotIn","values":["ambient","none"]}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"DoesNotExist"}
+        - {"key":"istio.io/dataplane-mode","operator":"DoesNotExist"}
         - {"key":"isthmus.dev/inject","operator":"NotIn","values":["false"]}
     failurePolicy: Fail
     reinvocationPolicy: IfNeeded
@@ -201,13 +209,14 @@ webhooks:
         - key: kubernetes.io/metadata.name
           operator: NotIn
           values: ["kube-system","kube-public","kube-node-lease","isthmus-system"]
-        - {"key":"isthmus.dev/dataplane-mode","operator":"In","values":["ambient"]}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"Exists"}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"NotIn","values":["none"]}
         - {"key":"isthmus.dev/inject","operator":"DoesNotExist"}
         - {"key":"istio-injection","operator":"In","values":["disabled"]}
     objectSelector:
       matchExpressions:
-        - {"key":"isthmus.dev/dataplane-mode","operator":"NotIn","values":["ambient","none"]}
-        - {"key":"istio.io/dataplane-mode","operator":"NotIn","values":["ambient","none"]}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"DoesNotExist"}
+        - {"key":"istio.io/dataplane-mode","operator":"DoesNotExist"}
         - {"key":"isthmus.dev/inject","operator":"NotIn","values":["false"]}
     failurePolicy: Fail
     reinvocationPolicy: IfNeeded
@@ -225,13 +234,14 @@ webhooks:
         - key: kubernetes.io/metadata.name
           operator: NotIn
           values: ["kube-system","kube-public","kube-node-lease","isthmus-system"]
-        - {"key":"isthmus.dev/dataplane-mode","operator":"In","values":["ambient"]}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"Exists"}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"NotIn","values":["none"]}
         - {"key":"isthmus.dev/inject","operator":"DoesNotExist"}
         - {"key":"istio-injection","operator":"NotIn","values":["disabled"]}
     objectSelector:
       matchExpressions:
-        - {"key":"isthmus.dev/dataplane-mode","operator":"NotIn","values":["ambient","none"]}
-        - {"key":"istio.io/dataplane-mode","operator":"NotIn","values":["ambient","none"]}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"DoesNotExist"}
+        - {"key":"istio.io/dataplane-mode","operator":"DoesNotExist"}
         - {"key":"isthmus.dev/inject","operator":"DoesNotExist"}
         - {"key":"sidecar.istio.io/inject","operator":"In","values":["false"]}
     failurePolicy: Fail
@@ -250,13 +260,14 @@ webhooks:
         - key: kubernetes.io/metadata.name
           operator: NotIn
           values: ["kube-system","kube-public","kube-node-lease","isthmus-system"]
-        - {"key":"isthmus.dev/dataplane-mode","operator":"In","values":["ambient"]}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"Exists"}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"NotIn","values":["none"]}
         - {"key":"isthmus.dev/inject","operator":"Exists"}
         - {"key":"isthmus.dev/inject","operator":"NotIn","values":["false"]}
     objectSelector:
       matchExpressions:
-        - {"key":"isthmus.dev/dataplane-mode","operator":"NotIn","values":["ambient","none"]}
-        - {"key":"istio.io/dataplane-mode","operator":"NotIn","values":["ambient","none"]}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"DoesNotExist"}
+        - {"key":"istio.io/dataplane-mode","operator":"DoesNotExist"}
         - {"key":"isthmus.dev/inject","operator":"DoesNotExist"}
         - {"key":"sidecar.istio.io/inject","operator":"In","values":["false"]}
     failurePolicy: Fail
@@ -275,14 +286,15 @@ webhooks:
         - key: kubernetes.io/metadata.name
           operator: NotIn
           values: ["kube-system","kube-public","kube-node-lease","isthmus-system"]
-        - {"key":"isthmus.dev/dataplane-mode","operator":"In","values":["ambient"]}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"Exists"}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"NotIn","values":["none"]}
         - {"key":"isthmus.dev/inject","operator":"DoesNotExist"}
         - {"key":"istio-injection","operator":"DoesNotExist"}
         - {"key":"istio.io/rev","operator":"DoesNotExist"}
     objectSelector:
       matchExpressions:
-        - {"key":"isthmus.dev/dataplane-mode","operator":"NotIn","values":["ambient","none"]}
-        - {"key":"istio.io/dataplane-mode","operator":"NotIn","values":["ambient","none"]}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"DoesNotExist"}
+        - {"key":"istio.io/dataplane-mode","operator":"DoesNotExist"}
         - {"key":"isthmus.dev/inject","operator":"DoesNotExist"}
         - {"key":"sidecar.istio.io/inject","operator":"DoesNotExist"}
         - {"key":"istio.io/rev","operator":"DoesNotExist"}
@@ -304,8 +316,9 @@ webhooks:
           values: ["kube-system","kube-public","kube-node-lease","isthmus-system"]
     objectSelector:
       matchExpressions:
-        - {"key":"isthmus.dev/dataplane-mode","operator":"NotIn","values":["ambient","none"]}
-        - {"key":"istio.io/dataplane-mode","operator":"In","values":["ambient"]}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"DoesNotExist"}
+        - {"key":"istio.io/dataplane-mode","operator":"Exists"}
+        - {"key":"istio.io/dataplane-mode","operator":"NotIn","values":["none"]}
         - {"key":"isthmus.dev/inject","operator":"In","values":["false"]}
     failurePolicy: Fail
     reinvocationPolicy: IfNeeded
@@ -326,8 +339,9 @@ webhooks:
         - {"key":"isthmus.dev/inject","operator":"In","values":["false"]}
     objectSelector:
       matchExpressions:
-        - {"key":"isthmus.dev/dataplane-mode","operator":"NotIn","values":["ambient","none"]}
-        - {"key":"istio.io/dataplane-mode","operator":"In","values":["ambient"]}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"DoesNotExist"}
+        - {"key":"istio.io/dataplane-mode","operator":"Exists"}
+        - {"key":"istio.io/dataplane-mode","operator":"NotIn","values":["none"]}
         - {"key":"isthmus.dev/inject","operator":"NotIn","values":["false"]}
     failurePolicy: Fail
     reinvocationPolicy: IfNeeded
@@ -349,8 +363,9 @@ webhooks:
         - {"key":"istio-injection","operator":"In","values":["disabled"]}
     objectSelector:
       matchExpressions:
-        - {"key":"isthmus.dev/dataplane-mode","operator":"NotIn","values":["ambient","none"]}
-        - {"key":"istio.io/dataplane-mode","operator":"In","values":["ambient"]}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"DoesNotExist"}
+        - {"key":"istio.io/dataplane-mode","operator":"Exists"}
+        - {"key":"istio.io/dataplane-mode","operator":"NotIn","values":["none"]}
         - {"key":"isthmus.dev/inject","operator":"NotIn","values":["false"]}
     failurePolicy: Fail
     reinvocationPolicy: IfNeeded
@@ -372,8 +387,9 @@ webhooks:
         - {"key":"istio-injection","operator":"NotIn","values":["disabled"]}
     objectSelector:
       matchExpressions:
-        - {"key":"isthmus.dev/dataplane-mode","operator":"NotIn","values":["ambient","none"]}
-        - {"key":"istio.io/dataplane-mode","operator":"In","values":["ambient"]}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"DoesNotExist"}
+        - {"key":"istio.io/dataplane-mode","operator":"Exists"}
+        - {"key":"istio.io/dataplane-mode","operator":"NotIn","values":["none"]}
         - {"key":"isthmus.dev/inject","operator":"DoesNotExist"}
         - {"key":"sidecar.istio.io/inject","operator":"In","values":["false"]}
     failurePolicy: Fail
@@ -396,8 +412,9 @@ webhooks:
         - {"key":"isthmus.dev/inject","operator":"NotIn","values":["false"]}
     objectSelector:
       matchExpressions:
-        - {"key":"isthmus.dev/dataplane-mode","operator":"NotIn","values":["ambient","none"]}
-        - {"key":"istio.io/dataplane-mode","operator":"In","values":["ambient"]}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"DoesNotExist"}
+        - {"key":"istio.io/dataplane-mode","operator":"Exists"}
+        - {"key":"istio.io/dataplane-mode","operator":"NotIn","values":["none"]}
         - {"key":"isthmus.dev/inject","operator":"DoesNotExist"}
         - {"key":"sidecar.istio.io/inject","operator":"In","values":["false"]}
     failurePolicy: Fail
@@ -421,8 +438,9 @@ webhooks:
         - {"key":"istio.io/rev","operator":"DoesNotExist"}
     objectSelector:
       matchExpressions:
-        - {"key":"isthmus.dev/dataplane-mode","operator":"NotIn","values":["ambient","none"]}
-        - {"key":"istio.io/dataplane-mode","operator":"In","values":["ambient"]}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"DoesNotExist"}
+        - {"key":"istio.io/dataplane-mode","operator":"Exists"}
+        - {"key":"istio.io/dataplane-mode","operator":"NotIn","values":["none"]}
         - {"key":"isthmus.dev/inject","operator":"DoesNotExist"}
         - {"key":"sidecar.istio.io/inject","operator":"DoesNotExist"}
         - {"key":"istio.io/rev","operator":"DoesNotExist"}
@@ -442,12 +460,13 @@ webhooks:
         - key: kubernetes.io/metadata.name
           operator: NotIn
           values: ["kube-system","kube-public","kube-node-lease","isthmus-system"]
-        - {"key":"isthmus.dev/dataplane-mode","operator":"NotIn","values":["ambient","none"]}
-        - {"key":"istio.io/dataplane-mode","operator":"In","values":["ambient"]}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"DoesNotExist"}
+        - {"key":"istio.io/dataplane-mode","operator":"Exists"}
+        - {"key":"istio.io/dataplane-mode","operator":"NotIn","values":["none"]}
     objectSelector:
       matchExpressions:
-        - {"key":"isthmus.dev/dataplane-mode","operator":"NotIn","values":["ambient","none"]}
-        - {"key":"istio.io/dataplane-mode","operator":"NotIn","values":["ambient","none"]}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"DoesNotExist"}
+        - {"key":"istio.io/dataplane-mode","operator":"DoesNotExist"}
         - {"key":"isthmus.dev/inject","operator":"In","values":["false"]}
     failurePolicy: Fail
     reinvocationPolicy: IfNeeded
@@ -465,13 +484,14 @@ webhooks:
         - key: kubernetes.io/metadata.name
           operator: NotIn
           values: ["kube-system","kube-public","kube-node-lease","isthmus-system"]
-        - {"key":"isthmus.dev/dataplane-mode","operator":"NotIn","values":["ambient","none"]}
-        - {"key":"istio.io/dataplane-mode","operator":"In","values":["ambient"]}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"DoesNotExist"}
+        - {"key":"istio.io/dataplane-mode","operator":"Exists"}
+        - {"key":"istio.io/dataplane-mode","operator":"NotIn","values":["none"]}
         - {"key":"isthmus.dev/inject","operator":"In","values":["false"]}
     objectSelector:
       matchExpressions:
-        - {"key":"isthmus.dev/dataplane-mode","operator":"NotIn","values":["ambient","none"]}
-        - {"key":"istio.io/dataplane-mode","operator":"NotIn","values":["ambient","none"]}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"DoesNotExist"}
+        - {"key":"istio.io/dataplane-mode","operator":"DoesNotExist"}
         - {"key":"isthmus.dev/inject","operator":"NotIn","values":["false"]}
     failurePolicy: Fail
     reinvocationPolicy: IfNeeded
@@ -489,14 +509,15 @@ webhooks:
         - key: kubernetes.io/metadata.name
           operator: NotIn
           values: ["kube-system","kube-public","kube-node-lease","isthmus-system"]
-        - {"key":"isthmus.dev/dataplane-mode","operator":"NotIn","values":["ambient","none"]}
-        - {"key":"istio.io/dataplane-mode","operator":"In","values":["ambient"]}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"DoesNotExist"}
+        - {"key":"istio.io/dataplane-mode","operator":"Exists"}
+        - {"key":"istio.io/dataplane-mode","operator":"NotIn","values":["none"]}
         - {"key":"isthmus.dev/inject","operator":"DoesNotExist"}
         - {"key":"istio-injection","operator":"In","values":["disabled"]}
     objectSelector:
       matchExpressions:
-        - {"key":"isthmus.dev/dataplane-mode","operator":"NotIn","values":["ambient","none"]}
-        - {"key":"istio.io/dataplane-mode","operator":"NotIn","values":["ambient","none"]}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"DoesNotExist"}
+        - {"key":"istio.io/dataplane-mode","operator":"DoesNotExist"}
         - {"key":"isthmus.dev/inject","operator":"NotIn","values":["false"]}
     failurePolicy: Fail
     reinvocationPolicy: IfNeeded
@@ -514,14 +535,15 @@ webhooks:
         - key: kubernetes.io/metadata.name
           operator: NotIn
           values: ["kube-system","kube-public","kube-node-lease","isthmus-system"]
-        - {"key":"isthmus.dev/dataplane-mode","operator":"NotIn","values":["ambient","none"]}
-        - {"key":"istio.io/dataplane-mode","operator":"In","values":["ambient"]}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"DoesNotExist"}
+        - {"key":"istio.io/dataplane-mode","operator":"Exists"}
+        - {"key":"istio.io/dataplane-mode","operator":"NotIn","values":["none"]}
         - {"key":"isthmus.dev/inject","operator":"DoesNotExist"}
         - {"key":"istio-injection","operator":"NotIn","values":["disabled"]}
     objectSelector:
       matchExpressions:
-        - {"key":"isthmus.dev/dataplane-mode","operator":"NotIn","values":["ambient","none"]}
-        - {"key":"istio.io/dataplane-mode","operator":"NotIn","values":["ambient","none"]}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"DoesNotExist"}
+        - {"key":"istio.io/dataplane-mode","operator":"DoesNotExist"}
         - {"key":"isthmus.dev/inject","operator":"DoesNotExist"}
         - {"key":"sidecar.istio.io/inject","operator":"In","values":["false"]}
     failurePolicy: Fail
@@ -540,14 +562,15 @@ webhooks:
         - key: kubernetes.io/metadata.name
           operator: NotIn
           values: ["kube-system","kube-public","kube-node-lease","isthmus-system"]
-        - {"key":"isthmus.dev/dataplane-mode","operator":"NotIn","values":["ambient","none"]}
-        - {"key":"istio.io/dataplane-mode","operator":"In","values":["ambient"]}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"DoesNotExist"}
+        - {"key":"istio.io/dataplane-mode","operator":"Exists"}
+        - {"key":"istio.io/dataplane-mode","operator":"NotIn","values":["none"]}
         - {"key":"isthmus.dev/inject","operator":"Exists"}
         - {"key":"isthmus.dev/inject","operator":"NotIn","values":["false"]}
     objectSelector:
       matchExpressions:
-        - {"key":"isthmus.dev/dataplane-mode","operator":"NotIn","values":["ambient","none"]}
-        - {"key":"istio.io/dataplane-mode","operator":"NotIn","values":["ambient","none"]}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"DoesNotExist"}
+        - {"key":"istio.io/dataplane-mode","operator":"DoesNotExist"}
         - {"key":"isthmus.dev/inject","operator":"DoesNotExist"}
         - {"key":"sidecar.istio.io/inject","operator":"In","values":["false"]}
     failurePolicy: Fail
@@ -566,15 +589,16 @@ webhooks:
         - key: kubernetes.io/metadata.name
           operator: NotIn
           values: ["kube-system","kube-public","kube-node-lease","isthmus-system"]
-        - {"key":"isthmus.dev/dataplane-mode","operator":"NotIn","values":["ambient","none"]}
-        - {"key":"istio.io/dataplane-mode","operator":"In","values":["ambient"]}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"DoesNotExist"}
+        - {"key":"istio.io/dataplane-mode","operator":"Exists"}
+        - {"key":"istio.io/dataplane-mode","operator":"NotIn","values":["none"]}
         - {"key":"isthmus.dev/inject","operator":"DoesNotExist"}
         - {"key":"istio-injection","operator":"DoesNotExist"}
         - {"key":"istio.io/rev","operator":"DoesNotExist"}
     objectSelector:
       matchExpressions:
-        - {"key":"isthmus.dev/dataplane-mode","operator":"NotIn","values":["ambient","none"]}
-        - {"key":"istio.io/dataplane-mode","operator":"NotIn","values":["ambient","none"]}
+        - {"key":"isthmus.dev/dataplane-mode","operator":"DoesNotExist"}
+        - {"key":"istio.io/dataplane-mode","operator":"DoesNotExist"}
         - {"key":"isthmus.dev/inject","operator":"DoesNotExist"}
         - {"key":"sidecar.istio.io/inject","operator":"DoesNotExist"}
         - {"key":"istio.io/rev","operator":"DoesNotExist"}

@@ -104,6 +104,21 @@ spec:
                     rule: has(self.requestsPerSecond) != has(self.shareOfCapacity)
                 maxItems: 64
                 type: array
+              connections:
+                description: Makes open connections and streams follow a drain, a
+                  pin or a failback. Without it they stay where they are.
+                properties:
+                  closeOver:
+                    description: The time within which they are closed, at most 24h.
+                    example: 30s
+                    maxLength: 32
+                    type: string
+                    x-kubernetes-validations:
+                    - message: not a valid duration, such as 500ms, 1.5s or 2m30s
+                      rule: self.matches('^([0-9]+([.][0-9]+)?(ms|us|s|m|h))+$')
+                required:
+                - closeOver
+                type: object
               constraints:
                 description: Rules that take precedence over availability. If they
                   exclude all healthy clusters, requests fail.
@@ -395,6 +410,24 @@ spec:
                   rule: '(has(self.names) && self.names.size() > 0 ? 1 : 0) + (has(self.selector)
                     ? 1 : 0) + (has(self.namespaces) && self.namespaces.size() > 0
                     ? 1 : 0) <= 1'
+              singleActive:
+                description: Lets one cluster at a time serve the services in services.names.
+                  The other clusters refuse their connections.
+                properties:
+                  initialCluster:
+                    description: The cluster that serves until the first switchover.
+                    type: string
+                  mode:
+                    description: With Manual, the default, only isthmus switchover
+                      changes the active cluster. With FollowReadiness, the only cluster
+                      with ready endpoints becomes active.
+                    enum:
+                    - Manual
+                    - FollowReadiness
+                    type: string
+                required:
+                - initialCluster
+                type: object
               spill:
                 description: How far a request may go when an overloaded or failing
                   pod declines it. Mesh allows every cluster, Tier the tier of its

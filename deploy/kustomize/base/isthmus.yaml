@@ -483,6 +483,11 @@ rules:
   - apiGroups: [""]
     resources: [services]
     verbs: [list, create, patch, delete]
+  # The active cluster of each single-active service.
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [isthmus-active-clusters]
+    verbs: [get, create, patch]
   # The Lease of the leader. Here too, one of two concurrent creates must fail.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]

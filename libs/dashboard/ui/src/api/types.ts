@@ -79,12 +79,16 @@ export type ProblemKind =
   | "notReplicating"
   | "diverged"
   | "noQuorum"
+  | "noActiveCluster"
+  | "twoPrimaries"
+  | "standbyOpen"
   | "hanging"
   | "overloaded"
   | "errors"
   | "slow"
   | "unhealthy"
   | "portsDiffer"
+  | "noBbr"
   | "authorityExpiring"
   | "singleVoter"
   | "other";
@@ -1484,6 +1488,10 @@ export interface Place {
    * The policy's limit on requests from all other clusters.
    */
   limit_rps: number | null;
+  /**
+   * The connections and long streams that are open there.
+   */
+  open_connections: number;
   /**
    * The 99th percentile of their latency.
    */
