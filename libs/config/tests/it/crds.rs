@@ -17,8 +17,8 @@ use isthmus_config::resource::{
 };
 use isthmus_core::{
     failover_policy::{
-        BurnRate, Cap, Constraints, ErrorRate, Failback, FailoverPolicy, Latency, ServiceSelector, SingleActive, Spill,
-        SwitchMode, TierSpec, Triggers, WhenFull, WhenNothingHealthy,
+        BurnRate, Cap, Connections, Constraints, ErrorRate, Failback, FailoverPolicy, Latency, ServiceSelector,
+        SingleActive, Spill, SwitchMode, TierSpec, Triggers, WhenFull, WhenNothingHealthy,
     },
     selector::{LabelSelector, Operator, PropertySelector, Requirement},
 };
@@ -45,6 +45,7 @@ fn failover_policy() -> Known {
         ("spec.leave.burnRate", fields::<BurnRate>()),
         ("spec.caps[]", fields::<Cap>()),
         ("spec.failback", fields::<Failback>()),
+        ("spec.connections", fields::<Connections>()),
         ("spec.constraints", fields::<Constraints>()),
         ("spec.spill", fields::<Spill>()),
         ("spec.singleActive", fields::<SingleActive>()),

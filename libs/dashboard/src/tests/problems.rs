@@ -331,7 +331,7 @@ fn a_switchover_is_a_problem_once_it_lasts() {
     };
     let mut sample = Sample::new(3, 3);
     assert!(run(&mut sample, 1, held()).problems.is_empty());
-    assert_eq!(run(&mut sample, 2, held()).headline, "shop/db is served by no cluster.");
+    assert_eq!(run(&mut sample, 4, held()).headline, "shop/db is served by no cluster.");
 }
 
 #[test]
