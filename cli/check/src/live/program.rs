@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail};
 use futures_util::future::join_all;
 use isthmus_output::stdout;
 use tokio::{
@@ -25,8 +25,12 @@ const TIMEOUT: Duration = Duration::from_secs(4);
 const MAX_MESSAGE: u64 = 16 << 10;
 /// The body of the response to a request in which the server's proxy names the client.
 const AUTHENTICATED: &str = "authenticated";
-/// A DNS query for the TXT record `dns-version.clusterset.local`, which exists even if nothing is imported.
-const ZONE_QUERY: &[u8] = b"\0\x01\x01\0\0\x01\0\0\0\0\0\0\x0bdns-version\x0aclusterset\x05local\0\0\x10\0\x01";
+/// DNS queries for records that exist even if nothing is imported. The proxy of a pod has the SOA record of
+/// `svc.clusterset.local`, and control has the TXT record `dns-version.clusterset.local`.
+const ZONE_QUERIES: [&[u8]; 2] = [
+    b"\0\x01\x01\0\0\x01\0\0\0\0\0\0\x03svc\x0aclusterset\x05local\0\0\x06\0\x01",
+    b"\0\x02\x01\0\0\x01\0\0\0\0\0\0\x0bdns-version\x0aclusterset\x05local\0\0\x10\0\x01",
+];
 const DNS_PORT: u16 = 53;
 
 /// Runs the program of a test pod of `isthmus check --live`, until the pod is deleted.
@@ -76,12 +80,16 @@ async fn query_zone() -> Result<()> {
     let server = server.context("the pod has no nameserver")?;
     let socket = UdpSocket::bind(if server.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).await?;
     socket.connect((server, DNS_PORT)).await?;
-    socket.send(ZONE_QUERY).await?;
-    let mut response = [0_u8; 512];
-    socket.recv(&mut response).await?;
-    // These bytes of the header count the answers (RFC 1035, 4.1.1).
-    ensure!(response[6..8] != [0, 0], "the nameserver {server} does not know the zone");
-    Ok(())
+    for query in ZONE_QUERIES {
+        socket.send(query).await?;
+        let mut response = [0_u8; 512];
+        socket.recv(&mut response).await?;
+        // These bytes of the header count the answers (RFC 1035, 4.1.1).
+        if response[6..8] != [0, 0] {
+            return Ok(());
+        }
+    }
+    bail!("the nameserver {server} does not know the zone")
 }
 
 async fn call_all(service: &str) -> Result<Vec<Call>, String> {
