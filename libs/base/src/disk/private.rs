@@ -23,7 +23,7 @@ const MAX_DEPTH: u8 = 16;
 /// Makes all files that this process creates from now on accessible to its user only, also those that libraries create
 /// without a mode. Processes that it starts inherit this.
 pub fn create_private_files() {
-    process::umask(Mode::from_raw_mode(NOT_OWNER));
+    process::umask(Mode::RWXG | Mode::RWXO);
 }
 
 /// Creates a directory unless it exists, and takes the permissions of others from it and from the files in it. Earlier
