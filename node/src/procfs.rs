@@ -2,6 +2,7 @@
 //! needs no socket of one.
 
 mod mounts;
+mod runtime;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

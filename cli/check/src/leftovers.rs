@@ -47,7 +47,9 @@ pub fn plugin_finding(pods: &[Value], events: &[Value]) -> Option<Finding> {
     let cause = text.split_once("failed (add): ").map_or(text, |(_, cause)| cause);
     let message = format!("it keeps pods from starting on {}: {}", join_some(&nodes), shorten(cause));
     Some(Finding::error("CNI plugin", message).remedy(
-        "set cni.enabled=false; if no agent runs on the node, delete 00-isthmus.conflist and the entry isthmus-cni from \
+        "if the runtime does not find it, set cni.enabled=true and cni.binDir to the path that it names; otherwise set \
+         cni.enabled=false, and take the pods without a gate out of ambient mode. \
+         If no agent runs on the node, delete 00-isthmus.conflist and the entry isthmus-cni from \
          its CNI configuration, such as with `kubectl debug node/NODE`",
     ))
 }

@@ -12,18 +12,6 @@ use std::{
 
 use crate::{config::CniConfig, procfs::Procfs};
 
-/// The configurations of runtimes. Distributions with their own containerd come first, because the node may have a second one.
-const RUNTIME_FILES: [&str; 8] = [
-    "/var/lib/rancher/k3s/agent/etc/containerd/config.toml",
-    "/var/lib/rancher/rke2/agent/etc/containerd/config.toml",
-    "/var/snap/microk8s/current/args/containerd.toml",
-    "/etc/k0s/containerd.toml",
-    "/etc/crio/crio.conf.d/00-default",
-    "/etc/crio/crio.conf",
-    "/etc/cri/conf.d/cri.toml",
-    "/etc/containerd/config.toml",
-];
-
 /// An open directory of the node.
 pub(super) struct Directory {
     /// Its path on the node.
@@ -55,9 +43,9 @@ impl Directory {
 }
 
 /// Returns the configuration with the runtime's directories in the place of the defaults.
-pub(super) fn locate(config: &CniConfig, procfs: &Procfs) -> CniConfig {
-    let runtime = RUNTIME_FILES.iter().find_map(|path| procfs.open_on_host(path).and_then(io::read_to_string).ok());
-    with_runtime(config.clone(), &runtime.unwrap_or_default())
+pub(super) fn locate(config: &CniConfig, runtime_files: &[PathBuf], procfs: &Procfs) -> CniConfig {
+    let runtime = runtime_files.iter().filter_map(|path| procfs.open_on_host(path).and_then(io::read_to_string).ok());
+    with_runtime(config.clone(), &Vec::from_iter(runtime).join("\n"))
 }
 
 fn with_runtime(mut config: CniConfig, toml: &str) -> CniConfig {

@@ -50,6 +50,8 @@ pub(crate) struct Installer {
     config: CniConfig,
     demand: Demand,
     config_file: Option<PathBuf>,
+    is_turned_off: bool,
+    runtime_files: Vec<PathBuf>,
     host_root: HostRoot,
     procfs: Procfs,
     /// True once this agent has copied its own release.
@@ -69,6 +71,8 @@ impl Installer {
             config: config.cni.clone().unwrap_or_default(),
             demand,
             config_file: config.file.clone(),
+            is_turned_off: false,
+            runtime_files: procfs.runtime_files(),
             host_root: config.host_root.clone(),
             procfs,
             has_copied: false,
@@ -111,10 +115,11 @@ impl Installer {
 
     /// Installs the plugin, or withdraws it. `None`: it is not wanted.
     fn reconcile(&mut self) -> Option<Result<(), String>> {
+        self.follow_values();
         let is_wanted = match self.demand {
             Demand::Never => false,
             Demand::ForHeldPods => self.host_root.has_held_pods(),
-            Demand::Always => !self.is_turned_off(),
+            Demand::Always => !self.is_turned_off,
         };
         if !is_wanted {
             self.withdraw();
@@ -122,11 +127,18 @@ impl Installer {
         is_wanted.then(|| self.install())
     }
 
-    /// Returns true if `cni.enabled` was turned off since this agent started. The successor that would act on that gets no
-    /// sandbox if the plugin fails in a way that the trial does not show.
-    fn is_turned_off(&self) -> bool {
-        let current = self.config_file.as_ref().and_then(|file| load_yaml::<Value>(file).ok());
-        current.is_some_and(|config| config.get("cni").is_none())
+    /// Follows a change of `cni.enabled` or `cni.binDir`. The successor that would act on it gets no sandbox if the plugin
+    /// fails in a way that the trial does not show.
+    fn follow_values(&mut self) {
+        let Some(current) = self.config_file.as_ref().and_then(|file| load_yaml::<Value>(file).ok()) else { return };
+        if let Some(bin_dir) = current.pointer("/cni/bin_dir").and_then(Value::as_str) {
+            self.config.bin_dir = bin_dir.into();
+        }
+        self.is_turned_off = current.get("cni").is_none();
+    }
+
+    fn locate(&self) -> CniConfig {
+        directories::locate(&self.config, &self.runtime_files, &self.procfs)
     }
 
     fn install(&mut self) -> Result<(), String> {
@@ -155,7 +167,7 @@ impl Installer {
         if let Some((_, cause)) = self.failure.as_ref().filter(|(at, _)| at.elapsed() < COPY_PAUSE) {
             return Err(cause.clone());
         }
-        let bin_dir = Directory::open(&self.procfs, &directories::locate(&self.config, &self.procfs).bin_dir);
+        let bin_dir = Directory::open(&self.procfs, &self.locate().bin_dir);
         let bin_dir = bin_dir.map_err(|cause| format!("{cause}; set cni.binDir"))?;
         check_directory(&bin_dir, conf_dir)?;
         let failed =
@@ -168,13 +180,13 @@ impl Installer {
     }
 
     fn try_program(&self) -> Result<(), String> {
-        let plugin = directories::locate(&self.config, &self.procfs).bin_dir.join(NAME);
+        let plugin = self.locate().bin_dir.join(NAME);
         let outcome = self.procfs.open_on_host("/").and_then(|root| trial::run(root, &plugin));
         outcome.map_err(|error| format!("{} does not run on the node: {error}", plugin.display()))
     }
 
     fn conf_dir(&self) -> Result<Directory, String> {
-        Directory::open(&self.procfs, &directories::locate(&self.config, &self.procfs).conf_dir)
+        Directory::open(&self.procfs, &self.locate().conf_dir)
     }
 
     fn has_own_file(&self) -> bool {
@@ -259,6 +271,8 @@ mod tests {
             config: CniConfig { bin_dir: "/bin".into(), conf_dir: "/conf".into(), ..CniConfig::default() },
             demand: Demand::Always,
             config_file: Some(root.path().join("node.yaml")),
+            is_turned_off: false,
+            runtime_files: vec![],
             host_root: HostRoot(root.path().to_owned()),
             procfs: Procfs::open(root.path().join("proc")).unwrap(),
             has_copied: false,
