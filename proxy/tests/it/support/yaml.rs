@@ -99,7 +99,7 @@ impl YamlMesh {
         self.config_with_account(way, name, &labels(name)["app"], index)
     }
 
-    fn config_with_account(&self, way: Way, name: &str, account: &str, index: u8) -> Config {
+    pub fn config_with_account(&self, way: Way, name: &str, account: &str, index: u8) -> Config {
         let cluster = [&self.east, &self.west][way as usize];
         let resources = self.compiled[way as usize].resources.values().map(|resource| Resource::clone(resource));
         let config = cluster.sidecar_config(name, account, index, resources.collect());

@@ -42,7 +42,8 @@ async fn the_cluster_proxy_refuses_a_pod_of_the_mesh() {
     for resource in [listeners, Resource::Workload(from_value(pod).unwrap())] {
         mesh.compiled[0].resources.insert(resource.key().into(), resource.into());
     }
-    let proxy = Sidecar::start(Config { cluster_proxy: true, ..mesh.config(Way::SameCluster, "proxy-v1", 10) });
+    let config = mesh.config_with_account(Way::SameCluster, "proxy-v1", "isthmus-system/cluster-proxy", 10);
+    let proxy = Sidecar::start(Config { cluster_proxy: true, ..config });
     assert!(read_until(&mut connect(proxy.port(16_000)).await, "\n").await.is_some());
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.bind(mesh.callers[0].port(0)).unwrap();

@@ -55,6 +55,7 @@ async fn services_with_the_same_pods_have_their_own_policies() {
         mesh.apply(&format!("{objects}{added}")).await;
         assert_eq!(decisions(&mesh, "ratings", "/").await, "---- ----");
         assert_eq!(mesh.clients("public")[0].get("/", &[]).await.status, 200);
+        assert_eq!(mesh.echo.take().len(), 1);
         assert!(open_tcp(&mesh, Way::SameCluster, "public").await.is_some());
     }
 }
