@@ -21,7 +21,7 @@ use isthmus_kubernetes::{
     roots_configmap,
     shared_secret::{self, SharedSecret, SharedSecretError},
     state_configmap::StateConfigMap,
-    webhook_ca_bundle, webhook_owner,
+    webhook_ca_bundle, webhook_removal,
 };
 use isthmus_runtime::{admin::Certificates, drain::Drain, federation_key};
 use prometheus::Registry;
@@ -210,7 +210,7 @@ impl Kubernetes {
             tasks.spawn(values.follow(drain.clone()));
         }
         tasks.spawn(roots_configmap::run(client.clone(), namespaces, roots.clone(), drain.clone()));
-        tasks.spawn(webhook_owner::run(client.clone(), namespace, drain.clone()));
+        tasks.spawn(webhook_removal::run(client.clone(), namespace, drain.clone()));
         tasks.spawn(webhook_ca_bundle::run(client, roots, drain.clone()));
         Ok(())
     }

@@ -23,7 +23,7 @@ pub fn namespace_finding(namespaces: &[Value]) -> Option<Finding> {
 
 /// Reports the injection webhook of a mesh that is not installed.
 pub fn webhook_finding(webhooks: &[Value]) -> Option<Finding> {
-    webhooks.iter().find(|it| text_at(it, "/metadata/name") == "isthmus-injection")?;
+    webhooks.iter().find(|it| text_at(it, "/metadata/name") == "isthmus-injection")?.pointer("/webhooks/0")?;
     let message =
         format!("its webhook has outlasted what was in {SYSTEM_NAMESPACE}, and refuses the pods that it selects");
     Some(Finding::error("Mesh", message).remedy("run `isthmus uninstall`, or install the mesh again"))
@@ -66,7 +66,8 @@ mod tests {
         assert!(namespace_finding(&namespaces).is_none());
         namespaces[0]["metadata"]["deletionTimestamp"] = "2027-01-01T00:00:00Z".into();
         assert!(namespace_finding(&namespaces).unwrap().message.contains("is being deleted"));
-        let is_named = |name: &str| webhook_finding(&[json!({ "metadata": { "name": name } })]).is_some();
+        let is_named =
+            |name: &str| webhook_finding(&[json!({ "metadata": { "name": name }, "webhooks": [{}] })]).is_some();
         assert_eq!(["isthmus-injection", "istio"].map(is_named), [true, false]);
     }
 

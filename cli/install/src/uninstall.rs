@@ -16,13 +16,16 @@ use std::io::IsTerminal;
 use anyhow::{Result, bail};
 use isthmus_access::{pods::is_deleted, target::MeshTarget};
 use isthmus_args::UninstallArgs;
-use isthmus_core::{model::cluster_proxy::NAME_LABEL, name::SYSTEM_NAMESPACE};
+use isthmus_core::{
+    model::{cluster_proxy::NAME_LABEL, node_pod::UNINSTALLING_LABEL},
+    name::SYSTEM_NAMESPACE,
+};
 use isthmus_kubernetes::{
     coredns::CorednsConfig,
     kubectl::reference::{ObjectKind, Reference},
 };
 use isthmus_output::terminal;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use crate::{
@@ -70,6 +73,9 @@ pub async fn run(target: &MeshTarget, uninstall: &UninstallArgs) -> Result<()> {
         }
         ambient_removal::run(&cluster, &mut progress, uninstall.dry_run).await?;
         remove(&cluster, &removal, coredns.as_ref(), &progress, uninstall.dry_run).await?;
+        if is_being_deleted && !uninstall.dry_run {
+            wait_until_deleted(&cluster, Phase::Namespace, &[own_namespace()], &progress).await?;
+        }
     } else {
         bail!("cancelled; nothing was deleted");
     }
@@ -77,6 +83,10 @@ pub async fn run(target: &MeshTarget, uninstall: &UninstallArgs) -> Result<()> {
         progress.step("left", format_args!("{object}: {reason}"));
     }
     Ok(())
+}
+
+fn own_namespace() -> Reference {
+    Reference::cluster_scoped("v1", "Namespace", SYSTEM_NAMESPACE)
 }
 
 /// Finds the objects to delete.
@@ -94,7 +104,7 @@ async fn plan_from_cluster(cluster: &KubernetesCluster, uninstall: &UninstallArg
     for (version, kind, name) in plan::NAMED_OBJECTS {
         objects.extend(cluster.objects.find(&Reference::namespaced(version, kind, SYSTEM_NAMESPACE, name)).await?);
     }
-    objects.extend(cluster.objects.find(&Reference::cluster_scoped("v1", "Namespace", SYSTEM_NAMESPACE)).await?);
+    objects.extend(cluster.objects.find(&own_namespace()).await?);
     let mut removal = plan::plan_removal(&objects, uninstall.keep_crds, uninstall.keep_state);
     if !removal.in_phase(Phase::Namespace).is_empty() {
         let content = cluster.objects.list_namespace(SYSTEM_NAMESPACE).await;
@@ -185,6 +195,12 @@ async fn wait_until_deleted(
         }
         if !std::mem::replace(&mut is_reported, true) {
             progress.step("waiting", format_args!("for the deletion of {}", remaining.join(", ")));
+            if phase == Phase::Namespace {
+                // Kubernetes expects the agents to use their whole grace period, and looks at their namespace again only
+                // after minutes, or when it changes. If this change fails, the wait is only longer.
+                let change = json!({ "metadata": { "annotations": { UNINSTALLING_LABEL: "true" } } });
+                let _ = cluster.objects.patch(&own_namespace(), &change).await;
+            }
         }
         sleep(POLL_INTERVAL).await;
     }

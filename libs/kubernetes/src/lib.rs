@@ -38,7 +38,7 @@
 //! | [`state_configmap`] | state that outlives all pods of control |
 //! | [`roots_configmap`] | the trust roots, in a ConfigMap in every namespace |
 //! | [`coredns`] | the block for `clusterset.local` in the configuration of CoreDNS |
-//! | [`webhook_ca_bundle`], [`webhook_owner`] | the CA bundle of the webhook configurations; their end with the namespace |
+//! | [`webhook_ca_bundle`], [`webhook_removal`] | the CA bundle of the webhook configurations; their end with the namespace |
 //! | [`token_review`] | validates service account tokens |
 //! | [`login`] | who uses the dashboard, and what RBAC allows that user |
 //! | `reconcile`, `owner_reference` | schedule of the loops that write objects, and the owner of these objects |
@@ -85,7 +85,7 @@ pub mod token_review;
 pub mod topology;
 pub mod watch;
 pub mod webhook_ca_bundle;
-pub mod webhook_owner;
+pub mod webhook_removal;
 
 pub use cache::Cache;
 pub use client::{ApiServerConfig, ClusterProxyConfig};

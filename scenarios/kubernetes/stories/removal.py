@@ -42,11 +42,13 @@ def removal_uninstall(mesh: Mesh) -> None:
 
 
 def removal_namespace(mesh: Mesh) -> None:
-    """the mesh's namespace is deleted: check says so, no call fails, and the namespace ends with its webhooks"""
+    """the mesh's namespace is deleted: check says so, no call fails, new pods start, and isthmus uninstall ends the rest"""
     with ambient_pods(mesh) as own, pods_leave(own):
         own.cluster.kubectl("delete", "namespace", SYSTEM, "--wait=false")
         own.expect("check names the deletion", lambda: "is being deleted" in output(own, "check"), True, 0)
-        own.cluster.kubectl("wait", "--for=delete", f"namespace/{SYSTEM}", "--timeout=180s")
+    mesh.isthmus(mesh.first, "uninstall", "--yes")
+    if SYSTEM in mesh.first.kubectl("get", "namespaces"):
+        raise Failed("the namespace has outlasted isthmus uninstall")
 
 
 def removal_prune(mesh: Mesh) -> None:
