@@ -162,7 +162,6 @@ impl Service {
             }
             self.listed.insert(pod.uid.clone(), Arc::new(pod));
         }
-        self.probes.set_pods(self.listed.values().map(Arc::as_ref));
     }
 
     /// Works out what this generation may do now.

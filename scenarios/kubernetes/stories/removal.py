@@ -75,13 +75,13 @@ def removal_broken_plugin(mesh: Mesh) -> None:
     """the plugin needs no shell; a damaged plugin is replaced, and one that cannot be replaced is withdrawn"""
     file = f"/opt/cni/bin/{PLUGIN}"
     with ambient_pods(mesh) as own:
-        with mounted_false(own, "/bin/sh"):
+        with mounted(own, "/bin/sh", "--bind", "/bin/false"):
             own.start(outside(own.server_node.client(own, "no-shell")))
             own.expect("the node keeps the plugin", lambda: has_plugin(own), True, 0)
         on_node(own, "truncate", "--size=0", file)
         own.start(outside(own.server_node.client(own, "repaired")))
         own.expect("the node keeps the plugin", lambda: has_plugin(own), True, 0)
-        with mounted_false(own, file):
+        with mounted(own, f"{file}.d", "--read-only", "--types=tmpfs", "tmpfs"):
             own.expect("the plugin is withdrawn", lambda: has_plugin(own), False)
             own.start(outside(own.server_node.client(own, "withdrawn")))
         own.expect("the plugin is back", lambda: has_plugin(own), True)
@@ -156,9 +156,9 @@ def pods_leave(own: AmbientNamespace) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def mounted_false(own: AmbientNamespace, path: str) -> Iterator[None]:
-    """Makes a program of the server's node fail. The node has its own mounts."""
-    on_node(own, "mount", "--bind", "/bin/false", path)
+def mounted(own: AmbientNamespace, path: str, *source: str) -> Iterator[None]:
+    """Hides a path of the server's node. The node has its own mounts."""
+    on_node(own, "mount", *source, path)
     try:
         yield
     finally:

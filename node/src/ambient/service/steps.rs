@@ -99,6 +99,10 @@ impl Service {
     }
 
     fn step_probes(&mut self) {
+        // A pod that leaves still redirects its inbound connections for a moment, and the proxy would refuse its probes.
+        let served = self.sandboxes.values().filter(|tracked| tracked.pod.live_instance().is_some());
+        let enrolled = served.filter_map(|tracked| tracked.pod.enrolled());
+        self.probes.set_pods(self.listed.values().chain(enrolled).map(Arc::as_ref));
         let Some(targets) = self.probes.poll(self.now()) else { return };
         let namespaces = self.namespaces.clone();
         let user = self.kubelet_user;
