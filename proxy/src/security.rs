@@ -94,11 +94,21 @@ pub(crate) async fn admit_tcp(worker: &Rc<Worker>, arrival: Arrival, record: &Re
     }
     // This comes last, because the gate may close while an authorizer is asked.
     if fence::pass(worker, &arrival) != Access::Open {
+        // A denied connection lingers, and a switchover need not wait for it.
+        arrival.client.passes.borrow_mut().clear();
         report.denial(Reason::NotActive.details());
         return None;
     }
     let decisions = report.decisions;
     Some(Permit::new(worker, arrival, Subject::Tcp, passed, decisions))
+}
+
+/// Returns true if a connection is for a single-active service that this cluster may not serve now.
+pub(crate) fn is_fenced(worker: &Worker, arrival: &Arrival) -> bool {
+    let access = fence::pass(worker, arrival);
+    // It is not admitted yet, so nothing would end it for a switchover that waits.
+    arrival.client.passes.borrow_mut().clear();
+    access != Access::Open
 }
 
 /// Returns true if the rules would deny a TCP connection, whatever an authorizer says. Nothing is recorded.

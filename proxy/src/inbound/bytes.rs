@@ -67,6 +67,14 @@ where
     S: Transport + 'static,
 {
     let Some(application) = caller.application(&worker) else { return };
+    // A standby denies a connection before it is confirmed, so that the client's sidecar can take it elsewhere.
+    let is_fenced =
+        application.protocol == Protocol::Detect && security::is_fenced(&worker, &caller.arrival(&application));
+    if is_fenced {
+        caller.record_refusal(&worker, Reason::NotActive);
+        deny(&caller, &mut client).await;
+        return close(&caller, &client, Ending::Refused);
+    }
     match application.protocol {
         Protocol::Http | Protocol::Http2 | Protocol::Grpc => {
             confirm(&mut client).await;

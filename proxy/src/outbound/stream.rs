@@ -23,7 +23,8 @@ use crate::{
     routing::{
         forward::{
             HopRecorder, Target,
-            tcp::{OpenWhen, OpenedStream, Opening, open, open_direct},
+            switchover::open,
+            tcp::{OpenWhen, OpenedStream, Opening, open_direct},
         },
         route::destination::{Called, Destination, Unroutable, log_route},
     },
@@ -151,6 +152,11 @@ impl ServiceConnection {
             return self.record_failure(worker);
         };
         let OpenedStream { mut stream, peer, upstream, guard, open, .. } = opened;
+        // A client that has given up during a switchover repeats its write on another connection.
+        if !worker.shared.gates.is_empty() && client.take_error().is_some() {
+            stream.reset();
+            return record_end(worker, record, began);
+        }
         record.upstream = upstream;
         record.details.upstream.clone_from(&peer.upstream);
         let set_labels = |record: &mut Record| record.destination = peer.labels();

@@ -44,6 +44,7 @@ mod refusal;
 mod remote;
 mod retry_state;
 mod stream_opener;
+pub(crate) mod switchover;
 mod tally;
 mod target;
 pub(crate) mod tcp;

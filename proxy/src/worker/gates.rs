@@ -11,7 +11,7 @@ use isthmus_core::{
     model::{Fences, Resource},
     name::{ClusterName, ServiceName},
     single_active::{Access, Gate, GateReport},
-    statement::single_active::Phase,
+    statement::single_active::{Phase, Term},
 };
 use isthmus_runtime::feed::Upsert;
 use isthmus_wire::feed::FenceReport;
@@ -23,6 +23,9 @@ const MAX_HOLD: Duration = Duration::from_secs(60);
 /// How long the serving side lets a connection wait. Its client may have learnt of the release first.
 const MAX_OPENING: Duration = Duration::from_secs(5);
 
+/// How long a connection that has failed waits for the news of a switchover.
+const MAX_LAG: Duration = Duration::from_secs(1);
+
 /// Counts a connection as open for as long as it exists.
 pub(crate) type Pass = Arc<()>;
 
@@ -32,9 +35,9 @@ struct Entry {
     pass: Pass,
     /// The ports at which this workload is an endpoint of the service.
     ports: BTreeSet<u16>,
+    term: Term,
     is_server: bool,
     is_switching: bool,
-    is_cluster_active: bool,
 }
 
 #[derive(Default)]
@@ -67,9 +70,9 @@ impl Gates {
             let entry = entries.entry(service).or_insert_with(|| Entry { gate, ..Entry::default() });
             entry.gate.follow(&fence, cluster, fastrand::u64(..));
             entry.ports = fence.ports.get(proxy).cloned().unwrap_or_default();
+            entry.term = fence.record.term;
             entry.is_server = fence.servers.contains(proxy);
             entry.is_switching = fence.record.phase != Phase::Serving;
-            entry.is_cluster_active = fence.record.active == *cluster;
         }
         self.changes.send_replace(());
     }
@@ -103,14 +106,24 @@ impl Gates {
         self.wait_while(service, MAX_HOLD, |entry| entry.is_switching).await
     }
 
-    /// Lets an inbound connection wait if this proxy is about to open.
+    pub(crate) fn term(&self, service: &ServiceName) -> Option<Term> {
+        self.entries.lock().get(service).map(|entry| entry.term)
+    }
+
+    /// Returns true if a service has left a term, or does so within a moment.
+    pub(crate) async fn leaves_term(&self, service: &ServiceName, term: Option<Term>) -> bool {
+        self.wait_while(service, MAX_LAG, |entry| Some(entry.term) == term).await;
+        self.term(service) != term
+    }
+
+    /// Lets an inbound connection wait if this proxy may be about to open, also because a switchover is taken back.
     pub(crate) async fn until_open(&self, service: &ServiceName) {
-        self.wait_while(service, MAX_OPENING, |entry| entry.is_cluster_active && entry.gate.access() != Access::Open)
+        self.wait_while(service, MAX_OPENING, |entry| entry.is_switching || entry.gate.access() == Access::Pending)
             .await;
     }
 
-    async fn wait_while(&self, service: &ServiceName, limit: Duration, condition: fn(&Entry) -> bool) -> bool {
-        let must_wait = || self.entries.lock().get(service).is_some_and(condition);
+    async fn wait_while(&self, service: &ServiceName, limit: Duration, condition: impl Fn(&Entry) -> bool) -> bool {
+        let must_wait = || self.entries.lock().get(service).is_some_and(&condition);
         if !must_wait() {
             return false;
         }

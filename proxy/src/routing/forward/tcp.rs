@@ -94,12 +94,6 @@ pub(crate) async fn open(
     target: &Target<'_>,
     opening: Opening<'_>,
 ) -> Result<OpenedStream, (ResponseFlag, String)> {
-    // A connection that a switchover has held goes to the cluster that is active now, unless it is for one pod.
-    let service = &target.state.service.name;
-    let was_held = target.state.pinned.is_none() && worker.shared.gates.hold(service).await;
-    let current = if was_held { worker.shared.snapshot.load().routable(service) } else { None };
-    let released = current.as_ref().map(|state| Box::new(target.with_state(state)));
-    let target = released.as_deref().unwrap_or(target);
     let refuse = |flag, detail| {
         target.record_refusal();
         (flag, detail)
