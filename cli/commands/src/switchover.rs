@@ -1,9 +1,10 @@
 //! `isthmus switchover`: moves a single-active service to another cluster. The clusters have all state, so the command
 //! continues wherever an earlier command has stopped.
 
-use std::{collections::BTreeSet, fmt::Display, time::Duration};
+use std::{collections::BTreeSet, time::Duration};
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
+use futures_util::future::join_all;
 use http::Method;
 use isthmus_access::target::{ControlPlane, MeshTarget};
 use isthmus_api::{SwitchoverRequest, SwitchoverRow};
@@ -23,7 +24,8 @@ use crate::failover::{ControlPlanes, TIMEOUT, current_user, send_with_login, unr
 const PATH: &str = "/api/switchovers";
 /// Clients wait during a switchover, so its steps follow each other closely.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-const UNFINISHED: &str = "new connections are held; run the command again to go on, or take it back with --abort";
+/// How long a forced switchover tries to tell the other clusters, some of which are lost.
+const TELL_TIMEOUT: Duration = Duration::from_secs(2);
 
 struct Switchover<'a> {
     args: &'a SwitchoverArgs,
@@ -36,14 +38,17 @@ pub async fn run(target: &MeshTarget, args: SwitchoverArgs) -> Result<()> {
     let service = parse_service(&args.service)?;
     let controls = ControlPlanes::select(target, &ControlSelector::default()).await?;
     let switchover = Switchover { args: &args, service, controls };
-    let latest = switchover.latest().await?;
+    let latest = switchover.latest(true).await?;
     let row = match &args.to {
-        Some(to) => switchover.switch(&latest.record, to).await?,
+        Some(to) => match switchover.switch(&latest.record, to).await {
+            Ok(row) => row,
+            Err(error) => bail!("{error:#}{}", switchover.advice(&latest.record).await),
+        },
         None if args.abort => switchover.abort(&latest.record).await?,
         None => latest,
     };
     if args.output.is_table() {
-        stdout::write_line(format!("{}: {} (term {})", row.service, row.record, row.record.term));
+        stdout::write_line(format!("{}: {}", row.service, row.record));
         row.problems.iter().for_each(|problem| stdout::write_line(format!("! {problem}")));
     } else {
         stdout::write_line(args.output.document(&row)?);
@@ -51,24 +56,37 @@ pub async fn run(target: &MeshTarget, args: SwitchoverArgs) -> Result<()> {
     Ok(())
 }
 
-/// Adds the remedy to an error that leaves the service closed.
-fn unfinished(error: impl Display) -> anyhow::Error {
-    anyhow!("{error:#}; {UNFINISHED}")
-}
-
 impl Switchover<'_> {
     /// Returns the row with the greatest record, with the problems that any cluster sees.
-    async fn latest(&self) -> Result<SwitchoverRow> {
+    async fn latest(&self, warns: bool) -> Result<SwitchoverRow> {
         let responses = self.controls.query::<Vec<SwitchoverRow>>(PATH).await?;
-        unreachable_warnings(&responses.unreachable).lines().for_each(stderr::write_line);
+        if warns {
+            unreachable_warnings(&responses.unreachable).lines().for_each(stderr::write_line);
+        }
         let service = &self.service;
         let rows = responses.by_cluster.iter().flat_map(|(_, rows)| rows).filter(|row| row.service == *service);
         let problems: BTreeSet<_> = rows.clone().flat_map(|row| row.problems.clone()).collect();
         let latest =
             rows.max_by_key(|row| (row.record.clone(), row.cluster == row.record.active)).with_context(|| {
-                format!("{service} is not a single-active service; name it in a FailoverPolicy with spec.singleActive")
+                format!(
+                    "there is no single-active service {service}; check the name, and that a FailoverPolicy with \
+                     spec.singleActive lists it (`isthmus failover status` shows rejected policies)"
+                )
             })?;
         Ok(SwitchoverRow { problems: problems.into_iter().collect(), ..latest.clone() })
+    }
+
+    /// Says what a failed command has left behind. Another command may have intervened, so the clusters are asked.
+    async fn advice(&self, before: &Record) -> String {
+        match self.latest(false).await.map(|row| row.record) {
+            Ok(record) if record.phase != Phase::Serving => {
+                "; new connections are held: run the command again to go on, or take it back with --abort".into()
+            }
+            Ok(record) if record != *before => {
+                format!("; clients now write in {}, so check that only its server is promoted", record.active)
+            }
+            _ => String::new(),
+        }
     }
 
     async fn switch(&self, record: &Record, to: &ClusterName) -> Result<SwitchoverRow> {
@@ -77,19 +95,32 @@ impl Switchover<'_> {
         ensure!(row.may_serve, "{to} cannot serve {}; export it there, and check constraints.never", self.service);
         let held = if self.args.force { self.force(row).await? } else { self.hand_over(record, to).await? };
         if let Phase::Holding { from } = &held.record.phase {
-            let needs_promotion = held.mode == SwitchMode::Manual;
-            if self.args.hold || !self.promote(from, to, needs_promotion).await.map_err(unfinished)? {
+            let is_manual = held.mode == SwitchMode::Manual;
+            if self.args.hold {
                 stderr::write_line(format!("Promote the server in {to}, and run the command again without --hold."));
-                ensure!(self.args.hold, UNFINISHED);
                 return Ok(held);
             }
+            ensure!(self.promote(from, to, is_manual).await?, "the server in {to} is not promoted yet");
             // In the other mode, the cluster opens by itself once an endpoint is ready.
-            if held.mode == SwitchMode::Manual {
-                self.wait_for(to, |row| row.confirmed).await.map_err(unfinished)?;
-                self.send(to, Command::Release, &held.record).await.map_err(unfinished)?;
+            if is_manual {
+                self.wait_for(to, |row| row.record != held.record || row.confirmed && row.ready).await?;
+                self.send(to, Command::Release, &held.record).await?;
             }
+        } else if self.args.promote.is_some() {
+            stderr::write_line(format!("{to} is active already, so the command of --promote does not run."));
         }
-        self.wait_for(to, |row| row.serving).await
+        let row = self.wait_for(to, |row| row.serving).await?;
+        if self.args.force || !row.unheard.is_empty() && row.record.term.forced > 0 {
+            self.tell_others(&row.record).await;
+        }
+        Ok(row)
+    }
+
+    /// Brings the result of a forced switchover to the clusters that the command reaches, and the federation may not.
+    async fn tell_others(&self, record: &Record) {
+        let request = SwitchoverRequest { result: Some(record.clone()), ..self.request(Command::Force, record) };
+        let others = self.controls.0.iter().filter(|control| control.cluster != record.active.as_str());
+        join_all(others.map(|control| tokio::time::timeout(TELL_TIMEOUT, self.post(control, &request)))).await;
     }
 
     /// Returns the row of the new cluster once the old cluster has handed the service over.
@@ -102,7 +133,12 @@ impl Switchover<'_> {
                 let lost = || format!("{from} cannot hand the service over (add --force if it is lost)");
                 self.row(from).await.with_context(lost)?;
                 // Clients would be held for as long as the two clusters do not hear each other.
-                self.wait_for(to, |row| !row.unheard.contains(from)).await.with_context(lost)?;
+                // A server that is not ready may become so by its promotion.
+                let promotes = self.args.promote.is_some() || self.args.hold;
+                let standby = self.wait_for(to, |row| !row.unheard.contains(from) && (row.ready || promotes)).await;
+                if !standby.context("the switchover has not begun")?.ready {
+                    stderr::write_line(format!("! {to} has no ready endpoint; connections are held until it has one"));
+                }
                 let is_ready =
                     |row: &SwitchoverRow| row.confirmed && row.record >= *record && !row.unheard.contains(to);
                 self.wait_for(from, is_ready).await.context("the switchover has not begun")?;
@@ -117,8 +153,7 @@ impl Switchover<'_> {
         {
             old.problems.iter().for_each(|problem| stderr::write_line(format!("! {problem}")));
         }
-        arrived
-            .map_err(|error| unfinished(error.context(format!("{from} has not confirmed (add --force if it is lost)"))))
+        arrived.with_context(|| format!("the handover from {from} has not arrived (add --force if it is lost)"))
     }
 
     async fn force(&self, row: SwitchoverRow) -> Result<SwitchoverRow> {
@@ -129,13 +164,18 @@ impl Switchover<'_> {
             ));
         }
         let record = self.send(&row.cluster, Command::Force, &row.record).await?;
+        self.tell_others(&record).await;
         Ok(SwitchoverRow { record, ..row })
     }
 
     /// Lets the user promote the standby. Returns false if that has not happened.
     async fn promote(&self, from: &ClusterName, to: &ClusterName, is_needed: bool) -> Result<bool> {
         let Some(script) = &self.args.promote else {
-            if !is_needed || self.args.confirm.yes || !terminal::is_interactive() {
+            if !is_needed || self.args.confirm.yes {
+                return Ok(true);
+            }
+            if !terminal::is_interactive() {
+                stderr::write_line(format!("! there is no --promote, so the server in {to} counts as promoted"));
                 return Ok(true);
             }
             return Ok(terminal::confirm(&format!("Promote the server in {to} now. Release the connections?"))?);
@@ -161,7 +201,10 @@ impl Switchover<'_> {
 
     fn control(&self, cluster: &ClusterName) -> Result<&ControlPlane> {
         let control = self.controls.0.iter().find(|control| control.cluster == cluster.as_str());
-        control.with_context(|| format!("the command does not reach {cluster}; check the name, or add its --context"))
+        control.with_context(|| {
+            let reached = Vec::from_iter(self.controls.0.iter().map(|control| control.cluster.as_str())).join(", ");
+            format!("the command reaches {reached}, but not {cluster}; on Kubernetes, add its --context")
+        })
     }
 
     async fn row(&self, cluster: &ClusterName) -> Result<SwitchoverRow> {
@@ -182,7 +225,8 @@ impl Switchover<'_> {
                 _ if began.elapsed() < self.args.timeout => tokio::time::sleep(POLL_INTERVAL).await,
                 Ok(row) => {
                     let unheard = row.unheard.iter().map(|peer| format!("nothing arrives from {peer}")).collect();
-                    let state = [vec![row.record.to_string()], unheard, row.problems].concat().join("; ");
+                    let unready = Vec::from_iter((!row.ready).then(|| format!("{cluster} has no ready endpoint")));
+                    let state = [vec![row.record.to_string()], unready, unheard, row.problems].concat().join("; ");
                     bail!("after {:?}, {cluster} still reports: {state}", self.args.timeout);
                 }
                 Err(error) => return Err(error),
@@ -191,14 +235,23 @@ impl Switchover<'_> {
     }
 
     async fn send(&self, cluster: &ClusterName, command: Command, seen: &Record) -> Result<Record> {
-        let body = serde_json::to_value(SwitchoverRequest {
+        self.post(self.control(cluster)?, &self.request(command, seen)).await
+    }
+
+    fn request(&self, command: Command, seen: &Record) -> SwitchoverRequest {
+        SwitchoverRequest {
             service: self.service.clone(),
             command,
             term: seen.term,
+            result: None,
             author: current_user(),
             reason: self.args.reason.clone(),
-        })?;
-        let response = send_with_login(self.control(cluster)?, Method::POST, PATH, &body, self.args.timeout).await?;
+        }
+    }
+
+    async fn post(&self, control: &ControlPlane, request: &SwitchoverRequest) -> Result<Record> {
+        let body = serde_json::to_value(request)?;
+        let response = send_with_login(control, Method::POST, PATH, &body, self.args.timeout).await?;
         serde_json::from_value(response).context("this release does not understand the response of control")
     }
 }

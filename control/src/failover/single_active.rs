@@ -91,7 +91,12 @@ impl SingleActiveServices {
             let policy = failover.policy.single_active.as_ref();
             if let Some(policy) = policy {
                 let initial = || Saved::new(Record::initial(policy.initial_cluster.clone()));
-                self.saved.entry(name.clone()).or_insert_with(initial);
+                let saved = self.saved.entry(name.clone()).or_insert_with(initial);
+                if let Some(remote) = inputs.remote_clusters.filter(|_| inputs.is_settled()) {
+                    saved.correct(&policy.initial_cluster, |one| {
+                        one == inputs.cluster || remote.memberships.contains_key(one)
+                    });
+                }
             }
             let Some(saved) = self.saved.get_mut(name) else { continue };
             let service =

@@ -81,6 +81,8 @@ impl Collector {
         status.problems = [self.problems(now_ms), std::mem::take(&mut status.problems)].concat();
         ReportedProblem::limit(&mut status.problems);
         let mut is_news = window.is_some() || has_health_changed(&self.summary.status, &status);
+        let kinds = |status: &Status| Vec::from_iter(status.problems.iter().map(|problem| problem.kind));
+        is_news |= kinds(&self.summary.status) != kinds(&status);
         self.summary.status.set(status);
         if let Some((catalog, sources, compiled)) = catalog {
             is_news |= self.summary.catalog.set(catalog);

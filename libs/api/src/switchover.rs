@@ -26,6 +26,8 @@ pub struct SwitchoverRow {
     pub serving: bool,
     /// False if this cluster only calls the service.
     pub may_serve: bool,
+    /// True if the service has a ready endpoint in this cluster.
+    pub ready: bool,
     /// The other clusters of the service whose statements do not arrive here now.
     pub unheard: Vec<ClusterName>,
     /// What is wrong or awaited, as sentences.
@@ -41,6 +43,9 @@ pub struct SwitchoverRequest {
     pub command: Command,
     /// The term that the operator has seen. The step is refused in any other term.
     pub term: Term,
+    /// With `force`: the switchover was forced at another cluster with this result, which this cluster only takes note of.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub result: Option<Record>,
     /// Who asks.
     #[serde(default)]
     pub author: String,

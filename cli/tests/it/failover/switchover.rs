@@ -35,7 +35,7 @@ pub(super) fn is_held_taken_back_resumed_and_forced(mesh: &TestMesh) {
     let failed = mesh.run(&["switchover", "db.bookinfo", "--to", "us-west", "--promote", "false"]);
     assert!(String::from_utf8_lossy(&failed.stderr).contains("--promote has failed"), "{failed:?}");
     assert_ended(&mut old);
-    let held = connect();
+    let mut held = connect();
     eventually("the status names the unfinished switchover", || {
         let status = mesh.run_ok(&["status"]);
         if status.contains("switchover db.bookinfo --abort") { Ok(()) } else { Err(status) }
@@ -43,8 +43,11 @@ pub(super) fn is_held_taken_back_resumed_and_forced(mesh: &TestMesh) {
     switchover(&["--abort"]);
     expect_greeting(&held, "us-east").unwrap();
 
-    switchover(&["--to", "us-west", "--hold"]);
+    // A pool reconnects as soon as its connection ends, which is before its proxy knows of the switchover.
+    let holding = mesh.start(&["switchover", "db.bookinfo", "--to", "us-west", "--hold"]);
+    assert_ended(&mut held);
     let mut held = connect();
+    assert!(holding.wait().0);
     switchover(&["--to", "us-west"]);
     expect_greeting(&held, "us-west").unwrap();
 
@@ -52,9 +55,9 @@ pub(super) fn is_held_taken_back_resumed_and_forced(mesh: &TestMesh) {
         mesh.run_ok(&["cluster", "kill", cluster, "--only", "federation"]);
     }
     assert!(switchover(&["--to", "us-east", "--force"]).contains("us-east is active"));
-    expect_greeting(&connect(), "us-west").expect("us-west has not learnt of it");
-    mesh.run_ok(&["cluster", "start", "us-west"]);
+    // Only the command can have told us-west.
     assert_ended(&mut held);
+    expect_greeting(&connect(), "us-east").unwrap();
 }
 
 fn start_servers(mesh: &TestMesh) {

@@ -88,7 +88,7 @@ impl Situation<'_> {
         let state = if self.lost.contains(active) {
             "is unreachable"
         } else if self.around.may_decide && !self.around.peers.contains_key(active) {
-            "does not export it"
+            "no cluster of that name exports it (check initialCluster)"
         } else {
             return None;
         };

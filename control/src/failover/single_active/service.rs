@@ -90,6 +90,13 @@ impl Saved {
     pub(super) fn new(record: Record) -> Self {
         Self { record, peers: BTreeSet::new(), servers: BTreeSet::new() }
     }
+
+    /// Follows a corrected `initialCluster`. A name that no member has cannot have served, and cannot hand over.
+    pub(super) fn correct(&mut self, initial: &ClusterName, is_member: impl Fn(&ClusterName) -> bool) {
+        if self.record.term == Term::default() && !is_member(&self.record.active) && is_member(initial) {
+            self.record = Record { term: Term { forced: 0, step: 1 }, ..Record::initial(initial.clone()) };
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -105,6 +112,7 @@ pub(super) struct Service {
     may_serve: bool,
     /// False until the statements of the other clusters have arrived.
     knows_peers: bool,
+    is_ready: bool,
     has_unmeshed_endpoints: bool,
     /// The target ports of each local endpoint.
     ports: BTreeMap<String, BTreeSet<u16>>,
@@ -128,6 +136,7 @@ impl Service {
             reports: BTreeMap::new(),
             may_serve: false,
             knows_peers: false,
+            is_ready: false,
             has_unmeshed_endpoints: false,
             ports: BTreeMap::new(),
             lost: BTreeSet::new(),
@@ -157,6 +166,7 @@ impl Service {
         // A cluster that has handed the service over must go on publishing that.
         self.may_serve |= saved.peers.remove(&self.cluster);
         self.mode = mode;
+        self.is_ready = list.clusters().any(|cluster| cluster.name == self.cluster && cluster.healthy > 0);
         self.knows_peers = inputs.remote_clusters.is_some();
         self.has_unmeshed_endpoints = inputs.resource(&format!("unmeshed/{}", self.name)).is_some();
         let is_lost = |cluster: &ClusterName| inputs.health.health_of(cluster).is_some_and(|(is_lost, ..)| is_lost);
@@ -222,6 +232,10 @@ impl Service {
     }
 
     pub(super) fn handle(&mut self, request: &SwitchoverRequest) -> Result<Record, String> {
+        if let (Command::Force, Some(result)) = (&request.command, &request.result) {
+            self.participant.learn(result);
+            return Ok(self.participant.record().clone());
+        }
         let Self { name, cluster, .. } = &*self;
         if !self.may_serve {
             return Err(format!("{cluster} cannot serve {name}: it lacks the Service, or the policy excludes it"));
@@ -267,6 +281,7 @@ impl Service {
             confirmed: self.participant.is_confirmed(&self.around) && self.participant.is_stored(&self.around),
             serving: self.participant.is_serving(),
             may_serve: self.may_serve,
+            ready: self.is_ready,
             unheard: self.unheard.clone(),
             problems: self.problems().iter().map(|problem| format!("{}; {}", problem.text, problem.remedy)).collect(),
         }
@@ -295,6 +310,15 @@ fn is_credible(term: Term, unix_ms: u64) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_new_initial_cluster_counts_only_if_the_first_was_no_member() {
+        for (first, active) in [("eats", "east"), ("west", "west")] {
+            let mut saved = Saved::new(Record::initial(first.parse().unwrap()));
+            saved.correct(&"east".parse().unwrap(), |name| name.as_str() != "eats");
+            assert_eq!(saved.record.active.as_str(), active);
+        }
+    }
 
     #[test]
     fn a_peer_cannot_use_up_the_terms() {

@@ -35,6 +35,9 @@ pub(crate) fn situation(
             _ if problems.iter().any(|problem| problem.kind == ProblemKind::Hanging) => {
                 "No request has failed in the last seconds.".into()
             }
+            _ if problems.iter().any(|problem| problem.kind == ProblemKind::NoActiveCluster) => {
+                "New connections wait or fail.".into()
+            }
             _ => "No service is failing.".into(),
         });
     }
