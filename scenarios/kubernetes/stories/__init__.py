@@ -187,6 +187,6 @@ ROLLOUTS: list[Callable[[Mesh], None]] = [
     rollouts_waves.rollouts_waves_dead_cluster,
 ]
 # These run on one cluster of the test bed, whatever variants its nodes have. The first installs the mesh.
-VARIANTS: list[Callable[[Mesh], None]] = [platforms.platform]
+VARIANTS: list[Callable[[Mesh], None]] = [platforms.platform, *pod_networks.STORIES]
 REMOVAL = removal.STORIES
 END = install.uninstall
