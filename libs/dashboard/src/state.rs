@@ -150,6 +150,15 @@ impl State {
         self.names().filter_map(|name| Some((name, self.current(name)?)))
     }
 
+    /// Returns true if the policy of a route lets one cluster at a time serve it.
+    pub(crate) fn is_single_active(&self, route: &Route<'_>) -> bool {
+        self.membership.members.iter().any(|member| {
+            let mut policies = member.policies.iter().filter(|policy| policy.spec.single_active.is_some());
+            policies
+                .any(|policy| route.entry.policy == format!("{}/{} of {}", policy.namespace, policy.name, member.name))
+        })
+    }
+
     /// Returns the last summaries, also those of clusters that have stopped reporting.
     pub(crate) fn last_summaries(&self) -> impl Iterator<Item = (&ClusterName, &Summary)> {
         self.names().filter_map(|name| Some((name, self.last_summary(name)?)))

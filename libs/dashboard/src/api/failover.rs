@@ -62,6 +62,9 @@ pub struct Activity {
     pub reason: String,
     /// How far it is, 0 to 1.
     pub progress: f64,
+    /// The connections that keep it from being complete. The page gets them in the headline and in `next`.
+    #[serde(skip)]
+    pub open_connections: u64,
     /// More about it.
     pub detail: String,
     /// The number of services whose requests move.

@@ -24,7 +24,7 @@ pub(crate) fn policy_edits(
     }
     let cluster = &member.name;
     let event = |policy: &PublishedPolicy, verb: &str, at_ms: u64, why: String| {
-        let text = format!("Policy {}/{} {verb}", policy.namespace, policy.name);
+        let text = format!("Policy {}/{} {verb} in {cluster}", policy.namespace, policy.name);
         let (key, cluster, mark) =
             (format!("{cluster}/{at_ms}/{text}"), Some(cluster.to_string()), Some("policy".into()));
         (key, Event { at_ms, kind: EventKind::Policy, text, why, cluster, mark, ..Event::default() })

@@ -29,6 +29,8 @@ pub struct Sample {
     /// How one cluster sees another, if not as healthy.
     pub seen: BTreeMap<(usize, usize), Health>,
     pub version: &'static str,
+    /// What each cluster reports: the serving cluster, the service and the number.
+    pub open_connections: Vec<(ClusterName, String, u32)>,
     pub dashboard: Dashboard,
     pub now_ms: u64,
 }
@@ -74,6 +76,7 @@ impl Sample {
             },
             seen: BTreeMap::new(),
             version: "v1",
+            open_connections: vec![],
             dashboard: Dashboard::new(names[0].clone(), Default::default(), totals, START_MS),
             now_ms: START_MS,
             names,
@@ -131,6 +134,7 @@ impl Sample {
             uptime_ms: self.now_ms - START_MS,
             gateways: vec!["gateway".into()],
             peers: peers.collect(),
+            open_connections: crate::summary::OpenConnections::new(self.open_connections.clone(), &[]),
             ..Status::default()
         }
     }

@@ -177,13 +177,22 @@ fn a_drain_a_deployment_and_an_edit_are_one_event_each() {
     assert!(mesh.activities[0].detail.starts_with("Clients in eu-west-1 and us-west-1 ignore it"));
     assert_eq!(
         sample.events(),
-        ["Drain of us-east-1", "Policy isthmus-system/all edited", "v2 of team-0/service-0 runs in eu-west-1"]
+        [
+            "Drain of us-east-1",
+            "Policy isthmus-system/all edited in us-east-1",
+            "v2 of team-0/service-0 runs in eu-west-1"
+        ]
     );
     let policy = &sample.dashboard.failover().policies[1];
     assert_eq!(
         (policy.leaves_when.as_str(), policy.services.len()),
         ("below 70 % healthy, or fewer than 2 healthy", 3)
     );
+    sample.membership.operations[0].elapsed = 4 * elapsed;
+    sample.open_connections = vec![(sample.names[1].clone(), "team-0/service-0".into(), 2)];
+    let mesh = sample.run(4, ALL);
+    assert_eq!(mesh.summary.headline, "Drain of us-east-1 is not complete: 6 connections are still open.");
+    assert_eq!(mesh.clusters[1].admin, AdminState::Draining);
 }
 
 #[test]

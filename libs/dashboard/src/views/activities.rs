@@ -17,9 +17,6 @@ use crate::{
     words::list,
 };
 
-/// The progress of an operation that has moved all traffic except open connections.
-const ALMOST_COMPLETE: f64 = 0.99;
-
 pub(crate) fn activities(state: &State, assessment: &Assessment, journal: &Journal) -> Vec<Activity> {
     let mut by_cluster = BTreeMap::<(&str, bool), Vec<Route<'_>>>::new();
     for route in state.disturbed_routes() {
@@ -47,7 +44,7 @@ pub(crate) fn activities(state: &State, assessment: &Assessment, journal: &Journ
 }
 
 /// Returns an activity with the services that have moved, where to, and those that cannot.
-fn effect<'a>(routes: impl Iterator<Item = &'a Route<'a>>) -> Activity {
+fn effect<'a>(state: &State, routes: impl Iterator<Item = &'a Route<'a>>) -> Activity {
     let (mut moved, mut to, mut stuck) = (BTreeSet::new(), BTreeSet::new(), BTreeMap::new());
     for route in routes {
         if matches!(route.entry.state(), RouteState::Staying | RouteState::Nowhere) {
@@ -60,6 +57,7 @@ fn effect<'a>(routes: impl Iterator<Item = &'a Route<'a>>) -> Activity {
     let stuck = stuck.into_iter().map(|(service, route)| {
         let places = list(route.places().filter(|(_, place)| place.total > 0).map(|(name, _)| name));
         let why = match route.entry.policy.split_whitespace().next() {
+            Some(_) if state.is_single_active(route) => format!("{places} is its active cluster until a switchover"),
             Some(policy) => format!("under policy {policy}, only {places} can serve it"),
             None => format!("only {places} can serve it"),
         };
@@ -70,7 +68,7 @@ fn effect<'a>(routes: impl Iterator<Item = &'a Route<'a>>) -> Activity {
 }
 
 fn failover(state: &State, cluster: &ClusterName, verdict: &Verdict, routes: &[Route<'_>]) -> Option<Activity> {
-    let effect = effect(routes.iter());
+    let effect = effect(state, routes.iter());
     let is_cluster = matches!(verdict.health, Health::Down | Health::Unreachable | Health::Recovering);
     if !is_cluster && effect.moved_services == 0 {
         return None;
@@ -129,7 +127,10 @@ fn operation(state: &State, running: &RunningOperation, routes: &[Route<'_>]) ->
         ActivityKind::Pin => {
             Activity { moved_services: 1, to: vec![action.cluster().to_string()], ..Activity::default() }
         }
-        _ => effect(routes.iter().filter(|route| service.as_ref().is_none_or(|name| *name == route.entry.service))),
+        _ => effect(
+            state,
+            routes.iter().filter(|route| service.as_ref().is_none_or(|name| *name == route.entry.service)),
+        ),
     };
     let activity = Activity {
         id: operation.name.clone(),
@@ -163,10 +164,9 @@ fn with_open_connections(mut activity: Activity, state: &State, action: &Action)
     }
     let services = list(left.iter().map(|(service, _)| *service));
     let subject = if open == 1 { "1 connection is".to_owned() } else { format!("{open} connections are") };
-    activity.detail =
-        format!("It is not complete: {subject} still open, to {services}. {}", activity.detail).trim_end().to_owned();
+    activity.open_connections = open;
+    activity.next = format!("It is not complete: {subject} still open, to {services}. {}", activity.next);
     if activity.progress >= 1.0 {
-        activity.progress = ALMOST_COMPLETE;
         activity.done_ms = None;
     }
     activity

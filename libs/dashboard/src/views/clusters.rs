@@ -85,9 +85,14 @@ fn admin_state(state: &State, member: &Member) -> (AdminState, f64) {
     let drains = state.membership.operations.iter().filter(|one| one.aborted.is_none()).filter(|one| {
         matches!(&one.operation.action, Action::Drain { cluster, .. } | Action::Drill { cluster } if *cluster == member.name)
     });
+    let has_connections = drains.clone().any(|drain| {
+        state
+            .reporting()
+            .any(|(_, summary)| summary.status.open_connections.left_by(&drain.operation.action).next().is_some())
+    });
     match drains.map(|one| one.operation.action.remaining_share(one.elapsed)).reduce(f64::min) {
         None => (AdminState::Active, 1.0),
-        Some(remaining) if remaining > 0.0 => (AdminState::Draining, remaining),
+        Some(remaining) if remaining > 0.0 || has_connections => (AdminState::Draining, remaining),
         Some(_) => (AdminState::Drained, 0.0),
     }
 }

@@ -200,6 +200,11 @@ fn transition(assessment: &Assessment, activities: &[Activity]) -> Option<String
 
 fn operation(activity: &Activity) -> Option<String> {
     let (cluster, service) = (&activity.cluster, activity.service.as_deref().unwrap_or_default());
+    if activity.open_connections > 0 && activity.progress >= 1.0 {
+        let count = activity.open_connections;
+        let noun = if count == 1 { "connection is" } else { "connections are" };
+        return Some(format!("{} is not complete: {count} {noun} still open.", activity.title));
+    }
     if let Some(zone) = &activity.zone {
         return Some(format!("Zone {zone} of {cluster} is drained."));
     }
@@ -222,11 +227,17 @@ fn consequences(state: &State, assessment: &Assessment) -> Vec<String> {
     let silent = assessment.clusters.iter().filter(|(name, verdict)| !verdict.is_lost && state.current(name).is_none());
     let silent: Vec<_> = silent.map(|(name, _)| name.as_str()).collect();
     let lacks_quorum = state.membership.federation.as_ref().is_some_and(|federation| !federation.quorum.reached);
+    let staying = state.disturbed_routes().filter(|route| route.entry.state() == RouteState::Staying);
+    let single_active: Vec<_> =
+        staying.filter(|route| state.is_single_active(route)).map(|route| route.entry.service.as_str()).collect();
+    let (switchable, stuck): (Vec<_>, Vec<_>) =
+        with_route(RouteState::Staying).into_iter().partition(|service| single_active.contains(service));
     let sentences = [
         sentence(&with_route(RouteState::Nowhere), HAS, "nowhere to go"),
         (failed > 0.0).then(|| format!("{failed:.*} requests a second fail.", usize::from(failed < 10.0))),
         sentence(&with_route(RouteState::FailedOver), IS, "served elsewhere"),
-        sentence(&with_route(RouteState::Staying), HAS, "no other cluster to move to"),
+        sentence(&switchable, ["moves", "move"], "only by a switchover"),
+        sentence(&stuck, HAS, "no other cluster to move to"),
         sentence(&silent, ["does", "do"], "not report"),
         lacks_quorum.then(|| "The federation has no quorum: changes wait, traffic goes on.".into()),
     ];
