@@ -61,7 +61,13 @@ impl Failover {
             .collect();
         let active = self.steering.active_cluster(service);
         let active_row = clusters.iter().find(|row| active.is_some_and(|(name, _)| name.as_str() == row.cluster));
-        let (reason, changes_when) = explain_active(&tiers, &split, active.map(|(name, _)| name));
+        let (mut reason, mut changes_when) = explain_active(&tiers, &split, active.map(|(name, _)| name));
+        if service_failover.policy.single_active.is_some()
+            && active.is_some_and(|(cluster, _)| self.operations.remaining_share(now, service, cluster).0 < 1.0)
+        {
+            reason = format!("it is the active cluster, despite the {reason}");
+            changes_when = "it is switched over".into();
+        }
         FailoverRow {
             service: service.to_string(),
             importer: self.local_cluster().to_string(),

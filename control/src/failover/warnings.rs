@@ -98,7 +98,12 @@ fn no_fallback(
         is_affected(service) && decisions.any(|one| one.cluster.name == *cluster && one.cluster.healthy > 0)
     };
     let (mut staying, mut refused) = (vec![], vec![]);
+    let mut switchovers = vec![];
     for service in traffic.failover_by_service.keys().filter(is_served_there) {
+        if traffic.failover_by_service.get(service).is_some_and(|failover| failover.policy.single_active.is_some()) {
+            switchovers.push(service.to_string());
+            continue;
+        }
         match traffic.no_fallback(service, &[cluster.clone()].into()) {
             Some(NoFallback::Stays) => staying.push(service.to_string()),
             Some(NoFallback::Refused) => refused.push(service.to_string()),
@@ -109,10 +114,12 @@ fn no_fallback(
         Action::Drill { .. } => "the drill stops because of that (whenNothingHealthy: Fail)",
         _ => "its requests will be refused (whenNothingHealthy: Fail)",
     };
+    let switchover = (!switchovers.is_empty()).then(|| format!("{cluster} stays the active cluster of {} until `isthmus switchover` or the database's manager changes that", join_names(&switchovers)));
     [(staying, "its requests stay there"), (refused, effect_of_refusal)]
         .into_iter()
         .filter(|(services, _)| !services.is_empty())
         .map(|(services, effect)| format!("only {cluster} can serve {}: {effect}", join_names(&services)))
+        .chain(switchover)
         .collect()
 }
 

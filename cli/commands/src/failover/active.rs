@@ -147,8 +147,11 @@ pub fn describe(operation: &ActiveOperation) -> String {
         line.push_str(&format!("; remaining share {:.0} %", operation.remaining * 100.0));
     }
     if operation.open_connections > 0 {
-        let remedy =
-            if operation.closes_connections { "" } else { " (to move them, repeat it with --close-connections)" };
+        let remedy = if operation.closes_connections {
+            ""
+        } else {
+            " (--close-connections moves those whose service has moved)"
+        };
         line.push_str(&format!("; not complete, open connections: {}{remedy}", operation.open_connections));
     }
     for (cluster, reason) in &operation.aborted_by {

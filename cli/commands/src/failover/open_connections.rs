@@ -2,20 +2,24 @@
 
 use isthmus_api::FailoverRow;
 
-/// Warns of the open connections to each cluster that gets no new ones.
+/// Warns of the open connections to each cluster that has lost its share, or gets no new ones.
 pub(super) fn connections_left_behind(row: &FailoverRow) -> impl Iterator<Item = String> {
     row.open_connections.iter().filter_map(move |(cluster, count)| {
-        let is_used = row.clusters.iter().any(|one| one.cluster == cluster.as_str() && one.traffic > 0.0);
-        let left = count.open.saturating_sub(count.to_pods);
-        (left > 0 && !is_used).then(|| {
-            let remedy = if row.excluded.contains_key(cluster) {
-                "they are being closed"
-            } else {
-                "`connections.closeOver` in a FailoverPolicy moves them"
-            };
-            let FailoverRow { service, importer, .. } = row;
-            format!("! {service} from {importer}: {cluster} gets no new connections, but has {left} open; {remedy}\n")
-        })
+        let place = row.clusters.iter().find(|one| one.cluster == cluster.as_str());
+        let is_used = place.is_some_and(|one| one.traffic > 0.0);
+        let has_share = place.is_some_and(|one| one.share > 0.0);
+        let movable = count.open.saturating_sub(count.to_pods);
+        let text = if row.excluded.contains_key(cluster) {
+            format!("is not used, and its {} open connections are being closed", count.open)
+        } else if !is_used && movable > 0 {
+            format!("gets no new connections, but has {movable} open; `connections.closeOver` in a FailoverPolicy moves them")
+        } else if has_share {
+            return None;
+        } else {
+            let reason = if is_used { "the service has not moved" } else { "their clients have chosen the pod" };
+            format!("keeps {} open connections, because {reason}", count.open)
+        };
+        Some(format!("! {} from {}: {cluster} {text}\n", row.service, row.importer))
     })
 }
 

@@ -98,6 +98,9 @@ pub async fn list(target: &MeshTarget, query: &QueryArgs) -> Result<()> {
         true => stdout::write_line("no active operations"),
         false => stdout::write_line(render(&operations)),
     }
+    if operations.iter().any(|operation| operation.open_connections > 0) {
+        stdout::write_line("`isthmus failover status` names the services of the open connections");
+    }
     Ok(())
 }
 
