@@ -9,7 +9,7 @@ use super::{
 
 #[derive(Debug, Args)]
 pub struct DashboardArgs {
-    /// Only print the address.
+    /// Print the address without opening a browser. The command keeps running if it has to forward the page.
     #[arg(long)]
     pub no_browser: bool,
     /// Serve the page at this port of 127.0.0.1 until Ctrl-C; 0 is any free one [default on Kubernetes: 15070 if it is free].
