@@ -100,11 +100,10 @@ fn no_fallback(
     let (mut staying, mut refused) = (vec![], vec![]);
     let mut switchovers = vec![];
     for service in traffic.failover_by_service.keys().filter(is_served_there) {
-        if traffic.failover_by_service.get(service).is_some_and(|failover| failover.policy.single_active.is_some()) {
-            switchovers.push(service.to_string());
-            continue;
-        }
+        let is_single_active =
+            traffic.failover_by_service.get(service).is_some_and(|failover| failover.policy.single_active.is_some());
         match traffic.no_fallback(service, &[cluster.clone()].into()) {
+            Some(NoFallback::Stays) if is_single_active => switchovers.push(service.to_string()),
             Some(NoFallback::Stays) => staying.push(service.to_string()),
             Some(NoFallback::Refused) => refused.push(service.to_string()),
             None => {}
