@@ -35,7 +35,8 @@ def platform(mesh: Mesh) -> None:
     own.apply(manifest("security.istio.io/v1", "PeerAuthentication", "default", {"mtls": {"mode": "STRICT"}}))
     own.start(service("echo"), ambient_on_first_node(own, own.echo("a")))
     # The node's own nft must be able to read the agent's table, as that of kube-proxy does.
-    eventually("the node's nft lists the probe", lambda: f" . {PORT}" in on_node(cluster, "nft list ruleset"), 30)
+    listing = "nft list table inet isthmus_probes"
+    eventually("the node's nft lists the probe", lambda: f" . {PORT}" in on_node(cluster, listing), 30)
     first_call_after_slow_pull(own)
     if "network-policies" in cluster.variants:
         # Like the policy of a chart, it admits only the port of the application.

@@ -18,6 +18,8 @@ replace_programs() {
     libraries=$STATE/nft/usr/lib/$(uname -m)-linux-gnu
     cat >"$directory/nft" <<END
 #!/bin/bash
+# The extensions of the machine's iptables do not fit these libraries.
+export XTABLES_LIBDIR=$libraries/xtables
 exec "$libraries"/ld-linux-*.so.? --library-path "$libraries" "$STATE/nft/usr/sbin/nft" "\$@"
 END
     chmod +x "$directory/nft"
