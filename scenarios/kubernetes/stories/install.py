@@ -62,6 +62,7 @@ def join(mesh: Mesh) -> None:
     for cluster in mesh.clusters:
         eventually(f"{cluster.name} sees all clusters alive", lambda: all_alive(cluster))
         eventually(f"check finds nothing in {cluster.name}", lambda: mesh.isthmus(cluster, "check"))
+    eventually("the test pods of check call each other", lambda: mesh.isthmus(mesh.first, "check", "--live"))
 
 
 def bookinfo(mesh: Mesh) -> None:
