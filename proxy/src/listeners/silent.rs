@@ -5,6 +5,7 @@
 use std::{rc::Rc, time::Duration};
 
 use isthmus_http::{Rewind, Transport};
+use tokio::io::AsyncRead;
 
 use crate::{
     outbound::stream::ServiceConnection,
@@ -22,7 +23,7 @@ pub(super) async fn proxy<S: Transport>(
     let is_http = match connection.stream() {
         Some(server) => tokio::select! {
             // Some servers of HTTP/2 send their settings before they have heard of the client.
-            _ = server.fill() => is_http_server(server.buffer()),
+            bytes = greeting(server) => is_http_server(bytes),
             detected = detect(&mut client) => matches!(detected, Ok(Detected::Http)),
         },
         // No endpoint can be reached. A client that has sent a request meanwhile gets the reason as a response.
@@ -35,4 +36,30 @@ pub(super) async fn proxy<S: Transport>(
     }
     connection.proxy(worker, &mut client).await;
     None
+}
+
+/// Returns the first bytes of a server. They may have arrived already, with the confirmation of its sidecar.
+async fn greeting<S: AsyncRead + Unpin>(server: &mut Rewind<S>) -> &[u8] {
+    if server.buffer().is_empty() {
+        // The next read reports a failure too.
+        let _ = server.fill().await;
+    }
+    server.buffer()
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+    use tokio::io::AsyncWriteExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_greeting_that_came_with_the_confirmation_is_not_awaited_again() {
+        let (mut application, stream) = tokio::io::duplex(16);
+        application.write_all(b"220").await.unwrap();
+        let mut server = Rewind::new(stream);
+        server.fill().await.unwrap();
+        assert_eq!(greeting(&mut server).now_or_never(), Some(b"220".as_slice()));
+    }
 }
