@@ -37,7 +37,6 @@ fn operations_are_started_shown_and_cancelled() {
     without_quorum_remaining_clusters_are_named(&mesh);
     operator_cluster_is_preferred(&mesh);
     unreachable_control_is_named(&mesh);
-    switchover::is_held_taken_back_resumed_and_forced(&mesh);
 }
 
 fn json(mesh: &TestMesh, args: &[&str]) -> Value {

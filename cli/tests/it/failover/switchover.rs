@@ -25,9 +25,12 @@ metadata: {name: db, namespace: bookinfo}
 spec: {services: {names: [db]}, singleActive: {initialCluster: us-east}}
 ";
 
-pub(super) fn is_held_taken_back_resumed_and_forced(mesh: &TestMesh) {
+#[test]
+fn a_switchover_is_held_taken_back_resumed_and_forced() {
+    let mesh = TestMesh::new(174);
+    mesh.run_ok(&["up", "--clusters", "2", "--no-ingress", "--detach"]);
     let switchover = |options: &[&str]| mesh.run_ok(&[&["switchover", "db.bookinfo"], options].concat());
-    start_servers(mesh);
+    start_servers(&mesh);
     eventually("us-east serves", || expect_greeting(&connect(), "us-east"));
     let mut old = connect();
     expect_greeting(&old, "us-east").unwrap();
@@ -51,9 +54,7 @@ pub(super) fn is_held_taken_back_resumed_and_forced(mesh: &TestMesh) {
     switchover(&["--to", "us-west"]);
     expect_greeting(&held, "us-west").unwrap();
 
-    for cluster in ["us-west", "eu-west"] {
-        mesh.run_ok(&["cluster", "kill", cluster, "--only", "federation"]);
-    }
+    mesh.run_ok(&["cluster", "kill", "us-east", "--only", "federation"]);
     assert!(switchover(&["--to", "us-east", "--force"]).contains("us-east is active"));
     // Only the command can have told us-west.
     assert_ended(&mut held);
@@ -83,7 +84,7 @@ fn start_servers(mesh: &TestMesh) {
 
 /// Opens a connection of a client in us-west.
 fn connect() -> TcpStream {
-    let mut proxy = TcpStream::connect("127.165.11.1:15080").unwrap();
+    let mut proxy = TcpStream::connect("127.175.11.1:15080").unwrap();
     proxy.set_read_timeout(Some(TIMEOUT)).unwrap();
     let host = "db.bookinfo.svc.clusterset.local:7432";
     write!(proxy, "CONNECT {host} HTTP/1.1\r\nHost: {host}\r\n\r\n").unwrap();
