@@ -106,9 +106,9 @@ def removal_full_node(mesh: Mesh) -> None:
 
 def values(mesh: Mesh, *more: str) -> list[str]:
     repository, _, tag = mesh.image.rpartition(":")
-    given = [f"cluster.name={mesh.first.name}", f"image.repository={repository}", f"image.tag={tag}", "istioCRDs.enabled=true"]
+    given = [f"cluster.name={mesh.first.name}", f"image.repository={repository}", "istioCRDs.enabled=true"]
     small = ["federation.persistence.enabled=false", "control.replicas=1", "gateway.replicas=1"]
-    return [f"--set={value}" for value in [*given, *small, *more]]
+    return [f"--set={value}" for value in [*given, *small, *more]] + [f"--set-string=image.tag={tag}"]
 
 
 def install(mesh: Mesh, *more: str) -> None:
