@@ -209,8 +209,8 @@ impl Kubernetes {
             webhooks::start(config, injector, authority, observability, (tasks, drain))?;
             tasks.spawn(values.follow(drain.clone()));
         }
-        tasks.spawn(roots_configmap::run(client.clone(), namespaces, roots.clone(), drain.clone()));
-        tasks.spawn(webhook_removal::run(client.clone(), namespace, drain.clone()));
+        tasks.spawn(roots_configmap::run(client.clone(), namespaces.clone(), roots.clone(), drain.clone()));
+        tasks.spawn(webhook_removal::run(client.clone(), namespace, namespaces));
         tasks.spawn(webhook_ca_bundle::run(client, roots, drain.clone()));
         Ok(())
     }

@@ -55,6 +55,11 @@ impl Namespaces {
         Some(found.metadata.labels.clone().unwrap_or_default())
     }
 
+    /// Returns true if a namespace is being deleted.
+    pub(crate) fn is_terminating(&self, name: &str) -> bool {
+        self.store.get(&ObjectRef::new(name)).is_some_and(|found| found.metadata.deletion_timestamp.is_some())
+    }
+
     /// Names of the namespaces that are not terminating; empty before the first list is complete.
     #[must_use]
     pub fn active(&self) -> Vec<String> {
@@ -94,6 +99,7 @@ mod tests {
             writer.apply_watcher_event(&Event::Apply(object));
         }
         assert_eq!(namespaces.active(), ["shop"]);
+        assert_eq!(["shop", "old", "other"].map(|name| namespaces.is_terminating(name)), [false, true, false]);
         assert_eq!(namespaces.labels("old").unwrap()["of"], "old");
         writer.apply_watcher_event(&Event::Delete(namespace("shop", false)));
         assert_eq!(namespaces.active(), Vec::<String>::new());
