@@ -171,8 +171,15 @@ def reboot_without_agent(own: AmbientNamespace) -> None:
         events = own.get("events", "--field-selector=reason=FailedCreatePodSandBox,involvedObject.name=echo-v1-labelled")
         return any("isthmus-cni" in event["message"] for event in events["items"])
 
+    def end_generations() -> bool:
+        """Without a successor an agent serves for its whole grace period, unless its proxy has gone."""
+        pods = [pod for pod in own.cluster.pods(SYSTEM, GENERATION_SELECTOR) if pod["spec"].get("nodeName") == own.server_node.name]
+        for pod in pods:
+            kill(own, pod, "proxy")
+        return not pods
+
     with own.server_node.agents_unscheduled():
-        own.cluster.kubectl("-n", SYSTEM, "delete", "pods", "-l", GENERATION_SELECTOR, "--grace-period=10")
+        eventually("the agent has ended", end_generations, pause=3)
         own.kubectl("delete", "events", "--field-selector=reason=FailedCreatePodSandBox")
         reboot(own)
         own.expect("the plugin refuses a sandbox to the pod without a gate", is_refused, True)
