@@ -256,7 +256,10 @@ impl ClusterTunnels {
             tunnel.is_superseded.store(tunnel.info.transport != self.selection.transport(), Ordering::Relaxed);
         }
         // The tunnels that this gateway dialled come first, because each of its workers has one.
-        if let Some(first) = of(self.selection.transport()).find(|monitor| works(monitor)) {
+        let working = of(self.selection.transport()).find(|monitor| works(monitor));
+        // If all tunnels in use have closed, those of the other direction tell whether the peer drains or is silent.
+        let remaining = of(self.selection.transport()).next().filter(|_| self.carriers().next().is_none());
+        if let Some(first) = working.or(remaining) {
             self.uses_dialled = first.tunnel.info.dialled;
         }
     }

@@ -131,6 +131,26 @@ async fn a_draining_gateway_notifies_peers_and_their_sidecars_and_finishes_open_
 }
 
 #[tokio::test]
+async fn a_path_drains_while_only_the_tunnels_that_the_peer_dialled_are_left() {
+    use isthmus_gateway::transport::connection::CloseCode;
+    let (east, west, mut east_gateway, west_gateway) = mesh(Consumers::All, &[]).await;
+    east_gateway.apply(reviews(Consumers::All, &[("reviews-1", echo().await)]));
+    support::wait_until_complete(&west_gateway).await;
+    let _delays_the_end = call_until(&west, west_gateway.local, &header("east"), "accepted").await;
+    west_gateway.trigger.drain("a test");
+    call_until(&east, east_gateway.local, &header("west"), "no_tunnel").await;
+    east_gateway.wait_for_path("draining", 0).await;
+
+    let tunnels = &east_gateway.context.tunnels;
+    for tunnel in tunnels.all().iter().filter(|tunnel| tunnel.info.dialled) {
+        tunnel.connection.close(CloseCode::Unused, "a test");
+        tunnels.remove(tunnel);
+    }
+    let paths = tunnels.path_details(std::time::Instant::now());
+    assert_eq!(paths.values().next().unwrap().status.state.as_str(), "draining");
+}
+
+#[tokio::test]
 async fn a_withdrawn_export_ends_open_streams_and_new_ones_reach_no_workload() {
     let only = |cluster: &str| Consumers::Clusters(vec![cluster.parse().unwrap()]);
     let endpoints = [("reviews-1", echo().await)];
