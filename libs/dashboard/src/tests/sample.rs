@@ -17,7 +17,10 @@ use isthmus_dashboard::{
     Dashboard, Member, Membership,
     api::{self, ConfigObject, Federation, Health, Link, LinkState, Quorum, Range, Root},
     series::Series,
-    summary::{Catalog, Cause, Config, Counts, Entry, FlowKey, FlowTable, Part, Peer, Status, Summary, Traffic, Trust},
+    summary::{
+        Catalog, Cause, Config, Counts, Entry, FlowKey, FlowTable, OpenConnections, Part, Peer, Status, Summary,
+        Traffic, Trust,
+    },
 };
 
 pub const START_MS: u64 = 1_800_000_000_000;
@@ -134,7 +137,7 @@ impl Sample {
             uptime_ms: self.now_ms - START_MS,
             gateways: vec!["gateway".into()],
             peers: peers.collect(),
-            open_connections: crate::summary::OpenConnections::new(self.open_connections.clone(), &[]),
+            open_connections: OpenConnections::new(self.open_connections.clone(), &[]),
             ..Status::default()
         }
     }
