@@ -140,7 +140,7 @@ fn call_finding(subject: &str, call: &Call, callee: &TestPod) -> Option<Finding>
         Outcome::Denied => Finding::warning(subject, message("was denied by a policy, so mutual TLS was not confirmed"))
             .remedy("choose a --namespace whose pods may call each other"),
         Outcome::Failed(error) => Finding::error(subject, message(&format!("failed: {}", shorten(error)))).remedy(
-            "NetworkPolicies and the firewalls of the nodes must let the test pods reach each other, also at port 15006; \
+            "NetworkPolicies and the firewalls of the nodes must let the test pods reach each other; \
              --namespace chooses another namespace",
         ),
     })
