@@ -12,13 +12,14 @@ from stories.workload_namespace import PORT
 
 CONTAINER = "load"
 SMALL = "/status/200"
+RESOURCES = {"requests": {"cpu": "100m"}}
 
 
 def loading_client(own: AmbientNamespace, node: AmbientNode, name: str = "client") -> Json:
     """Returns a pod that has curl in one container and vegeta in another."""
     pod = with_container(node.client(own, name), CONTAINER, own.mesh.options.load)
     # Without a request, vegeta waits seconds for a busy node's cores, and then sends all that is due at once.
-    pod["spec"]["containers"][-1]["resources"] = {"requests": {"cpu": "100m"}}
+    pod["spec"]["containers"][-1]["resources"] = RESOURCES
     return pod
 
 

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from kube import Failed
 from mesh import Mesh
 
-from stories.ambient_load import SMALL, Requests, loading_client, requests
+from stories.ambient_load import RESOURCES, SMALL, Requests, loading_client, requests
 from stories.ambient_setup import AMBIENT, AmbientNamespace, ambient_namespace, metric, with_sidecar
 from stories.clusterset_setup import server, service_of
 
@@ -33,7 +33,9 @@ def ambient_neighbours(mesh: Mesh) -> None:
     mesh.need_ambient()
     with ambient_namespace(mesh, "neighbours", mesh.first, AMBIENT) as own:
         node = own.server_node
-        pods = {name: [loading_client(own, node, f"caller-{name}"), node.admissible(server(own, name))] for name in PAIRS}
+        # On saturated cores the kernel starves a server that requests no CPU, whatever the mesh does.
+        servers = {name: node.admissible(server(own, name, resources=RESOURCES)) for name in PAIRS}
+        pods = {name: [loading_client(own, node, f"caller-{name}"), servers[name]] for name in PAIRS}
         own.start(*map(service_of, PAIRS), *pods["quiet"], *pods["busy"], *map(with_sidecar, pods["sidecar"]))
         for name in PAIRS:
             own.expect_mutual_tls(f"caller-{name}", name)
