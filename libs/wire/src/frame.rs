@@ -35,6 +35,10 @@ pub enum Kind {
     Control = 6,
     /// `tunnel.Metadata`, after the inner handshake.
     Metadata = 7,
+    /// `tunnel.Resume`, from a gateway to the proxy of an endpoint.
+    Resume = 8,
+    /// `tunnel.ResumeResponse`.
+    ResumeResponse = 9,
 }
 
 impl Kind {
@@ -47,6 +51,8 @@ impl Kind {
             Self::PathUpdate,
             Self::Control,
             Self::Metadata,
+            Self::Resume,
+            Self::ResumeResponse,
         ]
         .into_iter()
         .find(|kind| *kind as u8 == byte)

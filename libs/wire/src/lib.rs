@@ -7,6 +7,7 @@
 pub mod buckets;
 pub mod datagram;
 pub mod frame;
+pub mod movable;
 pub mod signing;
 
 /// The protocol versions that this build supports. Each side sends them first on a connection (docs/architecture/decisions.md, 6).

@@ -10,6 +10,7 @@ mod datagrams;
 mod http1;
 mod istio_metadata;
 mod jwts;
+mod movable_streams;
 mod offers;
 mod paths;
 mod proxy_protocol;
@@ -31,6 +32,7 @@ pub const TARGETS: &[(&str, Constructor)] = &[
     ("http1", http1::target),
     ("istio_metadata", istio_metadata::target),
     ("jwts", jwts::target),
+    ("movable_streams", movable_streams::target),
     ("offers", offers::target),
     ("paths", paths::target),
     ("proxy_protocol", proxy_protocol::target),

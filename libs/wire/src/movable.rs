@@ -1,0 +1,17 @@
+//! Streams that move from one way through the gateways to another (`docs/architecture/moving-streams.md`).
+//!
+//! A *leg* is one way from proxy to proxy. This protocol lies between the legs and the proxies' TLS. It counts bytes, and
+//! keeps sent bytes until the peer has acknowledged them. Its records are not authenticated: whoever changes them can break
+//! the TLS session above, as whoever changes any other byte can.
+
+mod key;
+mod stream;
+
+pub use self::{
+    key::{StreamId, StreamKey, begins_resume},
+    stream::{FIRST_BYTE, Move, Position, Stream, Violation},
+};
+
+/// A client adds this name to its ALPN protocols to offer a movable stream. A server never selects it, and agrees by
+/// sending [`FIRST_BYTE`] in place of a TLS record.
+pub const ALPN_OFFER: &[u8] = b"isthmus-movable/1";

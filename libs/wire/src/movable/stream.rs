@@ -1,0 +1,196 @@
+//! One end of a movable stream, as a state machine without I/O and without a clock.
+//!
+//! A sender never waits for acknowledgements, because they can be stuck behind data that nobody reads. It forgets its oldest
+//! bytes instead, and a repair that needs them is refused.
+
+mod leg;
+mod moves;
+mod receive;
+mod record;
+mod send_buffer;
+#[cfg(test)]
+mod simulation;
+
+use self::{leg::Leg, record::Record, send_buffer::SendBuffer};
+pub use self::{
+    moves::{Move, Position},
+    record::{FIRST_BYTE, Violation},
+};
+
+/// So many received bytes are acknowledged without waiting for outgoing data.
+const ACK_AFTER: u64 = 256 << 10;
+
+/// One end of a stream. `T` is the connection of a leg, which the stream drops when it is done with that leg.
+pub struct Stream<T> {
+    /// The leg that is written. `None`: the legs were dropped.
+    current: Option<Leg<T>>,
+    /// During a handover, the leg that is read to its end first.
+    previous: Option<Box<Leg<T>>>,
+    /// True if the legs are of no use until a repair.
+    is_broken: bool,
+    is_peer_settled: bool,
+    is_pinned: bool,
+    has_news: bool,
+
+    buffer: SendBuffer,
+    has_ended: bool,
+    is_end_acknowledged: bool,
+
+    received: u64,
+    /// What the last acknowledgement has said.
+    reported: u64,
+    received_at_tick: u64,
+    /// When so many bytes are received, an acknowledgement is sent alone.
+    ack_at: u64,
+    has_peer_ended: bool,
+    has_peer_closed: bool,
+}
+
+impl<T> Stream<T> {
+    /// Begins a stream on its first leg, which has the number 0.
+    pub fn new(io: T) -> Self {
+        Self {
+            current: Some(Leg::new(io, 0, 0)),
+            previous: None,
+            is_broken: false,
+            is_peer_settled: true,
+            is_pinned: false,
+            has_news: false,
+            buffer: SendBuffer::default(),
+            has_ended: false,
+            is_end_acknowledged: false,
+            received: 0,
+            reported: 0,
+            received_at_tick: 0,
+            ack_at: ACK_AFTER,
+            has_peer_ended: false,
+            has_peer_closed: false,
+        }
+    }
+
+    /// Returns the connections of its legs, the newest first.
+    pub fn legs(&self) -> impl Iterator<Item = &T> {
+        self.current.iter().chain(self.previous.as_deref()).map(|leg| &leg.io)
+    }
+
+    /// Adds data. The caller first waits for [`Self::is_flushed`], which bounds what cannot be forgotten.
+    pub fn send(&mut self, bytes: Vec<u8>) {
+        if !bytes.is_empty() {
+            self.buffer.push(bytes);
+        }
+    }
+
+    /// Ends the outgoing data.
+    pub fn end(&mut self) {
+        self.has_ended = true;
+    }
+
+    /// Returns true once the outgoing data has ended.
+    pub fn has_ended(&self) -> bool {
+        self.has_ended
+    }
+
+    /// Tells the peer that the stream will never move. Neither end then keeps or acknowledges bytes.
+    pub fn pin(&mut self) {
+        self.is_pinned = true;
+        self.queue(Record::Pinned);
+    }
+
+    /// Returns true if either end has pinned the stream.
+    pub fn is_pinned(&self) -> bool {
+        self.is_pinned
+    }
+
+    /// Tells the peer that this end leaves, so that the peer does not take the end of the leg for its loss.
+    pub fn close(&mut self) {
+        if !self.is_over() {
+            self.queue(Record::Close);
+        }
+    }
+
+    /// Gives all that is due to `write`, which returns how many bytes the connection has taken. 0 means that it is full.
+    ///
+    /// # Errors
+    /// The first error of `write`. The caller then reads what is left, and calls [`Self::mark_broken`].
+    pub fn transmit<E>(&mut self, mut write: impl FnMut(&mut T, [&[u8]; 2]) -> Result<usize, E>) -> Result<(), E> {
+        if self.is_broken || self.has_peer_closed {
+            return Ok(());
+        }
+        if let Some(previous) = &mut self.previous
+            && previous.flush(&mut write)?
+            && previous.has_peer_moved
+        {
+            self.previous = None;
+            self.queue(Record::Settled);
+        }
+        loop {
+            self.fill_leg();
+            let Some(leg) = &mut self.current else { return Ok(()) };
+            if leg.is_flushed() || !leg.flush(&mut write)? {
+                return Ok(());
+            }
+        }
+    }
+
+    fn queue(&mut self, record: Record) {
+        if let Some(leg) = &mut self.current {
+            leg.queue(record);
+        }
+    }
+
+    fn fill_leg(&mut self) {
+        let has_data = self.buffer.next < self.buffer.end;
+        let acknowledges = if has_data { self.owes_ack() } else { self.is_ack_due() };
+        let Some(leg) = self.current.as_mut().filter(|leg| leg.has_room()) else { return };
+        if acknowledges {
+            leg.queue(Record::Ack(self.received));
+            self.reported = self.received;
+            self.ack_at = self.received + ACK_AFTER;
+        }
+        if self.has_peer_ended && !self.is_pinned && !std::mem::replace(&mut leg.has_sent_end_ack, true) {
+            leg.queue(Record::EndAck);
+        }
+        if let Some(chunk) = self.buffer.take() {
+            leg.queue_data(chunk);
+        } else if self.has_ended && !std::mem::replace(&mut leg.has_sent_end, true) {
+            leg.queue(Record::End);
+        }
+        if self.is_pinned {
+            self.buffer.forget_beyond(0);
+        }
+    }
+
+    /// Returns true if a leg has taken all data, and its end if it has ended.
+    pub fn is_flushed(&self) -> bool {
+        let is_flushed = |leg: &Leg<T>| leg.is_flushed() && leg.has_sent_end == self.has_ended;
+        self.buffer.next == self.buffer.end && self.current.as_ref().is_some_and(is_flushed)
+    }
+
+    /// Returns true if the outgoing data has ended, and will not be needed again.
+    pub fn is_delivered(&self) -> bool {
+        self.is_end_acknowledged || (self.is_pinned && self.has_ended && self.is_flushed())
+    }
+
+    /// Returns true if the stream needs no leg any more: both directions are complete, or the peer has left.
+    pub fn is_over(&self) -> bool {
+        let has_told_peer = |leg: &Leg<T>| self.is_pinned || (leg.has_sent_end_ack && leg.is_flushed());
+        self.has_peer_closed
+            || (self.has_peer_ended && self.is_delivered() && self.current.as_ref().is_some_and(has_told_peer))
+    }
+
+    /// Returns the memory of the bytes that it keeps.
+    pub fn memory(&self) -> usize {
+        self.buffer.memory()
+    }
+
+    /// Forgets the oldest sent bytes, until the rest fits into `memory`.
+    pub fn forget_beyond(&mut self, memory: usize) {
+        self.buffer.forget_beyond(memory);
+    }
+
+    /// Drops the legs and the kept bytes for good.
+    pub fn clear(&mut self) {
+        self.drop_legs();
+        self.buffer = SendBuffer::default();
+    }
+}
