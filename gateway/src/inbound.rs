@@ -137,7 +137,13 @@ async fn connect(
         "" => service.clone(),
         part => narrow_to_part(context, &service, part, &mut requirements)?,
     };
-    let connected = tcp_endpoint::connect(context, &serving, &requirements, header.deadline_ms).await?;
+    let mut connected = match &header.resume {
+        Some(resume) => {
+            Box::pin(tcp_endpoint::resume(context, &serving, &requirements, header.replica, resume)).await?
+        }
+        None => tcp_endpoint::connect(context, &serving, &requirements, header.deadline_ms).await?,
+    };
+    connected.accept.movable = header.movable;
     Ok((service, connected))
 }
 

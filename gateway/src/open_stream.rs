@@ -39,6 +39,8 @@ const MAX_ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_TUNNELS_TRIED: usize = 3;
 /// The most tunnels that are tried for a client without another cluster.
 const MAX_TUNNELS_AS_LAST_RESORT: usize = 8;
+/// The first protocol version whose gateways know `Header.resume`.
+const MOVES_SINCE: u32 = 3;
 
 /// What a client asks for.
 #[derive(Debug)]
@@ -117,9 +119,12 @@ impl Opening<'_> {
         self.context.tunnels.pick(cluster, &self.tried, is_allowed, accepts_suspect)
     }
 
-    /// Returns true if the stream is a UDP flow, and the peer would take its header for that of a TCP connection.
+    /// Returns true if the stream is a UDP flow, and the peer would take its header for that of a TCP connection. The same
+    /// holds for a further leg of a movable stream.
     fn is_too_old(&self, tunnel: &Tunnel) -> bool {
-        tunnel.peer.is_version_1() && self.destination.header.purpose == i32::from(Purpose::Udp)
+        let header = &self.destination.header;
+        (tunnel.peer.is_version_1() && header.purpose == i32::from(Purpose::Udp))
+            || (tunnel.peer.version < MOVES_SINCE && header.resume.is_some())
     }
 
     fn no_tunnel(&self) -> Refuse {
@@ -128,7 +133,10 @@ impl Opening<'_> {
         let state = if let Some(via) = forbidden.as_ref().and_then(|pick| pick.tunnel.info.via()) {
             format!("only {via} gives transit, and the constraints of the policy for {service} rule it out")
         } else if forbidden.is_some_and(|pick| self.is_too_old(&pick.tunnel)) {
-            format!("its gateways speak protocol version 1, which carries no UDP; upgrade {cluster}")
+            match self.destination.header.resume {
+                Some(_) => format!("its gateways cannot move connections; upgrade {cluster}"),
+                None => format!("its gateways speak protocol version 1, which carries no UDP; upgrade {cluster}"),
+            }
         } else if self.context.tunnels.connectivity().borrow().contains_key(cluster) {
             "none is usable".to_owned()
         } else {

@@ -165,6 +165,10 @@ fn destination(context: &Context, signed: VerifiedHeader) -> Result<Destination,
         return Err(refuse(Reason::NoTunnel, &format!("this gateway knows no cluster {cluster}")));
     }
     let service = ServiceName::new(&header.namespace, &header.service).map_err(|error| forbidden(error.to_string()))?;
+    // Otherwise a stream would outlive its constraints, with a new leg after each grace period.
+    if header.resume.is_some() && !context.snapshots.current().allows_destination(&service, &cluster) {
+        return Err(forbidden(format!("the constraints of the policy for {service} rule out {cluster}")));
+    }
     header.source_identity = signed.source.to_string();
     header.source_cluster = context.cluster.to_string();
     Ok(Destination { cluster, service, header })

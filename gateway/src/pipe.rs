@@ -1,8 +1,9 @@
 //! Copies bytes in both directions between a local connection and a stream of a tunnel, unread.
 //!
 //! The end of one direction is passed on as the end of that direction only. If either side breaks, both are reset, so
-//! that neither takes a truncated stream for a complete one.
+//! that neither takes a truncated stream for a complete one. Only for a movable stream is a local break passed on as an end.
 
+mod proxy_half;
 mod receive;
 mod send;
 
@@ -12,13 +13,16 @@ use bytes::BytesMut;
 use tokio::{
     io::{AsyncWrite, AsyncWriteExt, DuplexStream},
     net::TcpStream,
+    sync::Notify,
 };
 
-use self::send::Source;
+use self::{proxy_half::ProxyHalf, send::Source};
 use crate::stream::Stream;
 
 /// The bytes that wait in each direction between a stream and a user of it in this process.
 const SOCKET_BUFFER: usize = 64 * 1024;
+/// How long the other proxy has to close a movable stream whose local proxy is gone.
+const BREAK_GRACE: Duration = Duration::from_secs(2);
 
 /// Writes `prefix` to `tcp`, and then copies until both directions have ended, or until `abort` gives a reason to reset
 /// them.
@@ -32,11 +36,27 @@ pub async fn run(
     abort: impl Future<Output = io::Error>,
 ) -> io::Result<()> {
     let mut local = ResetOnDrop { tcp, is_complete: false };
+    let notify = Notify::new();
+    let has_broken = stream.is_movable.then_some(&notify);
+    if has_broken.is_some() {
+        // The proxy must see a reset also if this process is killed.
+        socket2::SockRef::from(&local.tcp).set_linger(Some(Duration::ZERO))?;
+    }
+    let grace_ends = async {
+        notify.notified().await;
+        tokio::time::sleep(BREAK_GRACE).await;
+    };
     let (from, to) = local.tcp.split();
+    let from = ProxyHalf { half: from, has_broken };
+    let to = ProxyHalf { half: to, has_broken };
     tokio::select! {
         biased;
         reason = abort => return Err(reason),
         copied = copy(from, to, stream, prefix) => copied?,
+        () = grace_ends => return Err(io::ErrorKind::ConnectionReset.into()),
+    }
+    if has_broken.is_some() {
+        socket2::SockRef::from(&local.tcp).set_linger(None)?;
     }
     local.is_complete = true;
     Ok(())

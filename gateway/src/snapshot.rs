@@ -72,6 +72,11 @@ impl Snapshot {
             && self.transit_exclusions.get(service).is_none_or(|excluded| !excluded.contains(via))
     }
 
+    /// Returns true unless the constraints of a service rule out this cluster as its destination.
+    pub(crate) fn allows_destination(&self, service: &ServiceName, cluster: &ClusterName) -> bool {
+        self.transit_exclusions.get(service).is_none_or(|excluded| !excluded.contains(cluster))
+    }
+
     /// Returns the endpoints of a service in this cluster, with and without a sidecar.
     pub fn local_endpoints<'a>(&'a self, service: &ServiceName) -> impl Iterator<Item = &'a Endpoint> + use<'a> {
         let with_sidecar = self.endpoints.get(service).into_iter().flat_map(|all| &all.local);
@@ -170,8 +175,7 @@ impl SnapshotStore {
     /// Ends when the constraints of a service rule out the cluster that serves it.
     pub async fn destination_forbidden(&self, service: &ServiceName, cluster: &ClusterName) {
         let mut changes = self.0.permission_changes.subscribe();
-        let is_allowed = || self.current().transit_exclusions.get(service).is_none_or(|all| !all.contains(cluster));
-        while is_allowed() && changes.changed().await.is_ok() {}
+        while self.current().allows_destination(service, cluster) && changes.changed().await.is_ok() {}
     }
 
     /// Ends when connections to a service must not pass through the cluster `via`.

@@ -51,6 +51,8 @@ pub struct Stream {
     pub(crate) grants: Grants,
     /// What arrived behind the header or the answer.
     pub(crate) unread: BytesMut,
+    /// True if it is a leg of a stream that the proxies may move.
+    pub(crate) is_movable: bool,
     _open: StreamGuard,
 }
 
@@ -86,7 +88,16 @@ impl Stream {
         // A datagram can overtake the answer, so the inbox exists before the header is sent.
         let has_datagrams = is_flow && tunnel.info.transport == Transport::Quic;
         let inbox = stream_id.filter(|_| has_datagrams).map(|id| tunnel.datagrams.register(id, &tunnel.budget));
-        Self { tunnel: Arc::clone(tunnel), halves, inbox, credit, grants, unread: BytesMut::new(), _open: open }
+        Self {
+            tunnel: Arc::clone(tunnel),
+            halves,
+            inbox,
+            credit,
+            grants,
+            unread: BytesMut::new(),
+            is_movable: false,
+            _open: open,
+        }
     }
 
     /// Opens a stream, sends the header and `first` in one write, and reads the answer.
@@ -112,6 +123,7 @@ impl Stream {
         let answer: OpenResponse = frame::decode(Kind::OpenResponse, frame)?;
         match answer.outcome.ok_or(StreamError::EmptyAnswer)? {
             Outcome::Accept(mut accept) => {
+                stream.is_movable = accept.movable;
                 let window = std::mem::take(&mut accept.window);
                 if let Some(credit) = &stream.credit {
                     credit.spend(first.len());
@@ -143,6 +155,7 @@ impl Stream {
 
     /// Accepts a stream that the peer opened.
     pub async fn accept(&mut self, accept: Accept) {
+        self.is_movable = accept.movable;
         self.answer(Outcome::Accept(Accept { window: self.grants.first_window(), ..accept })).await;
     }
 

@@ -4,13 +4,15 @@
 use std::{collections::BTreeSet, io, net::SocketAddr, time::Duration};
 
 use isthmus_core::{
+    hash::rendezvous,
     model::{Endpoint, Service},
     name::{EndpointId, ServiceName},
 };
 use isthmus_runtime::network::Network;
 use isthmus_wire::{
     frame::{self, Kind},
-    tunnel::{Accept, HashMembers, Header, Reason, Refuse},
+    movable::begins_resume,
+    tunnel::{Accept, HashMembers, Header, Reason, Refuse, Resume},
 };
 use tokio::{io::AsyncWriteExt, net::TcpStream, time::Instant};
 
@@ -75,13 +77,7 @@ pub(super) async fn connect(
         let dialled = tokio::time::timeout(left, dial(context, &endpoint, address, requirements.port)).await;
         match dialled.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
             Ok(tcp) => {
-                let accept = Accept {
-                    endpoint_id: endpoint.id.to_string(),
-                    zone: endpoint.locality.zone,
-                    gateway: context.name.to_string(),
-                    members,
-                    ..Accept::default()
-                };
+                let accept = Accept { members, ..answer(context, &endpoint, address) };
                 return Ok(ConnectedEndpoint { tcp, accept, guard });
             }
             Err(error) if endpoint.has_sidecar() => {
@@ -99,6 +95,58 @@ pub(super) async fn connect(
     let detail =
         format!("no endpoint of {service} in {} accepted the connection ({tried} tried{reason})", context.cluster);
     Err(refuse(Reason::NoEndpoint, &detail))
+}
+
+/// Connects a further leg to the proxy that has its stream. The endpoint may be unready or terminating by now.
+pub(super) async fn resume(
+    context: &Context,
+    service: &ServiceName,
+    requirements: &Requirements,
+    replica: u64,
+    request: &Resume,
+) -> Result<ConnectedEndpoint, Refuse> {
+    let frame = frame::encode(Kind::Resume, request).map_err(|error| refuse(Reason::Forbidden, &error.to_string()))?;
+    // Any other frame would not be recognised at a port of the application, and would reach the application.
+    if !frame.first_chunk().is_some_and(|head| begins_resume(*head)) {
+        return Err(refuse(Reason::Forbidden, "the request to continue a stream is malformed"));
+    }
+    let snapshot = context.snapshots.current();
+    let id = requirements.endpoint_id.as_str();
+    let found = snapshot.local_endpoints(service).find(|endpoint| endpoint.id.as_str() == id);
+    let chosen = context.connection_counts.choose(|_| {
+        let endpoint = found?;
+        let replica = || snapshot.proxy_replicas.iter().copied().find(|address| replica_id(*address) == replica);
+        let address = if endpoint.has_sidecar() { endpoint.address } else { replica()? };
+        Some((endpoint.id.clone(), (endpoint, address)))
+    });
+    let gone = || refuse(Reason::NoEndpoint, &format!("endpoint {id} of {service} in {} is gone", context.cluster));
+    let ((endpoint, address), guard) = chosen.ok_or_else(gone)?;
+    let dialling = async {
+        let mut tcp = dial(context, endpoint, address, requirements.port).await?;
+        tcp.write_all(&frame).await?;
+        io::Result::Ok(tcp)
+    };
+    match tokio::time::timeout(DIAL_TIMEOUT, dialling).await {
+        Ok(Ok(tcp)) => Ok(ConnectedEndpoint { tcp, accept: answer(context, endpoint, address), guard }),
+        Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => Err(gone()),
+        // All streams of a gateway move at once, so the proxy may only be busy. The client tries again.
+        _ => Err(refuse(Reason::Timeout, &format!("endpoint {id} of {service} does not answer"))),
+    }
+}
+
+fn answer(context: &Context, endpoint: &Endpoint, address: SocketAddr) -> Accept {
+    Accept {
+        endpoint_id: endpoint.id.to_string(),
+        zone: endpoint.locality.zone.clone(),
+        gateway: context.name.to_string(),
+        replica: if endpoint.has_sidecar() { 0 } else { replica_id(address) },
+        ..Accept::default()
+    }
+}
+
+/// Returns the number by which all gateways of the cluster know a replica of the cluster proxy.
+fn replica_id(address: SocketAddr) -> u64 {
+    rendezvous(0, &address.to_string())
 }
 
 fn select(

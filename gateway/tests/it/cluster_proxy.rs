@@ -13,7 +13,7 @@ use isthmus_core::{
 use isthmus_gateway::{frame_reader, transport::Transport};
 use isthmus_wire::{
     frame::{self, Kind},
-    tunnel::Header,
+    tunnel::{Header, open_response::Outcome},
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -21,6 +21,7 @@ use tokio::{
 };
 
 use crate::{
+    legs::further_leg,
     links::link::Link,
     support::{Call, call, echo, header, reviews, service},
 };
@@ -122,4 +123,18 @@ async fn the_endpoints_of_a_service_without_tcp_ports_accept_no_stream() {
     link.west_gateway.apply(without_sidecars(resources, &["plain"]));
     link.west_gateway.apply(replicas(&[replica("a").await]));
     assert_eq!(call_west(&link).await.outcome(), "no_endpoint");
+}
+
+#[tokio::test]
+async fn a_further_leg_reaches_the_replica_of_the_first_leg() {
+    let link = Link::new(&[Transport::Quic], |_| ()).await;
+    link.west_gateway.apply(without_sidecars(reviews(Consumers::All, &[("plain", echo().await)]), &["plain"]));
+    link.west_gateway.apply(replicas(&[replica("a").await, replica("b").await]));
+    for _ in 0..16 {
+        let first = call_west(&link).await;
+        let Outcome::Accept(accept) = &first.answer else { panic!("{:?}", first.answer) };
+        let leg = Header { replica: accept.replica, ..further_leg("plain") };
+        let second = call(&link.east, link.east_gateway.local, &leg, b"").await;
+        assert_eq!(first.finish().await[0], second.finish().await[0]);
+    }
 }

@@ -12,6 +12,7 @@ mod byzantine_gateway;
 mod cluster_proxy;
 mod drains;
 mod large_mesh;
+mod legs;
 mod links;
 mod migration;
 mod outbound_only;
